@@ -30,11 +30,13 @@ static const struct unit time_units[] = {
     {"s", UINT64_C(1000000000)},
     {"min", UINT64_C(60000000000)},
     {"h", UINT64_C(3600000000000)},
+    {"d", UINT64_C(86400000000000)},
+    {"w", UINT64_C(604800000000000)},
     {NULL, 0},
 };
 
 #define BYTES_FORMS "write bytes as 4096 or 0x1000, or with a unit: 64KiB, 1.5GiB (B KiB MiB GiB TiB PiB EiB, or kB MB GB TB PB EB)"
-#define TIME_FORMS "write a number and a unit: 500ms, 30s, 1.5h, 3min 4s (ns us ms s min h)"
+#define TIME_FORMS "write a number and a unit: 500ms, 30s, 1.5h, 3min 4s (ns us ms s min h d w)"
 #define INTEGER_FORMS "write an integer as 42, -1 or 0x2a, from -2^63 to 2^64-1"
 
 /** A number as written: digits, and a fraction that is still text. */

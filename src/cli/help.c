@@ -4,6 +4,7 @@
 
 #include "cli/cli.h"
 
+#define WIDTH 80u
 #define INDENT 26 /* column at which explanations begin */
 
 static void print_words(const char *left, const char *text)
@@ -23,10 +24,14 @@ static void print_words(const char *left, const char *text)
 /** help: NULL: that of the spec. */
 static void print_option(const struct arg_spec *spec, const char *help)
 {
-    char left[80], letter[8] = "    ";
+    char left[160], letter[8] = "    ";
     if (spec->letter)
         snprintf(letter, sizeof letter, "-%c, ", spec->letter);
     snprintf(left, sizeof left, "  %s--%s%s%s", letter, spec->name, spec->value ? " " : "", spec->value ? spec->value : "");
+    if (strlen(left) > WIDTH) { /* the choices get a line of their own */
+        printf("  %s--%s\n", letter, spec->name);
+        snprintf(left, sizeof left, "        %s", spec->value);
+    }
     print_words(left, help ? help : spec->help);
 }
 

@@ -9,7 +9,9 @@
 #include "base/suggest.h"
 #include "base/text.h"
 #include "cli/cli.h"
+#include "cli/command_hint.h"
 #include "cli/output/output.h"
+#include "cli/structures/structure.h"
 #include "config/config.h"
 
 /** Occupy descriptors 0 to 2 if the caller closed them, so that no socket or file takes their place and receives our messages. The
@@ -66,8 +68,12 @@ static enum cli_exit unknown_command(const struct cli *cli, int argc, char **arg
     for (size_t i = 0; cli_commands[i]; i++)
         suggest_consider(&best, typed, cli_commands[i]->name);
     suggest_consider(&best, typed, "help");
+    if (group)
+        best.word = argc > 1 ? command_hint(argv[0], argv[1]) : NULL;
     if (best.word)
         cli_message(cli, "unknown command %s: did you mean '%s'?", text_quote(typed, quoted), best.word);
+    else if (group && argc > 1 && argv[1][0] != '-')
+        cli_message(cli, "unknown command %s: see 'mcomp help %s'", text_quote(typed, quoted), argv[0]);
     else if (group)
         cli_message(cli, "%s needs an action: see 'mcomp help %s'", argv[0], argv[0]);
     else
@@ -99,6 +105,7 @@ static enum cli_exit run_on_grid(const struct cli *cli, const struct command *co
     struct mcomp *grid;
     if (cli_open(cli, command->sessions, &grid) != MCOMP_OK)
         return CLI_FAILED;
+    structure_warn_of_prefix(cli, grid, command, settings);
     enum cli_exit code = command->run_on_grid(cli, grid, settings);
     mcomp_close(grid);
     return code;

@@ -228,6 +228,20 @@ class Certificates(unittest.TestCase):
         )
         self.assertEqual(list(self.list()), ["authority", "node 0", "node 1", "node 2"])
 
+    def test_a_node_certificate_is_for_both_machines(self) -> None:
+        self.write(
+            "copies = 2\n"
+            + CONFIG.replace('"a.example:1"', '"a.example:1" second_address = "b.example:2"')
+            .replace('.1:1"', '.1:1" second_address = "c:2"')
+            .replace(']:1"', ']:1" second_address = "d:2"')
+        )
+        self.cert("init")
+        self.assertIn("on a.example and, for its second process, on b.example", self.cert("node").stdout)
+        self.assertIn("b.example", self.cert("show", "tls/node-0.crt").stdout)
+        with (self.folder / "mcomp.cfg").open("a", encoding="utf-8") as file:
+            file.write('added_node 3 { address = "e:1" second_address = "a.example:3" }\n')
+        self.assertIn("start the new one", self.cert("node").stdout)
+
     def test_output_suggests_the_next_step(self) -> None:
         self.assertIn("Next: mcomp cert node", self.cert("init").stdout)
         self.assertNotIn("may do nothing yet", self.cert("user", "ana").stdout)

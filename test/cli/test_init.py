@@ -164,6 +164,10 @@ class Files(InitCase):
         self.assertIn("choose another --name", self.init("--name", "main", "-o", "-", "a").stderr)
         self.assertEqual(self.init("--name", "mainz", "-o", "-", "snapshots:7100", "journal").stderr, "")
 
+    def test_each_loopback_address_has_its_own_ports(self) -> None:
+        self.assertIn("127.0.0.2: TCP ports 7101, 7201;", self.init("127.0.0.1", "127.0.0.2").stdout)
+        self.assertIn("|two-copies-journal\n", self.init("--help").stdout)
+
     def test_steps_name_the_reset_ports_and_shared_memory(self):
         steps = self.init("--size", "16GiB", "--durability", "two-copies", "a", "b", "c:7000").stdout
         self.assertIn("sudo -u mcomp mcompd --config /etc/mcomp/mcomp.cfg --reset\n", steps)

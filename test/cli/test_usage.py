@@ -85,6 +85,9 @@ class WrongUsage(Folder):
         self.refused("reda", "0", "1", text="""unknown command "reda": did you mean 'read'?""")
         self.refused("stauts", text="'status'")
         self.refused("config", "chekc", text="'config check'")
+        for typed, meant in (("dict set", "dict put"), ("dict delete", "dict remove"), ("region rm", "region drop"), ("snapshot create", "snapshot now"),
+                             ("jobs pop", "jobs take"), ("log delete", "mcomp help log"), ("dict merge", "mcomp help dict")):
+            self.refused(*typed.split(), text=f"'{meant}'")
         self.refused("hlep", text="'help'")
         self.refused("help", "wirte", text="'write'")
         self.refused("nothing-like-it", text="see 'mcomp --help'")

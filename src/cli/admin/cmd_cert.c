@@ -12,6 +12,7 @@
 #include "base/units.h"
 #include "cli/admin/cert_files.h"
 #include "cli/commands.h"
+#include "cli/inspect/findings.h"
 #include "cli/output/output.h"
 
 #define NS_PER_S 1000000000u
@@ -19,6 +20,7 @@
 /* Renew this many days before expiry, which is before `mcomp doctor` and the log start to warn. */
 #define RENEW_WITHIN_DAYS 60
 #define DAY_S INT64_C(86400)
+#define HOSTS_BYTES (ISSUE_NAMES_BYTES + CONFIG_HOST_BYTES)
 #define NO_OWNER UINT32_MAX
 
 struct cert_context;
@@ -154,18 +156,30 @@ static void report_replaced(struct cert_context *context, const char *serial)
         context->config.path, serial);
 }
 
+/** Appends hosts to a comma-separated list. Omits an IPv6 zone ID, which is meaningless on other machines. */
+static void append_hosts(char list[HOSTS_BYTES], const char *hosts)
+{
+    size_t used = strlen(list);
+    snprintf(list + used, HOSTS_BYTES - used, "%s%s", used ? "," : "", hosts);
+    char *zone = strchr(list, '%');
+    if (zone)
+        memmove(zone, zone + strcspn(zone, ","), strlen(zone + strcspn(zone, ",")) + 1);
+}
+
 static enum mcomp_status issue_and_write(struct cert_context *context, const struct identity *identity, struct err *err)
 {
     struct pem_buffer cert = {0}, key = {0};
     struct cert_paths paths;
-    char hosts[ISSUE_NAMES_BYTES];
+    char hosts[HOSTS_BYTES] = "";
     bool node = identity->role == IDENTITY_NODE;
-    const char *given = context->settings->names;
-    snprintf(hosts, sizeof hosts, "%s%s%s", node ? context->config.node[identity->node].address.host : "",
-             node && given ? "," : "", given ? given : "");
-    char *zone = strchr(hosts, '%'); /* An IPv6 zone ID is meaningless on other hosts. */
-    if (zone)
-        memmove(zone, zone + strcspn(zone, ","), strlen(zone + strcspn(zone, ",")) + 1);
+    if (node) {
+        const struct config_node *own = &context->config.node[identity->node];
+        append_hosts(hosts, own->address.host);
+        if (own->second_address.host[0] && strcmp(own->second_address.host, own->address.host) != 0)
+            append_hosts(hosts, own->second_address.host);
+    }
+    if (context->settings->names)
+        append_hosts(hosts, context->settings->names);
     const struct certificate_spec spec = {
         .identity = *identity, .hosts = *hosts ? hosts : NULL, .days = (uint32_t)context->settings->days};
     uint32_t owner = context->settings->owner != NO_OWNER ? (uint32_t)context->settings->owner
@@ -229,9 +243,35 @@ static enum mcomp_status parse_node(const struct cert_context *context, uint32_t
     return MCOMP_OK;
 }
 
+/** Prints where the new node certificates go, and the next step. */
+static void print_node_hints(const struct cert_context *context, const struct node_set *issued)
+{
+    const struct config *config = &context->config;
+    uint32_t first = MCOMP_NO_NODE;
+    for (uint32_t i = 0; i < config_listed_nodes(config); i++) {
+        const char *home = config->node[i].address.host, *second = config->node[i].second_address.host;
+        bool has_two = second[0] && strcmp(home, second) != 0;
+        if (!issued->has[i])
+            continue;
+        first = i < first ? i : first;
+        print_hint(context, "Copy the files of node %" PRIu32 ", and %s, to the same place on %s%s%s.\n", i,
+                   context->authority.cert, home, has_two ? " and, for its second process, on " : "",
+                   has_two ? second : "");
+    }
+    if (first == MCOMP_NO_NODE)
+        return;
+    print_tls_hint(context);
+    print_hint(context, "Next: %s\n",
+               context->settings->replace ? "send the node's servers and snapshot processes SIGHUP (systemctl reload)"
+               : first >= config->nodes
+                   ? "copy mcomp.cfg to all nodes, and start the new one"
+                   : "mcomp cert admin NAME --mine, unless you have a certificate; then start the servers");
+}
+
 static enum mcomp_status run_node(struct cert_context *context, struct err *err)
 {
-    uint32_t first = 0, end = config_listed_nodes(&context->config), issued = 0;
+    uint32_t first = 0, end = config_listed_nodes(&context->config);
+    struct node_set issued = {0};
     struct identity identity = {.role = IDENTITY_NODE};
     char text[IDENTITY_TEXT_BYTES];
     enum mcomp_status code = context->settings->subject ? parse_node(context, &first, err) : MCOMP_OK;
@@ -242,21 +282,14 @@ static enum mcomp_status run_node(struct cert_context *context, struct err *err)
     memcpy(identity.grid, context->config.grid, sizeof identity.grid);
     for (identity.node = first; identity.node < end; identity.node++) {
         code = issue_and_write(context, &identity, err);
-        issued += code == MCOMP_OK;
+        issued.has[identity.node] = code == MCOMP_OK;
         if (code == MCOMP_ALREADY_EXISTS && !context->settings->subject)
             /* Continue with the other nodes. */
             print_hint(context, "node %" PRIu32 ": %s\n", identity.node, err->text);
         else if (code != MCOMP_OK)
             return add_remedy(code, format_short_name(&identity, text), err);
     }
-    if (issued == 0)
-        return MCOMP_OK;
-    print_hint(context, "Copy the files of each node, and %s, to the same place on its machine.\n",
-               context->authority.cert);
-    print_tls_hint(context);
-    print_hint(context, "Next: %s\n",
-               first < context->config.nodes ? "mcomp cert admin NAME --mine"
-                                             : "copy mcomp.cfg to all nodes, and start the new one");
+    print_node_hints(context, &issued);
     return MCOMP_OK;
 }
 
@@ -373,7 +406,8 @@ static enum mcomp_status run_renew(struct cert_context *context, struct err *err
         print_hint(
             context,
             "The keys stay. Copy the new certificates to where the old ones are; servers take them on SIGHUP (systemctl reload), clients by\n"
-            "themselves.\n");
+            "themselves.%s\n",
+            context->config.copies > 1 ? " A node's certificate is also on the machine of its second process." : "");
     return MCOMP_OK;
 }
 
@@ -435,7 +469,7 @@ static const struct arg_spec node_options[] = {
      .kind = ARG_TEXT,
      .value = "HOST,...",
      .offset = offsetof(struct cert_settings, names),
-     .help = "host names and addresses for tools that check them,\nbesides the node's address and GRID.mcomp"},
+     .help = "host names and addresses for tools that check them,\nbesides the node's addresses and GRID.mcomp"},
     DAYS_OPTION("how long it is valid; default 365"),
     OWNER_OPTION,
     REPLACE_OPTION,

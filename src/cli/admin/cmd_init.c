@@ -199,19 +199,30 @@ static uint64_t estimate_shared_memory_mib(const struct config *config)
     return (config->segment_size + metadata + config->snapshot.preserve_limit + long_transactions + MIB - 1) / MIB;
 }
 
-/** Prints the ports of a machine's processes, and the size of /dev/shm that they need. */
+/** Prints the ports of the processes at one host name, and the size of /dev/shm that they need. */
 static void print_machine_needs(const struct init_plan *plan, const struct config *config,
                                 const struct config_endpoint *machine)
 {
     uint64_t servers = 0;
     printf("     %s: TCP ports", machine->host);
     for (const struct config_node *node = plan->node; node < plan->node + plan->nodes; node++) {
-        if (init_is_same_machine(&node->address, machine))
+        if (strcmp(node->address.host, machine->host) == 0)
             printf("%s %u, %u", servers++ ? "," : "", node->address.port, node->snapshot_address.port);
-        if (init_is_same_machine(&node->second_address, machine))
+        if (strcmp(node->second_address.host, machine->host) == 0)
             printf("%s %u, %u", servers++ ? "," : "", node->second_address.port, node->second_snapshot_address.port);
     }
     printf("; up to %" PRIu64 " MiB in /dev/shm\n", servers * estimate_shared_memory_mib(config));
+}
+
+static void print_needs(const struct init_plan *plan, const struct config *config)
+{
+    for (uint32_t i = 0; i < plan->nodes; i++) {
+        uint32_t first = 0;
+        while (strcmp(plan->node[first].address.host, plan->node[i].address.host) != 0)
+            first++;
+        if (first == i)
+            print_machine_needs(plan, config, &plan->node[i].address);
+    }
 }
 
 /** Prints a command and its --config option, with the path quoted for a shell if necessary. */
@@ -268,10 +279,7 @@ static void print_remote_start(const struct init_plan *plan, const struct config
          "   access until you set up TLS (see 'mcomp help cert init'). If /dev/shm is\n"
          "   too small, run 'sudo mount -o remount,size=SIZE /dev/shm', and add that size\n"
          "   to /etc/fstab.\n");
-    for (uint32_t i = 0; i < plan->nodes; i++) {
-        if (init_is_first_on_machine(plan, i))
-            print_machine_needs(plan, config, &plan->node[i].address);
-    }
+    print_needs(plan, config);
     puts("\n3. Start the servers and snapshot processes.");
     for (uint32_t i = 0; i < plan->nodes; i++) {
         if (init_is_first_on_machine(plan, i))
@@ -311,7 +319,7 @@ static void print_next_steps(const struct init_plan *plan, const struct config *
         puts("For production, use --durability two-copies-journal, with at least three machines.");
     if (is_local) {
         puts("\nThe grid needs:\n");
-        print_machine_needs(plan, config, &plan->node[0].address);
+        print_needs(plan, config);
     }
     puts("\nNext steps:\n");
     if (is_local)

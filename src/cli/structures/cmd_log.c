@@ -8,6 +8,7 @@
 #include "cli/commands.h"
 #include "cli/output/output.h"
 #include "cli/structures/value.h"
+#include "core/regions/format.h"
 #include "client/structures/wait.h"
 #include "mcomp_log.h"
 
@@ -42,7 +43,8 @@ static enum cli_exit open_log(const struct cli *cli, struct mcomp *grid, const c
     struct mcomp_error error;
     enum mcomp_status status = mcomp_log_open(grid, name, &options, log, cli_timeout_ms(cli), &error);
     if (status == MCOMP_NOT_FOUND)
-        return cli_quit(cli, CLI_FAILED, "there is no log %s: 'mcomp log append' creates it", name);
+        return cli_quit(cli, CLI_FAILED, "there is no log %s%s", name,
+                        region_is_structure_name(name) ? "" : ": 'mcomp log append' creates it");
     return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
 }
 

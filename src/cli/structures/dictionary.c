@@ -6,6 +6,7 @@
 
 #include "base/units.h"
 #include "cli/output/output.h"
+#include "core/regions/format.h"
 
 enum cli_exit dictionary_open(const struct cli *cli, struct mcomp *grid, const char *name, bool create,
                               struct mcomp_dict **dict)
@@ -20,8 +21,8 @@ enum cli_exit dictionary_open(const struct cli *cli, struct mcomp *grid, const c
             return CLI_DONE;
     }
     if (status == MCOMP_NOT_FOUND)
-        return cli_quit(cli, CLI_FAILED,
-                        "there is no dictionary %s: 'mcomp dict put' and 'mcomp dict create' create it", name);
+        return cli_quit(cli, CLI_FAILED, "there is no dictionary %s%s", name,
+                        region_is_structure_name(name) ? "" : ": 'mcomp dict put' and 'mcomp dict create' create it");
     return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
 }
 

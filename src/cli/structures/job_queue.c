@@ -8,11 +8,13 @@
 
 #include "cli/output/output.h"
 #include "cli/structures/value.h"
+#include "core/regions/format.h"
 
 enum cli_exit job_queue_report_open_error(const struct cli *cli, const char *name, const struct mcomp_error *error)
 {
     if (error->status == MCOMP_NOT_FOUND)
-        return cli_quit(cli, CLI_FAILED, "there is no queue %s: 'mcomp jobs put' creates it", name);
+        return cli_quit(cli, CLI_FAILED, "there is no queue %s%s", name,
+                        region_is_structure_name(name) ? "" : ": 'mcomp jobs put' creates it");
     return cli_fail(cli, error, false);
 }
 

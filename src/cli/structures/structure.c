@@ -246,3 +246,23 @@ json_t *structure_json(const struct structure *structure)
                      "room_bytes", output_json_number(structure->room_bytes), "dropped",
                      output_json_number(structure->dropped), "damaged", structure->is_damaged);
 }
+
+void structure_warn_of_prefix(const struct cli *cli, struct mcomp *grid, const struct command *command,
+                              const void *settings)
+{
+    const struct arg_spec *operand = command->operands.specs;
+    if (command->operands.count == 0 || operand->kind != ARG_TEXT)
+        return;
+    const char *name, *group = strncmp(command->name, "limiter ", sizeof "limiter") == 0 ? "dict" : command->name;
+    memcpy(&name, (const char *)settings + operand->offset, sizeof name);
+    size_t length = strcspn(group, " ");
+    if (!name || !region_is_structure_name(name) || strncmp(name, group, length) != 0 || name[length] != '/')
+        return;
+    char doubled[2 * MCOMP_REGION_NAME_BYTES];
+    struct mcomp_region *region = NULL;
+    snprintf(doubled, sizeof doubled, "%.*s/%s", (int)length, group, name);
+    if (mcomp_region_open(grid, doubled, &region, cli_timeout_ms(cli), NULL) == MCOMP_NOT_FOUND)
+        cli_message(cli, "warning: the name %s stands for the region %s: did you mean %s?", name, doubled,
+                    name + length + 1);
+    mcomp_region_close(region);
+}

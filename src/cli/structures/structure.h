@@ -7,6 +7,7 @@
 #include <jansson.h>
 #include <stdbool.h>
 
+#include "cli/cli.h"
 #include "base/err.h"
 #include "mcomp_region.h"
 
@@ -61,5 +62,10 @@ const char *structure_format_summary(const struct structure *structure, char tex
 
 /** Returns the structure's counters as a JSON object, or JSON null for STRUCTURE_NONE. */
 json_t *structure_json(const struct structure *structure);
+
+/** Warns if the operand of a dict, limiter, jobs or log command is a region's name, such as dict/sessions, and no
+ *  structure has that name. Does nothing for other commands. */
+void structure_warn_of_prefix(const struct cli *cli, struct mcomp *grid, const struct command *command,
+                              const void *settings);
 
 #endif

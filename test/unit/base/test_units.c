@@ -157,7 +157,7 @@ static void durations_refused(void **state)
     (void)state;
     static const struct bad table[] = {
         {"", "not a time"},      {"1", "not a time"},      {"0.1", "not a time"},  {"s", "not a time"},     {"-1s", "not a time"},
-        {"0x10s", "not a time"}, {"1m", "not a time"},     {"1d", "not a time"},   {"1 s s", "not a time"}, {"1s ", "not a time"},
+        {"0x10s", "not a time"}, {"1m", "not a time"},     {"1y", "not a time"},   {"1 s s", "not a time"}, {"1s ", "not a time"},
         {"4s 3min", "not a time"}, {"1s 1s", "not a time"},  {"0 5s", "not a time"},  {"1min 5", "not a time"},  {"1min 0", "not a time"},
         {"5124095h 3600s", "too large"},
         {"1.s", "not a time"},   {"00x", "not a time"},    {"1e3s", "not a time"}, {"0..0", "not a time"},
