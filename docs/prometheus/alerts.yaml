@@ -12,10 +12,35 @@ groups:
         annotations:
           summary: "{{ $labels.machine }}: {{ $value }} servers do not answer"
           description: "They are down or cannot be reached. With two copies of each byte, the next failure can lose data; else the node's bytes cannot be used."
+      - alert: McompNodeNotServed
+        expr: |
+          count by (job, grid) (max by (job, grid, node) (mcomp_process_info and on (instance) (mcomp_serves == 0 and mcomp_council_members))
+            unless on (job, node) mcomp_info)
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "No process serves {{ $value }} nodes of {{ $labels.grid }}"
+          description: "Their data cannot be used. mcomp doctor says what the processes wait for."
+      - alert: McompCouncilNoMajority
+        expr: |
+          max by (job, grid) (mcomp_council_has_leader * on (instance) group_left (grid) mcomp_process_info) == 0
+            unless on (job) ALERTS{alertname="McompNodeNotServed"}
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The council of {{ $labels.grid }} has no majority, so no process can take over"
+          description: "Start the members that mcomp doctor names. If most have lost their disks, run mcomp recover."
+      - alert: McompCouncilContactLost
+        expr: mcomp_council_has_leader == 0 and on (job) mcomp_council_has_leader == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has no contact with the council's leader"
+          description: "It can neither vote nor take over. mcomp doctor says why."
       - alert: McompOneCopy
         expr: |
           count by (grid) ((mcomp_copies < 2) * on (instance) group_left (grid) mcomp_info
-            unless on (job) ALERTS{alertname=~"McompNodeDown|McompJournalFails"})
+            unless on (job) ALERTS{alertname=~"McompNodeDown|McompNodeNotServed|McompCouncilNoMajority|McompJournalFails"})
         for: 10m # to fill one takes a while
         labels: { severity: critical }
         annotations:
@@ -82,7 +107,8 @@ groups:
           description: "They refuse requests until a restore succeeds: run mcomp snapshot restore again."
       - alert: McompTransactionsInDoubt
         expr: |
-          sum by (grid) (mcomp_transactions_in_doubt * on (instance) group_left (grid) mcomp_info unless on (job) ALERTS{alertname="McompNodeDown"}) > 0
+          sum by (grid) (mcomp_transactions_in_doubt * on (instance) group_left (grid) mcomp_info
+            unless on (job) ALERTS{alertname=~"McompNode(Down|NotServed)"}) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -112,8 +138,16 @@ groups:
         annotations:
           summary: "The operation log of {{ $labels.instance }} has gaps"
           description: "Its disk is full, or too slow."
+      - alert: McompCAExpires
+        expr: min by (grid) (mcomp_ca_remaining_seconds * on (instance) group_left (grid) mcomp_process_info) < 30 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: "The CA certificate of {{ $labels.grid }} expires in {{ $value | humanizeDuration }}, at least on one machine"
+          description: "Then all connections fail. Run mcomp cert renew, copy the certificates to all machines, and reload the servers."
       - alert: McompCertificateEnds
-        expr: min by (grid) (mcomp_certificate_remaining_seconds * on (instance) group_left (grid) mcomp_info) < 30 * 86400
+        expr: |
+          min by (grid) (mcomp_certificate_remaining_seconds * on (instance) group_left (grid) max by (instance, grid) (mcomp_info or mcomp_process_info))
+            < 30 * 86400 unless on (grid) ALERTS{alertname="McompCAExpires"}
         labels: { severity: warning }
         annotations:
           summary: "The first certificate of {{ $labels.grid }} expires in {{ $value | humanizeDuration }}"
@@ -152,7 +186,8 @@ groups:
           summary: "{{ $value }} regions of {{ $labels.grid }} are suspect since a recovery, and their users cannot access them"
           description: "mcomp doctor names them. Inspect each, and run mcomp region trust or mcomp region drop."
       - alert: McompNodeNotJoined
-        expr: max by (grid) ((mcomp_join_blocked > 0 unless on (job) ALERTS{alertname="McompNodeDown"}) * on (instance) group_left (grid) mcomp_info)
+        expr: |
+          max by (grid) ((mcomp_join_blocked > 0 unless on (job) ALERTS{alertname=~"McompNode(Down|NotServed)"}) * on (instance) group_left (grid) mcomp_info)
         for: 15m
         labels: { severity: warning }
         annotations:
@@ -161,7 +196,7 @@ groups:
       - alert: McompMigrationsFail
         expr: |
           sum by (grid) ((increase(mcomp_migration_failures_total[30m]) > 5 unless increase(mcomp_migrations_total[30m]) > 0
-            unless on (job) ALERTS{alertname="McompNodeDown"}) * on (instance) group_left (grid) mcomp_info)
+            unless on (job) ALERTS{alertname=~"McompNode(Down|NotServed)"}) * on (instance) group_left (grid) mcomp_info)
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -173,7 +208,7 @@ groups:
         expr: |
           (time() - max by (grid) (mcomp_snapshot_last_timestamp_seconds * on (instance) group_left (grid) mcomp_info)
             > 3 * max by (grid) ((mcomp_snapshot_interval_seconds > 0) * on (instance) group_left (grid) mcomp_info) + 60)
-            unless on (grid) (mcomp_info and on (job) ALERTS{alertname="McompNodeDown"})
+            unless on (grid) (mcomp_info and on (job) ALERTS{alertname=~"McompNode(Down|NotServed)"})
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -183,7 +218,7 @@ groups:
         expr: |
           max by (grid) ((mcomp_snapshot_interval_seconds > 0) * on (instance) group_left (grid) mcomp_info)
             unless max by (grid) (mcomp_snapshot_last_timestamp_seconds * on (instance) group_left (grid) mcomp_info)
-            unless on (grid) (mcomp_info and on (job) ALERTS{alertname="McompNodeDown"})
+            unless on (grid) (mcomp_info and on (job) ALERTS{alertname=~"McompNode(Down|NotServed)"})
         for: 15m
         labels: { severity: critical }
         annotations:
@@ -199,7 +234,8 @@ groups:
           description: "mcomp jobs list shows them, and mcomp jobs retry queues them again."
       - alert: McompDictionaryFull
         expr: |
-          (rate(mcomp_structure_refused_total[5m]) > 0) * on (job, address) group_left (name) max by (job, address, name) (mcomp_region_info)
+          sum by (job, name) ((rate(mcomp_structure_refused_total[5m]) > 0) * on (job, address) group_left (name)
+            max by (job, address, name) (label_replace(mcomp_region_info, "name", "dict/$1", "name", "dict-[0-9]+/(.*)")))
         for: 10m # one that can grow does so at the first refusal
         labels: { severity: critical }
         annotations:
@@ -207,7 +243,8 @@ groups:
           description: "The grid has no space for it to grow, or its user's quota is used up. Add a node, or drop regions; mcomp doctor has the details."
       - alert: McompDictionaryDamaged
         expr: |
-          (mcomp_structure_damaged > 0) * on (job, address) group_left (name) max by (job, address, name) (mcomp_region_info)
+          sum by (job, name) ((mcomp_structure_damaged > 0) * on (job, address) group_left (name)
+            max by (job, address, name) (label_replace(mcomp_region_info, "name", "dict/$1", "name", "dict-[0-9]+/(.*)")))
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -225,7 +262,7 @@ groups:
       - alert: McompSnapshotsFail
         expr: |
           sum by (grid) (increase(mcomp_snapshot_failures_total[1h]) * on (instance) group_left (grid) mcomp_info
-            unless on (job) ALERTS{alertname=~"McompNodeDown|McompSnapshotProcessDown"}) > 3
+            unless on (job) ALERTS{alertname=~"McompNodeDown|McompNodeNotServed|McompSnapshotProcessDown"}) > 3
             unless on (grid) ALERTS{alertname=~"McompSnapshotOld|McompSnapshotMissing"}
         labels: { severity: warning }
         annotations:

@@ -10,6 +10,7 @@
 
 #include "base/file_permissions.h"
 #include "config/file_status.h"
+#include "config/first_nodes.h"
 #include "config/internal.h"
 
 #define DEFAULT_PATH "mcomp.cfg"
@@ -64,6 +65,7 @@ struct purpose {
     FILE *problems; /* may be NULL */
     FILE *export;   /* not NULL: write the file there for version 0.minor */
     uint32_t minor;
+    uint32_t nodes; /* if not 0, added nodes from this number on are ignored */
 };
 
 /** The three steps of internal.h. */
@@ -76,6 +78,8 @@ static enum mcomp_status parse(struct config *config, const char *text, size_t b
         return status;
     status = check_settings(config, &reading, purpose->reader, problems, err);
     bool sound = status == MCOMP_OK && problems->count == 0;
+    if (sound && purpose->nodes >= config->nodes && purpose->nodes < config_listed_nodes(config))
+        atomic_store(&config->growth->listed, purpose->nodes);
     if (sound && purpose->reader != CHECK_FOR_CLIENT)
         print_hashes(config, &reading);
     if (sound && purpose->export)
@@ -269,6 +273,11 @@ static enum mcomp_status load(struct config *config, const char *path, const str
 enum mcomp_status config_load(struct config *config, const char *path, FILE *problems, struct err *err)
 {
     return load(config, path, &(struct purpose){.problems = problems}, err);
+}
+
+enum mcomp_status config_load_first_nodes(struct config *config, const char *path, uint32_t nodes, struct err *err)
+{
+    return load(config, path, &(struct purpose){.nodes = nodes}, err);
 }
 
 enum mcomp_status config_load_strictly(struct config *config, const char *path, FILE *problems, struct err *err)

@@ -9,12 +9,13 @@ import resource
 import signal
 import subprocess
 import unittest
+import urllib.request
 
 from cli import run
 from lib import case
-from lib.grid import Grid
+from lib.grid import Grid, Port
 from lib.pairs import Pairs
-from lib.replicated import ReplicatedGrid
+from lib.replicated import HOME, SECOND, ReplicatedGrid
 from lib.stalls import Late, assert_answered, timing, with_timeout_option
 from lib.waiting import PATIENCE, idle, wait_until
 
@@ -36,8 +37,8 @@ class Doctor(unittest.TestCase):
         assert_answered("\n".join(text for findings in found.values() for _, text in findings))
         with timing():  # the live nodes probe each other within the same timeout
             self.assertEqual([text for state, text in found.get("network", ()) if state == "bad" and "refused" not in text], [])
-        if "memory" not in found or "clocks" not in found:  # doctor omits a check whose request timed out
-            raise Late(f"only these checks were made: {list(found)}")
+        if "clocks" not in found or any("not checked" in text for _, text in found["memory"]):
+            raise Late(f"a request timed out: {found}")
         for _, text in found["servers"]:
             if set(re.findall(r"[\d-]+", text.partition("likewise for")[2])) - set(map(str, dead)):
                 raise Late(text)
@@ -56,6 +57,57 @@ class Doctor(unittest.TestCase):
     def test_two_copies_on_one_machine_are_not_called_safe(self):
         with ReplicatedGrid(segment_size=1 << 20) as grid:
             self.assertEqual([(state, "node 0 has both on one machine" in text) for state, text in self.findings(grid)[1]["copies"]], [("hint", True)])
+            grid.list_node()
+            done = run("copies", "--wait", "1ms", "--timeout", "1s", config=grid.config)
+            self.assertEqual((done.returncode, "node 3, home process" in done.stderr), (1, True), "a node that has yet to join has no copies")
+
+    def wait_for_finding(self, grid: Grid, check: str, pattern: str, time_out: str = PATIENCE) -> None:
+        wait_until(lambda: any(re.search(pattern, f"{state} {text}") for state, text in self.findings(grid, time_out=time_out)[1].get(check, ())), what=pattern)
+
+    def test_a_second_process_gets_the_same_checks(self) -> None:
+        with ReplicatedGrid(segment_size=1 << 20, tls=True, snapd=True) as grid:
+            self.wait_for_finding(grid, "council", "^ok .* 3 of 3 members")
+            for name in ("node-1", "ca"):
+                grid.mcomp("cert", "renew", name, "--days", 2)
+            with open(grid.config, "a", encoding="utf-8") as file:
+                file.write('user "new" { monitor = true }\n')
+            grid.processes[1, SECOND].kill(signal.SIGHUP)
+            resource.prlimit(grid.processes[1, SECOND].pid, resource.RLIMIT_NOFILE, (500, 500))
+            self.wait_for_finding(grid, "security", "^hint the certificate of node 1's second process expires")
+            self.wait_for_finding(grid, "open files", "node 1's second process: the limit of 500")
+            self.wait_for_finding(grid, "configuration", "^bad node 0's second process runs with a different")
+            wait_until(lambda: b"the CA, as node 1's second process has it, expires" in grid.mcomp("status").stderr, what="a warning of status")
+            grid.kill_snapshot_process(2, SECOND)
+            self.wait_for_finding(grid, "snapshots", "^bad .*start 'mcomp-snapd --node 2 --second'", "5s")
+
+    @case.only_in_full_runs
+    def test_a_council_loses_its_members(self) -> None:
+        with ReplicatedGrid(segment_size=1 << 20, snapd=True) as grid:
+            port = Port()
+            self.addCleanup(port.close)
+            with open(grid.config, "a", encoding="utf-8") as file:
+                file.write(f"server {{ second_metrics_port = {port.number} }}\n")
+            grid.kill_process(0, SECOND)
+            grid.start_processes((0, SECOND))
+            grid.processes[0, SECOND].wait_notice("READY=1")
+
+            def has_metrics(*lines: str) -> bool:
+                with urllib.request.urlopen(f"http://127.0.0.1:{port.number}/metrics") as response:
+                    return set(lines) <= set(response.read().decode().splitlines())
+            wait_until(lambda: has_metrics("mcomp_serves 0", "mcomp_council_has_leader 1", "mcomp_snapshot_process_up 1"), what="a healthy standby")
+            grid.kill_process(2, HOME)
+            self.wait_for_finding(grid, "council", "^bad 2 of 3 .* home process of node 2", "5s")
+            grid.kill_process(1, HOME)
+            grid.kill_snapshot_process(0, SECOND)
+            self.wait_for_finding(grid, "council", "^bad no process can take over .*'mcomp recover'", "3s")
+            wait_until(lambda: has_metrics("mcomp_council_has_leader 0", "mcomp_snapshot_process_up 0"), what="both failures")
+
+    def test_a_pending_node_is_no_other_configuration(self) -> None:
+        with Grid(nodes=2) as grid:
+            grid.list_node()
+            grid.kill(0)
+            grid.restart(0)
+            self.assertEqual([state for state, _ in self.findings(grid)[1]["configuration"]], ["ok"])
 
     def test_another_configuration_and_a_dead_node(self):
         with Grid(nodes=2) as grid:

@@ -360,6 +360,8 @@ class OnAGrid(unittest.TestCase):
                 done = run(*grid_at, "snapshot", *command)
                 self.assertEqual(done.returncode, 0, done)
             self.assertRegex(run(*grid_at, "doctor").stdout, r"ok +snapshots +the last one is")
+            self.assertNotIn("no snapshot", run(*grid_at, "top", "--plain", "-n", 1).stdout)
+            self.assertEqual(json.loads(run(*grid_at, "--json", "status").stdout)[0]["snapshot"]["state"], "up")
 
 
 class NoSnapshotProcess(unittest.TestCase):

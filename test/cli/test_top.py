@@ -22,7 +22,7 @@ class Top(unittest.TestCase):
             screen.wait_for(r"^mcomp top  grid \S+  2 of 2 nodes up  every 200 ms$")
             screen.wait_for(r"^ all  up ")
             self.assertIn("OPS/S", screen.wait_for(r"^NODE "))
-            screen.wait_for(r"no snapshot process answers")
+            screen.wait_for(r"no snapshot_address is known")
             screen.press("p")
             screen.wait_for("PAUSED")
             screen.press("p", "+")

@@ -49,7 +49,9 @@ class Server:
         self.instance = f"{machine}:{port}"
         serves = port == 9710
         self.series = {"up": 1}
+        self.series[f'mcomp_process_info|grid="g",node="{node}"'] = 1
         if two:
+            self.series |= {"mcomp_council_members": 3, "mcomp_council_has_leader": 1}
             self.series["mcomp_serves"] = int(serves)
         if serves:
             self.series |= {f'mcomp_info|grid="g",node="{node}",version="0.2.0"': 1, f'mcomp_segment_id|id="{node}"': 1}
@@ -164,6 +166,28 @@ class Alerts(unittest.TestCase):
         servers = grid_of_two()
         servers[2].set(copies=then(2, 1, 80))
         self.check(servers, {25: (), 40: ("McompOneCopy",), 70: ("McompOneCopy",), 85: ()})
+
+    def test_the_council_fails(self) -> None:
+        servers = grid_of_two()
+        servers[1].set(council_has_leader=then(1, 0))
+        self.check(servers, {30: ("McompCouncilContactLost",)})
+        for server in servers:
+            server.set(council_has_leader=then(1, 0))
+        (info,) = (name for name in servers[1].series if name.startswith("mcomp_info"))
+        servers[1].series |= {info: then(1, 1, 40, "_"), "mcomp_serves": then(1, 1, 40, 0)}
+        self.check(servers, {22: ("McompCouncilNoMajority",), 50: ("McompNodeNotServed",)})
+
+    def test_certificates_of_a_second_process_expire(self) -> None:
+        servers = grid_of_two()
+        servers[4].set(certificate_remaining_seconds=86400, ca_remaining_seconds=then(10**8, 86400))
+        self.check(servers, {10: ("McompCertificateEnds",), 30: ("McompCAExpires",)})
+
+    def test_parts_of_a_dictionary_raise_one_alert(self) -> None:
+        servers = grid()
+        for i, name in enumerate(("dict/pages", "dict-1/pages", "dict-12/pages")):
+            servers[i].series[f'mcomp_structure_damaged|address="{i}",kind="dictionary"'] = 1
+            servers[2].series[f'mcomp_region_info|address="{i}",name="{name}"'] = 1
+        self.check(servers, {10: ("McompDictionaryDamaged",)})
 
     def test_a_backup_has_no_journal(self):
         servers = grid_of_two()

@@ -10,13 +10,16 @@
 #include "base/clock.h"
 #include "base/parallel.h"
 #include "base/units.h"
+#include "cli/admin/processes.h"
 #include "cli/commands.h"
 #include "cli/inspect/copies.h"
 #include "cli/inspect/journal_state.h"
 #include "cli/output/output.h"
+#include "client/handle.h"
 #include "mcomp_look.h"
 
 #define END_TIMEOUT_MS 30000u
+#define REFRESH_TIMEOUT_MS 3000u /* Limit for finding added nodes, which fails if no process serves. */
 #define STEP_TIMEOUT_MS 2000u
 #define STEP_PAUSE_MS 100
 #define WAIT_REASON_BYTES 256u
@@ -261,15 +264,22 @@ static enum cli_exit show_unreplicated(const struct cli *cli)
     return CLI_DONE;
 }
 
-/** Returns the number of nodes, including added ones, that both handles know. Processes that do not respond are
- *  reported later. */
-static uint32_t count_nodes(const struct cli *cli, struct mcomp *const grid[2])
+/** Gives both handles the added nodes, and returns the node count. Nodes that have yet to join count too if
+ *  `includes_pending` is set. Processes that do not respond are reported later. */
+static uint32_t count_nodes(const struct cli *cli, struct mcomp *const grid[2], bool includes_pending)
 {
-    struct mcomp_error ignored;
-    for (int second = 0; second < 2; second++)
-        (void)!mcomp_refresh_nodes(grid[second], cli_timeout_ms(cli), &ignored);
-    return mcomp_total_nodes(grid[0]) < mcomp_total_nodes(grid[1]) ? mcomp_total_nodes(grid[0])
-                                                                   : mcomp_total_nodes(grid[1]);
+    struct mcomp *serving = NULL;
+    if (cli_open(cli, 1, &serving) == MCOMP_OK &&
+        mcomp_refresh_nodes(serving,
+                            cli_timeout_ms(cli) < REFRESH_TIMEOUT_MS ? cli_timeout_ms(cli) : REFRESH_TIMEOUT_MS,
+                            NULL) == MCOMP_OK) {
+        processes_add_nodes(grid[0], &serving->config);
+        processes_add_nodes(grid[1], &serving->config);
+    } else {
+        includes_pending = true; /* it is unknown which nodes have joined */
+    }
+    mcomp_close(serving);
+    return includes_pending ? config_listed_nodes(&grid[0]->config) : mcomp_total_nodes(grid[0]);
 }
 
 static enum cli_exit show_copies(const struct cli *cli, uint64_t wait_ns)
@@ -287,7 +297,7 @@ static enum cli_exit show_copies(const struct cli *cli, uint64_t wait_ns)
         if (status != MCOMP_OK)
             code = cli_fail(cli, &error, false);
     }
-    uint32_t count = code == CLI_DONE ? 2 * count_nodes(cli, grid) : 0;
+    uint32_t count = code == CLI_DONE ? 2 * count_nodes(cli, grid, wait_ns > 0) : 0;
     struct process_report *processes = calloc(count + 1, sizeof *processes);
     if (!processes)
         code = cli_quit(cli, CLI_FAILED, "out of memory");

@@ -2,64 +2,30 @@
 #include "cli/admin/disks_check.h"
 
 #include <inttypes.h>
-#include <stdarg.h>
-#include <stdio.h>
 
 #include "cli/inspect/journal_state.h"
 
 #define SLOW_SHARE 100u  /* doctor reports a disk if more than one sync in this many is slow */
 #define USUAL_RESYNCS 3u /* resyncs per hour that are normal */
 
-static void PRINTF_LIKE(5, 6)
-    add(struct findings *findings, uint32_t node, enum grade grade, const char *check, const char *format, ...)
-{
-    char text[2 * ERR_TEXT_BYTES];
-    va_list args;
-    va_start(args, format);
-    vsnprintf(text, sizeof text, format, args);
-    va_end(args);
-    findings_add(findings, node, grade, check, text);
-}
-
 void disks_check_journal(struct findings *findings, uint32_t node, const char *process,
                          const struct mcomp_journal *journal, const char *warning)
 {
     const struct config *config = findings->config;
     if (warning[0])
-        add(findings, node, GRADE_HINT, "journal", "node %" PRIu32 "%s: %s", node, process, warning);
+        findings_addf(findings, node, GRADE_HINT, "journal", "node %" PRIu32 "%s: %s", node, process, warning);
     /* our configuration may lack the mode */
     bool clients_wait = config->journal.mode == CONFIG_JOURNAL_ALWAYS || config->copies > 1;
     if (clients_wait && journal->slow_syncs * SLOW_SHARE > journal->syncs)
-        add(findings, node, GRADE_HINT, "journal",
-            "node %" PRIu32 "%s: %" PRIu64 " of %" PRIu64 " syncs took longer than 0.1 s, and clients waited: set "
-            "journal_directory to a faster disk, or one with less other work%s",
-            node, process, journal->slow_syncs, journal->syncs,
-            config->copies > 1 ? ". If the state directory is on that disk, failovers are slow too" : "");
+        findings_addf(findings, node, GRADE_HINT, "journal",
+                      "node %" PRIu32 "%s: %" PRIu64 " of %" PRIu64
+                      " syncs took longer than 0.1 s, and clients waited: set "
+                      "journal_directory to a faster disk, or one with less other work%s",
+                      node, process, journal->slow_syncs, journal->syncs,
+                      config->copies > 1 ? ". If the state directory is on that disk, failovers are slow too" : "");
 }
 
-/** Checks the journals of the backups among the second processes if `second` is set, or else among the home
- *  processes. */
-static void check_backups(struct findings *findings, const struct cli *cli, const struct disks_report *nodes,
-                          uint32_t count, bool second)
-{
-    struct mcomp *grid;
-    struct mcomp_error ignored;
-    if (mcomp_open_processes(&grid, cli->config_path, second, NULL, &ignored) != MCOMP_OK)
-        return;
-    if (count > mcomp_total_nodes(grid))
-        (void)!mcomp_refresh_nodes(grid, cli_timeout_ms(cli), &ignored);
-    for (uint32_t i = 0; i < count; i++) {
-        struct mcomp_journal journal;
-        char warning[256];
-        if (nodes[i].copy.copies == 2 && (nodes[i].copy.second != 0) != second &&
-            mcomp_node_journal(grid, i, &journal, cli_timeout_ms(cli), &ignored) == MCOMP_OK &&
-            mcomp_node_journal_warning(grid, i, warning, cli_timeout_ms(cli), &ignored) == MCOMP_OK)
-            disks_check_journal(findings, i, second ? ", second process" : ", home process", &journal, warning);
-    }
-    mcomp_close(grid);
-}
-
-void disks_check(struct findings *findings, const struct cli *cli, const struct disks_report *nodes, uint32_t count)
+void disks_check(struct findings *findings, const struct disks_report *nodes, uint32_t count)
 {
     bool has_journal = findings->config->journal.mode != CONFIG_JOURNAL_OFF;
     uint32_t safe = 0;
@@ -71,23 +37,22 @@ void disks_check(struct findings *findings, const struct cli *cli, const struct 
         const struct mcomp_disks *disks = &nodes[i].disks;
         safe += disks->count == 2;
         if (nodes[i].copy.copies > 0 && !journal_state_has_disks(disks))
-            add(findings, i, GRADE_BAD, "disks",
-                "node %" PRIu32 " has its data on no disk: the process that serves it has no journal. Set journal = "
-                "\"always\" on its machine, and restart it",
-                i);
+            findings_addf(findings, i, GRADE_BAD, "disks",
+                          "node %" PRIu32
+                          " has its data on no disk: the process that serves it has no journal. Set journal = "
+                          "\"always\" on its machine, and restart it",
+                          i);
         else if (nodes[i].copy.copies == 2 && disks->count < 2)
-            add(findings, i, GRADE_BAD, "disks", "node %" PRIu32 " has its data on %s: %s", i,
-                disks->count ? "one disk only" : "no disk", disks->text);
+            findings_addf(findings, i, GRADE_BAD, "disks", "node %" PRIu32 " has its data on %s: %s", i,
+                          disks->count ? "one disk only" : "no disk", disks->text);
         if (disks->recent_resyncs > USUAL_RESYNCS)
-            add(findings, i, GRADE_HINT, "disks",
-                "node %" PRIu32 " has started %" PRIu32
-                " resyncs in the last hour, and had one disk meanwhile: check the "
-                "disk and the network of its other process",
-                i, disks->recent_resyncs);
+            findings_addf(findings, i, GRADE_HINT, "disks",
+                          "node %" PRIu32 " has started %" PRIu32
+                          " resyncs in the last hour, and had one disk meanwhile: check the "
+                          "disk and the network of its other process",
+                          i, disks->recent_resyncs);
     }
-    check_backups(findings, cli, nodes, count, false);
-    check_backups(findings, cli, nodes, count, true);
     if (safe == count)
-        add(findings, MCOMP_NO_NODE, GRADE_OK, "disks",
-            "%" PRIu32 " of %" PRIu32 " nodes have all their data on two disks", safe, count);
+        findings_addf(findings, MCOMP_NO_NODE, GRADE_OK, "disks",
+                      "%" PRIu32 " of %" PRIu32 " nodes have all their data on two disks", safe, count);
 }

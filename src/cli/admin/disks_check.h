@@ -12,9 +12,9 @@ struct disks_report {
     struct mcomp_disks disks;
 };
 
-/** Reports whether each node has its data on two disks, and problems with the disks of backups, which it queries. Does
+/** Reports whether each node has its data on two disks. Does
  *  nothing unless the grid has two copies and a journal. Nodes with only one copy are left to the check of copies. */
-void disks_check(struct findings *findings, const struct cli *cli, const struct disks_report *nodes, uint32_t count);
+void disks_check(struct findings *findings, const struct disks_report *nodes, uint32_t count);
 
 /** Reports slow syncs and a risky file system. `process` is the text that follows the node's number, and may be
  *  empty. */

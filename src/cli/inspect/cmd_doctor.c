@@ -8,10 +8,12 @@
 #include <sys/stat.h>
 
 #include "base/clock.h"
+#include "base/parallel.h"
 #include "base/units.h"
 #include "cli/admin/cert_files.h"
 #include "cli/admin/disks_check.h"
 #include "cli/admin/names_check.h"
+#include "cli/admin/processes.h"
 #include "cli/commands.h"
 #include "cli/grid_nodes.h"
 #include "cli/inspect/findings.h"
@@ -20,6 +22,7 @@
 #include "cli/structures/structure_check.h"
 #include "client/admin/quotas.h"
 #include "client/conn/discover_snapd.h"
+#include "config/first_nodes.h"
 #include "config/patterns.h"
 #include "mcomp_look.h"
 #include "mcomp_recover.h"
@@ -31,7 +34,6 @@
 #define HUGE_FROM_BYTES (UINT64_C(1) << 30) /* segments from here on gain by huge pages */
 #define NS_OF_S 1000000000u
 #define RETURNED_NS (UINT64_C(86400) * NS_OF_S) /* so long, it is told that a node came back without its last writes */
-#define WARN_S (30u * 86400u)             /* before a certificate ends */
 #define OTHER_FILES 64u                   /* that a server needs besides connections */
 #define RELOAD_TEXT "send the servers SIGHUP if only users have changed, or else restart them"
 
@@ -40,21 +42,24 @@ struct doctor {
     const struct config *config;
     struct mcomp *grid;
     struct findings findings;
-    struct patient *patients;       /* owned; GRID_NODES_MAX elements */
+    struct patient *patients;       /* owned; one for each node, followed by one for each standby that responds */
+    struct process_survey survey;
     struct node_growth *growth;     /* owned; GRID_NODES_MAX elements */
     struct disks_report *disks;     /* owned; one for each node */
     struct mcomp_error snapd_error; /* set if the nodes were asked for their snapshot processes, and did not report them */
 };
 
-/** One node, and the thread that asks it. */
+/** One node or standby process, and the thread that asks it. */
 struct patient {
     const struct doctor *doctor;
     uint32_t node;
+    char name[PROCESS_NAME_BYTES];
     enum mcomp_status status;
     struct mcomp_error error;
     struct mcomp_diagnosis diagnosis;
     bool has_recovery;              /* servers of the first release do not tell */
     struct mcomp_recovery recovery;
+    struct mcomp_error recovery_error; /* set unless has_recovery */
     struct mcomp_security security;
     struct mcomp_copy_state copy;   /* zero: one copy is all that the node is to have, or it has not told */
     struct mcomp_journal journal;   /* zero: it has none, or has not told */
@@ -107,16 +112,33 @@ static bool is_denied(const struct patient *patient)
     return patient->status == MCOMP_PERMISSION_DENIED;
 }
 
+static void ask_diagnosis(struct patient *patient, struct mcomp *grid, uint32_t timeout_ms)
+{
+    patient->asked_ns = clock_utc_ns();
+    patient->status = mcomp_node_diagnose(grid, patient->node, &patient->diagnosis, timeout_ms, &patient->error);
+    patient->answered_ns = clock_utc_ns();
+}
+
+static void ask_delay_and_journal(struct patient *patient, struct mcomp *grid, uint32_t timeout_ms)
+{
+    struct mcomp_error ignored;
+    if (mcomp_node_delay(grid, patient->node, &patient->delay_ns, timeout_ms, &ignored) != MCOMP_OK)
+        patient->delay_ns = 0;
+    if (mcomp_node_journal(grid, patient->node, &patient->journal, timeout_ms, &ignored) != MCOMP_OK)
+        patient->journal = (struct mcomp_journal){0};
+    if (patient->journal.state == MCOMP_JOURNAL_STATE_NONE ||
+        mcomp_node_journal_warning(grid, patient->node, patient->journal_warning, timeout_ms, &ignored) != MCOMP_OK)
+        patient->journal_warning[0] = 0;
+}
+
 static void ask_server(struct patient *patient, uint32_t timeout_ms)
 {
     const struct doctor *doctor = patient->doctor;
-    patient->asked_ns = clock_utc_ns();
-    patient->status = mcomp_node_diagnose(doctor->grid, patient->node, &patient->diagnosis, timeout_ms, &patient->error);
-    patient->answered_ns = clock_utc_ns();
+    ask_diagnosis(patient, doctor->grid, timeout_ms);
     if (is_down(patient))
         return; /* each further question would wait as long */
     struct mcomp_error ignored;
-    patient->has_recovery = mcomp_node_recovery(doctor->grid, patient->node, 0, &patient->recovery, timeout_ms, &ignored) == MCOMP_OK;
+    patient->has_recovery = mcomp_node_recovery(doctor->grid, patient->node, 0, &patient->recovery, timeout_ms, &patient->recovery_error) == MCOMP_OK;
     if (mcomp_node_security(doctor->grid, patient->node, &patient->security, timeout_ms, &ignored) != MCOMP_OK)
         patient->security = (struct mcomp_security){0};
     struct mcomp_node_status status;
@@ -127,15 +149,9 @@ static void ask_server(struct patient *patient, uint32_t timeout_ms)
     }
     patient->lacks_names = patient->security.secure && !is_denied(patient) && quota_is_unimplemented(doctor->grid, patient->node, timeout_ms);
     growth_query(doctor->grid, patient->node, &doctor->growth[patient->node], timeout_ms);
-    if (mcomp_node_delay(doctor->grid, patient->node, &patient->delay_ns, timeout_ms, &ignored) != MCOMP_OK)
-        patient->delay_ns = 0;
+    ask_delay_and_journal(patient, doctor->grid, timeout_ms);
     if (doctor->config->copies < 2 || mcomp_node_copy(doctor->grid, patient->node, &patient->copy, timeout_ms, &ignored) != MCOMP_OK)
         patient->copy = (struct mcomp_copy_state){0};
-    if (mcomp_node_journal(doctor->grid, patient->node, &patient->journal, timeout_ms, &ignored) != MCOMP_OK)
-        patient->journal = (struct mcomp_journal){0};
-    if (patient->journal.state == MCOMP_JOURNAL_STATE_NONE ||
-        mcomp_node_journal_warning(doctor->grid, patient->node, patient->journal_warning, timeout_ms, &ignored) != MCOMP_OK)
-        patient->journal_warning[0] = 0;
     struct disks_report *report = &doctor->disks[patient->node];
     if (patient->copy.role && mcomp_node_disks(doctor->grid, patient->node, &report->disks, timeout_ms, &ignored) == MCOMP_OK)
         report->copy = patient->copy;
@@ -151,6 +167,7 @@ static void ask(void *arg, uint32_t node)
     patient->doctor = doctor;
     patient->node = node;
     ask_server(patient, timeout_ms);
+    process_format_name(node, patient->copy.second, true, patient->name);
     if (!doctor->config->node[patient->node].snapshot_address.host[0])
         return;
     uint64_t deadline_ns = exchange_deadline((uint64_t)timeout_ms * 1000000u);
@@ -160,6 +177,65 @@ static void ask(void *arg, uint32_t node)
         patient->is_snapshot_denied = err.code == MCOMP_PERMISSION_DENIED;
     }
     exchange_close(&exchange);
+}
+
+/** Checks that the snapshot process next to a standby responds. It refuses the request, since it does not act for the node. */
+static void ask_standby_snapd(struct patient *patient, uint32_t timeout_ms)
+{
+    const struct config *config = patient->doctor->config;
+    Mcomp__Snapshot__V1__RoundQuery query = MCOMP__SNAPSHOT__V1__ROUND_QUERY__INIT;
+    exchange_request request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_ROUND_QUERY, &query);
+    exchange_response *response = NULL;
+    struct exchange exchange = {0};
+    struct err err;
+    uint64_t deadline_ns = exchange_deadline((uint64_t)timeout_ms * 1000000u);
+    if (exchange_open_process(&exchange, config, NULL, patient->node, patient->copy.second, deadline_ns, &err) != MCOMP_OK ||
+        exchange_send(&exchange, &request, deadline_ns, &err) != MCOMP_OK || exchange_receive(&exchange, deadline_ns, &response, &err) != MCOMP_OK)
+        snprintf(patient->snapshot_problem, sizeof patient->snapshot_problem, "%s", err.text);
+    mcomp__snapshot__v1__response__free_unpacked(response, NULL);
+    exchange_close(&exchange);
+}
+
+static void *ask_standby(void *arg)
+{
+    struct patient *patient = arg;
+    const struct doctor *doctor = patient->doctor;
+    const struct process_state *state = &doctor->survey.state[patient->node][patient->copy.second];
+    struct mcomp *grid = doctor->survey.handle[patient->copy.second];
+    uint32_t timeout_ms = cli_timeout_ms(doctor->cli);
+    struct mcomp_node_status status;
+    process_format_name(patient->node, patient->copy.second, false, patient->name);
+    patient->security.secure = state->certificate_end_s != 0;
+    patient->status = mcomp_node_status(grid, patient->node, &status, timeout_ms, &patient->error);
+    if (patient->status != MCOMP_OK)
+        return NULL;
+    snprintf(patient->server, sizeof patient->server, "%s", status.server);
+    ask_delay_and_journal(patient, grid, timeout_ms);
+    if (state->council_members && state->role != MCOMP_COPY_ROLE_PRIMARY)
+        ask_diagnosis(patient, grid, timeout_ms);
+    else
+        patient->status = MCOMP_UNIMPLEMENTED;
+    if (doctor->config->node[patient->node].second_snapshot_address.host[0])
+        ask_standby_snapd(patient, timeout_ms);
+    return NULL;
+}
+
+/** Appends the processes that respond but do not serve to the `count` patients. Returns the new total. */
+static uint32_t ask_standbys(struct doctor *doctor, uint32_t count)
+{
+    struct node_set served = {0};
+    uint32_t total = count;
+    for (uint32_t i = 0; i < count; i++)
+        served.has[i] = !is_down(&doctor->patients[i]);
+    doctor->findings.out_of_memory |= !process_survey_run(&doctor->survey, doctor->cli, doctor->grid, doctor->config, count, &served);
+    for (uint32_t i = 0; i < 2 * doctor->survey.nodes; i++) {
+        const struct process_state *state = &doctor->survey.state[i / 2][i % 2];
+        if (state->has_responded && !state->is_serving)
+            doctor->patients[total++] = (struct patient){.doctor = doctor, .node = i / 2, .copy.second = i % 2 != 0};
+    }
+    if (total > count)
+        run_parallel(ask_standby, doctor->patients + count, sizeof *doctor->patients, total - count);
+    return total;
 }
 
 /* ---- checks; each has one finding if all is well ---- */
@@ -197,18 +273,36 @@ static bool has_file(const struct patient *patient, const struct config *file)
 static void check_same_rights(struct doctor *doctor, const struct patient *patients, uint32_t count)
 {
     const struct patient *first = NULL;
+    bool is_joining = false;
+    for (uint32_t i = 0; i < config_node_count(doctor->config); i++)
+        is_joining |= doctor->growth[i].join_text[0] != 0;
     for (const struct patient *patient = patients; patient < patients + count; patient++) {
         if (patient->status != MCOMP_OK || !patient->security.secure)
             continue;
         first = first ? first : patient;
         if (strcmp(patient->server, first->server) == 0 && patient->diagnosis.config_hash != first->diagnosis.config_hash)
-            find_at(doctor, patient->node, GRADE_BAD, "configuration", "node %" PRIu32 " runs with a different mcomp.cfg than node %" PRIu32 ", so users may "
-                    "have different rights there: copy one file to all machines, and " RELOAD_TEXT, patient->node, first->node);
+            find_at(doctor, patient->node, is_joining ? GRADE_HINT : GRADE_BAD, "configuration", "%s runs with a different mcomp.cfg than %s, %s",
+                    patient->name, first->name, is_joining ? "which is normal while a node is being added: check again when it has joined"
+                               : "so users may have different rights there: copy one file to all machines, and " RELOAD_TEXT);
+    }
+}
+
+/** A server reads an added_node section when that node joins. Until then, it counts as having `file` even without the section. */
+static void ignore_pending_nodes(const struct doctor *doctor, const struct config *file, struct patient *patients, uint32_t count)
+{
+    for (uint32_t nodes = config_node_count(doctor->config); nodes < config_listed_nodes(file); nodes++) {
+        struct config earlier;
+        if (config_load_first_nodes(&earlier, doctor->cli->config_path, nodes, NULL) != MCOMP_OK)
+            return;
+        for (uint32_t i = 0; i < count; i++)
+            if (has_file(&patients[i], &earlier))
+                patients[i].diagnosis.config_hash = file->hash;
+        config_free(&earlier);
     }
 }
 
 /** A client's file may be another one than the nodes', with the addresses that the client sees: outside of containers, or behind port forwarding. */
-static void check_configuration(struct doctor *doctor, const struct patient *patients, uint32_t count)
+static void check_configuration(struct doctor *doctor, struct patient *patients, uint32_t count)
 {
     struct config ours;
     struct err err;
@@ -223,6 +317,7 @@ static void check_configuration(struct doctor *doctor, const struct patient *pat
         find(doctor, GRADE_BAD, "configuration", "no server would start with this: %s", err.text);
         return;
     }
+    ignore_pending_nodes(doctor, &ours, patients, count);
     for (uint32_t i = 0; i < count; i++) {
         if (patients[i].status != MCOMP_OK)
             continue;
@@ -239,9 +334,9 @@ static void check_configuration(struct doctor *doctor, const struct patient *pat
              ours.path, ours.security.on ? RELOAD_TEXT : "restart them");
     for (uint32_t i = 0; i < count && !alike; i++)
         if (patients[i].status == MCOMP_OK && !has_file(&patients[i], &ours))
-            find_at(doctor, i, GRADE_BAD, "configuration",
-                 "node %" PRIu32 " runs with a different mcomp.cfg, or with an older version of it, than %s is now: copy the file there and %s",
-                 i, ours.path, ours.security.on ? RELOAD_TEXT : "restart the server");
+            find_at(doctor, patients[i].node, GRADE_BAD, "configuration",
+                 "%s runs with a different mcomp.cfg, or with an older version of it, than %s is now: copy the file there and %s",
+                 patients[i].name, ours.path, ours.security.on ? RELOAD_TEXT : "restart the server");
     config_free(&ours);
 }
 
@@ -253,8 +348,8 @@ static void check_versions(struct doctor *doctor, const struct patient *patients
             continue;
         first = first ? first : &patients[i];
         if (strcmp(first->server, patients[i].server) != 0) {
-            find(doctor, GRADE_HINT, "versions", "node %" PRIu32 " runs %s, but node %" PRIu32 " runs %s: upgrade all servers before you use new features, "
-                 "such as gRPC", first->node, first->server, i, patients[i].server);
+            find(doctor, GRADE_HINT, "versions", "%s runs %s, but %s runs %s: upgrade all servers before you use new features, "
+                 "such as gRPC", first->name, first->server, patients[i].name, patients[i].server);
             return;
         }
     }
@@ -273,8 +368,8 @@ static void check_clocks(struct doctor *doctor, const struct patient *patients, 
         if (patient->status != MCOMP_OK || difference < CLOCK_NS)
             continue;
         wrong++;
-        find_at(doctor, i, GRADE_HINT, "clocks", "the clock of node %" PRIu32 " is %s %s this machine's: synchronize both with chrony or systemd-timesyncd", i,
-             units_format_duration(difference, by), early ? "behind" : "ahead of");
+        find_at(doctor, patient->node, GRADE_HINT, "clocks", "the clock of %s is %s %s this machine's: synchronize both with chrony or systemd-timesyncd",
+             patient->name, units_format_duration(difference, by), early ? "behind" : "ahead of");
     }
     if (!wrong)
         find(doctor, GRADE_OK, "clocks", "synchronized");
@@ -287,24 +382,24 @@ static void check_machine(struct doctor *doctor, const struct patient *patient)
     char delay[UNITS_TEXT_BYTES];
     if (patient->delay_ns >= DELAY_NS)
         find_at(doctor, patient->node, GRADE_HINT, "processor",
-                "node %" PRIu32 ": the server had to wait up to %s for a processor in the last 10 s, and so did its clients: "
+                "%s: the server had to wait up to %s for a processor in the last 10 s, and so did its clients: "
              "look for other programs on its machine, a limit (CPUQuota=, docker run --cpus=…), or a busy host of the virtual machine",
-             patient->node, units_format_duration(patient->delay_ns, delay));
+             patient->name, units_format_duration(patient->delay_ns, delay));
     char have[UNITS_TEXT_BYTES], want[UNITS_TEXT_BYTES];
     uint64_t preserve = config->snapshot.preserve_limit - config->snapshot.preserve_limit / 8; /* an eighth is there already */
     if (diagnosis->shared_memory_free_bytes < preserve)
         find_at(doctor, patient->node, GRADE_HINT, "shared memory",
-                "node %" PRIu32 ": /dev/shm has %s free; a snapshot under full write load may need %s: enlarge /dev/shm",
-             patient->node, units_format_bytes(diagnosis->shared_memory_free_bytes, have), units_format_bytes(preserve, want));
+                "%s: /dev/shm has %s free; a snapshot under full write load may need %s: enlarge /dev/shm",
+             patient->name, units_format_bytes(diagnosis->shared_memory_free_bytes, have), units_format_bytes(preserve, want));
     bool denied = strcmp(diagnosis->huge_pages, "deny") == 0;
     if (config->segment_size >= HUGE_FROM_BYTES && (denied || strcmp(diagnosis->huge_pages, "never") == 0))
         find_at(doctor, patient->node, GRADE_HINT, "huge pages",
-                "node %" PRIu32 ": a large segment is faster with them, but /dev/shm has none: %s, before the segment is made",
-             patient->node, denied ? "echo never > /sys/kernel/mm/transparent_hugepage/shmem_enabled" : "mount -o remount,huge=advise /dev/shm");
+                "%s: a large segment is faster with them, but /dev/shm has none: %s, before the segment is made",
+             patient->name, denied ? "echo never > /sys/kernel/mm/transparent_hugepage/shmem_enabled" : "mount -o remount,huge=advise /dev/shm");
     if (diagnosis->files_max < config->server.max_connections + OTHER_FILES)
         find_at(doctor, patient->node, GRADE_HINT, "open files",
-             "node %" PRIu32 ": the limit of %" PRIu64 " is too low for max_connections = %" PRIu32 ": raise ulimit -n or LimitNOFILE",
-             patient->node, diagnosis->files_max, config->server.max_connections);
+             "%s: the limit of %" PRIu64 " is too low for max_connections = %" PRIu32 ": raise ulimit -n or LimitNOFILE",
+             patient->name, diagnosis->files_max, config->server.max_connections);
 }
 
 /** Whether the node has had the bytes of a snapshot in place of lost ones for less than a day. */
@@ -321,6 +416,10 @@ static void check_memory(struct doctor *doctor, const struct patient *patients, 
     for (uint32_t i = 0; i < count; i++) {
         const struct mcomp_recovery *recovery = &patients[i].recovery;
         known += patients[i].has_recovery;
+        if (!patients[i].has_recovery && patients[i].status == MCOMP_OK && patients[i].recovery_error.status != MCOMP_UNIMPLEMENTED)
+            find_at(doctor, i, patients[i].restore_state == MCOMP_RESTORE_STATE_LOST ? GRADE_BAD : GRADE_HINT, "memory", "not checked: %s; %s",
+                    patients[i].recovery_error.text, patients[i].restore_state == MCOMP_RESTORE_STATE_LOST ? "the node lost its memory: see 'mcomp recover'"
+                                                                                                           : "check its disk, or use a longer --timeout");
         if (!patients[i].has_recovery)
             continue;
         troubled += recovery->lost_ns || recovery->zeros_ns || recovery->state_problem[0] || has_returned(recovery);
@@ -457,7 +556,7 @@ static void check_journals(struct doctor *doctor, const struct patient *patients
     if (lax)
         check_marks(doctor, patients, count);
     if (doctor->config->copies > 1)
-        disks_check(&doctor->findings, doctor->cli, doctor->disks, count);
+        disks_check(&doctor->findings, doctor->disks, count);
     else if (known && whole == known && !is_mode_known)
         find(doctor, GRADE_OK, "journal", "%" PRIu32 " of %" PRIu32 " nodes have a complete journal, and survive a power cut", whole, count);
     else if (known && whole == known)
@@ -465,17 +564,36 @@ static void check_journals(struct doctor *doctor, const struct patient *patients
              lax ? ", but for the last second" : "");
 }
 
-/** A certificate that ends soon, or has ended. Returns whether it did. */
-static bool check_end(struct doctor *doctor, uint32_t node, const char *whose, uint64_t end_s, const char *remedy)
+/** Reports the standbys that do not respond to this client, unless their primary has reported them as missing. */
+static void check_standby_access(struct doctor *doctor)
 {
-    char when[CLOCK_TEXT_BYTES];
-    uint64_t now_s = clock_utc_ns() / NS_OF_S;
-    if (end_s == 0 || end_s > now_s + WARN_S)
-        return false;
-    clock_format_utc(end_s * NS_OF_S, when);
-    find_at(doctor, node, end_s <= now_s ? GRADE_BAD : GRADE_HINT, "security", "the certificate of %s %s %s: %s", whose,
-         end_s <= now_s ? "expired at" : "expires at", when, remedy);
-    return true;
+    char name[PROCESS_NAME_BYTES];
+    for (uint32_t i = 0; i < 2 * doctor->survey.nodes; i++) {
+        const struct mcomp_error *error = &doctor->survey.state[i / 2][i % 2].error;
+        const struct patient *primary = &doctor->patients[i / 2];
+        bool is_unreachable = error->status == MCOMP_UNAVAILABLE || error->status == MCOMP_DEADLINE_EXCEEDED;
+        if (error->status != MCOMP_OK && primary->status == MCOMP_OK && (!is_unreachable || primary->copy.copies == 2))
+            find_at(doctor, i / 2, GRADE_BAD, "standby", "after a takeover, this client could not use %s: %s; check that process, %s",
+                    process_format_name(i / 2, i % 2, false, name), error->text, is_unreachable ? "and the firewall" : "its certificates and its mcomp.cfg");
+    }
+}
+
+/** Checks what a standby will need at a takeover, besides the checks that it shares with serving processes. */
+static void check_standby(struct doctor *doctor, const struct patient *patient)
+{
+    const uint32_t node = patient->node;
+    if (patient->status != MCOMP_OK && !is_denied(patient))
+        find_at(doctor, node, GRADE_HINT, "standby", "the machine of %s is not checked: %s", patient->name,
+                patient->status == MCOMP_UNIMPLEMENTED ? "it is starting or taking over, or needs an upgrade to version 0.5" : patient->error.text);
+    if (doctor->survey.state[node][patient->copy.second].is_state_unsafe)
+        find_at(doctor, node, GRADE_BAD, "memory", "%s would not notice a loss of its memory after a reboot: make its state directory writable, and "
+                "restart it", patient->name);
+    disks_check_journal(&doctor->findings, node, patient->copy.second ? ", second process" : ", home process", &patient->journal, patient->journal_warning);
+    if (patient->journal.state == MCOMP_JOURNAL_STATE_FAILS)
+        find_at(doctor, node, GRADE_BAD, "standby", "%s cannot write its journal: %s; repair or replace that disk", patient->name, patient->journal.text);
+    if (patient->snapshot_problem[0])
+        find_at(doctor, node, GRADE_BAD, "snapshots", "%s: start 'mcomp-snapd --node %" PRIu32 "%s' there, or every snapshot fails after a takeover",
+                patient->snapshot_problem, node, patient->copy.second ? " --second" : "");
 }
 
 /** Whoever reads a key can pass for its owner. Returns whether everybody can. */
@@ -496,25 +614,22 @@ static bool check_own(struct doctor *doctor)
     const char *cert = getenv("MCOMP_CERT"), *ca = doctor->config->security.ca, *grid = doctor->config->grid;
     bool given = cert && *cert, found = false;
     if (certificate_inspect(ca, ca, grid, &facts, NULL) == MCOMP_OK)
-        found = check_end(doctor, MCOMP_NO_NODE, "the authority", (uint64_t)facts.identity.not_after_s,
-                          "run 'mcomp cert renew ca', and copy ca.crt to all machines");
+        found = certificate_check_expiry(&doctor->findings, MCOMP_NO_NODE, "the authority", (uint64_t)facts.identity.not_after_s,
+                                         "run 'mcomp cert renew ca', and copy ca.crt to all machines");
     if (!given && cert_files_default_paths(grid, &own, NULL) != MCOMP_OK)
         return found;
     if (certificate_inspect(given ? cert : own.cert, ca, grid, &facts, NULL) == MCOMP_OK)
-        found |= check_end(doctor, MCOMP_NO_NODE, "this client", (uint64_t)facts.identity.not_after_s, "let 'mcomp cert renew' make a new one");
+        found |= certificate_check_expiry(&doctor->findings, MCOMP_NO_NODE, "this client", (uint64_t)facts.identity.not_after_s,
+                                          "let 'mcomp cert renew' make a new one");
     return check_key(doctor, given ? getenv("MCOMP_KEY") : own.key) || found;
 }
 
 static void check_security(struct doctor *doctor, const struct patient *patients, uint32_t count)
 {
-    uint32_t secure = 0, found = 0;
+    uint32_t secure = 0, found = process_survey_check_certificates(&doctor->survey, &doctor->findings);
     for (uint32_t i = 0; i < count; i++) {
         const struct mcomp_security *security = &patients[i].security;
-        char whose[32], remedy[128];
-        snprintf(whose, sizeof whose, "node %" PRIu32, i);
-        snprintf(remedy, sizeof remedy, "run 'mcomp cert renew node-%" PRIu32 "', copy the file there, and send its servers SIGHUP", i);
         secure += security->secure != 0;
-        found += check_end(doctor, i, whose, security->certificate_end_s, remedy);
         if (security->exposed)
             find_at(doctor, i, GRADE_HINT, "security", "anyone who can connect to node %" PRIu32 " at %s may read and change everything: add a section "
                  "security to mcomp.cfg "
@@ -588,7 +703,8 @@ static void check_network(struct doctor *doctor, const struct patient *patients,
              units_format_duration(slowest_ns, slowest));
 }
 
-static void check_last_snapshot(struct doctor *doctor, const Mcomp__Snapshot__V1__RoundStatus *status)
+/** `newest` is the snapshot with the highest round on any node, or NULL. */
+static void check_last_snapshot(struct doctor *doctor, const Mcomp__Snapshot__V1__RoundStatus *status, const Mcomp__Snapshot__V1__Header *newest)
 {
     const struct config *config = doctor->config;
     char age[UNITS_TEXT_BYTES];
@@ -599,7 +715,7 @@ static void check_last_snapshot(struct doctor *doctor, const Mcomp__Snapshot__V1
     }
     if (status->damaged_file[0]) /* reported with its node */
         return;
-    const Mcomp__Snapshot__V1__Header *last = status->last ? status->last : status->newest; /* the latter: of before the process started */
+    const Mcomp__Snapshot__V1__Header *last = status->last ? status->last : newest; /* the latter: of before the process started */
     if (!last) {
         find(doctor, GRADE_HINT, "snapshots", "node %" PRIu32 ", the leader, has none: take one with 'mcomp snapshot now'", status->node);
         return;
@@ -620,6 +736,7 @@ static void check_snapshots(struct doctor *doctor, const struct patient *patient
     uint64_t need = config_total_bytes(doctor->config);
     char have[UNITS_TEXT_BYTES], want[UNITS_TEXT_BYTES];
     const Mcomp__Snapshot__V1__RoundStatus *leader = NULL;
+    const Mcomp__Snapshot__V1__Header *newest = NULL;
     const char *denial = NULL;
     if (doctor->snapd_error.status != MCOMP_OK)
         find(doctor, GRADE_HINT, "snapshots", "not checked: %s", doctor->snapd_error.text);
@@ -628,12 +745,15 @@ static void check_snapshots(struct doctor *doctor, const struct patient *patient
             denial = denial ? denial : patients[i].snapshot_problem;
             continue;
         }
-        if (patients[i].snapshot_problem[0])
+        bool has_only_standbys = is_down(&patients[i]) && strstr(patients[i].snapshot_problem, "does not serve node");
+        if (patients[i].snapshot_problem[0] && !has_only_standbys)
             find_at(doctor, i, GRADE_BAD, "snapshots", "%s: start mcomp-snapd there; without it, every snapshot fails", patients[i].snapshot_problem);
         const Mcomp__Snapshot__V1__RoundStatus *status = patients[i].round ? patients[i].round->round_status : NULL;
         if (status && snapshot_is_name(status->damaged_file, doctor->config->grid))
             find_at(doctor, i, GRADE_BAD, "snapshots", "its newest one, %s, is damaged or unreadable: 'mcomp snapshot list' says why; take another with "
                     "'mcomp snapshot now'", status->damaged_file);
+        if (status && status->newest && (!newest || status->newest->round > newest->round))
+            newest = status->newest;
         if (status && status->leader == i)
             leader = status;
     }
@@ -646,7 +766,7 @@ static void check_snapshots(struct doctor *doctor, const struct patient *patient
     else if (leader->directory_free_bytes < need)
         find(doctor, GRADE_HINT, "snapshots", "node %" PRIu32 ", the leader, has %s of free disk space; a full snapshot may need %s", leader->node,
              units_format_bytes(leader->directory_free_bytes, have), units_format_bytes(need, want));
-    check_last_snapshot(doctor, leader);
+    check_last_snapshot(doctor, leader, newest);
     if (leader->files_without_copy && leader->copy_problem[0])
         find(doctor, GRADE_HINT, "snapshots", "%" PRIu32 " are on too few nodes: %s", leader->files_without_copy, leader->copy_problem);
 }
@@ -697,19 +817,24 @@ static enum cli_exit examine(struct doctor *doctor)
 {
     struct patient *patients = doctor->patients;
     uint32_t count = grid_nodes_query_all(doctor->grid, doctor->config, cli_timeout_ms(doctor->cli), ask, doctor);
+    uint32_t total = ask_standbys(doctor, count);
     if (check_answers(doctor, patients, count) > 0) { /* who is silent agrees with nobody */
-        check_configuration(doctor, patients, count);
-        check_versions(doctor, patients, count);
-        check_clocks(doctor, patients, count);
+        check_configuration(doctor, patients, total);
+        check_versions(doctor, patients, total);
+        check_clocks(doctor, patients, total);
         growth_check(&doctor->findings, doctor->grid, doctor->growth, count, cli_timeout_ms(doctor->cli));
     }
-    for (uint32_t i = 0; i < count; i++)
+    for (uint32_t i = 0; i < total; i++)
         if (patients[i].status == MCOMP_OK)
             check_machine(doctor, &patients[i]);
     check_memory(doctor, patients, count);
     check_restore(doctor, patients, count);
     check_copies(doctor, patients, count);
+    process_survey_check_council(&doctor->survey, &doctor->findings);
     check_journals(doctor, patients, count);
+    check_standby_access(doctor);
+    for (uint32_t i = count; i < total; i++)
+        check_standby(doctor, &patients[i]);
     check_security(doctor, patients, count);
     for (uint32_t i = 0; i < count; i++)
         check_oplog(doctor, &patients[i]);
@@ -731,10 +856,11 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     }
     if (cli->connect && discover_snapd_addresses(grid, &config, &doctor.snapd_error) == MCOMP_OK)
         doctor.snapd_error.status = MCOMP_OK; /* a node may have failed before another one responded */
-    doctor.patients = calloc(GRID_NODES_MAX, sizeof *doctor.patients);
+    doctor.patients = calloc((size_t)3 * GRID_NODES_MAX, sizeof *doctor.patients);
     doctor.growth = calloc(GRID_NODES_MAX, sizeof *doctor.growth);
     doctor.disks = calloc(GRID_NODES_MAX, sizeof *doctor.disks);
     enum cli_exit code = doctor.patients && doctor.growth && doctor.disks ? examine(&doctor) : cli_quit(cli, CLI_FAILED, "out of memory");
+    process_survey_free(&doctor.survey);
     free(doctor.patients);
     free(doctor.disks);
     free(doctor.growth);
@@ -752,6 +878,7 @@ const struct command command_doctor = {
                    "processes and their folder, the last snapshot, added nodes, migrations, old\n"
                    "clients, quotas, the region directory, free memory, and whether dictionaries,\n"
                    "queues and logs are damaged, cannot grow, or have failed jobs.\n"
+                   "With two copies, also check the council, and both processes of each node.\n"
                    "Exits 1 if a check finds a problem; hints alone do not count.",
     .examples = "  mcomp doctor\n"
                 "  mcomp --json doctor | jq '.[] | select(.state != \"ok\")'",

@@ -8,6 +8,7 @@
 
 #include "base/clock.h"
 #include "base/units.h"
+#include "cli/admin/processes.h"
 #include "cli/commands.h"
 #include "cli/grid_nodes.h"
 #include "cli/inspect/connected_users.h"
@@ -17,6 +18,7 @@
 #include "cli/inspect/node_stats.h"
 #include "cli/output/output.h"
 #include "cli/snapshot/snapshot.h"
+#include "client/conn/discover_snapd.h"
 #include "mcomp_look.h"
 #include "mcomp_recover.h"
 
@@ -83,6 +85,7 @@ struct report {
     bool is_whole_grid;
     struct pending_node *pending;   /* owned; the added nodes that have not joined */
     uint32_t pending_count;
+    struct process_survey survey;   /* zero with --node */
 };
 
 static void query_joined_node(void *arg, uint32_t node)
@@ -438,6 +441,7 @@ static bool print_json(const struct cli *cli, struct mcomp *grid, const struct r
         journal_state_add_json(object, &asked[i].journal);
         journal_state_add_disks_json(object, &asked[i].disks);
         growth_add_json(object, &asked[i].growth);
+        process_survey_add_json(&report->survey, asked[i].node, object);
         if (asked[i].has_recovery)
             add_recovery(object, &asked[i].recovery);
         if (asked[i].security)
@@ -504,6 +508,20 @@ static enum cli_exit judge(const struct cli *cli, const struct asked *asked, uin
     return code;
 }
 
+/** Queries all processes, and warns about the council and about expiring certificates. */
+static void survey_processes(const struct cli *cli, struct report *report)
+{
+    struct findings findings = {.config = report->prototype.config};
+    struct node_set served = {0};
+    for (uint32_t i = 0; i < report->count; i++)
+        served.has[i] = report->asked[i].outcome == MCOMP_OK;
+    if (!process_survey_run(&report->survey, cli, report->prototype.grid, findings.config, report->count, &served))
+        cli_message(cli, "out of memory: the council and the certificates are not checked");
+    process_survey_check_council(&report->survey, &findings);
+    (void)process_survey_check_certificates(&report->survey, &findings);
+    findings_warn(&findings, cli);
+}
+
 /** Shows one node, or all if `node` is MCOMP_NO_NODE. */
 static enum cli_exit show_status(const struct cli *cli, struct mcomp *grid, const struct config *config, uint32_t node)
 {
@@ -519,6 +537,8 @@ static enum cli_exit show_status(const struct cli *cli, struct mcomp *grid, cons
         query_node(report.asked);
     report.is_whole_grid = node == MCOMP_NO_NODE || (config_listed_nodes(config) == 1 && report.asked->growth.node_count <= 1);
     enum cli_exit code = judge(cli, report.asked, report.count);
+    if (node == MCOMP_NO_NODE)
+        survey_processes(cli, &report);
     bool printed = cli->json ? print_json(cli, grid, &report) : print_table(cli, grid, &report);
     for (uint32_t i = 0; i < report.count; i++) {
         json_decref(report.asked[i].snapshot);
@@ -526,6 +546,7 @@ static enum cli_exit show_status(const struct cli *cli, struct mcomp *grid, cons
     }
     free(report.asked);
     free(report.pending);
+    process_survey_free(&report.survey);
     return code == CLI_DONE && !printed ? CLI_FAILED : code;
 }
 
@@ -536,6 +557,8 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     uint32_t node = MCOMP_NO_NODE;
     if (snapshot_configure(cli, &config) != MCOMP_OK)
         return CLI_FAILED;
+    if (cli->connect && cli->json)
+        (void)!discover_snapd_addresses(grid, &config, NULL);
     /* "self" stands for all nodes of a local grid, so that the health check of the container image also works for `mcomp dev`. */
     bool is_single = settings->node && !(cli->is_default_grid && strcmp(settings->node, "self") == 0);
     enum cli_exit code = is_single ? grid_nodes_pick(cli, grid, &config, settings->node, &node) : CLI_DONE;

@@ -17,6 +17,7 @@
 #include "cli/output/output.h"
 #include "cli/output/screen.h"
 #include "cli/snapshot/snapshot.h"
+#include "client/conn/discover_snapd.h"
 
 #define SESSIONS 256u
 #define HEAD_EVERY 20u /* lines */
@@ -137,6 +138,8 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
         return CLI_FAILED;
     enum cli_exit code = CLI_FAILED;
     if (snapshot_configure(cli, &config) == MCOMP_OK) {
+        if (cli->connect)
+            (void)!discover_snapd_addresses(grid, &config, NULL);
         if (!sampler_open(&sampler, grid, &config, cli_timeout_ms(cli)))
             cli_message(cli, "out of memory");
         else if (!settings->plain && !cli->json && screen_possible(cli))

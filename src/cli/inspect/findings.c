@@ -3,6 +3,7 @@
 
 #include <ctype.h>
 #include <inttypes.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,6 +12,7 @@
 
 #define MERGE_MIN 3u /* Fewer similar findings than this are printed separately. */
 #define FINDING_BYTES (2 * ERR_TEXT_BYTES)
+#define MERGED_BYTES (FINDING_BYTES + NODE_SET_TEXT_BYTES + 16)
 
 struct finding {
     uint32_t node;
@@ -93,6 +95,17 @@ void findings_add(struct findings *findings, uint32_t node, enum grade grade, co
         set_pattern(finding, &findings->config->node[node]);
 }
 
+void findings_addf(struct findings *findings, uint32_t node, enum grade grade, const char *check, const char *format,
+                   ...)
+{
+    char text[FINDING_BYTES];
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    findings_add(findings, node, grade, check, text);
+}
+
 static bool are_similar(const struct finding *a, const struct finding *b)
 {
     return a->node != MCOMP_NO_NODE && b->node != MCOMP_NO_NODE && a->node != b->node && a->grade == b->grade &&
@@ -116,6 +129,28 @@ static bool merge_similar(const struct findings *findings, struct finding *first
     return true;
 }
 
+/** Merges similar findings into this one, and formats the result. */
+static void format_merged(const struct findings *findings, struct finding *finding, char text[MERGED_BYTES])
+{
+    struct node_set others = {0};
+    char nodes[NODE_SET_TEXT_BYTES];
+    bool merged = merge_similar(findings, finding, &others);
+    (void)snprintf(text, MERGED_BYTES, "%s%s%s", finding->text, merged ? "; likewise for " : "",
+                   merged ? node_set_format(&others, nodes) : "");
+}
+
+void findings_warn(struct findings *findings, const struct cli *cli)
+{
+    char text[MERGED_BYTES];
+    for (size_t i = 0; i < findings->count; i++) {
+        if (findings->items[i].is_merged || findings->items[i].grade == GRADE_OK)
+            continue;
+        format_merged(findings, &findings->items[i], text);
+        cli_message(cli, "%s", text);
+    }
+    free(findings->items);
+}
+
 /** Appends the finding to `list`, or prints it if `list` is NULL. */
 static void print_finding(const struct cli *cli, const struct finding *finding, const char *text, json_t *list)
 {
@@ -136,13 +171,10 @@ enum cli_exit findings_print(struct findings *findings, const struct cli *cli)
     enum cli_exit code = CLI_DONE;
     for (size_t i = 0; i < findings->count; i++) {
         struct finding *finding = &findings->items[i];
-        struct node_set others = {0};
-        char nodes[NODE_SET_TEXT_BYTES], text[FINDING_BYTES + NODE_SET_TEXT_BYTES + 16];
+        char text[MERGED_BYTES];
         if (finding->is_merged)
             continue;
-        bool merged = merge_similar(findings, finding, &others);
-        (void)snprintf(text, sizeof text, "%s%s%s", finding->text, merged ? "; likewise for " : "",
-                       merged ? node_set_format(&others, nodes) : "");
+        format_merged(findings, finding, text);
         print_finding(cli, finding, text, list);
         code = finding->grade == GRADE_BAD ? CLI_FAILED : code;
     }

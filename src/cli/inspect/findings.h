@@ -30,6 +30,13 @@ struct findings {
  *  findings. */
 void findings_add(struct findings *findings, uint32_t node, enum grade grade, const char *check, const char *text);
 
+/** Like findings_add(), with a format string. */
+void findings_addf(struct findings *findings, uint32_t node, enum grade grade, const char *check, const char *format,
+                   ...) PRINTF_LIKE(5, 6);
+
+/** Like findings_print(), but prints only hints and problems, as messages on standard error. */
+void findings_warn(struct findings *findings, const struct cli *cli);
+
 /** Prints the findings in the order in which they were added, and frees them. Three or more that differ only in node,
  *  address and numbers are printed as one. Returns CLI_FAILED if any is GRADE_BAD. */
 enum cli_exit findings_print(struct findings *findings, const struct cli *cli);

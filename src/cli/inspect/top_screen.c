@@ -57,6 +57,10 @@ static void running_text(const struct sampler *sampler, const Mcomp__Snapshot__V
 void top_snapshot_text(const struct sampler *sampler, char *text, size_t room)
 {
     const Mcomp__Snapshot__V1__RoundStatus *status = sampler->round ? sampler->round->round_status : NULL;
+    if (!status && !sampler->config->node[0].snapshot_address.host[0]) {
+        snprintf(text, room, "snapshot: no snapshot_address is known");
+        return;
+    }
     if (!status) {
         snprintf(text, room, "snapshot: %s", sampler->is_round_hidden ? "not shown: needs the right snapshots" : "no snapshot process answers");
         return;

@@ -1,0 +1,248 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/admin/processes.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/parallel.h"
+#include "base/text.h"
+#include "cli/inspect/copies.h"
+#include "cli/output/output.h"
+#include "client/call.h"
+#include "client/handle.h"
+
+#define DOWN_TIMEOUT_MS 1000u    /* Timeout for a process that is probably down. */
+#define STANDBY_TIMEOUT_MS 5000u /* Upper limit for other standbys, which may have failed a moment ago. */
+#define NS_PER_S UINT64_C(1000000000)
+#define EXPIRY_WARNING_S (UINT64_C(30) * 86400)
+
+void processes_add_nodes(struct mcomp *handle, const struct config *config)
+{
+    for (uint32_t i = config_listed_nodes(&handle->config); i < config_listed_nodes(config); i++) {
+        struct config_node node = config->node[i];
+        grid_select_process(handle, &node);
+        config_set_added_node(&handle->config, i, &node);
+    }
+    config_raise_node_count(&handle->config, config_node_count(config));
+}
+
+const char *process_format_name(uint32_t node, bool second, bool is_serving, char name[PROCESS_NAME_BYTES])
+{
+    snprintf(name, PROCESS_NAME_BYTES, "node %" PRIu32 "%s", node,
+             second       ? "'s second process"
+             : is_serving ? ""
+                          : "'s home process");
+    return name;
+}
+
+/* ---- querying ---- */
+
+struct process_query {
+    struct mcomp *grid; /* NULL to skip the query. */
+    uint32_t node, timeout_ms;
+    struct process_state state;
+    bool is_second, is_partial, has_backup;
+};
+
+static bool handle_status(const struct query *query, const Mcomp__V1__Response *response)
+{
+    struct process_query *result = query->arg;
+    const Mcomp__V1__StatusResult *status = response->node_status;
+    result->is_second = status->second_process;
+    result->is_partial = status->partial;
+    result->has_backup = status->copies > 1;
+    result->state = (struct process_state){
+        .has_responded = true,
+        .is_state_unsafe = status->state_unsafe,
+        .role = (unsigned)status->copy_role <= MCOMP_COPY_ROLE_FILLING ? (enum mcomp_copy_role)status->copy_role
+                                                                       : MCOMP_COPY_ROLE_WAITING,
+        .certificate_end_s = status->certificate_end_s,
+        .ca_end_s = status->ca_end_s,
+        .council_members = status->council_members,
+    };
+    text_show(result->state.council_problem, ERR_TEXT_BYTES, status->council_problem, strlen(status->council_problem));
+    return true;
+}
+
+static void *query_process(void *arg)
+{
+    struct process_query *query = arg;
+    struct mcomp_error error;
+    if (query->grid &&
+        node_status_query(query->grid, query->node, handle_status, query, query->timeout_ms, &error) != MCOMP_OK)
+        query->state = (struct process_state){.error = error};
+    return NULL;
+}
+
+struct node_task {
+    struct process_survey *survey;
+    struct mcomp *grid; /* NULL if no process serves the node. */
+    uint32_t node, timeout_ms;
+};
+
+static void *query_node(void *arg)
+{
+    const struct node_task *task = arg;
+    struct process_query serving = {.grid = task->grid, .node = task->node, .timeout_ms = task->timeout_ms}, both[2];
+    (void)query_process(&serving);
+    uint32_t limit_ms = serving.has_backup ? STANDBY_TIMEOUT_MS : DOWN_TIMEOUT_MS;
+    for (int second = 0; second < 2; second++) /* a partial status does not say which process serves */
+        both[second] = (struct process_query){.grid = serving.is_partial ? NULL : task->survey->handle[second],
+                                              .node = task->node,
+                                              .timeout_ms = task->timeout_ms < limit_ms ? task->timeout_ms : limit_ms};
+    serving.state.is_serving = true;
+    if (serving.state.has_responded)
+        both[serving.is_second] = (struct process_query){.state = serving.state};
+    if (both[0].grid || both[1].grid)
+        run_parallel(query_process, both, sizeof *both, 2);
+    for (int second = 0; second < 2; second++)
+        task->survey->state[task->node][second] = both[second].state;
+    return NULL;
+}
+
+bool process_survey_run(struct process_survey *survey, const struct cli *cli, struct mcomp *grid,
+                        const struct config *config, uint32_t nodes, const struct node_set *served)
+{
+    const struct mcomp_options options = {.max_sessions = GRID_NODES_MAX};
+    struct node_task tasks[GRID_NODES_MAX];
+    *survey = (struct process_survey){.config = config, .state = calloc(nodes, sizeof *survey->state)};
+    if (!survey->state)
+        return false;
+    survey->nodes = nodes;
+    for (int second = 0; second < 2 && config->copies > 1; second++)
+        if (mcomp_open_processes(&survey->handle[second], cli->config_path, second, &options, NULL) == MCOMP_OK)
+            processes_add_nodes(survey->handle[second], config);
+    for (uint32_t i = 0; i < nodes; i++)
+        tasks[i] = (struct node_task){survey, served->has[i] ? grid : NULL, i, cli_timeout_ms(cli)};
+    run_parallel(query_node, tasks, sizeof *tasks, nodes);
+    return true;
+}
+
+void process_survey_free(struct process_survey *survey)
+{
+    mcomp_close(survey->handle[0]);
+    mcomp_close(survey->handle[1]);
+    free(survey->state);
+}
+
+/* ---- the council ---- */
+
+/** Reports the members that are missing from a council that has a leader. */
+static void check_members(const struct process_survey *survey, uint32_t members, struct findings *findings)
+{
+    struct node_set missing = {0};
+    char nodes[NODE_SET_TEXT_BYTES];
+    uint32_t present = 0;
+    for (uint32_t i = 0; i < members && i < survey->nodes; i++) {
+        missing.has[i] = !survey->state[i][0].has_responded || survey->state[i][0].council_problem[0];
+        present += !missing.has[i];
+    }
+    if (present == members)
+        findings_addf(findings, MCOMP_NO_NODE, GRADE_OK, "council",
+                      "it has a leader, and %" PRIu32 " of %" PRIu32 " members are present", present, members);
+    else
+        findings_addf(findings, MCOMP_NO_NODE, GRADE_BAD, "council",
+                      "%" PRIu32 " of %" PRIu32 " council members are present, and a takeover needs %" PRIu32
+                      ": start or "
+                      "reconnect the home process of %s, or replace its machine",
+                      present, members, members / 2 + 1, node_set_format(&missing, nodes));
+}
+
+void process_survey_check_council(const struct process_survey *survey, struct findings *findings)
+{
+    const struct process_state *first = NULL; /* preferably a member, which knows the cause */
+    char name[PROCESS_NAME_BYTES];
+    bool has_leader = false;
+    for (uint32_t i = 0; i < 2 * survey->nodes; i++) {
+        const struct process_state *state = &survey->state[i % survey->nodes][i / survey->nodes];
+        if (!state->council_members)
+            continue;
+        first = first ? first : state;
+        has_leader |= !state->council_problem[0];
+    }
+    if (first && !has_leader)
+        findings_addf(findings, MCOMP_NO_NODE, GRADE_BAD, "council",
+                      "no process can take over until the council has a leader: %s. Start the home processes of "
+                      "nodes 0-%" PRIu32 "; if most of them have lost their disks, run 'mcomp recover'",
+                      first->council_problem, first->council_members - 1);
+    if (!has_leader)
+        return;
+    check_members(survey, first->council_members, findings);
+    for (uint32_t i = 0; i < 2 * survey->nodes; i++) {
+        const struct process_state *state = &survey->state[i / 2][i % 2];
+        if (state->council_problem[0])
+            findings_addf(findings, i / 2, GRADE_BAD, "council",
+                          "%s has no contact with the council's leader: %s. Check its log and its network",
+                          process_format_name(i / 2, i % 2, false, name), state->council_problem);
+    }
+}
+
+/* ---- certificates ---- */
+
+bool certificate_check_expiry(struct findings *findings, uint32_t node, const char *owner, uint64_t end_s,
+                              const char *remedy)
+{
+    char when[CLOCK_TEXT_BYTES];
+    uint64_t now_s = clock_utc_ns() / NS_PER_S;
+    if (end_s == 0 || end_s > now_s + EXPIRY_WARNING_S)
+        return false;
+    findings_addf(findings, node, end_s <= now_s ? GRADE_BAD : GRADE_HINT, "security",
+                  "the certificate of %s %s at %s: %s", owner, end_s <= now_s ? "expired" : "expires",
+                  clock_format_utc(end_s * NS_PER_S, when), remedy);
+    return true;
+}
+
+bool process_survey_check_certificates(const struct process_survey *survey, struct findings *findings)
+{
+    bool found = false;
+    for (uint32_t i = 0; i < 2 * survey->nodes; i++) {
+        const uint32_t node = i / 2;
+        const struct process_state *state = &survey->state[node][i % 2];
+        char name[PROCESS_NAME_BYTES], ca[2 * PROCESS_NAME_BYTES], remedy[ERR_TEXT_BYTES];
+        snprintf(ca, sizeof ca, "the CA, as %s has it,", process_format_name(node, i % 2, state->is_serving, name));
+        snprintf(remedy, sizeof remedy,
+                 "run 'mcomp cert renew node-%" PRIu32 "', copy the file %s, and send its servers SIGHUP", node,
+                 survey->config->copies > 1 ? "to both machines of the node" : "there");
+        found |= certificate_check_expiry(
+            findings, node, ca, state->ca_end_s,
+            "run 'mcomp cert renew ca', copy ca.crt to all machines, and send the servers SIGHUP");
+        found |= certificate_check_expiry(findings, node, name, state->certificate_end_s, remedy);
+    }
+    return found;
+}
+
+/* ---- JSON ---- */
+
+static json_t *process_json(const struct process_state *state, uint32_t node, bool second)
+{
+    json_t *object = json_pack("{s:s, s:s}", "process", second ? "second" : "home", "role",
+                               state->has_responded ? copies_role_name(state->role) : "unreachable");
+    if (!state->has_responded)
+        json_object_set_new(object, "error", cli_error_json(&state->error));
+    if (state->certificate_end_s)
+        json_object_set_new(object, "certificate_end_s", output_json_number(state->certificate_end_s));
+    if (state->ca_end_s)
+        json_object_set_new(object, "ca_end_s", output_json_number(state->ca_end_s));
+    if (state->council_members)
+        json_object_set_new(object, "council",
+                            json_pack("{s:i, s:b, s:b, s:o}", "members", (int)state->council_members, "member",
+                                      !second && node < state->council_members, "has_leader",
+                                      !state->council_problem[0], "problem", output_json_text(state->council_problem)));
+    return object;
+}
+
+void process_survey_add_json(const struct process_survey *survey, uint32_t node, json_t *object)
+{
+    if (node >= survey->nodes)
+        return;
+    json_t *list = json_array();
+    for (int second = 0; second < 2; second++) {
+        const struct process_state *state = &survey->state[node][second];
+        bool is_redacted = survey->config->copies > 1 && state->role == MCOMP_COPY_ROLE_NONE;
+        if (state->has_responded ? !is_redacted : state->error.status != MCOMP_OK)
+            json_array_append_new(list, process_json(state, node, second));
+    }
+    json_object_set_new(object, "processes", list);
+}

@@ -1,0 +1,58 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Surveys all server processes for `mcomp status` and `mcomp doctor`, including those that do not serve their node. */
+#ifndef CLI_ADMIN_PROCESSES_H
+#define CLI_ADMIN_PROCESSES_H
+
+#include <jansson.h>
+
+#include "cli/inspect/findings.h"
+#include "mcomp_look.h"
+
+#define PROCESS_NAME_BYTES 40u
+
+/** What one process has reported. Zero if it was not queried. */
+struct process_state {
+    bool has_responded;
+    struct mcomp_error error; /* Set if it was queried and has not responded. */
+    bool is_serving, is_state_unsafe;
+    enum mcomp_copy_role role;
+    uint64_t certificate_end_s, ca_end_s; /* 0 if unknown. */
+    uint32_t council_members;             /* 0 if there is no council, or the server is older than 0.5. */
+    char council_problem[ERR_TEXT_BYTES];
+};
+
+struct process_survey {
+    const struct config *config;      /* Borrowed. */
+    struct mcomp *handle[2];          /* Owned. For the home and the second processes; NULL with one copy. */
+    struct process_state (*state)[2]; /* Owned. By node: its home and its second process. */
+    uint32_t nodes;
+};
+
+/** Gives a handle from mcomp_open_processes() the added nodes of `config`, whose addresses a standby does not report.
+ */
+void processes_add_nodes(struct mcomp *handle, const struct config *config);
+
+/** Formats "node 1" for a home process that serves its node, and otherwise a name like "node 1's second process". */
+const char *process_format_name(uint32_t node, bool second, bool is_serving, char name[PROCESS_NAME_BYTES]);
+
+/** Queries the processes of the first `nodes` nodes in parallel. `served` has the nodes that have just responded
+ * through `grid`. A process that is probably down gets a short timeout. Returns false if out of memory. The caller
+ * calls process_survey_free() in any case. */
+MUST_CHECK bool process_survey_run(struct process_survey *survey, const struct cli *cli, struct mcomp *grid,
+                                   const struct config *config, uint32_t nodes, const struct node_set *served);
+void process_survey_free(struct process_survey *survey);
+
+/** Reports whether the council has a leader and all its members, and the processes that cannot reach it. */
+void process_survey_check_council(const struct process_survey *survey, struct findings *findings);
+
+/** Reports the node and CA certificates that expire within 30 days. Returns true if there are any. */
+bool process_survey_check_certificates(const struct process_survey *survey, struct findings *findings);
+
+/** Reports one certificate if it expires within 30 days, and then returns true. `end_s` is 0 if unknown. */
+bool certificate_check_expiry(struct findings *findings, uint32_t node, const char *owner, uint64_t end_s,
+                              const char *remedy);
+
+/** Adds the member "processes" to a node's JSON object, if the survey covers the node. */
+void process_survey_add_json(const struct process_survey *survey, uint32_t node, json_t *object);
+
+#endif
