@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "core/regions/entry_copy.h"
+#include "core/structures/stored_length.h"
 
 #define FIRST_CAPACITY 16u
 #define MIGRATION_PREFIX "migration/"
@@ -59,7 +60,11 @@ enum mcomp_status part_read(const struct region_source *source, const struct reg
                                          &ignored) == MCOMP_OK &&
                      part->entry.info.address == address &&
                      part_get_base_name(&part->entry, directory->segment_bytes, part->base_name);
-    return MCOMP_OK;
+    struct stored_length stored = {0};
+    if (stored_length_fits(&part->dict))
+        status = source->read(source->self, address + STORED_LENGTH_AT, &stored, sizeof stored, err);
+    part->stored_bytes = stored.bytes <= limit ? stored_length_get(&stored, address) : 0;
+    return status;
 }
 
 enum mcomp_status part_list_add(struct part_list *list, const struct part *part, struct err *err)

@@ -15,7 +15,8 @@ struct part {
     struct dict dict;
     struct hash_range keys; /* the keys that the part owns, even if it has no explicit range; unset if unknown */
     bool has_copy;          /* its first page has an entry copy that names its address */
-    bool has_outgrown;      /* it uses more blocks than its last known entry had, so its real length is unknown */
+    bool has_outgrown;      /* it is longer than its last known entry */
+    uint64_t stored_bytes;  /* its stored length, or 0 */
 };
 
 /** All zero is an empty list. */
@@ -68,9 +69,9 @@ bool part_get_base_name(const struct region_entry *entry, uint64_t segment_bytes
 /** Returns true if the entry is the target of a migration, or its source after the cutover. */
 bool part_is_migration_entry(const struct region_entry *entry);
 
-/** Reads the first page of a possible part. If it has a valid header, sets *found and fills in `header`, `dict` and
- *  `has_copy`. With a copy, also sets `entry` and `base_name` from it. `directory` gives the grid's shape. Errors:
- *  those of `source`. */
+/** Reads the first page of a possible part. If it has a valid header, sets *found and fills in `header`, `dict`,
+ * `stored_bytes` and `has_copy`. With a copy, also sets `entry` and `base_name` from it. `directory` gives the grid's
+ * shape. Errors: those of `source`. */
 MUST_CHECK enum mcomp_status part_read(const struct region_source *source, const struct region_directory *directory,
                                        uint64_t address, struct part *part, bool *found, struct err *err);
 
@@ -78,6 +79,12 @@ MUST_CHECK enum mcomp_status part_read(const struct region_source *source, const
 static inline uint64_t part_used_bytes(const struct part *part)
 {
     return dict_block_offset(&part->dict, part->dict.used);
+}
+
+/** Returns the length up to which the part's node lets it take blocks without asking the directory. */
+static inline uint64_t part_claimed_bytes(const struct part *part)
+{
+    return part->stored_bytes > part_used_bytes(part) ? part->stored_bytes : part_used_bytes(part);
 }
 
 /** Appends a copy of `part`. Errors: RESOURCE_EXHAUSTED. */

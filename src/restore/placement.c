@@ -6,6 +6,7 @@
 
 #include "base/test_defects.h"
 #include "core/regions/entry_copy.h"
+#include "core/structures/stored_length.h"
 #include "restore/parts.h"
 #include "restore/rebuild.h"
 #include "restore/scrub.h"
@@ -141,6 +142,9 @@ static void fill_part(const struct part *old, const struct region_entry *entry, 
         dict_set_range(header, entry->range, !hash_range_equals(old->keys, entry->range));
         overlay_add_data(overlay, to->address, sizeof header, header);
     }
+    const struct stored_length length = {to->address, to->bytes};
+    if (old->stored_bytes && (has_moved || old->stored_bytes > to->bytes))
+        overlay_add_data(overlay, to->address + STORED_LENGTH_AT, sizeof length, (const uint8_t *)&length);
     /* The next recovery may use the same snapshot, and lose the directory. */
     if ((has_moved || has_new_range || (old->has_copy && !entry_is_same_region(&old->entry, entry))) &&
         old->dict.first >= REGION_ENTRY_COPY_AT + sizeof copy) {

@@ -73,7 +73,7 @@ static bool check_copy(const struct placement *placement, const struct part *par
 static void cover_used_blocks(const struct placement *placement, const struct region_entry *old, struct part *part)
 {
     struct mcomp_region_info *info = &part->entry.info;
-    uint64_t node = info->address / placement->old.segment_bytes, end = info->address + part_used_bytes(part);
+    uint64_t node = info->address / placement->old.segment_bytes, end = info->address + part_claimed_bytes(part);
     if (old && old->info.id == info->id && old->info.bytes > info->bytes)
         info->bytes = old->info.bytes;
     bool is_below_directory = end <= region_directory_start(&placement->old) ||
@@ -137,7 +137,7 @@ static enum mcomp_status add_listed_candidate(const struct placement *placement,
         part.entry = *listed;
         memcpy(part.base_name, base_name, sizeof base_name);
     }
-    uint64_t used_end = listed->info.address + part_used_bytes(&part);
+    uint64_t used_end = listed->info.address + part_claimed_bytes(&part);
     if (used_end > entry_span(listed).to &&
         !name_tables_find_overlap(placement->input->tables, entry_span(listed).to, used_end))
         cover_used_blocks(placement, NULL, &part);
@@ -238,6 +238,8 @@ enum mcomp_status survivor_add_spare_blocks(const struct placement *placement, c
                                             struct region_entry *entry, struct err *err)
 {
     struct mcomp_region_info *info = &entry->info;
+    if (part->stored_bytes >= part_used_bytes(part)) /* The entry has the stored length, so nothing is unknown. */
+        return MCOMP_OK;
     uint64_t most_bytes = info->bytes + info->bytes / 2; /* A client lengthens a full region by half. */
     uint8_t *buffer = malloc(DICT_BLOCK_BYTES);
     enum mcomp_status status =

@@ -91,7 +91,7 @@ static bool has_verdict_locked(const struct migration_shared *shared, const stru
 static enum space_verdict demand_space(struct migration_shared *shared, const struct space_demand *demand,
                                        uint64_t taken_since_ns, uint64_t answered_since_ns, struct err *err)
 {
-    if (!shared || shared->node->config->migration == CONFIG_MIGRATION_OFF) {
+    if (!shared || (shared->node->config->migration == CONFIG_MIGRATION_OFF && demand->need != SPACE_CLAIMED)) {
         if (err)
             (void)err_set(err, MCOMP_FAILED_PRECONDITION, "the node has migration = \"off\"");
         return SPACE_REFUSED;

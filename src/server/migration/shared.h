@@ -21,9 +21,10 @@ void migration_shared_close(struct migration_shared *shared); /* Accepts NULL. *
 
 /** Why a part needs space, in order of urgency. */
 enum space_need {
-    SPACE_SHORT,    /* a block is full, and less than a quarter of the blocks are unused */
-    SPACE_FULL,     /* a step does not fit */
-    SPACE_REQUESTED /* a client asks for a length */
+    SPACE_SHORT,     /* a block is full, and less than a quarter of the blocks are unused */
+    SPACE_FULL,      /* a step does not fit */
+    SPACE_REQUESTED, /* a client asks for a length */
+    SPACE_CLAIMED    /* a step needs a block beyond the stored length (bounds.h); CHANGED means that it may take it */
 };
 
 struct space_demand {
@@ -41,7 +42,7 @@ enum space_verdict {
 
 /** Returns the thread's verdict on a demand, if it started on it after `since_ns`. Otherwise queues the demand and
  *  returns PENDING; waiters of the kind WAIT_MIGRATION are woken once there is a verdict. With REFUSED, *err has the
- *  reason unless it is NULL. Always refuses if `shared` is NULL or migration is off. */
+ *  reason unless it is NULL. Always refuses if `shared` is NULL. If migration is off, refuses all but SPACE_CLAIMED. */
 enum space_verdict migration_demand_space(struct migration_shared *shared, const struct space_demand *demand,
                                           uint64_t since_ns, struct err *err);
 

@@ -6,7 +6,6 @@
 #include "base/test_defects.h"
 #include "base/units.h"
 #include "client/regions/epochs.h"
-#include "core/regions/entry_copy.h"
 #include "net/daemon/rights.h"
 #include "server/migration/peers.h"
 #include "server/migration/quotas.h"
@@ -281,14 +280,18 @@ enum mcomp_status migration_extend(struct migration_context *context, const stru
                               entry.info.name);
     if (migration_check_quota(context, part, migration_get_cost(part, entry.info.bytes, false)) != MCOMP_OK)
         return migration_fail(context, MCOMP_ABORTED, "a quota has just been lowered");
-    /* before the check for zeros, so that no client of a dropped region writes there afterwards */
-    restore_gate_renew_region_epoch(node->gate);
+    /* A new epoch makes the client repeat its demand, so an attempt that is bound to fail must not start one. */
     enum mcomp_status status = check_no_raw_data(context, node->number);
+    if (status != MCOMP_OK)
+        return status;
+    /* before the final check for zeros, so that no client of a dropped region writes there afterwards */
+    restore_gate_renew_region_epoch(node->gate);
+    status = check_no_raw_data(context, node->number);
     if (status != MCOMP_OK)
         return status;
     update_begin(&update, context);
     (void)update_directory(&update, &entry, 1);
-    if (part->dict.first >= REGION_ENTRY_COPY_AT + REGION_ENTRY_BYTES)
+    if (stored_length_fits(&part->dict))
         update_entry_copy(&update, &entry, 0);
     status = update_commit(&update);
     /* A client that is opening the part looks its length up again, and so do the clients of a log. */

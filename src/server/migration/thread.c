@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "core/structures/dict_layout.h"
 #include "server/migration/balance.h"
+#include "server/migration/bounds.h"
 #include "server/migration/compact.h"
 #include "server/migration/policy.h"
 #include "server/recovery/restore_gate.h"
@@ -48,8 +49,7 @@ static void disconnect(struct migration_context *context)
     context->call.grid = NULL;
 }
 
-/** Connects if necessary, drops what an earlier migration has left, and loads the directory. */
-static enum mcomp_status begin_work(struct migration_context *context)
+static enum mcomp_status ensure_connected(struct migration_context *context)
 {
     const struct node *node = context->node;
     uint32_t node_count = config_node_count(node->config);
@@ -62,6 +62,13 @@ static enum mcomp_status begin_work(struct migration_context *context)
         status = survey_connect_with_timeout(&context->call.grid, REQUEST_TIMEOUT_MS, node->config, node->number,
                                              context->is_second, context->listen_at, context->call.error);
     context->node_count = node_count;
+    return status;
+}
+
+/** Connects if necessary, drops what an earlier migration has left, and loads the directory. */
+static enum mcomp_status begin_work(struct migration_context *context)
+{
+    enum mcomp_status status = ensure_connected(context);
     return status == MCOMP_OK ? migration_clean_up(context) : status;
 }
 
@@ -96,6 +103,15 @@ static void notice_new_memory(struct migration_thread *thread)
     thread->restore_id = restore_id;
     memset(thread->context.zero_writes, 0, (node->size / DICT_BLOCK_BYTES + 1) * sizeof *thread->context.zero_writes);
     thread->context.needs_clean_up |= has_structures(node);
+}
+
+static void serve_claim(struct migration_context *context, const struct space_demand *demand)
+{
+    enum space_verdict verdict =
+        ensure_connected(context) == MCOMP_OK ? bounds_verify_claim(context, demand) : SPACE_PENDING;
+    if (verdict == SPACE_PENDING)
+        log_line(LOG_DEBUG, "migration", "verify", "", "%s", context->call.error->text);
+    (void)migration_answer_demand(context->shared, verdict, "", false);
 }
 
 static void serve_demand(struct migration_thread *thread, const struct space_demand *demand)
@@ -202,16 +218,20 @@ static void *migration_main(void *arg)
 {
     struct migration_thread *thread = arg;
     struct migration_context *context = &thread->context;
+    bool migrates = context->node->config->migration != CONFIG_MIGRATION_OFF; /* otherwise it only verifies lengths */
     (void)pthread_setname_np(pthread_self(), "migration");
     for (bool is_busy = false; !migration_is_stopping(context->shared);) {
         struct space_demand demand;
         bool was_busy = is_busy;
         bool has_demand =
             migration_take_demand(context->shared, clock_mono_ns() + (is_busy ? BUSY_PAUSE_NS : TICK_NS), &demand);
-        notice_new_memory(thread);
-        if (has_demand)
+        if (migrates)
+            notice_new_memory(thread);
+        if (has_demand && demand.need == SPACE_CLAIMED)
+            serve_claim(context, &demand);
+        else if (has_demand)
             serve_demand(thread, &demand);
-        is_busy = has_demand || compact_if_needed(thread) || balance_if_due(thread);
+        is_busy = has_demand || (migrates && (compact_if_needed(thread) || balance_if_due(thread)));
         clean_up_if_needed(thread);
         clear_outdated_problem(thread);
         if (!is_busy && !was_busy && !thread->awaits_node)
@@ -235,8 +255,6 @@ enum mcomp_status migration_thread_start(struct migration_thread **started, cons
                                          const struct config_endpoint *listen_at, struct request_counter counter,
                                          struct err *err)
 {
-    if (node->config->migration == CONFIG_MIGRATION_OFF)
-        return MCOMP_OK;
     struct migration_thread *thread = calloc(1, sizeof *thread);
     uint64_t *zero_writes = thread ? calloc(node->size / DICT_BLOCK_BYTES + 1, sizeof *zero_writes) : NULL;
     if (!zero_writes) {

@@ -10,8 +10,8 @@
 
 struct migration_thread;
 
-/** Starts the thread, unless migration is off. node->migration must exist. All pointers are borrowed. Errors:
- *  RESOURCE_EXHAUSTED. */
+/** Starts the thread. If migration is off, it only verifies lengths (bounds.h). node->migration must exist. All
+ * pointers are borrowed. Errors: RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status migration_thread_start(struct migration_thread **thread, const struct node *node,
                                                     struct workers *workers, bool is_second,
                                                     const struct config_endpoint *listen_at,

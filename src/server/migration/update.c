@@ -44,7 +44,8 @@ uint32_t update_directory(struct update *update, const struct region_entry *entr
     const struct region_directory *directory = &update->context->directory;
     struct region_header header = directory->header;
     update->entries = malloc(count * REGION_ENTRY_BYTES);
-    if (!update->entries)
+    update->lengths = malloc(count * sizeof *update->lengths);
+    if (!update->entries || !update->lengths)
         update->status = migration_fail(update->context, MCOMP_UNAVAILABLE, "the node is out of memory");
     for (size_t i = 0; update->entries && i < count; i++) {
         const struct region_entry *entry = &entries[i];
@@ -64,9 +65,13 @@ uint32_t update_directory(struct update *update, const struct region_entry *entr
 
 void update_entry_copy(struct update *update, const struct region_entry *entries, size_t index)
 {
-    if (update->entries)
-        update_write(update, entries[index].info.address + REGION_ENTRY_COPY_AT,
-                     update->entries + index * REGION_ENTRY_BYTES, REGION_ENTRY_BYTES);
+    const struct mcomp_region_info *info = &entries[index].info;
+    if (!update->entries || !update->lengths)
+        return;
+    update->lengths[index] = (struct stored_length){info->address, info->bytes};
+    update_write(update, info->address + REGION_ENTRY_COPY_AT, update->entries + index * REGION_ENTRY_BYTES,
+                 REGION_ENTRY_BYTES);
+    update_write(update, info->address + STORED_LENGTH_AT, &update->lengths[index], sizeof *update->lengths);
 }
 
 enum mcomp_status update_commit(struct update *update)
@@ -80,6 +85,7 @@ enum mcomp_status update_commit(struct update *update)
             update->failed_compares |= UINT32_C(1) << i;
     mcomp_txn_end(update->txn);
     free(update->entries);
+    free(update->lengths);
     /* Callers take RESOURCE_EXHAUSTED for a lack of space in the grid, but here it means that a node is overloaded. */
     if (update->status == MCOMP_RESOURCE_EXHAUSTED)
         update->status = call->error->status = MCOMP_UNAVAILABLE;

@@ -4,6 +4,7 @@
 #ifndef SERVER_MIGRATION_UPDATE_H
 #define SERVER_MIGRATION_UPDATE_H
 
+#include "core/structures/stored_length.h"
 #include "mcomp_txn.h"
 #include "server/migration/engine.h"
 
@@ -15,7 +16,8 @@ struct update {
     uint32_t compares;
     uint32_t failed_compares; /* after update_commit(): bit i is set if compare i is known to have failed */
     uint8_t directory_before[REGION_HEADER_BYTES], directory_after[REGION_HEADER_BYTES];
-    uint8_t *entries; /* owned; the encoded entries */
+    uint8_t *entries;              /* owned; the encoded entries */
+    struct stored_length *lengths; /* owned; one for each entry */
 };
 
 /** Sets context->call.error, and returns `code`. */
@@ -32,7 +34,8 @@ void update_write(struct update *update, uint64_t address, const void *data, siz
  *  Call it at most once. */
 uint32_t update_directory(struct update *update, const struct region_entry *entries, size_t count);
 
-/** Writes entry `index` of update_directory() to the entry copy in its region (core/regions/entry_copy.h). */
+/** Writes entry `index` of update_directory() to the entry copy in its region (core/regions/entry_copy.h), and to its
+ * stored length. */
 void update_entry_copy(struct update *update, const struct region_entry *entries, size_t index);
 
 /** Commits and frees the transaction. Errors: ABORTED if a compare failed, or if it kept conflicting; those of

@@ -8,7 +8,7 @@
 #include "base/le.h"
 #include "base/test_defects.h"
 #include "core/structures/dict_layout.h"
-#include "server/migration/shared.h"
+#include "server/migration/bounds.h"
 #include "server/structures/long_value/long_value_claims.h"
 #include "server/structures/long_value/long_value_garbage.h"
 #include "server/structures/structure_table.h"
@@ -257,6 +257,9 @@ enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, cons
         lookup->is_out_of_space = true;
         return report_growth(lookup, SEGMENT_DONE);
     }
+    enum segment_outcome outcome = lookup->dict.used < lookup->dict.blocks ? bounds_admit_block(lookup) : SEGMENT_DONE;
+    if (outcome != SEGMENT_DONE)
+        return outcome;
     struct compaction_state *state = malloc(sizeof *state);
     if (!state) {
         (void)err_set(lookup->err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
@@ -285,7 +288,7 @@ enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, cons
     struct lane_view view;
     state->compaction.referenced_count = 0;
     state->compaction.was_full = state->compaction.was_cleared = false;
-    enum segment_outcome outcome = find_garbage(state);
+    outcome = find_garbage(state);
     if (outcome == SEGMENT_DONE)
         outcome = segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
     if (outcome == SEGMENT_DONE && reads)

@@ -6,6 +6,7 @@
 
 #include "base/system_time.h"
 #include "server/structures/dict_lookup.h"
+#include "server/migration/bounds.h"
 #include "server/structures/structure_table.h"
 #include "storage/segment/changes/journaled.h"
 
@@ -150,6 +151,9 @@ enum segment_outcome event_log_advance(struct dict_lookup *lookup)
         !structure_table_is_confirmed(executor->node->structures, lookup->dict.id, lookup->structure->offset,
                                       segment_region_epoch(executor->node->segment)))
         return report_grown(lookup);
+    enum segment_outcome outcome = advance.ring.used > lookup->dict.used ? bounds_admit_block(lookup) : SEGMENT_DONE;
+    if (outcome != SEGMENT_DONE)
+        return outcome;
     struct segment_step step = {.span = {{lookup->structure->offset, DICT_HEADER_BYTES, true},
                                          {block_offset(lookup, lookup->dict.current), sizeof advance.closed, true},
                                          {block_offset(lookup, advance.ring.current), sizeof advance.opened, true}},
@@ -159,8 +163,7 @@ enum segment_outcome event_log_advance(struct dict_lookup *lookup)
                                 .arg = &advance};
     struct segment_items items = {.step = &step};
     struct lane_view view;
-    enum segment_outcome outcome =
-        segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
+    outcome = segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
     return outcome == SEGMENT_UNDONE && lookup->moved ? SEGMENT_DONE : outcome;
 }
 

@@ -11,6 +11,7 @@
 /** An entry of the hash table. It is unused if its id is 0. */
 struct slot {
     _Atomic uint64_t id, offset, length, refused, epoch;
+    _Atomic uint64_t was_shortened; /* A lookup has lowered `length`, so only another lookup may raise it. */
 };
 
 struct structure_table {
@@ -64,6 +65,7 @@ static struct slot *find_or_add_slot(struct structure_table *table, uint64_t id,
     store_relaxed(&slot->length, 0);
     store_relaxed(&slot->refused, 0);
     store_relaxed(&slot->epoch, 0);
+    store_relaxed(&slot->was_shortened, false);
     store_relaxed(&slot->id, id);
     return slot;
 }
@@ -74,7 +76,8 @@ bool structure_table_register(struct structure_table *table, uint64_t id, uint64
         return true;
     struct slot *slot = find_slot(table, id, offset, id);
     uint64_t known = slot ? load_relaxed(&slot->length) : 0;
-    if (known >= length) /* Some clients may not know yet that the region has grown. */
+    /* Some clients may not know yet that the region has grown, or that a restore has shortened it. */
+    if (known >= length || (slot && load_relaxed(&slot->was_shortened)))
         return known == length;
     pthread_mutex_lock(&table->lock);
     slot = find_or_add_slot(table, id, offset);
@@ -92,7 +95,9 @@ void structure_table_confirm_length(struct structure_table *table, uint64_t id, 
     pthread_mutex_lock(&table->lock);
     struct slot *slot = find_or_add_slot(table, id, offset);
     if (slot) {
-        store_relaxed(&slot->length, length); /* A restore may have shortened the region. */
+        if (length != load_relaxed(&slot->length))
+            store_relaxed(&slot->was_shortened, length < load_relaxed(&slot->length));
+        store_relaxed(&slot->length, length);
         store_relaxed(&slot->epoch, epoch);
     }
     pthread_mutex_unlock(&table->lock);

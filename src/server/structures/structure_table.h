@@ -21,7 +21,8 @@ struct structure_table; /* Opaque and thread-safe. */
 struct structure_table *structure_table_open(void);
 void structure_table_close(struct structure_table *table); /* Accepts NULL, as do the next five functions. */
 
-/** Registers a structure. Returns false if another client has already used it with a greater length. */
+/** Registers a structure. Returns false if another client has already used it with a greater length, or has found
+ *  it shortened. */
 bool structure_table_register(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t length);
 
 /** Registers a structure whose length a client has just looked up, in this region epoch. */

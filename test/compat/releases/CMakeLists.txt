@@ -20,3 +20,7 @@ foreach(module ${modules})
   set_tests_properties(${name} PROPERTIES TIMEOUT 3600 LABELS "compat/releases;released-tests;long" SKIP_RETURN_CODE 77
     ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=3570;${python_environment}")
 endforeach()
+
+mcomp_add_test(releases-stale_handles ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_stale_handles.py)
+set_tests_properties(releases-stale_handles PROPERTIES TIMEOUT 1800 LABELS compat/releases SKIP_RETURN_CODE 77
+  ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=1770;${python_environment}")

@@ -14,6 +14,7 @@ class Program:
     def __init__(self, where):
         self.grid = (mcomp.Grid if where.endswith(".cfg") else mcomp.Grid.connect)(where, timeout=240)
         self.dicts = {}
+        self.structures = {}
 
     def size(self):
         return self.grid.size
@@ -49,6 +50,19 @@ class Program:
         if name not in self.dicts:
             self.dicts[name] = self.grid.dict(name)
         return self.dicts[name].add(key, 1)
+
+    def fill(self, region, first, count):
+        """Stores values of 3,900 bytes in the dictionary, queue or log of a region, with the same handle each time."""
+        kind, name = region.split("/")
+        if region not in self.structures:
+            self.structures[region] = getattr(self.grid, kind)(name)
+        structure = self.structures[region]
+        for number in range(first, first + count):
+            value = f"{number:010}" * 390
+            if kind == "dict":
+                structure[str(number)] = value
+            else:
+                (structure.put if kind == "jobs" else structure.append)(value)
 
     def restore(self, path):
         self.grid.restore_snapshot(path)

@@ -8,7 +8,6 @@ import json
 import os
 import shutil
 import subprocess
-import sys
 import threading
 import unittest
 
@@ -18,41 +17,11 @@ from lib.names import NamesGrid
 from lib.python_client import mcomp
 from lib.snapshots import directory, take
 from lib.waiting import PATIENCE, PATIENCE_S, wait_until
+from python_program import PythonProgram, Refused
 
 WITHOUT_STRUCTURES, WITH_STRUCTURES = "4d9c154", "5ace7b0"
 K = 8 << 20
 F = 3
-
-
-class Refused(Exception):
-    """The legacy program has reported an error."""
-
-
-class PythonProgram:
-    """One long-running process of legacy_program.py, whose methods it has."""
-
-    def __init__(self, release, where):
-        environment = dict(os.environ, PYTHONPATH=os.path.join(releases.sources(release), "clients", "python"))
-        self.process = subprocess.Popen(
-            [sys.executable, os.path.join(os.path.dirname(os.path.abspath(__file__)), "legacy_program.py"), where],
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            text=True,
-            env=environment,
-        )
-
-    def close(self):
-        self.process.communicate()
-
-    def __getattr__(self, method):
-        def call(*arguments):
-            print(json.dumps([method, *arguments]), file=self.process.stdin, flush=True)
-            response = json.loads(self.process.stdout.readline())
-            if "error" in response:
-                raise Refused(response["error"])
-            return response["value"]
-
-        return call
 
 
 class CommandLineProgram:

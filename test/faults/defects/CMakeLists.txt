@@ -100,6 +100,7 @@ integration_test_finds(NO_DIRTY_PAGES ${migration} test_the_cutover_waits_for_a_
 integration_test_finds(IGNORES_LOST_SEAL ${migration} test_a_stalled_cutover_blocks_no_writer_and_loses_no_write)
 integration_test_finds(EXPIRED_ENTRIES_COUNT ${migration} test_expiring_keys_do_not_make_a_dictionary_grow)
 integration_test_finds(IGNORES_RAW_DATA ${migration} test_a_node_with_raw_data_is_no_target)
+integration_test_finds(TRUSTS_LENGTH ../compat/releases/test_stale_handles.py test_servers_grow_the_structures)
 integration_test_finds(IGNORES_RIGHTS ${migration} test_a_target_has_the_same_rights)
 integration_test_finds(IGNORES_RESTORE ${migration} test_a_restore_in_the_middle_ends_the_migration)
 integration_test_finds(SPLIT_TRIGGERS_NEXT growth/test_split.py test_a_split_does_not_trigger_the_next)

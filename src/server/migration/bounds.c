@@ -1,0 +1,93 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/migration/bounds.h"
+
+#include "base/clock.h"
+#include "base/test_defects.h"
+#include "core/structures/stored_length.h"
+#include "server/migration/engine.h"
+#include "server/structures/dict_lookup.h"
+
+/* ---- on the threads that execute requests ---- */
+
+static enum space_verdict request_verdict(const struct dict_lookup *lookup)
+{
+    const struct executor *executor = lookup->executor;
+    const struct space_demand demand = {.id = lookup->dict.id,
+                                        .offset = lookup->structure->offset,
+                                        .length = lookup->structure->length,
+                                        .need = SPACE_CLAIMED};
+    uint64_t received_ns = executor->received_ns ? executor->received_ns : clock_mono_ns();
+    enum space_verdict verdict = migration_demand_space_cached(executor->node->migration, &demand, received_ns);
+    /* The region may have grown to just this length since an earlier refusal. */
+    return verdict == SPACE_REFUSED ? migration_demand_space(executor->node->migration, &demand, received_ns, NULL)
+                                    : verdict;
+}
+
+/** Stores the request's length, unless the header has changed since the lookup. */
+static enum segment_outcome store_length(const struct dict_lookup *lookup)
+{
+    const struct executor *executor = lookup->executor;
+    const struct node *node = executor->node;
+    const struct stored_length stored = {node->base + lookup->structure->offset, lookup->structure->length};
+    const struct txn_item list[] = {
+        {.address = stored.address, .length = sizeof lookup->header, .data = lookup->header, .kind = TXN_ITEM_COMPARE},
+        {.address = stored.address + STORED_LENGTH_AT,
+         .length = sizeof stored,
+         .data = (const uint8_t *)&stored,
+         .kind = TXN_ITEM_WRITE}};
+    struct segment_items items = {.items = list, .count = 2, .base = node->base};
+    struct lane_view view;
+    if (dict_is_sealed(lookup->header))
+        return SEGMENT_MIGRATING;
+    return segment_execute(node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
+}
+
+enum segment_outcome bounds_admit_block(const struct dict_lookup *lookup)
+{
+    const struct node *node = lookup->executor->node;
+    const struct dict *dict = &lookup->dict;
+    uint64_t offset = lookup->structure->offset;
+    struct stored_length stored = {0};
+    enum segment_outcome outcome = SEGMENT_DONE;
+    if (stored_length_fits(dict))
+        outcome =
+            segment_read(node->segment, offset + STORED_LENGTH_AT, sizeof stored, &stored, lookup->executor->may_sleep);
+    if (outcome != SEGMENT_DONE || DEFECT(TRUSTS_LENGTH) ||
+        dict_block_offset(dict, dict->used + 1) <= stored_length_get(&stored, node->base + offset))
+        return outcome;
+    enum space_verdict verdict = request_verdict(lookup);
+    if (verdict == SPACE_PENDING)
+        return SEGMENT_MIGRATING;
+    if (verdict == SPACE_REFUSED) {
+        (void)err_set(lookup->err, MCOMP_NOT_FOUND,
+                      "the region is shorter by now: look its name up, and open it again");
+        return SEGMENT_UNDONE;
+    }
+    return stored_length_fits(dict) ? store_length(lookup) : SEGMENT_DONE;
+}
+
+/* ---- on the migration thread ---- */
+
+/** Returns true if [from, to) is within one region. A program that uses raw addresses may also keep a structure outside
+ *  all regions. */
+static bool has_one_owner(const struct region_directory *directory, uint64_t from, uint64_t to)
+{
+    const struct region_entry *entry = region_find_overlap(directory, from, to, NULL);
+    if (!entry)
+        return to <= region_directory_start(directory) || from >= directory->grid_bytes;
+    return entry->state == REGION_IN_USE && entry->info.address <= from &&
+           to <= entry->info.address + entry->info.bytes;
+}
+
+enum space_verdict bounds_verify_claim(struct migration_context *context, const struct space_demand *demand)
+{
+    uint64_t address = context->node->base + demand->offset;
+    enum mcomp_status status = migration_load_directory(context);
+    if (status == MCOMP_OK)
+        return has_one_owner(&context->directory, address, address + demand->length) ? SPACE_CHANGED : SPACE_REFUSED;
+    /* The grid has no regions; or, in a rolling upgrade, the directory's node is older than 0.4 and denies other nodes
+     * access. */
+    if (status == MCOMP_NOT_FOUND || status == MCOMP_PERMISSION_DENIED)
+        return SPACE_CHANGED;
+    return status == MCOMP_DATA_LOSS ? SPACE_REFUSED : SPACE_PENDING;
+}

@@ -1,0 +1,21 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Keeps a structure within its region, whatever length a request claims. See "Where a structure ends" in
+ *  docs/internals/structures.md. */
+#ifndef SERVER_MIGRATION_BOUNDS_H
+#define SERVER_MIGRATION_BOUNDS_H
+
+#include "server/migration/shared.h"
+
+struct dict_lookup;
+struct migration_context;
+
+/** Call this before a structure takes its first unused block. Returns DONE if the block belongs to its region,
+ *  MIGRATING while the migration thread finds that out, and UNDONE with NOT_FOUND if the request's length is out of
+ *  date. */
+MUST_CHECK enum segment_outcome bounds_admit_block(const struct dict_lookup *lookup);
+
+/** On the migration thread, checks the length in a SPACE_CLAIMED demand against the region directory. Returns the
+ *  verdict. The thread must be connected. */
+enum space_verdict bounds_verify_claim(struct migration_context *context, const struct space_demand *demand);
+
+#endif
