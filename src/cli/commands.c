@@ -29,6 +29,7 @@ const struct command *const cli_commands[] = {
     &command_region_grow,
     &command_region_drop,
     &command_region_trust,
+    &command_region_repair,
     &command_dict_create,
     &command_dict_get,
     &command_dict_put,

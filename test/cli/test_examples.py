@@ -188,6 +188,8 @@ class Examples(unittest.TestCase):
         for region in there:
             if not region["part_of"]:  # the other parts are dropped with the first
                 self.grid.mcomp("region", "drop", region["name"])
+        if where == "region repair":
+            self.grid.mcomp("region", "create", "dict/sessions", "1MiB")
         if where in ("region show", "region grow", "region drop", "region trust"):
             self.grid.mcomp("region", "create", "jobs", "1MiB", "--node", 1)
         elif where in ("lock", "lock list"):

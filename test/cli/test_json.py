@@ -200,6 +200,7 @@ class Json(unittest.TestCase):
             ("region grow", "jobs", "128KiB"),
             ("region show", "jobs"),
             ("region trust", "jobs"),
+            ("region repair", "jobs"),
             ("region drop", "jobs"),
         )
         self.assertEqual({str(call[0]) for call in calls} | NOT_COVERED, set(commands()))

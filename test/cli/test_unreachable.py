@@ -80,7 +80,7 @@ class Silence(unittest.TestCase):
                 ("txn list",), ("lock list", "a"), ("lock", "a", "--", "true"), ("map",), ("stats",), ("region list",),
                 ("dict get", "a", "b"), ("dict put", "a", "b", "c"), ("dict list", "a"),
                 ("region show", "a"), ("region create", "a", 8), ("region grow", "a", 8), ("region drop", "a"), ("region trust", "a"), ("load", __file__, 0),
-                ("save", 0, 8, "-"), ("bench", "--seconds", 1))
+                ("region repair", "a"), ("save", 0, 8, "-"), ("bench", "--seconds", 1))
 
     def test_help_names_the_time_out_that_a_command_has(self):
         with tempfile.TemporaryDirectory(prefix="mcomp-test-") as folder, socket.create_server(("127.0.0.1", 0), backlog=1000) as silent:

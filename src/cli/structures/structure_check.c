@@ -9,6 +9,7 @@
 
 #include "base/units.h"
 #include "cli/structures/capacity.h"
+#include "cli/structures/overrun.h"
 #include "cli/structures/structure.h"
 #include "client/regions/directory_access.h"
 #include "client/structures/dict_request.h"
@@ -217,6 +218,38 @@ static enum mcomp_status check_jobs(struct checker *checker, const struct mcomp_
     return MCOMP_OK;
 }
 
+/** Checks a region in which structure_inspect() has found no structure. */
+static enum mcomp_status check_unusable(struct checker *checker, const struct region_directory *directory,
+                                        const struct mcomp_region_info *region, bool holds_other_data,
+                                        struct mcomp_error *error)
+{
+    const struct region_call call = {.grid = checker->grid, .timeout_ms = checker->timeout_ms, .error = error};
+    enum structure_kind category = structure_kind_from_name(region);
+    char size[UNITS_TEXT_BYTES];
+    struct overrun overrun;
+    enum mcomp_status status = overrun_find(&call, region, &overrun);
+    if (overrun.bytes)
+        report(
+            checker, STRUCTURE_GRADE_BAD, category,
+            "%s is damaged: it extends %s beyond its region, so programs cannot open it: run 'mcomp region repair %s' to save its entries",
+            region->name, units_format_bytes(overrun.bytes - region->bytes, size), region->name);
+    else if (holds_other_data)
+        report(
+            checker, STRUCTURE_GRADE_HINT, category,
+            "%s holds something other than its name indicates. If a program keeps its own data there, there is "
+            "nothing to do; if a later version of mcomp created it, upgrade this command; only if it was overwritten by mistake, " RESTORE_TEXT,
+            region->name, region->name);
+    for (size_t i = 0; overrun.bytes && i < directory->count; i++) {
+        const struct mcomp_region_info *other = &directory->entries[i].info;
+        if (other->address > region->address && other->address < region->address + overrun.bytes)
+            report(
+                checker, STRUCTURE_GRADE_BAD, category,
+                "%s may have been overwritten by %s: repair that first, then check the data, or get it back with 'mcomp snapshot restore FILE %s'",
+                other->name, region->name, other->name);
+    }
+    return status;
+}
+
 static enum mcomp_status check_region(struct checker *checker, const struct region_directory *directory,
                                       const struct region_entry *entry, struct mcomp_error *error)
 {
@@ -228,14 +261,10 @@ static enum mcomp_status check_region(struct checker *checker, const struct regi
         check_parts(checker, directory, region->name);
     enum mcomp_status status = structure_inspect(checker->grid, region, &structure, checker->timeout_ms, error);
     enum structure_kind category = structure.kind == STRUCTURE_CACHE ? STRUCTURE_DICTIONARY : structure.kind;
-    if (status == MCOMP_OK && structure.holds_other_data)
-        report(
-            checker, STRUCTURE_GRADE_HINT, structure_kind_from_name(region),
-            "%s holds something other than its name indicates. If a program keeps its own data there, there is "
-            "nothing to do; if a later version of mcomp created it, upgrade this command; only if it was overwritten by mistake, " RESTORE_TEXT,
-            region->name, region->name);
-    if (status != MCOMP_OK || structure.kind == STRUCTURE_NONE)
+    if (status != MCOMP_OK)
         return status;
+    if (structure.kind == STRUCTURE_NONE)
+        return check_unusable(checker, directory, region, structure.holds_other_data, error);
     checker->has_growing_structures |= structure.kind == STRUCTURE_DICTIONARY || structure.kind == STRUCTURE_QUEUE;
     if (!region_parse_part_name(region->name, base_name))
         checker->count[category]++;

@@ -35,7 +35,8 @@
 #define BLOCKS_MIN 2u
 #define NEWER_FORMAT_TEXT "this was written by a later version of mcomp: update this node"
 #define DAMAGED_TEXT "the header is damaged: a program wrote over it"
-#define REGION_GREW_TEXT "the region is longer by now: look its name up, and open it again"
+#define REGION_GREW_TEXT \
+    "the region is longer by now: look its name up, and open it again; if that fails too, run 'mcomp doctor'"
 
 struct stored_header {
     char magic[8];
