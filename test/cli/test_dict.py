@@ -88,6 +88,8 @@ class Dict(unittest.TestCase):
             self.output("list", "d", "--prefix", "user:", "--keys-only").splitlines(), ["user:1", "user:2"]
         )
         self.assertEqual(self.output("list", "d", "--prefix", "ot"), "other\tc\n")
+        self.assert_fails(1, "did you mean d", "get", "dict/d", "other")
+        self.output("renew", "d", "other", "1w2d")
         self.assert_fails(2, "has no VALUE", "put", "d", "k", "two", "words")
         self.assert_fails(2, "only one key", "put", "d", "a", 1, "b", 2, "--if-absent")
         self.assert_fails(2, "'x' is not of the type", "put", "d", "a", 1, "b", "x", "--type", "integer")

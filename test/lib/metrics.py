@@ -6,6 +6,7 @@ CONDITIONAL_METRICS = {
     "mcomp_grpc_calls_total",
     # with a security section
     "mcomp_certificate_remaining_seconds",
+    "mcomp_ca_remaining_seconds",
     "mcomp_user_connections",
     "mcomp_user_operations_total",
     "mcomp_user_bytes_total",
@@ -22,6 +23,9 @@ CONDITIONAL_METRICS = {
     "mcomp_quota_used_names",
     # with copies = 2
     "mcomp_serves",
+    "mcomp_council_members",
+    "mcomp_council_member",
+    "mcomp_council_has_leader",
     "mcomp_copies",
     "mcomp_copy_filled_bytes",
     # with a journal; checked by test_journal.py
