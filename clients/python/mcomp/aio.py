@@ -313,8 +313,9 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncWorkerMixin, AsyncLogMixin):
 
     def __init__(self, config: ConfigSource = None, *, timeout: Duration | None = None, connect_timeout: Duration | None = None,
                  client_name: str | None = None, ca: File = None, cert: File = None, key: File = None, same_memory: bool = False,
-                 retry_writes: bool = False, hooks: Iterable[Hook] = ()) -> None:
-        self._options = Options(config, timeout, connect_timeout, client_name, (ca, cert, key), same_memory, retry_writes, hooks)
+                 retry_writes: bool = False, hooks: Iterable[Hook] = (), strict_values: bool = False,
+                 wait: Duration | None = None) -> None:
+        self._options = Options(config, timeout, connect_timeout, client_name, (ca, cert, key), same_memory, retry_writes, hooks, strict_values, wait)
         self._begin()
 
     @classmethod
@@ -325,7 +326,7 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncWorkerMixin, AsyncLogMixin):
         files = (ca or os.environ.get("MCOMP_CA"), cert, key)
         options = {**url.options(options), "ca": files[0], "cert": cert, "key": key}
         async with cls(SeedConfig(url.addresses, files, url.grid), **options) as asking:
-            config = await asking._run(discover(), None)
+            config = await asking._run(discover(), options.get("wait"))
         url.check_name(config.grid)
         return cls(config, **options)
 
@@ -522,7 +523,7 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncWorkerMixin, AsyncLogMixin):
              lost: Callable[[Lock], None] | None = None, timeout: Duration = math.inf) -> Taking:
         """As :meth:`mcomp.Grid.lock`, for ``async with grid.lock(...) as lock`` or ``lock = await grid.lock(...)``. It is kept while the loop stands still."""
         async def take(end: float | None = None) -> Lock:
-            address = await self.find_lock(place)
+            address = await self.find_lock(place, timeout=self._options.lookup_timeout(timeout))
             locks.check_options(name, to_seconds(lease))
             end = time.monotonic() + self._options.resolve_timeout(timeout) if end is None else end
             if self._closed:
@@ -564,7 +565,8 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncWorkerMixin, AsyncLogMixin):
 
     async def watch_lock(self, place: str | int, *, seen: LockState | None = None, wait: Duration = 60.0, timeout: Duration | None = None) -> LockState:
         """As :meth:`mcomp.Grid.watch_lock`."""
-        return await self._run(locks.query_holders(self.config, await self.find_lock(place), seen.version if seen else 0, wait if seen else 0), timeout)
+        address = await self.find_lock(place, timeout=self._options.lookup_timeout(timeout))
+        return await self._run(locks.query_holders(self.config, address, seen.version if seen else 0, wait if seen else 0), timeout)
 
     async def find_lock(self, place: str | int, *, timeout: Duration | None = None) -> int:
         """As :meth:`mcomp.Grid.find_lock`."""
@@ -602,7 +604,7 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncWorkerMixin, AsyncLogMixin):
                             timeout: Duration | None = None) -> Region:
         """As :meth:`mcomp.Grid.create_region`."""
         wanted = named.region_spec(self.config, name, to_bytes(length, "length"), dtype, shape, to_bytes(alignment, "alignment"), node, at)
-        return Region(self, await self._steps(region_requests.create(self._options, wanted, node, exist_ok), timeout))
+        return Region(self, await self._steps(region_requests.create_or_warn(self._options, wanted, node, exist_ok), timeout))
 
     async def grow_region(self, name: str, length: Size, *, timeout: Duration | None = None) -> Region:
         """As :meth:`mcomp.Grid.grow_region`."""

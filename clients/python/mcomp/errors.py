@@ -65,6 +65,7 @@ class Error(Exception):
 
     def __init__(self, text: str, *, node: int | None = None, spans: Sequence[Span] = ()) -> None:
         super().__init__(text)
+        self.args = (text,)  # OSError.__init__() skips this for a class with its own __new__(), since Python 3.14
         #: Number of the node to blame, or None.
         self.node = node
         #: What became of each part of the call's ranges, in the order of the call; neighbours of one outcome are merged.

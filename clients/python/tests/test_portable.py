@@ -31,6 +31,7 @@ for module, names in (os, ("fork", "geteuid", "pread", "register_at_fork")), (se
         delattr(module, name)
 socket.socket = Socket
 sys.modules["fcntl"] = sys.modules["resource"] = None
+asyncio.new_event_loop().close()  # since Python 3.14, asyncio chooses its platform at first use
 sys.platform = "win32"
 import mcomp
 """

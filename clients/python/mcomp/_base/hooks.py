@@ -73,6 +73,26 @@ def logger() -> logging.Logger:
     return log
 
 
+def _has_handlers(log: logging.Logger) -> bool:
+    """Returns true if the application has configured logging."""
+    import logging  # imported lazily, since it is slow to load
+
+    return bool(log.propagate and logging.getLogger().handlers) or any(
+        not isinstance(one, logging.NullHandler) for one in log.handlers
+    )
+
+
+def report_warning(text: str) -> None:
+    """Logs a warning that needs attention. If logging is not configured, prints it to stderr."""
+    import logging  # imported lazily, since it is slow to load
+
+    log = logger()
+    if _has_handlers(log):
+        log.warning("%s", text)
+    elif log.isEnabledFor(logging.WARNING):
+        print(f"mcomp: {text}", file=sys.stderr)
+
+
 def report_exception(text: str, error: BaseException) -> None:
     """Logs an exception raised by application code. If logging is not configured, prints it to stderr so that it is not
     lost."""
@@ -82,11 +102,7 @@ def report_exception(text: str, error: BaseException) -> None:
     log = logger()
     if not log.isEnabledFor(logging.ERROR):
         return
-    if (
-        log.propagate
-        and logging.getLogger().handlers
-        or any(not isinstance(one, logging.NullHandler) for one in log.handlers)
-    ):
+    if _has_handlers(log):
         log.error("%s", text, exc_info=error)
         return
     print(f"mcomp: {text}", file=sys.stderr)

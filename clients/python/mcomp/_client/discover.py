@@ -161,6 +161,6 @@ def fetch_config(url: Url, files: Files, options: dict[str, Any]) -> Config:
 
     ca, cert, key = files = (files[0] or os.environ.get("MCOMP_CA"), *files[1:])
     with Grid(SeedConfig(url.addresses, files, url.grid), ca=ca, cert=cert, key=key, **options) as grid:
-        config = grid._run(discover(), None)
+        config = grid._run(discover(), options.get("wait"))
     url.check_name(config.grid)
     return config

@@ -81,6 +81,10 @@ class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
     ``retry_writes``: :meth:`write` and :meth:`multi` send again what was not answered when a connection is lost. What others wrote there in the meantime is
     then overwritten, so use it for bytes that only you write. :meth:`write_atomic` needs no such option.
 
+    ``strict_values``: refuse values with keys that JSON would turn into strings, or with more than 512 levels of nesting.
+
+    ``wait``: with a connection string, how long to wait here for a grid that is down, by default ``timeout``.
+
     ``hooks``: a :class:`Hook` each, which is told of calls and connections, besides those in ``mcomp.hooks``.
 
     **Atomicity**: what goes to one node in one request happens at one instant. That is each range that lies on one node and is at most
@@ -94,10 +98,11 @@ class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
 
     def __init__(self, config: ConfigSource = None, *, timeout: Duration | None = None, connect_timeout: Duration | None = None,
                  max_sessions: int = SESSIONS_MAX, client_name: str | None = None, ca: File = None, cert: File = None, key: File = None,
-                 same_memory: bool = False, retry_writes: bool = False, hooks: Iterable[Hook] = ()) -> None:
+                 same_memory: bool = False, retry_writes: bool = False, hooks: Iterable[Hook] = (), strict_values: bool = False,
+                 wait: Duration | None = None) -> None:
         if max_sessions < 1:
             raise InvalidArgument(f"max_sessions {max_sessions} is less than 1")
-        self._options = Options(config, timeout, connect_timeout, client_name, (ca, cert, key), same_memory, retry_writes, hooks)
+        self._options = Options(config, timeout, connect_timeout, client_name, (ca, cert, key), same_memory, retry_writes, hooks, strict_values, wait)
         self.config = self._options.config  #: name, size, nodes
         self._max_sessions = max_sessions
         self._begin()
@@ -273,7 +278,7 @@ class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
         """
         end: float | None = None
         while True:
-            address = self.find_lock(place)
+            address = self.find_lock(place, timeout=self._options.lookup_timeout(timeout))
             check_options(name, to_seconds(lease))
             end = time.monotonic() + self._options.resolve_timeout(timeout) if end is None else end
             locker, ticket = self._get_locker(), locks.Ticket(address, shared, wait, name, to_seconds(lease), lost)
@@ -296,7 +301,8 @@ class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
 
     def watch_lock(self, place: str | int, *, seen: LockState | None = None, wait: Duration = 60.0, timeout: Duration | None = None) -> LockState:
         """Who has a lock: the leader, or the members. ``seen``: wait until it is another state than this, at most 60 s."""
-        return self._run(locks.query_holders(self.config, self.find_lock(place), seen.version if seen else 0, wait if seen else 0), timeout)
+        address = self.find_lock(place, timeout=self._options.lookup_timeout(timeout))
+        return self._run(locks.query_holders(self.config, address, seen.version if seen else 0, wait if seen else 0), timeout)
 
     def find_lock(self, place: str | int, *, timeout: Duration | None = None) -> int:
         """The address of a lock. If there is no region of that name, one of 64 bytes is created."""
@@ -399,7 +405,7 @@ class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
         :class:`ResourceExhausted` if there is no room, :class:`InvalidArgument`.
         """
         wanted = named.region_spec(self.config, name, to_bytes(length, "length"), dtype, shape, to_bytes(alignment, "alignment"), node, at)
-        return Region(self, self._steps(region_requests.create(self._options, wanted, node, exist_ok), timeout))
+        return Region(self, self._steps(region_requests.create_or_warn(self._options, wanted, node, exist_ok), timeout))
 
     def grow_region(self, name: str, length: Size, *, timeout: Duration | None = None) -> Region:
         """Extend the region to ``length`` bytes. An array grows along its first dimension. If the bytes after the region are not free, the servers move a

@@ -9,7 +9,7 @@ import weakref
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Union
 
-from .._base.hooks import NULL_SCOPE, Hook, NullScope, HookScope, hooks
+from .._base.hooks import NULL_SCOPE, Hook, NullScope, HookScope, hooks, report_warning
 from .._base.portable import call_after_fork
 from .._base.units import Duration, to_seconds
 from .._base.url import Files, find_url
@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 
 ConfigSource = Union[Config, str, "os.PathLike[str]", None]
 TIMEOUT_S, CONNECT_TIMEOUT_S = 10.0, 2.0
+LOOKUP_MIN_S = 1.0  # so that a lock with a very short timeout can still be found by its name
 
 
 def truncate_name(text: str) -> str:
@@ -55,6 +56,8 @@ class Options:
         same_memory: bool = False,
         retry_writes: bool = False,
         grid_hooks: Iterable[Hook] = (),
+        strict_values: bool = False,
+        wait: Duration | None = None,
     ) -> None:
         url = find_url(config)
         if url is not None:
@@ -63,7 +66,7 @@ class Options:
             merged = url.options({"timeout": timeout, "connect_timeout": connect_timeout, "client_name": client_name})
             timeout, connect_timeout, client_name = merged.values()
             files = url.files(files)
-            config = fetch_config(url, files, merged)
+            config = fetch_config(url, files, {**merged, "wait": wait})
         elif config is None and is_config_absent():
             from .discover import fetch_config
 
@@ -83,7 +86,8 @@ class Options:
         self.region_epochs: dict[int, int] = {}
         self.hellos: dict[int, NodeHello] = {}
         self.first_memory: dict[int, int] | None = {} if same_memory else None
-        self.retry_writes = retry_writes
+        self.retry_writes, self.strict_values = retry_writes, strict_values
+        self.warnings: set[str] = set()  # those already reported
         self.origin = os.urandom(16)  # identifies the Grid object, and all copies of it, across processes
         self.end = named.DirectoryGuard(self.config) if self.config.segment_size else None
         self.hooks = (*hooks, *grid_hooks)
@@ -116,6 +120,17 @@ class Options:
         if not timeout >= 0:
             raise InvalidArgument(f"timeout {timeout} is not a number of seconds from 0 on; math.inf means none")
         return timeout
+
+    def lookup_timeout(self, timeout: Duration | None) -> float:
+        """Returns the timeout for finding a lock by its name, in a call with this timeout."""
+        return min(self.timeout, max(self.resolve_timeout(timeout), LOOKUP_MIN_S))
+
+    def warn_ignored(self, region: str, option: str, actual: str, remedy: str = "drop it and create it again") -> None:
+        """Reports, once, that an option has no effect on a region or structure that exists."""
+        text = f"{option} is ignored, because {region} already exists {actual}: omit the option, or {remedy}"
+        if text not in self.warnings:
+            self.warnings.add(text)
+            report_warning(text)
 
     def create_engine(self, watcher: Watcher, turns: LineLocks) -> Engine:
         """Creates an engine with these options."""

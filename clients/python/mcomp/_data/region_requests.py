@@ -134,6 +134,19 @@ def create(options: Options, spec: RegionInfo, node: int | None, exist_ok: bool)
                 raise
 
 
+def create_or_warn(options: Options, spec: RegionInfo, node: int | None, exist_ok: bool) -> Steps[RegionInfo]:
+    """Like create(), and warns if an existing region is not where the application wants it."""
+    info = yield from create(options, spec, node, exist_ok)
+    nodes = [number for number, _, _ in options.config.by_node(info.address, info.length)]
+    if node is not None and nodes != [node]:
+        options.warn_ignored(info.name, f"node={node}", "on node " + " and ".join(map(str, nodes)))
+    if spec.in_place and info.address != spec.address:
+        options.warn_ignored(info.name, f"at={spec.address:#x}", f"at {info.address:#x}")
+    elif spec.alignment != regions.default_alignment(spec.length) and info.address % spec.alignment:
+        options.warn_ignored(info.name, f"alignment={spec.alignment}", f"at {info.address:#x}")
+    return info
+
+
 def grow(options: Options, name: str, length: int) -> Steps[RegionInfo]:
     """Extends a region in place to `length` bytes."""
     if options.identity is not None and 0 < length < 1 << 64:

@@ -170,7 +170,7 @@ class AsyncDictMixin:
         *,
         expire: Duration | None = None,
         keys: type = str,
-        nodes: int | str = 1,
+        nodes: int | str | None = None,
         serializer: Serializer | None = None,
     ) -> AsyncDictionary:
         """Like :meth:`mcomp.Grid.dict`."""
@@ -183,14 +183,14 @@ class AsyncDictMixin:
         *,
         expire: Duration | None = None,
         keys: type = str,
-        nodes: int | str = 1,
+        nodes: int | str | None = None,
         serializer: Serializer | None = None,
     ) -> AsyncDictionary:
         """Like :meth:`mcomp.Grid.cache`."""
         return AsyncDictionary(self, DictOps(self, name, True, size, expire, keys, nodes, serializer))
 
     def limiter(
-        self, name: str, limit: int, *, per: Duration = 1.0, nodes: int | str = 1, strict: bool = False
+        self, name: str, limit: int, *, per: Duration = 1.0, nodes: int | str | None = None, strict: bool = False
     ) -> AsyncLimiter:
         """Like :meth:`mcomp.Grid.limiter`."""
         return AsyncLimiter(self, DictOps(self, name, False, None, None, str, nodes), limit, per, strict)

@@ -15,7 +15,6 @@ from ..errors import Closed, Error
 from .jobs import BaseJob, is_exit, recover_take
 from .leases import DONE, Ending, Lease
 from .queue_ops import (
-    ATTEMPTS,
     LEASE_S,
     MAX_PAUSE_S,
     PAUSE_S,
@@ -246,7 +245,7 @@ class AsyncQueueMixin:
         name: str,
         size: Size | None = None,
         *,
-        attempts: int = ATTEMPTS,
+        attempts: int | None = None,
         lease: Duration = LEASE_S,
         pause: Duration = PAUSE_S,
         backoff: float = 1,

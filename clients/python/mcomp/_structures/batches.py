@@ -299,12 +299,12 @@ def get_many(entries: DictOps, keys: Iterable[Any]) -> Steps[dict[Any, Any]]:
 
 def put_many(entries: DictOps, items: Pairs, expire: Duration | None) -> Steps[None]:
     """Stores the items, after validating all of them."""
-    expire_ms, serializer = entries.resolve_expiry(expire), entries.codec.serializer
+    expire_ms, codec = entries.resolve_expiry(expire), entries.codec
     unique = dict(items)  # keeps the last value of each key, so the order of the requests does not matter
     if not unique:
         return
     keys, fields, long_items = pack_items(
-        _encode_keys(entries, unique), unique.values() if serializer is None else map(serializer.dumps, unique.values())
+        _encode_keys(entries, unique), unique.values() if codec.is_plain else map(codec.dump, unique.values())
     )
     puts = [(key, pack_put(key, packed, expire_ms)) for key, packed in long_items]
     for _, message in puts:

@@ -19,7 +19,7 @@ from .._data.calls import result, run_plan
 from .._data.regions import DICT_PREFIX, Steps, stored_name
 from ..errors import Conflict, Error, FailedPrecondition, InvalidArgument, KeyNotFound, NotFound, Status
 from .key_locks import KeyLock
-from .layout import HASHES
+from .layout import HASHES, Layout
 from .parts import ABSENT, RANGE, STEP_TAGS, Refused, StepPlan, Structure, check_integer, milliseconds
 from .requests import part_request
 from .values import Serializer, Value, decode, decode_text, encode
@@ -134,12 +134,13 @@ class DictOps(Structure):
         size: Size | None,
         expire: Duration | None,
         keys: type,
-        nodes: int | str = 1,
+        nodes: int | str | None = None,
         serializer: Serializer | None = None,
     ) -> None:
         if keys not in (str, bytes):
             raise TypeError("keys are str or bytes")
-        self.nodes = 1 if nodes == 1 else parse_node_count(nodes, grid.config.nodes)
+        self.has_node_count = nodes is not None
+        self.nodes = 1 if nodes is None or nodes == 1 else parse_node_count(nodes, grid.config.nodes)
         if self.nodes > 1 and len(stored_name(name)) > PARTITIONED_NAME_MAX:
             raise InvalidArgument(
                 f"the name of a dictionary on several nodes has up to {PARTITIONED_NAME_MAX} characters"
@@ -171,6 +172,12 @@ class DictOps(Structure):
                 else f"{self.name} is a dictionary and no cache: open it with grid.dict()"
             )
         return found.dict
+
+    def compare_options(self, layout: Layout, state: Any) -> None:
+        super().compare_options(layout, state)
+        count, is_split = len(layout.parts), layout.parts[0].info._hashes is not None
+        if self.has_node_count and (count < self.nodes or (count > self.nodes and not is_split)):
+            self.grid._options.warn_ignored(self.region, f"nodes={self.nodes}", f"with nodes={count}")
 
     def resolve_expiry(self, expire: Duration | None) -> int:
         """Returns the milliseconds of an ``expire`` argument, or the handle's default."""

@@ -271,7 +271,7 @@ class DictMixin:
         *,
         expire: Duration | None = None,
         keys: type = str,
-        nodes: int | str = 1,
+        nodes: int | str | None = None,
         serializer: Serializer | None = None,
     ) -> Dictionary:
         """Return the dictionary with this name, which is created on first use::
@@ -295,14 +295,14 @@ class DictMixin:
         *,
         expire: Duration | None = None,
         keys: type = str,
-        nodes: int | str = 1,
+        nodes: int | str | None = None,
         serializer: Serializer | None = None,
     ) -> Dictionary:
         """Like :meth:`dict`, but when it is full, it evicts entries that are rarely read."""
         return Dictionary(self, DictOps(self, name, True, size, expire, keys, nodes, serializer))
 
     def limiter(
-        self, name: str, limit: int, *, per: Duration = 1.0, nodes: int | str = 1, strict: bool = False
+        self, name: str, limit: int, *, per: Duration = 1.0, nodes: int | str | None = None, strict: bool = False
     ) -> Limiter:
         """A rate limit of ``limit`` in ``per`` seconds, for each key::
 

@@ -17,7 +17,6 @@ from .._data.regions import Steps
 from ..errors import Error, FailedPrecondition
 from .leases import DONE, UNUSED, Ending, Lease, is_failure
 from .queue_ops import (
-    ATTEMPTS,
     FAILED,
     LEASE_S,
     MAX_PAUSE_S,
@@ -375,7 +374,7 @@ class QueueMixin:
         name: str,
         size: Size | None = None,
         *,
-        attempts: int = ATTEMPTS,
+        attempts: int | None = None,
         lease: Duration = LEASE_S,
         pause: Duration = PAUSE_S,
         backoff: float = 1,
@@ -390,8 +389,9 @@ class QueueMixin:
                 with job:
                     send(job.data)
 
-        ``size``, ``serializer``: as for :meth:`dict`. ``attempts``: a job fails after this many attempts; applies only
-        to a new queue. ``lease``: seconds until the job of a dead worker becomes available again. ``pause``: seconds
+        ``size``, ``serializer``: as for :meth:`dict`. ``attempts``: a job fails after this many attempts, by default 5.
+        An existing queue keeps its number, with a warning if that differs.
+        ``lease``: seconds until the job of a dead worker becomes available again. ``pause``: seconds
         until a job is retried after its worker raised an exception. ``backoff``: if above 1, the pause grows by this
         factor with each attempt, up to ``max_pause``, and is shortened at random by up to half.
         """

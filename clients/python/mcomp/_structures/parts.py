@@ -21,7 +21,7 @@ from .._txn.plan import Plan, Share
 from ..errors import Error, InvalidArgument, NotFound, ResourceExhausted
 from .layout import Layout, PartLocation
 from .opening import Opener
-from .placement import LENGTH_MIN, grow_region, round_up
+from .placement import ALIGNMENT, LENGTH_MIN, given_length, grow_region, may_start_small, round_up
 from .requests import Message, explain_old_server, part_request
 from .single_flight import run_shared
 from .values import Codec, Serializer
@@ -145,6 +145,7 @@ class Structure:
     """Base class for a dictionary, job queue or log, which is opened on first use."""
 
     nodes = 1  # number of parts for a newly created structure
+    is_compared = False  # compare_options() has run. It runs only once, since the structure may grow later
 
     def __init__(
         self,
@@ -163,7 +164,7 @@ class Structure:
             if self.length < SIZE_MIN:
                 raise InvalidArgument(f"{self.length} bytes are too few for {name}: use 1 MiB or more")
             self.length = max(self.length, LENGTH_MIN)
-        self.codec = Codec(serializer)
+        self.codec = Codec(serializer, grid._options.strict_values)
         self.layout: Layout | None = None
         # the first hashes of the parts on which a request has failed since they were last opened
         self.suspects: set[int] = set()
@@ -187,6 +188,17 @@ class Structure:
         """Returns the state from an OpenPartResult. Raises FailedPrecondition if the region holds another kind of
         structure."""
         raise NotImplementedError
+
+    def compare_options(self, layout: Layout, state: Any) -> None:
+        """Warns of each option that the application has given, and that the opened structure does not have."""
+        requested, actual = given_length(self) * self.nodes, sum(part.length for part in layout.parts)
+        if not requested or abs(actual - requested) < ALIGNMENT * len(layout.parts):  # parts are rounded up
+            return
+        difference = self.region, f"size={self.length}", f"with {actual} bytes"
+        if actual < requested:
+            self.grid._options.warn_ignored(*difference, "enlarge it with grow_region()")
+        elif not may_start_small(self):  # other structures outgrow their initial size
+            self.grid._options.warn_ignored(*difference)
 
     def query(
         self, kind: int, message: Message | Callable[[], Message], waits: bool = False, key: bytes = b""
@@ -240,11 +252,14 @@ class Structure:
         layout = self.layout
         if layout is None:
             suspects = set(self.suspects)
-            layout, _ = yield from run_shared(
+            layout, state = yield from run_shared(
                 ("open", self.grid, self.region, self.length, repr(self.options)), self._open(False, suspects)
             )
             self.suspects -= suspects  # if the shared open has skipped one of them, the next request adds it again
             self.layout = layout
+            if not self.is_compared:
+                self.is_compared = True
+                self.compare_options(layout, state)
         return layout
 
     def forget(self, layout: Layout, part: PartLocation) -> None:

@@ -54,14 +54,14 @@ def _small_length(structure: Structure, expected: int) -> int:
     )
 
 
-def _given_length(structure: Structure) -> int:
+def given_length(structure: Structure) -> int:
     """Returns the length of each part if the user has specified a size, or else 0."""
     if structure.length is None:
         return 0
     return structure.length if structure.nodes == 1 else max(LENGTH_MIN, round_up(structure.length // structure.nodes))
 
 
-def _may_start_small(structure: Structure) -> bool:
+def may_start_small(structure: Structure) -> bool:
     """Returns false for a log or cache, whose size is its capacity."""
     return "log" not in structure.options and not structure.options.get("dict", {}).get("cache")
 
@@ -69,9 +69,9 @@ def _may_start_small(structure: Structure) -> bool:
 def _list_choices(structure: Structure, directory: Directory, node: int) -> list[tuple[int, int, int]]:
     """Returns the (length, alignment, OpenPart.expected_bytes) to try for a new part on a node, the best first."""
     if structure.length is not None:
-        return [(_given_length(structure), ALIGNMENT, 0)]
+        return [(given_length(structure), ALIGNMENT, 0)]
     length = max(LENGTH_MIN, min(directory.free_bytes(node) // FREE_DIVISOR, LENGTH_MAX) // ALIGNMENT * ALIGNMENT)
-    if _may_start_small(structure) and structure.grid._options.hellos[node].migration >= MIGRATION_COMPATIBLE:
+    if may_start_small(structure) and structure.grid._options.hellos[node].migration >= MIGRATION_COMPATIBLE:
         return [(_small_length(structure, length), ALIGNMENT, length)]
     # other clients use the same alignment, which leaves each region space to grow
     return [(length, 1 << (GROWTH * length - 1).bit_length(), 0), (length, ALIGNMENT, 0)]
@@ -96,8 +96,8 @@ def create_region(
     fields = {
         "name": name,
         "structure": True,
-        "length": _given_length(structure),
-        "may_start_small": _may_start_small(structure),
+        "length": given_length(structure),
+        "may_start_small": may_start_small(structure),
         "first_part": parent and region_requests.region_key(parent),
         "parts": 0 if parent else structure.nodes,
     }

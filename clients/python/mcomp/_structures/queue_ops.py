@@ -14,6 +14,7 @@ from .._base import wire
 from .._base.units import Duration, Size, to_seconds
 from .._data.regions import JOBS_PREFIX, Steps
 from ..errors import FailedPrecondition, InvalidArgument, StepRefused
+from .layout import Layout
 from .parts import JOB_LOST, NO_JOB, SECONDS_MAX, Refused, Structure, check_integer
 from .values import Serializer
 
@@ -127,7 +128,7 @@ class QueueOps(Structure):
         grid: Any,
         name: str,
         size: Size | None,
-        attempts: int,
+        attempts: int | None,
         lease: Duration,
         retries: RetryPolicy,
         serializer: Serializer | None,
@@ -137,9 +138,10 @@ class QueueOps(Structure):
             JOBS_PREFIX,
             name,
             size,
-            {"jobs": {"attempts": check_integer(attempts, "attempts", ATTEMPTS_MAX)}},
+            {"jobs": {"attempts": check_integer(attempts or ATTEMPTS, "attempts", ATTEMPTS_MAX)}},
             serializer,
         )
+        self.attempts = attempts
         self.lease = to_seconds(lease) or LEASE_S  # 0 means the default, as it does for the node
         self.lease_ms, self.retries = milliseconds(lease, "lease"), retries
         if self.lease > LEASE_MAX_S:
@@ -149,6 +151,12 @@ class QueueOps(Structure):
         if not found.HasField("jobs"):
             raise FailedPrecondition(f"{self.region} holds no job queue")
         return found.jobs
+
+    def compare_options(self, layout: Layout, state: Any) -> None:
+        super().compare_options(layout, state)
+        actual = state.options.attempts or ATTEMPTS
+        if self.attempts and self.attempts != actual:
+            self.grid._options.warn_ignored(self.region, f"attempts={self.attempts}", f"with attempts={actual}")
 
     def put_step(self, value: Any, delay: Duration, key: Key | None) -> tuple[str, dict[str, Any]]:
         """Returns the kind and the fields of the step that adds a job."""

@@ -1,9 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """Conversion between Python objects and the values of dictionaries, queues and logs.
 
-Encoding refuses what another client could not read unchanged. Decoding never fails, so a malformed value cannot stop a
-scan or a worker.
-Only an application's own serializer may fail."""
+Encoding converts as the json module does, unless it is strict. Decoding never fails, so a malformed value cannot stop a
+scan or a worker. Only an application's own serializer may fail."""
 
 from __future__ import annotations
 
@@ -16,7 +15,7 @@ from .._base import wire
 from ..errors import FailedPrecondition, InvalidArgument
 
 VALUE_BYTES_MAX = 1 << 20
-JSON_DEPTH_MAX = 512  # maximum nesting of arrays and objects, in all clients
+JSON_DEPTH_MAX = 512  # maximum nesting of arrays and objects with strict_values
 TOO_DEEP = f"the value has more than {JSON_DEPTH_MAX} levels of nesting: flatten it"
 CONTAINERS = (dict, list, tuple)
 TAGS = {"data": b"\x0a", "text": b"\x12", "json": b"\x2a"}  # protobuf tags of a Value's length-delimited fields
@@ -33,11 +32,10 @@ def _check_length(content: bytes) -> bytes:
 
 
 def _check_structure(value: Any) -> None:
-    """Refuse deep nesting, and keys that the json module would silently turn into strings. The value must have no
-    cycles."""
+    """Refuse deep nesting, and keys that the json module would silently turn into strings."""
     level: list[Any] = [value] if isinstance(value, CONTAINERS) else []
     for _ in range(JSON_DEPTH_MAX):
-        below = []
+        below = {}  # by id, so that a cycle cannot multiply the work
         for members in level:
             if isinstance(members, dict):
                 for key in members:
@@ -48,20 +46,18 @@ def _check_structure(value: Any) -> None:
                 members = members.values()
             for member in members:
                 if isinstance(member, CONTAINERS):
-                    below.append(member)
+                    below[id(member)] = member
         if not below:
             return
-        level = below
+        level = list(below.values())
     raise InvalidArgument(TOO_DEEP)
 
 
 def _encode_json(value: Any) -> bytes:
     try:
-        text = _check_length(_dump_json(value).encode())
+        return _check_length(_dump_json(value).encode())
     except RecursionError:
         raise InvalidArgument(TOO_DEEP) from None
-    _check_structure(value)
-    return text
 
 
 def encode(value: Any) -> dict[str, Any]:
@@ -104,7 +100,7 @@ def decode(value: Any) -> Any:
     if kind != "json":
         return getattr(value, kind)
     try:
-        return json.loads(value.json.decode())
+        return json.loads(value.json)
     except (ValueError, RecursionError):
         return value.json
 
@@ -121,26 +117,34 @@ class Serializer(Protocol):
 
 
 class Codec:
-    """The functions encode(), pack() and decode() of one handle, which apply its serializer if it has one."""
+    """The functions encode(), pack() and decode() of one handle, which apply its serializer if it has one. `strict` is
+    the grid's option strict_values."""
 
-    def __init__(self, serializer: Serializer | None) -> None:
-        self.serializer = serializer
+    def __init__(self, serializer: Serializer | None, strict: bool = False) -> None:
+        self.serializer, self.strict = serializer, strict
+        self.is_plain = serializer is None and not strict  # dump() does nothing
         self.encode, self.pack, self.decode = encode, pack, decode
-        if serializer is None:
+        if self.is_plain:
             return
-        if not callable(getattr(serializer, "dumps", None)) or not callable(getattr(serializer, "loads", None)):
+        if serializer is not None and not all(callable(getattr(serializer, name, None)) for name in ("dumps", "loads")):
             raise TypeError(
                 f"serializer={serializer!r} has no functions dumps() and loads(): pass an object that has both, such as the module pickle"
             )
-        dumps = serializer.dumps
-        self.encode = lambda value: encode(dumps(value))
-        self.pack = lambda value: pack(dumps(value))
+        self.encode = lambda value: encode(self.dump(value))
+        self.pack = lambda value: pack(self.dump(value))
         self.decode = lambda value: self.load(decode(value))
 
     def __reduce__(self) -> tuple[Any, ...]:
         if isinstance(self.serializer, ModuleType):  # modules cannot be pickled
-            return _import_codec, (self.serializer.__name__,)
-        return Codec, (self.serializer,)
+            return _import_codec, (self.serializer.__name__, self.strict)
+        return Codec, (self.serializer, self.strict)
+
+    def dump(self, value: Any) -> Any:
+        """Applies the serializer and the strict checks to an argument of the function encode()."""
+        stored = value if self.serializer is None else self.serializer.dumps(value)
+        if self.strict:
+            _check_structure(stored)
+        return stored
 
     def load(self, stored: Any) -> Any:
         """Applies the serializer to a result of the function decode()."""
@@ -154,5 +158,5 @@ class Codec:
             ) from error
 
 
-def _import_codec(module: str) -> Codec:
-    return Codec(importlib.import_module(module))
+def _import_codec(module: str, strict: bool = False) -> Codec:
+    return Codec(importlib.import_module(module), strict)
