@@ -38,6 +38,7 @@ BATCH_BUFFERS = 64
 BUFFERS_MAX = 1024  # that the system takes in one call
 BATCH_BYTES = 1 << 20  # no more in one send: what the socket does not take is encoded again
 PROBE_AFTER_S = 0.001  # a connection idle for this long is looked at before it is used: the node may have closed it
+OVERLOAD_PAUSE_MAX_S = 1.0
 TRY_AGAIN = (Status.RESOURCE_EXHAUSTED, Status.UNAVAILABLE)
 NOT_WANTED = (Status.UNAUTHENTICATED, Status.PERMISSION_DENIED)  # another connection would end in the same way
 NOTHING_WAS_DONE = frozenset((  # says the protocol of these
@@ -96,6 +97,7 @@ class Connection(Receiver):
         self.near_tried = 0  # the number of one that was of no use
         self.last_error: Why | None = None
         self.retry_at = 0.0
+        self.handshake_at = math.inf  # when the node accepted the connection, until it is ready
         self.refusal: Why | None = None  # "try again later", says the node
         self.refusals = 0
         self.resume_at = 0.0
@@ -142,6 +144,7 @@ class Connection(Receiver):
 
     def _connect(self) -> None:
         self.attempts += 1
+        self.handshake_at = math.inf
         self.addresses, self.address_at = (), 0
         self.state = RESOLVING
         if self.probe is not None:
@@ -226,7 +229,12 @@ class Connection(Receiver):
         was_good, self.answered = self.answered, False
         if was_good:
             self.attempts = 0
-        self.retry_at = 0.0 if was_good else self.engine.now + self.engine.backoff(self.attempts, self.probe is not None)
+        self.retry_at = 0.0 if was_good else self.engine.now + self.engine.backoff(self.attempts, self.probe is not None) + self._overload_pause()
+
+    def _overload_pause(self) -> float:
+        """Returns extra seconds to wait after a failed handshake. The longer it took, the busier the node is, and the less it needs another one."""
+        took, self.handshake_at = max(0.0, self.engine.now - self.handshake_at), math.inf
+        return min(4 * took, OVERLOAD_PAUSE_MAX_S) * self.engine.random.random()
 
     def _attempt_failed(self, why: Why) -> None:
         if self.attempts == 1:  # the others follow soon
@@ -244,6 +252,7 @@ class Connection(Receiver):
             self._attempt_failed(system_error(OSError(code, error_text(code)), "connect"))
             return
         self.engine.watcher.watch(self, self.sock, False)
+        self.handshake_at = self.engine.now
         if self.secure is None:
             self._greet()
             return
@@ -303,7 +312,7 @@ class Connection(Receiver):
             return True
         if self.near:
             self.near_tried = 0
-        self.state, self.told = READY, hello
+        self.state, self.told, self.handshake_at = READY, hello, math.inf
         self.whereabouts.serving = self.place
         if self.probe is not None:
             self.probe.stop_probing()

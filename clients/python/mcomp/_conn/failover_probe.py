@@ -108,7 +108,9 @@ class FailoverProbe(Connection):
 
     def _plan_retry(self) -> None:
         pause = RETRY_S if self.engine.now < self.since + BACK_OFF_AFTER_S else SLOW_RETRY_S
-        self.engine.set_due(self, self.engine.now + pause * (0.5 + self.engine.random.random() / 2))
+        self.engine.set_due(
+            self, self.engine.now + pause * (0.5 + self.engine.random.random() / 2) + self._overload_pause()
+        )
 
     def _greeted(self, _hello: Any) -> bool:
         self._disconnect()

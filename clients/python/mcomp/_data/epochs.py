@@ -19,6 +19,7 @@ from . import calls
 from .calls import Call, Items, Swap, move, multi, read, read_and_write, status
 from .region_requests import check_visible
 from .regions import ENTRY_BYTES, HEADER, IN_USE, PAGE_BYTES, Directory, Steps, load
+from .retries import NO_RETRIES
 
 if TYPE_CHECKING:
     from ..config import Config
@@ -104,17 +105,19 @@ def _reload_entry(region: RegionBase, nodes: set[int]) -> Steps[Epochs]:
 def fetch(region: RegionBase, address: int, length: int) -> Steps[bytes]:
     """Reads from a region. Raises NotFound if it no longer exists."""
     extents = [(address, length)]
+    retries = NO_RETRIES
     while True:
         epochs = _cached_epochs(region, extents) or (yield from confirm(region, extents))
         try:
             value: bytes = yield read(region.grid.config, address, length, epochs)
             return value
-        except Aborted:
-            pass  # a node's epoch has changed: validate again
+        except Aborted as error:  # a node's epoch has changed: validate again
+            retries = yield from retries.pause(error)
 
 
 def transfer(region: RegionBase, extents: Buffers, write: bool) -> Steps[None]:
     """Reads or writes ranges of a region. Raises NotFound if it no longer exists."""
+    retries = NO_RETRIES
     while extents:
         ranges = [(address, len(view)) for address, view in extents]
         epochs = _cached_epochs(region, ranges) or (yield from confirm(region, ranges))
@@ -127,6 +130,7 @@ def transfer(region: RegionBase, extents: Buffers, write: bool) -> Steps[None]:
                 raise make_error(Status.UNAVAILABLE, str(error), node=error.node, spans=error.spans) from None
             if write:
                 extents = _clip_buffers(extents, error.not_done)
+            retries = yield from retries.pause(error)
 
 
 def _transfer_call(config: Config, extents: Buffers, write: bool, epochs: Epochs) -> Call[None]:
@@ -149,6 +153,7 @@ def _clip_buffers(extents: Buffers, ranges: Ranges) -> Buffers:
 def execute(region: RegionBase, extents: Ranges, build_call: Callable[[], Call[T]]) -> Steps[T]:
     """Runs the transaction from build_call(), whose `extents` are in the region. Raises NotFound if the region no
     longer exists."""
+    retries = NO_RETRIES
     while True:
         epochs = _cached_epochs(region, extents) or (yield from confirm(region, extents))
         call = build_call()
@@ -162,6 +167,7 @@ def execute(region: RegionBase, extents: Ranges, build_call: Callable[[], Call[T
         except Aborted as error:
             if error.unknown or not are_stale(region, epochs):
                 raise  # aborted by a conflict, not by an epoch change
+            retries = yield from retries.pause(error)
 
 
 def fetch_add(region: RegionBase, offset: int, delta: int) -> Steps[int]:

@@ -19,6 +19,7 @@ from . import regions
 from .calls import Call, result
 from .growth import refresh_nodes
 from .regions import Directory, RegionInfo, Steps
+from .retries import NO_RETRIES
 
 if TYPE_CHECKING:
     from .._client.options import Options
@@ -121,6 +122,7 @@ def create(options: Options, spec: RegionInfo, node: int | None, exist_ok: bool)
         "type": spec.dtype or "",
         "shape": spec.shape,
     }
+    retries = NO_RETRIES
     while True:
         # looking first needs no right to create
         existing = regions.find_existing((yield from regions.list_regions(config)), spec, True) if exist_ok else None
@@ -132,6 +134,7 @@ def create(options: Options, spec: RegionInfo, node: int | None, exist_ok: bool)
         except AlreadyExists:
             if not exist_ok or all(info.name != spec.name for info in (yield from regions.list_regions(config))):
                 raise
+        retries = yield from retries.pause(regions.DIRECTORY_BUSY)
 
 
 def create_or_warn(options: Options, spec: RegionInfo, node: int | None, exist_ok: bool) -> Steps[RegionInfo]:

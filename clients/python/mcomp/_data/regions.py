@@ -20,6 +20,7 @@ from typing import Any, Callable, NamedTuple, TypeVar
 from ..config import NODES_MAX, Config
 from .calls import Call, Items, new_region_epoch, read, write_map
 from .growth import refresh_nodes
+from .retries import NO_RETRIES
 from ..errors import (
     AlreadyExists,
     CompareFailed,
@@ -57,6 +58,7 @@ TYPE = re.compile(r"[<>|](?:[biufcSV]([1-9]\d*)|U([1-9]\d*)|[mM]([1-9]\d*)(?:\[[
 SCAN_BYTES = 1 << 20  # chunk size when scanning for non-zero bytes
 MAP_CELLS = 1024  # cells per request for the map of written pages
 ZEROS = bytes(SCAN_BYTES)
+DIRECTORY_BUSY = "other programs keep changing the region directory: create and drop regions less often"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -365,6 +367,7 @@ def load(config: Config) -> Steps[Directory]:
     """Reads a consistent copy of the directory. Raises NotFound if there is none."""
     piece = config.max_message // ENTRY_BYTES * ENTRY_BYTES
     try:
+        retries = NO_RETRIES
         while True:
             directory = Directory(
                 config.size, config.segment_size, (yield read(config, config.size - PAGE_BYTES, HEADER.size))
@@ -374,6 +377,7 @@ def load(config: Config) -> Steps[Directory]:
                 data += yield read(config, at, min(piece, directory.top - at))
             if (yield read(config, directory.top, HEADER.size)) == directory.header:
                 break
+            retries = yield from retries.pause(DIRECTORY_BUSY)
     except PermissionDenied as error:
         raise PermissionDenied(
             f"you may not read the region directory, which has the names: {error}", node=error.node
@@ -556,11 +560,13 @@ def clear_dropped(config: Config, directory: Directory, only: int | None = None)
                 at += length
         except CompareFailed:  # another client has completed the drop
             continue
+        retries = NO_RETRIES
         while True:
             now = yield from load(config)
             mine = [one for one in now.entries if one.info.id == entry.info.id]
             if not mine or (yield from store(config, now, mine[0]._replace(state=0))):
                 break
+            retries = yield from retries.pause(DIRECTORY_BUSY)
 
 
 def _choose_address(
@@ -601,11 +607,13 @@ def _find_placeholder(config: Config, directory: Directory) -> Steps[int | None]
 
 def load_or_create(config: Config) -> Steps[Directory]:
     """Reads the directory, creating it if the grid has none."""
+    retries = NO_RETRIES
     while True:
         try:
             return (yield from load(config))
         except NotFound:
             yield from create_directory(config)
+        retries = yield from retries.pause(DIRECTORY_BUSY)
 
 
 def check_node(config: Config, node: int | None) -> Steps[None]:
@@ -636,6 +644,7 @@ def create(
     yield from check_node(config, node)
     if node is None and spec.address >= config.size:
         yield refresh_nodes()
+    retries = NO_RETRIES
     while True:
         directory = yield from load_or_create(config)
         if parent is not None and not any(
@@ -682,10 +691,13 @@ def create(
             )
         elif (yield from store(config, directory, Entry(place, IN_USE, info))):
             return info
+        else:
+            retries = yield from retries.pause(DIRECTORY_BUSY)
 
 
 def grow(config: Config, name: str, length: int) -> Steps[RegionInfo]:
     """Extends a region in place to `length` bytes."""
+    retries = NO_RETRIES
     while True:
         directory = yield from load(config)
         entry = directory.find(name)
@@ -725,6 +737,7 @@ def grow(config: Config, name: str, length: int) -> Steps[RegionInfo]:
         if (yield from store(config, directory, entry._replace(info=info))):
             yield from notify_log_growth(config, info)
             return info
+        retries = yield from retries.pause(DIRECTORY_BUSY)
 
 
 def holds_structure(config: Config, info: RegionInfo) -> Steps[bool]:
@@ -765,6 +778,7 @@ def parent_dictionary(info: RegionInfo) -> str | None:
 def drop(config: Config, name: str) -> Steps[None]:
     """Drops a region, whose name becomes free at once. A partitioned dictionary is dropped with all its parts."""
     name = shown_name(name)
+    retries = NO_RETRIES
     while True:
         directory = yield from load(config)
         by_name = {entry.info.name: entry for entry in directory.entries if entry.state == IN_USE}
@@ -781,6 +795,7 @@ def drop(config: Config, name: str) -> Steps[None]:
             )
         ):
             break
+        retries = yield from retries.pause(DIRECTORY_BUSY)
     for entry in dropped:
         if entry.info.in_place:
             yield from advance_epochs(config, entry.info.address, entry.info.end)
@@ -915,18 +930,18 @@ async def run_async(
     steps: Steps[T], execute: Callable[[Call[Any], float], Awaitable[Any]], seconds: float, for_all: bool
 ) -> T:
     """Like run(), for asyncio."""
-    end = time.monotonic() + seconds
+    end, left = time.monotonic() + seconds, seconds
     try:
         call = next(steps)
         while True:
             try:
-                found = await execute(call, seconds)
+                found = await execute(call, left)
             except Exception as error:  # pylint: disable=broad-except
-                call = steps.throw(error)
+                call, restarts = steps.throw(error), False
             else:
-                call = steps.send(found)
-            if for_all:
-                seconds = max(0.0, end - time.monotonic())
+                call, restarts = steps.send(found), not (for_all or call.waits)
+            now = time.monotonic()
+            end, left = (now + seconds, seconds) if restarts else (end, max(0.0, end - now))
     except StopIteration as stop:
         return stop.value  # type: ignore[no-any-return]
     except BaseException:
@@ -935,20 +950,20 @@ async def run_async(
 
 
 def run(steps: Steps[T], execute: Callable[[Call[Any], float], Any], seconds: float, for_all: bool) -> T:
-    """Runs a generator's calls in sequence with execute(). The timeout applies to each call or, if `for_all`, to all
-    together."""
-    end = time.monotonic() + seconds
+    """Runs a generator's calls in sequence with execute(). Unless `for_all` is set, the timeout starts over after each
+    request that succeeds."""
+    end, left = time.monotonic() + seconds, seconds
     try:
         call = next(steps)
         while True:
             try:
-                found = execute(call, seconds)
+                found = execute(call, left)
             except Exception as error:  # pylint: disable=broad-except
-                call = steps.throw(error)
+                call, restarts = steps.throw(error), False
             else:
-                call = steps.send(found)
-            if for_all:
-                seconds = max(0.0, end - time.monotonic())
+                call, restarts = steps.send(found), not (for_all or call.waits)
+            now = time.monotonic()
+            end, left = (now + seconds, seconds) if restarts else (end, max(0.0, end - now))
     except StopIteration as stop:
         return stop.value  # type: ignore[no-any-return]
     except BaseException:

@@ -19,6 +19,7 @@ from .._conn.connection import MESSAGE_BYTES_MIN
 from .._conn.ops import Op, Piece, PlainOp, Question
 from .._data.calls import Call, result
 from .._data.regions import Steps
+from .._data.retries import NO_RETRIES
 from ..errors import Error, Outcome, ProtocolError, Status
 from .dict_ops import KEY_BYTES_MAX, DictOps, pack_put
 from .layout import Layout, PartLocation
@@ -100,6 +101,7 @@ class _Batch:
         """Sends rounds until all keys are done."""
         entries, layout = self.entries, None
         queues: list[tuple[PartLocation, list[int]]] = []
+        retries = NO_RETRIES
         while layout is None or queues:
             if layout is None or layout is not entries.layout:
                 pending = (
@@ -119,6 +121,9 @@ class _Batch:
                         f"node {question.node} reports {done} processed keys for a batch of {count}", node=question.node
                     )
                 del indexes[:done]
+                retries = NO_RETRIES
+            if None in results:
+                retries = yield from retries.pause(f"a part of {entries.name} is not where the region directory says")
             queues = [queue for queue in queues if queue[1]]
 
     def _split(self, layout: Layout, pending: list[int]) -> list[tuple[PartLocation, list[int]]]:

@@ -17,6 +17,7 @@ from .._base import wire
 from .._base.units import Duration, Size
 from .._data.calls import result, run_plan
 from .._data.regions import DICT_PREFIX, Steps, stored_name
+from .._data.retries import NO_RETRIES
 from ..errors import Conflict, Error, FailedPrecondition, InvalidArgument, KeyNotFound, NotFound, Status
 from .key_locks import KeyLock
 from .layout import HASHES, Layout
@@ -251,12 +252,14 @@ class DictOps(Structure):
 
     def set_default(self, key: Any, default: Any) -> Steps[Any]:
         """Returns the key's value, after storing `default` if the key is absent."""
+        retries = NO_RETRIES
         while True:
             found = yield from self.get(key, MISSING)
             if found is not MISSING:
                 return found
             if (yield from self.put(key, default, None, if_absent=True)):
                 return self.codec.decode(Value(**self.codec.encode(default)))
+            retries = yield from retries.pause(f"others keep adding and removing {key!r} of {self.name}")
 
     def add(self, key: Any, delta: float, expire: Duration | None, if_present: bool = False) -> Steps[Any]:
         """Adds to the key's number, and returns the sum."""
@@ -299,9 +302,11 @@ class DictOps(Structure):
             if found.found:
                 return self.codec.decode(found.entry.value)
         else:  # load it first, so that a value that cannot be loaded is not lost
+            retries = NO_RETRIES
             while (entry := (yield from self.entry(key))) is not None:
                 if (yield from self.remove(key, entry.version)):
                     return entry.value
+                retries = yield from retries.pause(f"others keep changing {key!r} of {self.name}")
         if default is MISSING:
             raise KeyNotFound(key)
         return default
@@ -321,6 +326,7 @@ class DictOps(Structure):
     def clear(self) -> Steps[None]:
         """Empties the parts in the order of their hashes, so that a split during the call skips no key."""
         first = 0
+        retries = NO_RETRIES
         while first < HASHES:
             layout = self.layout or (yield from self.get_layout())
             part = layout.part_at(first)
@@ -329,14 +335,15 @@ class DictOps(Structure):
             )
             try:
                 yield run_plan(plan, result).named("dict_clear")
-            except NotFound:
+            except NotFound as error:
                 self.forget(layout, part)
+                retries = yield from retries.pause(error)
                 continue
             except Error as error:
                 if error.status is not Status.UNIMPLEMENTED:
                     raise
                 yield from self._remove_each([ScanRange(first, part.last)])
-            first = part.last + 1
+            first, retries = part.last + 1, NO_RETRIES
 
     def _remove_each(self, pending: list[ScanRange]) -> Steps[None]:
         """Removes keys one by one, for a server that has no DictClear."""
@@ -348,6 +355,7 @@ class DictOps(Structure):
         """Returns a page of entries from the last range in `pending`, and replaces that range with what remains of it.
         The halves of a split part keep its slots, so both continue at the same cursor."""
         first, last, cursor = pending[-1]
+        retries = NO_RETRIES
         while True:
             layout = self.layout or (yield from self.get_layout())
             part = layout.part_at(first)
@@ -356,8 +364,9 @@ class DictOps(Structure):
                     self.grid.config, part, wire.DICT_SCAN, {"from": cursor, "only_keys": only_keys, "prefix": prefix}
                 )
                 break
-            except NotFound:
+            except NotFound as error:
                 self.forget(layout, part)
+                retries = yield from retries.pause(error)
         pending.pop()
         if part.last < last:
             pending.append(ScanRange(part.last + 1, last, cursor))

@@ -18,7 +18,8 @@ from .._data.calls import result, run_plan
 from .._data.regions import Steps
 from .._txn.coordinator import Reason, Says
 from .._txn.plan import Plan, Share
-from ..errors import Error, InvalidArgument, NotFound, ResourceExhausted
+from .._data.retries import NO_RETRIES
+from ..errors import Error, InvalidArgument, NotFound, ResourceExhausted, TimedOut
 from .layout import Layout, PartLocation
 from .opening import Opener
 from .placement import ALIGNMENT, LENGTH_MIN, given_length, grow_region, may_start_small, round_up
@@ -179,10 +180,12 @@ class Structure:
 
     def _open(self, count: bool, suspects: set[int]) -> Steps[tuple[Layout, Any]]:
         """Opens the structure, creating it if needed, and returns its layout and state."""
+        retries = NO_RETRIES
         while True:
             opened = yield from Opener(self, count, suspects).open()
             if opened is not None:
                 return opened
+            retries = yield from retries.pause(f"other programs keep moving, resizing or dropping {self.region}")
 
     def check_state(self, found: Any) -> Any:
         """Returns the state from an OpenPartResult. Raises FailedPrecondition if the region holds another kind of
@@ -206,6 +209,7 @@ class Structure:
         """Sends a read-only request to the part that stores `key`, reopening the structure if it has moved. `message`
         omits the Part field; if it is a function, it is called for each attempt. `waits` is set if the node may delay
         its response."""
+        retries = NO_RETRIES
         while True:
             layout = self.layout or (yield from self.get_layout())
             part = layout.part_for(key)
@@ -213,8 +217,9 @@ class Structure:
             call.waits = waits
             try:
                 return (yield call)
-            except NotFound:  # the part has grown, moved, been split or been replaced since it was opened
+            except NotFound as error:  # the part has grown, moved, been split or been replaced since it was opened
                 self.forget(layout, part)
+                retries = yield from retries.pause(error)
             except Error as error:
                 raise explain_old_server(
                     error, part.address // self.grid.config.segment_size, f"operation {call.operation}"
@@ -226,6 +231,7 @@ class Structure:
         config = self.grid.config
         end = time.monotonic() + wait
         step = pack_step(config, kind, message)
+        retries = NO_RETRIES
         while True:
             layout = self.layout or (yield from self.get_layout())
             part = layout.part_for(key)
@@ -241,8 +247,10 @@ class Structure:
                 if error.refusal != FULL:
                     raise
                 yield from self.grow_part(layout, part)
-            except NotFound:
+                retries = yield from retries.pause(f"{self.name} is still full after growing")
+            except NotFound as error:
                 self.forget(layout, part)
+                retries = yield from retries.pause(error)
             except Error as error:
                 raise explain_old_server(error, plan.share.node, f"operation {kind}") from None
 
@@ -279,7 +287,11 @@ class Structure:
             if part.info in (yield from regions.list_regions(self.grid.config)):
                 yield from grow_region(self.grid, part.info.name, round_up(part.length * 3 // 2), once=True)
         except Error as error:
-            if part.info in (yield from regions.list_regions(self.grid.config)):
+            try:
+                now = yield from regions.list_regions(self.grid.config)
+            except TimedOut:  # the first error has used up the time, and has the cause
+                now = [part.info]
+            if part.info in now:
                 if not isinstance(error, ResourceExhausted):
                     raise
                 raise ResourceExhausted(

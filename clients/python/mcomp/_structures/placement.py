@@ -11,6 +11,7 @@ from .._base import wire
 from .._data import region_requests, regions
 from .._data.growth import refresh_nodes
 from .._data.regions import Directory, RegionInfo, Steps
+from .._data.retries import NO_RETRIES
 from ..errors import (
     Aborted,
     AlreadyExists,
@@ -150,6 +151,7 @@ def _place_region(
 def grow_region(grid: Any, name: str, length: int, once: bool = False) -> Steps[RegionInfo]:
     """Extends a region to `length` bytes. If it holds a structure and there is no space after it, asks its node to
     migrate it. With `once`, any change that the node makes is enough, such as a split."""
+    retries = NO_RETRIES
     while True:
         try:
             return (yield from region_requests.grow(grid._options, name, length))
@@ -172,3 +174,4 @@ def grow_region(grid: Any, name: str, length: int, once: bool = False) -> Steps[
             return now
         if now == info:
             raise no_space
+        retries = yield from retries.pause(no_space)

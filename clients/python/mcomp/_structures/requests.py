@@ -10,6 +10,7 @@ from .._conn.ops import NO_EPOCHS, Epochs, NodeOp, Question
 from .._data.calls import Call, result
 from .._data.epochs import are_stale, confirm
 from .._data.regions import RegionBase, RegionInfo, Steps
+from .._data.retries import NO_RETRIES
 from ..errors import Aborted, Error, NotFound, OutOfRange, Status, make_error
 from .layout import PartLocation
 
@@ -71,12 +72,14 @@ def send_open(grid: Any, info: RegionInfo, seen: Epochs, part_id: int, fields: d
     epochs from before `info` was read. Raises one of REGION_GONE_ERRORS if the region is no longer there."""
     region = RegionBase(info)
     region.grid, region.epochs = grid, dict(seen)
+    retries = NO_RETRIES
     while True:
         epochs = yield from confirm(region, [(info.address, info.length)])
         try:
             return (yield part_request(grid.config, PartLocation(info, part_id), wire.OPEN_PART, fields, epochs))
-        except Aborted:
+        except Aborted as error:
             if not are_stale(region, epochs):
                 raise
+            retries = yield from retries.pause(error)
         except Error as error:
             raise explain_old_server(error, info.address // grid.config.segment_size) from None

@@ -17,9 +17,9 @@ from collections.abc import Hashable
 from typing import TYPE_CHECKING, Any, Callable, TypeVar
 
 from .._base.portable import call_after_fork
-from .._conn.ops import PlainOp, Why
 from .._data.calls import Call, result
 from .._data.regions import Steps
+from .._data.retries import SleepOp
 from ..errors import Closed, Error
 from .waits import OUTAGE
 
@@ -51,17 +51,6 @@ _flights: dict[Hashable, _Flight] = {}  # needs no lock: at worst, a race yields
 call_after_fork(_flights.clear)
 
 
-class _WaitOp(PlainOp):
-    """Waits for a _Poller. Its value is true unless the time ran out."""
-
-    def on_time(self) -> None:
-        self.finish()
-
-    def cancel(self, why: Why) -> None:
-        self.why = why
-        self.finish()
-
-
 class _Poller:
     """Wakes the calls of one engine that wait for the same thing, all together or one at a time. It polls, because the
     leader may be in another thread."""
@@ -70,14 +59,12 @@ class _Poller:
 
     def __init__(self, engine: Engine, is_busy: Callable[[], bool], wakes_all: bool) -> None:
         self.engine, self.is_busy, self.wakes_all = engine, is_busy, wakes_all
-        self.waiters: deque[_WaitOp] = deque()
+        self.waiters: deque[SleepOp] = deque()
         self.pause = POLL_FIRST_S
 
-    def add(self, timeout: float) -> _WaitOp:
-        """Starts the wait of a call with this timeout."""
-        waiter = _WaitOp(self.engine, timeout * WAIT_FRACTION)
-        self.engine.pending.add(waiter)
-        self.engine.set_due(waiter, waiter.deadline)
+    def add(self, timeout: float) -> SleepOp:
+        """Starts the wait of a call with this timeout. Its value is true unless the time ran out."""
+        waiter = SleepOp(self.engine, timeout * WAIT_FRACTION)
         self.waiters.append(waiter)
         if self.timer is None:
             self.engine.set_due(self, self.engine.now + self.pause)
@@ -103,7 +90,7 @@ _pollers: weakref.WeakValueDictionary[Hashable, _Poller] = weakref.WeakValueDict
 def _wait_while(subject: Hashable, is_busy: Callable[[], bool], wakes_all: bool) -> Call[Any]:
     """Returns a call that waits while `is_busy()`. Waits with the same subject share a poller."""
 
-    def start(engine: Engine, timeout: float) -> _WaitOp:
+    def start(engine: Engine, timeout: float) -> SleepOp:
         return _pollers.setdefault((id(engine), subject), _Poller(engine, is_busy, wakes_all)).add(timeout)
 
     call: Call[Any] = Call((), start, result)

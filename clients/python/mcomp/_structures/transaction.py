@@ -16,6 +16,7 @@ from .._data.epochs import execute
 from .._data.regions import Steps
 from .._txn.coordinator import Reason, Says
 from .._txn.plan import Item, Plan, Share, compare_failed
+from .._data.retries import NO_RETRIES
 from ..errors import Error, InvalidArgument, NotFound, Outcome, StepRefused
 from .aio_dicts import AsyncDictionary
 from .dict_ops import check_version, encode_delta, put_condition
@@ -358,6 +359,7 @@ class TransactionItems(calls.Items):
             raise InvalidArgument(
                 "a transaction that changes dictionaries or queues cannot wait: leave out wait, or those"
             )
+        retries = NO_RETRIES
         while True:
             layouts: list[Layout] = []
             for one in self._steps:
@@ -374,11 +376,13 @@ class TransactionItems(calls.Items):
                 if error.reason != "full":
                     raise
                 yield from self._steps[error.step].part.grow_part(layouts[error.step], places[error.step])
+                retries = yield from retries.pause(error)
             except NotFound as error:  # a part has grown, moved, been split or been replaced since it was opened
                 if error.node is None:  # the transaction's own region no longer exists
                     raise
                 for one, layout, place in zip(self._steps, layouts, places):
                     one.part.forget(layout, place)
+                retries = yield from retries.pause(error)
             except Error as error:
                 raise explain_old_server(error, error.node or 0, "support for a step of this transaction") from None
             else:
