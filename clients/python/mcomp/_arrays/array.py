@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import inspect
 import sys
+import threading
+import weakref
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from .._data.calls import move, multi
 from .._data.epochs import transfer
 from ..errors import FailedPrecondition
-from .chained_assignment import is_chained_assignment
+from .chained_assignment import is_calling, is_chained_assignment, is_result_assigned_to
 from .strided import Transfers, Strided, as_tuple
 
 import numpy as np  # behind _strided, which says what to do without it
@@ -28,6 +30,8 @@ CHANGE_ALL = ("fill", "partition", "put", "sort")  # methods
 SHOWN_MAX = 1000  # elements: print() shows more in short, but would have to read them
 NEED_FORM = frozenset(("can_cast", "common_type", "empty_like", "full_like", "iscomplexobj", "isrealobj", "ndim", "ones_like", "result_type", "shape", "size",
                        "zeros_like"))
+FIRST_NAMES = ("dst", "a", "arr", "x")  # of the argument that is changed
+_latest = threading.local()  # `view` is a weak reference to the thread's newest view
 
 
 def takes_end(grid: Any, array: Strided) -> bool:
@@ -65,7 +69,7 @@ def _form(given: Any) -> Any:
 
 def _changed(function: Any, given: tuple[Any, ...], more: dict[str, Any]) -> tuple[Any, ...]:
     """The arguments that a function of numpy writes to."""
-    name, first, named = function.__name__, (*given, *more.values())[:1], dict(more)
+    name, first, named = function.__name__, (*given, *(more[one] for one in FIRST_NAMES if one in more))[:1], dict(more)
     try:
         named.update(inspect.signature(function).bind(*given, **more).arguments)
     except ValueError:  # it is written in C
@@ -89,11 +93,14 @@ class GridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
 
     Made with ``views=True``, ``a[key]`` is a view, as in numpy: part of the same array in the grid, which reads nothing yet. Whoever writes to it, as in
     ``row = a[3]; row[5] = 1`` or ``for row in a: row[:] = 0``, writes to the grid. It has the methods of arrays of numpy, which read it when they are called.
-    A single record is read at once, and ``a[3]["age"] = 41`` writes that field to the grid.
+    A single record is read at once, and ``a[3]["age"] = 41`` writes that field to the grid. Where a function of numpy would return a view, as
+    ``numpy.reshape(a, -1)`` does, the result is read-only. ``copy.copy(a)`` and ``copy.deepcopy(a)`` give independent arrays of numpy.
 
     Each call of the grid that this makes is atomic as :meth:`mcomp.Grid.read`, :meth:`mcomp.Grid.write` and :meth:`mcomp.Grid.multi` are. ``a[i] += 1``
     reads and then writes; use :meth:`mcomp.Grid.fetch_add` where others do the same.
     """
+
+    _is_writable = True
 
     def __init__(self, grid: Grid, address: int, shape: int | Sequence[int], dtype: Any, views: bool = False, region: Region | None = None) -> None:
         self.grid = grid
@@ -106,7 +113,7 @@ class GridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
         """The bytes themselves as a read-only array of numpy, without a copy, if they lie on one node and that is on this machine.
 
         It always shows what is there at this moment, also when that belongs to another region by then. So it changes while you compute, and may show half of a
-        write, a transaction or a restore; ``a[...]`` gives a copy that does not. It keeps working when the server ends. After ``mcompd --reset`` do not read it
+        write, a transaction or a restore; :meth:`read` gives a copy that does not. It keeps working when the server ends. After ``mcompd --reset`` do not read it
         any more, but call this again: the old memory is gone, and where /dev/shm is full, reading it ends the program (SIGBUS).
         Raises :class:`FailedPrecondition`, with the reason, if this program cannot read that memory.
         """
@@ -156,6 +163,12 @@ class GridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
 
     __hash__ = object.__hash__  # of the object; elements are no part of it
 
+    def __copy__(self) -> np.ndarray[Any, Any]:
+        return self._read()
+
+    def __deepcopy__(self, _memo: Any) -> np.ndarray[Any, Any]:
+        return self._read()
+
     def __bool__(self) -> bool:
         if self.size > 1:
             raise ValueError("whether an array of several elements is true is ambiguous: ask (a != 0).any() or (a != 0).all()")
@@ -187,12 +200,27 @@ class GridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
                 return self._attribute(name)
             raise AttributeError(f"an array in the grid has no {name}" + (f": read the array first, as in a[...].{name}" if known else ""))
 
+        def __setattr__(self, name: str, value: Any) -> None:
+            if name in ("flat", "real", "imag"):
+                found = self._read()
+                setattr(found, name, value)
+                self[...] = found
+            elif name == "shape" and name in vars(self):
+                self._refuse_new_shape()
+            else:
+                super().__setattr__(name, value)
+
+    def _refuse_new_shape(self, *_: Any, **__: Any) -> None:
+        raise ValueError("an array in the grid cannot change its shape: reshape a.read(), or open the bytes again with grid.array()")
+
     def _attribute(self, name: str) -> Any:
         """Of a view: what arrays of numpy have. No change is lost: what would be a view of the elements cannot be written to."""
         if name == "T":
             part = self._part(self)
-            part.shape, part.strides = self.shape[::-1], self.strides[::-1]
+            vars(part).update(shape=self.shape[::-1], strides=self.strides[::-1])
             return part
+        if name == "resize":
+            return self._refuse_new_shape
         found = self._read()
         if name in CHANGE_ALL:
             def change(*given: Any, **more: Any) -> None:
@@ -205,7 +233,9 @@ class GridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
     def __array__(self, dtype: Any = None, copy: bool | None = None) -> np.ndarray[Any, Any]:
         if copy is False:
             raise ValueError("an array in the grid cannot be had without a copy")
-        return np.asarray(self._read(), dtype=dtype)
+        found = np.asarray(self._read(), dtype=dtype)
+        found.flags.writeable = bool(copy) or not is_result_assigned_to(sys._getframe(1))
+        return found
 
     def __array_ufunc__(self, ufunc: Any, method: Any, *inputs: Any, **more: Any) -> Any:
         if method == "at":
@@ -224,8 +254,13 @@ class GridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
         if function.__name__ in NEED_FORM:
             return function(*map(_form, given), **{name: _form(one) for name, one in more.items()})
         known: dict[int, Any] = {}
-        result = function(*_arrays(given, known), **{name: _arrays(one, known) for name, one in more.items()})
-        for one in _changed(function, given, more):
+        changed = _changed(function, given, more)
+        arguments, named = _arrays(given, known), {name: _arrays(one, known) for name, one in more.items()}
+        if self._is_writable and not more.get("overwrite_input") and (self.views or is_result_assigned_to(sys._getframe(1))):
+            for number in known.keys() - map(id, changed):  # a write to these copies, or to views of them, would be lost
+                known[number].flags.writeable = False
+        result = function(*arguments, **named)
+        for one in changed:
             if isinstance(one, GridArray):
                 one[...] = _arrays(one, known)
                 result = one if result is known[id(one)] else result
@@ -237,6 +272,7 @@ class GridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
                             "array with views=True")
         part = self._part(self.select(key))
         if self.views and (part.ndim or ... in as_tuple(key)):
+            _latest.view = weakref.ref(part)
             return part
         found = part._read()
         if self.views and found.dtype.names:
@@ -245,5 +281,17 @@ class GridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
 
     def __setitem__(self, key: Any, value: Any) -> None:
         part = self._part(self.select(key))
-        if not (isinstance(value, GridArray) and value.grid is self.grid and value.is_same(part)):  # else it is there already: a[3] += 1 ends like that
-            self._do(part.writing(value), True)
+        if isinstance(value, GridArray) and isinstance(key, int) and is_calling(sys._getframe(1)):
+            value = part._prepare_swap(value)
+        if not (isinstance(value, GridArray) and value._is_writable and self._is_writable and value.grid is self.grid and value.is_same(part)):
+            self._do(part.writing(value), True)  # else it is there already: a[3] += 1 ends like that
+
+    def _prepare_swap(self, value: GridArray) -> Any:
+        """Returns what compiled code means to assign to this row. The shuffle() of numpy swaps with ``a[i], a[j] = a[j], a[i]``, which would lose row i,
+        since the right side has views. So the first assignment saves that row in its view, for the second."""
+        if "_overwritten" in vars(value):
+            return vars(value).pop("_overwritten")
+        view = _latest.view() if hasattr(_latest, "view") else None
+        if view is not None and view is not value and view.is_same(self):
+            vars(view)["_overwritten"] = view._read()
+        return value

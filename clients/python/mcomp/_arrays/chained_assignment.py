@@ -17,7 +17,25 @@ ATTRIBUTE_OPS = ("LOAD_ATTR", "LOAD_METHOD")
 
 def is_chained_assignment(caller: FrameType) -> bool:
     """Returns true if the caller is about to modify the value that it is reading, without storing it."""
-    return _is_chained_at(caller.f_code, caller.f_lasti)
+    return _is_chained_at(caller.f_code, caller.f_lasti, False)
+
+
+def is_result_assigned_to(caller: FrameType) -> bool:
+    """Like is_chained_assignment(), for the result of a NumPy function, as in ``numpy.ravel(a)[5] = 1``."""
+    if caller.f_code.co_filename == "<__array_function__ internals>" and caller.f_back:  # before NumPy 1.25
+        caller = caller.f_back
+    return _is_chained_at(caller.f_code, caller.f_lasti, True)
+
+
+def is_calling(caller: FrameType) -> bool:
+    """Returns true if the frame is in a function call. If it is the caller of an operator's method, compiled code has
+    applied the operator."""
+    return _is_call_at(caller.f_code, caller.f_lasti)
+
+
+@functools.lru_cache(maxsize=1024)
+def _is_call_at(code: CodeType, at: int) -> bool:
+    return "CALL" in [one for one in dis.get_instructions(code) if one.offset <= at][-1].opname
 
 
 def _is_subscript(one: dis.Instruction) -> bool:
@@ -25,10 +43,10 @@ def _is_subscript(one: dis.Instruction) -> bool:
 
 
 @functools.lru_cache(maxsize=1024)
-def _is_chained_at(code: CodeType, at: int) -> bool:
+def _is_chained_at(code: CodeType, at: int, is_call: bool) -> bool:
     instructions = list(dis.get_instructions(code))
     here = max(number for number, one in enumerate(instructions) if one.offset <= at)
-    if not _is_subscript(instructions[here]):
+    if not ("CALL" in instructions[here].opname if is_call else _is_subscript(instructions[here])):
         return False
     above = 0  # number of values on the interpreter's stack above the one that was read
     for one in instructions[here + 1 :]:

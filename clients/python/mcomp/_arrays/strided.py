@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import math
 import operator
+import warnings
 from collections.abc import Generator, Sequence
 from typing import Any, TypeVar
 
@@ -39,6 +40,11 @@ def _check_index(key: Any) -> int:
             "read a slice, and index what you get"
         )
     return operator.index(key)
+
+
+def _has_masked_elements(value: Any) -> bool:
+    """Returns true for a masked array that hides an element, or a field of a record."""
+    return isinstance(value, np.ndarray) and hasattr(value, "_mask") and b"\1" in np.ma.getmaskarray(value).tobytes()
 
 
 class Strided:
@@ -171,6 +177,12 @@ class Strided:
 
     def writing(self, value: Any) -> Transfers:
         """Yields the transfers that write `value`, broadcast as NumPy would."""
+        if _has_masked_elements(value):
+            warnings.warn(
+                "the grid stores no masks, so masked elements become ordinary ones: write value.filled(...) instead",
+                RuntimeWarning,
+                stacklevel=4,
+            )
         # zero the padding between record fields
         given = np.zeros(self.shape, self.dtype) if self.dtype.fields else np.empty(self.shape, self.dtype)
         given[...] = value

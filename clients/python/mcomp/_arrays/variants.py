@@ -68,7 +68,7 @@ class AsyncGridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
     def _refuse(self, *_: Any, **__: Any) -> Any:
         raise TypeError("with asyncio an array in the grid has to be read first: use what await a.read() gives")
 
-    __array__ = __array_ufunc__ = __array_function__ = __bool__ = __contains__ = _refuse
+    __array__ = __array_ufunc__ = __array_function__ = __bool__ = __contains__ = __copy__ = __deepcopy__ = _refuse
     __hash__ = object.__hash__
 
     if not TYPE_CHECKING:
@@ -81,6 +81,8 @@ class AsyncGridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
 class SnapshotArray(GridArray):
     """A read-only C-order array in a snapshot. Created by :meth:`mcomp.Snapshot.array`. Slices are views, like those of
     a :class:`GridArray` with ``views=True``."""
+
+    _is_writable = False
 
     def __init__(self, snapshot: Snapshot, address: int, shape: int | Sequence[int], dtype: Any) -> None:  # pylint: disable=super-init-not-called
         self.snapshot = snapshot

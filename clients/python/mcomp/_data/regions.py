@@ -14,6 +14,7 @@ import math
 import re
 import struct
 import time
+import warnings
 from collections.abc import Awaitable, Generator, Sequence
 from typing import Any, Callable, NamedTuple, TypeVar
 
@@ -864,6 +865,9 @@ def _type_string(dtype: Any) -> str:
         raise InvalidArgument(
             f"a region cannot name the type {found}: keep its bytes in a region, and read them as grid.array(region.address, ...)"
         )
+    if np.dtype(found.str) != found:
+        text = f"a region cannot name the type {found}, and has {found.str} instead: use a basic type, and put all dimensions into shape"
+        warnings.warn(text, RuntimeWarning, stacklevel=4)
     return found.str
 
 
