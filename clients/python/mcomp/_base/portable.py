@@ -11,7 +11,9 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterable
-from typing import Any, BinaryIO
+from typing import TYPE_CHECKING, Any, BinaryIO
+
+from .threads import for_this_thread, unpatched
 
 POLLIN: int = getattr(select, "POLLIN", 1)
 POLLOUT: int = getattr(select, "POLLOUT", 4)
@@ -44,9 +46,12 @@ class _Select:
         return list(ready.items())
 
 
-def new_poll() -> Any:
-    """Returns a select.poll() object, or an emulation where there is none."""
-    return select.poll() if hasattr(select, "poll") else _Select()
+def new_poll(is_native: bool = False) -> Any:
+    """Returns a select.poll() object, or an emulation where there is none. Set `is_native` if only a thread from
+    start_thread() will wait on it."""
+    if not hasattr(select, "poll"):
+        return _Select()
+    return (unpatched if is_native else for_this_thread)("select", "poll")()
 
 
 if sys.platform == "win32":
@@ -59,8 +64,10 @@ if sys.platform == "win32":
 
         def recvmsg_into(self, buffers: Iterable[Any], *_: Any) -> tuple[int]:
             return (self.recv_into(next(iter(buffers))),)  # callers use only the byte count
-else:
+elif TYPE_CHECKING:
     Socket = socket.socket
+else:
+    Socket = unpatched("socket", "socket")  # connections never block, and may move between threads
 
 
 _seek_lock = threading.Lock()

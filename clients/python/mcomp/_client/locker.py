@@ -9,7 +9,9 @@ polls it, so that leases are renewed even if the application is busy or its even
 from __future__ import annotations
 
 import atexit
+import contextlib
 import functools
+import importlib
 import itertools
 import math
 import os
@@ -23,6 +25,7 @@ from typing import TYPE_CHECKING, Any, Callable
 from .._base import wire
 from .._base.hooks import logger
 from .._base.portable import boot_time as now
+from .._base.threads import GreenletHandle, has_gevent, start_thread, unpatched
 from .._conn.line_locks import LineLocks
 from .._conn.ops import Piece, PlainOp
 from .._data.locks import PENDING, HELD, RELEASED, Ticket
@@ -119,22 +122,25 @@ class Locker:
         self.tickets: dict[int, Ticket] = {}  # all tickets that a node may know, by number
         # actions that need the engine. They must be idempotent: an interrupted one runs again
         self.actions: deque[Callable[[], None]] = deque()
-        self.session = WakeableSession(options, LineLocks())
+        self.has_gevent = has_gevent()
+        self.session = WakeableSession(options, LineLocks(), is_native=True)
         self.free: list[Any] = [None]
         self.lost: list[list[Any]] = []  # token lists of threads that were interrupted while releasing the token
         self.leader: int | None = None  # the thread that holds the token
         self.waiting: dict[queue.SimpleQueue[Any], None] = {}  # wakeup queues of the threads that wait for the token
         self.async_tickets: set[Ticket] = set()  # pending tickets for which no thread blocks
         self.broken = self.stopping = self.ended = False
-        self.alarm: queue.SimpleQueue[None] = queue.SimpleQueue()
-        self.thread = threading.Thread(target=self._run, name="mcomp-locks", daemon=True)
-        self.thread.start()
+        self.alarm: queue.SimpleQueue[None] = unpatched("queue", "SimpleQueue")()
+        self.thread = start_thread(self._run, "mcomp-locks")
         atexit.register(self.close)  # release locks at exit, so that others need not wait for the lease to expire
 
     # ---- callable from any thread ----
 
     def acquire(self, ticket: Ticket, timeout: float) -> None:
         """Blocks until the lock is acquired, or raises Error. leave() cancels or releases it at any time."""
+        if self.has_gevent:
+            self._acquire_in_greenlet(ticket, timeout)
+            return
         wakeup: queue.SimpleQueue[Ticket | Error | None] = queue.SimpleQueue()
         ticket.done = wakeup.put
         self._submit(ticket, timeout)
@@ -152,6 +158,21 @@ class Locker:
         self.waiting.pop(wakeup, None)
         if isinstance(outcome, Error):
             raise outcome
+
+    def _acquire_in_greenlet(self, ticket: Ticket, timeout: float) -> None:
+        """Leaves the engine to the background thread. A greenlet that held the token could not renew any lease while
+        another greenlet computes."""
+        greenlet, wakeup = GreenletHandle(), importlib.import_module("gevent.queue").Queue()
+        if ticket.lost is not None:
+            ticket.lost = functools.partial(greenlet.spawn, ticket.lost)
+        self.acquire_async(ticket, timeout, functools.partial(greenlet.call_soon, wakeup.put))
+        while not self.ended:
+            with contextlib.suppress(queue.Empty):
+                outcome = wakeup.get(timeout=POLL_S)
+                if isinstance(outcome, Error):
+                    raise outcome
+                return
+        raise Closed("the grid is closed")
 
     def acquire_async(self, ticket: Ticket, timeout: float, done: Callable[[Ticket | Error], None]) -> None:
         """Starts to acquire a lock without blocking. done() is called in an arbitrary thread."""

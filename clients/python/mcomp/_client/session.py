@@ -10,6 +10,7 @@ import time
 from typing import TYPE_CHECKING, TypeVar
 
 from .._base.portable import POLLIN, POLLOUT, new_poll
+from .._base.threads import socket_pair
 from .._conn.engine import Watcher
 from .._data.fast_path import INTERRUPTED, ask, check_fork, exchange, execute
 from .._txn.transact import inherit
@@ -28,13 +29,15 @@ POLL_S_MAX = 3600  # limit for one poll(); the caller then polls again
 class _Session(Watcher):
     """An engine that the calling thread drives."""
 
+    is_native = False  # see new_poll()
+
     def __init__(self, options: Options, turns: LineLocks) -> None:
         self.options = options
         self.engine = options.create_engine(self, turns)
         self._begin()
 
     def _begin(self) -> None:
-        self.poll = new_poll()
+        self.poll = new_poll(self.is_native)
         self.connections: dict[int, Connection] = {}
         self.op: Op | None = None  # the operation being waited for
 
@@ -110,8 +113,9 @@ class _Session(Watcher):
 class WakeableSession(_Session):
     """A session whose poll can be interrupted from another thread."""
 
-    def __init__(self, options: Options, turns: LineLocks) -> None:
-        self.wake_reader, self.wake_writer = socket.socketpair()
+    def __init__(self, options: Options, turns: LineLocks, is_native: bool = False) -> None:
+        self.is_native = is_native
+        self.wake_reader, self.wake_writer = socket_pair()
         self.wake_reader.setblocking(False)
         self.wake_writer.setblocking(False)
         super().__init__(options, turns)

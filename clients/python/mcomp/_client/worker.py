@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Callable
 
 from .._base.hooks import HookScope
 from .._base.portable import call_after_fork
+from .._base.threads import GreenletHandle, has_gevent
 from .._base.units import Duration
 from .._conn.line_locks import LineLocks
 from .._data import regions
@@ -88,18 +89,27 @@ class _Loop(BaseLoop):
         self.session = WakeableSession(self.grid._options, LineLocks())
         self.watches: dict[Source, _Watch] = {}
         self.has_wakeup = False  # true if a watch has finished since the queues were last tried
+        self.greenlet = GreenletHandle() if has_gevent() else None
         _sessions.add(self.session)
 
     def wake(self) -> None:
         self.session.wake_up()
 
     def interrupt(self, job: Any) -> None:
-        if job._may_interrupt() and job._block_owner == threading.main_thread().ident:
+        if not job._may_interrupt():
+            return
+        if self.greenlet is not None:  # a signal interrupts a greenlet only while it computes
+            self.greenlet.call_soon(self._interrupt_waiting_greenlet, job)
+        if self.is_spawned or job._block_owner == threading.main_thread().ident:
             shutdown.interrupt_main_thread()
+
+    def _interrupt_waiting_greenlet(self, job: Job) -> None:
+        if self.greenlet is not None and job._may_interrupt() and job._block_owner == self.thread.ident:
+            self.greenlet.throw(job._start_interrupt())
 
     def on_interrupt_signal(self, frame: FrameType | None) -> None:
         job = self.job
-        if isinstance(job, Job):
+        if isinstance(job, Job) and (self.greenlet is None or self.greenlet.is_current()):
             job._interrupt(frame)
 
     def next_job(self) -> Job | None:

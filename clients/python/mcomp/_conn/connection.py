@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 from .._base import wire
 from .._base.hooks import connection_lost, connection_made
 from .._base.portable import CONNECTING_CODES, Socket, error_text
+from .._base.threads import for_this_thread
 from .._version import VERSION
 from ..errors import Outcome, Status, Unauthenticated
 from .endpoints import DnsLookup, NodeHello
@@ -160,7 +161,7 @@ class Connection(Receiver):
         endpoint, waiting = self.place.endpoint, DnsLookup(self)
         if not self.engine.watcher.resolve(waiting, endpoint.host, endpoint.port):
             try:
-                waiting.resolved(socket.getaddrinfo(endpoint.host, endpoint.port, type=socket.SOCK_STREAM))
+                waiting.resolved(for_this_thread("socket", "getaddrinfo")(endpoint.host, endpoint.port, type=socket.SOCK_STREAM))
             except OSError as error:
                 waiting.not_resolved(error)
 

@@ -225,8 +225,12 @@ class Job(BaseJob):
         if frame is not None and frame.f_code in (Job.__enter__.__code__, Job.__exit__.__code__):
             return  # __exit__() could not catch the exception. The signal is repeated
         if self._may_interrupt() and self._block_owner == threading.get_ident():
-            self._is_interrupted = True
-            raise KeyboardInterrupt("the worker has stopped, and its grace period is over")
+            raise self._start_interrupt()
+
+    def _start_interrupt(self) -> KeyboardInterrupt:
+        """Returns the exception that the caller must raise in the `with` block."""
+        self._is_interrupted = True
+        return KeyboardInterrupt("the worker has stopped, and its grace period is over")
 
     def __enter__(self) -> Job:
         self._block_pid, self._block_owner = os.getpid(), threading.get_ident()

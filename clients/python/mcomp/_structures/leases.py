@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from .._base import wire
 from .._base.portable import call_after_fork
+from .._base.threads import start_thread, unpatched
 from .._conn.ops import Piece, PlainOp
 from .._data.calls import Call, result
 from .._txn.coordinator import Reason, Says
@@ -192,8 +193,8 @@ class _Renewer:
         # seconds between checks; a lease is renewed once it is this old
         self.interval = min(steps.lease / RENEWALS, RENEWAL_MAX_S) / 2
         self.leases: set[Lease] = set()
-        self.alarm: queue.SimpleQueue[None] = queue.SimpleQueue()
-        threading.Thread(target=self._run, name="mcomp-jobs", daemon=True).start()
+        self.alarm: queue.SimpleQueue[None] = unpatched("queue", "SimpleQueue")()
+        start_thread(self._run, "mcomp-jobs")
 
     def _run(self) -> None:
         pause = self.interval
@@ -273,7 +274,7 @@ class _ProcessState:
 
     def reset(self) -> None:
         """Forgets all leases."""
-        self.lock = threading.RLock()  # held to add a lease, and to add or remove a renewer
+        self.lock = unpatched("_thread", "RLock")()  # held to add a lease, and to add or remove a renewer
         self.renewers: dict[tuple[int, str, int], _Renewer] = {}
         self.is_exiting = False
         self.has_finalizer = False

@@ -16,8 +16,10 @@ import socket
 import sys
 import threading
 import time
-from types import FrameType
+from types import BuiltinFunctionType, FrameType
 from typing import Any, Protocol
+
+from .._base.threads import is_spawned_in_main_thread, socket_pair, start_thread
 
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
 #: Interrupts a job in the main thread. It is ignored by default, so one that arrives after the handlers were restored does no harm. Windows has none.
@@ -29,6 +31,7 @@ class Supervised(Protocol):
     """A running loop of a worker. The methods may be called by any thread, and by signal handlers."""
 
     thread: threading.Thread  # the thread that runs the loop
+    is_spawned: bool  # see is_spawned_in_main_thread()
 
     def stop(self, at_once: bool) -> None:
         """Stops the worker. If `at_once`, its grace period is over."""
@@ -59,10 +62,9 @@ class _Monitor:
         # raised by the application's handler while the main thread had a loop
         self.deferred_exit: SystemExit | None = None
         self.is_closed = False
-        self.reader, self.writer = socket.socketpair()
+        self.reader, self.writer = socket_pair()
         self.writer.setblocking(False)
-        self.thread = threading.Thread(target=self._run, name="mcomp-workers", daemon=True)
-        self.thread.start()
+        self.thread = start_thread(self._run, "mcomp-workers")
 
     def install(self) -> None:
         """Installs the handlers, except for a stop signal that the process ignores. Only for the main thread."""
@@ -113,10 +115,13 @@ class _Monitor:
                 if not self.has_main_loop():
                     raise
                 self.deferred_exit = error  # it would cut the running job short
+        elif number in STOP_SIGNALS and all(loop.thread is not threading.main_thread() for loop in loops):
+            if self.has_main_loop():  # the main greenlet does something else, and would never learn of the signal
+                self.deferred_exit = SystemExit(0)
 
     def has_main_loop(self) -> bool:
         """Returns true if the main thread runs a loop."""
-        return any(loop.thread is threading.main_thread() for loop in list(self.loops))
+        return any(loop.thread is threading.main_thread() or loop.is_spawned for loop in list(self.loops))
 
     def apply_signals(self) -> None:
         """Stops all loops if a stop signal has arrived, and ends their grace periods after a second one."""
@@ -149,7 +154,7 @@ class _Monitor:
         self.is_closed = True
         self.wake()
         # the garbage collector may close a loop at any time
-        if self.thread is not threading.current_thread() and not sys.is_finalizing():
+        if self.thread.ident != threading.get_ident() and not sys.is_finalizing():
             self.thread.join()
         self.reader.close()
         self.writer.close()
@@ -165,7 +170,7 @@ class _ProcessState:
 
 
 def _is_main_thread() -> bool:
-    return threading.current_thread() is threading.main_thread()
+    return threading.current_thread() is threading.main_thread() or is_spawned_in_main_thread()
 
 
 def add_loop(loop: Supervised) -> None:
@@ -211,7 +216,10 @@ def interrupt_main_thread() -> None:
     """Has the main thread call on_interrupt_signal() of each loop, even if it is blocked in a system call."""
     monitor, ident = _state.monitor, threading.main_thread().ident
     if sys.platform != "win32" and monitor is not None and INTERRUPT_SIGNAL in monitor.previous and ident is not None:
-        signal.pthread_kill(ident, INTERRUPT_SIGNAL)
+        if isinstance(threading.get_ident, BuiltinFunctionType):
+            signal.pthread_kill(ident, INTERRUPT_SIGNAL)
+        else:  # after monkey patching, `ident` identifies a greenlet
+            os.kill(os.getpid(), INTERRUPT_SIGNAL)
 
 
 def _before_fork() -> None:

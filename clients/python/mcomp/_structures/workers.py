@@ -16,6 +16,7 @@ from types import FrameType
 from typing import Any
 
 from .._base.hooks import logger
+from .._base.threads import is_spawned_in_main_thread
 from .._base.units import Duration, to_seconds
 from .._data.regions import Steps
 from ..errors import Error, InvalidArgument
@@ -123,7 +124,7 @@ class BaseLoop:
 
     def __init__(self, worker: BaseWorker) -> None:
         self.worker, self.grid, self.pid = worker, worker._grid, os.getpid()
-        self.thread = threading.current_thread()
+        self.thread, self.is_spawned = threading.current_thread(), is_spawned_in_main_thread()
         self.sources = [Source(queue) for queue in worker._queues]
         self.job: BaseJob | None = None  # the job that the application has now
         self.lease: Lease | None = None  # of the take in progress, until the application gets its job
