@@ -6,38 +6,63 @@ CACHES = {"default": {"BACKEND": "mcomp.django.GridCache", "LOCATION": "mcomp://
 
 from __future__ import annotations
 
+import functools
 import hashlib
+import inspect
 import logging
 import pickle
-from collections.abc import Iterable, Mapping, Sequence
-from typing import Any
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any, TypeVar
 
 from asgiref.sync import sync_to_async
 from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
 from django.core.exceptions import ImproperlyConfigured
-from django.utils.functional import cached_property
 
-from . import Dictionary, FailedPrecondition, Grid, InvalidArgument
+from . import Config, Dictionary, Error, FailedPrecondition, Grid, InvalidArgument
+from ._base.hooks import report_warning
+from ._base.url import find_url
+from ._client.cache_breaker import CacheBreaker
 from ._structures.parts import SECONDS_MAX
+from ._structures.waits import OUTAGE
+from .config import NODES_MAX
 
 __all__ = ["GridCache"]
 _KEY_BYTES_MAX, _VALUE_BYTES_MAX = 1024, 1 << 20
 _CULL_OPTIONS = ("MAX_ENTRIES", "CULL_FREQUENCY")  # ignored, since the cache is limited in bytes
+_OPTIONS = ("name", "size", "nodes", "evict", "IGNORE_EXCEPTIONS", *list(inspect.signature(Grid).parameters)[1:])
+_MISS_TIMEOUT_S = 0.5  # the default timeout with IGNORE_EXCEPTIONS
+_T = TypeVar("_T")
 # by settings. Django creates a backend for each thread or request, and they share connections
-_dictionaries: dict[str, Dictionary] = {}
+_breakers: dict[str, CacheBreaker] = {}
 
 
 def _open(
-    location: str,
+    location: str | Config,
     name: str = "django",
     size: int | str | None = None,
-    nodes: int | str = 1,
+    nodes: int | str | None = None,
     evict: bool = True,
     **options: Any,
 ) -> Dictionary:
     options.setdefault("retry_writes", True)  # so that set_many() and delete_many() outlast a restart
     grid = Grid(location or None, **options)
     return (grid.cache if evict else grid.dict)(name, size, nodes=nodes)
+
+
+def _create_breaker(location: Any, options: dict[str, Any]) -> CacheBreaker:
+    """Checks the settings without connecting. An error in a later call would look like a missing session."""
+    unknown = [name for name in options if name not in _OPTIONS]
+    if unknown:
+        raise ImproperlyConfigured(f"GridCache has no OPTIONS {unknown}: remove them, or use {', '.join(_OPTIONS)}")
+    try:
+        url = find_url(location or None)
+        if options.pop("IGNORE_EXCEPTIONS", False) and not (url and url.timeout):
+            options.setdefault("timeout", _MISS_TIMEOUT_S)
+        any_grid = Config("any", "1MiB", ["localhost:1"] * NODES_MAX)
+        _open(any_grid, **{name: value for name, value in options.items() if name not in ("ca", "cert", "key")})
+    except (TypeError, ValueError) as error:
+        raise ImproperlyConfigured(f"GridCache has an invalid LOCATION or OPTIONS: {error}") from error
+    return CacheBreaker(functools.partial(_open, location, **options))
 
 
 def _dump(value: Any) -> int | bytes:
@@ -66,15 +91,35 @@ class GridCache(BaseCache):  # type: ignore[misc]
                     f"LOCATION has {len(location)} entries: list the nodes in one string, such as mcomp://HOST:PORT,HOST:PORT"
                 )
             location = "".join(location)
-        self._location: Any = location
         self._options = {name: value for name, value in params.get("OPTIONS", {}).items() if name not in _CULL_OPTIONS}
+        self._ignores_outage = bool(self._options.get("IGNORE_EXCEPTIONS"))
+        settings = repr((location, self._options))
+        self._breaker = _breakers.get(settings) or _breakers.setdefault(
+            settings, _create_breaker(location, dict(self._options))
+        )
 
-    @cached_property  # type: ignore[misc]
+    @property
     def _entries(self) -> Dictionary:
-        settings = repr((self._location, self._options))
-        if settings not in _dictionaries:  # no lock, which a fork could leave locked: the loser of a race is discarded
-            _dictionaries.setdefault(settings, _open(self._location, **self._options))
-        return _dictionaries[settings]
+        return self._breaker.entries()
+
+    def _call(self, function: Callable[[], _T], miss: _T, changed: Iterable[str | None] = ()) -> _T:
+        """Returns function(), or `miss` during an outage that is to be ignored. `changed` has the keys whose values are
+        outdated in that case."""
+        if not self._breaker.is_down():
+            try:
+                return function()
+            except OUTAGE as error:
+                if not self._ignores_outage:
+                    raise
+                self._invalidate_later(changed)
+                self._breaker.trip(error)
+        else:
+            self._invalidate_later(changed)
+        return miss
+
+    def _invalidate_later(self, keys: Iterable[str | None]) -> None:
+        if self._options.get("evict", True):  # otherwise a late removal could lose what another process has stored
+            self._breaker.invalidate_later(keys)
 
     def _key(self, key: Any, version: int | None) -> str:
         full: str = self.make_and_validate_key(key, version)
@@ -108,55 +153,79 @@ class GridCache(BaseCache):  # type: ignore[misc]
         return None if seconds is None or float(seconds) > SECONDS_MAX else max(0.0, float(seconds))
 
     def get(self, key: Any, default: Any = None, version: int | None = None) -> Any:
-        stored = self._entries.get(self._key(key, version))
+        key = self._key(key, version)
+        try:
+            stored = self._call(lambda: self._entries.get(key), None)
+        except Error as error:
+            report_warning(f"cannot read from the cache: {error}")  # Django's sessions hide the exception
+            raise
         return default if stored is None else _load(stored)
 
     def has_key(self, key: Any, version: int | None = None) -> bool:
-        return self._key(key, version) in self._entries
+        key = self._key(key, version)
+        return self._call(lambda: key in self._entries, False)
 
     def set(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> None:
         key, stored, expire = self._key(key, version), _dump(value), self.get_backend_timeout(timeout)
-        if expire == 0 or not self._put(key, stored, expire):
-            self._entries.delete(key)
+        if expire == 0 or not self._call(lambda: self._put(key, stored, expire), True, [key]):
+            self._delete(key)
 
     def add(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         key, stored, expire = self._key(key, version), _dump(value), self.get_backend_timeout(timeout)
         if expire == 0:
-            return key not in self._entries
-        return self._put(key, stored, expire, if_absent=True)
+            return self._call(lambda: key not in self._entries, False)
+        return self._call(lambda: self._put(key, stored, expire, if_absent=True), False)
 
     def touch(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         key, expire = self._key(key, version), self.get_backend_timeout(timeout)
-        return bool(self._entries.delete(key)) if expire == 0 else self._entries.renew(key, expire) is not None
+        if expire == 0:
+            return self._delete(key)
+        return self._call(lambda: self._entries.renew(key, expire) is not None, False)
 
     def incr(self, key: Any, delta: int = 1, version: int | None = None) -> Any:
+        name = self._key(key, version)
+        total = self._call(lambda: self._increment(name, delta), None)
+        if total is None:
+            raise ValueError(f"Key '{key}' not found")
+        return total
+
+    def _increment(self, name: str, delta: int) -> Any:
+        """Returns the sum, or None if the key is missing."""
+
         def add(stored: Any) -> int | bytes:
             if stored is None:
-                raise KeyError(key)
+                raise KeyError(name)
             return _dump(_load(stored) + delta)
 
-        name = self._key(key, version)
         try:
             try:
                 return self._entries.add(name, delta, if_present=True)
             except (TypeError, InvalidArgument):  # the server adds only 64-bit integers, and has changed nothing
                 return _load(self._entries.modify(name, add))
         except KeyError:
-            raise ValueError(f"Key '{key}' not found") from None
+            return None
 
     def delete(self, key: Any, version: int | None = None) -> bool:
-        return bool(self._entries.delete(self._key(key, version)))
+        return self._delete(self._key(key, version))
+
+    def _delete(self, name: str) -> bool:
+        return self._call(lambda: self._entries.delete(name), False, [name])
 
     def get_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
         names = {self._key(key, version): key for key in keys}
-        return {names[key]: _load(stored) for key, stored in self._entries.get_many(names).items()}
+        found = self._call(lambda: self._entries.get_many(names), {})
+        return {names[key]: _load(stored) for key, stored in found.items()}
 
     def set_many(
         self, data: Mapping[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> list[Any]:
+        names = (self._key(key, version) for key in data)
+        return self._call(lambda: self._set_many(data, timeout, version), list(data), names)
+
+    def _set_many(self, data: Mapping[Any, Any], timeout: Any, version: int | None) -> list[Any]:
         expire, items = self.get_backend_timeout(timeout), {key: _dump(value) for key, value in data.items()}
         failed = [key for key, stored in items.items() if not self._fits(key, stored)]
-        self.delete_many(items if expire == 0 else failed, version)
+        self._entries.delete_many([self._key(key, version) for key in (items if expire == 0 else failed)])
         if expire == 0:
             return failed
         names = {key: self._key(key, version) for key in items if key not in failed}
@@ -168,10 +237,11 @@ class GridCache(BaseCache):  # type: ignore[misc]
         return failed
 
     def delete_many(self, keys: Iterable[Any], version: int | None = None) -> None:
-        self._entries.delete_many([self._key(key, version) for key in keys])
+        names = [self._key(key, version) for key in keys]
+        self._call(lambda: self._entries.delete_many(names), 0, names)
 
     def clear(self) -> None:
-        self._entries.clear()
+        self._call(lambda: self._entries.clear(), None, [None])  # pylint: disable=unnecessary-lambda  # opening may fail
 
     # BaseCache builds these four from single gets and sets, which is neither atomic nor fast.
 
