@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """grid.array() does what numpy does, and touches no byte that is not meant."""
 import asyncio
+import copy
 import pickle
 import random
 import subprocess
 import sys
 import unittest
+import warnings
 
 import support
 from lib import grid as real
@@ -194,6 +196,29 @@ class Arrays(unittest.TestCase):
         self.assertEqual((str(there[3]), there.tolist(), there.T.shape), (str(here[3]), here.tolist(), (10, 10)))
         self.assertRaisesRegex(ValueError, "read-only", exec, "a.reshape(-1)[3] = 1", {"a": there})
         self.assertRaisesRegex(AttributeError, "no nonsense", getattr, there, "nonsense")
+
+    def test_copies_are_independent(self):
+        there = self.grid.array(0, (2, 2), "u1", views=True)
+        there[...] = 7
+        for duplicate in (copy.copy, copy.deepcopy, np.copy, np.array, np.sort, lambda a: a.copy()):
+            mine = duplicate(there)
+            mine[...] = 0
+        self.assertEqual(there.tolist(), [[7, 7], [7, 7]])
+
+    def test_writes_through_numpy_arrive_or_are_refused(self):
+        for views in (False, True):
+            there, here = self.grid.array(0, (10, 4), "f8", views=views), np.arange(40.0).reshape(10, 4)
+            there[...] = here
+            for text in ("np.array_split(a, 2)[1][:] = 0", "np.reshape(a, -1)[5] = 0", "np.transpose(a)[0] += 1", "np.asarray(a)[0] = 1", "a.shape = 40,"):
+                self.assertRaisesRegex(ValueError, "read-only|its shape", exec, text, {"a": there, "np": np})
+            for text in ("np.random.default_rng(1).shuffle(a)", "np.random.RandomState(1).shuffle(a)", "np.copyto(src=3, dst=a)", "a.flat = 1, 2"):
+                with warnings.catch_warnings(action="ignore"):  # shuffle() distrusts all that is not a Sequence
+                    exec(text, {"a": there, "np": np})
+                exec(text, {"a": here, "np": np})
+                self.assertEqual(there.read().tolist(), here.tolist(), text)
+        self.assertFalse(np.ravel(there).flags.writeable)
+        with self.assertWarnsRegex(RuntimeWarning, "no masks"):
+            there[0] = np.ma.masked_equal([1, 2, 3, 4], 2)
 
     def test_read_into_an_array(self):
         there = self.grid.array(5, (4, 3), "<i2", views=True)

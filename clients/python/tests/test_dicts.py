@@ -148,11 +148,15 @@ class Dictionaries(unittest.TestCase):
         self.assertEqual({name for name in dir(dict) if not hasattr(one, name)}, set())
         self.assertIn(one, {one})
 
-    def test_values_that_json_would_alter_are_rejected(self) -> None:
+    def test_values_that_json_would_alter_are_rejected_only_if_strict(self) -> None:
         self.open()
-        one = self.grid.dict("one")
+        lenient = self.grid.dict("lenient")
+        lenient["x"] = {17: [{None: 1, True: 2, 1.5: 1 << 63}]}
+        self.assertEqual(lenient["x"], {"17": [{"null": 1, "true": 2, "1.5": 1 << 63}]})
+        one = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S, strict_values=True)).dict("one")
         for value in ({1: "a"}, [{"a": ({None: 1},)}], {True: 1}, {1.5: 1}, {1, 2}, [b"x"]):
             self.assertRaises(TypeError, one.put, "x", value)
+            self.assertRaises(TypeError, one.put_many, {"x": value})
         deep: list[Any] = []
         for _ in range(100000):
             deep = [deep]

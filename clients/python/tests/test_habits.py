@@ -92,6 +92,24 @@ class Habits(unittest.TestCase):
         self.assertEqual(len(self.grid.grow_region("sized", "8kB")), 8000)
         self.assertRaisesRegex(mcomp.InvalidArgument, "64 megs", self.grid.dict, "a", "64 megs")
 
+    def test_options_that_an_existing_structure_lacks_are_reported_once(self):
+        grid = self.grid
+
+        def open_all(attempts, size, at):
+            grid.jobs("options", size, attempts=attempts).counts()
+            grid.cache("options", size).get("key")
+            grid.log("options", size).state()
+            grid.create_region("options", 8, at=at, exist_ok=True)
+
+        with self.assertNoLogs("mcomp", "WARNING"):
+            for options in (3, "2MB", None), (3, "2MB", None), (None, None, None):
+                open_all(*options)
+        with self.assertLogs("mcomp", "WARNING") as logs:
+            for _ in range(2):
+                open_all(5, "1MiB", 60 << 20)
+        ignored = [record.getMessage().partition(" is ignored")[0] for record in logs.records]
+        self.assertEqual(ignored, ["attempts=5", "size=1048576", "size=1048576", "at=0x3c00000"])
+
     def test_serializer(self):
         entries, raw = self.grid.dict("pickled", serializer=pickle), self.grid.dict("pickled")
         entries["one"] = DAY

@@ -282,7 +282,9 @@ class AnyInstant(Base):
         wait_until(lambda: not any(renewer.leases for renewer in list(leases._state.renewers.values())))
 
 
-class Signals(Base):
+class Programs(Base):
+    prelude = PRELUDE
+
     def start(self, text, jobs=1):
         """Starts a program, and waits until it says that its jobs are running."""
         for _ in range(jobs):
@@ -293,7 +295,7 @@ class Signals(Base):
             "-W",
             "ignore::DeprecationWarning",
             "-c",
-            PRELUDE + textwrap.dedent(text),
+            self.prelude + textwrap.dedent(text),
             str(self.real.config),
         ]
         process = self.enterContext(
@@ -320,6 +322,8 @@ class Signals(Base):
     def finish(self, process, output="", status=0):
         self.assertEqual((*process.communicate(timeout=PATIENCE_S), process.returncode), (output.encode(), b"", status))
 
+
+class Signals(Programs):
     def test_the_running_job_is_finished_and_the_programs_handler_is_called(self):
         blocking, with_asyncio = (
             "(own := worker(mcomp.Grid(**OPTIONS))).run(work)",

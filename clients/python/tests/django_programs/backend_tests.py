@@ -18,8 +18,9 @@ from django.core.exceptions import ImproperlyConfigured
 from django.test import SimpleTestCase, TestCase, override_settings
 from django.test.runner import DiscoverRunner
 
+from lib import grid as real
 from lib.stalls import Late, repeat_if_stalled
-from lib.waiting import PATIENCE_S
+from lib.waiting import PATIENCE_S, wait_until
 
 import mcomp
 from mcomp.django import GridCache
@@ -142,6 +143,28 @@ class OwnTests(SimpleTestCase):
         other.set("key", 1, timeout=10**10)
         self.assertEqual(cache.get("key"), 1)
         self.assertRaises(ImproperlyConfigured, GridCache, ["mcomp://127.0.0.1:1", "mcomp://127.0.0.1:2"], {})
+
+    def test_wrong_settings_are_refused_at_startup(self):
+        for options in {"CLIENT_CLASS": "x"}, {"size": "lots"}, {"timeout": "3"}, {"name": "a b"}:
+            self.assertRaises(ImproperlyConfigured, GridCache, sys.argv[1], {"OPTIONS": options})
+        self.assertRaises(ImproperlyConfigured, GridCache, "redis://127.0.0.1:1", {})
+
+    def test_an_ignored_outage_is_a_miss_and_leaves_no_outdated_value(self):
+        servers = self.enterContext(real.Grid(nodes=1, segment_size="8MiB"))
+        url = f"mcomp://127.0.0.1:{servers.port()}"
+        ordinary = GridCache(url, {"OPTIONS": {"timeout": PATIENCE_S}})
+        ordinary.set_many({"kept": 1, "set": 1, "deleted": 1}, None)
+        servers.kill()
+        lenient = GridCache(url, {"OPTIONS": {"IGNORE_EXCEPTIONS": True}})
+        with self.assertLogs("mcomp"):
+            self.assertEqual(lenient.get("kept", "miss"), "miss")
+        with mock.patch.object(GridCache, "_entries", None):  # no further call tries the grid
+            self.assertEqual((lenient.get_many(["kept"]), lenient.set_many({"set": 2})), ({}, ["set"]))
+            self.assertFalse(lenient.add("new", 1) or lenient.delete("deleted") or lenient.touch("kept"))
+            self.assertRaises(ValueError, lenient.incr, "kept")
+        servers.start(0)
+        wait_until(lambda: lenient.has_key("kept"))
+        self.assertEqual(ordinary.get_many(["kept", "set", "deleted"]), {"kept": 1})
 
     def test_incr_of_other_numbers(self):
         for value, delta in (0.5, 1), (1, 0.5), (1 << 70, 1), ((1 << 63) - 1, 1), (1, 1 << 70):
