@@ -213,7 +213,7 @@ class GridCache(BaseCache):  # type: ignore[misc]
 
     def get_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
         names = {self._key(key, version): key for key in keys}
-        found = self._call(lambda: self._entries.get_many(names), {})
+        found: dict[str, Any] = self._call(lambda: self._entries.get_many(names), {})
         return {names[key]: _load(stored) for key, stored in found.items()}
 
     def set_many(

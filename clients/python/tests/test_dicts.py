@@ -31,7 +31,10 @@ class Messages(unittest.TestCase):
     """The hand-written encoders and decoders agree with the protobuf library."""
 
     def test_requests(self) -> None:
-        entries, packed = DictOps(None, "one", False, None, None, str), []
+        entries, packed = (
+            DictOps(mcomp.Grid(mcomp.Config("unused", "1MiB", ["localhost:1"])), "one", False, None, None, str),
+            [],
+        )
 
         def step(_kind: str, message: bytes, key: bytes) -> Any:  # pylint: disable=unused-argument
             packed.append(message)

@@ -304,7 +304,9 @@ class Runner:
 
 async def main(mode: str, *configs: str) -> None:
     grids: list[Any] = [
-        (mcomp.aio.Grid if mode == "asyncio" else mcomp.Grid)(config, timeout=TIMEOUT_S, connect_timeout=TIMEOUT_S)
+        (mcomp.aio.Grid if mode == "asyncio" else mcomp.Grid)(
+            config, strict_values=True, timeout=TIMEOUT_S, connect_timeout=TIMEOUT_S
+        )
         for config in configs
     ]
     runner = Runner(grids)
