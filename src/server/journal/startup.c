@@ -428,6 +428,8 @@ static enum mcomp_status open_enabled_journal(struct node_journal *self, const s
      * replay it. */
     bool is_useless = (found->lost && !found->journal) || (found->resyncing && self->replay);
     bool alone = !found->exists || (is_useless && is_complete(self->file));
+    if (!alone && recovery) /* a restore may have replaced the lost memory */
+        (void)journal_recovery_consume(recovery, &(struct journal_mark){0});
     code = alone ? open_without_memory(self, config, options, found, state, recovery, err)
                  : open_with_memory(self, config, options, found, state, err);
     if (code != MCOMP_OK || !self->file)
