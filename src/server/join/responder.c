@@ -66,7 +66,12 @@ static enum mcomp_status check_snapshots(const struct config_node *addresses, ui
     const struct member *self = membership_self();
     enum segment_capturer capturer =
         segment_find_capturer(self->config->grid, self->node | (self->second ? SEGMENT_SECOND : 0));
-    if (capturer == SEGMENT_CAPTURER_NONE)
+    const struct config_node *own = &self->config->node[self->node];
+    const struct config_endpoint *own_snapd = self->second ? &own->second_snapshot_address : &own->snapshot_address;
+    struct err ignored;
+    /* A snapshot process that started before its server attaches only for the first snapshot. */
+    if (capturer == SEGMENT_CAPTURER_NONE &&
+        (!own_snapd->port || check_snapshot_process(own_snapd, self->node, &ignored) != MCOMP_OK))
         return MCOMP_OK;
     if (capturer == SEGMENT_CAPTURER_OLD)
         return err_set(err, MCOMP_FAILED_PRECONDITION,
