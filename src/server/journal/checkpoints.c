@@ -118,6 +118,23 @@ bool journal_writer_has_space(const struct journal *journal, uint64_t segment_si
            space_for_bases(RESERVED_BASES - 1, segment_size, feed_bytes);
 }
 
+bool writer_shrink_file(struct journal_writer *writer)
+{
+    const struct journal_writer_options *options = &writer->options;
+    bool needs_base;
+    struct err err;
+    if (!options->max_bytes || atomic_load(&writer->ring_bytes) < options->max_bytes)
+        return false;
+    uint64_t reserve = space_for_bases(RESERVED_BASES, segment_size(options->segment), options->feed_capacity);
+    if (journal_shrink_step(options->journal, options->max_bytes, reserve, &needs_base, &err) != MCOMP_OK)
+        log_line(LOG_WARN, "journal", "shrink", "", "%s: the file exceeds journal_size until the next restart",
+                 err.text);
+    else if (!needs_base)
+        log_line(LOG_INFO, "journal", "shrink", "", "the file was shortened to journal_size");
+    atomic_store(&writer->ring_bytes, journal_bytes(options->journal));
+    return needs_base;
+}
+
 /** Returns the distance between bases (checkpoints). A past state can be rebuilt only from a base that is still in the
  *  file, so a large journal needs several. */
 static uint64_t bytes_between_bases(const struct journal *journal, uint64_t segment_size)
@@ -157,7 +174,7 @@ void writer_manage_bases(struct journal_writer *writer)
     if (journal_checkpoint_get(journal, &writer->begin, &first_stripe)) {
         log_line(LOG_INFO, "journal", "base", "", "an interrupted checkpoint is resumed at stripe %" PRIu32,
                  first_stripe);
-    } else if (is_base_due(writer, request)) {
+    } else if (writer_shrink_file(writer) || is_base_due(writer, request)) {
         writer->begin = *journal_next_location(journal);
         journal_checkpoint_begin(journal);
     } else {

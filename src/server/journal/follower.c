@@ -162,7 +162,8 @@ static void update_checkpoint(struct journal_writer *writer)
         (!journal_checkpoint_get(journal, &begin, &next_stripe) ||
          writer_set_base(writer, &begin, journal_next_location(journal)->position)))
         follower->state.checkpoint = CHECKPOINT_NONE;
-    bool is_needed = !writer_has_usable_base(writer) ||
+    bool is_idle = follower->state.checkpoint == CHECKPOINT_NONE && !follower->state.in_gap;
+    bool is_needed = !writer_has_usable_base(writer) || (is_idle && writer_shrink_file(writer)) ||
                      (!writer_has_space_for(writer, RESERVED_BASES) && !DEFECT(FOLLOWER_FILLS_UP));
     atomic_store(&follower->wants_checkpoint, is_needed && follower->state.checkpoint == CHECKPOINT_NONE);
 }

@@ -562,6 +562,7 @@ enum mcomp_status node_journal_open(struct node_journal *self, const struct conf
                                              .feed = feed,
                                              .journal = self->file,
                                              .is_new = self->is_new,
+                                             .max_bytes = config->journal.bytes,
                                              .feed_capacity = feed_capacity(config),
                                              .awaits_first_base = self->is_urgent && config->copies > 1,
                                              .follows = self->follows,

@@ -461,7 +461,7 @@ void journal_writer_get_status(struct journal_writer *writer, struct journal_wri
     status->late = status->state == JOURNAL_STATE_WHOLE && async_until_ns != 0 && clock_coarse_ns() >= async_until_ns;
     status->percent =
         writer->options.follows ? atomic_load(&writer->follower.percent) : journal_base_percent(writer->base);
-    status->bytes = journal_bytes(writer->options.journal);
+    status->bytes = atomic_load(&writer->ring_bytes);
     status->last_change_ns = atomic_load(&writer->last_change_ns);
     status->used = atomic_load(&writer->used);
     status->syncs = atomic_load(&writer->syncs);
@@ -486,6 +486,7 @@ enum mcomp_status journal_writer_open(struct journal_writer **out, const struct 
     /* start with an expired deadline, since the previous server's last changes are not durable yet */
     atomic_store(&writer->receiver.async_until_ns, options->async);
     atomic_store(&writer->is_complete, !options->is_new);
+    atomic_store(&writer->ring_bytes, journal_bytes(options->journal));
     atomic_store(&writer->checkpoint_from, options->is_new ? 0 : UINT64_MAX);
     writer->job = options->is_new || options->follows ? JOURNAL_JOB_NONE : JOURNAL_JOB_GAP;
     writer->follower.state.in_gap = !options->is_new;

@@ -31,6 +31,7 @@ struct journal_writer_options {
     struct feed *feed;       /* borrowed; the segment's change feed */
     struct journal *journal; /* ownership passes to the writer, even on failure */
     bool is_new;             /* the journal is empty */
+    uint64_t max_bytes;      /* a longer file is shrunk to this size; 0 for no limit */
     uint64_t feed_capacity;  /* capacity of the feed, from feed_capacity() */
     bool awaits_first_base;  /* replies wait until a new journal has its first base */
     bool follows;            /* the records come from the node's primary (follower.h) */

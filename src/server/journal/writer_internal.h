@@ -77,7 +77,7 @@ struct journal_writer {
     _Atomic uint64_t timeline_version; /* see journal_writer_timeline_version() */
     _Atomic uint64_t last_change_ns;   /* copy of journal_last_change_utc() */
     _Atomic uint64_t io_started_ns;    /* start of the write or sync in progress, or 0 */
-    _Atomic uint64_t syncs, sync_ns, slow_syncs, used;
+    _Atomic uint64_t syncs, sync_ns, slow_syncs, used, ring_bytes;
     pthread_mutex_t lock;   /* guards the fields below */
     pthread_cond_t work;    /* signalled when there are records to write */
     pthread_cond_t changed; /* signalled when the journal becomes complete or fails, or the thread exits */
@@ -140,6 +140,10 @@ bool writer_has_space_for(const struct journal_writer *writer, uint32_t bases);
 /** Makes replays start at a checkpoint whose records are all synced. Returns false, and reports the failure, if the
  *  header cannot be written. */
 bool writer_set_base(struct journal_writer *writer, const struct journal_location *begin, uint64_t end);
+
+/** Shrinks the file if it exceeds journal_size. Returns true if that needs a new base first. No base or gap may be in
+ *  progress. */
+bool writer_shrink_file(struct journal_writer *writer);
 
 /** Finishes the base (checkpoint) in progress, resumes an interrupted one, or starts a new one before space runs out.
  *  Older blocks are freed only when a base is complete. */

@@ -32,6 +32,7 @@ struct journal {
     bool allows_damage; /* opened for salvage, so a truncated file or a possibly outdated header is not an error */
     uint64_t expected_position; /* position that the journal must reach; set by journal_expect_position() */
     uint64_t bytes;             /* file size */
+    bool wraps_early;           /* the next block goes to the start of the ring, to vacate the end of the file */
     struct journal_cursor cursor;
     struct journal_cursor synced; /* `cursor` as of the last sync */
     uint64_t durable_position;    /* a replay that stops before this position has found damage */

@@ -327,6 +327,7 @@ enum mcomp_status journal_reset(struct journal *journal, uint64_t position, stru
         (struct journal_cursor){.next = {.offset = JOURNAL_FIRST_BLOCK_AT, .position = position}};
     journal->durable_position = position;
     journal->expected_position = 0;
+    journal->wraps_early = false;
     journal->last_mark = (struct journal_mark){0};
     (void)journal_now(journal);
     return write_header(journal, &info, journal->header.sequence + 1, err);
@@ -434,8 +435,24 @@ enum mcomp_status journal_resize(struct journal *journal, uint64_t bytes, struct
         return grow_file(journal, bytes, err);
     bool wrapped = journal->cursor.next.offset < retained_offset(journal);
     if (bytes == journal->bytes || wrapped || journal->cursor.next.offset + JOURNAL_PAGE > bytes)
-        return MCOMP_OK; /* the retained blocks are in the way; try to shrink again at the next start */
+        return MCOMP_OK; /* the retained blocks are in the way; see journal_shrink_step() */
     return shrink_file(journal, bytes, err);
+}
+
+enum mcomp_status journal_shrink_step(struct journal *journal, uint64_t bytes, uint64_t reserve, bool *needs_base,
+                                      struct err *err)
+{
+    uint64_t first = retained_offset(journal), end = journal->cursor.next.offset;
+    bytes = bytes / JOURNAL_PAGE * JOURNAL_PAGE;
+    *needs_base = journal->bytes > bytes;
+    if (!*needs_base || end < first)
+        return MCOMP_OK;
+    if (end + JOURNAL_PAGE > bytes) {
+        journal->wraps_early = first - JOURNAL_FIRST_BLOCK_AT >= reserve;
+        return MCOMP_OK;
+    }
+    *needs_base = end - first + reserve > bytes;
+    return *needs_base ? MCOMP_OK : shrink_file(journal, bytes, err);
 }
 
 /* ---- writing ---- */
@@ -571,7 +588,8 @@ enum mcomp_status journal_append(struct journal *journal, uint32_t flags, const 
     size_t length = block_length(bytes, next_stamp(journal, flags));
     MC_ASSERT(length <= UINT32_MAX && !(flags & JOURNAL_WRAP));
     journal->buffer_end = journal->buffer_at;
-    bool wrap = !block_fits(journal, journal->cursor.next.offset, length);
+    bool wrap = journal->wraps_early || !block_fits(journal, journal->cursor.next.offset, length);
+    journal->wraps_early = false;
     if (wrap &&
         (journal->cursor.next.offset < retained_offset(journal) || retained_offset(journal) == JOURNAL_FIRST_BLOCK_AT ||
          !block_fits(journal, JOURNAL_FIRST_BLOCK_AT, length))) {

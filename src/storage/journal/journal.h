@@ -160,6 +160,11 @@ void journal_info_add_base(struct journal_info *info, const struct journal_check
  *  journal_create(). */
 MUST_CHECK enum mcomp_status journal_resize(struct journal *journal, uint64_t bytes, struct err *err);
 
+/** Moves the journal one step towards a size of `bytes`, while keeping `reserve` bytes free. All blocks must be synced.
+ *  Sets *needs_base if the file is still too long: call it again after the next base. Errors: as journal_resize(). */
+MUST_CHECK enum mcomp_status journal_shrink_step(struct journal *journal, uint64_t bytes, uint64_t reserve,
+                                                 bool *needs_base, struct err *err);
+
 /* ---- reading ---- */
 
 enum journal_flags {
