@@ -23,6 +23,7 @@ void journal_follower_attach(struct journal_writer *writer, enum journal_followe
     MC_ASSERT(!journal_follower_is_attaching(writer));
     if (how == JOURNAL_FOLLOWER_END && atomic_load(&follower->has_ended))
         return;
+    journal_follower_set_mark(writer, &(struct journal_mark){0});
     follower->next = *next;
     atomic_store(&follower->committed, 0);
     atomic_store(&follower->request, how);
@@ -43,6 +44,14 @@ void journal_follower_set_timeline(struct journal_writer *writer, const struct t
 {
     pthread_mutex_lock(&writer->lock);
     writer->mark_timeline = *timeline;
+    pthread_mutex_unlock(&writer->lock);
+    writer_request_work(writer);
+}
+
+void journal_follower_set_mark(struct journal_writer *writer, const struct journal_mark *mark)
+{
+    pthread_mutex_lock(&writer->lock);
+    writer->shared_mark = *mark;
     pthread_mutex_unlock(&writer->lock);
     writer_request_work(writer);
 }
@@ -96,6 +105,8 @@ static size_t read_notes(struct journal *journal, struct follower_state *state, 
             return at;
         } else if (note.kind == SEGMENT_NOTE_RESYNC_END) {
             state->in_gap = false;
+            state->is_in_sync = true;
+            state->in_sync_from = journal_next_location(journal)->position + at;
         }
     }
     return bytes;
@@ -121,6 +132,22 @@ static bool can_finish_checkpoint(const struct follower_state *state)
 {
     /* A replay that started inside an open gap would give zeros. */
     return state->checkpoint == CHECKPOINT_RECEIVED && (!state->in_gap || DEFECT(CHECKPOINT_IN_GAP));
+}
+
+/** Adds the primary's mark to the next block, if it is new and the journal has its data. Returns true if it did. */
+static bool attach_mark(struct journal_writer *writer)
+{
+    const struct follower_state *state = &writer->follower.state;
+    struct journal *journal = writer->options.journal;
+    LOCK_GUARD(&writer->lock);
+    struct journal_mark mark = writer->shared_mark;
+    mark.position -= writer->lsn_offset;
+    if (mark.last_ns <= writer->newest_mark_ns || journal_follower_is_attaching(writer) || !state->is_in_sync ||
+        mark.position < state->in_sync_from || mark.position > journal_next_location(journal)->position)
+        return false;
+    writer->newest_mark_ns = mark.last_ns;
+    journal_add_mark(journal, &mark);
+    return true;
 }
 
 /** Appends the pending records, and advances *state and *end with each block. */
@@ -168,8 +195,9 @@ static void update_checkpoint(struct journal_writer *writer)
     atomic_store(&follower->wants_checkpoint, is_needed && follower->state.checkpoint == CHECKPOINT_NONE);
 }
 
-/** Appends, syncs and reports the pending records. Returns true if any became durable. */
-static bool write_records(struct journal_writer *writer)
+/** Appends, syncs and reports the pending records. Without any, an attached mark gets an empty block. Returns true on
+ * success. */
+static bool write_records(struct journal_writer *writer, bool has_mark)
 {
     struct follower *follower = &writer->follower;
     struct follower_state state = follower->state;
@@ -177,6 +205,10 @@ static bool write_records(struct journal_writer *writer)
     struct err err;
     atomic_store(&writer->io_started_ns, clock_mono_ns());
     enum mcomp_status code = append_records(writer, &state, &end, &err);
+    if (code == MCOMP_OK && has_mark && end == begin) {
+        set_stamp(writer, end);
+        code = journal_append(writer->options.journal, 0, NULL, 0, &err);
+    }
     if (writer_is_out_of_space(code, &err)) {
         atomic_store(&follower->is_full, end == begin);
         code = end == begin ? code : MCOMP_OK; /* the blocks that fitted are not rolled back */
@@ -305,6 +337,8 @@ static bool attach(struct journal_writer *writer, enum journal_follower_start ho
         writer_report_failure(writer, &err);
         return false;
     }
+    follower->state.is_in_sync = how == JOURNAL_FOLLOWER_IN_SYNC && code == MCOMP_OK;
+    follower->state.in_sync_from = segment_changes_end(writer->options.segment);
     segment_relay_enable(writer->options.segment, how != JOURNAL_FOLLOWER_END);
     atomic_store(&follower->has_ended, how == JOURNAL_FOLLOWER_END);
     if (code == MCOMP_OK)
@@ -335,8 +369,9 @@ bool follower_write_pending(struct journal_writer *writer)
         return attach(writer, how);
     bool wanted = atomic_load(&writer->follower.wants_checkpoint);
     update_checkpoint(writer);
-    if (writer_has_records(writer) && !can_finish_checkpoint(&writer->follower.state))
-        return write_records(writer);
+    bool may_write = !can_finish_checkpoint(&writer->follower.state), has_mark = may_write && attach_mark(writer);
+    if (has_mark || (may_write && writer_has_records(writer)))
+        return write_records(writer, has_mark);
     if (wanted != atomic_load(&writer->follower.wants_checkpoint))
         feed_notify(writer->options.feed);
     return false;

@@ -32,6 +32,9 @@ void journal_follower_set_committed(struct journal_writer *writer, uint64_t lsn)
  *  leaders have shown. */
 void journal_follower_set_timeline(struct journal_writer *writer, const struct timeline *timeline);
 
+/** Has the writer store one of the primary's marks, whose position is an LSN, once it has the records before it. */
+void journal_follower_set_mark(struct journal_writer *writer, const struct journal_mark *mark);
+
 /** Wakes the writer after records were applied. */
 void journal_follower_wake(struct journal_writer *writer);
 

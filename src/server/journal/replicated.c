@@ -105,7 +105,16 @@ uint64_t journal_writer_committed_for_partner(const struct journal_writer *write
                                                                     : journal_writer_committed(writer);
 }
 
-/* ---- the timeline of marks ---- */
+/* ---- marks and their timeline ---- */
+
+bool journal_writer_get_mark(struct journal_writer *writer, uint64_t after_ns, struct journal_mark *mark)
+{
+    if (atomic_load(&writer->shared_mark_ns) <= after_ns)
+        return false;
+    LOCK_GUARD(&writer->lock);
+    *mark = writer->shared_mark;
+    return true;
+}
 
 uint64_t journal_writer_timeline_version(const struct journal_writer *writer)
 {

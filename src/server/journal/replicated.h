@@ -64,6 +64,10 @@ void journal_writer_finish_jobs(struct journal_writer *writer);
 /** Returns true if a replay would give exactly the segment's data. Call it after journal_writer_stop(). */
 bool journal_writer_has_everything(const struct journal_writer *writer);
 
+/** Copies the last mark that a primary has written, with its LSN as the position. Returns false unless it is later than
+ *  `after_ns`. Thread-safe. */
+bool journal_writer_get_mark(struct journal_writer *writer, uint64_t after_ns, struct journal_mark *mark);
+
 /** Returns a counter of the changes to a primary's timeline of clock steps (timeline.h), or 0 while the timeline is
  *  empty. Thread-safe. */
 uint64_t journal_writer_timeline_version(const struct journal_writer *writer);

@@ -170,6 +170,9 @@ static bool attach_marks(struct journal_writer *writer, uint64_t end)
         if (!feed_has_confirmed(writer->options.feed, &writer->mark_tickets[dequeued]))
             break;
         journal_add_mark(writer->options.journal, &writer->marks[dequeued]);
+        writer->shared_mark = writer->marks[dequeued];
+        writer->shared_mark.position = journal_writer_lsn_at(writer, writer->marks[dequeued].position);
+        atomic_store(&writer->shared_mark_ns, writer->shared_mark.last_ns);
         put++;
     }
     if (put)

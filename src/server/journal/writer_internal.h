@@ -19,6 +19,8 @@
 /** What a follower's journal is in the middle of, as of its last block. */
 struct follower_state {
     bool in_gap;
+    bool is_in_sync; /* a replay up to `in_sync_from` or later gives the data that the primary had at that LSN */
+    uint64_t in_sync_from;
     enum {
         CHECKPOINT_NONE, /* none is running, or the journal lacks its start */
         CHECKPOINT_ARRIVING,
@@ -75,6 +77,7 @@ struct journal_writer {
     _Atomic bool is_detached;   /* the ring no longer keeps records for this writer (detached.h); set under `lock` */
     _Atomic bool has_recovered; /* it is detached, and the disk works again */
     _Atomic uint64_t timeline_version; /* see journal_writer_timeline_version() */
+    _Atomic uint64_t shared_mark_ns;   /* a primary's copy of shared_mark.last_ns */
     _Atomic uint64_t last_change_ns;   /* copy of journal_last_change_utc() */
     _Atomic uint64_t io_started_ns;    /* start of the write or sync in progress, or 0 */
     _Atomic uint64_t syncs, sync_ns, slow_syncs, used, ring_bytes;
@@ -88,6 +91,8 @@ struct journal_writer {
     struct journal_mark marks[QUEUED_MARKS];       /* marks not yet written, oldest first */
     struct feed_ticket mark_tickets[QUEUED_MARKS]; /* each mark is written only once its ticket is confirmed */
     uint32_t mark_count;
+    /* the last mark that the primary has written, for the follower's journal; its position is an LSN */
+    struct journal_mark shared_mark;
     uint64_t newest_mark_ns; /* time of the newest mark, written or not */
     struct timeline mark_timeline;
     uint64_t marked_ns; /* when a mark was last written, monotonic */

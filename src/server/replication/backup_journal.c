@@ -136,6 +136,9 @@ enum mcomp_status backup_journal_receive(struct backup_journal *self, const Mcom
     }
     if (records->anew)
         attach(self, JOURNAL_FOLLOWER_RESYNC, records->reign, records->first);
+    if (records->mark_last_ns && self->epoch == records->reign)
+        journal_follower_set_mark(self->node.writer, &(struct journal_mark){records->mark_first_ns,
+                                                                            records->mark_last_ns, records->mark_lsn});
     if (records->records.len == 0)
         return MCOMP_OK;
     if (self->epoch != records->reign)

@@ -12,7 +12,7 @@
 #include "storage/segment/segment.h"
 
 #define MESSAGE_BYTES (UINT64_C(256) << 10) /* Record bytes per message, unless a single record is larger. */
-#define HEADER_BYTES 96u                    /* Space for the part of a message before its records. */
+#define HEADER_BYTES 128u                   /* Space for the part of a message before its records. */
 #define RESPONSE_BYTES_MAX FRAME_OVERHEAD_BYTES
 
 /* ---- messages ---- */
@@ -48,17 +48,23 @@ static struct outgoing *build_handshake(void *arg, uint32_t node)
     return outgoing_message(&request.base);
 }
 
+static uint8_t *put_fixed64(uint8_t *at, uint8_t field, uint64_t value)
+{
+    *at = (uint8_t)(field << 3 | 1);
+    le64_put(at + 1, value);
+    return at + 9;
+}
+
 /** Encodes a Records request by hand, so that the records are sent from the ring without copying. */
-static struct outgoing *encode_message(const struct record_sender *sender, uint64_t id, const uint8_t *records,
-                                       size_t bytes, bool with_timeline)
+static struct outgoing *encode_message(struct record_sender *sender, uint64_t id, const uint8_t *records, size_t bytes,
+                                       bool with_timeline)
 {
     uint8_t inner[HEADER_BYTES + sizeof(struct timeline)], *in = inner;
     struct outgoing *message = outgoing_make(with_timeline ? sizeof inner : HEADER_BYTES);
     if (!message)
         return NULL;
-    *in++ = 2 << 3 | 1; /* Records.reign */
-    le64_put(in, sender->epoch);
-    in = varint_put(in + 8, 3 << 3); /* Records.first */
+    in = put_fixed64(in, 2, sender->epoch); /* Records.reign */
+    in = varint_put(in, 3 << 3);            /* Records.first */
     in = varint_put(in, sender->next - sender->origin);
     if (sender->starts_resync) {
         *in++ = 5 << 3; /* Records.anew */
@@ -75,6 +81,13 @@ static struct outgoing *encode_message(const struct record_sender *sender, uint6
         in = varint_put(in, sizeof timeline);
         memcpy(in, &timeline, sizeof timeline);
         in += sizeof timeline;
+    }
+    struct journal_mark mark;
+    if (sender->journal && journal_writer_get_mark(sender->journal, sender->mark_ns, &mark)) {
+        in = put_fixed64(in, 9, mark.first_ns);  /* Records.mark_first_ns */
+        in = put_fixed64(in, 10, mark.last_ns);  /* Records.mark_last_ns */
+        in = put_fixed64(in, 11, mark.position); /* Records.mark_lsn */
+        sender->mark_ns = mark.last_ns;
     }
     if (bytes > 0) {
         *in++ = 4 << 3 | 2; /* Records.records */
