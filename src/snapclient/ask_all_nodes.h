@@ -29,8 +29,8 @@ void query_each_node(struct node_query *node, const struct config *config, const
  *  only one. */
 bool node_query_pin_other(struct node_query *asked, struct node_query *other, const struct config_node *node);
 
-/** Returns the time from which the journals of all nodes have every moment, in nanoseconds since 1970, or 0. `listed`
- *  has each node's response to List. With two copies, each journal has the periods in which its process served, so this
+/** Returns the earliest time that the journals of all nodes have, in nanoseconds since 1970, or 0. `listed`
+ *  has each node's response to List. With two copies, either journal may reach back further, so this
  *  also asks the other snapshot processes. */
 uint64_t query_history_start(struct node_query *listed, const struct config *config, uint64_t timeout_ns);
 

@@ -67,7 +67,7 @@ SCHEMA = {
                   5: ("capture_ns", "uint"), 6: ("complete", "bool")},
     "List": {},
     "Impersonate": {1: ("identity", "string"), 2: ("serial", "string"), 3: ("expiry_s", "uint")},
-    "ListResult": {1: ("file", "*File"), 2: ("past_since_ns", "uint")},
+    "ListResult": {1: ("file", "*File"), 2: ("past_since_ns", "uint"), 3: ("unbroken_since_ns", "uint")},
     "File": {1: ("name", "string"), 2: ("bytes", "uint"), 3: ("header", "Header"), 4: ("problem", "string")},
 }
 

@@ -201,6 +201,18 @@ static struct listed describe(const ListedFile *file, bool json)
     return listed;
 }
 
+/** Returns the time, not before `start_ns`, since which no node's journal lacks a moment. Returns 0 if that is unknown. */
+static uint64_t find_unbroken_start(const struct node_query *asked, uint32_t nodes, uint64_t start_ns)
+{
+    for (uint32_t i = 0; nodes > 1 && i < nodes; i++) {
+        const Mcomp__Snapshot__V1__ListResult *list = asked[i].response ? asked[i].response->list : NULL;
+        if (!list || !list->unbroken_since_ns)
+            return 0;
+        start_ns = list->unbroken_since_ns > start_ns ? list->unbroken_since_ns : start_ns;
+    }
+    return start_ns;
+}
+
 /** From when on each moment can be shown. */
 static void print_past(struct node_query *asked, const struct config *config)
 {
@@ -208,8 +220,13 @@ static void print_past(struct node_query *asked, const struct config *config)
     uint64_t since_ns = query_history_start(asked, config, OTHERS_NS);
     if (since_ns == 0)
         return;
-    printf("each moment since %s is there, too: write @TIME in place of a file, as in @16:44:10 or @-5min\n",
-           clock_format_utc(since_ns + 999999999u, since));
+    uint64_t unbroken_ns = find_unbroken_start(asked, config_node_count(config), since_ns);
+    if (unbroken_ns)
+        printf("each moment since %s is there, too: write @TIME in place of a file, as in @16:44:10 or @-5min\n",
+               clock_format_utc(unbroken_ns + 999999999u, since));
+    if (unbroken_ns != since_ns)
+        printf("@TIME reaches back to %s, but may lack the moments in which a process was down or too busy\n",
+               clock_format_utc(since_ns + 999999999u, since));
 }
 
 /** One line for each file, with all nodes that have it. */

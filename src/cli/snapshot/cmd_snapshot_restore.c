@@ -15,6 +15,7 @@
 #include "cli/snapshot/restore_part.h"
 #include "cli/snapshot/snapshot.h"
 #include "cli/snapshot/snapshot_argument.h"
+#include "mcomp_look.h"
 #include "restore/restore.h"
 
 struct restore_settings {
@@ -182,6 +183,24 @@ static enum cli_exit fail_unchanged(const struct cli *cli, struct mcomp_error *e
     return cli_fail(cli, error, false);
 }
 
+/** Refuses a time that the journals lack. The last moment before it may be arbitrarily old. */
+static enum cli_exit refuse_missing_time(const struct cli *cli, const struct snapshot_argument *argument)
+{
+    return cli_quit(cli, CLI_FAILED, "the journals lack this moment, so nothing was changed: choose another time or a snapshot, or restore the last moment "
+                    "before it with @%" PRIu64, argument->fallback_ns);
+}
+
+/** Returns true if every node reports a journal. */
+static bool has_journals(const struct restore_plan *plan)
+{
+    struct mcomp_journal journal;
+    struct mcomp_error ignored;
+    for (uint32_t node = 0; node < plan->nodes; node++)
+        if (mcomp_node_journal(plan->grid, node, &journal, plan->timeout_ms, &ignored) != MCOMP_OK || journal.state == MCOMP_JOURNAL_STATE_NONE)
+            return false;
+    return true;
+}
+
 static enum cli_exit restore(const struct cli *cli, struct restore_plan *plan, const struct snapshot_argument *argument, bool yes)
 {
     enum restore_mode standing;
@@ -190,6 +209,8 @@ static enum cli_exit restore(const struct cli *cli, struct restore_plan *plan, c
     struct mcomp_error error;
     struct err err;
     uint64_t id, verify_ns = 0;
+    if (argument->fallback_ns)
+        return refuse_missing_time(cli, argument);
     if (restore_probe(plan, &standing, &id, &error) != MCOMP_OK)
         return fail_unchanged(cli, &error);
     if (!yes && !is_agreed(plan))
@@ -203,7 +224,8 @@ static enum cli_exit restore(const struct cli *cli, struct restore_plan *plan, c
     enum cli_exit code = report(cli, plan, argument->name, standing, &result, verify_ns);
     if (code == CLI_DONE && !cli->json && argument->fd < 0) { /* a local file, which the nodes may not have */
         fflush(stdout);
-        cli_message(cli, "run 'mcomp snapshot now': without a journal, this data is only in memory until the next snapshot");
+        cli_message(cli, "run 'mcomp snapshot now': %s until the next snapshot",
+                    has_journals(plan) ? "this data is only in memory and in the journals" : "without a journal, this data is only in memory");
     }
     return code;
 }
@@ -243,7 +265,7 @@ static enum cli_exit fetch_and_restore_part(const struct cli *cli, const struct 
     if (code != CLI_DONE)
         return code;
     const struct restore_part part = {grid, reader, argument.name, settings->file, wanted.location, wanted.length, settings->yes, users};
-    code = restore_part(cli, &part);
+    code = argument.fallback_ns ? refuse_missing_time(cli, &argument) : restore_part(cli, &part);
     snapshot_reader_close(reader);
     snapshot_argument_close(&argument);
     return code;

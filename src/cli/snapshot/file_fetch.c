@@ -17,12 +17,12 @@
 #include "cli/snapshot/past_time.h"
 #include "cli/snapshot/snapshot.h"
 #include "snapclient/download.h"
+#include "storage/journal/journal.h"
 
 #define TIMEOUT_MS 10000u
 /* Retries of a point in time after a lost connection, or a rebuild that has reached another moment. */
 #define TIME_RETRIES 2u
 #define MARK_INTERVAL_NS UINT64_C(1000000000) /* Journal marks are at least this far apart. */
-#define STALE_NS UINT64_C(3000000000)         /* Warn if the data is this much older than requested. */
 
 typedef Mcomp__Snapshot__V1__PullResult PullResult;
 
@@ -237,15 +237,18 @@ static enum mcomp_status parse_time(struct fetcher *fetcher, const char *text, u
     return status;
 }
 
-static void warn_if_stale(const struct cli *cli, uint64_t requested_ns, uint64_t shown_ns)
+static void warn_if_stale(const struct fetcher *fetcher, uint64_t requested_ns, uint64_t shown_ns)
 {
     char shown[SNAPSHOT_TIME_BYTES], gap[UNITS_TEXT_BYTES];
-    if (requested_ns > shown_ns && requested_ns - shown_ns > STALE_NS)
-        cli_message(
-            cli,
-            "warning: this is the data of %s, %s older than the requested time: the journal has no moment in between, "
-            "as when a node or snapshot process is down or a restore runs",
-            snapshot_format_time(shown_ns, shown), units_format_duration(requested_ns - shown_ns, gap));
+    if (requested_ns <= shown_ns + JOURNAL_HOLE_NS)
+        return;
+    if (config_node_count(fetcher->config) > 1) /* a single node needs no marks, and has not changed meanwhile */
+        fetcher->file->fallback_ns = shown_ns;
+    cli_message(
+        fetcher->cli,
+        "warning: this is the data of %s, %s older than the requested time: the journal has no moment in between, "
+        "as when a node or snapshot process is down or a restore runs",
+        snapshot_format_time(shown_ns, shown), units_format_duration(requested_ns - shown_ns, gap));
 }
 
 /* ---- downloading ---- */
@@ -374,7 +377,7 @@ static enum mcomp_status fetch_time(struct fetcher *fetcher, const char *text, c
         return refusal.code;
     }
     if (status == MCOMP_OK)
-        warn_if_stale(fetcher->cli, requested_ns, shown_ns);
+        warn_if_stale(fetcher, requested_ns, shown_ns);
     return status;
 }
 

@@ -16,6 +16,7 @@ struct snapshot_argument {
     char name[PATH_MAX];           /* Display name. */
     int fd;                        /* The fetched file, owned, or -1 for a local file. */
     struct snapshot_ranges ranges; /* Address ranges that the file contains, if it was fetched. */
+    uint64_t fallback_ns;          /* See struct fetched_file. */
 };
 
 /** Resolves `text`. An existing file takes precedence. Otherwise "newest", a snapshot name or @TIME (past_time.h) is

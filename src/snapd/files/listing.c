@@ -42,7 +42,7 @@ struct listed {
 };
 
 /** NULL: out of memory. */
-static struct outgoing *make_list(uint64_t id, struct snapshot_entry *entries, size_t count, const char *grid, uint64_t past_since_ns)
+static struct outgoing *make_list(uint64_t id, struct snapshot_entry *entries, size_t count, const struct snapd *snapd)
 {
     Mcomp__Snapshot__V1__ListResult list = MCOMP__SNAPSHOT__V1__LIST_RESULT__INIT;
     Mcomp__Snapshot__V1__Response response = MCOMP__SNAPSHOT__V1__RESPONSE__INIT;
@@ -51,11 +51,12 @@ static struct outgoing *make_list(uint64_t id, struct snapshot_entry *entries, s
     struct outgoing *out = NULL;
     if (listed && list.file) {
         for (size_t i = 0; i < count; i++) {
-            fill_file(&listed[i].file, &listed[i].header, &entries[i], grid);
+            fill_file(&listed[i].file, &listed[i].header, &entries[i], snapd->config->grid);
             list.file[i] = &listed[i].file;
         }
         list.n_file = count;
-        list.past_since_ns = past_since_ns;
+        list.past_since_ns = past_earliest_time_ns(snapd);
+        list.unbroken_since_ns = past_unbroken_time_ns(snapd);
         response.result_case = MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST;
         response.list = &list;
         out = exchange_result(id, &response);
@@ -73,7 +74,7 @@ struct outgoing *listing_answer(const struct snapd *snapd, uint64_t id)
     struct err err;
     if (snapshot_list(config->snapshot.directory, config->grid, &entries, &count, &err) != MCOMP_OK)
         return exchange_answer(id, exchange_status_of_work(err.code), err.text);
-    struct outgoing *out = make_list(id, entries, count < LISTING_FILES_MAX ? count : LISTING_FILES_MAX, config->grid, past_earliest_time_ns(snapd));
+    struct outgoing *out = make_list(id, entries, count < LISTING_FILES_MAX ? count : LISTING_FILES_MAX, snapd);
     free(entries);
     return out;
 }

@@ -53,6 +53,16 @@ uint64_t past_earliest_time_ns(const struct snapd *snapd)
     return since_ns;
 }
 
+uint64_t past_unbroken_time_ns(const struct snapd *snapd)
+{
+    struct journal_source source;
+    struct err ignored;
+    if (!segment_is_served(snapd->config->grid, snapd_memory(snapd)) ||
+        journal_source_find(&source, snapd->config, snapd_memory(snapd), &ignored) != MCOMP_OK)
+        return 0;
+    return journal_get_unbroken_start(source.directory, source.name, snapd_grid_utc_ns(snapd));
+}
+
 /* ---- replies ---- */
 
 static void drop_cache(struct past_cache *cache)

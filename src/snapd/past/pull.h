@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Serves PullFile requests that name a time instead of a file, with this node's data as of that time. One rebuilt
  *  state is cached. It is dropped when it has been read completely and another time is requested, or when it has been
- *  idle for a while. During a rebuild, clients get progress responses and retry. Except for past_earliest_time_ns(),
+ *  idle for a while. During a rebuild, clients get progress responses and retry. Unless they are thread-safe,
  *  call these functions only on the files thread. */
 #ifndef SNAPD_PAST_PULL_H
 #define SNAPD_PAST_PULL_H
@@ -15,6 +15,9 @@ struct past_cache;
 /** Returns the earliest time that can be rebuilt, in ns since 1970, or 0 if there is none. Reads a small part of the
  *  journal. Thread-safe. */
 uint64_t past_earliest_time_ns(const struct snapd *snapd);
+
+/** Returns the time since which the journal has marks without a hole, or 0 if that is unknown. Thread-safe. */
+uint64_t past_unbroken_time_ns(const struct snapd *snapd);
 
 /** Creates the cache. `snapd` and the thread's `inbox` are borrowed. Returns NULL if out of memory. */
 struct past_cache *past_cache_create(struct snapd *snapd, struct inbox *inbox);

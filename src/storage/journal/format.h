@@ -73,7 +73,8 @@ struct journal_header {
     uint32_t fork_supersedes;
     uint64_t fork_history;
     uint64_t fork_lsn;
-    uint8_t unused[336];
+    uint64_t unbroken_ns; /* time since which no marks are more than JOURNAL_HOLE_NS apart, or 0 if that is unknown */
+    uint8_t unused[328];
     struct journal_stored_location unfinished; /* first block of the checkpoint in progress, or all zero */
     uint8_t segment[JOURNAL_SEGMENT_BYTES];
     struct journal_stored_checkpoint checkpoints[JOURNAL_CHECKPOINTS]; /* all zero in files from development versions */

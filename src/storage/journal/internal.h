@@ -53,7 +53,8 @@ struct journal {
     uint64_t newest_mark_ns;       /* time of the newest mark; copied into the next block's header */
     bool paused;                   /* the node is not serving clients; copied into the next block's header */
     struct journal_clocks clocks;  /* current values, written with each header */
-    bool clocks_changed;           /* `clocks` differs from the header on disk */
+    bool clocks_changed;           /* `clocks` or `unbroken_ns` differs from the header on disk */
+    uint64_t unbroken_ns;          /* current value of the header's field */
     const _Atomic bool *cancel;    /* borrowed, or NULL; see journal_set_cancel_flag() */
     bool has_clock;                /* journal_now() has been called */
     uint64_t now_ns;               /* last result of journal_now() */

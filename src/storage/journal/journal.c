@@ -178,6 +178,7 @@ static void decode_header(struct journal *journal)
             .follows_damage = start->follows_damage != 0};
     }
     journal->clocks = header->clocks;
+    journal->unbroken_ns = header->unbroken_ns;
     journal->clocks_changed = false;
     memcpy(info->segment, header->segment, sizeof info->segment);
 }
@@ -197,6 +198,7 @@ static enum mcomp_status write_header(struct journal *journal, const struct jour
     struct journal_header header;
     encode_header(&header, info, sequence);
     header.clocks = journal->clocks;
+    header.unbroken_ns = journal->unbroken_ns;
     header.unfinished = journal_checkpoint_encode(journal, info);
     header.file_bytes = journal->bytes;
     header.synced_position = advances ? journal->durable_position : old->synced_position;
@@ -637,6 +639,10 @@ void journal_add_mark(struct journal *journal, const struct journal_mark *mark)
 {
     MC_ASSERT(journal->marks < JOURNAL_MARKS);
     journal->mark[journal->marks++] = *mark;
+    if (!journal->unbroken_ns || mark->first_ns > journal->newest_mark_ns + JOURNAL_HOLE_NS) {
+        journal->unbroken_ns = mark->first_ns;
+        journal->clocks_changed = true;
+    }
     journal->newest_mark_ns = mark->last_ns > journal->newest_mark_ns ? mark->last_ns : journal->newest_mark_ns;
 }
 

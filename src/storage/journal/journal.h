@@ -60,6 +60,7 @@ struct journal_mark {
 };
 #define JOURNAL_MARKS 2u                     /* maximum number of marks in a block */
 #define JOURNAL_MARK_NS UINT64_C(4000000000) /* longest delay before an idle node writes a mark to the file */
+#define JOURNAL_HOLE_NS UINT64_C(3000000000) /* a mark stands for the time after it for at most this long */
 
 /** Identifies the state that a replay gives, so that the two copies of a node can be compared. All zero with one
  *  copy. */
@@ -201,6 +202,10 @@ MUST_CHECK enum mcomp_status journal_read(struct journal *journal, struct journa
  *  Errors: NOT_FOUND if there is no journal, or no such time yet; as journal_open(). */
 MUST_CHECK enum mcomp_status journal_get_history_start(const char *directory, const char *name, bool by_marks,
                                                        uint64_t now_utc_ns, uint64_t *since_ns, struct err *err);
+
+/** Returns the leader's wall-clock time since which the marks have no hole (JOURNAL_HOLE_NS), or 0 if it is unknown. It
+ *  may be before the start of the history. */
+uint64_t journal_get_unbroken_start(const char *directory, const char *name, uint64_t now_utc_ns);
 
 /** A wall time from a request, translated to the steady time of the journal. */
 struct journal_time {

@@ -163,6 +163,19 @@ enum mcomp_status journal_get_history_start(const char *directory, const char *n
     return code;
 }
 
+uint64_t journal_get_unbroken_start(const char *directory, const char *name, uint64_t now_utc_ns)
+{
+    struct journal *journal;
+    struct err ignored;
+    if (journal_open_read_only(&journal, directory, name, &ignored) != MCOMP_OK)
+        return 0;
+    uint64_t since_ns = journal->unbroken_ns
+                            ? timeline_earliest_resolvable(&journal->clocks.marks, journal->unbroken_ns, now_utc_ns)
+                            : 0;
+    journal_close(journal);
+    return since_ns;
+}
+
 enum mcomp_status journal_find_time(const char *directory, const char *name, bool by_marks, uint64_t now_utc_ns,
                                     struct timeline_query query, struct journal_time *time, struct err *err)
 {
