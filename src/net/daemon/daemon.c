@@ -17,6 +17,7 @@
 #include "base/clock.h"
 #include "base/signals.h"
 #include "base/units.h"
+#include "config/compare.h"
 #include "config/endpoint.h"
 #include "net/tls/files.h"
 
@@ -319,6 +320,23 @@ static void handle_stop(struct daemon_signals *signals, uint32_t number)
     signals->stop(signals->arg);
 }
 
+/** Warns of the changes to mcomp.cfg that a reload does not apply. */
+static void report_ignored_settings(void)
+{
+    struct config fresh;
+    struct err err;
+    char list[ERR_TEXT_BYTES];
+    if (!secured.config)
+        return;
+    if (config_load(&fresh, secured.config->path, NULL, &err) != MCOMP_OK) {
+        log_line(LOG_WARN, "main", "config", "", "%s. The settings stay as they were, and a restart would fail", err.text);
+        return;
+    }
+    if (config_list_changes(secured.config, &fresh, list))
+        log_line(LOG_WARN, "main", "config", "", "these changed settings take effect only when the servers and snapshot processes are restarted: %s", list);
+    config_free(&fresh);
+}
+
 static void handle_hangup(struct daemon_signals *signals)
 {
     struct err err;
@@ -327,6 +345,7 @@ static void handle_hangup(struct daemon_signals *signals)
     reload_certificate();
     if (signals->reopen)
         signals->reopen(signals->arg);
+    report_ignored_settings();
     log_line(LOG_INFO, "main", "reopen", "", "received SIGHUP: reopening the logs");
 }
 
