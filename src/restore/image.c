@@ -55,11 +55,26 @@ static struct region_source as_region_source(struct reader_context *source)
                                   .self = source};
 }
 
+static enum mcomp_status plan_for_smaller_grid(struct image *image, uint32_t node_count, struct err *err)
+{
+    struct reader_context source = {.reader = image->reader};
+    const struct region_source old = as_region_source(&source);
+    enum mcomp_status status = region_move_plan_smaller(&image->move, &old, snapshot_reader_grid_bytes(image->reader),
+                                                        image->segment_size * image->initial_nodes, image->segment_size,
+                                                        node_count - image->initial_nodes, err);
+    if (image->move.plain_count)
+        snprintf(image->problem, sizeof image->problem, REGION_MOVE_WARNING, image->move.plain_count);
+    return status == MCOMP_OK || status == MCOMP_NOT_FOUND ? MCOMP_OK
+                                                           : err_wrap(err, status, "cannot restore the snapshot");
+}
+
 enum mcomp_status image_open(struct image *image, struct snapshot_reader *reader, uint64_t segment_size,
-                             uint32_t initial_nodes, struct err *err)
+                             uint32_t initial_nodes, uint32_t node_count, struct err *err)
 {
     *image = (struct image){.reader = reader, .segment_size = segment_size, .initial_nodes = initial_nodes};
     const Mcomp__Snapshot__V1__Header *header = reader ? snapshot_reader_header(reader) : NULL;
+    if (header && snapshot_reader_grid_bytes(reader) > segment_size * node_count)
+        return plan_for_smaller_grid(image, node_count, err);
     if (!header || (header->segment_size == segment_size && snapshot_initial_nodes(header) == initial_nodes))
         return MCOMP_OK;
     struct reader_context source = {.reader = reader};

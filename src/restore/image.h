@@ -20,11 +20,11 @@ struct image {
     char problem[ERR_TEXT_BYTES]; /* describes regions that cannot be restored, or is empty */
 };
 
-/** Opens the image of a snapshot, which must fit into the grid. Call image_close() even on failure. Errors:
+/** Opens the image of a snapshot for a grid of `node_count` nodes. Call image_close() even on failure. Errors:
  *  RESOURCE_EXHAUSTED; DATA_LOSS if the file is damaged; FAILED_PRECONDITION if the snapshot has data where this grid
- *  has its region directory. */
+ *  has its region directory; OUT_OF_RANGE if the grid is too small for its data. */
 MUST_CHECK enum mcomp_status image_open(struct image *image, struct snapshot_reader *reader, uint64_t segment_size,
-                                        uint32_t initial_nodes, struct err *err);
+                                        uint32_t initial_nodes, uint32_t node_count, struct err *err);
 void image_close(struct image *image);
 
 /** Returns the number of nodes that a grid needs for the snapshot, which must fit into GRID_NODES_MAX of them. Further

@@ -510,7 +510,8 @@ static void open_resources(struct restore *restore)
     struct err err;
     enum mcomp_status status = open_transfers(restore, &err);
     if (status == MCOMP_OK) {
-        status = image_open(&restore->image, restore->plan->reader, mcomp_segment_size(grid), mcomp_nodes(grid), &err);
+        status = image_open(&restore->image, restore->plan->reader, mcomp_segment_size(grid), mcomp_nodes(grid),
+                            restore->nodes, &err);
         restore->result->file_bad = status != MCOMP_OK && status != MCOMP_RESOURCE_EXHAUSTED;
     }
     if (status != MCOMP_OK)

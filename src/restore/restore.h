@@ -21,7 +21,7 @@ enum restore_mode {
 struct restore_plan {
     struct mcomp *grid;             /* borrowed */
     uint32_t nodes;                 /* the grid's node count, including added nodes */
-    struct snapshot_reader *reader; /* borrowed; must fit into the grid. NULL restores zeros */
+    struct snapshot_reader *reader; /* borrowed; NULL restores zeros */
     const bool *only;               /* borrowed; per node, true to restore it. NULL restores all nodes */
     bool lost;                      /* abort if a selected node still serves its data */
     bool follows_migrations;        /* needs `only`; put the structures' data where they are now (placement.h) */

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** mcomp load: a file into the grid. */
 #include "cli/commands.h"
+#include "cli/data/larger_file.h"
 #include "cli/data/source.h"
+#include "cli/grid_nodes.h"
 #include "cli/place.h"
 #include "client/regions/directory_access.h"
 
@@ -27,6 +29,21 @@ static enum cli_exit adopt_regions(const struct cli *cli, struct mcomp *grid, ui
     return cli_quit(cli, CLI_FAILED, "the data is in the grid, but its named regions are not: %s", error.text);
 }
 
+/** Loads a file at address 0, where it may hold a whole grid. */
+static enum cli_exit load_grid(const struct cli *cli, struct mcomp *grid, struct source *source, struct arg_place at)
+{
+    struct larger_file larger = {0};
+    struct err err;
+    grid_nodes_cover(cli, grid, source->length);
+    if (larger_file_fit(&larger, source, grid, &err) != MCOMP_OK)
+        return cli_fail_err(cli, &err);
+    enum cli_exit code = source_to_grid(cli, grid, source, at, transfer_piece_bulk(grid), "load");
+    if (code == CLI_DONE && larger.move.plain_count)
+        cli_message(cli, REGION_MOVE_WARNING, larger.move.plain_count);
+    region_move_free(&larger.move);
+    return code == CLI_DONE && !source->filter ? adopt_regions(cli, grid, source->stored) : code;
+}
+
 static enum cli_exit run(const struct cli *cli, const void *opaque)
 {
     const struct load_settings *settings = opaque;
@@ -37,9 +54,10 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
         return cli_fail_err(cli, &err);
     enum cli_exit code = CLI_FAILED;
     if (cli_open(cli, 0, &grid) == MCOMP_OK) {
-        code = source_to_grid(cli, grid, &source, settings->at, transfer_piece_bulk(grid), "load");
-        if (code == CLI_DONE && !settings->at.region && settings->at.address == 0)
-            code = adopt_regions(cli, grid, source.stored);
+        if (!settings->at.region && settings->at.address == 0)
+            code = load_grid(cli, grid, &source, settings->at);
+        else
+            code = source_to_grid(cli, grid, &source, settings->at, transfer_piece_bulk(grid), "load");
         mcomp_close(grid);
     }
     source_close(&source);
@@ -52,7 +70,7 @@ const struct command command_load = {
     .description = "Copy FILE into the grid, starting at address ADDR, in many pieces at once. Each\n"
                    "piece is written atomically on its node, the file as a whole is not. A file that\n"
                    "does not fit is rejected before anything is written. If FILE has all bytes of a\n"
-                   "smaller grid, and ADDR is 0, this grid also gets its named regions.\n"
+                   "grid of any size, and ADDR is 0, this grid also gets its named regions.\n"
                    "Ctrl-C stops the copy and reports what was written. --timeout applies to each\n"
                    "piece.",
     .examples = "  mcomp load data.bin 0\n"

@@ -13,6 +13,9 @@ struct source {
     uint8_t *memory;  /* owned */
     size_t taken;     /* of memory */
     uint64_t stored;  /* bytes that source_to_grid() has stored */
+    /** Optional. Changes each piece of a file before it is stored. */
+    enum mcomp_status (*filter)(void *arg, uint8_t *bytes, size_t length, struct err *err);
+    void *filter_arg;
 };
 
 /** Each gives a source that the caller closes, on OK only. Errors: those of the system calls, RESOURCE_EXHAUSTED. */

@@ -244,8 +244,8 @@ static enum cli_exit run_whole(const struct cli *cli, const struct restore_setti
         return code;
     enum mcomp_status refreshed = mcomp_refresh_nodes(grid, plan.timeout_ms, &error);
     plan.nodes = mcomp_total_nodes(grid);
-    /* Without the node count, only the file itself can be checked. */
-    if (snapshot_reader_open_fitting(&plan.reader, argument.path, refreshed == MCOMP_OK ? restore_grid_bytes(&plan) : UINT64_MAX, &err) != MCOMP_OK)
+    /* The data of a larger grid may fit, too. The restore checks that before it changes anything. */
+    if (snapshot_reader_open_fitting(&plan.reader, argument.path, UINT64_MAX, &err) != MCOMP_OK)
         code = snapshot_argument_fail(cli, &argument, &err);
     else
         code = refreshed == MCOMP_OK ? restore(cli, &plan, &argument, settings->yes) : fail_unchanged(cli, &error);

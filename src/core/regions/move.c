@@ -25,9 +25,12 @@ static uint32_t choose_slot_count(const struct region_directory *old, const stru
 /* one segment stripe; the block layout of a dictionary, queue or log depends on this alignment */
 #define SHIFT_ALIGNMENT ((uint64_t)64 << 10)
 
-static uint64_t align_up(uint64_t address)
+static uint64_t align_up(uint64_t address, const struct region_entry *entry)
 {
-    return (address + SHIFT_ALIGNMENT - 1) / SHIFT_ALIGNMENT * SHIFT_ALIGNMENT;
+    uint64_t alignment = region_is_structure_name(entry->info.name) ? SHIFT_ALIGNMENT : entry->info.alignment;
+    if (alignment == 0 || alignment > INT64_MAX) /* decoding does not check it */
+        alignment = SHIFT_ALIGNMENT;
+    return (address + alignment - 1) / alignment * alignment;
 }
 
 static uint64_t region_end(const struct region_entry *entry)
@@ -78,7 +81,7 @@ static enum mcomp_status find_space_on_node(const struct region_move *move, cons
 {
     struct region_relocation *shift = &move->relocations[move->relocation_count - 1];
     const struct region_span area = region_node_area(moved, node);
-    uint64_t at = align_up(area.from), end = area.to;
+    uint64_t at = align_up(area.from, self), end = area.to;
     *found = false;
     while (!*found && at < end && end - at >= shift->bytes) {
         const struct region_entry *other = region_find_overlap(moved, at, at + shift->bytes, self);
@@ -88,7 +91,7 @@ static enum mcomp_status find_space_on_node(const struct region_move *move, cons
             return status;
         *found = !other && used == at + shift->bytes;
         shift->to = at;
-        at = align_up(used + 1);
+        at = align_up(used + 1, self);
     }
     return MCOMP_OK;
 }
@@ -127,9 +130,6 @@ static enum mcomp_status relocate_structures(struct region_move *move, const str
 {
     uint64_t segment = moved->segment_bytes;
     enum mcomp_status status = MCOMP_OK;
-    move->relocations = calloc(moved->count + 1, sizeof *move->relocations);
-    if (!move->relocations)
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the region directory");
     for (size_t i = 0; i < moved->count && status == MCOMP_OK; i++) {
         struct region_entry *entry = &moved->entries[i];
         bool result = false;
@@ -139,6 +139,75 @@ static enum mcomp_status relocate_structures(struct region_move *move, const str
             status = relocate_region(move, old, moved, entry, err);
     }
     return status;
+}
+
+/* ---- a smaller grid ---- */
+
+static uint64_t total_bytes(const struct region_directory *directory)
+{
+    return directory->grid_bytes + directory->added_nodes * directory->segment_bytes;
+}
+
+/** Checks that all data in [from, to) belongs to a region or to the directory, which may be NULL. */
+static enum mcomp_status check_all_named(const struct region_source *old, const struct region_directory *directory,
+                                         uint64_t from, uint64_t to, struct err *err)
+{
+    while (from < to) {
+        enum mcomp_status status = old->find_used(old->self, from, to, &from, err);
+        if (status != MCOMP_OK || from >= to)
+            return status;
+        const struct region_entry *owner = directory ? region_find_overlap(directory, from, from + 1, NULL) : NULL;
+        if (owner)
+            from = region_end(owner);
+        else if (directory && from >= region_directory_start(directory) && from < directory->grid_bytes)
+            from = directory->grid_bytes;
+        else
+            return err_set(err, MCOMP_OUT_OF_RANGE, "the data at 0x%llx is in no region, and cannot move",
+                           (unsigned long long)from);
+    }
+    return MCOMP_OK;
+}
+
+/** Returns the longest region whose memory the new grid lacks or needs for its directory, or NULL. */
+static struct region_entry *find_displaced(struct region_directory *moved)
+{
+    struct region_entry *longest = NULL;
+    for (struct region_entry *entry = moved->entries; entry < moved->entries + moved->count; entry++)
+        if ((region_end(entry) > total_bytes(moved) || overlaps_directory(moved, entry)) &&
+            (!longest || entry->info.bytes > longest->info.bytes))
+            longest = entry;
+    return longest;
+}
+
+/** Returns true if the region holds no data: it is being dropped, or is scratch space of a migration. */
+static bool is_disposable(const struct region_entry *entry)
+{
+    static const char prefix[] = "migration/";
+    return entry->state != REGION_IN_USE ||
+           (entry->is_protected && strncmp(entry->info.name, prefix, sizeof prefix - 1) == 0);
+}
+
+static enum mcomp_status relocate_displaced(struct region_move *move, const struct region_source *old,
+                                            struct region_directory *moved, struct err *err)
+{
+    for (struct region_entry *entry; (entry = find_displaced(moved));) {
+        bool is_structure;
+        if (entry == region_find_placeholder(moved) ||
+            (is_disposable(entry) && entry->info.address >= total_bytes(moved))) {
+            *entry = moved->entries[--moved->count];
+            continue;
+        }
+        if (detect_structure(old, entry, &is_structure, err) != MCOMP_OK)
+            return err->code;
+        if (entry->info.in_place && !is_structure)
+            return err_set(err, MCOMP_OUT_OF_RANGE, "the region %s has a fixed address", entry->info.name);
+        if (relocate_region(move, old, moved, entry, err) != MCOMP_OK)
+            return err->code;
+        if (move->unplaced_name[0])
+            break;
+        move->plain_count += !is_structure;
+    }
+    return MCOMP_OK;
 }
 
 /* ---- regions on added nodes ---- */
@@ -204,7 +273,8 @@ static enum mcomp_status update_extended_entries(const struct region_move *move,
 /* ---- the plan ---- */
 
 static enum mcomp_status build_plan(struct region_move *move, const struct region_source *source,
-                                    const struct region_directory *old, struct region_directory *moved, struct err *err)
+                                    const struct region_directory *old, struct region_directory *moved, bool is_smaller,
+                                    struct err *err)
 {
     moved->header.generation++;
     moved->header.slots = choose_slot_count(old, moved);
@@ -212,9 +282,16 @@ static enum mcomp_status build_plan(struct region_move *move, const struct regio
         return err_set(err, MCOMP_FAILED_PRECONDITION,
                        "the region directory has %u entries, and a node of this grid has space for only %u",
                        (unsigned)old->header.used, (unsigned)moved->header.slots);
-    enum mcomp_status status = source->find_used ? relocate_structures(move, source, moved, err) : MCOMP_OK;
-    if (status != MCOMP_OK || (moved->grid_bytes == source->grid_bytes && moved->header.slots == old->header.slots &&
-                               move->relocation_count == 0 &&
+    move->relocations = calloc(moved->count + 1, sizeof *move->relocations);
+    if (!move->relocations)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the region directory");
+    enum mcomp_status status = is_smaller ? relocate_displaced(move, source, moved, err) : MCOMP_OK;
+    if (status == MCOMP_OK && source->find_used)
+        status = relocate_structures(move, source, moved, err);
+    if (status == MCOMP_OK && is_smaller && move->unplaced_name[0])
+        return err_set(err, MCOMP_OUT_OF_RANGE, "no node has space for the region %s", move->unplaced_name);
+    if (status != MCOMP_OK || (!is_smaller && moved->grid_bytes == source->grid_bytes &&
+                               moved->header.slots == old->header.slots && move->relocation_count == 0 &&
                                (moved->segment_bytes == source->segment_bytes || !region_find_placeholder(moved))))
         return status;
     status = update_extended_entries(move, source, moved, err);
@@ -234,23 +311,53 @@ static enum mcomp_status build_plan(struct region_move *move, const struct regio
     return move->bytes ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the region directory");
 }
 
-enum mcomp_status region_move_plan(struct region_move *move, const struct region_source *source, uint64_t grid_bytes,
-                                   uint64_t segment_bytes, uint32_t added_nodes, struct err *err)
+/** Plans the move. `old_total_bytes` is 0 unless the new grid is smaller. */
+static enum mcomp_status read_and_plan(struct region_move *move, const struct region_source *source,
+                                       uint64_t old_total_bytes, uint64_t grid_bytes, uint64_t segment_bytes,
+                                       uint32_t added_nodes, struct err *err)
 {
     struct region_directory old;
     *move = (struct region_move){0};
+    uint64_t end = grid_bytes + added_nodes * segment_bytes;
     enum mcomp_status status = region_directory_read(&old, source, err);
+    if (status == MCOMP_NOT_FOUND && check_all_named(source, NULL, end, old_total_bytes, err) != MCOMP_OK)
+        return err->code;
     if (status != MCOMP_OK)
         return status;
     struct region_directory moved = old;
     moved.grid_bytes = grid_bytes;
     moved.segment_bytes = segment_bytes;
     moved.added_nodes = added_nodes;
-    status = build_plan(move, source, &old, &moved, err);
+    status = check_all_named(source, &old, end, old_total_bytes, err);
+    if (status == MCOMP_OK)
+        status = build_plan(move, source, &old, &moved, old_total_bytes != 0, err);
     region_directory_free(&old);
     if (status != MCOMP_OK)
         region_move_free(move);
     return status;
+}
+
+enum mcomp_status region_move_plan(struct region_move *move, const struct region_source *old, uint64_t grid_bytes,
+                                   uint64_t segment_bytes, uint32_t added_nodes, struct err *err)
+{
+    return read_and_plan(move, old, 0, grid_bytes, segment_bytes, added_nodes, err);
+}
+
+enum mcomp_status region_move_plan_smaller(struct region_move *move, const struct region_source *old,
+                                           uint64_t old_total_bytes, uint64_t grid_bytes, uint64_t segment_bytes,
+                                           uint32_t added_nodes, struct err *err)
+{
+    enum mcomp_status status = read_and_plan(move, old, old_total_bytes, grid_bytes, segment_bytes, added_nodes, err);
+    if (status == MCOMP_OK && (status = region_move_check_target(move, old, err)) != MCOMP_OK)
+        region_move_free(move);
+    if (status != MCOMP_OUT_OF_RANGE && status != MCOMP_ALREADY_EXISTS)
+        return status;
+    const struct err cause = *err;
+    return err_set(
+        err, MCOMP_OUT_OF_RANGE,
+        "its array of %llu bytes does not fit into this grid of %llu, because %s: raise segment_size or nodes in mcomp.cfg, or add nodes",
+        (unsigned long long)old_total_bytes, (unsigned long long)(grid_bytes + added_nodes * segment_bytes),
+        cause.text);
 }
 
 enum mcomp_status region_move_check_target(const struct region_move *move, const struct region_source *old,

@@ -3,7 +3,8 @@
  *
  *  The directory moves from the end of the old grid's initial nodes to the end of the new grid's, and the entries after
  *  it become extended. Regions keep their addresses, with one exception: a dictionary, job queue or event log that
- *  would straddle two nodes, or overlap the directory, is moved to where it fits. */
+ *  would straddle two nodes, or overlap the directory, is moved to where it fits. In a smaller grid, so are all
+ *  regions whose memory is gone, unless they were created in place. */
 #ifndef CORE_REGIONS_MOVE_H
 #define CORE_REGIONS_MOVE_H
 
@@ -26,6 +27,7 @@ struct region_move {
     uint8_t *bytes;                        /* owned; new contents of [begin, end) */
     struct region_relocation *relocations; /* owned */
     size_t relocation_count;
+    size_t plain_count;                          /* relocations of regions that hold no structure */
     char unplaced_name[MCOMP_REGION_NAME_BYTES]; /* name of a region that must move but fits on no node, or empty */
 };
 
@@ -36,6 +38,17 @@ struct region_move {
 MUST_CHECK enum mcomp_status region_move_plan(struct region_move *move, const struct region_source *old,
                                               uint64_t grid_bytes, uint64_t segment_bytes, uint32_t added_nodes,
                                               struct err *err);
+
+/** Like region_move_plan() and region_move_check_target(), for a new grid that is smaller than the old one's
+ *  `old_total_bytes`. Errors: OUT_OF_RANGE if any data would be lost; others as region_move_plan(). */
+MUST_CHECK enum mcomp_status region_move_plan_smaller(struct region_move *move, const struct region_source *old,
+                                                      uint64_t old_total_bytes, uint64_t grid_bytes,
+                                                      uint64_t segment_bytes, uint32_t added_nodes, struct err *err);
+
+/** Format of the warning for a plan with a `plain_count`. */
+#define REGION_MOVE_WARNING \
+    "regions other than dictionaries, queues and logs have new addresses (%zu of them): see 'mcomp region list'"
+
 void region_move_free(struct region_move *move);
 
 /** Checks that the directory's new range holds no unnamed data. Errors: ALREADY_EXISTS if it does; those of `old`. */

@@ -59,7 +59,8 @@ enum mcomp_status load_snapshot(struct segment *segment, const struct config *co
     struct image image;
     uint64_t begin_ns = clock_mono_ns();
     uint32_t round = snapshot_reader_header(reader)->round;
-    enum mcomp_status code = image_open(&image, reader, config->segment_size, config->nodes, err);
+    enum mcomp_status code =
+        image_open(&image, reader, config->segment_size, config->nodes, config_node_count(config), err);
     if (image.problem[0])
         log_line(LOG_WARN, "segment", "restore", "", "%s", image.problem);
     if (code == MCOMP_OK)

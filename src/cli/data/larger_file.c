@@ -1,0 +1,60 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/data/larger_file.h"
+
+#include <errno.h>
+#include <unistd.h>
+
+#define SCAN_BYTES (64u << 10)
+
+static enum mcomp_status read_file(void *self, uint64_t address, void *bytes, size_t length, struct err *err)
+{
+    const struct source *source = self;
+    ssize_t done = pread(source->fd, bytes, length, (off_t)address);
+    return done == (ssize_t)length ? MCOMP_OK : err_sys(err, done < 0 ? errno : EIO, "cannot read %s", source->name);
+}
+
+static enum mcomp_status find_used(void *self, uint64_t from, uint64_t to, uint64_t *at, struct err *err)
+{
+    uint8_t bytes[SCAN_BYTES];
+    for (*at = from; *at < to;) {
+        size_t length = to - *at < sizeof bytes ? to - *at : sizeof bytes, zeros = 0;
+        if (read_file(self, *at, bytes, length, err) != MCOMP_OK)
+            return err->code;
+        while (zeros < length && bytes[zeros] == 0)
+            zeros++;
+        *at += zeros;
+        if (zeros < length)
+            break;
+    }
+    return MCOMP_OK;
+}
+
+static enum mcomp_status apply_move(void *arg, uint8_t *bytes, size_t length, struct err *err)
+{
+    struct larger_file *file = arg;
+    file->address += length;
+    return region_move_apply(&file->move, &file->old, file->address - length, length, bytes, err);
+}
+
+enum mcomp_status larger_file_fit(struct larger_file *file, struct source *source, struct mcomp *grid, struct err *err)
+{
+    struct region_directory directory;
+    uint64_t bytes = source->length;
+    file->old = (struct region_source){.grid_bytes = bytes,
+                                       .segment_bytes = bytes,
+                                       .atomic_bytes = UINT64_MAX,
+                                       .read = read_file,
+                                       .find_used = find_used,
+                                       .self = source};
+    if (bytes == TRANSFER_UNTIL_END || bytes <= mcomp_total_size(grid) || bytes % REGION_PAGE_BYTES ||
+        region_directory_read(&directory, &file->old, err) != MCOMP_OK)
+        return MCOMP_OK;
+    region_directory_free(&directory);
+    if (region_move_plan_smaller(&file->move, &file->old, bytes, mcomp_size(grid), mcomp_segment_size(grid),
+                                 mcomp_total_nodes(grid) - mcomp_nodes(grid), err) != MCOMP_OK)
+        return err_wrap(err, err->code, "cannot load %s", source->name);
+    source->length = mcomp_total_size(grid);
+    source->filter = apply_move;
+    source->filter_arg = file;
+    return MCOMP_OK;
+}
