@@ -100,6 +100,15 @@ enum mcomp_status image_open(struct image *image, struct snapshot_reader *reader
     return MCOMP_OK;
 }
 
+enum mcomp_status image_set_directory(struct image *image, const struct region_directory *directory, struct err *err)
+{
+    image->move = (struct region_move){.begin = region_directory_start(directory),
+                                       .end = directory->grid_bytes,
+                                       .bytes = region_directory_encode(directory)};
+    return image->move.bytes ? MCOMP_OK
+                             : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the region directory");
+}
+
 uint32_t image_node_count(const struct snapshot_reader *reader, uint64_t segment_size, uint32_t initial_nodes)
 {
     uint64_t nodes = (snapshot_reader_grid_bytes(reader) + segment_size - 1) / segment_size;
@@ -123,7 +132,7 @@ static enum mcomp_status read_reshaped(void *self, uint64_t address, void *bytes
     enum mcomp_status status = stored ? snapshot_reader_read(image->reader, address, stored, bytes, err) : MCOMP_OK;
     if (status == MCOMP_OK && image->move.end) {
         struct reader_context source = {.reader = image->reader};
-        const struct region_source old = as_region_source(&source);
+        const struct region_source old = {.read = read_bytes, .self = &source};
         status = region_move_apply(&image->move, &old, address, length, bytes, err);
     }
     image->file_is_damaged |= status == MCOMP_DATA_LOSS;

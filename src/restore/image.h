@@ -27,6 +27,10 @@ MUST_CHECK enum mcomp_status image_open(struct image *image, struct snapshot_rea
                                         uint32_t initial_nodes, uint32_t node_count, struct err *err);
 void image_close(struct image *image);
 
+/** Gives an all-zero image a region directory. Errors: RESOURCE_EXHAUSTED. */
+MUST_CHECK enum mcomp_status image_set_directory(struct image *image, const struct region_directory *directory,
+                                                 struct err *err);
+
 /** Returns the number of nodes that a grid needs for the snapshot, which must fit into GRID_NODES_MAX of them. Further
  *  nodes get zeros. */
 uint32_t image_node_count(const struct snapshot_reader *reader, uint64_t segment_size, uint32_t initial_nodes);

@@ -514,6 +514,8 @@ static void open_resources(struct restore *restore)
                             restore->nodes, &err);
         restore->result->file_bad = status != MCOMP_OK && status != MCOMP_RESOURCE_EXHAUSTED;
     }
+    if (status == MCOMP_OK && restore->plan->names)
+        status = image_set_directory(&restore->image, restore->plan->names, &err);
     if (status != MCOMP_OK)
         fail_with_err(restore, &err);
     else if (mcomp_queue_open(grid, &restore->queue, &error) != MCOMP_OK)

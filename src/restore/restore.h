@@ -19,12 +19,13 @@ enum restore_mode {
 };
 
 struct restore_plan {
-    struct mcomp *grid;             /* borrowed */
-    uint32_t nodes;                 /* the grid's node count, including added nodes */
-    struct snapshot_reader *reader; /* borrowed; NULL restores zeros */
-    const bool *only;               /* borrowed; per node, true to restore it. NULL restores all nodes */
-    bool lost;                      /* abort if a selected node still serves its data */
-    bool follows_migrations;        /* needs `only`; put the structures' data where they are now (placement.h) */
+    struct mcomp *grid;                   /* borrowed */
+    uint32_t nodes;                       /* the grid's node count, including added nodes */
+    struct snapshot_reader *reader;       /* borrowed; NULL restores zeros */
+    const struct region_directory *names; /* borrowed; without a reader: the directory to start with, or NULL */
+    const bool *only;                     /* borrowed; per node, true to restore it. NULL restores all nodes */
+    bool lost;                            /* abort if a selected node still serves its data */
+    bool follows_migrations;              /* needs `only`; put the structures' data where they are now (placement.h) */
     /* with follows_migrations: if a needed node does not respond, restore the bytes as they are, and warn */
     bool skips_silent_nodes;
     const struct placement_rights *rights; /* borrowed; for follows_migrations on a secured grid, else NULL */

@@ -31,6 +31,7 @@
 #include "server/recovery/first_start.h"
 #include "server/recovery/load_snapshot.h"
 #include "server/recovery/lost_memory.h"
+#include "server/recovery/name_saver.h"
 #include "server/recovery/other_process.h"
 #include "server/recovery/partial_restore.h"
 #include "server/replication/primary.h"
@@ -432,6 +433,8 @@ enum mcomp_status server_start(struct server *server, struct err *err)
         code = start_threads(server, err);
     if (code == MCOMP_OK && server->node.names)
         code = name_fetcher_start(server->node.names, err);
+    if (code == MCOMP_OK)
+        code = name_saver_start(&server->name_saver, &server->node, err);
     if (code == MCOMP_OK && is_first_start_with_journal(server))
         node_state_save(&server->node.lost->state, segment_info(server->node.segment).id);
     if (code == MCOMP_OK)
@@ -470,6 +473,7 @@ void server_stop(struct server *server)
     migration_thread_stop(server->migration);
     region_service_stop(server->node.regions);
     workers_stop(server->workers);
+    name_saver_stop(server->name_saver);
     if (!journal_writer_stop(server->journal.writer)) { /* not before: all threads that change the segment have ended */
         log_line(LOG_ERROR, "journal", "stop", "", "the disk does not answer: the process ends without it");
         _exit(EXIT_FAILURE);

@@ -32,6 +32,7 @@ struct server {
     struct snapshot_agent *agent;     /* owned */
     struct txn_cleanup *cleanup; /* owned */
     struct migration_thread *migration; /* owned; NULL if migration is off */
+    struct name_saver *name_saver;      /* owned; may be NULL */
     struct waiting waiting;
     struct node_journal journal;
     struct changes_ring *ring; /* borrowed; for the partner */

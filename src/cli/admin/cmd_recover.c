@@ -348,8 +348,9 @@ static void explain_names(const struct grid_state *state)
         explain_name_tables(state);
         return;
     }
-    printf("%sfter 'empty', there are none. On the other\n"
-           "nodes, the data that they stood for stays as it is. Structures that have migrated keep their names.\n"
+    printf("%sfter 'empty', regions on the other nodes\n"
+           "keep their names only if that node has one copy, and still has its state directory.\n"
+           "Their data stays as it is in any case. Structures that have migrated keep their names.\n"
            "Data without a name keeps large structures off its node: 'mcomp doctor' says how to name or erase it.\n",
            state->snapshot_node < state->count ? "After 'snapshot', newer names are missing, and a" : "A");
     if (patterns == FILE_PATTERNS_UNKNOWN)
@@ -476,7 +477,9 @@ static enum cli_exit run_recovery(struct grid_state *state, unsigned choice)
     uint64_t file = 0;
     if (choice == MCOMP_RECOVER_JOURNAL)
         return recover_from_journals(state);
-    if (choice == MCOMP_RECOVER_EMPTY)
+    if (choice == MCOMP_RECOVER_EMPTY && state->nodes[mcomp_nodes(state->grid) - 1].health == NODE_LOST)
+        coordinator = mcomp_nodes(state->grid) - 1; /* its disk has the names of the regions */
+    else if (choice == MCOMP_RECOVER_EMPTY)
         for (coordinator = 0; state->nodes[coordinator].health != NODE_LOST;)
             coordinator++;
     else if (coordinator < state->count)

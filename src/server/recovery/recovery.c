@@ -20,6 +20,7 @@
 #include "server/recovery/describe.h"
 #include "server/recovery/other_process.h"
 #include "server/recovery/partial_restore.h"
+#include "server/recovery/saved_names.h"
 #include "server/recovery/survey.h"
 
 #define PAUSE_NS UINT64_C(300000000)            /* base interval for polling the other nodes */
@@ -177,12 +178,21 @@ static bool others_are_unchanged(void *arg, struct err *err)
     return unchanged;
 }
 
+/** Loads the saved names if the directory's node is to start empty. With rights by name, the name tables are used. */
+static bool load_names(const struct recovery *recovery, const struct restore_plan *plan, struct region_directory *names)
+{
+    const struct config *config = recovery->options.config;
+    return !plan->reader && plan->follows_migrations && !plan->load_table && config->copies == 1 &&
+           recovery->options.node == config->nodes - 1 && saved_names_load(config, plan->only, names);
+}
+
 /** Runs a restore of `snapshot`, or of zeros if that is NULL. The caller sets the plan's grid, only, lost and
  *  may_change. Returns true on success. */
 static bool run_plan(struct recovery *recovery, struct restore_plan *plan, const struct local_snapshot *snapshot,
                      enum restore_mode mode, uint64_t id)
 {
     struct restore_result result = {0};
+    struct region_directory names;
     struct err err;
     char keys[64];
     plan->nodes = survey_count_nodes(plan->grid);
@@ -204,7 +214,11 @@ static bool run_plan(struct recovery *recovery, struct restore_plan *plan, const
         status = restore_verify(plan, &err);
     if (status == MCOMP_OK) {
         partial_restore_invalidate_regions(plan->grid, plan->only, plan->nodes, STEP_TIMEOUT_MS);
+        plan->names = load_names(recovery, plan, &names) ? &names : NULL;
         restore_run(plan, mode, id, &result);
+        if (plan->names)
+            region_directory_free(&names);
+        plan->names = NULL;
     }
     snapshot_reader_close(plan->reader);
     plan->reader = NULL;

@@ -36,6 +36,11 @@ const char *state_file_path(char path[STATE_PATH_BYTES], const char *dir, const 
     return format_path(path, dir, grid, node, "memory");
 }
 
+const char *state_file_names_path(char path[STATE_PATH_BYTES], const char *dir, const char *grid, uint32_t node)
+{
+    return format_path(path, dir, grid, node, "names");
+}
+
 /* ---- reading ---- */
 
 #define SEGMENT "\nsegment "
@@ -165,6 +170,7 @@ void state_file_preserve_damaged(const char *dir, const char *grid, uint32_t nod
 enum mcomp_status state_file_remove(const char *dir, const char *grid, uint32_t node, struct err *err)
 {
     char path[STATE_PATH_BYTES];
+    (void)unlink(state_file_names_path(path, dir, grid, node));
     state_file_path(path, dir, grid, node);
     if (unlink(path) == 0)
         return durable_file_sync_directory(dir) ? MCOMP_OK : err_path(err, errno, dir, "cannot write to %s", dir);

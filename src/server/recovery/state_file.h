@@ -61,7 +61,8 @@ MUST_CHECK enum mcomp_status state_file_write(const char *directory, const char 
  *  effort. */
 void state_file_preserve_damaged(const char *directory, const char *grid, uint32_t node);
 
-/** Deletes the state file, as if the node never had data. Succeeds if there is none. Errors: those of unlink(2). */
+/** Deletes the state file and the saved names, as if the node never had data. Succeeds if there is none. Errors: those
+ * of unlink(2). */
 MUST_CHECK enum mcomp_status state_file_remove(const char *directory, const char *grid, uint32_t node, struct err *err);
 
 /** Records that the operator deliberately deleted the node's data, by creating GRID.NODE.reset for the grid's current
@@ -69,6 +70,9 @@ MUST_CHECK enum mcomp_status state_file_remove(const char *directory, const char
  *  state_file_write(). */
 MUST_CHECK enum mcomp_status state_file_record_reset(const struct config *config, uint32_t node, struct err *err);
 bool state_file_was_reset(const struct config *config, uint32_t node);
+
+/** Formats the path of the saved region directory (name_saver.h) into `path` and returns it. */
+const char *state_file_names_path(char path[STATE_PATH_BYTES], const char *directory, const char *grid, uint32_t node);
 
 /** Formats the state file's path into `path` and returns it. */
 const char *state_file_path(char path[STATE_PATH_BYTES], const char *directory, const char *grid, uint32_t node);

@@ -313,8 +313,10 @@ class Splitting(SplitTestCase):
             grid.mcomp("region", "create", f"dict/old{node}", "2MiB", "--node", node)
             grow(grid, f"old{node}", keys=100)
         lose_memory(grid, 2)
+        with open(grid.path(f"state/{grid.name}.2.names"), "wb") as saved_names:
+            saved_names.write(b"damaged" * 1000)
         grid.start(2)
-        self.assertIn(b"after 'empty', there are none", grid.mcomp("recover", "--yes", "empty").stdout.lower())
+        self.assertIn(b"keep their names only if", grid.mcomp("recover", "--yes", "empty").stdout)
         self.assertIn("data outside regions", grow(grid, "new")["refusal"])
         commands = re.findall(
             r"lost its name: name it with 'mcomp (.*?)', .* with 'mcomp (.*?)'",
