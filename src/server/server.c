@@ -719,6 +719,9 @@ void server_fill_status(struct server *server, Mcomp__V1__StatusResult *result)
     if (server->node.primary)
         fill_copies(server, result);
     server_fill_journal(config, &server->journal, result);
+    const char *loss = node_state_describe_loss(&server->node.lost->state);
+    if (loss)
+        result->journal_warning = (char *)loss;
     static _Thread_local struct migration_status migration; /* must live until this thread has encoded the result */
     result->migration = migration_get_status(server->node.migration, config, &migration);
     if (server->node.primary && server->journal.writer)

@@ -199,6 +199,8 @@ enum mcomp_status journal_salvage(const struct config *config, uint32_t node, FI
                                  : "there is no journal %s: nothing was changed\n",
                 salvage.path);
     } else if (code == MCOMP_OK) {
+        if (!salvage.has_memory)
+            node_state_set_loss(&salvage.state, JOURNAL_LOSS_SALVAGE);
         code = !salvage.has_memory && salvage.scan.start.base.offset ? replace_journal(&salvage, err)
                                                                      : abandon_journal(&salvage, err);
         if (code == MCOMP_OK)

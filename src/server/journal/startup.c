@@ -395,6 +395,9 @@ static enum mcomp_status open_without_memory(struct node_journal *self, const st
     if (code == MCOMP_OK)
         code = replay(self, config, options, end == JOURNAL_RECOVERY_MARK ? &mark : NULL, err);
     self->was_replayed = code == MCOMP_OK;
+    if (code == MCOMP_OK && config->copies == 1 && end != JOURNAL_RECOVERY_MARK &&
+        !journal_get_info(self->file)->salvaged)
+        state->replayed_ns = journal_last_change_utc(self->file);
     if (code == MCOMP_OK)
         code = resume_journal(self, config, options, journal_synced_offset(self->file), err);
     if (DEFECT(REPLAY_FORGETS_CHECKPOINT))

@@ -25,6 +25,8 @@ struct snapshot_evidence {
     uint32_t round;                 /* that snapshot's round; 0 if its server is too old to report it */
     uint32_t node;                  /* the node that has it */
     uint32_t node_count;            /* highest count that any node reported */
+    uint32_t newest_round;          /* round of the newest usable snapshot, or 0 */
+    uint64_t newest_ns;             /* that snapshot's time */
     uint32_t missing;               /* number of nodes that have not responded */
     bool responded[GRID_NODES_MAX]; /* indexed by node; includes responses to earlier queries */
 };
@@ -74,6 +76,14 @@ static void lost_cb(void *arg, uint32_t node, const struct err *err UNUSED)
     finish_node(arg, node, false);
 }
 
+static void keep_newest(struct snapshot_evidence *evidence, uint32_t round, uint64_t time_ns)
+{
+    if (round <= evidence->newest_round)
+        return;
+    evidence->newest_round = round;
+    evidence->newest_ns = time_ns;
+}
+
 static void handle_response(struct snapshot_query *survey, uint32_t node, const Mcomp__V1__Response *response)
 {
     struct snapshot_evidence *evidence = survey->history;
@@ -84,6 +94,8 @@ static void handle_response(struct snapshot_query *survey, uint32_t node, const 
         evidence->round = response->recover->history_round;
         evidence->node = node;
     }
+    if (response->result_case == MCOMP__V1__RESPONSE__RESULT_RECOVER)
+        keep_newest(evidence, response->recover->saved_round, response->recover->saved_cut_ns);
     /* An older server that cannot report snapshots counts as a response. One that is still starting does not. */
     finish_node(survey, node, response->status != MCOMP__V1__STATUS__STATUS_UNAVAILABLE);
 }
@@ -231,15 +243,40 @@ static bool predates_memory(const struct lost_memory *lost, const struct snapsho
     return evidence->oldest_ns <= zeros_ns;
 }
 
+/** Reports a disk that was rolled back. A journal records each snapshot's round before the snapshot can complete, so it
+ *  is old if it lacks one. The time only rules out snapshots from before the node was added or reset. */
+static void check_replayed_journal(struct lost_memory *lost, uint64_t replayed_ns, struct snapshot_evidence *evidence)
+{
+    const struct rollback rollback = node_state_rollback(&lost->state);
+    struct local_snapshot local;
+    struct segment_found found;
+    local_snapshots_find(lost->config, &(struct bad_snapshots){0}, &rollback, &local);
+    keep_newest(evidence, local.round, local.cut_ns);
+    bool is_old = segment_find(lost->config->grid, lost->node, &found, NULL) == MCOMP_OK &&
+                  evidence->newest_round > found.last_cut && evidence->newest_ns > replayed_ns;
+    if (is_old || !evidence->missing)
+        lost->state.replayed_ns = 0;
+    if (!is_old)
+        return;
+    node_state_set_loss(&lost->state, JOURNAL_LOSS_OLD_DISK);
+    log_line(LOG_ERROR, "journal", "replay", "",
+             "the disk was rolled back, and acknowledged changes may be lost: the snapshot of round %08" PRIx32
+             " is newer than the journal. Put the right disk back, or restore that snapshot",
+             evidence->newest_round);
+}
+
 uint64_t first_start_recheck(struct lost_memory *lost)
 {
     struct snapshot_evidence evidence;
     uint64_t zeros_ns = node_state_empty_start_ns(&lost->state);
+    uint64_t replayed_ns = lost->state.replayed_ns;
     bool is_lost;
-    if (!zeros_ns)
+    if (!zeros_ns && !replayed_ns)
         return 0;
     query_other_nodes(lost, LATER_S, &evidence);
-    if (!evidence.oldest_ns || !predates_memory(lost, &evidence, zeros_ns)) {
+    if (replayed_ns)
+        check_replayed_journal(lost, replayed_ns, &evidence);
+    if (!zeros_ns || !evidence.oldest_ns || !predates_memory(lost, &evidence, zeros_ns)) {
         record_confirmations(lost, &evidence);
         if (!evidence.missing)
             node_state_resolve_empty_start(&lost->state, false);

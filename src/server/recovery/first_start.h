@@ -16,7 +16,8 @@ struct lost_memory;
  *  Errors: FAILED_PRECONDITION if it finds that the grid has grown, and mcomp.cfg has no added nodes. */
 MUST_CHECK enum mcomp_status first_start_check(struct lost_memory *lost, bool second, struct err *err);
 
-/** Repeats the check while the node is serving, if some nodes did not respond before. Implements
+/** Repeats the check while the node is serving, if some nodes did not respond before. After a replay, also checks
+ *  that the journal was not from an old disk image. Implements
  *  recovery_options.recheck_empty_start. */
 uint64_t first_start_recheck(struct lost_memory *lost);
 

@@ -11,6 +11,7 @@
 
 /* lock numbers reserved per file write; they follow the clock, so this lasts about half a minute */
 #define LOCK_NUMBERS_AHEAD (UINT64_C(1) << 22)
+#define LOSS_REPORT_NS (86400 * UINT64_C(1000000000))
 
 void node_state_open(struct persistent_state *state, const struct config *config, uint32_t node)
 {
@@ -19,6 +20,8 @@ void node_state_open(struct persistent_state *state, const struct config *config
     state->file_status = state_file_read(config->state, config->grid, node, &state->contents, &err);
     state->written = state->file_status == STATE_FILE_VALID;
     state->is_damaged = state->file_status == STATE_FILE_DAMAGED;
+    state->loss = state->contents.loss;
+    state->loss_ns = state->contents.loss_ns;
     state->was_reset = state->file_status == STATE_FILE_NONE && state_file_was_reset(config, node);
     if (state->file_status == STATE_FILE_DAMAGED)
         log_line(LOG_WARN, "memory", "note", "", "%s: the node assumes that it had data", err.text);
@@ -96,6 +99,26 @@ enum mcomp_status node_state_replace_journal(struct persistent_state *state, uin
     return write_file(state, err);
 }
 
+void node_state_set_loss(struct persistent_state *state, enum journal_loss loss)
+{
+    LOCK_GUARD(&state->lock);
+    state->loss_ns = state->contents.loss_ns = clock_utc_ns();
+    state->loss = state->contents.loss = loss;
+    if (has_valid_file(state))
+        write_locked(state);
+}
+
+const char *node_state_describe_loss(const struct persistent_state *state)
+{
+    if (state->loss == JOURNAL_LOSS_NONE || clock_utc_ns() > state->loss_ns + LOSS_REPORT_NS)
+        return NULL;
+    if (state->loss == JOURNAL_LOSS_OLD_DISK)
+        return "its disk was rolled back, and acknowledged changes may be lost: a snapshot is newer than the journal from which "
+               "it started. Put the right disk back, or restore that snapshot: see 'mcomp snapshot list'";
+    return "its journal was salvaged, and the changes after the damage are lost, unless a second copy had them: check the "
+           "data, and see 'mcomp snapshot list' for a snapshot that has them";
+}
+
 enum mcomp_status node_state_check_intact(struct persistent_state *state, struct err *err)
 {
     char path[STATE_PATH_BYTES];
@@ -148,6 +171,8 @@ void node_state_set_rollback(struct persistent_state *state, uint64_t file, uint
 {
     LOCK_GUARD(&state->lock);
     state->contents.rollback = (struct rollback){file, round};
+    state->loss = state->contents.loss = JOURNAL_LOSS_NONE;
+    state->replayed_ns = 0;
     state->contents.empty_start_ns = 0;
     state->written = false;
     state->hides_old_data = false;

@@ -28,6 +28,9 @@ struct persistent_state {
     bool file_is_lost;                  /* there is no file, but snapshots show that the node had data */
     /* readable without the lock; the node started empty although snapshots have data for it */
     _Atomic bool hides_old_data;
+    _Atomic uint64_t loss, loss_ns; /* copies of the file's fields, readable while the disk hangs */
+    /* time of the last change in a replayed journal, until it was compared with the snapshots; otherwise 0 */
+    _Atomic uint64_t replayed_ns;
     char problem[ERR_TEXT_BYTES]; /* why the last write failed, or empty */
 };
 
@@ -55,6 +58,13 @@ void node_state_set_journal_position(struct persistent_state *state, uint64_t po
  *  state_file_write(). */
 MUST_CHECK enum mcomp_status node_state_replace_journal(struct persistent_state *state, uint64_t journal,
                                                         struct err *err);
+
+/** Records that the journal lacks acknowledged changes, and updates a valid state file. Thread-safe. */
+void node_state_set_loss(struct persistent_state *state, enum journal_loss loss);
+
+/** Describes a loss of the last day, with the remedy. Returns NULL if there was none, or the operator has restored the
+ *  grid since. Thread-safe, and never blocks. */
+const char *node_state_describe_loss(const struct persistent_state *state);
 
 /** Fails with DATA_LOSS if the state file is damaged. Call it before choosing a snapshot when there is no other process
  *  to query, because only the state file records which snapshots were abandoned or already restored. */

@@ -49,6 +49,7 @@ const char *state_file_names_path(char path[STATE_PATH_BYTES], const char *dir, 
 #define SNAPSHOTS "\nsnapshots 1\n"
 #define ZEROS "\nzeros "
 #define JOURNAL "\njournal "
+#define LOSS "\nloss "
 #define LOCKS "\nlocks "
 #define JOURNAL_POSITION "\njournal_position "
 
@@ -69,6 +70,12 @@ static void parse_fields(struct state_file *contents, const char *text)
     }
     at = strstr(text, JOURNAL_POSITION);
     contents->journal_position = at ? strtoull(at + sizeof JOURNAL_POSITION - 1, NULL, 16) : 0;
+    at = strstr(text, LOSS);
+    if (at) {
+        char *end;
+        contents->loss = strtoull(at + sizeof LOSS - 1, &end, 16);
+        contents->loss_ns = strtoull(end, NULL, 16);
+    }
     at = strstr(text, BACK);
     if (at) {
         char *end;
@@ -145,6 +152,9 @@ enum mcomp_status state_file_write(const char *dir, const char *grid, uint32_t n
     if (contents->journal_position)
         body += snprintf(text + body, sizeof text - (size_t)body, "journal_position %016" PRIx64 "\n",
                          contents->journal_position);
+    if (contents->loss)
+        body += snprintf(text + body, sizeof text - (size_t)body, "loss %" PRIx64 " %016" PRIx64 "\n", contents->loss,
+                         contents->loss_ns);
     if (contents->rollback.round)
         body += snprintf(text + body, sizeof text - (size_t)body, "back_to %016" PRIx64 " %016" PRIx64 "\n",
                          contents->rollback.file, contents->rollback.round);

@@ -30,6 +30,9 @@ struct rollback {
     uint64_t round; /* last round before the rollback, or 0 if there was no rollback */
 };
 
+/** Why a node's journal lacks acknowledged changes. The values are stored. */
+enum journal_loss { JOURNAL_LOSS_NONE, JOURNAL_LOSS_SALVAGE, JOURNAL_LOSS_OLD_DISK };
+
 struct state_file {
     struct rollback rollback;
     uint64_t snapshots;        /* 1 if this machine's snapshot directory ever held a snapshot */
@@ -37,6 +40,7 @@ struct state_file {
     uint64_t empty_start_ns;   /* time of an unconfirmed or mistaken empty start, in ns since 1970; else 0 */
     uint64_t journal;          /* id of the node's journal, or 0 if none */
     uint64_t journal_position; /* the journal had all records before this position; a shorter file is an old copy */
+    uint64_t loss, loss_ns;    /* the last enum journal_loss, and when it was found, in ns since 1970 */
     uint64_t lock_number;      /* upper bound on the lock numbers issued, or 0 if none were */
     uint64_t lock_segment;     /* id of the segment that has the exact number */
     struct start_snapshot start[STATE_STARTS_MAX]; /* most recent first */

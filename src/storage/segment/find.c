@@ -16,6 +16,7 @@ static enum mcomp_status inspect_header(int fd, const char *name, struct segment
         return err_sys(err, errno, "read shared memory %s", name);
     found->exists = !layout_is_unfinished(&header, (uint64_t)st.st_size);
     found->max_round = found->exists ? atomic_load(&header.max_round) : 0;
+    found->last_cut = found->exists ? (uint32_t)(atomic_load(&header.cap_word) >> 1) : 0;
     found->first_cut = found->exists ? atomic_load(&header.first_cut) : 0;
     found->initial_nodes = found->exists ? header.fixed.nodes : 0;
     found->node_count = found->exists ? atomic_load(&header.node_count) : 0;

@@ -135,6 +135,7 @@ struct segment_found {
     bool whole;  /* its bytes are not lost, nor in part those of a snapshot or of another copy */
     uint64_t generation; /* of two whole copies, the one with the higher number is the newer: see segment_bump_generation() */
     uint32_t max_round; /* the highest round that ever froze it */
+    uint32_t last_cut;  /* round of its last snapshot, or a later one; 0 if there was none */
     uint32_t first_cut; /* round of its first snapshot; 0 if there was none, or it is unknown */
     uint32_t initial_nodes; /* segment_options.nodes */
     uint32_t node_count;    /* number of nodes including added ones, or 0 if none was added */
