@@ -252,7 +252,8 @@ static void describe_role(const struct backup *backup, char text[REPLY_TEXT_BYTE
                  primary_is_down
                      ? ", which does not answer: start it, or replace its machine if that will not come back"
                  : is_alone ? ", which seems to be down: a takeover needs a majority of the council, see 'mcomp copies'"
-                            : "");
+                 : !backup->partner ? ", once that is ready: it may still be starting"
+                                    : "");
 }
 
 static struct outgoing *build_redirect(const struct backup *backup, uint64_t id)
