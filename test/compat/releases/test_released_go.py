@@ -36,7 +36,9 @@ class Go(unittest.TestCase):
         for path, source in tests.items():
             renamed = re.sub("|".join(RENAMED), lambda match: RENAMED[match[0]], source)
             path.write_text(without_functions(renamed, excluded("go", release)), encoding="utf-8")
-        run(tree, "clients/go", "go", "test", "-count=1", "-vet=off", "-timeout=1700s", "./...", MCOMP_TEST_TAKEOVER="1")
+        run(
+            tree, "clients/go", "go", "test", "-count=1", "-vet=off", "-timeout=1700s", "./...", MCOMP_TEST_TAKEOVER="1"
+        )
 
     def test_0_3(self) -> None:
         self.check("0.3")
