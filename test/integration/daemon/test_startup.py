@@ -330,6 +330,14 @@ class Life(unittest.TestCase):
             self.assertTrue(read(log), "what is said after SIGHUP is in the new file")
             self.assertNotIn("addr=0x2 ", read(ops + ".1"))
 
+    def test_sighup_names_the_settings_that_need_a_restart(self):
+        with Grid() as grid:
+            for text, warning in (('on_loss = "empty" migration = "off"', "restarted: on_loss, migration"), ("}", "a restart would fail")):
+                with open(grid.config, "a", encoding="utf-8") as config:
+                    print(text, file=config)
+                grid.servers[0].kill(signal.SIGHUP)
+                wait_until(lambda warning=warning: warning in grid.servers[0].log(), what=warning)
+
     def test_sighup_without_log_files_changes_nothing(self):
         with Grid() as grid, Connection(grid.port()) as node:
             grid.servers[0].kill(signal.SIGHUP)

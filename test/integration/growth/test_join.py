@@ -171,6 +171,16 @@ class Joining(unittest.TestCase):
             wait_until_served(grid)
             self.assertEqual(take_snapshot(grid)["nodes"], 4)
 
+    def test_a_snapshot_process_that_has_not_attached_yet_counts(self):
+        with Grid(nodes=1, snapd=True, snapshot="interval = 0", start=False) as grid:
+            grid.start_snapd(0)
+            grid.start(0)
+            node = grid.list_node()
+            grid.servers[node] = grid.launch(node)
+            wait_for_reason(grid, node, "cannot reach the mcomp-snapd of node 1")
+            grid.start_snapd(node)
+            grid.wait_until_joined(node)
+
     def test_the_node_waits_until_all_have_counted_it(self):
         with Grid(nodes=3) as grid:
             with hold_in_restore(grid, 1):

@@ -174,6 +174,26 @@ class Journals(unittest.TestCase):
             grid.cut_power(0)
             grid.start()
             self.assertEqual(count(grid), 7)
+            self.assertIn(b"its journal was salvaged", grid.mcomp("doctor", check=False).stdout)
+
+    def test_disk_that_is_older_than_a_snapshot_is_reported(self):
+        with Journaled(nodes=2, snapd=True, snapshot="interval = 0") as grid:
+            self.assertEqual(take(grid)["status"], "OK")
+            grid.cut_power(1)
+            image, size = read_prefix(grid.journal(1)), os.path.getsize(grid.journal(1))
+            shutil.copy(state_file(grid, 1), grid.path("state.saved"))
+            grid.start(1)
+            count(grid, 1, node=1)
+            self.assertEqual(take(grid)["status"], "OK")
+            self.assertNotIn("rolled back", grid.servers[1].log())
+            grid.cut_power(1)
+            write_prefix(grid.journal(1), image, size)
+            shutil.copy(grid.path("state.saved"), state_file(grid, 1))
+            grid.start(1)
+            wait_until(lambda: b"node 1: its disk was rolled back" in grid.mcomp("doctor", check=False).stdout)
+            grid.mcomp("snapshot", "restore", "--yes", "newest")
+            self.assertEqual(count(grid, node=1), 1)
+            self.assertNotIn(b"rolled back", grid.mcomp("doctor", check=False).stdout)
 
     def test_salvaged_node_waits_for_a_decision_if_others_have_newer_data(self):
         with Journaled(nodes=2) as grid:

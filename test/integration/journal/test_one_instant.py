@@ -286,6 +286,7 @@ class OneInstant(unittest.TestCase):
                     node.get("journal") == "whole" for node in json.loads(grid.mcomp("--json", "status").stdout)
                 )
             )
+            grid.mcomp("snapshot", "restore", "--yes", "newest")  # the recovery has left no decision pending
             load = Load(grid)
             grid.cut_power(*range(NODES))
             load.stop()

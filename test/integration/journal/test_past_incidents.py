@@ -218,6 +218,23 @@ class Incidents(unittest.TestCase):
             grid.store("new")
             self.assertEqual(grid.read(during_outage), "old")
 
+    @case.only_in_full_runs
+    def test_moment_without_marks_is_neither_listed_nor_restored(self) -> None:
+        with ClockedGrid(2) as grid:
+            grid.store("old")
+            grid.kill_snapd(1)
+            grid.mcomp("write", grid.address, "--text", "new")
+            missing = grid.now() + 4
+            wait_until(lambda: grid.now() > missing)
+            grid.start_snapd(1)
+            grid.store("end")
+            wait_until(lambda: grid.listed_since() > missing)
+            self.assertIn(b"@TIME reaches back to", grid.mcomp("snapshot", "list").stdout)
+            refusal = grid.mcomp("snapshot", "restore", "--yes", f"@{missing:.6f}", check=False).stderr.decode()
+            self.assertEqual(grid.mcomp("read", grid.address, 3, "--raw").stdout, b"end")
+            grid.mcomp("snapshot", "restore", "--yes", re.search(r"before it with (@\d+)", refusal)[1])
+            self.assertEqual(grid.mcomp("read", grid.address, 3, "--raw").stdout, b"old")
+
     def test_time_during_a_restore_shows_the_data_before_it(self) -> None:
         with ClockedGrid(1) as grid:
             grid.store("old")

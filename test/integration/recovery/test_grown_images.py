@@ -6,6 +6,7 @@ grown since, and into one that has another number of initial nodes."""
 import json
 import os
 import shutil
+import signal
 import time
 import unittest
 
@@ -89,7 +90,7 @@ class Snapshots(ImageTestCase):
         shown = json.loads(grid.mcomp("snapshot", "show", "--json", path).stdout)
         self.assertEqual((shown["nodes"], shown["initial_nodes"]), (3, 2))
         self.assertEqual(grid.mcomp("snapshot", "read", os.path.basename(path), "far", 3, "--raw").stdout, b"far")
-        for nodes, added in ((3, 0), (1, 2)):
+        for nodes, added in ((3, 0), (1, 2), (2, 0)):
             with self.subTest(nodes=nodes):
                 other = self.open_grid(nodes, added)
                 other.mcomp("snapshot", "restore", "--yes", path)
@@ -131,6 +132,25 @@ class Snapshots(ImageTestCase):
         self.assert_populated(grid)
 
 
+class SavedNames(ImageTestCase):
+    def test_surviving_regions_keep_their_names_when_the_directory_starts_empty(self):
+        grid = self.open_grid(3, added=1)
+        client = self.connect(grid)
+        for node in range(4):
+            client.create_region(f"on-{node}", 8, node=node).write(0, b"kept")
+        client.create_region("dict/whole", MIB, node=1, alignment=1 << 16)
+        client.dict("whole")["key"] = "kept"
+        grid.kill(2, signal.SIGTERM)
+        grid.start(2)
+        lose_memory(grid, 0, 2)
+        grid.start(0, 2)
+        grid.mcomp("recover", "--yes", "empty")
+        client = self.connect(grid)
+        names = {region.name for region in client.regions()}
+        self.assertEqual(names, {"on-1", "on-3", "dict/whole", "mcomp/placeholder"})
+        self.assertEqual((client.region("on-3").read(0, 4), client.dict("whole")["key"]), (b"kept", "kept"))
+
+
 class SavedFiles(ImageTestCase):
     def test_saved_grid_loads_into_grids_with_any_initial_nodes(self):
         grid = self.open_grid(2, added=1)
@@ -145,7 +165,7 @@ class SavedFiles(ImageTestCase):
         self.assertEqual(
             (len(image), image[-4096:][:8], image[2 * K - 4096 : 2 * K]), (3 * K, b"mcompdir", bytes(4096))
         )
-        for nodes, added in ((2, 1), (3, 0), (4, 0)):
+        for nodes, added in ((2, 1), (3, 0), (4, 0), (2, 0)):
             with self.subTest(nodes=nodes):
                 other = self.open_grid(nodes, added)
                 other.mcomp("load", path, 0)
@@ -161,7 +181,8 @@ class Journals(ImageTestCase):
 
         def probe():
             now_ns = time.time_ns()
-            return self.read_at(grid, now_ns, *place) == expected and now_ns
+            done = grid.mcomp("snapshot", "read", f"@{now_ns}", *place, "--raw", check=False)
+            return done.stdout == expected and b"older than" not in done.stderr and now_ns
 
         return wait_until(probe, what=f"a moment with {expected}")
 

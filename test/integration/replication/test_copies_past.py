@@ -82,12 +82,34 @@ class Past(unittest.TestCase):
             moments["third"] = write_and_wait_for_mark(grid, "third")
             for text, time_ns in moments.items():
                 self.assertEqual(read_at(grid, time_ns, MIB - 5, 10)[0], 2 * text.encode())
-            self.assertRegex(grid.mcomp("snapshot", "list").stdout, b"each moment since")
+            wait_until(lambda: b"each moment since" in grid.mcomp("snapshot", "list").stdout)
 
             grid.kill_snapshot_process(0, SECOND)
             data, warnings = read_at(grid, moments["other"], MIB - 5, 10)
             self.assertEqual(data, b"firstfirst", "not the last moment that all nodes have")
             self.assertTrue(re.search(rb"closer moment cannot be read.*\n.*this is the data of", warnings), warnings)
+            refused = grid.mcomp("snapshot", "restore", "--yes", f"@{moments['other']}", MIB - 5, 10, check=False)
+            self.assertIn(b"the journals lack this moment", refused.stderr)
+            self.assertEqual(grid.mcomp("read", MIB - 5, 10, "--raw").stdout, b"thirdthird")
+
+    @case.only_in_full_runs
+    def test_past_survives_the_loss_of_a_machine(self) -> None:
+        with DurableGrid(snapd=True) as grid:
+
+            def write_with_two_copies() -> int:
+                grid.wait_for_two_copies()
+                changes = grid.count_role_changes(0, 1, 2)
+                time_ns = write_and_wait_for_mark(grid, "first")
+                write_and_wait_for_mark(grid, "other")
+                return time_ns if grid.count_role_changes(0, 1, 2) == changes else 0
+
+            for machine in (1, 0):  # the second loss leaves node 0 only a journal that a full resync has filled
+                moment = wait_until(write_with_two_copies)
+                grid.cut_power(machine)
+                grid.lose_disk(machine)
+                grid.start_machines(machine)
+                grid.wait_for_two_copies()
+                self.assertEqual(read_at(grid, moment, MIB - 5, 10)[0], b"firstfirst")
 
     def test_time_that_two_leaders_have_shown_is_refused(self) -> None:
         """The second process of node 0 becomes the leader with a clock that is behind. Its journal has no mark from

@@ -168,6 +168,31 @@ static void journal_can_be_resized(void **state)
     fixture_expect_end(fixture);
 }
 
+static void journal_shrinks_from_beyond_its_new_end(void **state)
+{
+    struct fixture *fixture = *state;
+    struct journal_info info = *journal_get_info(fixture->journal);
+    struct err err;
+    uint64_t seed = 0;
+    assert_ok(journal_resize(fixture->journal, 8 * JOURNAL_BYTES_MIN, &err), err);
+    while (seed < 30)
+        fixture_append(fixture, 0, seed++, 50000);
+    for (bool needs_base = true; needs_base;) {
+        assert_true(seed < 33);
+        info.base = *journal_next_location(fixture->journal);
+        info.base_end = info.base.position;
+        fixture_append(fixture, 0, seed++, 50000);
+        fixture_sync(fixture);
+        assert_ok(journal_write_info(fixture->journal, &info, &err), err);
+        assert_ok(journal_shrink_step(fixture->journal, JOURNAL_BYTES_MIN, 200000, &needs_base, &err), err);
+    }
+    fixture_close(fixture);
+    fixture_open(fixture);
+    assert_int_equal(journal_bytes(fixture->journal), JOURNAL_BYTES_MIN - JOURNAL_FIRST_BLOCK_AT);
+    fixture_expect(fixture, seed - 1, 50000);
+    fixture_expect_end(fixture);
+}
+
 /* ---- invalid files ---- */
 
 static void expect_open_error(struct fixture *fixture, enum mcomp_status code, const char *text)
@@ -258,6 +283,7 @@ int main(void)
         TEST(replay_stops_before_incomplete_gap_fill),
         TEST(incomplete_base_is_data_loss),
         TEST(journal_can_be_resized),
+        TEST(journal_shrinks_from_beyond_its_new_end),
         TEST(invalid_files_are_rejected),
         TEST(block_from_newer_version_is_rejected),
         TEST(journal_can_be_removed),
