@@ -29,11 +29,13 @@ static enum mcomp_status find_used(void *self, uint64_t from, uint64_t to, uint6
     return MCOMP_OK;
 }
 
-static enum mcomp_status apply_move(void *arg, uint8_t *bytes, size_t length, struct err *err)
+static enum mcomp_status apply_move(void *arg, uint8_t *bytes, size_t *length, struct err *err)
 {
     struct larger_file *file = arg;
-    file->address += length;
-    return region_move_apply(&file->move, &file->old, file->address - length, length, bytes, err);
+    if (*length > file->end - file->address)
+        *length = file->end - file->address;
+    file->address += *length;
+    return region_move_apply(&file->move, &file->old, file->address - *length, *length, bytes, err);
 }
 
 enum mcomp_status larger_file_fit(struct larger_file *file, struct source *source, struct mcomp *grid, struct err *err)
@@ -53,7 +55,7 @@ enum mcomp_status larger_file_fit(struct larger_file *file, struct source *sourc
     if (region_move_plan_smaller(&file->move, &file->old, bytes, mcomp_size(grid), mcomp_segment_size(grid),
                                  mcomp_total_nodes(grid) - mcomp_nodes(grid), err) != MCOMP_OK)
         return err_wrap(err, err->code, "cannot load %s", source->name);
-    source->length = mcomp_total_size(grid);
+    source->length = file->end = mcomp_total_size(grid);
     source->filter = apply_move;
     source->filter_arg = file;
     return MCOMP_OK;

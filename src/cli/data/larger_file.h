@@ -11,6 +11,7 @@ struct larger_file {
     struct region_source old;
     struct region_move move;
     uint64_t address; /* grid address of the next piece */
+    uint64_t end;     /* size of the grid */
 };
 
 /** If the source is longer than the grid and ends with a region directory, makes it yield the data in the grid's shape.

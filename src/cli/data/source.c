@@ -86,7 +86,7 @@ static enum mcomp_status give_bytes(void *self, uint8_t *bytes, size_t *length, 
     if (source->fd >= 0) {
         int reason = transfer_read_all(source->fd, bytes, length);
         if (reason == 0 && source->filter)
-            return source->filter(source->filter_arg, bytes, *length, err);
+            return source->filter(source->filter_arg, bytes, length, err);
         return reason == 0 ? MCOMP_OK : err_sys(err, reason, "cannot read %s", source->name);
     }
     size_t left = (size_t)source->length - source->taken;

@@ -13,8 +13,8 @@ struct source {
     uint8_t *memory;  /* owned */
     size_t taken;     /* of memory */
     uint64_t stored;  /* bytes that source_to_grid() has stored */
-    /** Optional. Changes each piece of a file before it is stored. */
-    enum mcomp_status (*filter)(void *arg, uint8_t *bytes, size_t length, struct err *err);
+    /** Optional. Changes or shortens each piece of a file before it is stored. */
+    enum mcomp_status (*filter)(void *arg, uint8_t *bytes, size_t *length, struct err *err);
     void *filter_arg;
 };
 
