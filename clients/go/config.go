@@ -63,6 +63,13 @@ type Config struct {
 	// else writes meanwhile: a repetition may undo what others have written since, and the first one may still happen after it.
 	RetryWrites bool
 
+	// With StrictValues, dictionaries, queues and logs refuse a value that would not be read back unchanged in every language, such as a string that is not
+	// UTF-8, or a struct without exported fields. Otherwise values are converted as by encoding/json.
+	StrictValues bool `json:",omitempty"`
+
+	// With Lazy, Open does not wait for a node, so a program can start during an outage. It still waits if SegmentSize is 0, as with a connection string.
+	Lazy bool `json:",omitempty"`
+
 	// Timeout is for calls whose context has no deadline; 0: they wait as long as it takes, as do in any case those that wait for locks and jobs, and those that
 	// take, fetch or restore snapshots. The time that a call is told to wait for compares, or for entries of a log, is added to it.
 	Timeout        time.Duration

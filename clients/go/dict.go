@@ -20,7 +20,7 @@ import (
 //
 // Each single-key call is atomic and is applied exactly once, even if a server is killed. If a call fails and Unchanged returns false, it may have been
 // applied. Keys are 1 to 1024 bytes long; Python and JavaScript see keys that are not UTF-8 as bytes. Values are typed and limited to 1 MiB: strings, []byte,
-// integers and floats are stored natively, and everything else is encoded with encoding/json. Strings must be valid UTF-8.
+// integers and floats are stored natively, and everything else is encoded with encoding/json. See also Config.StrictValues.
 type Dict struct{ dictBase }
 
 // A DictOption overrides a default of Dict, Cache, Put or Add.
@@ -105,7 +105,7 @@ func (d *Dict) Put(ctx context.Context, key string, value any, options ...DictOp
 
 // newPutStep builds the step for Put, with one allocation for its nested messages.
 func (d *Dict) newPutStep(key string, value any, options []DictOption) (_ *pbStep, byVersion bool, _ *Error) {
-	encoded, fail := encodeValue(value)
+	encoded, fail := d.grid.encodeValue(value)
 	resolved, problem := d.resolveOptions(options)
 	if fail == nil {
 		fail = problem

@@ -179,13 +179,13 @@ func (b *batch) addEntries(entries any) (fail *Error) {
 
 func (b *batch) addText(key, text string) *Error {
 	if !utf8.ValidString(text) {
-		return b.addValue(key, text) // for the error message
+		return b.addValue(key, text) // which may refuse it
 	}
 	return addEntry(b, key, valueTextField, text)
 }
 
 func (b *batch) addValue(key string, value any) *Error {
-	encoded, fail := encodeValue(value)
+	encoded, fail := b.dict.grid.encodeValue(value)
 	if fail != nil {
 		return failf(fail.Status, "key %q: %s", key, fail.Text)
 	}

@@ -110,23 +110,41 @@ type batchShare struct {
 
 // run processes all items, with the parts in parallel. It redistributes the remaining items whenever a part has moved or split.
 func (b *batch) run(ctx context.Context) error {
-	for pending := len(b.items) > 0; pending; {
-		parts, err := b.dict.partRegions(ctx)
+	retry, attempt := b.dict.grid.newRetrier(b.op), ctx
+	defer retry.close()
+	for len(b.items) > 0 {
+		hasMoved, hasProgress, err := b.runRound(attempt)
 		if err != nil {
 			return b.failure(err)
 		}
-		shares := b.distribute(parts)
-		concurrently(len(shares), func(i int) { shares[i].err = b.runShare(ctx, shares[i].region, shares[i].items) })
-		pending = false
-		for _, share := range shares {
-			if share.err == errMoved {
-				pending = true
-			} else if share.err != nil {
-				return b.failure(share.err)
-			}
+		if !hasMoved {
+			break
+		}
+		if hasProgress { // Config.Timeout does not limit the size of a batch
+			retry.close()
+			retry, attempt = b.dict.grid.newRetrier(b.op), ctx
+		} else if attempt, err = retry.next(attempt, 0, structureKeptMoving); err != nil {
+			return b.failure(err)
 		}
 	}
 	return nil
+}
+
+// runRound sends the unfinished items to the parts where they are known to be.
+func (b *batch) runRound(ctx context.Context) (hasMoved, hasProgress bool, _ error) {
+	parts, err := b.dict.partRegions(ctx)
+	if err != nil {
+		return false, false, err
+	}
+	shares := b.distribute(parts)
+	concurrently(len(shares), func(i int) { shares[i].err = b.runShare(ctx, shares[i].region, shares[i].items) })
+	for _, share := range shares {
+		if share.err != nil && share.err != errMoved {
+			return false, false, share.err
+		}
+		hasMoved, hasProgress = hasMoved || share.err != nil, hasProgress || share.items[0].done
+	}
+	return hasMoved, hasProgress, nil
 }
 
 // distribute groups the unfinished items by part.

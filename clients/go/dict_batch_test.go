@@ -39,11 +39,12 @@ func TestBatches(t *testing.T) {
 	_, g := serve(t, 2, "16MiB")
 	ctx, d := patient(t), g.Dict("d", DictNodes(AllNodes))
 	expectRoundTrip(t, d, map[string][]byte{"a": {0, 255}, "\xff": {}, "long": make([]byte, batchValueMax+1), "limit": make([]byte, batchValueMax)})
-	expectRoundTrip(t, d, map[string]string{"a": "grün", strings.Repeat("k", dictKeyMax): ""})
+	expectRoundTrip(t, d, map[string]string{"a": "grün", "cut": "\xff", strings.Repeat("k", dictKeyMax): ""})
 	expectRoundTrip(t, d, map[named]int{"a": 0, "b": -7})
 	expectRoundTrip(t, d, map[string]cart{"a": {[]int{3, 7}}, "b": {[]int{1}}, "c": {}})
 	expectRoundTrip(t, d, map[string]any{"a": 0.5, "b": "x", "c": nil})
 	var texts map[string]string
+	g.config.StrictValues = true
 	check(t, d.Clear(ctx), d.Put(ctx, "number", 1))
 	for i, err := range []error{
 		d.GetMany(ctx, []string{"number"}, &texts), d.GetMany(ctx, nil, texts), d.GetMany(ctx, nil, nil), d.GetMany(ctx, nil, new(map[int]int)),

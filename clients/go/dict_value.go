@@ -22,6 +22,31 @@ func encodeValue(value any) (*pbValue, *Error) {
 	return encoded, err
 }
 
+// encodeValue is like the function of that name, but obeys Config.StrictValues.
+func (g *Grid) encodeValue(value any) (*pbValue, *Error) {
+	encoded, fail := encodeValue(value)
+	if fail == nil && g.config.StrictValues {
+		if err := checkExact(value, encoded); err != nil {
+			return nil, failf(InvalidArgument, "the value cannot be stored: %v", err)
+		}
+	}
+	return encoded, fail
+}
+
+// checkExact returns an error if encoding has lost a part of the value, or if another language would not read it unchanged.
+func checkExact(value any, encoded *pbValue) error {
+	if !utf8.Valid(encoded.GetText()) {
+		return errNotUTF8
+	}
+	if encoded.GetJson() == nil {
+		return nil
+	}
+	if err := new(valueWalk).check(reflect.ValueOf(&value).Elem(), 0); err != nil {
+		return err
+	}
+	return scanJSON(encoded.GetJson(), nil)
+}
+
 func valueTooLong(bytes int) *Error {
 	return failf(InvalidArgument, "a value of %d bytes: values have up to 1 MiB. Store it in parts, or in a region", bytes)
 }
@@ -55,11 +80,12 @@ func encodeAny(value any) (*pbValue, *Error) {
 		if !json.Valid(v) {
 			return nil, failf(InvalidArgument, "the json.RawMessage is no JSON")
 		}
-		if err := scanJSON(v, nil); err != nil {
-			return nil, failf(InvalidArgument, "the json.RawMessage cannot be stored: %v", err)
-		}
 		return &pbValue{Value: &pbValue_Json{Json: v}}, nil
-	case json.Number, json.Marshaler, encoding.TextMarshaler:
+	case json.Number:
+		if encoded, fail := encodeJSON(value); fail == nil && v != "" { // otherwise it is just a string
+			return encoded, nil
+		}
+	case json.Marshaler, encoding.TextMarshaler:
 		return encodeJSON(value)
 	case []byte:
 		data := new(struct {
@@ -75,9 +101,6 @@ func encodeAny(value any) (*pbValue, *Error) {
 			return encodeAny(v.Bytes())
 		}
 	case reflect.String:
-		if !utf8.ValidString(v.String()) {
-			return nil, failf(InvalidArgument, "the value cannot be stored: %v", errNotUTF8)
-		}
 		return &pbValue{Value: &pbValue_Text{Text: []byte(v.String())}}, nil
 	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
 		return &pbValue{Value: &pbValue_Integer{Integer: v.Int()}}, nil
@@ -132,6 +155,10 @@ func decodeValue(op, key string, value *pbValue, into any) error {
 		}
 		return typeMismatch(op, key, value, into, unmarshalValue(v.Json, into))
 	case *pbValue_Data:
+		if variable.Kind() == reflect.Pointer && isByteSlice(reflect.Zero(variable.Type().Elem())) {
+			variable.Set(reflect.New(variable.Type().Elem()))
+			variable = variable.Elem()
+		}
 		if fits = variable.Kind() == reflect.Slice && variable.Type().Elem().Kind() == reflect.Uint8; fits {
 			variable.SetBytes(v.Data)
 		}
@@ -169,7 +196,7 @@ func setInteger(variable reflect.Value, integer int64) bool {
 
 func isExactFloat(real float64, integer int64) bool { return real < 1<<63 && int64(real) == integer }
 
-// naturalValue converts a value to its default Go type. Malformed JSON, which clients up to 0.3 could store, is returned as []byte.
+// naturalValue converts a value to its default Go type. Malformed JSON is returned as []byte.
 func naturalValue(value *pbValue) (natural any, err error) {
 	switch v := value.GetValue().(type) {
 	case *pbValue_Json:

@@ -15,6 +15,8 @@ const scanBytes = 1 << 20 // read size when scanning for bytes in use
 // directory reads a consistent copy of the region directory.
 func (g *Grid) directory(ctx context.Context) (*directory, error) {
 	header, again := make([]byte, dirHeader), make([]byte, dirHeader)
+	ctx, cancel := g.withTimeout(ctx) // for all reads, which are repeated for as long as the directory changes
+	defer cancel()
 	read := func(address uint64, into []byte) error {
 		err := g.Read(ctx, address, into)
 		var denied *Error

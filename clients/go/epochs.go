@@ -161,6 +161,8 @@ func (r *Region) droppedError(ctx context.Context) error {
 
 // transfer reads or writes a range of the region, retrying the parts that were rejected for a stale epoch.
 func (r *Region) transfer(ctx context.Context, op string, item Item) error {
+	retry := r.grid.newRetrier(op)
+	defer retry.close()
 	for left := []Item{item}; len(left) > 0; {
 		part := left[0]
 		if err := r.confirm(ctx, part.address, part.length()); err != nil {
@@ -186,6 +188,11 @@ func (r *Region) transfer(ctx context.Context, op string, item Item) error {
 			}
 		}
 		left = append(again, left[1:]...)
+		var late *Error
+		if ctx, err = retry.next(ctx, 0, regionsKeptChanging); errors.As(err, &late) {
+			late.Spans, late.changed = old.Spans, old.changed
+			return late
+		}
 	}
 	return nil
 }

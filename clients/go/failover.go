@@ -20,6 +20,8 @@ const (
 	probeRounds  = 64
 	probeTimeout = 500 * time.Millisecond // timeout of the first probe, and increment for each retry; short, in case a packet is lost
 	drainDelay   = 10 * time.Millisecond  // time to receive responses that the old process sent before the failover
+
+	pausePerRefusal = 8 // the pause after a refusal is up to this multiple of the time that the refusal took
 )
 
 // A serverPair holds the addresses of the two server processes of a replicated node. One process serves the node, and the other rejects requests.
@@ -27,6 +29,8 @@ type serverPair struct {
 	addresses [2]string
 	serving   atomic.Int32 // index of the process believed to be serving
 	first     sync.Once    // guards the initial DNS lookup
+
+	refusalTime atomic.Int64 // nanoseconds that a process last took for the TLS handshake and for refusing Hello; 0 after the pause
 
 	mu          sync.Mutex
 	resolved    [2][]string // cached "ip:port" resolutions of each address
@@ -89,6 +93,13 @@ func (p *serverPair) dial(ctx context.Context, at int) (socket net.Conn, err err
 	return socket, err
 }
 
+// pauseIfBusy delays the next attempt after a slow refusal. Each attempt costs the node a handshake; if those are slow, it needs the time to take over.
+func (p *serverPair) pauseIfBusy(ctx context.Context) {
+	if busy := minDuration(time.Duration(p.refusalTime.Swap(0))*pausePerRefusal, backoffLast) - probePause; busy > 0 {
+		pause(ctx, 1, busy, busy)
+	}
+}
+
 func (p *serverPair) recordError(at int, fail *Error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -115,7 +126,7 @@ func (p *serverPair) describeErrors() string {
 
 // connectServing connects to whichever process is serving. It tries both, starting with the one that served last. While one attempt hangs, it keeps retrying
 // the other process.
-func (n *node) connectServing(ctx context.Context) (*conn, *Error) {
+func (n *node) connectServing(ctx context.Context, failures int) (*conn, *Error) {
 	type result struct {
 		conn *conn
 		fail *Error
@@ -134,7 +145,7 @@ func (n *node) connectServing(ctx context.Context) (*conn, *Error) {
 	results := make(chan result, 2)
 	seek := func(at int) {
 		for tries := 1; ; tries++ {
-			c, fail := n.reach(ctx, at)
+			c, fail := n.reach(ctx, at, n.grid.connectTimeout(), failures)
 			if tries == 1 && fail != nil {
 				close(failed[at])
 			}
@@ -149,6 +160,7 @@ func (n *node) connectServing(ctx context.Context) (*conn, *Error) {
 				results <- result{nil, fail}
 				return
 			case <-again.C:
+				p.pauseIfBusy(ctx)
 			case <-ctx.Done():
 			}
 		}
@@ -283,9 +295,7 @@ func (g *watchdog) probe() {
 	defer n.grid.work.Done()
 	for tries, idle := 1, 0; ; tries++ {
 		began := time.Now()
-		limited, cancel := context.WithTimeout(n.grid.life, minDuration(n.grid.connectTimeout(), time.Duration(tries)*probeTimeout))
-		other, _ := n.reach(limited, 1-c.at)
-		cancel()
+		other, _ := n.reach(n.grid.life, 1-c.at, minDuration(n.grid.connectTimeout(), time.Duration(tries)*probeTimeout), tries-1)
 		if other != nil {
 			other.socket.Close()
 			time.Sleep(drainDelay)
@@ -298,6 +308,7 @@ func (g *watchdog) probe() {
 			last = backoffLast
 		}
 		pause(n.grid.life, 1, last, last)
+		n.pair.pauseIfBusy(n.grid.life)
 		if idle++; g.finishProbe(began, &idle) {
 			return
 		}

@@ -32,6 +32,8 @@ type Grid struct {
 	memory    []atomic.Uint64 // the segment_id that each node had at first
 	hooks     atomic.Pointer[[]Hook]
 
+	ignoredOptions sync.Map // the options of structures that have caused a warning
+
 	mu      sync.Mutex
 	closing bool
 	closed  bool                  // the nodes are being closed, so new ones start closed
@@ -93,6 +95,9 @@ func (c *Config) Open(ctx context.Context) (*Grid, error) {
 	}
 	for _, hook := range config.Hooks {
 		g.AddHook(hook)
+	}
+	if config.Lazy {
+		return g, nil
 	}
 	if _, fail := g.greet(ctx); fail != nil {
 		g.Close()

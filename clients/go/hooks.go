@@ -22,7 +22,7 @@ type Hook struct {
 	// Disconnected is called with the error when a connection is lost or cannot be established. It must not block.
 	Disconnected func(node int, address string, reason error)
 
-	// Warning is called with a node's warning about a call that has succeeded, such as a new region in memory that another user can access. If no hook has
+	// Warning is called with a warning about a call that has succeeded, such as an ignored option, or a region that another user can access. If no hook has
 	// this function, warnings are logged with package log.
 	Warning func(text string)
 }
@@ -115,7 +115,7 @@ func (n *node) notifyHooks(reason *Error) {
 	}
 }
 
-// warn reports a node's warning, unless it is empty.
+// warn reports a warning, unless it is empty.
 func (g *Grid) warn(text string) {
 	if text == "" {
 		return

@@ -18,8 +18,8 @@ func checkJobKey(key string) *Error {
 	return nil
 }
 
-func newPutUniqueStep(key string, delay time.Duration, periodMs uint64, value any) (*pbStep, *Error) {
-	encoded, fail := encodeValue(value)
+func (q *Queue) newPutUniqueStep(key string, delay time.Duration, periodMs uint64, value any) (*pbStep, *Error) {
+	encoded, fail := q.grid.encodeValue(value)
 	if fail == nil {
 		fail = checkJobKey(key)
 	}
@@ -28,7 +28,7 @@ func newPutUniqueStep(key string, delay time.Duration, periodMs uint64, value an
 }
 
 func (q *Queue) putUnique(ctx context.Context, key string, delay time.Duration, periodMs uint64, value any) (*pbStepResult, error) {
-	put, fail := newPutUniqueStep(key, delay, periodMs, value)
+	put, fail := q.newPutUniqueStep(key, delay, periodMs, value)
 	if fail != nil {
 		return nil, fail.of("job_put", nil, nil)
 	}

@@ -106,7 +106,7 @@ func (q *Queue) Put(ctx context.Context, value any) (number uint64, err error) {
 
 // PutAfter adds a job that becomes available after delay, and returns its number.
 func (q *Queue) PutAfter(ctx context.Context, delay time.Duration, value any) (number uint64, err error) {
-	encoded, fail := encodeValue(value)
+	encoded, fail := q.grid.encodeValue(value)
 	if fail != nil {
 		return 0, fail.of("job_put", nil, nil)
 	}

@@ -3,7 +3,7 @@
 package mcomp
 
 // JSON for stored values. encoding/json silently replaces invalid UTF-8, and rounds large integers that it decodes into an interface. The functions here
-// keep such values exact, or refuse them.
+// keep integers exact, and find the other changes for Config.StrictValues.
 
 import (
 	"bytes"
@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	jsonDepthMax    = 512     // maximum nesting of arrays and objects, in all clients
+	jsonDepthMax    = 512     // maximum nesting of arrays and objects with Config.StrictValues
 	exactIntegerMax = 1 << 53 // a float64 represents all integers up to this value exactly
 )
 
@@ -105,15 +105,15 @@ func escapedUnit(text []byte) rune {
 
 // ---- encoding ----
 
-// marshalValue is json.Marshal, but fails where that would lose data.
+// marshalValue is json.Marshal, but writes large floats so that other languages do not take them for integers.
 func marshalValue(value any) ([]byte, error) {
 	text, err := json.Marshal(value) // marshal first, because json.Marshal detects cycles
 	if err != nil {
 		return nil, err
 	}
 	var walk valueWalk
-	if err = walk.check(reflect.ValueOf(&value).Elem(), 0); err != nil {
-		return nil, err
+	if walk.check(reflect.ValueOf(&value).Elem(), 0) != nil || walk.floats == nil {
+		return text, nil
 	}
 	var marked []byte
 	copied := 0
@@ -123,10 +123,10 @@ func marshalValue(value any) ([]byte, error) {
 			copied = end
 		}
 	})
-	if marked != nil {
+	if err == nil && marked != nil {
 		text = append(marked, text[copied:]...)
 	}
-	return text, err
+	return text, nil
 }
 
 // A valueWalk visits the parts of a value that json.Marshal encodes.
@@ -238,15 +238,12 @@ func (w *valueWalk) check(v reflect.Value, depth int) (err error) {
 
 // ---- decoding ----
 
-// unmarshalValue is json.Unmarshal, but fails where that would replace characters, and keeps large integers exact in interfaces.
+// unmarshalValue is json.Unmarshal, but keeps large integers exact in interfaces.
 func unmarshalValue(text []byte, into any) error {
 	hasLongNumber := false
 	err := scanJSON(text, func(start, end int) {
 		hasLongNumber = hasLongNumber || end-start >= len("9007199254740993") && !bytes.ContainsAny(text[start:end], ".eE")
 	})
-	if err != nil && !errors.Is(err, errTooDeep) { // the depth limit applies only to encoding
-		return err
-	}
 	if err == nil && !hasLongNumber || !json.Valid(text) {
 		return json.Unmarshal(text, into)
 	}

@@ -20,13 +20,18 @@ type attachment struct {
 	private string
 }
 
-func TestValuesThatJSONWouldChangeAreRefused(t *testing.T) {
+func TestOnlyStrictValuesRefusesWhatJSONChanges(t *testing.T) {
+	strict, lenient := &Grid{config: Config{StrictValues: true}}, new(Grid)
 	cut := "Grüße"[:3]
 	for _, value := range []any{cut, named(cut), &cut, []string{cut}, map[string]int{cut: 1}, attachment{Name: cut}, &attachment{Extra: []any{cut}},
-		map[string]any{"a": []byte{1}}, errors.New("x"), *big.NewInt(1), []float64{math.NaN()}, []json.Number{"1e999"},
+		map[string]any{"a": []byte{1}}, errors.New("x"), *big.NewInt(1), []json.Number{"1e999"},
 		json.RawMessage(`"\ud800"`), json.RawMessage(`"\ud800\u0041"`), json.RawMessage(`"` + cut + `"`), []json.RawMessage{[]byte(`"\udc00"`)}} {
-		if encoded, err := encodeValue(value); err == nil || err.Status != InvalidArgument {
+		if encoded, err := strict.encodeValue(value); err == nil || err.Status != InvalidArgument {
 			t.Errorf("%#v is stored as %v (%v)", value, encoded, err)
+		}
+		encoded, fail := lenient.encodeValue(value)
+		if want, _ := json.Marshal(value); fail != nil || (string(encoded.GetJson()) != string(want) && string(encoded.GetText()) != cut) {
+			t.Errorf("%#v is stored as %v (%v)", value, encoded, fail)
 		}
 	}
 }
@@ -81,7 +86,7 @@ func TestLargeIntegersInInterfacesStayExact(t *testing.T) {
 }
 
 func TestMalformedJSONIsNotRepaired(t *testing.T) {
-	for _, text := range []string{"\"\xff\"", `"\ud800"`, `"\ud800`, `"a" 12345678901234567890`, `"\`} {
+	for _, text := range []string{`"\ud800`, `"a" 12345678901234567890`, `"\`} {
 		stored := &pbValue{Value: &pbValue_Json{Json: []byte(text)}}
 		var typed string
 		var natural any
@@ -91,5 +96,13 @@ func TestMalformedJSONIsNotRepaired(t *testing.T) {
 		if err := decodeValue("get", "x", stored, &natural); err != nil || !reflect.DeepEqual(natural, []byte(text)) {
 			t.Errorf("%q is decoded as %#v (%v)", text, natural, err)
 		}
+	}
+}
+
+func TestInvalidCharactersAreDecodedAsByUnmarshal(t *testing.T) {
+	var got any
+	check(t, decodeValue("get", "x", &pbValue{Value: &pbValue_Json{Json: []byte("[\"\xff\", \"\\ud800\", 9007199254740993]")}}, &got))
+	if !reflect.DeepEqual(got, []any{"\ufffd", "\ufffd", int64(1<<53 + 1)}) {
+		t.Errorf("%#v", got)
 	}
 }

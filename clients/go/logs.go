@@ -75,7 +75,7 @@ func (l *Log) String() string { return fmt.Sprintf("log %s", l.name) }
 
 // Append adds an entry, and returns its number.
 func (l *Log) Append(ctx context.Context, value any) (number uint64, err error) {
-	encoded, fail := encodeValue(value)
+	encoded, fail := l.grid.encodeValue(value)
 	if fail != nil {
 		return 0, fail.of("log_append", nil, nil)
 	}

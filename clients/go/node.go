@@ -27,6 +27,8 @@ const (
 	connectUsual    = 2 * time.Second       // of one attempt, Hello included
 	backoffFirst    = 10 * time.Millisecond // a restarted server is there again soon
 	backoffLast     = time.Second           // thousands of clients of a dead node must not be a load
+
+	handshakeTimeoutsMax = 4 // each failed attempt allows the TLS handshake one more connect timeout, up to this many
 )
 
 // A node is a machine of the grid as its client sees it.
@@ -114,7 +116,10 @@ func (n *node) try(a *attempt, failures int) {
 		last = probePause
 	}
 	pause(n.grid.life, failures, backoffFirst, last)
-	c, fail := n.dial()
+	if n.pair != nil && failures > 0 {
+		n.pair.pauseIfBusy(n.grid.life)
+	}
+	c, fail := n.dial(failures)
 	if c == nil {
 		n.discoverPair(fail.owner)
 		if fail.Status != Unavailable {
@@ -154,17 +159,18 @@ func (n *node) ended(a *attempt, why *Error, useful bool) {
 }
 
 // dial makes one attempt. Unavailable: another one may go better.
-func (n *node) dial() (*conn, *Error) {
-	ctx, cancel := context.WithTimeout(n.grid.life, n.grid.connectTimeout())
-	defer cancel()
+func (n *node) dial(failures int) (*conn, *Error) {
 	if n.pair != nil {
-		return n.connectServing(ctx)
+		return n.connectServing(n.grid.life, failures)
 	}
-	return n.reach(ctx, 0)
+	return n.reach(n.grid.life, 0, n.grid.connectTimeout(), failures)
 }
 
-// reach makes a connection to the node's server process, or to one of two.
-func (n *node) reach(ctx context.Context, at int) (c *conn, fail *Error) {
+// reach makes a connection to the node's server process, or to one of two. With TLS, timeout limits only the TCP connection.
+func (n *node) reach(parent context.Context, at int, timeout time.Duration, failures int) (c *conn, fail *Error) {
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(parent, timeout)
+	defer cancel()
 	var socket net.Conn
 	var err error
 	if n.pair == nil {
@@ -179,7 +185,15 @@ func (n *node) reach(ctx context.Context, at int) (c *conn, fail *Error) {
 	}
 	c = newConn(n, socket.(*net.TCPConn))
 	c.at = at
-	fail = c.startTLS(ctx)
+	if n.grid.identity != nil {
+		// Abandoning a handshake wastes the node's work, and the next one would wait at the end of its backlog.
+		timeout = minDuration(time.Duration(failures+1)*n.grid.connectTimeout(), handshakeTimeoutsMax*n.grid.connectTimeout())
+		handshake, cancel := context.WithTimeout(parent, timeout)
+		defer cancel()
+		fail = c.startTLS(handshake)
+		ctx, cancel = context.WithTimeout(parent, timeout)
+		defer cancel()
+	}
 	if fail == nil {
 		stop := c.interrupt(ctx)
 		fail = c.hello(0)
@@ -187,6 +201,9 @@ func (n *node) reach(ctx context.Context, at int) (c *conn, fail *Error) {
 	}
 	if fail != nil {
 		socket.Close()
+		if n.pair != nil && n.grid.identity != nil && fail.owner != nil {
+			n.pair.refusalTime.Store(int64(time.Since(began)))
+		}
 		return nil, fail
 	}
 	if near := c.upgradeToUnix(ctx); near != nil {

@@ -35,6 +35,8 @@ func (r *Region) transact(ctx context.Context, op string, items []Item) error {
 		item.address = address
 		regionItems = append(regionItems, item)
 	}
+	retry := r.grid.newRetrier(op)
+	defer retry.close()
 	for {
 		epochs, err := r.confirmItems(ctx, regionItems)
 		if err != nil {
@@ -45,6 +47,9 @@ func (r *Region) transact(ctx context.Context, op string, items []Item) error {
 		}
 		var refused *Error
 		if !errors.As(err, &refused) || refused.Status != Aborted || !refused.Unchanged() || !r.grid.epochs.differ(epochs) {
+			return err
+		}
+		if ctx, err = retry.next(ctx, waitOfItems(placed), regionsKeptChanging); err != nil {
 			return err
 		}
 	}

@@ -98,7 +98,7 @@ func CheckEntry(d *Dict, key string, version uint64) Item {
 
 // PutJob is Queue.PutAfter as an item of Transact. With a delay of 0, the job is available immediately.
 func PutJob(q *Queue, delay time.Duration, value any) Item {
-	encoded, fail := encodeValue(value)
+	encoded, fail := q.grid.encodeValue(value)
 	put := &pbJobPut{Value: encoded, DelayMs: delayMs(delay)}
 	return (&stepItem{target: &q.structure, step: &pbStep{Step: &pbStep_JobPut{JobPut: put}}, fail: fail, text: q.name}).item()
 }
@@ -107,7 +107,7 @@ func PutJob(q *Queue, delay time.Duration, value any) Item {
 // unless added is nil.
 func PutUniqueJob(q *Queue, key string, delay time.Duration, value any, added *bool) Item {
 	s := &stepItem{target: &q.structure, text: q.name}
-	s.step, s.fail = newPutUniqueStep(key, delay, 0, value)
+	s.step, s.fail = q.newPutUniqueStep(key, delay, 0, value)
 	if added != nil {
 		s.onResult = func(result *pbStepResult) { *added = !result.Found }
 	}
@@ -116,7 +116,7 @@ func PutUniqueJob(q *Queue, key string, delay time.Duration, value any, added *b
 
 // AppendToLog appends an entry to a log in a transaction.
 func AppendToLog(l *Log, value any) Item {
-	encoded, fail := encodeValue(value)
+	encoded, fail := l.grid.encodeValue(value)
 	entry := &pbLogAppend{Value: encoded}
 	return (&stepItem{target: &l.structure, step: &pbStep{Step: &pbStep_LogAppend{LogAppend: entry}}, fail: fail, text: l.name}).item()
 }
@@ -236,6 +236,8 @@ func (g *Grid) transactSteps(ctx context.Context, op string, items []Item, epoch
 			defer s.job.hold.finishing.Add(-1)
 		}
 	}
+	retry := g.newRetrier(op)
+	defer retry.close()
 	for {
 		placed, err := g.resolveSteps(ctx, items)
 		if err != nil {
@@ -266,6 +268,9 @@ func (g *Grid) transactSteps(ctx context.Context, op string, items []Item, epoch
 				}
 			}
 			return withUpgradeAdvice(err)
+		}
+		if ctx, err = retry.next(ctx, 0, structureKeptMoving); err != nil {
+			return err
 		}
 	}
 }

@@ -61,6 +61,9 @@ func (s *structure) stepInRegion(ctx context.Context, op string, at partSelector
 	if fail := s.grid.checkValueBytes(valueBytes(valueOfStep(step))); fail != nil {
 		return nil, nil, fail.of(op, nil, nil)
 	}
+	retry := s.grid.newRetrier(op)
+	defer retry.close()
+	waitMs := w.ms()
 	for {
 		region, err := s.partRegion(ctx, at)
 		if err != nil {
@@ -72,13 +75,15 @@ func (s *structure) stepInRegion(ctx context.Context, op string, at partSelector
 			return result, region, nil
 		}
 		var reason refusalError
-		switch {
-		case errors.As(err, &reason) && pbRefusal(reason) == pbRefusal_REFUSAL_FULL:
-			if err = s.grow(ctx, region); err != nil {
-				return nil, nil, err
-			}
-		case !errors.Is(err, NotFound):
+		isFull := errors.As(err, &reason) && pbRefusal(reason) == pbRefusal_REFUSAL_FULL
+		if !isFull && !errors.Is(err, NotFound) {
 			return result, nil, withUpgradeAdvice(err)
+		}
+		if ctx, err = retry.next(ctx, time.Duration(waitMs)*time.Millisecond, structureKeptMoving); err == nil && isFull {
+			err = s.grow(ctx, region)
+		}
+		if err != nil {
+			return nil, nil, err
 		}
 		s.invalidate(region)
 	}
@@ -113,16 +118,23 @@ func withUpgradeAdvice(err error) error {
 // query sends a read-only request to the structure, reopening it if it has moved.
 func (s *structure) query(ctx context.Context, op string, at partSelector, query func(*partRegion) *pbRequest,
 	accept func(*pbResponse) bool) (*pbResponse, error) {
+	retry := s.grid.newRetrier(op)
+	defer retry.close()
 	for {
 		region, err := s.partRegion(ctx, at)
 		if err != nil {
 			return nil, err
 		}
-		response, err := s.grid.askNode(ctx, op, int(region.part.Address/s.grid.config.SegmentSize), query(region), accept)
+		request := query(region)
+		waitMs := request.GetLogRead().GetWaitMs() + request.GetJobWait().GetWaitMs()
+		response, err := s.grid.askNode(ctx, op, int(region.part.Address/s.grid.config.SegmentSize), request, accept)
 		if !errors.Is(err, NotFound) {
 			return response, withUpgradeAdvice(err)
 		}
 		s.invalidate(region)
+		if ctx, err = retry.next(ctx, time.Duration(waitMs)*time.Millisecond, structureKeptMoving); err != nil {
+			return nil, err
+		}
 	}
 }
 

@@ -24,6 +24,8 @@ type opener struct {
 
 // open opens the structure, creating it if necessary. If count is set, the result includes the number of entries.
 func (s *structure) open(ctx context.Context, count bool) (*pbOpenPartResult, error) {
+	retry := s.grid.newRetrier("open_part")
+	defer retry.close()
 	for {
 		o := &opener{structure: s, count: count, expectedBytes: map[string]uint64{}}
 		s.cache.mu.Lock()
@@ -33,6 +35,7 @@ func (s *structure) open(ctx context.Context, count bool) (*pbOpenPartResult, er
 		s.cache.mu.Unlock()
 		all, found, err := o.openAll(ctx)
 		if err == nil {
+			s.warnOfIgnoredOptions(all, found)
 			s.cache.mu.Lock()
 			defer s.cache.mu.Unlock()
 			s.cache.parts = all
@@ -42,6 +45,9 @@ func (s *structure) open(ctx context.Context, count bool) (*pbOpenPartResult, er
 			return found, nil
 		}
 		if !errors.Is(err, errMoved) {
+			return nil, err
+		}
+		if ctx, err = retry.next(ctx, 0, structureKeptMoving); err != nil {
 			return nil, err
 		}
 	}
@@ -270,6 +276,8 @@ func isRegionGone(err error) bool { return errors.Is(err, NotFound) || errors.Is
 func (g *Grid) sendOpen(ctx context.Context, e *regionEntry, id uint64, open *pbOpenPart) (*pbOpenPartResult, error) {
 	region, n := g.regionOf(e), g.nodeAt(e.Address)
 	open.Part = &pbPart{Address: e.Address, Length: e.Length, Id: id}
+	retry := g.newRetrier("open_part")
+	defer retry.close()
 	for {
 		if err := region.confirm(ctx, e.Address, e.Length); err != nil {
 			return nil, err
@@ -281,6 +289,9 @@ func (g *Grid) sendOpen(ctx context.Context, e *regionEntry, id uint64, open *pb
 		}
 		if !errors.Is(err, Aborted) || !g.epochs.differ(region.epochs) {
 			return response.GetOpenPart(), err
+		}
+		if ctx, err = retry.next(ctx, 0, regionsKeptChanging); err != nil {
+			return nil, err
 		}
 	}
 }

@@ -382,7 +382,9 @@ func run(s step) (any, error) {
 
 func main() {
 	for _, config := range os.Args[1:] {
-		grids = append(grids, must(mcomp.Open(ctx, config)))
+		strict := must(mcomp.ReadConfig(config))
+		strict.StrictValues = true
+		grids = append(grids, must(strict.Open(ctx)))
 	}
 	in := json.NewDecoder(os.Stdin)
 	for s := (step{Count: 1}); in.Decode(&s) == nil; s = (step{Count: 1}) {
