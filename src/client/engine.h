@@ -257,7 +257,7 @@ struct operation {
 
 extern const struct operation operations[OP_COUNT]; /* operations.c */
 
-extern const struct role role_plain, role_step, role_run, role_attempt;
+extern const struct role role_plain, role_step, role_run, role_attempt, role_parked;
 
 /* ---- connections ---- */
 
@@ -293,6 +293,8 @@ struct receiving {
 struct connecting {
     struct route route;
     uint64_t retry_ns;     /* DOWN: no attempt before */
+    uint64_t started_ns;   /* when the current address was first tried */
+    uint64_t refusal_ns;   /* in this attempt, how long a process took for the TLS handshake and for refusing Hello; or 0 */
     uint64_t unix_offer, unix_key; /* READY: the node's Unix socket, which is still to be tried, and what to say there; 0: there is none */
     uint64_t unix_tried;   /* the last one, unless Hello was answered there: not to be tried again */
     uint32_t attempts;     /* since the last success */
@@ -387,6 +389,8 @@ struct mcomp_queue {
     size_t spare_runs;                 /* number of free runs that no step has reserved (single_step.h) */
     struct block_cache requests;       /* memory for struct dict_request */
     struct txn_attempt *free_attempts; /* owned */
+    struct parked_calls *parked;       /* owned; calls that wait for a structure's location (refresher.h), or NULL */
+    bool follows_structures;           /* such calls are parked, instead of failing with ABORTED */
     bool running, closing;
 
     int epoll_fd, timer_fd; /* -1 in a pooled queue, which polls its sockets directly */

@@ -18,6 +18,9 @@
 #define REFUSED_USER_ATTEMPTS 4u     /* limits the pause after a refused Impersonate to 80 ms, since the next call waits that long for its error */
 #define SCOUT_ATTEMPT_NS 500000000u  /* a scout's patience grows by so much with each attempt: one that is lost on the way must not cost seconds */
 
+#define HANDSHAKE_TIMEOUTS_MAX 4u /* each attempt allows a step of the TLS handshake one more connect timeout, up to this many */
+#define PAUSE_PER_REFUSAL 8u      /* the pause after a refusal is up to this multiple of the time that the refusal took */
+
 /* ---- pauses ---- */
 
 uint64_t conn_backoff_ns(struct conn *conn, uint32_t failures)
@@ -34,7 +37,9 @@ static uint64_t pause_ns(struct conn *conn)
     uint64_t pause = conn_backoff_ns(conn, conn->connecting.attempts);
     if (conn->queue->grid->address_cache && conn->connecting.attempts <= TAKEOVER_ATTEMPTS && pause > TAKEOVER_PAUSE_NS)
         pause = TAKEOVER_PAUSE_NS / 2 + queue_random(conn->queue) % (TAKEOVER_PAUSE_NS / 2);
-    return pause;
+    /* Each attempt costs the node a handshake. If those are slow, the node is busy with them, and needs the time to take over. */
+    uint64_t busy = earlier(conn->connecting.refusal_ns * PAUSE_PER_REFUSAL, BACKOFF_LAST_NS);
+    return busy / 2 > pause ? busy / 2 + queue_random(conn->queue) % (busy / 2) : pause;
 }
 
 /** Set retry_ns: at once after a connection that was useful, else after a pause. */
@@ -72,6 +77,7 @@ static bool try_address(struct conn *conn)
     if (!conn_watch(conn, EPOLLOUT))
         goto failed;
     conn->state = CONN_CONNECTING;
+    conn->connecting.started_ns = conn->queue->now_ns;
     conn_set_timer(conn, conn->queue->now_ns + attempt_ns(conn));
     if (conn->queue->grid->address_cache && !conn->main)
         conn_schedule_probe(conn, conn->queue->now_ns + HEAD_START_NS);
@@ -104,6 +110,7 @@ void conn_start(struct conn *conn, bool anew)
     struct connecting *own = &conn->connecting;
     own->attempts = anew ? 1 : own->attempts + 1;
     own->reached = false;
+    own->refusal_ns = 0;
     (void)route_find(conn->queue->grid, conn->node, conn->main ? !conn->main->connecting.process : -1, &own->route, &own->last_error);
     conn->queue->now_ns = clock_mono_ns(); /* a name service may have taken longer than an attempt has */
     try_addresses(conn);
@@ -202,6 +209,9 @@ void conn_advance_handshake(struct conn *conn)
         conn_attempt_failed(conn, &why);
         return;
     }
+    /* Abandoning a handshake wastes the node's work, and the next one would wait at the end of its backlog. */
+    uint64_t timeouts = conn->connecting.attempts ? earlier(conn->connecting.attempts, HANDSHAKE_TIMEOUTS_MAX) : 1;
+    conn_set_timer(conn, clock_mono_ns() + timeouts * conn->queue->grid->connect_timeout_ms * 1000000u);
     if (step != CHANNEL_READY)
         return;
     greet(conn);
@@ -291,6 +301,8 @@ bool conn_handle_hello(struct conn *conn, const struct wire_response *response)
         return false;
     case HELLO_RETRY_LATER:
         conn->connecting.reached = true;
+        if (grid->security)
+            conn->connecting.refusal_ns = clock_mono_ns() - conn->connecting.started_ns;
         return false;
     default:
         return false;
@@ -402,6 +414,22 @@ void conn_close_if_unavailable(struct conn *conn)
         return;
     conn_lost(conn, &conn->refusal, false); /* nothing is under way: nothing calls back */
     conn->refusals = refusals; /* if the same process refuses again, the next pause is longer */
+}
+
+static void close_if_idle(struct conn *conn, const struct err *why)
+{
+    if (conn && conn->state == CONN_READY && conn->under_way == 0 && TAILQ_EMPTY(&conn->line) && conn->queue->internal == 0)
+        conn_lost(conn, why, false); /* nothing is under way: nothing calls back */
+}
+
+void conn_close_spare(const struct conn *refused, const struct err *why)
+{
+    const struct mcomp_queue *queue = refused->queue;
+    for (uint32_t i = 0; queue->polls && i < queue->used_count; i++) /* or two blocking calls could wait for each other's connection */
+        close_if_idle(queue->conns[queue->used_nodes[i]], why);
+    LOCK_GUARD(&queue->grid->lock);
+    for (const struct mcomp_queue *idle = queue->grid->idle; idle; idle = idle->next_idle)
+        close_if_idle(idle->conns[refused->node], why);
 }
 
 void conn_refused(struct conn *conn, const struct err *why)

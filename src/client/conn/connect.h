@@ -81,6 +81,9 @@ void conn_lost(struct conn *conn, const struct err *reason, bool faulty);
 /** Fails every request queued for a node that permanently rejects this client. May run user callbacks. */
 void conn_refused(struct conn *conn, const struct err *reason);
 
+/** Call when a node has too many connections. Closes unused ones of the handle's pool, which may be what fills it. */
+void conn_close_spare(const struct conn *refused, const struct err *reason);
+
 /** Backs off because the node asked the client to retry later. */
 void conn_pause(struct conn *conn, const struct err *reason);
 

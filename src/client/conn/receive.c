@@ -153,6 +153,8 @@ static bool take_closing(struct conn *conn, const struct wire_response *response
     struct err why;
     bool try_again = response->status == MCOMP_RESOURCE_EXHAUSTED || response->status == MCOMP_UNAVAILABLE;
     conn_response_error(response, &why);
+    if (conn->state == CONN_HELLO && response->status == MCOMP_RESOURCE_EXHAUSTED)
+        conn_close_spare(conn, &why);
     if (conn->state == CONN_HELLO && response->status == MCOMP_UNAUTHENTICATED) {
         conn_refused(conn, &why);
         return false;

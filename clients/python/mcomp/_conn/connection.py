@@ -40,6 +40,7 @@ BUFFERS_MAX = 1024  # that the system takes in one call
 BATCH_BYTES = 1 << 20  # no more in one send: what the socket does not take is encoded again
 PROBE_AFTER_S = 0.001  # a connection idle for this long is looked at before it is used: the node may have closed it
 OVERLOAD_PAUSE_MAX_S = 1.0
+HANDSHAKE_TIMEOUTS_MAX = 4  # each attempt allows a step of the TLS handshake one more connect timeout, up to this many
 TRY_AGAIN = (Status.RESOURCE_EXHAUSTED, Status.UNAVAILABLE)
 NOT_WANTED = (Status.UNAUTHENTICATED, Status.PERMISSION_DENIED)  # another connection would end in the same way
 NOTHING_WAS_DONE = frozenset((  # says the protocol of these
@@ -273,6 +274,8 @@ class Connection(Receiver):
             self._lost(system_error(error, "connection lost during the TLS handshake"), False)
             return
         self.engine.watcher.watch(self, self.secure, self.secure.has_unsent)
+        # Abandoning a handshake wastes the node's work, and the next one would wait at the end of its backlog.
+        self.engine.set_due(self, self.engine.now + self.engine.connect_timeout * min(self.attempts or 1, HANDSHAKE_TIMEOUTS_MAX))
         if done:
             self._greet()
 
