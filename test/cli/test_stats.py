@@ -24,6 +24,12 @@ class Stats(unittest.TestCase):
         told = json.loads(run("--json", "stats", *arguments, config=self.grid.config).stdout)
         return [(node["node"], {operation["operation"]: operation for operation in node["operations"]}) for node in told]
 
+    def test_connecting_and_creating_are_not_errors(self):
+        with Grid(nodes=2, segment_size="4MiB", tls=False, server="max_connections = 1") as grid:
+            self.assertEqual(run("--connect", f"127.0.0.1:{grid.port()}", "dict", "put", "d", "k", "v").returncode, 0)
+            for node in json.loads(grid.mcomp("--json", "status").stdout):
+                self.assertEqual([node[kind]["errors"] for kind in ("read", "other")], [0, 0])
+
     def test_all_nodes_are_added_up(self):
         (node, found), = self.operations()
         self.assertIsNone(node)

@@ -41,11 +41,23 @@ static __attribute__((noinline)) void log_and_count(const struct executor *execu
     traffic_count_request(reply->caller->traffic, request, done && !reply->aborted, payload);
 }
 
+/** Returns true for a request that clients send in order to learn from its error: where another node is, or whether a
+ *  structure exists or can be created. The statistics leave it out. */
+static __attribute__((noinline, cold)) bool is_probe(const struct node *node, const struct wire_request *request,
+                                                     enum mcomp_status status)
+{
+    if (request->op == WIRE_OP_READ)
+        return status == MCOMP_WRONG_NODE && request->length == 1 && request->address % node->config->segment_size == 0;
+    return request->op == WIRE_OP_OPEN_PART &&
+           (status == MCOMP_NOT_FOUND || (status == MCOMP_INVALID_ARGUMENT && request->length == 0));
+}
+
 static ALWAYS_INLINE void count_request(const struct executor *executor, const struct wire_request *request,
                                         const struct reply *reply, uint64_t payload)
 {
     bool done = reply->status == MCOMP_OK;
-    stats_count(executor->stats, request->op, reply->status, done ? payload : 0);
+    if (done || !is_probe(executor->node, request, reply->status))
+        stats_count(executor->stats, request->op, reply->status, done ? payload : 0);
     if (executor->node->oplog)
         log_and_count(executor, request, reply, payload);
     else
