@@ -2,7 +2,7 @@
 /** libmcomp: the memory of N machines as one flat array of bytes.
  *
  *  Every function is safe in every thread unless its text says otherwise. Nothing here installs signal handlers, forks or, but for
- *  mcomp_lock.h and mcomp_jobs.h, starts threads; sockets are opened close-on-exec, and writing to a broken one raises no SIGPIPE.
+ *  locks, jobs and queued calls on structures, starts threads; sockets are opened close-on-exec, and writing to a broken one raises no SIGPIPE.
  *
  *  Atomicity. The grid is N segments of k bytes; node i owns the addresses [i·k, (i+1)·k). What goes to one node in one request is atomic:
  *  it happens at one instant, and nobody ever sees a part of it. The library sends one request where the range lies on one node and is at
@@ -87,8 +87,15 @@ MCOMP_API const char *mcomp_status_text(enum mcomp_status status);
 
 /* ---- the grid ---- */
 
-/** A grid as one mcomp.cfg describes it. Any number of threads use it at once. */
-struct mcomp;
+/** A grid as one mcomp.cfg describes it. Any number of threads use it at once.
+ *
+ *  In C++, `struct mcomp` clashes with the namespace of the code that protoc generates from api.proto. A program that uses both is compiled with
+ *  -DMCOMP_WITH_GRPC, and writes mcomp_t. */
+#if defined(__cplusplus) && defined(MCOMP_WITH_GRPC)
+typedef struct mcomp_handle mcomp_t;
+#else
+typedef struct mcomp mcomp_t;
+#endif
 
 /** Set what differs from the defaults; zero = default. Initialise with = {0}. */
 struct mcomp_options {
@@ -112,7 +119,7 @@ struct mcomp_options {
  *  counts from the next connection on.
  *  Owns:   on OK, the caller gives *grid back with mcomp_close().
  *  Errors: those of the files, with name, line and remedy. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_open(struct mcomp **grid, const char *config_path, const struct mcomp_options *options,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_open(mcomp_t **grid, const char *config_path, const struct mcomp_options *options,
                                                         struct mcomp_error *error);
 
 /** The same without a file, by the addresses of nodes: "10.0.0.1:7100". The node tells name and size of the grid, and where its mcomp.cfg has the others. If
@@ -120,28 +127,28 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_open(struct mcomp **grid, con
  *  first answer counts. A secured grid needs $MCOMP_CA, the authority's certificate, besides $MCOMP_CERT and $MCOMP_KEY. A connection string may stand in
  *  place of the addresses; what options leave out, it may say. Blocks for up to twice options->timeout_ms.
  *  Errors: INVALID_ARGUMENT, UNAVAILABLE, DEADLINE_EXCEEDED, UNAUTHENTICATED; and those of the files of certificates. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_connect(struct mcomp **grid, const char *addresses, const struct mcomp_options *options,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_connect(mcomp_t **grid, const char *addresses, const struct mcomp_options *options,
                                                            struct mcomp_error *error);
 
 /** Close the handle and its connections. No call on it may be running, and all queues must be closed. NULL is allowed. */
-MCOMP_API void mcomp_close(struct mcomp *grid);
+MCOMP_API void mcomp_close(mcomp_t *grid);
 
-MCOMP_API uint64_t mcomp_size(const struct mcomp *grid);         /* bytes of the initial nodes, k·N */
-MCOMP_API uint64_t mcomp_segment_size(const struct mcomp *grid); /* k, bytes */
-MCOMP_API uint32_t mcomp_nodes(const struct mcomp *grid);        /* N, the setting `nodes`; without added nodes */
-MCOMP_API uint64_t mcomp_max_message(const struct mcomp *grid);  /* bytes, from the configuration; a node may state less, which is obeyed */
-MCOMP_API const char *mcomp_name(const struct mcomp *grid);      /* borrowed, lives as long as grid */
-MCOMP_API const char *mcomp_node_address(const struct mcomp *grid, uint32_t node); /* "host:port"; NULL when there is no such node */
+MCOMP_API uint64_t mcomp_size(const mcomp_t *grid);         /* bytes of the initial nodes, k·N */
+MCOMP_API uint64_t mcomp_segment_size(const mcomp_t *grid); /* k, bytes */
+MCOMP_API uint32_t mcomp_nodes(const mcomp_t *grid);        /* N, the setting `nodes`; without added nodes */
+MCOMP_API uint64_t mcomp_max_message(const mcomp_t *grid);  /* bytes, from the configuration; a node may state less, which is obeyed */
+MCOMP_API const char *mcomp_name(const mcomp_t *grid);      /* borrowed, lives as long as grid */
+MCOMP_API const char *mcomp_node_address(const mcomp_t *grid, uint32_t node); /* "host:port"; NULL when there is no such node */
 
 /** Return the number of nodes and their size in bytes, including the added nodes that the handle knows to have joined. Both only grow. For current values,
  *  call mcomp_refresh_nodes() first. Thread-safe; they never block. */
-MCOMP_API uint32_t mcomp_total_nodes(const struct mcomp *grid);
-MCOMP_API uint64_t mcomp_total_size(const struct mcomp *grid);
+MCOMP_API uint32_t mcomp_total_nodes(const mcomp_t *grid);
+MCOMP_API uint64_t mcomp_total_size(const mcomp_t *grid);
 
 /** Asks the grid which nodes have been added, and where they are. Regions and structures do this themselves when needed. A program that uses raw addresses on a
  *  node that its mcomp.cfg does not list must call it first, or gets OUT_OF_RANGE. Blocks until any one node responds. Thread-safe.
  *  Errors: UNAVAILABLE, DEADLINE_EXCEEDED, and the others of a connection. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_refresh_nodes(struct mcomp *grid, uint32_t timeout_ms, struct mcomp_error *error);
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_refresh_nodes(mcomp_t *grid, uint32_t timeout_ms, struct mcomp_error *error);
 
 /* ---- synchronous calls: return when done ----
  *
@@ -154,22 +161,22 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_refresh_nodes(struct mcomp *g
  * The first failure decides the status; the spans tell the rest. */
 
 /** Read [address, address+length) into buffer, whose content is undefined unless OK. length 0 moves nothing. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_read(struct mcomp *grid, uint64_t address, void *buffer, size_t length, uint32_t timeout_ms,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_read(mcomp_t *grid, uint64_t address, void *buffer, size_t length, uint32_t timeout_ms,
                                                         struct mcomp_error *error);
 
 /** Write data to [address, address+length). On OK all bytes are in the segments and survive the death of the servers' processes. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_write(struct mcomp *grid, uint64_t address, const void *data, size_t length, uint32_t timeout_ms,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_write(mcomp_t *grid, uint64_t address, const void *data, size_t length, uint32_t timeout_ms,
                                                          struct mcomp_error *error);
 
 /** Add delta (modulo 2^64) to the 64-bit little-endian integer at address, atomically; *before (may be NULL) is its value before.
  *  The word need not be aligned; INVALID_ARGUMENT when it spans two nodes. ABORTED when transactions or a snapshot were in the way until the time was
  *  over: nothing was changed. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_fetch_add(struct mcomp *grid, uint64_t address, uint64_t delta, uint64_t *before, uint32_t timeout_ms,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_fetch_add(mcomp_t *grid, uint64_t address, uint64_t delta, uint64_t *before, uint32_t timeout_ms,
                                                              struct mcomp_error *error);
 
 /** If the 64-bit little-endian integer at address equals expected, store desired, atomically. *found is the value that was there: it
  *  swapped exactly when OK is returned and *found == expected. Alignment and errors as above. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_compare_and_swap(struct mcomp *grid, uint64_t address, uint64_t expected, uint64_t desired,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_compare_and_swap(mcomp_t *grid, uint64_t address, uint64_t expected, uint64_t desired,
                                                                     uint64_t *found, uint32_t timeout_ms, struct mcomp_error *error);
 
 enum mcomp_range_kind { MCOMP_RANGE_READ = 1, MCOMP_RANGE_WRITE = 2 };
@@ -187,7 +194,7 @@ struct mcomp_range {
  *
  *  This is the fastest way to read many places whose addresses are known: from memory on this machine, they are fetched many at a time (ranges of up to 64 KiB,
  *  each on one node). */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_multi(struct mcomp *grid, const struct mcomp_range *ranges, size_t count, uint32_t timeout_ms,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_multi(mcomp_t *grid, const struct mcomp_range *ranges, size_t count, uint32_t timeout_ms,
                                                          struct mcomp_error *error);
 
 struct mcomp_operation_count {
@@ -227,7 +234,7 @@ struct mcomp_node_status {
 };
 
 /** Ask one node for its state. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_status(struct mcomp *grid, uint32_t node, struct mcomp_node_status *status, uint32_t timeout_ms,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_status(mcomp_t *grid, uint32_t node, struct mcomp_node_status *status, uint32_t timeout_ms,
                                                                struct mcomp_error *error);
 
 /* ---- asynchronous calls: callbacks, driven by the caller ----
@@ -250,7 +257,7 @@ struct mcomp_completion {
 typedef void (*mcomp_callback)(void *arg, const struct mcomp_completion *completion);
 
 /** Owns: on OK the caller gives *queue back with mcomp_queue_close(). */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_queue_open(struct mcomp *grid, struct mcomp_queue **queue, struct mcomp_error *error);
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_queue_open(mcomp_t *grid, struct mcomp_queue **queue, struct mcomp_error *error);
 
 /** What is pending is called back with CANCELLED (spans say what was sent: its outcome is unknown). NULL is allowed. */
 MCOMP_API void mcomp_queue_close(struct mcomp_queue *queue);

@@ -15,8 +15,7 @@
  *  spans say MCOMP_NOT_DONE.
  *
  *  Keys are 1 to 1024 bytes long. Python and JavaScript see keys that are not UTF-8 as bytes. Values are up to 1 MiB.
- *  Text must be UTF-8 and JSON must be valid, or the call fails with INVALID_ARGUMENT. Values that clients up to 0.3
- *  stored without this check are returned unchanged.
+ *  Text should be UTF-8, and JSON valid. Both are stored and returned unchanged; see mcomp_set_strict_values().
  *
  *  An operation that the servers do not know yet fails with UNIMPLEMENTED.
  *
@@ -115,6 +114,10 @@ struct mcomp_dict_options {
 
 struct mcomp_dict; /* thread-safe */
 
+/** If `strict` is 1, the grid's dictionaries, job queues and logs refuse text that is not UTF-8, and invalid JSON, with
+ *  INVALID_ARGUMENT. Other languages may read such values as bytes. Call it before other threads use the grid. */
+MCOMP_API void mcomp_set_strict_values(mcomp_t *grid, int strict);
+
 /** Opens a dictionary or cache. `options` may be NULL.
  *  Owns:   on OK, the caller closes *dict with mcomp_dict_close(), before mcomp_close().
  *  Errors: INVALID_ARGUMENT     the name is not 1 to 59 characters of A-Z a-z 0-9 . _ - / :, where a colon counts as
@@ -122,10 +125,14 @@ struct mcomp_dict; /* thread-safe */
  *          FAILED_PRECONDITION  the `cache` option does not match, or the region holds something else
  *          RESOURCE_EXHAUSTED   there is no space or quota for it
  *          NOT_FOUND, PERMISSION_DENIED, and connection errors */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_open(struct mcomp *grid, const char *name,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_open(mcomp_t *grid, const char *name,
                                                              const struct mcomp_dict_options *options,
                                                              struct mcomp_dict **dict, uint32_t timeout_ms,
                                                              struct mcomp_error *error);
+
+/** Returns a warning for the program's log if the dictionary already existed with other options than the given ones.
+ *  Otherwise returns NULL. The text lives as long as the handle. */
+MCOMP_API const char *mcomp_dict_ignored_options(const struct mcomp_dict *dict);
 
 /** Closes the handle. No call on it may be in progress. Accepts NULL. */
 MCOMP_API void mcomp_dict_close(struct mcomp_dict *dict);
@@ -358,10 +365,12 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_scan_prefix(struct mcomp
 
 /* ---- asynchronous operations ----
  *
- * Keys and values are copied. Outputs must stay valid until the callback, which receives the statuses above, or
- * ABORTED. ABORTED means that nothing was done because the dictionary is full, has grown, has migrated or was dropped:
- * call mcomp_dict_refresh() from any thread, and resubmit. */
+ * Keys and values are copied. Outputs must stay valid until the callback, which receives the statuses above.
+ *
+ * Like blocking calls, these follow a dictionary that has moved, and grow a full one, within their timeout. A
+ * short-lived thread does that, so the queue never blocks; mcomp_dict_close() waits for it. */
 
+/** Reopens the dictionary if a call has found it full or moved. Blocks. Optional, since calls do this themselves. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_refresh(struct mcomp_dict *dict, uint32_t timeout_ms,
                                                                 struct mcomp_error *error);
 
@@ -409,8 +418,8 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_queue_dict_allow_strict(struc
  * send nothing, and copy keys and values. A transaction may have up to 100 changes to dictionaries and job queues; each
  * sees the earlier ones on the same node.
  *
- * mcomp_txn_commit() follows a dictionary that has moved, and grows a full one. mcomp_queue_txn() does not: if it fails
- * with NOT_FOUND, or a change is refused with RESOURCE_EXHAUSTED, call mcomp_txn_commit() once. Dictionaries must stay
+ * mcomp_txn_commit() and mcomp_queue_txn() follow a dictionary that has moved, and grow a full one.
+ * Dictionaries must stay
  * open until the commit completes. They may have been opened through another handle with the same grid name and node
  * addresses.
  * Errors: INVALID_ARGUMENT as above, or if the dictionary is in another grid; RESOURCE_EXHAUSTED. */

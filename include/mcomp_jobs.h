@@ -48,10 +48,13 @@ struct mcomp_jobs; /* thread-safe */
  *          FAILED_PRECONDITION  the region holds something else
  *          RESOURCE_EXHAUSTED   there is no space for it
  *          NOT_FOUND, PERMISSION_DENIED, and connection errors */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_open(struct mcomp *grid, const char *name,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_open(mcomp_t *grid, const char *name,
                                                              const struct mcomp_jobs_options *options,
                                                              struct mcomp_jobs **jobs, uint32_t timeout_ms,
                                                              struct mcomp_error *error);
+
+/** Like mcomp_dict_ignored_options(). */
+MCOMP_API const char *mcomp_jobs_ignored_options(const struct mcomp_jobs *jobs);
 
 /** Closes the handle. No call on it may be in progress. Jobs whose leases are still being renewed are returned to the
  *  queue without counting the attempt; if the node does not respond within 2 s, they become available when their leases
@@ -298,10 +301,10 @@ MCOMP_API uint32_t mcomp_worker_time_left_ms(const struct mcomp_worker *worker);
 
 /* ---- asynchronous operations, on a call queue (mcomp_queue_open()) ----
  *
- * Values and jobs are copied. Outputs must stay valid until the callback, which receives the statuses above, or
- * ABORTED. ABORTED means that nothing was done because the job queue is full, has grown, has migrated or was dropped:
- * call mcomp_jobs_refresh() from any thread, and resubmit. */
+ * Values and jobs are copied. Outputs must stay valid until the callback, which receives the statuses above.
+ * The calls follow a job queue that grows or moves, as in mcomp_dict.h. */
 
+/** Like mcomp_dict_refresh(). */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_refresh(struct mcomp_jobs *jobs, uint32_t timeout_ms,
                                                                 struct mcomp_error *error);
 

@@ -52,7 +52,7 @@ struct mcomp_lock_options {
  *          NOT_FOUND          a restore or a program has overwritten the lock: call mcomp_lock_find() again
  *          UNIMPLEMENTED      the node's server is older than 0.2
  *          OUT_OF_RANGE, PERMISSION_DENIED, UNAVAILABLE and others as in mcomp.h */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_lock_take(struct mcomp *grid, uint64_t address,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_lock_take(mcomp_t *grid, uint64_t address,
                                                              const struct mcomp_lock_options *options,
                                                              struct mcomp_lock **lock, uint32_t timeout_ms,
                                                              struct mcomp_error *error);
@@ -92,7 +92,7 @@ MCOMP_API uint64_t mcomp_lock_holder_id(const struct mcomp_lock *lock); /* match
  *  none has that name.
  *  Errors: those of mcomp_region_open() and mcomp_region_create(); INVALID_ARGUMENT for an invalid name, an offset that
  *  is not a multiple of 8, or a region that holds other data (write "jobs+0" to use its first bytes anyway). */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_lock_find(struct mcomp *grid, const char *place, uint64_t *address,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_lock_find(mcomp_t *grid, const char *place, uint64_t *address,
                                                              uint32_t timeout_ms, struct mcomp_error *error);
 
 /* ---- querying holders, for leader election and group membership ----
@@ -117,7 +117,7 @@ struct mcomp_lock_state {
 /** Returns the state of a lock, and up to `capacity` holders in `list`, oldest first. A node reports at most 1000. If
  *  `seen` is 0, returns immediately. Otherwise waits up to `wait_ms` for the version to differ from `seen`. Errors:
  *  those of mcomp_read(). */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_lock_watch(struct mcomp *grid, uint64_t address, uint64_t seen,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_lock_watch(mcomp_t *grid, uint64_t address, uint64_t seen,
                                                               uint32_t wait_ms, struct mcomp_lock_state *state,
                                                               struct mcomp_lock_holder *list, size_t capacity,
                                                               struct mcomp_error *error);

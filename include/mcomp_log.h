@@ -43,10 +43,13 @@ struct mcomp_log; /* thread-safe */
  *          FAILED_PRECONDITION  the region holds something else
  *          RESOURCE_EXHAUSTED   there is no space for it
  *          NOT_FOUND, PERMISSION_DENIED, and connection errors */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_log_open(struct mcomp *grid, const char *name,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_log_open(mcomp_t *grid, const char *name,
                                                             const struct mcomp_log_options *options,
                                                             struct mcomp_log **log, uint32_t timeout_ms,
                                                             struct mcomp_error *error);
+
+/** Like mcomp_dict_ignored_options(). */
+MCOMP_API const char *mcomp_log_ignored_options(const struct mcomp_log *log);
 
 /** Closes the handle. No call on it may be in progress. Accepts NULL. */
 MCOMP_API void mcomp_log_close(struct mcomp_log *log);
@@ -90,7 +93,7 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_log_read(struct mcomp_log *lo
                                                             struct mcomp_error *error);
 
 /* ---- asynchronous operations, on a call queue (mcomp_queue_open()) ----
- * ABORTED means that nothing was done: call mcomp_log_refresh(), and resubmit. */
+ * They follow a log that grows or moves, as in mcomp_dict.h. */
 
 /** Appends an entry asynchronously. The value is copied. *number, which may be NULL, is set before the callback
  *  runs. */

@@ -27,7 +27,7 @@ struct mcomp_map_cell {
 /** Fill cells[0 …], one for each cell_bytes bytes from address on; the last may be shorter. address, length and cell_bytes are multiples of
  *  MCOMP_PAGE_BYTES, the last two not 0; the range lies on one node; there are at most MCOMP_MAP_CELLS_MAX cells. since_round: of a snapshot; 0: ever.
  *  *now_s (may be NULL) is the node's clock. Errors: INVALID_ARGUMENT, OUT_OF_RANGE, those of the connection. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_map(struct mcomp *grid, uint64_t address, uint64_t length, uint64_t cell_bytes, uint32_t since_round,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_map(mcomp_t *grid, uint64_t address, uint64_t length, uint64_t cell_bytes, uint32_t since_round,
                                                        struct mcomp_map_cell *cells, uint32_t *now_s, uint32_t timeout_ms, struct mcomp_error *error);
 
 /* ---- how long requests take ---- */
@@ -50,7 +50,7 @@ struct mcomp_operation_stats {
 };
 
 /** Ask one node. Fills list[0 …] (room for `capacity`) and *count. Errors: as mcomp_node_status(). */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_stats(struct mcomp *grid, uint32_t node, struct mcomp_operation_stats *list, size_t capacity,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_stats(mcomp_t *grid, uint32_t node, struct mcomp_operation_stats *list, size_t capacity,
                                                               size_t *count, uint32_t timeout_ms, struct mcomp_error *error);
 
 /** Add the requests of `from`, of another node or another operation. Any thread. */
@@ -80,12 +80,12 @@ struct mcomp_diagnosis {
 };
 
 /** Ask one node, which tries to reach all others and needs a second for that if one is away. Errors: as mcomp_node_status(). */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_diagnose(struct mcomp *grid, uint32_t node, struct mcomp_diagnosis *diagnosis, uint32_t timeout_ms,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_diagnose(mcomp_t *grid, uint32_t node, struct mcomp_diagnosis *diagnosis, uint32_t timeout_ms,
                                                                  struct mcomp_error *error);
 
 /** *delay_ns: the longest time, in the last ten seconds, for which a thread of the server that had something to do did not get the processor. Latencies do not
  *  show it, since they begin when the server receives a request. 0 also from a server of an earlier release. Errors: as mcomp_node_status(). */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_delay(struct mcomp *grid, uint32_t node, uint64_t *delay_ns, uint32_t timeout_ms,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_delay(mcomp_t *grid, uint32_t node, uint64_t *delay_ns, uint32_t timeout_ms,
                                                               struct mcomp_error *error);
 
 /* ---- how safe a node is, and who uses it ---- */
@@ -109,7 +109,7 @@ struct mcomp_security {
 };
 
 /** Ask one node. Errors: as mcomp_node_status(). */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_security(struct mcomp *grid, uint32_t node, struct mcomp_security *security, uint32_t timeout_ms,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_security(mcomp_t *grid, uint32_t node, struct mcomp_security *security, uint32_t timeout_ms,
                                                                  struct mcomp_error *error);
 
 /* ---- who reads and writes how much ---- */
@@ -134,13 +134,13 @@ struct mcomp_client {
 /** Ask one node. Fills list[0 …] (room for `capacity`) and *count with connections whose number is above `after`, in the order of their numbers: begin
  *  with 0, and go on from the last one's number until *count is 0. Errors: as mcomp_node_status(); PERMISSION_DENIED; UNIMPLEMENTED by a server of an
  *  earlier release. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_clients(struct mcomp *grid, uint32_t node, uint64_t after, struct mcomp_client *list, size_t capacity,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_clients(mcomp_t *grid, uint32_t node, uint64_t after, struct mcomp_client *list, size_t capacity,
                                                                 size_t *count, uint32_t timeout_ms, struct mcomp_error *error);
 
 /** Close the connections of a user ("user ana"), from an address ("192.0.2.7:51234", or "192.0.2.7" for all ports), or both; NULL: any. *ended: how many. The
  *  one that asks stays. Clients connect again as after any loss, unless the user's rights were taken away before. Errors: the same; INVALID_ARGUMENT both are
  *  NULL or empty. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_end_clients(struct mcomp *grid, uint32_t node, const char *user, const char *address, uint32_t *ended,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_end_clients(mcomp_t *grid, uint32_t node, const char *user, const char *address, uint32_t *ended,
                                                                     uint32_t timeout_ms, struct mcomp_error *error);
 
 /* ---- two copies of each byte ---- */
@@ -164,20 +164,20 @@ struct mcomp_copy_state {
 };
 
 /** Ask the process that serves the node; with a handle of mcomp_open_processes() that process. Errors: as mcomp_node_status(). */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_copy(struct mcomp *grid, uint32_t node, struct mcomp_copy_state *state, uint32_t timeout_ms,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_copy(mcomp_t *grid, uint32_t node, struct mcomp_copy_state *state, uint32_t timeout_ms,
                                                              struct mcomp_error *error);
 
 /** As mcomp_open(), but to look at the server processes one by one, where nodes have two: each node stands for its home process, or with second = 1 for its
  *  second one, whether that serves the node or not. They answer mcomp_node_status(), mcomp_node_copy() and mcomp_node_security(), and the one that serves also
  *  mcomp_node_stats(); nothing else. mcomp_node_address() has their addresses.
  *  Errors: as mcomp_open(); NOT_FOUND the configuration has no second processes. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_open_processes(struct mcomp **grid, const char *config_path, int second,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_open_processes(mcomp_t **grid, const char *config_path, int second,
                                                                   const struct mcomp_options *options, struct mcomp_error *error);
 
 /** Switch off the second copy of a node, as `mcomp copies 1` does: the home process gets the node, then the second process is left out, and home's memory is
  *  that of a node with one copy. Takes one step and returns at once: call it again and again until *done is 1. waits: what it waits for meanwhile, for people.
  *  Errors: as mcomp_node_status(); FAILED_PRECONDITION the node has lost its memory; UNIMPLEMENTED by a server of an earlier release. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_end_copies(struct mcomp *grid, uint32_t node, int *done, char waits[256], uint32_t timeout_ms,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_end_copies(mcomp_t *grid, uint32_t node, int *done, char waits[256], uint32_t timeout_ms,
                                                                    struct mcomp_error *error);
 
 /* ---- the journal on disk ---- */
@@ -199,11 +199,11 @@ struct mcomp_journal {
 };
 
 /** Errors: as mcomp_node_status(). */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_journal(struct mcomp *grid, uint32_t node, struct mcomp_journal *journal, uint32_t timeout_ms,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_journal(mcomp_t *grid, uint32_t node, struct mcomp_journal *journal, uint32_t timeout_ms,
                                                                 struct mcomp_error *error);
 
 /** Copies the node's warning about the file system of its journal to `text`, or an empty string if it has none. Errors: as mcomp_node_status(). */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_journal_warning(struct mcomp *grid, uint32_t node, char text[256], uint32_t timeout_ms,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_journal_warning(mcomp_t *grid, uint32_t node, char text[256], uint32_t timeout_ms,
                                                                         struct mcomp_error *error);
 
 /** How many disks protect a node with two copies and a journal. In other grids, and from a process that does not serve, only `sync_ns` is set. */
@@ -215,16 +215,16 @@ struct mcomp_disks {
 };
 
 /** Errors: as mcomp_node_status(). */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_disks(struct mcomp *grid, uint32_t node, struct mcomp_disks *disks, uint32_t timeout_ms,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_disks(mcomp_t *grid, uint32_t node, struct mcomp_disks *disks, uint32_t timeout_ms,
                                                               struct mcomp_error *error);
 
 /** 1: reads take the bytes of this node from the memory of this machine, without asking its server (docs/reference/guarantees.md). 0: they ask; also as long as
  *  this handle has not reached the node. Sends nothing. */
-MCOMP_API int mcomp_node_is_local(struct mcomp *grid, uint32_t node);
+MCOMP_API int mcomp_node_is_local(mcomp_t *grid, uint32_t node);
 
 /** 1: what this handle asks the node goes through a Unix socket, since the node is on this machine. 0: over TCP; also as long as this handle has not reached
  *  the node. Sends nothing. */
-MCOMP_API int mcomp_node_uses_unix(struct mcomp *grid, uint32_t node);
+MCOMP_API int mcomp_node_uses_unix(mcomp_t *grid, uint32_t node);
 
 /* ---- what changes ---- */
 
@@ -253,7 +253,7 @@ struct mcomp_change {
 
 /** Begin to watch. Sends nothing yet. Owns: on OK the caller gives *watch back with mcomp_watch_close(), before mcomp_close().
  *  Errors: OUT_OF_RANGE, INVALID_ARGUMENT (no bytes, or more than MCOMP_WATCH_BYTES_MAX), RESOURCE_EXHAUSTED. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_watch_open(struct mcomp *grid, uint64_t address, uint64_t length, struct mcomp_watch **watch,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_watch_open(mcomp_t *grid, uint64_t address, uint64_t length, struct mcomp_watch **watch,
                                                               struct mcomp_error *error);
 
 /** The next thing to tell. Waits up to wait_ms milliseconds (0: not at all, -1: without bound). DEADLINE_EXCEEDED: nothing has changed within that time,

@@ -62,15 +62,15 @@ struct mcomp_recovery {
 
 /** Queries a node's recovery state. If `look` is nonzero, the node also checks its snapshot directory. Errors: those of
  *  mcomp_node_status(); UNIMPLEMENTED from an older server. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_recovery(struct mcomp *grid, uint32_t node, int look,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_recovery(mcomp_t *grid, uint32_t node, int look,
                                                                  struct mcomp_recovery *recovery, uint32_t timeout_ms,
                                                                  struct mcomp_error *error);
 
 /** Like mcomp_node_recovery() with `look`, for use between servers: also tells the node which snapshot other nodes were
  *  rolled back to.
  *  Requires the right to restore. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_recovery_back(struct mcomp *grid, uint32_t node,
-                                                                      uint64_t back_file, uint32_t back_round,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_recovery_back(mcomp_t *grid, uint32_t node, uint64_t back_file,
+                                                                      uint32_t back_round,
                                                                       struct mcomp_recovery *recovery,
                                                                       uint32_t timeout_ms, struct mcomp_error *error);
 
@@ -83,7 +83,7 @@ struct mcomp_journal_mark {
 
 /** Lists the latest marks that a node with has_journal can roll back to, newest first. *count is the capacity of
  *  `marks` on entry, and their number on return. Errors: those of mcomp_node_recovery(). */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_marks(struct mcomp *grid, uint32_t node,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_marks(mcomp_t *grid, uint32_t node,
                                                               struct mcomp_journal_mark *marks, size_t *count,
                                                               uint32_t timeout_ms, struct mcomp_error *error);
 
@@ -104,7 +104,7 @@ enum mcomp_recover_choice {
  *  and JOURNAL.
  *  Returns once the recovery has started; poll mcomp_node_recovery() for its progress.
  *  Errors: FAILED_PRECONDITION if the node's newest snapshot has changed, or it is busy with another recovery. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_recover(struct mcomp *grid, uint32_t node,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_recover(mcomp_t *grid, uint32_t node,
                                                                 enum mcomp_recover_choice choice, uint64_t saved_file,
                                                                 uint32_t timeout_ms, struct mcomp_error *error);
 

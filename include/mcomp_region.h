@@ -80,14 +80,14 @@ struct mcomp_region; /* an open region; thread-safe */
  *          shape differs
  *          PERMISSION_DENIED   no right to the name, or no access to the directory or to the region's memory
  *          connection errors. After DEADLINE_EXCEEDED or UNAVAILABLE, the region may have been created. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_create(struct mcomp *grid, const char *name, uint64_t bytes,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_create(mcomp_t *grid, const char *name, uint64_t bytes,
                                                                  const struct mcomp_region_options *options,
                                                                  struct mcomp_region **region, uint32_t timeout_ms,
                                                                  struct mcomp_error *error);
 
 /** Opens an existing region. Owns: on OK, the caller closes *region with mcomp_region_close(), before mcomp_close().
  *  Errors: NOT_FOUND, with a suggestion of the closest name; PERMISSION_DENIED; connection errors. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_open(struct mcomp *grid, const char *name,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_open(mcomp_t *grid, const char *name,
                                                                struct mcomp_region **region, uint32_t timeout_ms,
                                                                struct mcomp_error *error);
 
@@ -96,7 +96,7 @@ MCOMP_API void mcomp_region_close(struct mcomp_region *region);
 
 /** Lists the regions in address order. Stores up to `capacity` of them in `list`, and their total number in *total. A
  *  grid without a directory has none. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_list(struct mcomp *grid, struct mcomp_region_info *list,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_list(mcomp_t *grid, struct mcomp_region_info *list,
                                                                size_t capacity, size_t *total, uint32_t timeout_ms,
                                                                struct mcomp_error *error);
 
@@ -107,15 +107,15 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_list(struct mcomp *gri
  *  another address.
  *  Errors: NOT_FOUND; INVALID_ARGUMENT if the length is smaller, or not a whole number of array rows;
  *  RESOURCE_EXHAUSTED if there is no space or quota (the message says how much there is); PERMISSION_DENIED. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_grow(struct mcomp *grid, const char *name, uint64_t bytes,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_grow(mcomp_t *grid, const char *name, uint64_t bytes,
                                                                uint32_t timeout_ms, struct mcomp_error *error);
 
 /** Drops a region. The name is freed immediately, and the memory is then zeroed, unless the region was created
  *  `in_place`. If the client dies before finishing, the next client that needs the space does the rest. Calls on open
  *  handles then fail with NOT_FOUND.
  *  Errors: NOT_FOUND; PERMISSION_DENIED. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_drop(struct mcomp *grid, const char *name,
-                                                               uint32_t timeout_ms, struct mcomp_error *error);
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_drop(mcomp_t *grid, const char *name, uint32_t timeout_ms,
+                                                               struct mcomp_error *error);
 
 /* ---- using a region ---- */
 
@@ -125,7 +125,7 @@ MCOMP_API const struct mcomp_region_info *mcomp_region_info(const struct mcomp_r
 /** Makes all clients recheck that the regions they use on `node` still exist. Call it when the directory is rolled back
  *  while this node keeps its data, before the directory becomes readable. Returns OK, without effect, for an older
  *  server. Errors: those of mcomp_write(). */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_doubt(struct mcomp *grid, uint32_t node, uint32_t timeout_ms,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_doubt(mcomp_t *grid, uint32_t node, uint32_t timeout_ms,
                                                                 struct mcomp_error *error);
 
 /** Reloads the region's metadata, to pick up a new length. No other call on this handle may be in progress. Errors:

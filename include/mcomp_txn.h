@@ -40,7 +40,7 @@ struct mcomp_txn;
 
 /** An empty transaction. Sends nothing.
  *  Owns: on OK, the caller gives *txn back with mcomp_txn_end(), before mcomp_close(). Errors: RESOURCE_EXHAUSTED. */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_txn_begin(struct mcomp *grid, struct mcomp_txn **txn, struct mcomp_error *error);
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_txn_begin(mcomp_t *grid, struct mcomp_txn **txn, struct mcomp_error *error);
 
 /** Remove all items; what mcomp_txn_attempts() set stays. It must not be under way. */
 MCOMP_API void mcomp_txn_reset(struct mcomp_txn *txn);
@@ -128,11 +128,11 @@ MCOMP_API enum mcomp_status mcomp_txn_refused(const struct mcomp_txn *txn, size_
 /* ---- in one call ---- */
 
 /** Read a range as it was at one instant, on however many nodes it lies. Errors as mcomp_txn_commit(). */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_read_atomic(struct mcomp *grid, uint64_t address, void *buffer, size_t length,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_read_atomic(mcomp_t *grid, uint64_t address, void *buffer, size_t length,
                                                                uint32_t timeout_ms, struct mcomp_error *error);
 
 /** Write a range at one instant, on however many nodes it lies. Errors as mcomp_txn_commit(). */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_write_atomic(struct mcomp *grid, uint64_t address, const void *data, size_t length,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_write_atomic(mcomp_t *grid, uint64_t address, const void *data, size_t length,
                                                                 uint32_t timeout_ms, struct mcomp_error *error);
 
 /** A 64-bit little-endian integer for mcomp_mcas(), on one node. */
@@ -143,7 +143,7 @@ struct mcomp_mcas_word {
 
 /** Multi-word compare-and-swap: if each word has its expected value, store all desired ones, at one instant, on any nodes. *swapped says whether;
  *  OK is returned either way. Errors: CONFLICT is ABORTED; the others as mcomp_txn_commit(). */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_mcas(struct mcomp *grid, const struct mcomp_mcas_word *words, size_t count, bool *swapped,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_mcas(mcomp_t *grid, const struct mcomp_mcas_word *words, size_t count, bool *swapped,
                                                         uint32_t timeout_ms, struct mcomp_error *error);
 
 /* ---- transactions that nodes hold ---- */
@@ -162,7 +162,7 @@ struct mcomp_prepared {
 
 /** Ask a node which transactions it holds prepared, the oldest first: at most capacity of them go to list, *total is how many there are.
  *  Errors: OUT_OF_RANGE (no such node), and as mcomp_read(). */
-MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_prepared(struct mcomp *grid, uint32_t node, struct mcomp_prepared *list, size_t capacity,
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_prepared(mcomp_t *grid, uint32_t node, struct mcomp_prepared *list, size_t capacity,
                                                                  uint64_t *total, uint32_t timeout_ms, struct mcomp_error *error);
 
 #ifdef __cplusplus

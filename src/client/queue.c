@@ -79,7 +79,10 @@ enum mcomp_status queue_open(struct mcomp *grid, bool pooled, struct mcomp_queue
 
 enum mcomp_status mcomp_queue_open(struct mcomp *grid, struct mcomp_queue **queue, struct mcomp_error *error)
 {
-    return queue_open(grid, false, queue, error);
+    enum mcomp_status status = queue_open(grid, false, queue, error);
+    if (status == MCOMP_OK)
+        (*queue)->follows_structures = true;
+    return status;
 }
 
 /* ---- cancelling and closing ---- */
@@ -90,7 +93,7 @@ static void cancel_all(struct mcomp_queue *queue)
     queue->closing = queue->running = true;
     queue->now_ns = clock_mono_ns();
     for (size_t i = 0; (op = op_at(queue, i)); i++) {
-        if (op->used && op->callback)
+        if (op->used && (op->callback || op->role == &role_parked))
             op->role->on_time(op, true);
     }
 }

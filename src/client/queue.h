@@ -5,8 +5,9 @@
 
 #include "client/engine.h"
 
-/** Creates a queue. A `pooled` queue serves synchronous calls and has no descriptors of its own. Errors:
- *  RESOURCE_EXHAUSTED, UNAVAILABLE. */
+/** Creates a queue. A `pooled` queue serves synchronous calls and has no descriptors of its own. Unlike with
+ *  mcomp_queue_open(), a call on a structure that is full or has moved fails with ABORTED, and the caller refreshes it.
+ *  Errors: RESOURCE_EXHAUSTED, UNAVAILABLE. */
 MUST_CHECK enum mcomp_status queue_open(struct mcomp *grid, bool pooled, struct mcomp_queue **queue,
                                         struct mcomp_error *error);
 

@@ -215,7 +215,8 @@ class Scenarios(unittest.TestCase):
                     self.grid.mcomp("dict", "get", "d", name).stdout.decode().replace(" ", ""), text + "\n"
                 )
         for command in (("dict", "put", "d", "x"), ("jobs", "put", "q"), ("log", "append", "l")):
-            self.assertIn(b"not valid UTF-8", self.grid.mcomp(*command, "Gr\udcc3", check=False).stderr)
+            self.grid.mcomp(*command, "Gr\udcc3")
+            self.grid.mcomp(*command, "[" * 600 + "]" * 600, "--type", "json")
             self.assertNotEqual(self.grid.mcomp(*command, '"\\ud800"', "--type", "json", check=False).returncode, 0)
 
 

@@ -266,7 +266,7 @@ static void send_old_entry(void *arg, uint64_t hash, const struct dict_entry *ol
     if (old->value.type == DICT_LIMIT && restore->was_dropped)
         restore_rate_limiter(restore, &entry, &old->value, live);
     else if (old->value.type != DICT_LIMIT && needs_store(restore, live, &entry, old))
-        restore->old_entries.out_of_memory |= !entry_sender_put(restore->sender, &entry, ++restore->number);
+        entry_sender_put(restore->sender, &entry, ++restore->number);
 }
 
 /* ---- the live dictionary ---- */
@@ -289,7 +289,7 @@ static int remove_if_new(void *arg, const struct mcomp_dict_entry *entry)
     const struct mcomp_dict_entry removal = {.key = entry->key, .key_bytes = entry->key_bytes};
     if (entry->value.type != MCOMP_VALUE_LIMIT &&
         !find_fingerprint(&restore->old_entries, dict_hash(&restore->old_regions->dict, entry->key, entry->key_bytes)))
-        restore->old_entries.out_of_memory |= !entry_sender_put(restore->sender, &removal, ++restore->number);
+        entry_sender_put(restore->sender, &removal, ++restore->number);
     return restore->old_entries.out_of_memory;
 }
 

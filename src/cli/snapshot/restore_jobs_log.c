@@ -186,8 +186,6 @@ static enum cli_exit move_jobs(struct successor *successor, const char *name)
     if (code == CLI_DONE)
         code = check_status(
             restore, mcomp_jobs_open(restore->part->grid, name, &options, &jobs, timeout_ms(restore), &restore->error));
-    if (code == CLI_DONE)
-        jobs_allow_malformed(jobs);
     for (size_t i = 0; i < count && code == CLI_DONE; i++)
         if (list[i]->number > successor->moved)
             code = check_status(restore, move_job(successor, jobs, list[i]));
@@ -242,8 +240,6 @@ static enum cli_exit move_entries(struct successor *successor, const char *name)
     read.part = &successor->part;
     enum cli_exit code = check_status(
         restore, mcomp_log_open(restore->part->grid, name, &options, &log, timeout_ms(restore), &restore->error));
-    if (code == CLI_DONE)
-        log_allow_malformed(log);
     for (uint64_t end = UINT64_MAX; code == CLI_DONE && successor->moved + 1 < end;) {
         Mcomp__V1__LogReadResult result = MCOMP__V1__LOG_READ_RESULT__INIT;
         read.after = successor->moved;

@@ -35,23 +35,26 @@ static const struct arg_spec operands[] = {
      .help =
          "of all its nodes together; by default, it starts small\nand grows, and a cache gets a sixteenth of their\nfree memory, up to 256 MiB on each"},
 };
-static const struct create_settings defaults = {.nodes = "1"};
+static const struct create_settings defaults = {0};
 
 static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *opaque)
 {
     const struct create_settings *settings = opaque;
-    struct mcomp_dict_options params = {.cache = settings->cache, .bytes = settings->bytes, .nodes = MCOMP_ALL_NODES};
+    struct mcomp_dict_options params = {
+        .cache = settings->cache, .bytes = settings->bytes, .nodes = settings->nodes ? MCOMP_ALL_NODES : 0};
     struct mcomp_dict *dict = NULL;
     struct mcomp_error error;
     struct err err;
     uint64_t nodes;
-    if (strcmp(settings->nodes, "all") != 0) {
+    if (settings->nodes && strcmp(settings->nodes, "all") != 0) {
         if (units_parse_integer(settings->nodes, &nodes, &err) != MCOMP_OK || nodes == 0 || nodes >= MCOMP_ALL_NODES)
             return cli_quit(cli, CLI_USAGE, "--nodes %s: write a number from 1 on, or all", settings->nodes);
         params.nodes = (uint32_t)nodes;
     }
     if (mcomp_dict_open(grid, settings->name, &params, &dict, cli_timeout_ms(cli), &error) != MCOMP_OK)
         return cli_fail(cli, &error, false);
+    if (mcomp_dict_ignored_options(dict))
+        cli_message(cli, "warning: %s", mcomp_dict_ignored_options(dict));
     enum cli_exit code = dictionary_print_state(cli, dict);
     mcomp_dict_close(dict);
     return code;

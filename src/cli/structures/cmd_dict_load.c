@@ -91,8 +91,8 @@ static enum mcomp_status load_all(struct loader *loader, struct entry_reader *re
     while (more && status == MCOMP_OK && !entry_sender_result(loader->sender)->failed) {
         status = entry_read(reader, &entry, &more, err);
         entry.left_ms = more && !entry.left_ms ? default_ms : entry.left_ms;
-        if (status == MCOMP_OK && more && !entry_sender_put(loader->sender, &entry, reader->line))
-            status = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+        if (status == MCOMP_OK && more)
+            entry_sender_put(loader->sender, &entry, reader->line);
         if (++entries % ENTRY_SENDER_SLOTS == 0)
             progress_update(&progress, reader->bytes_read, clock_mono_ns());
     }

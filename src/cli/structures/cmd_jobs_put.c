@@ -76,11 +76,14 @@ static enum mcomp_status put_job(const struct cli *cli, struct mcomp *grid, cons
     const struct mcomp_jobs_options options = {.attempts = (uint32_t)settings->attempts};
     const uint32_t timeout_ms = cli_timeout_ms(cli);
     const char *key = settings->key;
+    const bool was_open = *jobs;
     enum mcomp_status status =
-        *jobs ? MCOMP_OK : mcomp_jobs_open(grid, settings->name, &options, jobs, timeout_ms, error);
+        was_open ? MCOMP_OK : mcomp_jobs_open(grid, settings->name, &options, jobs, timeout_ms, error);
     *result = (struct put_result){.added = 1};
     if (status != MCOMP_OK)
         return status;
+    if (!was_open && mcomp_jobs_ignored_options(*jobs))
+        cli_message(cli, "warning: %s", mcomp_jobs_ignored_options(*jobs));
     if (!key)
         return mcomp_jobs_put(*jobs, value, args_ceil_ms(settings->delay_ns), &result->number, timeout_ms, error);
     if (settings->every_ns == ARG_NOT_GIVEN)

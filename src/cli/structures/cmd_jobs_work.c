@@ -350,6 +350,8 @@ static enum cli_exit open_queues(struct work *work, struct mcomp *grid)
                 cli_message(work->cli, "%s; trying again", error.text);
             has_warned = true;
         }
+        if (mcomp_jobs_ignored_options(work->queues[i]))
+            cli_message(work->cli, "warning: %s", mcomp_jobs_ignored_options(work->queues[i]));
     }
     return mcomp_worker_open(work->queues, work->queue_count, &work->options, &work->worker, &error) == MCOMP_OK
                ? CLI_DONE

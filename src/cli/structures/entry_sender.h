@@ -26,8 +26,8 @@ MUST_CHECK enum mcomp_status entry_sender_open(struct entry_sender **sender, con
                                                struct mcomp_error *error);
 
 /** Sends a copy of the entry. A value of type NONE removes the key. `number` identifies the update in errors and must
- *  not be 0. May block until earlier updates complete. Returns false if out of memory. */
-MUST_CHECK bool entry_sender_put(struct entry_sender *sender, const struct mcomp_dict_entry *entry, uint64_t number);
+ *  not be 0. May block until earlier updates complete. */
+void entry_sender_put(struct entry_sender *sender, const struct mcomp_dict_entry *entry, uint64_t number);
 
 /** Waits for all updates in flight to complete. */
 void entry_sender_finish(struct entry_sender *sender);

@@ -96,9 +96,20 @@ bool value_parse_real(const char *text, double *value)
     return *text && !*end && !(errno == ERANGE && isinf(*value));
 }
 
-bool value_parse(const char *text, unsigned type, struct mcomp_value *value)
+/** json_check() accepts integers of any length and escaped NULs; Jansson accepts deeper nesting. */
+static bool is_json(const char *text, size_t bytes)
 {
     size_t offset;
+    if (!json_check(text, bytes, &offset))
+        return true;
+    json_t *json = json_loadb(text, bytes, JSON_DECODE_ANY | JSON_DECODE_INT_AS_REAL, NULL);
+    bool is_valid = json;
+    json_decref(json);
+    return is_valid;
+}
+
+bool value_parse(const char *text, unsigned type, struct mcomp_value *value)
+{
     switch (type) {
     case VALUE_INTEGER:
         *value = mcomp_integer(0);
@@ -108,7 +119,7 @@ bool value_parse(const char *text, unsigned type, struct mcomp_value *value)
         return value_parse_real(text, &value->real);
     case VALUE_JSON:
         *value = mcomp_json(text);
-        return !json_check(text, value->bytes, &offset);
+        return is_json(text, value->bytes);
     default:
         *value = mcomp_text(text);
         return true;

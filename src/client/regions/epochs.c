@@ -165,6 +165,10 @@ static enum mcomp_status retry_rejected_spans(struct mcomp_region *region, const
                                               uint64_t address, uint8_t *data)
 {
     const struct mcomp_error failed = *params->error;
+    if (region_io_check_retry(params->deadline_ns, REGIONS_KEPT_CHANGING, params->error) != MCOMP_OK) {
+        params->error->span_count = failed.span_count;
+        return params->error->status;
+    }
     for (uint32_t i = 0; i < failed.span_count; i++) {
         const struct mcomp_span *span = &failed.spans[i];
         if (span->outcome == MCOMP_MAYBE) { /* a write whose connection was lost must not be repeated */

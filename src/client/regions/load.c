@@ -7,6 +7,7 @@
 
 #include "base/units.h"
 #include "client/regions/policy.h"
+#include "client/regions/region_io.h"
 #include "mcomp_txn.h"
 
 enum mcomp_status region_set_error(const struct region_call *call, const struct err *err)
@@ -53,11 +54,21 @@ enum mcomp_status region_check_reachable(const struct region_call *call, const s
 
 /* ---- reading ---- */
 
+/** All reads of a directory share one deadline, since they are repeated for as long as it changes. */
+struct directory_reader {
+    const struct region_call *call;
+    uint64_t deadline_ns;
+};
+
 /** Read callback for struct region_source. The full error is left in call->error. */
 static enum mcomp_status read_grid(void *self, uint64_t address, void *bytes, size_t length, struct err *err)
 {
-    const struct region_call *call = self;
-    enum mcomp_status status = mcomp_read(call->grid, address, bytes, length, call->timeout_ms, call->error);
+    const struct directory_reader *reader = self;
+    const struct region_call *call = reader->call;
+    enum mcomp_status status = region_io_check_retry(reader->deadline_ns, "reading the region directory", call->error);
+    if (status == MCOMP_OK)
+        status =
+            mcomp_read(call->grid, address, bytes, length, region_io_remaining_ms(reader->deadline_ns), call->error);
     if (status == MCOMP_OK)
         return status;
     if (status == MCOMP_PERMISSION_DENIED)
@@ -68,13 +79,13 @@ static enum mcomp_status read_grid(void *self, uint64_t address, void *bytes, si
 
 enum mcomp_status region_load_directory(const struct region_call *call, struct region_directory *directory)
 {
-    struct region_call call_copy = *call;
+    struct directory_reader reader = {call, region_io_deadline_ns(call->grid, call->timeout_ms)};
     struct region_source source = {
         .grid_bytes = mcomp_size(call->grid),
         .segment_bytes = mcomp_segment_size(call->grid),
         .atomic_bytes = mcomp_max_message(call->grid),
         .read = read_grid,
-        .self = &call_copy,
+        .self = &reader,
     };
     struct err err;
     call->error->status = MCOMP_OK;

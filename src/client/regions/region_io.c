@@ -70,6 +70,14 @@ uint32_t region_io_remaining_ms(uint64_t deadline_ns)
     return deadline_ns > now_ns ? (uint32_t)((deadline_ns - now_ns + 999999u) / 1000000u) : 1;
 }
 
+enum mcomp_status region_io_check_retry(uint64_t deadline_ns, const char *reason, struct mcomp_error *error)
+{
+    if (clock_mono_ns() < deadline_ns)
+        return MCOMP_OK;
+    return error_set(error, MCOMP_DEADLINE_EXCEEDED, 0, MCOMP_NO_NODE,
+                     "timed out while %s: try again, or allow more time", reason);
+}
+
 /* ---- transferring data ---- */
 
 bool region_io_read_direct(struct mcomp *grid, uint64_t address, void *buffer, uint64_t length,
@@ -180,7 +188,10 @@ enum mcomp_status region_io_commit(struct mcomp_txn *txn, uint32_t timeout_ms, s
         if (status != MCOMP_OK)
             return status;
         status = call_sync(txn->grid, &submission, region_io_remaining_ms(deadline_ns), NULL, error);
-    } while (status == MCOMP_ABORTED && txn->result.outcome == MCOMP_TXN_NOT_DONE);
+        if (status != MCOMP_ABORTED || txn->result.outcome != MCOMP_TXN_NOT_DONE)
+            return status;
+        status = region_io_check_retry(deadline_ns, REGIONS_KEPT_CHANGING, error);
+    } while (status == MCOMP_OK);
     return status;
 }
 

@@ -87,4 +87,11 @@ uint64_t region_io_epoch_to_send(const struct mcomp_txn *txn, uint32_t node);
 uint64_t region_io_deadline_ns(const struct mcomp *grid, uint32_t timeout_ms);
 uint32_t region_io_remaining_ms(uint64_t deadline_ns);
 
+/** Call before each retry, since region_io_remaining_ms() always allows another request. Errors: DEADLINE_EXCEEDED,
+ *  with `reason` in its text, if the deadline has passed. */
+MUST_CHECK enum mcomp_status region_io_check_retry(uint64_t deadline_ns, const char *reason, struct mcomp_error *error);
+
+#define STRUCTURE_KEPT_MOVING "the dictionary, queue or log was growing or moving"
+#define REGIONS_KEPT_CHANGING "other regions were being created, resized or dropped"
+
 #endif

@@ -75,7 +75,7 @@ static ALWAYS_INLINE enum mcomp_status check_value(const struct mcomp_dict *dict
             err, MCOMP_INVALID_ARGUMENT,
             "the value has no type that can be stored: make it with mcomp_text() or mcomp_integer(), for example");
     bool has_syntax = value->type == WIRE_VALUE_TEXT || value->type == WIRE_VALUE_JSON;
-    return status == MCOMP_OK && has_syntax && !dict->allows_malformed ? dict_check_value_syntax(value, err) : status;
+    return status == MCOMP_OK && has_syntax && dict->grid->strict_values ? dict_check_value_syntax(value, err) : status;
 }
 
 enum mcomp_status dict_check_value(const struct mcomp_dict *dict, const struct wire_value *value, struct err *err)
@@ -95,9 +95,9 @@ enum mcomp_status dict_check_key_length(size_t key_bytes, struct err *err)
     return MCOMP_OK;
 }
 
-void dict_allow_malformed(struct mcomp_dict *dict)
+void mcomp_set_strict_values(struct mcomp *grid, int strict)
 {
-    dict->allows_malformed = true;
+    grid->strict_values = strict;
 }
 
 /* ---- steps ---- */
@@ -234,7 +234,7 @@ static enum mcomp_status execute_sync(struct mcomp_dict *dict, struct wire_step 
             dict_execute_sync(dict->grid, &dict->location, &step, &outputs, region_io_remaining_ms(deadline_ns), error);
         if (status != MCOMP_ABORTED || !dict_has_moved(dict, &step.part))
             return status;
-        status = mcomp_dict_refresh(dict, region_io_remaining_ms(deadline_ns), error);
+        status = structure_prepare_retry(dict, deadline_ns, error);
         if (status != MCOMP_OK)
             return status;
     }

@@ -305,7 +305,7 @@ static void run_rounds(struct batch_call *call)
             exchange(call);
             continue;
         }
-        call->status = mcomp_dict_refresh(call->dict, region_io_remaining_ms(call->deadline_ns), call->error);
+        call->status = structure_prepare_retry(call->dict, call->deadline_ns, call->error);
         if (call->status == MCOMP_OK)
             group_keys(call, call->groups, call->group_count);
     }

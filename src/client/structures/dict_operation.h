@@ -17,9 +17,11 @@ struct dict_request {
         dict_callback *dict_callback; /* callback of dict_submit(), which also uses `result` and `value` */
     };
     void *arg;
-    size_t bytes;     /* length of `message` */
-    uint32_t wait_ms; /* how long the node waits until a short step can commit */
-    int refusal;      /* Mcomp__V1__Refusal, or 0 if the step was not refused */
+    struct mcomp_queue *queue; /* NULL for a blocking call */
+    uint64_t deadline_ns;      /* of a queued call */
+    size_t bytes;              /* length of `message` */
+    uint32_t wait_ms;          /* how long the node waits until a short step can commit */
+    int refusal;               /* Mcomp__V1__Refusal, or 0 if the step was not refused */
     bool is_get;
     bool found;
     bool has_version;   /* the step's condition is a version */
@@ -29,6 +31,7 @@ struct dict_request {
     struct wire_part part;
     struct dict_outputs outputs;
     struct jobs_results jobs;
+    uint64_t wait_until_ns; /* end of `wait_ms`, unless that is 0 */
     struct wire_dict_result result;
     struct mcomp_value value; /* owned; a copy of the bytes that a step has returned */
     uint8_t message[];        /* encoded Step or DictGet */
@@ -47,6 +50,7 @@ static ALWAYS_INLINE struct dict_request *dict_request_create(struct mcomp_queue
     if (!request)
         return NULL;
     request->location = location;
+    request->queue = queue;
     request->cache = cache;
     request->wait_ms = 0;
     request->refusal = 0;

@@ -6,7 +6,10 @@
 #include "client/call.h"
 #include "client/direct/direct_dict.h"
 #include "client/op.h"
+#include "client/regions/region_io.h"
 #include "client/structures/dict_operation.h"
+#include "client/structures/refresher.h"
+#include "client/structures/wait.h"
 #include "client/submit.h"
 #include "client/txn/single_step.h"
 #include "net/wire/dict_response.h"
@@ -233,6 +236,7 @@ static ALWAYS_INLINE bool try_submit(struct mcomp_queue *queue, struct dict_requ
     struct op *op = op_alloc(queue, &role_plain, is_get ? WIRE_OP_DICT_GET : WIRE_OP_EXECUTE_STEPS);
     op->callback = callback;
     op->arg = request;
+    request->deadline_ns = deadline_ns;
     op->timeout_ms = timeout_ms;
     op->range = (struct span_range){0};
     queue->pending++;
@@ -254,7 +258,9 @@ static enum mcomp_status submit_request(struct mcomp_queue *queue, struct dict_r
         return MCOMP_OK;
     struct submission submission = build_submission(queue->grid, request);
     enum mcomp_status status = submit_async(queue, &submission, timeout_ms, callback, request, error);
-    if (status != MCOMP_OK)
+    if (status == MCOMP_OK)
+        request->deadline_ns = submission.deadline_ns;
+    else
         free_request(request);
     return status;
 }
@@ -369,6 +375,45 @@ static inline void complete_request(struct dict_request *request, const struct m
     callback(arg, completion);
 }
 
+static void on_request_done(void *arg, const struct mcomp_completion *completion);
+
+/** Sends a parked request to the part that now has its key. */
+static enum mcomp_status resubmit_request(void *arg, struct mcomp_error *error)
+{
+    struct dict_request *request = arg;
+    size_t key_bytes = 0;
+    const uint8_t *key = request->location->kind == LOCATION_DICT
+                             ? wire_find_key(request->message, request->bytes, request->is_get, &key_bytes)
+                             : NULL;
+    find_part(request->location, key, key_bytes, &request->part);
+    request->bytes = wire_replace_part(request->message, request->bytes, &request->part);
+    request->refusal = 0;
+    if (request->wait_ms)
+        request->wait_ms = (uint32_t)earlier(request->wait_ms, long_wait_remaining_ms(request->wait_until_ns));
+    struct submission submission = build_submission(request->queue->grid, request);
+    return submit_async(request->queue, &submission, region_io_remaining_ms(request->deadline_ns), on_request_done,
+                        request, error);
+}
+
+static void fail_parked_request(void *arg, const struct mcomp_completion *completion)
+{
+    complete_request(arg, completion);
+}
+
+/** Parks a request that has failed because its structure is full or has moved. Returns false if it must fail instead.
+ */
+static bool park_if_stale(struct dict_request *request, enum mcomp_status status)
+{
+    bool is_full = request->refusal == (int)MCOMP__V1__REFUSAL__REFUSAL_FULL;
+    bool is_stale = status != MCOMP_OK && (request->refusal ? is_full : status == MCOMP_NOT_FOUND);
+    const struct stale_call call = {request->location, request->deadline_ns, is_full,
+                                    resubmit_request,  fail_parked_request,  request};
+    if (!is_stale || !request->queue->follows_structures || !refresher_park(request->queue, &call))
+        return false;
+    request->queue->called_back--; /* the program does not see this completion */
+    return true;
+}
+
 /* Not inlined, so that a success needs no stack frame for the error. */
 static __attribute__((noinline)) void fail_request(struct dict_request *request,
                                                    const struct mcomp_completion *completion)
@@ -378,7 +423,8 @@ static __attribute__((noinline)) void fail_request(struct dict_request *request,
         error = *completion->error;
     const struct mcomp_completion result = {.status = translate_status(request, completion->status, &error),
                                             .error = &error};
-    complete_request(request, &result);
+    if (!park_if_stale(request, completion->status))
+        complete_request(request, &result);
 }
 
 static void on_request_done(void *arg, const struct mcomp_completion *completion)

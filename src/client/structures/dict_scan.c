@@ -136,7 +136,9 @@ static enum mcomp_status read_page(struct mcomp_dict *dict, struct dict_scan *sc
         *page = dict_scan_take_page(dict, scan, status);
         if (status != MCOMP_NOT_FOUND)
             return status == MCOMP_OK && !*page ? error_memory(error) : status;
-        status = structure_locate(dict, &args, region_io_remaining_ms(deadline_ns), error);
+        status = region_io_check_retry(deadline_ns, STRUCTURE_KEPT_MOVING, error);
+        if (status == MCOMP_OK)
+            status = structure_locate(dict, &args, region_io_remaining_ms(deadline_ns), error);
         if (status != MCOMP_OK)
             return status;
     }
@@ -203,7 +205,7 @@ enum mcomp_status mcomp_dict_clear(struct mcomp_dict *dict, uint32_t timeout_ms,
         if (status == MCOMP_OK)
             hash = (uint64_t)part.range.last + 1;
         else if (status == MCOMP_ABORTED && dict_has_moved(dict, &part.part))
-            status = mcomp_dict_refresh(dict, region_io_remaining_ms(deadline_ns), error);
+            status = structure_prepare_retry(dict, deadline_ns, error);
     }
     return status == MCOMP_UNIMPLEMENTED ? clear_key_by_key(dict, timeout_ms, error) : status;
 }

@@ -51,3 +51,9 @@ enum mcomp_status mcomp_dict_refresh(struct mcomp_dict *dict, uint32_t timeout_m
         status = grow_part(dict, number, length, deadline_ns, error);
     return status == MCOMP_OK ? structure_locate(dict, &args, region_io_remaining_ms(deadline_ns), error) : status;
 }
+
+enum mcomp_status structure_prepare_retry(struct mcomp_dict *dict, uint64_t deadline_ns, struct mcomp_error *error)
+{
+    enum mcomp_status status = region_io_check_retry(deadline_ns, STRUCTURE_KEPT_MOVING, error);
+    return status == MCOMP_OK ? mcomp_dict_refresh(dict, region_io_remaining_ms(deadline_ns), error) : status;
+}

@@ -47,6 +47,11 @@ enum mcomp_status mcomp_jobs_open(struct mcomp *grid, const char *name, const st
     return status;
 }
 
+const char *mcomp_jobs_ignored_options(const struct mcomp_jobs *jobs)
+{
+    return mcomp_dict_ignored_options(&jobs->structure);
+}
+
 void mcomp_jobs_close(struct mcomp_jobs *jobs)
 {
     if (!jobs)
@@ -142,11 +147,6 @@ enum mcomp_status jobs_check_key(size_t key_bytes, struct mcomp_error *error)
     return set_error(error, &err);
 }
 
-void jobs_allow_malformed(struct mcomp_jobs *jobs)
-{
-    dict_allow_malformed(&jobs->structure);
-}
-
 static enum mcomp_status check_step(const struct mcomp_jobs *jobs, const struct jobs_step *step,
                                     struct mcomp_error *error)
 {
@@ -172,12 +172,12 @@ static enum mcomp_status execute_sync(struct mcomp_jobs *jobs, struct jobs_step 
         bool none = false;
         step.results.none = &none;
         step.wait_ms = step.kind == JOBS_TAKE ? long_wait_next_request_ms(until_ns) : 0;
-        if (until_ns > 0)
+        if (long_wait_remaining_ms(until_ns) > 0)
             deadline_ns = region_io_deadline_ns(
                 grid, long_wait_extend_timeout(grid, timeout_ms, long_wait_remaining_ms(until_ns)));
         status = jobs_execute_sync(grid, &jobs->structure.location, &step, region_io_remaining_ms(deadline_ns), error);
         if (status == MCOMP_ABORTED && dict_has_moved(&jobs->structure, &step.part)) {
-            status = mcomp_jobs_refresh(jobs, region_io_remaining_ms(deadline_ns), error);
+            status = structure_prepare_retry(&jobs->structure, deadline_ns, error);
             if (status == MCOMP_OK)
                 continue;
         }

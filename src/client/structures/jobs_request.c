@@ -117,6 +117,8 @@ static struct dict_request *build_request(struct mcomp_queue *queue, struct stru
     request->jobs = step->results;
     request->bytes = (size_t)(wire_job_step_put(request->message, &step->part, &converted) - request->message);
     request->wait_ms = step->wait_ms;
+    if (queue && step->wait_ms)
+        request->wait_until_ns = clock_coarse_ns() + queue->grid->tick_ns + (uint64_t)step->wait_ms * 1000000u;
     return request;
 }
 

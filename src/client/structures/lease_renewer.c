@@ -5,6 +5,7 @@
 
 #include "base/clock.h"
 #include "base/lock_guard.h"
+#include "client/queue.h"
 #include "client/regions/directory_access.h"
 
 #define NEVER UINT64_MAX
@@ -157,7 +158,7 @@ enum mcomp_status lease_renewer_prepare(struct lease_renewer *renewer, const str
     free_released_jobs_locked(renewer);
     if (renewer->queue)
         return MCOMP_OK;
-    enum mcomp_status status = mcomp_queue_open(renewer->grid, &renewer->queue, error);
+    enum mcomp_status status = queue_open(renewer->grid, false, &renewer->queue, error);
     int rc = status == MCOMP_OK ? pthread_create(&renewer->thread, NULL, renewer_main, renewer) : 0;
     if (rc == 0)
         return status;

@@ -43,6 +43,7 @@ struct structure_location {
     uint32_t later_count;
     /* how often a part was reported full or missing, and that count at the start of the last lookup */
     uint32_t stale_count, resolved_count;
+    struct refresher *refresher; /* owned; NULL until a queued call has been parked (refresher.h) */
 };
 
 /** Checks that the structure may be used in a transaction or queue of `grid`: the handle that opened it must have the

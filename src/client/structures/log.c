@@ -51,6 +51,11 @@ enum mcomp_status mcomp_log_open(struct mcomp *grid, const char *name, const str
     return status;
 }
 
+const char *mcomp_log_ignored_options(const struct mcomp_log *log)
+{
+    return mcomp_dict_ignored_options(&log->structure);
+}
+
 void mcomp_log_close(struct mcomp_log *log)
 {
     if (!log)
@@ -80,11 +85,6 @@ enum mcomp_status mcomp_log_status(struct mcomp_log *log, struct mcomp_log_state
 }
 
 /* ---- appending ---- */
-
-void log_allow_malformed(struct mcomp_log *log)
-{
-    dict_allow_malformed(&log->structure);
-}
 
 enum mcomp_status log_check_entry_size(const struct wire_value *value, struct err *err)
 {
@@ -120,7 +120,7 @@ enum mcomp_status mcomp_log_append(struct mcomp_log *log, struct mcomp_value val
                                    error);
         if (status != MCOMP_ABORTED || !dict_has_moved(&log->structure, &step.part))
             return status;
-        status = mcomp_log_refresh(log, region_io_remaining_ms(deadline_ns), error);
+        status = structure_prepare_retry(&log->structure, deadline_ns, error);
     }
     return status;
 }

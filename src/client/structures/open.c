@@ -15,6 +15,7 @@
 #include "client/regions/region_io.h"
 #include "client/regions/remote.h"
 #include "client/structures/ranged.h"
+#include "client/structures/refresher.h"
 #include "core/structures/dict_layout.h"
 
 #define ALIGNMENT REGION_PART_ALIGNMENT         /* alignment of the region */
@@ -466,11 +467,15 @@ enum mcomp_status structure_handle_open(struct mcomp_dict *dict, const char *nam
     (void)snprintf(given, sizeof given, "%s%s", kinds[dict->location.kind].prefix, name);
     if (region_parse_name(given, dict->region, &err) != MCOMP_OK)
         return set_error(error, &err);
-    return structure_locate(dict, &args, timeout_ms, error);
+    enum mcomp_status status = structure_locate(dict, &args, timeout_ms, error);
+    if (status == MCOMP_OK)
+        structure_compare_options(dict, &args);
+    return status;
 }
 
 void structure_handle_close(struct mcomp_dict *dict)
 {
+    refresher_close(&dict->location);
     pthread_mutex_destroy(&dict->location.lock);
     free(dict->location.later);
 }

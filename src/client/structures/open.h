@@ -14,10 +14,10 @@ struct mcomp_dict {
     uint32_t nodes;                     /* node count of a new dictionary; 0 means 1 */
     uint32_t attempts;                  /* attempts per job for a new job queue; 0 for the node's default */
     bool must_exist;
-    bool allows_malformed;                /* see dict_allow_malformed() */
     uint64_t bytes;                       /* total size of a new structure; 0 to choose it from the free memory */
     _Atomic bool is_ranged;               /* the last lookup found hash ranges (ranged.h) */
     char region[MCOMP_REGION_NAME_BYTES]; /* region name of part 0 */
+    char ignored_options[320];            /* see mcomp_dict_ignored_options(); empty if there are none */
 };
 
 /** Opens a structure in a caller-allocated handle. The caller first sets the options and location.kind, and calls
@@ -26,10 +26,17 @@ MUST_CHECK enum mcomp_status structure_handle_open(struct mcomp_dict *dict, cons
                                                    struct mcomp_error *error);
 void structure_handle_close(struct mcomp_dict *dict);
 
+/** Sets dict->ignored_options. Call it after the first lookup, before other threads use the handle. */
+void structure_compare_options(struct mcomp_dict *dict, const struct open_part_args *found);
+
 /** Finds or creates the structure, and updates its cached location. Only `count` of *args is an input. Errors: those of
  *  mcomp_dict_open(). */
 MUST_CHECK enum mcomp_status structure_locate(struct mcomp_dict *dict, struct open_part_args *args, uint32_t timeout_ms,
                                               struct mcomp_error *error);
+
+/** Like mcomp_dict_refresh(), for a call that will be repeated. Errors: also those of region_io_check_retry(). */
+MUST_CHECK enum mcomp_status structure_prepare_retry(struct mcomp_dict *dict, uint64_t deadline_ns,
+                                                     struct mcomp_error *error);
 
 /** Returns true if `part` is outdated, or if the structure must be looked up again. */
 bool dict_has_moved(struct mcomp_dict *dict, const struct wire_part *part);
@@ -50,14 +57,6 @@ MUST_CHECK enum mcomp_status dict_check_value_syntax(const struct wire_value *va
 
 /** Checks the length of a dictionary key. Errors: INVALID_ARGUMENT. */
 MUST_CHECK enum mcomp_status dict_check_key_length(size_t key_bytes, struct err *err);
-
-/** Lets this handle store text that is not UTF-8, and invalid JSON. Old clients stored such values, and loading or
- *  restoring a dictionary must not lose them. Call it before other threads use the handle. */
-void dict_allow_malformed(struct mcomp_dict *dict);
-struct mcomp_jobs;
-void jobs_allow_malformed(struct mcomp_jobs *jobs);
-struct mcomp_log;
-void log_allow_malformed(struct mcomp_log *log);
 
 /** Returns the handle that a log embeds. */
 struct mcomp_dict *log_structure(struct mcomp_log *log);

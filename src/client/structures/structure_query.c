@@ -42,7 +42,9 @@ enum mcomp_status structure_query(struct mcomp_dict *dict, const struct structur
                                              query->take, query->arg, region_io_remaining_ms(deadline_ns), error);
         if (!structure_query_is_stale(dict, query, status))
             return status;
-        status = structure_locate(dict, &args, region_io_remaining_ms(deadline_ns), error);
+        status = region_io_check_retry(deadline_ns, STRUCTURE_KEPT_MOVING, error);
+        if (status == MCOMP_OK)
+            status = structure_locate(dict, &args, region_io_remaining_ms(deadline_ns), error);
         if (status != MCOMP_OK)
             return status;
     }

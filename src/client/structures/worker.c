@@ -321,7 +321,7 @@ static enum mcomp_status open_descriptors(struct mcomp_worker *worker, struct mc
     worker->stop_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     worker->watchdog_fd = worker->stop_fd < 0 ? -1 : eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     if (worker->watchdog_fd >= 0)
-        return mcomp_queue_open(worker->grid, &worker->queue, error);
+        return queue_open(worker->grid, false, &worker->queue, error);
     (void)err_sys(&err, errno, "eventfd");
     return error_from(error, MCOMP_NO_NODE, &err);
 }

@@ -6,6 +6,7 @@
 #include "base/le.h"
 #include "client/call.h"
 #include "client/regions/region_io.h"
+#include "client/structures/refresher.h"
 #include "client/submit.h"
 #include "client/txn/txn_steps.h"
 
@@ -18,6 +19,13 @@ static enum mcomp_status commit(struct mcomp_txn *txn, uint32_t timeout_ms, stru
     return txn->region ? region_io_commit(txn, timeout_ms, error) : call_sync(txn->grid, &wanted, timeout_ms, NULL, error);
 }
 
+/** Returns true, and marks the structures as stale, if the commit has failed because one is full or has moved. */
+static bool needs_refresh(struct mcomp_txn *txn, enum mcomp_status status, const struct mcomp_error *error)
+{
+    bool is_gone = status == MCOMP_NOT_FOUND && error->node == MCOMP_NO_NODE; /* the transaction's own region */
+    return status != MCOMP_OK && !is_gone && txn_steps_are_stale(txn, status);
+}
+
 /** Dictionaries and queues that are elsewhere by now are found again, and full ones grow, if they can. */
 static enum mcomp_status commit_steps(struct mcomp_txn *txn, uint32_t timeout_ms, struct mcomp_error *error)
 {
@@ -28,10 +36,9 @@ static enum mcomp_status commit_steps(struct mcomp_txn *txn, uint32_t timeout_ms
         enum mcomp_status status = commit(txn, region_io_remaining_ms(end_ns), error);
         if (status == MCOMP_OK && txn->steps->out_of_memory)
             return error_set(error, MCOMP_RESOURCE_EXHAUSTED, 0, MCOMP_NO_NODE, "it was committed, but there is no memory for a result");
-        bool is_gone = status == MCOMP_NOT_FOUND && error->node == MCOMP_NO_NODE; /* the transaction's own region */
-        if (status == MCOMP_OK || is_gone || !txn_steps_are_stale(txn, status))
+        if (!needs_refresh(txn, status, error))
             return status;
-        status = MCOMP_OK;
+        status = region_io_check_retry(end_ns, STRUCTURE_KEPT_MOVING, error);
         for (uint32_t i = 0; i < txn->steps->count && status == MCOMP_OK; i++)
             status = txn->steps->step[i].location->refresh(txn->steps->step[i].location, region_io_remaining_ms(end_ns), error);
         if (status != MCOMP_OK)
@@ -51,13 +58,61 @@ enum mcomp_status mcomp_txn_commit(struct mcomp_txn *txn, uint32_t timeout_ms, s
     return status;
 }
 
+/* ---- on a queue ---- */
+
+static enum mcomp_status submit_commit(struct mcomp_queue *queue, struct mcomp_txn *txn, uint32_t timeout_ms, mcomp_callback callback, void *arg,
+                                       struct mcomp_error *error)
+{
+    struct submission wanted = {.kind = WIRE_OP_EXECUTE, .txn = txn};
+    enum mcomp_status status = txn->steps ? txn_steps_locate(txn, error) : MCOMP_OK;
+    return status != MCOMP_OK ? status : submit_async(queue, &wanted, timeout_ms, callback, arg, error);
+}
+
+static void complete_commit(void *arg, const struct mcomp_completion *completion)
+{
+    const struct mcomp_txn *txn = arg;
+    txn->steps->queued.callback(txn->steps->queued.arg, completion);
+}
+
+static enum mcomp_status resume_commit(void *arg, struct mcomp_error *error);
+
+/** Parks the commit until the location of its next step has been refreshed. Returns false like refresher_park(). */
+static bool park_commit(struct mcomp_txn *txn)
+{
+    struct queued_commit *queued = &txn->steps->queued;
+    bool is_full = txn->steps->refusal == (int)MCOMP__V1__REFUSAL__REFUSAL_FULL;
+    const struct stale_call call = {txn->steps->step[queued->next_step++].location, queued->deadline_ns, is_full, resume_commit, complete_commit, txn};
+    return refresher_park(queued->queue, &call);
+}
+
+static void on_commit_done(void *arg, const struct mcomp_completion *completion)
+{
+    struct mcomp_txn *txn = arg;
+    txn->steps->queued.next_step = 0;
+    if (needs_refresh(txn, completion->status, completion->error) && park_commit(txn))
+        txn->steps->queued.queue->called_back--; /* the program does not see this completion */
+    else
+        complete_commit(txn, completion);
+}
+
+static enum mcomp_status resume_commit(void *arg, struct mcomp_error *error)
+{
+    struct mcomp_txn *txn = arg;
+    struct queued_commit *queued = &txn->steps->queued;
+    for (; queued->next_step < txn->steps->count; queued->next_step++)
+        if (location_is_stale(txn->steps->step[queued->next_step].location, NULL))
+            return park_commit(txn) ? MCOMP_OK : error_memory(error);
+    return submit_commit(queued->queue, txn, region_io_remaining_ms(queued->deadline_ns), on_commit_done, txn, error);
+}
+
 enum mcomp_status mcomp_queue_txn(struct mcomp_queue *queue, struct mcomp_txn *txn, uint32_t timeout_ms, mcomp_callback callback, void *arg,
                                   struct mcomp_error *error)
 {
-    struct submission wanted = {.kind = WIRE_OP_EXECUTE, .txn = txn};
     MC_ASSERT(!txn->under_way && txn->grid == queue->grid);
-    enum mcomp_status status = txn->steps ? txn_steps_locate(txn, error) : MCOMP_OK;
-    return status != MCOMP_OK ? status : submit_async(queue, &wanted, timeout_ms, callback, arg, error);
+    if (!txn->steps || txn->steps->count == 0 || !queue->follows_structures)
+        return submit_commit(queue, txn, timeout_ms, callback, arg, error);
+    txn->steps->queued = (struct queued_commit){queue, callback, arg, submit_deadline_ns(txn->grid, submit_timeout_ms(txn->grid, timeout_ms)), 0};
+    return submit_commit(queue, txn, timeout_ms, on_commit_done, txn, error);
 }
 
 /* ---- in one call ---- */

@@ -25,7 +25,17 @@ struct txn_step {
     bool has_version;                /* its condition is a version */
 };
 
+/** A commit on a queue that follows structures (refresher.h). */
+struct queued_commit {
+    struct mcomp_queue *queue;
+    mcomp_callback callback;
+    void *arg;
+    uint64_t deadline_ns;
+    uint32_t next_step; /* the locations of earlier steps have been refreshed */
+};
+
 struct txn_steps {
+    struct queued_commit queued;
     uint32_t count, capacity, refused; /* `refused` is the index of the refused step, if any */
     int refusal;                       /* Mcomp__V1__Refusal of the last commit */
     const char *refusal_text;          /* human-readable form of `refusal` */

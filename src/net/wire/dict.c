@@ -182,6 +182,34 @@ uint8_t *wire_dict_get_put(uint8_t *out, const struct wire_part *part, const uin
     return put_bytes_field(put_part_message(out, part), TAG_BYTES_2, key, key_bytes);
 }
 
+/** Returns the length of the Part field with which a Step or DictGet begins. Its tag and its length take a byte each.
+ */
+static size_t part_field_bytes(const uint8_t *message)
+{
+    return 2u + message[1];
+}
+
+size_t wire_replace_part(uint8_t *message, size_t bytes, const struct wire_part *part)
+{
+    uint8_t field[WIRE_STEP_OVERHEAD_MAX];
+    size_t old_bytes = part_field_bytes(message), new_bytes = (size_t)(put_part_message(field, part) - field);
+    memmove(message + new_bytes, message + old_bytes, bytes - old_bytes);
+    memcpy(message, field, new_bytes);
+    return bytes - old_bytes + new_bytes;
+}
+
+const uint8_t *wire_find_key(const uint8_t *message, size_t bytes, bool is_get, size_t *key_bytes)
+{
+    const uint8_t *at = message + part_field_bytes(message);
+    uint64_t number = 0;
+    int cut;
+    /* The key's tag and length follow. In a Step, those of the enclosing message precede them. */
+    for (unsigned i = is_get ? 2 : 4; i > 0; i--)
+        at = varint_get(at, message + bytes, &number, &cut);
+    *key_bytes = number;
+    return at;
+}
+
 uint8_t *wire_put_dict_get(uint8_t *out, uint64_t id, uint32_t timeout_ms, const uint8_t *get, size_t bytes)
 {
     uint8_t *frame = skip_length(out, ENVELOPE_BYTES + bytes);

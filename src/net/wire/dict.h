@@ -76,6 +76,13 @@ static inline size_t wire_step_max_bytes(const struct wire_step *step)
 /** Encodes a DictGet message and returns its end. `out` needs space for WIRE_HEADER_BYTES plus the key. */
 uint8_t *wire_dict_get_put(uint8_t *out, const struct wire_part *part, const uint8_t *key, size_t key_bytes);
 
+/** Replaces the part in a Step or DictGet that this codec has encoded, within the space that encoding it required.
+ *  Returns the new length. */
+size_t wire_replace_part(uint8_t *message, size_t bytes, const struct wire_part *part);
+
+/** Returns the key in a DictGet, or in a Step with a key, that this codec has encoded. */
+const uint8_t *wire_find_key(const uint8_t *message, size_t bytes, bool is_get, size_t *key_bytes);
+
 /** These two wrap an encoded DictGet, or an Execute with one step, in a complete frame. `out` needs space for
  *  WIRE_HEADER_BYTES plus the message. If the message is NULL, they write only what precedes it, and `wait_ms`
  *  (Execute.wait_ms) must be 0. */

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "client/impersonation.h"
+#include "client/queue.h"
 
 #define IDLE_S 600.0
 #define RETIRED_IDLE_S 5.0 /* time for the acknowledgements of its last transactions */
@@ -67,7 +68,7 @@ static struct user_client *open_client(struct user_clients *clients, const struc
         return NULL;
     }
     if (grid_open_as(&client->grid, clients->config, tls_context_get_default(), user, &options, error) != MCOMP_OK ||
-        mcomp_queue_open(client->grid, &client->queue, error) != MCOMP_OK) {
+        queue_open(client->grid, false, &client->queue, error) != MCOMP_OK) {
         mcomp_close(client->grid);
         free(client);
         return NULL;

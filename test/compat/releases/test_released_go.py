@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""The released tests of the Go client, compiled into today's package."""
+"""The released tests of the Go client, compiled into today's package. Those of installation are left out, since they
+read the release's README and repository layout."""
 
 from __future__ import annotations
 
@@ -36,9 +37,7 @@ class Go(unittest.TestCase):
         for path, source in tests.items():
             renamed = re.sub("|".join(RENAMED), lambda match: RENAMED[match[0]], source)
             path.write_text(without_functions(renamed, excluded("go", release)), encoding="utf-8")
-        run(
-            tree, "clients/go", "go", "test", "-count=1", "-vet=off", "-timeout=1700s", "./...", MCOMP_TEST_TAKEOVER="1"
-        )
+        run(tree, "clients/go", "go", "test", "-count=1", "-vet=off", "-timeout=1700s", "./...", MCOMP_TEST_INSTALL="0")
 
     def test_0_3(self) -> None:
         self.check("0.3")

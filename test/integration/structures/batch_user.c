@@ -72,6 +72,61 @@ static void test_growth(void)
     mcomp_dict_close(cleaner);
 }
 
+static void expect_success(void *arg, const struct mcomp_completion *completion)
+{
+    (void)arg;
+    if (completion->error)
+        error = *completion->error;
+    EXPECT(MCOMP_OK, completion->status);
+}
+
+static void drain(struct mcomp_queue *queue)
+{
+    for (size_t pending = mcomp_queue_pending(queue); pending > 0;) {
+        pending -= mcomp_queue_run(queue, -1);
+        CHECK(pending == mcomp_queue_pending(queue));
+    }
+}
+
+/** The same growth with queued calls. */
+static void test_queued_growth(void)
+{
+    static char text[VALUE_BYTES];
+    struct mcomp_dict *dict = open_dict(grid, "grows"), *stale[4];
+    struct mcomp_queue *queue;
+    struct mcomp_txn *txn;
+    struct call_result result = {0};
+    for (size_t i = 0; i < 4; i++)
+        stale[i] = open_dict(grid, "grows");
+    EXPECT(MCOMP_OK, mcomp_queue_open(grid, &queue, &error));
+    for (uint32_t i = 1; i <= KEYS; i++) {
+        EXPECT(MCOMP_OK,
+               mcomp_queue_dict_put(queue, dict, &i, sizeof i, mcomp_bytes(MCOMP_VALUE_DATA, text, sizeof text), 0,
+                                    MCOMP_PUT_IF_ABSENT, NULL, T, expect_success, NULL, &error));
+        if (i % 50 == 0)
+            drain(queue);
+    }
+    EXPECT(MCOMP_OK, mcomp_txn_begin(grid, &txn, &error));
+    for (uint32_t i = 1; i <= 20; i++) {
+        EXPECT(MCOMP_OK, mcomp_queue_dict_get(queue, stale[2], &i, sizeof i, NULL, T, expect_success, NULL, &error));
+        EXPECT(MCOMP_OK, mcomp_txn_dict_remove(txn, stale[i % 2], &i, sizeof i, &error));
+    }
+    drain(queue);
+    EXPECT(MCOMP_OK, mcomp_queue_txn(queue, txn, T, expect_success, NULL, &error));
+    drain(queue);
+    CHECK(state_of(dict).entries == KEYS - 20 && state_of(dict).parts > 1);
+
+    /* Closing the queue will probably find this call waiting for the location. */
+    EXPECT(MCOMP_OK, mcomp_queue_dict_get(queue, stale[3], "-", 1, NULL, T, on_done, &result, &error));
+    mcomp_queue_run(queue, 1);
+    mcomp_queue_close(queue);
+    CHECK(result.status == MCOMP_CANCELLED || result.status == MCOMP_NOT_FOUND);
+    mcomp_txn_end(txn);
+    mcomp_dict_close(dict);
+    for (size_t i = 0; i < 4; i++)
+        mcomp_dict_close(stale[i]);
+}
+
 static enum mcomp_status increment(void *arg, const struct mcomp_value *current, struct mcomp_value *updated)
 {
     *updated = mcomp_integer(current->integer + 1);
@@ -236,11 +291,8 @@ static void test_old_server(void)
 int main(int argc, char **argv)
 {
     static const struct test_group groups[] = {
-        {"growth", test_growth},
-        {"updates", test_updates},
-        {"lost", test_lost_connections},
-        {"old", test_old_server},
-        {0},
+        {"growth", test_growth},         {"queued", test_queued_growth}, {"updates", test_updates},
+        {"lost", test_lost_connections}, {"old", test_old_server},       {0},
     };
     CHECK(argc >= 3);
     config = argv[1];

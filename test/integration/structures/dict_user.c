@@ -332,15 +332,13 @@ static void test_queue(void)
                                                          &allowance, T, on_done, &result, &error)));
     CHECK(!allowance.allowed && allowance.retry_after_ms > 900000000);
     EXPECT(MCOMP_OK, mcomp_region_drop(grid, "dict/one", T, &error));
-    EXPECT(MCOMP_ABORTED, AWAIT(mcomp_queue_dict_get(queue, one, "ana", 3, &value, T, on_done, &result, &error)));
-    EXPECT(MCOMP_OK, mcomp_dict_refresh(one, T, &error));
     EXPECT(MCOMP_NOT_FOUND, AWAIT(mcomp_queue_dict_get(queue, one, "ana", 3, &value, T, on_done, &result, &error)));
     enum mcomp_status status = MCOMP_OK;
-    for (int i = 0; i < 1000 && status == MCOMP_OK; i++)
+    for (int i = 0; i < 300 && status == MCOMP_OK; i++)
         status =
             AWAIT(mcomp_queue_dict_put(queue, one, &i, sizeof i, mcomp_bytes(MCOMP_VALUE_DATA, bytes, sizeof bytes), 0,
                                        MCOMP_PUT_ALWAYS, NULL, T, on_done, &result, &error));
-    EXPECT(MCOMP_ABORTED, status);
+    EXPECT(MCOMP_OK, status); /* more than its first MiB */
     EXPECT(MCOMP_OK, mcomp_dict_refresh(one, T, &error));
     EXPECT(MCOMP_OK,
            AWAIT(mcomp_queue_dict_put(queue, one, "more", 4, mcomp_bytes(MCOMP_VALUE_DATA, bytes, sizeof bytes), 0,

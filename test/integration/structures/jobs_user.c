@@ -385,15 +385,11 @@ static void test_queue(void)
     EXPECT(MCOMP_INVALID_ARGUMENT,
            mcomp_queue_jobs_put(queue, one, (struct mcomp_value){0}, 0, NULL, T, on_done, &result, &error));
     EXPECT(MCOMP_OK, mcomp_region_drop(grid, "jobs/one", T, &error));
-    EXPECT(MCOMP_ABORTED,
-           AWAIT(mcomp_queue_jobs_put(queue, one, mcomp_integer(1), 0, NULL, T, on_done, &result, &error)));
-    CHECK(strstr(error.text, "mcomp_jobs_refresh()"));
-    EXPECT(MCOMP_OK, mcomp_jobs_refresh(one, T, &error));
     enum mcomp_status status = MCOMP_OK;
-    for (int i = 0; i < 1000 && status == MCOMP_OK; i++)
+    for (int i = 0; i < 300 && status == MCOMP_OK; i++)
         status = AWAIT(mcomp_queue_jobs_put(queue, one, mcomp_bytes(MCOMP_VALUE_DATA, bytes, sizeof bytes), 0, NULL, T,
                                             on_done, &result, &error));
-    EXPECT(MCOMP_ABORTED, status);
+    EXPECT(MCOMP_OK, status); /* more than its first MiB */
     EXPECT(MCOMP_OK, mcomp_jobs_refresh(one, T, &error));
     EXPECT(MCOMP_OK, AWAIT(mcomp_queue_jobs_put(queue, one, mcomp_bytes(MCOMP_VALUE_DATA, bytes, sizeof bytes), 0, NULL,
                                                 T, on_done, &result, &error)));

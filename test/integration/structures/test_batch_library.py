@@ -32,6 +32,10 @@ class Batches(LibraryCase):
             with self.subTest(local=local), Grid(nodes=4, segment_size="16MiB", migration="full") as grid:
                 self.run_group(grid, "batch_user", "growth", MCOMP_LOCAL=local)
 
+    def test_queued_calls_follow_growth_and_splits(self):
+        with Grid(nodes=4, segment_size="16MiB", migration="full") as grid:
+            self.run_group(grid, "batch_user", "queued")
+
     def test_updates(self):
         with Grid(segment_size="8MiB") as grid:
             self.run_group(grid, "batch_user", "updates")

@@ -67,6 +67,8 @@ fi
 if command -v c++ >/dev/null; then
     { (cd "$dir/prefix/include" && printf '#include <%s>\n' *.h); echo 'mcomp_value value = {}; mcomp_job job = {0};'; } |
         c++ -x c++ -fsyntax-only -I "$dir/prefix/include" - || fail "the headers are not valid C++"
+    { (cd "$dir/prefix/include" && printf '#include <%s>\n' *.h); echo 'namespace mcomp { mcomp_t *grid; }'; } |
+        c++ -x c++ -fsyntax-only -DMCOMP_WITH_GRPC -I "$dir/prefix/include" - || fail "the headers clash with generated gRPC code"
 fi
 
 # Make may not be installed; what the build itself uses is.
