@@ -2,9 +2,11 @@
 #include "restore/survivors.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "base/test_defects.h"
 
 #define MAGIC_PREFIX "mcomp" /* start of the header of every structure */
@@ -69,6 +71,30 @@ static bool check_copy(const struct placement *placement, const struct part *par
     return false;
 }
 
+/** Gives a new name to a part that was created after the snapshot. Its clients may still be using it, so its memory
+ * must not appear to be free. With rights by name, they lose their access instead. Returns false if it stays unnamed.
+ */
+static bool invent_entry(const struct placement *placement, uint64_t address, struct part *part)
+{
+    const struct dict *dict = &part->dict;
+    const char *prefix = dict->is_log ? REGION_LOG_PREFIX : dict->attempts ? REGION_JOBS_PREFIX : REGION_DICT_PREFIX;
+    part->entry = (struct region_entry){.state = REGION_IN_USE,
+                                        .info = {.address = address,
+                                                 .bytes = part->stored_bytes,
+                                                 .alignment = 1,
+                                                 .one_node = true,
+                                                 .created_ns = clock_utc_ns()}};
+    /* The parts of a split dictionary share their seed, and so get the same name. */
+    snprintf(part->entry.info.name, sizeof part->entry.info.name, "%sunnamed-%" PRIx64, prefix,
+             hash_range_is_set(dict->range) ? dict->seed : address);
+    if (placement->input->tables || !part_get_base_name(&part->entry, placement->old.segment_bytes, part->base_name) ||
+        !may_claim(placement, part, entry_span(&part->entry)))
+        return false;
+    placement_report(placement,
+                     "structures whose names are lost are now called unnamed-NUMBER: see 'mcomp region list'");
+    return true;
+}
+
 /** Lengthens the entry of a part that has grown in place. */
 static void cover_used_blocks(const struct placement *placement, const struct region_entry *old, struct part *part)
 {
@@ -96,7 +122,7 @@ static enum mcomp_status append_candidate(struct part *part, struct part_list *c
     return part_list_add(candidates, part, err);
 }
 
-/** Adds the part at this address, if there is one and its name is known. `old` is the snapshot's entry for the address,
+/** Adds the part at this address, if there is one. `old` is the snapshot's entry for the address,
  *  or NULL. */
 static enum mcomp_status add_candidate(const struct placement *placement, uint64_t address,
                                        const struct region_entry *old, struct part_list *candidates, struct err *err)
@@ -104,12 +130,13 @@ static enum mcomp_status add_candidate(const struct placement *placement, uint64
     struct part part;
     bool found, is_orphan = false;
     enum mcomp_status status = part_read(&placement->input->live, &placement->old, address, &part, &found, err);
-    if (status == MCOMP_OK && found && part.has_copy)
+    part.entry.info.address = address;
+    if (status == MCOMP_OK && found && (part.has_copy || (part.stored_bytes && !old)))
         status = detect_orphan(placement, &part, &is_orphan, err);
     if (status != MCOMP_OK || !found || is_orphan)
         return status;
     part.has_copy = part.has_copy && check_copy(placement, &part) && !DEFECT(NO_REPORT);
-    if (!part.has_copy && !(old && adopt_old_entry(placement, old, &part)))
+    if (!part.has_copy && !(old && adopt_old_entry(placement, old, &part)) && !invent_entry(placement, address, &part))
         return MCOMP_OK;
     part.entry.is_suspect |= placement->input->tables != NULL;
     if (!DEFECT(NO_LENGTHEN))
@@ -264,7 +291,7 @@ enum evidence {
     EVIDENCE_TABLE,   /* its node's name table lists it */
     EVIDENCE_SEED,    /* the snapshot has a structure with this name and seed */
     EVIDENCE_COPY,    /* its entry copy names a structure that was created after the snapshot */
-    EVIDENCE_ADDRESS, /* the snapshot has an empty region with this name here */
+    EVIDENCE_ADDRESS, /* the snapshot has an empty region with this name here, or the name is invented */
     EVIDENCE_COUNT
 };
 

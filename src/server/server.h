@@ -31,7 +31,7 @@ struct server {
     struct workers *workers; /* owned */
     struct snapshot_agent *agent;     /* owned */
     struct txn_cleanup *cleanup; /* owned */
-    struct migration_thread *migration; /* owned; NULL if migration is off */
+    struct migration_thread *migration; /* owned */
     struct name_saver *name_saver;      /* owned; may be NULL */
     struct waiting waiting;
     struct node_journal journal;

@@ -73,6 +73,12 @@ class StaleHandles(unittest.TestCase):
         for name in self.writers:
             self.client.drop_region(name)
 
+    def lose_names(self):
+        self.drop()
+        self.create_structures()
+        self.recover(DIRECTORY_NODE, "snapshot")
+        self.assertEqual(sum("/unnamed-" in info.name for info in self.client.regions()), len(self.writers))
+
     def create_guards(self):
         """Gives all free memory that the structures have ever had to new regions. Returns these with their bytes."""
         end, guards = len(self.writers) * SPACING, []
@@ -107,6 +113,7 @@ class StaleHandles(unittest.TestCase):
             "rewind": lambda: self.recover(DATA_NODE, "rewind"),
             "lost data": lambda: self.recover(DATA_NODE, "snapshot"),
             "lost directory": lambda: self.recover(DIRECTORY_NODE, "snapshot"),
+            "lost names": self.lose_names,
             "drop": self.drop,
         }
         for name in self.random.sample(sorted(events), len(events)) * case.scale(2):

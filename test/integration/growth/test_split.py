@@ -312,6 +312,8 @@ class Splitting(SplitTestCase):
         for node in (0, 1):
             grid.mcomp("region", "create", f"dict/old{node}", "2MiB", "--node", node)
             grow(grid, f"old{node}", keys=100)
+            # Without a stored length, as from version 0.4, a structure gets no new name.
+            grid.mcomp("write", f"dict/old{node}+4032", "--hex", "00" * 16)
         lose_memory(grid, 2)
         with open(grid.path(f"state/{grid.name}.2.names"), "wb") as saved_names:
             saved_names.write(b"damaged" * 1000)
