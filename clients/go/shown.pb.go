@@ -143,6 +143,7 @@ type OperationCount = pbOperationCount
 //	CaEndS                     uint64 // when the CA certificate that this process trusts expires, seconds since 1970; 0 = none, or unknown
 //	CouncilMembers             uint32 // the council consists of the home processes of this many first nodes; 0 = there is none, or unknown
 //	CouncilProblem             string // why this process knows no leader of the council; human-readable; empty if it knows one
+//	OldDiskMarker              string // if this process was found to have started with an old disk: the file that records it, until that is deleted
 type StatusResult = pbStatusResult
 
 // A MigrationStatus . Its fields:

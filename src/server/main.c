@@ -12,6 +12,7 @@
 #include "net/daemon/tls_accept.h"
 #include "net/tls/context.h"
 #include "server/conn/tenants.h"
+#include "server/council/files.h"
 #include "server/council/member.h"
 #include "server/gateway/gateway.h"
 #include "server/join/count_file.h"
@@ -130,7 +131,7 @@ static enum mcomp_status reset(const struct config *config, uint32_t node, bool 
     log_line(LOG_INFO, "main", "reset", "", "the %s of node %u of grid \"%s\" is deleted", which, node, config->grid);
     if (!second)
         warn_of_snapshots(config);
-    return MCOMP_OK;
+    return council_files_reset(config, node, second ? COUNCIL_SECOND : COUNCIL_HOME, err);
 }
 
 static enum mcomp_status downgrade(const struct config *config, uint32_t node, struct err *err)

@@ -10,7 +10,9 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/limits.h"
 #include "base/units.h"
+#include "cli/admin/council.h"
 #include "cli/commands.h"
 #include "cli/file_patterns.h"
 #include "cli/output/output.h"
@@ -20,6 +22,7 @@
 #include "restore/restore.h"
 
 #define POLL_INTERVAL_MS 200
+#define COUNCIL_WAIT_MS 60000u /* Time for the nodes to get their roles from a recovered council. */
 #define LIST_BYTES 96u
 
 struct recover_settings {
@@ -39,16 +42,19 @@ static const struct arg_spec operands[] = {
     {.name = "CHOICE",
      .kind = ARG_TEXT,
      .optional = true,
-     .words = "journal|rewind|snapshot|empty",
+     .words = "journal|rewind|snapshot|empty|council",
      .offset = offsetof(struct recover_settings, choice),
-     .help = "journal, rewind, snapshot or empty; default: explain\nthem all"},
+     .help = "journal, rewind, snapshot, empty or council;\ndefault: explain them all"},
 };
+
+#define CHOICE_COUNCIL (MCOMP_RECOVER_MARK + 1u) /* Recovers only the council. Never sent to a node. */
 
 /** Indexed by enum mcomp_recover_choice. NULL for choices that users cannot select. */
 static const char *const choice_names[] = {[MCOMP_RECOVER_REWIND] = "rewind",
                                            [MCOMP_RECOVER_SNAPSHOT] = "snapshot",
                                            [MCOMP_RECOVER_EMPTY] = "empty",
-                                           [MCOMP_RECOVER_JOURNAL] = "journal"};
+                                           [MCOMP_RECOVER_JOURNAL] = "journal",
+                                           [CHOICE_COUNCIL] = "council"};
 #define CHOICES (sizeof choice_names / sizeof choice_names[0])
 
 enum node_health { NODE_SERVING, NODE_LOST, NODE_UNREACHABLE };
@@ -64,6 +70,8 @@ struct grid_state {
     const struct cli *cli;
     struct mcomp *grid;        /* Borrowed. */
     struct node_report *nodes; /* Owned. */
+    struct council_report council;
+    bool has_recovered_council;
     uint32_t count, serving, lost, unreachable;
     uint32_t journals;      /* Lost nodes that can recover from their journal. */
     uint32_t snapshot_node; /* Node with the newest snapshot, or `count` if there is none. */
@@ -231,7 +239,8 @@ static void explain_state(const struct grid_state *state)
         printf("%s %s\n", format_nodes(state, NODE_SERVING, list),
                state->serving > 1 ? "have their data and serve it" : "has its data and serves it");
     if (state->snapshot_node == state->count) {
-        printf("no node has a usable snapshot\n");
+        printf("no node %shas a usable snapshot\n",
+               state->unreachable == state->count ? "answers, so it is unknown whether any " : "");
         return;
     }
     uint64_t cut_ns = state->nodes[state->snapshot_node].recovery.saved_cut_ns;
@@ -386,7 +395,8 @@ static json_t *state_json(const struct grid_state *state)
                                        output_json_number(state->nodes[state->snapshot_node].recovery.saved_cut_ns),
                                        "changed_pages", output_json_number(state->changed_pages))
                            : json_null();
-    return json_pack("{s:o, s:o}", "nodes", nodes, "snapshot", snapshot);
+    return json_pack("{s:o, s:o, s:o, s:b}", "nodes", nodes, "snapshot", snapshot, "council_problem",
+                     output_json_text(state->council.problem), "council_lost", state->council.can_recover);
 }
 
 /* ---- choosing ---- */
@@ -505,20 +515,95 @@ static enum cli_exit run_recovery(struct grid_state *state, unsigned choice)
     return CLI_DONE;
 }
 
+/** Returns true if the council has a leader, and all nodes answer and are not recovering by themselves. */
+static bool has_settled(struct grid_state *state)
+{
+    council_query(state->grid, cli_timeout_ms(state->cli), &state->council);
+    if (state->council.problem[0])
+        return false;
+    query_nodes(state);
+    for (uint32_t i = 0; i < state->count; i++) {
+        const struct node_report *node = &state->nodes[i];
+        if (node->health == NODE_UNREACHABLE || node->recovery.working || node->recovery.restoring)
+            return false;
+    }
+    return true;
+}
+
+/** Recovers a council that has lost its majority, if the user agrees. Until then, the nodes cannot tell what they have
+ *  lost. */
+static enum cli_exit recover_council(struct grid_state *state, bool is_confirmed, bool interactive)
+{
+    const struct cli *cli = state->cli;
+    struct err err;
+    if (!cli->json)
+        printf("most members of the council have lost their directories, so it cannot decide which processes serve\n\n"
+               "  council   the council continues with the log of node %" PRIu32
+               ", and each node with its newest copy.\n"
+               "            If that member was down before the loss, writes since then may be missing.\n"
+               "            The machines that were replaced must stay off\n\n",
+               state->council.survivor);
+    fflush(stdout);
+    if (!is_confirmed && !(interactive && confirm_choice(CHOICE_COUNCIL))) {
+        if (cli->json) {
+            query_nodes(state);
+            if (!output_json(state_json(state)))
+                return cli_json_done(cli, false);
+        }
+        return cli_quit(cli, CLI_FAILED, "nothing was changed: to continue, run 'mcomp recover --yes council'");
+    }
+    if (council_recover(state->grid, state->council.survivor, cli_timeout_ms(cli), &err) != MCOMP_OK)
+        return cli_fail_err(cli, &err);
+    uint32_t wait_ms = cli_timeout_ms(cli) > COUNCIL_WAIT_MS ? cli_timeout_ms(cli) : COUNCIL_WAIT_MS;
+    uint64_t end_ns = clock_mono_ns() + wait_ms * UINT64_C(1000000);
+    while (!has_settled(state) && clock_mono_ns() < end_ns)
+        (void)poll(NULL, 0, POLL_INTERVAL_MS);
+    if (state->council.problem[0])
+        return cli_quit(cli, CLI_FAILED, "the council has no leader yet: %s", state->council.problem);
+    state->has_recovered_council = true;
+    if (!cli->json)
+        printf("the council works again\n");
+    return CLI_DONE;
+}
+
+/** Reports the state of a grid in which no node's data is to be replaced. */
+static enum cli_exit report_state(const struct grid_state *state)
+{
+    if (state->cli->json)
+        return cli_json_done(state->cli, output_json(state_json(state)));
+    if (state->unreachable || state->lost)
+        explain_state(state);
+    if (state->council.problem[0])
+        printf("the council has no leader: %s\n", state->council.problem);
+    if (state->lost)
+        printf("run 'mcomp recover' to choose how the lost nodes continue\n");
+    else if (state->has_recovered_council)
+        printf("done: %" PRIu32 " of %" PRIu32 " nodes serve\n", state->serving, state->count);
+    else
+        printf("no node that answers has lost its memory: there is nothing to recover\n");
+    return CLI_DONE;
+}
+
 static enum cli_exit choose_and_recover(struct grid_state *state, const struct recover_settings *settings,
                                         unsigned choice)
 {
     const struct cli *cli = state->cli;
     bool interactive = isatty(STDIN_FILENO) && cli->err_terminal && !cli->json;
+    council_query(state->grid, cli_timeout_ms(cli), &state->council);
+    enum cli_exit code = state->council.can_recover ? recover_council(state, settings->yes, interactive) : CLI_DONE;
+    if (code != CLI_DONE)
+        return code;
+    if (choice == CHOICE_COUNCIL && state->council.problem[0])
+        return cli_quit(
+            cli, CLI_FAILED,
+            "the council can be recovered only while all its members run this version, and most have lost their directories: %s",
+            state->council.problem);
+    /* If no node responds, query_nodes() reports each of them. */
+    (void)!mcomp_refresh_nodes(state->grid, cli_timeout_ms(cli), NULL);
+    state->count = mcomp_total_nodes(state->grid);
     query_nodes(state);
-    if (state->lost == 0) {
-        if (cli->json)
-            return cli_json_done(cli, output_json(state_json(state)));
-        if (state->unreachable)
-            explain_state(state);
-        printf("no node that answers has lost its memory: there is nothing to recover\n");
-        return CLI_DONE;
-    }
+    if (state->lost == 0 || choice == CHOICE_COUNCIL)
+        return report_state(state);
     count_changes(state);
     if (!cli->json) {
         explain_state(state);
@@ -532,7 +617,7 @@ static enum cli_exit choose_and_recover(struct grid_state *state, const struct r
         choice = prompt_choice();
     else if (choice && !settings->yes && !confirm_choice(choice))
         choice = 0;
-    if (choice)
+    if (choice && choice != CHOICE_COUNCIL)
         return run_recovery(state, choice);
     if (cli->json && !output_json(state_json(state)))
         return cli_json_done(cli, false);
@@ -546,18 +631,16 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     struct grid_state state = {.cli = cli};
     unsigned choice = settings->choice ? find_choice(settings->choice) : 0;
     if (settings->choice && !choice)
-        return cli_quit(cli, CLI_USAGE, "'%s' is not a choice: use journal, rewind, snapshot or empty",
+        return cli_quit(cli, CLI_USAGE, "'%s' is not a choice: use journal, rewind, snapshot, empty or council",
                         settings->choice);
     if (settings->yes && !choice)
-        return cli_quit(cli, CLI_USAGE, "--yes needs a CHOICE: journal, rewind, snapshot or empty");
+        return cli_quit(cli, CLI_USAGE, "--yes needs a CHOICE: journal, rewind, snapshot, empty or council");
     if (choice && !settings->yes && !(isatty(STDIN_FILENO) && cli->err_terminal))
         return cli_quit(cli, CLI_USAGE, "this changes the data of nodes, and there is no terminal: confirm with --yes");
     if (cli_open(cli, 0, &state.grid) != MCOMP_OK)
         return CLI_FAILED;
-    /* If no node responds, query_nodes() reports each of them. */
-    (void)!mcomp_refresh_nodes(state.grid, cli_timeout_ms(cli), NULL);
     state.count = mcomp_total_nodes(state.grid);
-    state.nodes = calloc(state.count, sizeof *state.nodes);
+    state.nodes = calloc(GRID_NODES_MAX, sizeof *state.nodes);
     enum cli_exit code = CLI_FAILED;
     if (state.nodes)
         code = choose_and_recover(&state, settings, choice);
@@ -582,6 +665,8 @@ const struct command command_recover = {
                    "  rewind    all nodes go back to the newest snapshot\n"
                    "  snapshot  only the nodes that lost their memory do; the others keep their data\n"
                    "  empty     these nodes start with zeros; the others keep their data\n"
+                   "  council   with two copies: only repair a council whose majority has lost its\n"
+                   "            disks. The other choices do that first, too\n"
                    "Without CHOICE, show what is lost and the cost of each choice, and ask on a\n"
                    "terminal. on_loss in mcomp.cfg makes the choice in advance.",
     .examples = "  mcomp recover\n"

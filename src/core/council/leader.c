@@ -23,7 +23,7 @@ struct process_state {
     enum council_kind proposal;
     uint64_t seen_entry, start_id; /* Sent with the proposal; see struct council_poll_request. */
     uint64_t lsn, history, predecessor;
-    bool replayed, stopping;
+    bool replayed, stopping, partner_unreachable;
     uint64_t loading;    /* council_poll_request.loading of its last poll. */
     uint32_t wait_ticks; /* Remaining ticks for which a partner that has replayed its journal waits for this process. */
 };
@@ -33,6 +33,7 @@ struct node_state {
     uint64_t entry;          /* Value of council_row.entry to which the required tokens refer. */
     enum council_side newer; /* Side with the newer copy; used to choose the node's first primary. */
     uint64_t newer_since; /* Token that the `newer` side must echo (or exceed), or 0 if that side is not known yet. */
+    bool is_unverified;   /* The row must be compared with the node's copies; see council_leader_distrust_table(). */
     bool in_flight;       /* A log entry for this node has been proposed, but not applied yet. */
     uint64_t last;        /* Value of council_row.last when the entry in flight was proposed. */
     uint32_t waited;      /* Ticks since the entry in flight was proposed. */
@@ -71,6 +72,12 @@ struct council_leader *council_leader_create(uint32_t nodes, uint64_t tick_ns, u
 void council_leader_add_nodes(struct council_leader *leader, uint32_t count)
 {
     leader->nodes = count > leader->nodes ? count : leader->nodes;
+}
+
+void council_leader_distrust_table(struct council_leader *leader)
+{
+    for (uint32_t node = 0; node < leader->nodes; node++)
+        leader->state[node].is_unverified = true;
 }
 
 void council_leader_free(struct council_leader *leader)
@@ -120,6 +127,7 @@ bool council_leader_record_poll(struct council_leader *leader, const struct coun
     process->predecessor = poll->predecessor;
     process->replayed = poll->replayed;
     process->stopping = poll->stopping;
+    process->partner_unreachable = poll->partner_unreachable;
     process->seen_entry = poll->seen_entry;
     process->start_id = poll->start_id;
     bool has_started = poll->proposal == COUNCIL_START && table->row[poll->node].start_id[poll->side] == poll->start_id;
@@ -231,6 +239,9 @@ static enum council_kind pending_action(const struct council_leader *leader, con
         return is_awaited(state, row, side) ? COUNCIL_NOTHING : COUNCIL_OUT;
     if (side != row->side)
         return primary_proposes(state, row, COUNCIL_OUT) ? COUNCIL_OUT : COUNCIL_NOTHING;
+    const struct process_state *backup = &state->process[other_side(side)];
+    if (backup->partner_unreachable && backup->seen_entry == row->entry)
+        return COUNCIL_OUT;
     return primary_proposes(state, row, COUNCIL_SWITCH) ? COUNCIL_SWITCH : COUNCIL_NOTHING;
 }
 
@@ -260,6 +271,13 @@ static enum council_kind decide_for_side(const struct council_leader *leader, st
     return is_free || can_take_over(leader, state, row, other_side(side)) ? kind : COUNCIL_NOTHING;
 }
 
+static enum council_side find_newer_copy(const struct process_state *home, const struct process_state *second)
+{
+    if (home->has_copy && second->has_copy && (has_replaced(home, second) || has_replaced(second, home)))
+        return has_replaced(home, second) ? COUNCIL_HOME : COUNCIL_SECOND;
+    return second->generation > home->generation ? COUNCIL_SECOND : COUNCIL_HOME;
+}
+
 /** Picks the first primary of a node that this council has never seen served. Usually the grid is new, and the home
  *  process has empty memory or the only copy. But if all voters lost their directories, only the copies can tell which
  *  is newer. Both processes must then report their generation, since an absent one may have the newer copy, and the
@@ -281,14 +299,35 @@ static enum council_kind choose_first_primary(const struct council_leader *leade
         state->newer_since = 0;
         return COUNCIL_NOTHING;
     }
-    *side = second->generation > home->generation ? COUNCIL_SECOND : COUNCIL_HOME;
-    if (home->has_copy && second->has_copy && (has_replaced(home, second) || has_replaced(second, home)))
-        *side = has_replaced(home, second) ? COUNCIL_HOME : COUNCIL_SECOND;
+    *side = find_newer_copy(home, second);
     if (state->newer_since == 0 || state->newer != *side)
         state->newer_since = leader->token_count + 1;
     state->newer = *side;
     state->process[other_side(*side)].required_token = state->newer_since;
     return state->process[*side].last_token >= state->newer_since ? COUNCIL_FOUND : COUNCIL_NOTHING;
+}
+
+/** Chooses the next entry that leaves the newer copy alone with the node, unless both processes already act on the row.
+ *  Clears `is_unverified` once none is needed. */
+static void verify_row(const struct council_leader *leader, struct node_state *state, const struct council_row *row,
+                       struct council_entry *entry)
+{
+    const struct process_state *home = &state->process[COUNCIL_HOME], *second = &state->process[COUNCIL_SECOND];
+    bool is_current = true, has_two_copies = true;
+    for (const struct process_state *process = home; process <= second; process++) {
+        if (process->last_token == 0 || is_unresponsive(leader, process))
+            return;
+        is_current &= process->proposal != COUNCIL_START && process->seen_entry == row->entry;
+        has_two_copies &= process->generation > COUNCIL_GENERATION_NONE;
+    }
+    enum council_side newer = find_newer_copy(home, second);
+    if (row->primary_epoch == 0 || !has_two_copies || home->generation == second->generation ||
+        (row->side == newer && (is_current || !row->has_backup))) {
+        state->is_unverified = false;
+        return;
+    }
+    entry->kind = row->has_backup ? COUNCIL_OUT : COUNCIL_BACKUP; /* only a backup can get the node */
+    entry->side = other_side(newer);
 }
 
 static void clear_pending(struct node_state *state)
@@ -303,6 +342,20 @@ void council_leader_cancel_entry(struct council_leader *leader, uint32_t node)
     clear_pending(&leader->state[node]);
 }
 
+static void choose_entry(const struct council_leader *leader, struct node_state *state, const struct council_row *row,
+                         struct council_entry *entry)
+{
+    enum council_side backup = other_side(row->side);
+    enum council_kind backup_kind = decide_for_side(leader, state, row, backup),
+                      primary_kind = decide_for_side(leader, state, row, row->side);
+    entry->side = backup_kind != COUNCIL_NOTHING ? backup : row->side;
+    entry->kind = backup_kind != COUNCIL_NOTHING ? backup_kind : primary_kind;
+    if (row->primary_epoch == 0)
+        entry->kind = choose_first_primary(leader, state, entry->kind, &entry->side);
+    if (entry->kind == COUNCIL_NOTHING && !row->has_backup && primary_proposes(state, row, COUNCIL_BACKUP))
+        entry->kind = COUNCIL_BACKUP;
+}
+
 static bool decide_for_node(const struct council_leader *leader, struct node_state *state,
                             const struct council_table *table, struct council_entry *entry)
 {
@@ -313,15 +366,10 @@ static bool decide_for_node(const struct council_leader *leader, struct node_sta
     state->entry = row->entry;
     if (state->in_flight || has_unrelated_copies(state, row))
         return false;
-    enum council_side backup = other_side(row->side);
-    enum council_kind backup_kind = decide_for_side(leader, state, row, backup),
-                      primary_kind = decide_for_side(leader, state, row, row->side);
-    entry->side = backup_kind != COUNCIL_NOTHING ? backup : row->side;
-    entry->kind = backup_kind != COUNCIL_NOTHING ? backup_kind : primary_kind;
-    if (row->primary_epoch == 0)
-        entry->kind = choose_first_primary(leader, state, entry->kind, &entry->side);
-    if (entry->kind == COUNCIL_NOTHING && !row->has_backup && primary_proposes(state, row, COUNCIL_BACKUP))
-        entry->kind = COUNCIL_BACKUP;
+    if (state->is_unverified)
+        verify_row(leader, state, row, entry);
+    if (!state->is_unverified)
+        choose_entry(leader, state, row, entry);
     entry->start_id = entry->kind == COUNCIL_START ? state->process[entry->side].start_id : 0;
     entry->seen_entry = row->entry;
     /* This also rejects COUNCIL_NOTHING, and keeps invalid entries from being proposed forever. */

@@ -34,7 +34,9 @@ struct council_poll_request {
     /* Nonzero while the process is still loading its journal, and growing as the replay advances. Such a poll is not a
      * heartbeat, and has no proposal. */
     uint64_t loading;
-    uint64_t token; /* Token from the last reply that the process got from any voter, or 0. */
+    bool partner_unreachable;          /* Neither this backup nor the leader can connect to the primary's port. */
+    uint64_t alone_history, alone_lsn; /* End of the journal of a primary without a backup, or 0. */
+    uint64_t token;                    /* Token from the last reply that the process got from any voter, or 0. */
 };
 
 /** A reason why the leader leaves a node's row unchanged. The values are those of AskResult.obstacle. */
@@ -57,6 +59,10 @@ void council_leader_free(struct council_leader *leader);
 
 /** Raises the number of nodes that the leader decides for. The timeouts of the new ones start now. */
 void council_leader_add_nodes(struct council_leader *leader, uint32_t count);
+
+/** Tells the leader that its table may lack the latest entries, because the council has lost a majority of its logs.
+ *  Before it decides anything else for a node, it then hears both processes, and gives the node to the newer copy. */
+void council_leader_distrust_table(struct council_leader *leader);
 
 /** Returns a new, unique token for the next reply. */
 uint64_t council_leader_next_token(struct council_leader *leader);

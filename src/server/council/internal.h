@@ -14,6 +14,7 @@
 #include "core/council/leader.h"
 #include "net/link/dialler.h"
 #include "net/tls/channel.h"
+#include "server/council/probe.h"
 #include "server/council/raft/consensus.h"
 
 /* ---- council_poll: long-polls the council's leader for this node's row of the role table, and discovers the leader
@@ -44,6 +45,7 @@ struct council_poll {
     uint32_t leader; /* The voter that last replied with a row, or UINT32_MAX. */
     uint64_t last_id, token;
     bool paused;
+    bool was_rolled_back; /* A voter has reported that this process started with an old journal. */
     ev_timer tick;
     char wait_reason[ERR_TEXT_BYTES]; /* Human-readable reason why the leader has not sent a row. */
 };
@@ -57,6 +59,9 @@ void council_poll_close(struct council_poll *poll);
 /** Polls the leader now, without waiting for the pending reply. Call it when there is something new to report. */
 void council_poll_now(struct council_poll *poll);
 
+/** Polls each voter that has no poll pending, even while polling is paused. */
+void council_poll_all(struct council_poll *poll);
+
 /** Pauses or resumes polling. A process that is the leader itself does not need to poll. */
 void council_poll_set_paused(struct council_poll *poll, bool paused);
 
@@ -65,12 +70,20 @@ void council_poll_suggest_leader(struct council_poll *poll, uint32_t leader);
 
 /* ---- council_service: answers polls from other processes ---- */
 
+/** What a process has last reported about a journal that it wrote alone. */
+struct reported_journal {
+    uint64_t start_id, history, lsn;
+    bool was_rolled_back; /* The run `start_id` has replayed less than the previous run had reported. */
+};
+
 struct council_service {
     const struct config *config;    /* borrowed */
     struct ev_loop *loop;           /* borrowed */
     struct council_voter *voter;    /* borrowed; NULL if this process is not a voter */
     uint32_t leader;                /* The leader's node, or UINT32_MAX if unknown. Voters get it from Raft. */
     struct council_poller *pollers; /* owned; at most one for each process */
+    struct port_probe *probe;       /* borrowed */
+    struct reported_journal journal[GRID_NODES_MAX][2];
 };
 
 /** Takes ownership of a connection. `bytes` is the input received so far, which starts with an `request` Request. */
@@ -107,6 +120,12 @@ struct council_row council_voter_row(struct council_voter *voter, uint32_t node)
 
 /** Writes the reason why there is no leader to `text`. */
 void council_voter_explain_no_leader(struct council_voter *voter, char text[ERR_TEXT_BYTES]);
+
+/** Returns consensus_can_recover(). If that is true and `start` is set, also starts the recovery. Accepts NULL. */
+bool council_voter_recover(struct council_voter *voter, bool start);
+
+/** Returns consensus_was_rolled_back(). Accepts NULL. */
+bool council_voter_was_rolled_back(const struct council_voter *voter);
 
 /** Takes ownership of a connection from another voter. See consensus_accept(). */
 void council_voter_accept(struct council_voter *voter, struct channel *channel, const uint8_t *join, size_t count);

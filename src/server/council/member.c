@@ -7,12 +7,15 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
+#include "base/durable_file.h"
 #include "base/lock_guard.h"
 #include "base/log.h"
 #include "base/test_defects.h"
 #include "copies.pb-c.h"
 #include "net/wire/wire.h"
+#include "server/council/files.h"
 #include "server/council/internal.h"
 #include "server/monitor/process_status.h"
 #include "storage/segment/segment.h"
@@ -25,6 +28,9 @@
 #define UNRELATED_TEXT                                                                                                                                   \
     "the node's two processes have unrelated data, perhaps because one of them runs on an old disk: stop the process whose data is to be given up, run " \
     "'mcompd --reset' for it, and start it again"
+
+#define OLD_DISK_TEXT \
+    "this process has started with an old disk, so writes that its machine acknowledged alone may be missing"
 
 /** A connection queued for the member's thread. */
 struct pending_conn {
@@ -48,17 +54,23 @@ struct council_member {
     uint32_t leaderless_ticks;   /* Ticks without a leader. */
     uint32_t stale_ticks;        /* Consecutive ticks in which the leader's row was older than ours. */
     _Atomic bool stopping;
+    struct port_probe *probe; /* owned */
+    bool has_logged_rollback;
+    bool may_have_marker;          /* The file of council_files_rollback_marker() existed at the last check. */
+    _Atomic bool has_journal_news; /* `alone_lsn` has changed since the voters were last polled. */
 
-    pthread_mutex_t lock;           /* Guards the fields below. */
-    uint64_t start_id;              /* Random ID of this run of the process. */
-    uint64_t generation;            /* Generation of this process's memory, reported in each poll. */
-    struct council_row row;         /* Newest version of this node's row in the council's table. */
-    bool got_leader_row;            /* The leader has sent a row since the last tick. */
-    bool leader_is_stale;           /* The leader's last row was older than `row`. */
-    enum council_obstacle obstacle; /* From the leader's last reply. */
-    bool stop_announced;            /* See council_member_announce_stop(). */
-    bool is_loading;                /* The process must not propose START yet (council_member_options.loading). */
-    bool has_started;               /* The council has applied this process's START proposal. */
+    pthread_mutex_t lock;              /* Guards the fields below. */
+    uint64_t start_id;                 /* Random ID of this run of the process. */
+    uint64_t previous_start_id;        /* The ID that ours has replaced in the row, or 0. */
+    uint64_t alone_history, alone_lsn; /* See council_member_report_journal(). */
+    uint64_t generation;               /* Generation of this process's memory, reported in each poll. */
+    struct council_row row;            /* Newest version of this node's row in the council's table. */
+    bool got_leader_row;               /* The leader has sent a row since the last tick. */
+    bool leader_is_stale;              /* The leader's last row was older than `row`. */
+    enum council_obstacle obstacle;    /* From the leader's last reply. */
+    bool stop_announced;               /* See council_member_announce_stop(). */
+    bool is_loading;                   /* The process must not propose START yet (council_member_options.loading). */
+    bool has_started;                  /* The council has applied this process's START proposal. */
     enum council_kind proposal;
     uint64_t proposal_entry;          /* Log entry of the table row that the proposal is based on. */
     struct pending_conn *pending;     /* owned */
@@ -98,14 +110,28 @@ static void read_generation(struct council_member *member)
 
 /* ---- rows and proposals ---- */
 
+/** Returns true if `row` is older than the row that this process has, or comes from a log that lacks its entries. */
+static bool is_stale_locked(const struct council_member *member, const struct council_row *row)
+{
+    const struct council_row *own = &member->row;
+    uint64_t start_id = row->start_id[member->options.side];
+    if (has_own_start_locked(member) && (start_id == 0 || start_id == member->previous_start_id))
+        return true;
+    return row->entry < own->entry || (row->entry == own->entry && (row->primary_epoch != own->primary_epoch ||
+                                                                    row->has_backup != own->has_backup));
+}
+
 /** Records this node's row of the council's table. It comes from the leader, or from this voter's own table, which may
  *  lag. */
 static void record_row(struct council_member *member, const struct council_row *row, bool from_leader)
 {
     LOCK_GUARD(&member->lock);
     member->got_leader_row = member->got_leader_row || from_leader;
-    member->leader_is_stale = from_leader ? row->entry < member->row.entry : member->leader_is_stale;
-    if (row->entry > member->row.entry) {
+    bool is_stale = is_stale_locked(member, row);
+    member->leader_is_stale = from_leader ? is_stale : member->leader_is_stale;
+    if (!is_stale && row->entry > member->row.entry) {
+        if (!has_own_start_locked(member))
+            member->previous_start_id = member->row.start_id[member->options.side];
         member->row = *row;
         member->options.changed(member->options.arg);
     }
@@ -122,7 +148,7 @@ static void on_leader_row(void *arg, const struct council_row *row, enum council
     member->obstacle = obstacle;
 }
 
-/** Detects that all voters lost their directories and formed a new council, whose table is older than ours. Rejoins as
+/** Detects that the council has lost entries with its directories, so that its table is older than ours. Rejoins as
  *  a newly started server would. */
 static void detect_new_council(struct council_member *member)
 {
@@ -160,7 +186,11 @@ static void fill_poll(void *arg, struct council_poll_request *request)
         .predecessor = member->options.copy.predecessor,
         .replayed = member->options.copy.replayed,
         .stopping = member->stop_announced,
+        .alone_history = member->alone_history,
+        .alone_lsn = member->alone_lsn,
     };
+    if (member->has_started && member->row.has_backup && member->row.side != request->side)
+        request->partner_unreachable = port_probe_is_closed(member->probe, request->node, member->row.side);
     if (member->is_loading)
         request->loading = 1 + (member->options.loading ? atomic_load(member->options.loading) : 0);
     else if (!member->has_started)
@@ -198,6 +228,15 @@ void council_member_propose(struct council_member *member, enum council_kind pro
     member->proposal = proposal;
     member->proposal_entry = entry;
     ev_async_send(member->loop, &member->wake);
+}
+
+void council_member_report_journal(struct council_member *member, uint64_t history, uint64_t lsn)
+{
+    LOCK_GUARD(&member->lock);
+    if (lsn != member->alone_lsn)
+        atomic_store(&member->has_journal_news, true);
+    member->alone_history = history;
+    member->alone_lsn = lsn;
 }
 
 void council_member_announce_stop(struct council_member *member)
@@ -303,6 +342,28 @@ static void update_status(struct council_member *member)
                  reason);
 }
 
+/** Creates the marker file once a voter reports an old disk, and publishes the warning while that file exists. */
+static void check_old_disk(struct council_member *member)
+{
+    const struct council_member_options *options = &member->options;
+    char path[COUNCIL_PATH_BYTES];
+    struct err err;
+    bool is_new =
+        !member->has_logged_rollback && (member->poll.was_rolled_back || council_voter_was_rolled_back(member->voter));
+    if (!is_new && !member->may_have_marker)
+        return;
+    council_files_rollback_marker(options->config, options->node, options->side, path);
+    if (is_new) {
+        member->has_logged_rollback = true;
+        log_line(LOG_ERROR, "copies", "rollback", "", OLD_DISK_TEXT ": check the data, then delete %s", path);
+        if (durable_file_write(options->config->state, strrchr(path, '/') + 1, OLD_DISK_TEXT "\n", sizeof OLD_DISK_TEXT,
+                               &err) != MCOMP_OK)
+            log_err(LOG_WARN, "copies", "rollback", "", &err); /* the warning then lasts until a restart */
+    }
+    member->may_have_marker = access(path, F_OK) == 0;
+    process_status_set_old_disk_marker(is_new || member->may_have_marker ? path : "");
+}
+
 static void tick_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
 {
     struct council_member *member = watcher->data;
@@ -312,6 +373,9 @@ static void tick_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events U
     process_changes(member);
     council_service_send_replies(&member->service, true);
     detect_new_council(member);
+    check_old_disk(member);
+    if (atomic_exchange(&member->has_journal_news, false) && !is_replaced(member))
+        council_poll_all(&member->poll);
     update_status(member);
 }
 
@@ -427,12 +491,14 @@ static enum mcomp_status start_member(struct council_member *member, struct err 
                                          .row = on_leader_row,
                                          .arg = member};
     enum mcomp_status code = council_poll_open(&member->poll, err);
+    if (code == MCOMP_OK)
+        code = port_probe_start(&member->probe, config, err);
     if (code == MCOMP_OK && side == COUNCIL_HOME && node < consensus_voters(config))
         code = council_voter_open(&member->voter, config, node, changed_cb, member, err);
     if (code != MCOMP_OK)
         return code;
-    member->service =
-        (struct council_service){.config = config, .loop = member->loop, .voter = member->voter, .leader = UINT32_MAX};
+    member->service = (struct council_service){
+        .config = config, .loop = member->loop, .voter = member->voter, .leader = UINT32_MAX, .probe = member->probe};
     int rc = pthread_create(&member->thread, NULL, council_member_main, member);
     member->started = rc == 0;
     return rc == 0 ? MCOMP_OK : err_thread(err, rc, "start the thread for the council");
@@ -445,6 +511,7 @@ enum mcomp_status council_member_open(struct council_member **out, const struct 
     if (!member)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the connection to the council");
     member->options = *options;
+    member->may_have_marker = true;
     member->is_loading = options->loading != NULL;
     pthread_mutex_init(&member->lock, NULL);
     snprintf(member->wait_reason, sizeof member->wait_reason,
@@ -470,6 +537,7 @@ void council_member_close(struct council_member *member)
     council_voter_close(member->voter);
     council_service_close(&member->service);
     council_poll_close(&member->poll);
+    port_probe_stop(member->probe);
     while (member->pending) {
         struct pending_conn *pending = member->pending;
         member->pending = pending->next;

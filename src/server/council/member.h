@@ -57,6 +57,10 @@ bool council_member_row(struct council_member *member, struct council_row *row, 
  *  log entry of the row that it is based on. Thread-safe. */
 void council_member_propose(struct council_member *member, enum council_kind proposal, uint64_t entry);
 
+/** Tells the voters where the journal of a primary without a backup ends, so that they notice if it returns with less.
+ *  Pass zeros in any other role. Thread-safe. */
+void council_member_report_journal(struct council_member *member, uint64_t history, uint64_t lsn);
+
 /** Tells the leader that this process is shutting down, so that it neither gets the node nor is left alone with it.
  *  Thread-safe. */
 void council_member_announce_stop(struct council_member *member);

@@ -45,6 +45,9 @@ static struct outgoing *build_poll(struct council_poll *poll, uint64_t id, bool 
     ask.replayed = fields.replayed;
     ask.stopping = fields.stopping;
     ask.loading = fields.loading;
+    ask.partner_unreachable = fields.partner_unreachable;
+    ask.alone_history = fields.alone_history;
+    ask.alone_lsn = fields.alone_lsn;
     ask.word = poll->token;
     request.id = id;
     request.op_case = MCOMP__COPIES__V1__REQUEST__OP_ASK;
@@ -100,6 +103,13 @@ void council_poll_now(struct council_poll *poll)
 {
     if (!poll->paused && poll->leader != UINT32_MAX)
         send_poll(poll, poll->leader);
+}
+
+void council_poll_all(struct council_poll *poll)
+{
+    for (uint32_t i = 0; i < poll->voters; i++)
+        if (may_poll(poll, i, 0))
+            send_poll(poll, i);
 }
 
 void council_poll_set_paused(struct council_poll *poll, bool paused)
@@ -172,6 +182,7 @@ static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes
         }
         if (is_first || response->id == poll->voter[node].id)
             poll->voter[node].id = 0;
+        poll->was_rolled_back |= result->rolled_back;
         if (result->row)
             handle_row(poll, node, result);
         else

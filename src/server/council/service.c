@@ -77,6 +77,8 @@ static struct outgoing *build_reply(const struct council_service *service, uint6
         result.leader = service->leader + 1;
         result.waits = waits;
     }
+    const struct reported_journal *journal = &service->journal[request->node][request->side];
+    result.rolled_back = journal->was_rolled_back && journal->start_id == request->start_id;
     response.id = id;
     response.status = wire_status_put(MCOMP_OK);
     response.result_case = MCOMP__COPIES__V1__RESPONSE__RESULT_ASK;
@@ -104,25 +106,74 @@ static bool has_update(const struct council_service *service, const struct counc
            council_leader_is_waiting_for(leader, request->node, request->side);
 }
 
-/** Sends an error, as far as the socket accepts it, and closes the connection. */
-static void reject_poller(struct council_poller *poller, uint64_t id, const struct err *err)
+/** Sends a response, as far as the socket accepts it, and closes the connection. */
+static void send_and_close(struct council_poller *poller, const Response *response)
 {
-    Response response = MCOMP__COPIES__V1__RESPONSE__INIT;
-    response.id = id;
-    response.status = wire_status_put(err->code);
-    response.message = (char *)err->text;
-    struct outgoing *out = outgoing_message(&response.base);
+    struct outgoing *out = outgoing_message(&response->base);
     if (out)
         (void)channel_send(&poller->stream.channel, out->part, 1);
     free(out);
     stream_close(&poller->stream);
 }
 
+static void reject_poller(struct council_poller *poller, uint64_t id, const struct err *err)
+{
+    Response response = MCOMP__COPIES__V1__RESPONSE__INIT;
+    response.id = id;
+    response.status = wire_status_put(err->code);
+    response.message = (char *)err->text;
+    send_and_close(poller, &response);
+}
+
+/** Handles a request of `mcomp recover`. It comes here rather than to the server, because a primary sends nothing while
+ *  it has neither its backup nor a council. */
+static void handle_command(struct council_poller *poller, const Request *request)
+{
+    const struct council_service *service = poller->service;
+    const struct identity *identity = channel_peer(&poller->stream.channel);
+    const Mcomp__Copies__V1__Ask *ask = request->ask;
+    Response response = MCOMP__COPIES__V1__RESPONSE__INIT;
+    Mcomp__Copies__V1__AskResult result = MCOMP__COPIES__V1__ASK_RESULT__INIT;
+    char waits[ERR_TEXT_BYTES] = "";
+    struct err err = {.code = MCOMP_OK};
+    bool starts = ask->command == MCOMP__COPIES__V1__ASK__COMMAND__COMMAND_RECOVER;
+    if (identity && identity->role != IDENTITY_ADMIN && identity->role != IDENTITY_NODE)
+        err_set(&err, MCOMP_PERMISSION_DENIED, "recovering the council needs an administrator's certificate");
+    else if (strcmp(ask->grid, service->config->grid) != 0)
+        err_set(&err, MCOMP_FAILED_PRECONDITION, "this is grid \"%s\": use its mcomp.cfg", service->config->grid);
+    if (err.code != MCOMP_OK) {
+        reject_poller(poller, request->id, &err);
+        return;
+    }
+    if (service->voter && service->leader == UINT32_MAX)
+        council_voter_explain_no_leader(service->voter, waits);
+    result.leader = service->leader + 1;
+    result.waits = waits;
+    result.can_recover = council_voter_recover(service->voter, starts);
+    response.id = request->id;
+    response.status = wire_status_put(MCOMP_OK);
+    response.result_case = MCOMP__COPIES__V1__RESPONSE__RESULT_ASK;
+    response.ask = &result;
+    send_and_close(poller, &response);
+}
+
 /* ---- connections ---- */
+
+/** Notices a process that served its node alone, and has returned with a shorter journal. */
+static void check_journal(struct reported_journal *known, const struct council_poll_request *poll)
+{
+    if (poll->loading)
+        return;
+    if (poll->start_id != known->start_id)
+        known->was_rolled_back = poll->replayed && poll->history == known->history && poll->lsn < known->lsn;
+    known->start_id = poll->start_id;
+    known->history = poll->alone_history;
+    known->lsn = poll->alone_lsn;
+}
 
 static void handle_poll(struct council_poller *poller, uint64_t id, const Mcomp__Copies__V1__Ask *from)
 {
-    const struct council_service *service = poller->service;
+    struct council_service *service = poller->service;
     struct council_poll_request *request = &poller->poll;
     if (poller->is_pending) /* a new poll supersedes the pending one */
         send_reply(poller);
@@ -139,8 +190,15 @@ static void handle_poll(struct council_poller *poller, uint64_t id, const Mcomp_
         .replayed = from->replayed,
         .stopping = from->stopping,
         .loading = from->loading,
+        .alone_history = from->alone_history,
+        .alone_lsn = from->alone_lsn,
         .token = from->word,
     };
+    check_journal(&service->journal[request->node][request->side], request);
+    /* the backup may be the faulty one, so the leader checks for itself */
+    request->partner_unreachable = from->partner_unreachable && council_voter_leader(service->voter) &&
+                                   port_probe_is_closed(service->probe, request->node,
+                                                        request->side == COUNCIL_HOME ? COUNCIL_SECOND : COUNCIL_HOME);
     request->proposal = from->wish <= COUNCIL_SWITCH ? (enum council_kind)from->wish : COUNCIL_NOTHING;
     poller->id = id;
     poller->is_pending = true;
@@ -175,14 +233,16 @@ static void frame_cb(void *arg, const uint8_t *body, size_t bytes)
     struct council_poller *poller = arg;
     struct err err;
     Request *request = mcomp__copies__v1__request__unpack(NULL, bytes, body);
-    enum mcomp_status code =
-        request && request->op_case == MCOMP__COPIES__V1__REQUEST__OP_ASK
-            ? admit_poller(poller, request->ask->sender, &err)
-            : err_set(&err, MCOMP_INVALID_ARGUMENT, "the frame is not a valid Request to the council");
-    if (code == MCOMP_OK)
-        handle_poll(poller, request->id, request->ask);
-    else
+    if (!request || request->op_case != MCOMP__COPIES__V1__REQUEST__OP_ASK) {
+        err_set(&err, MCOMP_INVALID_ARGUMENT, "the frame is not a valid Request to the council");
         reject_poller(poller, request ? request->id : 0, &err);
+    } else if (request->ask->command != MCOMP__COPIES__V1__ASK__COMMAND__COMMAND_UNSPECIFIED) {
+        handle_command(poller, request);
+    } else if (admit_poller(poller, request->ask->sender, &err) == MCOMP_OK) {
+        handle_poll(poller, request->id, request->ask);
+    } else {
+        reject_poller(poller, request->id, &err);
+    }
     mcomp__copies__v1__request__free_unpacked(request, NULL);
 }
 

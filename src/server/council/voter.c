@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <inttypes.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,13 +16,13 @@
 #include "base/le.h"
 #include "base/lock_guard.h"
 #include "base/log.h"
+#include "server/council/files.h"
 
 #define PROCESS_TIMEOUT_NS UINT64_C(1000000000) /* Time without a poll after which a process is removed. */
 /* Ticks of the timeout that a new leader treats as already elapsed, since healthy processes have been seeking it since
  * the old leader failed. */
 #define ELAPSED_TICKS 4u
 #define CHECKSUM_BYTES 4u /* Size of the checksum that follows the table in its file. */
-#define PATH_BYTES (CONFIG_PATH_BYTES + GRID_NAME_BYTES_MAX + 32u)
 
 struct council_voter {
     const struct config *config; /* borrowed */
@@ -32,6 +31,7 @@ struct council_voter {
     void *arg;
     struct consensus *consensus;           /* owned; NULL in a single-voter council, which keeps the table in a file */
     char file[GRID_NAME_BYTES_MAX + 16];   /* Name of the table file. */
+    bool is_recovering;                    /* A recovery was started here, and no leader has been elected since. */
     bool logged_error;                     /* A write error has been logged. */
     struct council_leader *council_leader; /* owned; NULL unless this voter is the leader */
     uint64_t leader_change_seen;           /* Value of `leader_changes` when council_leader was created. */
@@ -96,7 +96,7 @@ static void leader_cb(void *arg, uint32_t node)
 
 static enum mcomp_status read_table(struct council_voter *voter, struct err *err)
 {
-    char path[PATH_BYTES];
+    char path[COUNCIL_PATH_BYTES];
     snprintf(path, sizeof path, "%s/%s", voter->config->state, voter->file);
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0)
@@ -174,6 +174,9 @@ uint32_t council_voter_update_leader(struct council_voter *voter)
     }
     if (voter->council_leader)
         council_leader_add_nodes(voter->council_leader, config_node_count(voter->config));
+    if (voter->council_leader && voter->is_recovering)
+        council_leader_distrust_table(voter->council_leader);
+    voter->is_recovering = voter->is_recovering && leader == UINT32_MAX;
     return leader;
 }
 
@@ -192,6 +195,22 @@ void council_voter_explain_no_leader(struct council_voter *voter, char text[ERR_
 {
     if (!voter->consensus || consensus_is_formed(voter->consensus, text))
         snprintf(text, ERR_TEXT_BYTES, "its members are choosing a leader");
+}
+
+bool council_voter_recover(struct council_voter *voter, bool start)
+{
+    if (!voter || !voter->consensus || !consensus_can_recover(voter->consensus))
+        return false;
+    if (start) {
+        voter->is_recovering = true;
+        consensus_recover(voter->consensus);
+    }
+    return true;
+}
+
+bool council_voter_was_rolled_back(const struct council_voter *voter)
+{
+    return voter && voter->consensus && consensus_was_rolled_back(voter->consensus);
 }
 
 void council_voter_accept(struct council_voter *voter, struct channel *channel, const uint8_t *join, size_t count)
@@ -234,13 +253,13 @@ void council_voter_propose_due(struct council_voter *voter)
 static enum mcomp_status start_voter(struct council_voter *voter, struct err *err)
 {
     const struct config *config = voter->config;
-    char directory[PATH_BYTES];
+    char directory[COUNCIL_PATH_BYTES];
     if (consensus_voters(config) == 1) {
         voter->leader = voter->node;
         snprintf(voter->file, sizeof voter->file, "%s.table", config->grid);
         return read_table(voter, err);
     }
-    snprintf(directory, sizeof directory, "%s/%s.%" PRIu32 ".council", config->state, config->grid, voter->node);
+    council_files_directory(config, voter->node, directory);
     const struct consensus_options options = {.config = config,
                                               .self = voter->node,
                                               .directory = directory,

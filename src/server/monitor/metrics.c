@@ -226,6 +226,7 @@ static void put_process(FILE *out)
         {"mcomp_council_members", "gauge", "Members of a complete council.", status.council_members},
         {"mcomp_council_member", "gauge", "1: this process is one of them.", !self->second && self->node < status.council_members},
         {"mcomp_council_has_leader", "gauge", "1: this process is in contact with the council's leader, which needs a majority.", !status.council_problem[0]},
+        {"mcomp_old_disk", "gauge", "1: this process has started with an old disk, so acknowledged writes may be missing.", status.old_disk_marker[0] != 0},
     };
     if (status.council_members)
         put_figures(out, council, sizeof council / sizeof *council);

@@ -12,7 +12,7 @@
 static struct {
     pthread_mutex_t lock; /* Guards the fields below. */
     uint32_t members;
-    char problem[ERR_TEXT_BYTES];
+    char problem[ERR_TEXT_BYTES], old_disk_marker[ERR_TEXT_BYTES];
 } council = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 static _Atomic bool is_state_unsafe;
@@ -29,9 +29,15 @@ void process_status_set_council(uint32_t members, const char *problem)
     text_show(council.problem, sizeof council.problem, problem, strlen(problem));
 }
 
+void process_status_set_old_disk_marker(const char *path)
+{
+    LOCK_GUARD(&council.lock);
+    text_show(council.old_disk_marker, sizeof council.old_disk_marker, path, strlen(path));
+}
+
 void process_status_fill(Mcomp__V1__StatusResult *status)
 {
-    static _Thread_local char problem[ERR_TEXT_BYTES];
+    static _Thread_local char problem[ERR_TEXT_BYTES], marker[ERR_TEXT_BYTES];
     struct tls_context *tls = tls_context_get_default();
     status->state_unsafe = atomic_load(&is_state_unsafe);
     if (tls) {
@@ -42,6 +48,7 @@ void process_status_fill(Mcomp__V1__StatusResult *status)
         status->ca_end_s = tls_context_get_ca_expiry(tls);
     }
     LOCK_GUARD(&council.lock);
+    status->old_disk_marker = memcpy(marker, council.old_disk_marker, sizeof marker);
     status->council_members = council.members;
     status->council_problem = memcpy(problem, council.problem, sizeof problem);
 }

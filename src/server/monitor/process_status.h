@@ -11,6 +11,9 @@
 /** Publishes the council's size, and why this process knows no leader. `problem` is empty if it knows one. */
 void process_status_set_council(uint32_t members, const char *problem);
 
+/** Publishes the path of the file which records that this process has started with an old disk, or an empty string. */
+void process_status_set_old_disk_marker(const char *path);
+
 /** Publishes whether the last write of the state file failed. */
 void process_status_set_state_unsafe(bool is_unsafe);
 

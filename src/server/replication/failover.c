@@ -29,6 +29,7 @@
 #define RESTORE_POLL_S .05   /* Interval for checking whether a restore that delays a failback has finished. */
 #define SWITCH_TIMEOUT_S 3.  /* Timeout for the council to swap primary and backup. */
 #define ALLOCATE_RETRY_S 5.  /* Interval between attempts to allocate the copy. */
+#define REPORT_S .5          /* Interval at which a primary without a backup reports the end of its journal. */
 #define STOP_GRACE_S .5 /* Time between SIGTERM and leaving the pair, in which the partner may get the signal too. */
 #define STOP_POLL_S .02 /* Interval at which a backup checks whether its stopping primary has disconnected. */
 #define EXIT_DELAY_S .2 /* Delay before exit, so that others learn the new row even if we lead the council. */
@@ -62,7 +63,7 @@ struct failover {
     ev_async failback_now; /* Requests an immediate failback, because copies are being switched off. */
     ev_async resign;       /* The server's disk fails, or has recovered. */
     ev_async hand_over;    /* The node's data is lost, and an operator has chosen the other process's older copy. */
-    ev_timer failback_timer, switch_timer;
+    ev_timer failback_timer, switch_timer, report_timer;
     ev_timer stop_timer;    /* Runs while a stopping process still keeps its role. */
     ev_timer retry;         /* Runs while the copy cannot be allocated. */
     bool logged_error;      /* The allocation failure has been logged. */
@@ -86,6 +87,7 @@ static void exit_loop(struct failover *failover, enum mcomp_status code)
     ev_timer_stop(failover->loop, &failover->switch_timer);
     ev_timer_stop(failover->loop, &failover->stop_timer);
     ev_timer_stop(failover->loop, &failover->retry);
+    ev_timer_stop(failover->loop, &failover->report_timer);
     ev_break(failover->loop, EVBREAK_ALL);
 }
 
@@ -193,6 +195,17 @@ static void rejoin_council(struct failover *failover)
     backup_stop_following(&failover->backup);
     backup_set_reason(&failover->backup, SWITCHING_TEXT);
     council_member_restart(failover->council, copy);
+}
+
+static void report_journal_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
+{
+    struct failover *failover = watcher->data;
+    struct journal_stamp stamp = {0};
+    if (failover->server && failover->server->journal.writer && !failover->row.has_backup)
+        stamp = journal_writer_get_stamp(failover->server->journal.writer);
+    else
+        ev_timer_stop(loop, watcher);
+    council_member_report_journal(failover->council, stamp.history, stamp.lsn);
 }
 
 /** Drops the --restore option. A snapshot must never replace newer data, which this process may take over at any
@@ -323,6 +336,7 @@ static void row_changed_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int e
     if (failover->row.entry == row.entry && failover->row.primary_epoch == row.primary_epoch)
         return;
     failover->row = row;
+    ev_timer_again(failover->loop, &failover->report_timer);
     if (failover->switching && failover->stopping) {
         start_exit(failover);
         return;
@@ -635,6 +649,8 @@ static void init_watchers(struct failover *failover)
     ev_timer_init(&failover->failback_timer, failback_cb, 0., 0.);
     ev_timer_init(&failover->switch_timer, switch_timeout_cb, 0., 0.);
     ev_timer_init(&failover->stop_timer, stop_timer_cb, 0., 0.);
+    ev_timer_init(&failover->report_timer, report_journal_cb, 0., REPORT_S);
+    failover->report_timer.data = failover;
     ev_timer_init(&failover->retry, retry_cb, 0., ALLOCATE_RETRY_S);
     failover->failback_timer.data = failover->switch_timer.data = failover->stop_timer.data = failover->retry.data =
         failover;

@@ -85,7 +85,7 @@ uint64_t status_reply_size(const struct wire_request *request)
                           : query->snapshot_addresses ? 2u
                                                       : 0u) *
                          GRID_NODES_MAX * STATUS_ADDRESS_BYTES;
-    uint64_t texts = JOIN_TEXT_BYTES + ERR_TEXT_BYTES + sizeof(struct migration_status);
+    uint64_t texts = JOIN_TEXT_BYTES + 2 * ERR_TEXT_BYTES + sizeof(struct migration_status);
     return small_reply_size(request) + texts + (tls_context_get_default() ? STATUS_USERS_MAX * STATUS_USER_BYTES : 0) +
            addresses;
 }

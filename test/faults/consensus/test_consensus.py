@@ -478,6 +478,61 @@ class Disks(unittest.TestCase):
             appended += council.add(1)
             council.check_converged(*appended)
 
+    def test_recovery_keeps_the_newest_surviving_log(self) -> None:
+        with Council(5) as council:
+            appended = council.add(1)
+            council.check_converged(*appended)
+            self.assertEqual(council.voters[0].ask("recover"), "refused")
+            council.kill(0)
+            appended += council.add(2)
+            council.check_converged(*appended)
+            for node in (1, 2, 3, 4):
+                council.kill(node)
+            for node in (1, 2, 4):
+                council.delete_state(node)
+            council.start(0, 1, 2, 3)
+            wait_until(lambda: "these are missing: 4." in council.voters[3].ask("waits"), what="the reason")
+            self.assertEqual(council.voters[3].ask("recover"), "refused")
+            council.start(4)
+
+            def has_recovered() -> bool:
+                self.assertEqual(council.voters[0].ask("recover"), "refused")
+                council.voters[3].ask("recover")
+                return council.voters[3].ask("waits") == "formed"
+
+            wait_until(has_recovered, what="the recovery")
+            council.check_converged(*appended, *council.add(1))
+
+    def test_voter_with_an_old_disk_outvotes_a_current_one(self) -> None:
+        """The old disk is reported, and the outvoted voter does not keep entries that the others lack."""
+        with Council(3) as council:
+            appended = council.add(1)
+            council.check_converged(*appended)
+            council.kill(0)
+            council.kill(1)
+            shutil.copytree(council.folder(1), council.path("image"))
+            council.start(1)
+            forgotten = council.add(2)
+            council.check_converged(*forgotten)
+            self.assertEqual(council.voters[1].ask("disk"), "current")
+            council.kill(1)
+            council.delete_state(1)
+            os.rename(council.path("image"), council.folder(1))
+            council.partition(2, True)
+            council.start(0, 1)
+            appended += council.add(3, 0, 1)
+            council.partition(2, False)
+            wait_until(lambda: council.voters[1].ask("disk") == "old", what="the report")
+
+            def has_converged() -> bool:
+                """On a slow machine, voter 2 may have the highest term. Both others then give up their logs."""
+                council.voters[2].ask("recover")
+                return len({tuple(voter.entries()) for voter in council.voters.values()}) == 1
+
+            wait_until(has_converged, what="the same list everywhere")
+            council.check_converged(appended[0], *council.add(1))
+            self.assertEqual([council.voters[node].ask("disk") for node in (0, 2)], ["current"] * 2)
+
     def test_full_disk(self) -> None:
         """The voter reports the error and stops responding. The others continue, and it rejoins once there is space."""
         if not MAY_MOUNT:

@@ -7,6 +7,8 @@
  *  line from standard input:
  *      request TEXT   answered "requested" or "refused"
  *      list           answered "list TEXT TEXT …": all entries so far
+ *      recover        answered "recovering" or "refused"
+ *      disk           answered "old" if it was rolled back, or "current"
  *      waits          answered "formed", or "waits TEXT"
  *  Prints "leader N" or "leader none" when the leader changes. At the end of its input it shuts down and prints
  *  "closed". */
@@ -213,6 +215,13 @@ static void run_command(char *line)
         printf("list%s\n", voter.list ? voter.list : "");
         fflush(stdout);
         pthread_mutex_unlock(&voter.lock);
+    } else if (strcmp(line, "recover") == 0) {
+        bool can_recover = consensus_can_recover(voter.consensus);
+        if (can_recover)
+            consensus_recover(voter.consensus);
+        print_line(can_recover ? "recovering" : "refused");
+    } else if (strcmp(line, "disk") == 0) {
+        print_line(consensus_was_rolled_back(voter.consensus) ? "old" : "current");
     } else if (consensus_is_formed(voter.consensus, text)) {
         print_line("formed");
     } else {

@@ -10,6 +10,7 @@ import glob
 import os
 import random
 import re
+import shutil
 import signal
 import subprocess
 import threading
@@ -17,10 +18,10 @@ import unittest
 
 from lib import case, releases, txn
 from lib.durable import DurableGrid
-from lib.grid import program
+from lib.grid import Port, program
 from lib.outage import Clients
 from lib.replicated import HOME, PRIMARY, SECOND
-from lib.waiting import PATIENCE, wait_until
+from lib.waiting import PATIENCE, idle, wait_until
 from lib.wire import Closed, Connection
 
 MIB, STRIPE = 1 << 20, 1 << 16
@@ -142,6 +143,80 @@ class PowerCuts(unittest.TestCase):
             )
             grid.wait_for_two_copies()
             grid.assert_journals_match_memory()
+
+
+class ClosedPortGrid(DurableGrid):
+    """The home process of node 3 opens connections, but does not accept any at its address."""
+
+    def __init__(self, elsewhere: Port) -> None:
+        super().__init__(nodes=4)
+        self.elsewhere = elsewhere
+
+    def launcher_of(self, node: int, side: int) -> list[str]:
+        if (node, side) != (3, HOME):
+            return self.launcher
+        return ["sh", "-c", f'exec "$@" --listen 127.0.0.1:{self.elsewhere.number}', "sh"]
+
+    def wait_for_two_copies(self) -> None:
+        """Node 3 cannot keep two copies."""
+
+
+class CouncilFaults(unittest.TestCase):
+    def test_lost_majority_then_reset_of_all(self) -> None:
+        with DurableGrid() as grid:
+            grid.mcomp("write", 0, "--text", "kept")
+            grid.mcomp("recover", "--yes", "council", check=False)  # harmless while there is a majority
+            grid.wait_for_two_copies()
+            grid.cut_power(1, 2)
+            for machine in (1, 2):
+                grid.lose_disk(machine)
+            grid.start_machines(1, 2)
+            wait_until(
+                lambda: b"--yes council" in grid.mcomp("recover", "--timeout", "1s", check=False).stderr,
+                what="the offer to recover the council",
+            )
+            self.assertIn(b"the council works again", grid.mcomp("recover", "--yes", "council").stdout)
+            grid.mcomp("recover", "--yes", "journal", check=False)  # a slow machine may have cost node 0 its backup
+            self.assertEqual(grid.mcomp("read", 0, 4, "--raw").stdout, b"kept")
+
+            grid.cut_power(*MACHINES)
+            for process in grid.all_processes():
+                grid.reset_process(*process)
+            self.assertEqual(glob.glob(grid.path("**/*.council"), recursive=True), [])
+            grid.start_machines(*MACHINES)
+            self.assertEqual(grid.mcomp("read", 0, 4, "--raw").stdout, bytes(4))
+
+    @case.only_in_full_runs
+    def test_old_disk_of_a_lone_primary_is_reported(self) -> None:
+        """Machine 3 has no voter, so only its journal shows the rollback."""
+        with DurableGrid(nodes=4) as grid:
+            wait_until(lambda: grid.primary(3) == HOME, what="the home process to serve")
+            grid.kill_process(3, SECOND)
+            grid.mcomp("write", 3 * MIB, "--text", "image")
+            grid.cut_power(3)
+            disks = {grid.disk(3, ""): grid.path("image"), grid.controls(3): grid.path("journal-image")}
+            for disk, image in disks.items():
+                shutil.copytree(disk, image)
+            grid.start_machines(3)
+            grid.mcomp("write", 3 * MIB, stdin=b"x" * MIB)
+            idle(5)  # the voters learn of the write within a second
+            self.assertFalse(grid.status(3, HOME).get("old_disk_marker"))
+            grid.cut_power(3)
+            for disk, image in disks.items():
+                shutil.rmtree(disk)
+                shutil.copytree(image, disk)
+            grid.start_machines(3)
+            marker = wait_until(lambda: grid.status(3, HOME).get("old_disk_marker"), what="the warning")
+            grid.start_processes((3, SECOND))
+            self.assertIn(b"old disk", grid.mcomp("doctor", "--timeout", "20s", check=False).stdout)
+            os.unlink(marker)
+            wait_until(lambda: not grid.status(3, HOME).get("old_disk_marker"), what="the end of the warning")
+
+    @case.only_in_full_runs
+    def test_unreachable_primary_loses_its_node(self) -> None:
+        with contextlib.closing(Port()) as elsewhere, ClosedPortGrid(elsewhere) as grid:
+            wait_until(lambda: grid.status(3, SECOND).get("copy_role") == PRIMARY, what="the takeover")
+            grid.mcomp("write", 3 * MIB, "--text", "served")
 
 
 def stop_machine(grid, machine):

@@ -33,6 +33,20 @@ bool consensus_is_formed(struct consensus *consensus UNUSED, char text[ERR_TEXT_
     return false;
 }
 
+bool consensus_can_recover(struct consensus *consensus UNUSED)
+{
+    return false;
+}
+
+void consensus_recover(struct consensus *consensus UNUSED)
+{
+}
+
+bool consensus_was_rolled_back(struct consensus *consensus UNUSED)
+{
+    return false;
+}
+
 void consensus_close(struct consensus *consensus UNUSED)
 {
 }

@@ -42,6 +42,7 @@ struct consensus {
     uint32_t leader;   /* Last value passed to the `leader` callback. */
     pthread_t thread;
     _Atomic bool stopping, is_leader;
+    _Atomic bool can_recover, must_recover, was_rolled_back;
     pthread_mutex_t lock; /* Guards the fields below. */
     struct work_item *first, *last;
     bool formed;
@@ -109,8 +110,10 @@ static void explain_empty_log(const struct consensus *consensus, char text[ERR_T
     else if (list_voters(consensus, WIPED, nodes) + 1 == consensus->transport.voters)
         snprintf(text, ERR_TEXT_BYTES, "a council is about to begin");
     else
-        snprintf(text, ERR_TEXT_BYTES, "%.300s was empty, and a majority of the others must let this voter in",
-                 consensus->options.directory);
+        snprintf(
+            text, ERR_TEXT_BYTES,
+            "%.300s was empty, and a majority of the others must let this voter in. If there is none, run 'mcomp recover'",
+            consensus->options.directory);
 }
 
 static void explain_no_leader(const struct consensus *consensus, char text[ERR_TEXT_BYTES])
@@ -132,10 +135,11 @@ static void explain_no_leader(const struct consensus *consensus, char text[ERR_T
         snprintf(text, ERR_TEXT_BYTES, "the council has no majority; missing: %.150s",
                  format_servers(absent, missing, servers));
     else
-        snprintf(text, ERR_TEXT_BYTES, "the council has no majority: %.150s %s%s%.100s",
+        snprintf(text, ERR_TEXT_BYTES, "the council has no majority: %.150s %s%s%.100s. %s",
                  format_servers(lost, wiped, servers),
                  lost == 1 ? "has lost its directory" : "have lost their directories",
-                 absent ? ", and these are missing: " : "", missing);
+                 absent ? ", and these are missing: " : "", missing,
+                 absent ? "Start or replace those, and run 'mcomp recover'" : "Run 'mcomp recover'");
 }
 
 /** Publishes the current leader, or the reason why there is none, to other threads. */
@@ -196,6 +200,70 @@ static void replace_voter(struct consensus *consensus)
     }
 }
 
+/* ---- lost and rolled-back disks ---- */
+
+/** Returns true if the log of the voter of `node` is newer than ours. The lower node wins a tie. */
+static bool has_newer_log(const struct consensus *consensus, uint32_t node)
+{
+    const struct log_progress own = engine_progress(&consensus->engine),
+                              *other = &consensus->transport.peer[node].progress;
+    if (other->last_term != own.last_term)
+        return other->last_term > own.last_term;
+    return other->last_index != own.last_index ? other->last_index > own.last_index : node < consensus->options.self;
+}
+
+/** See consensus_can_recover(). A voter that is merely unreachable could belong to a working majority, so all must be
+ *  connected. */
+static bool can_recover(const struct consensus *consensus)
+{
+    const struct engine *engine = &consensus->engine;
+    if (!engine->running || engine_is_new(engine) || consensus->leader != UINT32_MAX)
+        return false;
+    uint32_t survivors = engine_voter_id(engine, consensus->options.self) == engine->store.id;
+    for (uint32_t node = 0; node < consensus->transport.voters; node++) {
+        const struct transport_peer *peer = &consensus->transport.peer[node];
+        if (node == consensus->options.self)
+            continue;
+        if (!peer->inbound || !peer->has_progress || has_newer_log(consensus, node))
+            return false;
+        survivors += engine_voter_id(engine, node) == peer->id;
+    }
+    return survivors <= engine_voter_count(engine) / 2;
+}
+
+static void recover_if_requested(struct consensus *consensus)
+{
+    uint64_t ids[CONSENSUS_VOTERS_MAX] = {0};
+    if (atomic_exchange(&consensus->must_recover, false) && can_recover(consensus)) {
+        for (uint32_t node = 0; node < consensus->transport.voters; node++)
+            ids[node] = consensus->transport.peer[node].id;
+        log_line(LOG_WARN, "council", "recover", "", "as chosen, the council continues with the log of this voter");
+        engine_force_voters(&consensus->engine, ids, consensus->transport.voters);
+    }
+    atomic_store(&consensus->can_recover, can_recover(consensus));
+}
+
+static void rejoin_as_new_voter(struct consensus *consensus, const char *reason)
+{
+    log_line(LOG_ERROR, "council", "rollback", "", "%s: it keeps its log as %s/log.old, and rejoins as a new voter",
+             reason, consensus->options.directory);
+    engine_discard_log(&consensus->engine);
+    transport_reconnect(&consensus->transport);
+}
+
+/** Acts on a report that this voter has an old disk, and so has forgotten votes and entries. If it has already taken
+ *  part again, the council may depend on its log. The voters that it has outvoted then rejoin instead. */
+static void handle_rollback(struct consensus *consensus)
+{
+    const struct engine *engine = &consensus->engine;
+    if (!consensus->transport.is_rolled_back)
+        return;
+    consensus->transport.is_rolled_back = false;
+    atomic_store(&consensus->was_rolled_back, true);
+    if (engine->running && engine->store.version == engine->store.opened_version)
+        rejoin_as_new_voter(consensus, "this voter has started with an old disk");
+}
+
 /* ---- the thread ---- */
 
 static void finish_event(struct consensus *consensus)
@@ -252,6 +320,11 @@ static void tick_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events U
 {
     struct consensus *consensus = watcher->data;
     restart_engine(consensus);
+    handle_rollback(consensus);
+    recover_if_requested(consensus);
+    witness_save(&consensus->transport.witness, consensus->engine.store.directory_fd);
+    if (atomic_load(&consensus->engine.abandoned))
+        pthread_exit(NULL);
     transport_tick(&consensus->transport);
     bootstrap(consensus);
     replace_voter(consensus);
@@ -308,21 +381,23 @@ static void *consensus_main(void *arg)
 
 /* ---- callbacks from the transport and the engine ---- */
 
-static void get_identity(void *arg, uint64_t *id, bool *is_new)
-{
-    struct consensus *consensus = arg;
-    *id = consensus->engine.store.id;
-    *is_new = engine_is_new(&consensus->engine);
-}
-
 static bool receive(void *arg, uint32_t node, uint64_t id, const uint8_t *body, size_t bytes)
 {
     struct consensus *consensus = arg;
+    struct transport_peer *peer = &consensus->transport.peer[node];
     struct message_in in;
+    handle_rollback(consensus);
     if (!raft_message_decode(&in, consensus->engine.store.id, body, bytes))
         return false;
     if (in.is_blank)
-        consensus->transport.peer[node].is_blank = true;
+        peer->is_blank = true;
+    witness_record_version(&consensus->transport.witness, node, in.version);
+    if (in.is_empty && in.has_progress) {
+        peer->has_progress = true;
+        peer->progress = in.progress;
+        if (engine_has_diverged(&consensus->engine, &in.progress))
+            rejoin_as_new_voter(consensus, "this voter was outvoted by one with an old disk");
+    }
     if (in.is_empty || !consensus->engine.running) {
         message_free(&in);
         return true;
@@ -378,6 +453,21 @@ bool consensus_is_formed(struct consensus *consensus, char text[ERR_TEXT_BYTES])
     return formed;
 }
 
+bool consensus_can_recover(struct consensus *consensus)
+{
+    return atomic_load(&consensus->can_recover);
+}
+
+void consensus_recover(struct consensus *consensus)
+{
+    atomic_store(&consensus->must_recover, true);
+}
+
+bool consensus_was_rolled_back(struct consensus *consensus)
+{
+    return atomic_load(&consensus->was_rolled_back);
+}
+
 /* ---- startup and shutdown ---- */
 
 /** Returns true for disk errors that may be temporary. These do not prevent the server from starting. */
@@ -390,6 +480,7 @@ static void free_consensus(struct consensus *consensus)
 {
     transport_close(&consensus->transport);
     engine_stop(&consensus->engine);
+    free(consensus->engine.initial_state.data);
     while (consensus->first) {
         struct work_item *item = consensus->first;
         consensus->first = item->next;
@@ -410,17 +501,20 @@ static enum mcomp_status start_consensus(struct consensus *consensus, struct err
         .options = &consensus->options, .send = send_frame, .arg = consensus, .store = {.directory_fd = -1, .fd = -1}};
     *transport = (struct transport){.config = consensus->options.config,
                                     .self = consensus->options.self,
-                                    .get_identity = get_identity,
+                                    .engine = engine,
                                     .receive = receive,
                                     .arg = consensus};
     transport->loop = consensus->loop = ev_loop_new(EVFLAG_AUTO);
-    if (!consensus->loop)
+    void *state;
+    if (!consensus->loop || !consensus->options.save(consensus->options.arg, &state, &engine->initial_state.count))
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the council's thread");
+    engine->initial_state.data = state;
     enum mcomp_status code = transport_open(transport, err);
     if (code == MCOMP_OK)
         code = engine_open(engine, err);
     if (code != MCOMP_OK && !is_transient(err))
         return code;
+    witness_load(&transport->witness, engine->store.directory_fd);
     ev_async_init(&consensus->wake, wake_cb);
     ev_timer_init(&consensus->tick, tick_cb, 0., TRANSPORT_TICK_MS / 1000.);
     ev_timer_init(&consensus->engine_tick, engine_tick_cb, 0., 1.);

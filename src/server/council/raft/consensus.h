@@ -21,7 +21,7 @@ struct consensus_options {
     const struct config *config; /* borrowed; the voters are the home processes of the first consensus_voters() nodes */
     uint32_t self;               /* This voter's node. */
     const char *directory;       /* Directory for the log. Created if missing. */
-    /* The callbacks run on the consensus thread. */
+    /* The callbacks run on the consensus thread. consensus_open() also calls `save`. */
     /** Applies the next committed entry. */
     void (*entry)(void *arg, const void *bytes, size_t count);
     /** Serializes the state machine for log compaction. Allocate *bytes with malloc(). Returns false if out of
@@ -57,6 +57,17 @@ void consensus_accept(struct consensus *consensus, struct channel *channel, cons
 
 /** Returns true if the council has a leader. Otherwise writes the reason to `text`. */
 bool consensus_is_formed(struct consensus *consensus, char text[ERR_TEXT_BYTES]);
+
+/** Returns true if a majority of the voters have lost their directories, all voters are connected, and this one has the
+ *  newest log. Thread-safe. */
+bool consensus_can_recover(struct consensus *consensus);
+
+/** Makes the connected voters the council's members, provided that consensus_can_recover() still holds. Entries that
+ *  only the lost directories had are given up, so this needs an operator's consent. Does not wait. Thread-safe. */
+void consensus_recover(struct consensus *consensus);
+
+/** Returns true once another voter has reported that this one started with an old disk. Thread-safe. */
+bool consensus_was_rolled_back(struct consensus *consensus);
 
 void consensus_close(struct consensus *consensus);
 

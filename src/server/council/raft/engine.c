@@ -9,6 +9,7 @@
 #include <sys/random.h>
 
 #include "base/clock.h"
+#include "base/crc32c.h"
 #include "base/log.h"
 
 #define HEARTBEAT_MS 100u
@@ -18,7 +19,8 @@
 #define TICK_MIN_MS 10u
 #define TICK_MAX_MS 1000u
 #define FIRST_TERM 1u
-#define NAME_BYTES 16u /* A voter's address in libraft is its node number as text. */
+#define FORCED_TERM_GAP (1u << 20) /* Exceeds the terms that lost voters may have used without this one. */
+#define NAME_BYTES 16u             /* A voter's address in libraft is its node number as text. */
 
 static void handle_event(struct engine *engine, struct raft_event *event);
 
@@ -113,10 +115,21 @@ static bool persist_update(struct engine *engine, const struct raft_update *upda
     return false;
 }
 
-static void send_messages(struct engine *engine, const struct raft_update *update)
+static bool is_from_deposed_leader(const struct engine *engine, const struct raft_event *event)
+{
+    if (event->type != RAFT_RECEIVE)
+        return false;
+    const struct raft_message *message = event->receive.message;
+    return (message->type == RAFT_APPEND_ENTRIES && message->append_entries.term < engine->store.term) ||
+           (message->type == RAFT_INSTALL_SNAPSHOT && message->install_snapshot.term < engine->store.term);
+}
+
+static void send_messages(struct engine *engine, const struct raft_event *event, const struct raft_update *update)
 {
     for (unsigned i = 0; i < update->messages.n; i++) {
-        const struct raft_message *message = &update->messages.batch[i];
+        struct raft_message *message = &update->messages.batch[i];
+        if (message->type == RAFT_APPEND_ENTRIES_RESULT && is_from_deposed_leader(engine, event))
+            message->append_entries_result.last_log_index = 0; /* libraft 0.22.1 leaves it uninitialized */
         struct outgoing *out = raft_message_encode(message, &engine->store);
         if (out)
             engine->send(engine->arg, (uint32_t)strtoul(message->server_address, NULL, 10), out);
@@ -177,7 +190,7 @@ static int run_step(struct engine *engine, struct raft_event *event)
     if (!persist_update(engine, &update))
         return 0;
     if (update.flags & RAFT_UPDATE_MESSAGES)
-        send_messages(engine, &update);
+        send_messages(engine, event, &update);
     if (update.flags & RAFT_UPDATE_ENTRIES) {
         struct raft_event persisted = {.type = RAFT_PERSISTED_ENTRIES,
                                        .persisted_entries.index = update.entries.index + update.entries.n - 1};
@@ -528,9 +541,7 @@ bool engine_is_new(const struct engine *engine)
     return engine->running && store_last_index(&engine->store) == 0;
 }
 
-/** Writes the initial configuration as the first log entry. It gets the lowest term, so that a voter with only this
- *  entry cannot win an election against one with a longer log. */
-static bool write_first_entry(struct engine *engine, const uint64_t *ids, uint32_t voters)
+static bool append_voters(struct engine *engine, uint64_t term, const uint64_t *ids, uint32_t voters)
 {
     struct store *store = &engine->store;
     struct raft_configuration all;
@@ -542,17 +553,17 @@ static bool write_first_entry(struct engine *engine, const uint64_t *ids, uint32
     if (rc == 0)
         rc = raft_configuration_encode(&all, &encoded);
     raft_configuration_close(&all);
-    bool ok = rc == 0 && (store->term > 0 || store_set_vote(store, FIRST_TERM, 0)) &&
-              store_put(store, 1, FIRST_TERM, RAFT_CHANGE, encoded.base, encoded.len);
+    bool ok = rc == 0 && (store->term >= term || store_set_vote(store, term, 0)) &&
+              store_put(store, store_last_index(store) + 1, term, RAFT_CHANGE, encoded.base, encoded.len);
     raft_free(encoded.base);
     return ok;
 }
 
-void engine_bootstrap(struct engine *engine, const uint64_t *ids, uint32_t voters)
+/** Appends a configuration to the log without any leader, and restarts Raft with it. */
+static void restart_with_voters(struct engine *engine, uint64_t term, const uint64_t *ids, uint32_t voters)
 {
     struct err err;
-    MC_ASSERT(engine_is_new(engine));
-    if (!write_first_entry(engine, ids, voters)) {
+    if (!append_voters(engine, term, ids, voters)) {
         fail_with_raft_error(engine, RAFT_NOMEM);
     } else if (sync_store(engine, &err) != MCOMP_OK) {
         fail_engine(engine, &err);
@@ -560,4 +571,62 @@ void engine_bootstrap(struct engine *engine, const uint64_t *ids, uint32_t voter
         raft_close(&engine->raft, NULL);
         engine_start(engine);
     }
+}
+
+void engine_bootstrap(struct engine *engine, const uint64_t *ids, uint32_t voters)
+{
+    MC_ASSERT(engine_is_new(engine));
+    /* with the lowest term, a voter that has only this entry cannot win against one with a longer log */
+    restart_with_voters(engine, FIRST_TERM, ids, voters);
+}
+
+/* ---- lost and rolled-back disks ---- */
+
+void engine_force_voters(struct engine *engine, const uint64_t *ids, uint32_t voters)
+{
+    restart_with_voters(engine, engine->store.term + FORCED_TERM_GAP, ids, voters);
+}
+
+void engine_discard_log(struct engine *engine)
+{
+    const struct consensus_options *options = engine->options;
+    struct err err;
+    enum mcomp_status code = store_set_aside(&engine->store, &engine->err);
+    exit_if_abandoned(engine);
+    engine_stop(engine);
+    if (code != MCOMP_OK)
+        return;
+    engine->applied = 0;
+    (void)options->load(options->arg, engine->initial_state.data, engine->initial_state.count);
+    if (engine_open(engine, &err) == MCOMP_OK)
+        engine_start(engine);
+}
+
+/** Computes the checksum of the state machine. Returns false if out of memory. */
+static bool checksum_state(const struct engine *engine, uint32_t *checksum)
+{
+    void *bytes;
+    size_t count;
+    if (!engine->options->save(engine->options->arg, &bytes, &count))
+        return false;
+    *checksum = crc32c(0, bytes, count);
+    free(bytes);
+    return true;
+}
+
+struct log_progress engine_progress(const struct engine *engine)
+{
+    struct log_progress progress = {.term = engine->store.term, .last_index = store_last_index(&engine->store)};
+    progress.last_term = store_term_of(&engine->store, progress.last_index);
+    if (engine_is_ready_leader(engine) && checksum_state(engine, &progress.checksum))
+        progress.applied = engine->applied;
+    return progress;
+}
+
+bool engine_has_diverged(const struct engine *engine, const struct log_progress *leader)
+{
+    uint32_t checksum;
+    if (!engine->running || !leader->applied || leader->term != engine->store.term || leader->applied > engine->applied)
+        return false;
+    return leader->applied < engine->applied || (checksum_state(engine, &checksum) && checksum != leader->checksum);
 }

@@ -24,8 +24,9 @@ struct engine {
     struct store store;
     struct raft raft; /* Valid while the engine is running. */
     bool running;
-    uint64_t applied; /* Index of the last entry passed to the `entry` or `load` callback. */
-    struct err err;   /* Why the engine stopped. */
+    uint64_t applied;                 /* Index of the last entry passed to the `entry` or `load` callback. */
+    struct store_bytes initial_state; /* The state machine before any entry. Set and freed by the engine's owner. */
+    struct err err;                   /* Why the engine stopped. */
     /** Set by a thread that has given up waiting for a hung disk. If the disk call ever returns, the engine's thread
      *  exits immediately, since the data that it uses may have been freed. */
     _Atomic bool abandoned;
@@ -43,6 +44,17 @@ bool engine_is_new(const struct engine *engine);
 /** Bootstraps a council from the voter IDs in `ids`, indexed by node. Our own element is ignored. The first leader
  *  needs a majority of these voters. */
 void engine_bootstrap(struct engine *engine, const uint64_t *ids, uint32_t voters);
+
+/** Forces the voters in `ids` on a council that can never have a majority again, and keeps this voter's log. */
+void engine_force_voters(struct engine *engine, const uint64_t *ids, uint32_t voters);
+/** Sets the log aside, and restarts as a new voter with an empty state machine. */
+void engine_discard_log(struct engine *engine);
+
+/** Describes the log of a running engine, for a heartbeat. */
+struct log_progress engine_progress(const struct engine *engine);
+/** Returns true if `leader` is the progress of the current leader, and contradicts the entries applied here. Raft rules
+ *  that out, unless a voter has forgotten what it had stored. */
+bool engine_has_diverged(const struct engine *engine, const struct log_progress *leader);
 
 /** Processes a message from another voter, and frees it. */
 void engine_receive(struct engine *engine, uint32_t node, uint64_t id, struct message_in *in);

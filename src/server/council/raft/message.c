@@ -117,6 +117,7 @@ struct outgoing *raft_message_encode(const struct raft_message *message, const s
 {
     Message to = MCOMP__COUNCIL__V1__MESSAGE__INIT;
     to.to = message->server_id;
+    to.version = store->version;
     switch (message->type) {
     case RAFT_APPEND_ENTRIES:
         return encode_append(&to, &message->append_entries, store);
@@ -134,10 +135,20 @@ struct outgoing *raft_message_encode(const struct raft_message *message, const s
     return NULL;
 }
 
-struct outgoing *raft_message_encode_heartbeat(uint64_t to)
+struct outgoing *raft_message_encode_heartbeat(uint64_t to, uint64_t version, const struct log_progress *progress)
 {
     Message message = MCOMP__COUNCIL__V1__MESSAGE__INIT;
+    Mcomp__Council__V1__Progress fields = MCOMP__COUNCIL__V1__PROGRESS__INIT;
     message.to = to;
+    message.version = version;
+    if (progress) {
+        fields.last_index = progress->last_index;
+        fields.last_term = progress->last_term;
+        fields.applied = progress->applied;
+        fields.checksum = progress->checksum;
+        message.term = progress->term;
+        message.progress = &fields;
+    }
     return outgoing_message(&message.base);
 }
 
@@ -237,6 +248,9 @@ static bool decode_message(struct raft_message *to, const Message *from)
                                                                         .term = from->term,
                                                                         .rejected = from->appended->refused,
                                                                         .last_log_index = from->appended->last_index};
+        /* libraft asserts this, but releases up to 0.4 may send an uninitialized index */
+        if (from->appended->refused && from->appended->last_index >= from->appended->refused)
+            to->append_entries_result.last_log_index = from->appended->refused - 1;
         return true;
     case MCOMP__COUNCIL__V1__MESSAGE__KIND_TAKE_OVER:
         to->type = RAFT_TIMEOUT_NOW;
@@ -260,6 +274,12 @@ bool raft_message_decode(struct message_in *in, uint64_t self, const uint8_t *bo
     if (!message)
         return false;
     in->unpacked = message;
+    in->version = message->version;
+    const Mcomp__Council__V1__Progress *progress = message->progress;
+    in->has_progress = progress != NULL;
+    if (progress)
+        in->progress = (struct log_progress){message->term, progress->last_index, progress->last_term,
+                                             progress->applied, progress->checksum};
     in->is_empty = message->to != self || message->kind_case == MCOMP__COUNCIL__V1__MESSAGE__KIND__NOT_SET;
     in->is_blank = message->to == self && message->kind_case == MCOMP__COUNCIL__V1__MESSAGE__KIND__NOT_SET;
     if (in->is_empty || (message->term > 0 && decode_message(&in->message, message)))

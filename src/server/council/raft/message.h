@@ -14,13 +14,24 @@
  *  nothing to send. */
 struct outgoing *raft_message_encode(const struct raft_message *message, const struct store *store);
 
-/** Encodes a heartbeat. A nonzero `to` also tells that voter that the sender is blank (see struct message_in). */
-struct outgoing *raft_message_encode_heartbeat(uint64_t to);
+/** The state of a voter's log, as sent in heartbeats. */
+struct log_progress {
+    uint64_t term, last_index, last_term;
+    uint64_t applied;  /* Index of the last applied entry if the voter is the leader, otherwise 0. */
+    uint32_t checksum; /* CRC-32C of the state machine at `applied`. */
+};
+
+/** Encodes a heartbeat. A nonzero `to` also tells that voter that the sender is blank (see struct message_in).
+ * `progress` may be NULL. */
+struct outgoing *raft_message_encode_heartbeat(uint64_t to, uint64_t version, const struct log_progress *progress);
 
 struct message_in {
     bool is_empty; /* A heartbeat, or addressed to another voter. There is nothing to process. */
     /* The sender's log is empty, and it accepts messages only from us, not from an earlier voter of our node. */
     bool is_blank;
+    uint64_t version; /* Version of the sender's store, or 0. */
+    bool has_progress;
+    struct log_progress progress;
     /* Sender and entry `batch` fields are unset. libraft takes ownership of snapshot data. */
     struct raft_message message;
     void *unpacked; /* owned; the entries point into it */

@@ -51,7 +51,7 @@ bool store_set_vote(struct store *store, uint64_t term, uint64_t vote)
 {
     store->term = term;
     store->vote = vote;
-    return store_file_put(store, STORE_VOTE, (uint64_t[3]){term, vote}, no_bytes, no_bytes);
+    return store_file_put(store, STORE_VOTE, (uint64_t[3]){term, vote, store->version}, no_bytes, no_bytes);
 }
 
 /** Discards the entries from this array position on. */
@@ -122,8 +122,9 @@ static enum mcomp_status rewrite_file(struct store *store, struct err *err)
     const struct store_snapshot *snapshot = &store->snapshot;
     const struct store_bytes grid = {(uint8_t *)store->grid, strlen(store->grid)};
     store->out.count = 0;
-    bool ok = store_file_put(store, STORE_BEGIN, (uint64_t[3]){1, store->id, store->node}, grid, no_bytes) &&
-              store_file_put(store, STORE_VOTE, (uint64_t[3]){store->term, store->vote}, no_bytes, no_bytes);
+    bool ok =
+        store_file_put(store, STORE_BEGIN, (uint64_t[3]){1, store->id, store->node}, grid, no_bytes) &&
+        store_file_put(store, STORE_VOTE, (uint64_t[3]){store->term, store->vote, store->version}, no_bytes, no_bytes);
     if (ok && snapshot->index)
         ok = store_file_put(store, STORE_SNAPSHOT,
                             (uint64_t[3]){snapshot->index, snapshot->term, snapshot->voters_index}, snapshot->voters,
@@ -139,6 +140,11 @@ static enum mcomp_status rewrite_file(struct store *store, struct err *err)
 
 enum mcomp_status store_sync(struct store *store, struct err *err)
 {
+    if (store->out.count) {
+        store->version++; /* stored in the vote item */
+        if (!store_set_vote(store, store->term, store->vote))
+            return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for %s", store->directory);
+    }
     if (store->file_bytes > 2 * store->rewritten_bytes + SLACK_BYTES)
         return rewrite_file(store, err);
     return store->out.count ? store_file_append(store, err) : MCOMP_OK;
@@ -173,6 +179,11 @@ enum mcomp_status store_open(struct store *store, const char *directory, const c
             if (getrandom(&store->id, sizeof store->id, 0) != (ssize_t)sizeof store->id)
                 code = err_sys(err, errno, "cannot get random numbers");
     }
+    if (code == MCOMP_OK && getrandom(&store->run, sizeof store->run, 0) != (ssize_t)sizeof store->run)
+        code = err_sys(err, errno, "cannot get random numbers");
+    if (store->version == 0) /* the log is new, or was written by a release up to 0.4 */
+        store->version = store->run << 32 | 1;
+    store->opened_version = store->version;
     if (code == MCOMP_OK)
         code = rewrite_file(store, err);
     if (code != MCOMP_OK)

@@ -45,6 +45,9 @@ struct store {
     uint64_t first_frame; /* length and checksum of the log's first frame */
     uint64_t id;          /* Random nonzero voter ID, tied to this directory. */
     uint64_t term, vote;
+    uint64_t version;        /* Grows with each sync. Only versions with the same random upper half are comparable. */
+    uint64_t opened_version; /* Value of `version` when the store was opened. */
+    uint64_t run;            /* Random ID, chosen when the store was opened. */
     struct store_snapshot snapshot;
     uint64_t first;            /* index of entry[0] */
     struct store_entry *entry; /* owned */
@@ -62,6 +65,10 @@ MUST_CHECK enum mcomp_status store_open(struct store *store, const char *directo
                                         struct err *err);
 /** Closes the store. Safe if it is already closed. */
 void store_close(struct store *store);
+
+/** Renames the log to log.old, so that the next store_open() starts empty, with a new ID. The store must then be
+ *  closed. Errors: those of rename(2). */
+MUST_CHECK enum mcomp_status store_set_aside(struct store *store, struct err *err);
 
 /* The next three changes become durable with store_sync(). They return false if out of memory; the store must then be
  * closed. */

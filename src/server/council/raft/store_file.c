@@ -111,6 +111,13 @@ enum mcomp_status store_file_replace(struct store *store, struct err *err)
     return MCOMP_OK;
 }
 
+enum mcomp_status store_set_aside(struct store *store, struct err *err)
+{
+    if (renameat(store->directory_fd, FILE_NAME, store->directory_fd, FILE_NAME ".old") != 0)
+        return err_sys(err, errno, "cannot rename %s/" FILE_NAME, store->directory);
+    return MCOMP_OK;
+}
+
 /* ---- reading ---- */
 
 static enum mcomp_status report_bad_file(const struct store *store, struct err *err, const char *reason)
@@ -146,6 +153,7 @@ static enum mcomp_status load_item(struct store *store, enum store_item item, co
     bool ok = false;
     if (item == STORE_BEGIN)
         return check_header_item(store, numbers, first, err);
+    store->version = item == STORE_VOTE ? numbers[2] : store->version;
     if (item == STORE_VOTE)
         ok = store_set_vote(store, numbers[0], numbers[1]);
     else if (item == STORE_ENTRY)

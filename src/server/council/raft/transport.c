@@ -99,10 +99,16 @@ static enum mcomp_status check_join(const struct transport *transport, const str
     return MCOMP_OK;
 }
 
-static struct outgoing *build_join_response(enum mcomp_status code, const struct err *err)
+static struct outgoing *build_join_response(enum mcomp_status code, const struct err *err, bool rolled_back)
 {
     Mcomp__Copies__V1__Response response = MCOMP__COPIES__V1__RESPONSE__INIT;
+    Mcomp__Copies__V1__JoinResult result = MCOMP__COPIES__V1__JOIN_RESULT__INIT;
     response.status = wire_status_put(code);
+    if (rolled_back) {
+        result.rolled_back = true;
+        response.result_case = MCOMP__COPIES__V1__RESPONSE__RESULT_JOIN;
+        response.join = &result;
+    }
     if (code != MCOMP_OK)
         response.message = (char *)err->text;
     return outgoing_message(&response.base);
@@ -118,7 +124,7 @@ static void accept_inbound(struct inbound *inbound, const Mcomp__Copies__V1__Joi
     peer->inbound = inbound;
     peer->id = join->id;
     peer->is_new = join->state.data[0] == STATE_NEW;
-    peer->is_blank = false;
+    peer->is_blank = peer->has_progress = false;
 }
 
 void transport_accept(struct transport *transport, struct channel *channel, const uint8_t *join_bytes, size_t count)
@@ -128,7 +134,9 @@ void transport_accept(struct transport *transport, struct channel *channel, cons
     struct inbound *inbound = calloc(1, sizeof *inbound);
     enum mcomp_status code = join ? check_join(transport, channel, join, &err)
                                   : err_set(&err, MCOMP_INVALID_ARGUMENT, "the message is malformed");
-    struct outgoing *response = build_join_response(code, &err);
+    bool rolled_back = join && code == MCOMP_OK &&
+                       witness_record_join(&transport->witness, join->sender->node, join->run, join->version);
+    struct outgoing *response = build_join_response(code, &err, rolled_back);
     if (!inbound || !response ||
         !stream_open(&inbound->stream, &inbound_calls, inbound, transport->loop, channel, COUNCIL_MESSAGE_BYTES)) {
         channel_close(channel);
@@ -159,11 +167,10 @@ static struct outgoing *build_join(void *arg, uint32_t node UNUSED)
     Mcomp__Copies__V1__Request request = MCOMP__COPIES__V1__REQUEST__INIT;
     Mcomp__Copies__V1__Join join = MCOMP__COPIES__V1__JOIN__INIT;
     Mcomp__Copies__V1__Sender sender = MCOMP__COPIES__V1__SENDER__INIT;
-    uint8_t state = STATE_NEW;
-    bool is_new = false;
-    transport->get_identity(transport->arg, &join.id, &is_new);
-    if (!is_new)
-        state = STATE_MEMBER;
+    uint8_t state = (uint8_t)(engine_is_new(transport->engine) ? STATE_NEW : STATE_MEMBER);
+    join.id = transport->engine->store.id;
+    join.run = transport->engine->store.run;
+    join.version = transport->engine->store.opened_version;
     sender.grid = (char *)transport->config->grid;
     sender.node = transport->self;
     sender.nodes = transport->config->nodes;
@@ -184,6 +191,8 @@ static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes
     enum mcomp_status code = response ? wire_status_get(response->status) : MCOMP_INTERNAL;
     if (code == MCOMP_OK && dialler_is_greeting(&transport->dialler, node)) {
         dialler_accept(&transport->dialler, node);
+        if (response->result_case == MCOMP__COPIES__V1__RESPONSE__RESULT_JOIN && response->join->rolled_back)
+            transport->is_rolled_back = true;
     } else {
         err_set(&err, code == MCOMP_OK ? MCOMP_INTERNAL : code, "%s",
                 response && code != MCOMP_OK ? response->message : "unexpected answer");
@@ -222,7 +231,7 @@ static void connect_voter(struct transport *transport, uint32_t node, uint64_t n
     if (dialler_state(&transport->dialler, node) != DIAL_CLOSED ||
         (dialler_is_backing_off(&transport->dialler, node, now_ns) && !transport->peer[node].inbound))
         return;
-    struct outgoing *out = raft_message_encode_heartbeat(0);
+    struct outgoing *out = raft_message_encode_heartbeat(0, 0, NULL);
     if (out)
         dialler_send(&transport->dialler, node, out);
 }
@@ -250,17 +259,17 @@ static void drop_unresponsive(struct transport *transport, uint64_t now_ns)
 
 void transport_tick(struct transport *transport)
 {
-    uint64_t now_ns = clock_mono_ns(), id = 0;
-    bool is_new = false;
+    uint64_t now_ns = clock_mono_ns();
+    const struct engine *engine = transport->engine;
+    const struct log_progress progress = engine_progress(engine);
     drop_unresponsive(transport, now_ns);
-    transport->get_identity(transport->arg, &id, &is_new);
     for (uint32_t node = 0; node < transport->voters; node++) {
         if (node == transport->self)
             continue;
         connect_voter(transport, node, now_ns);
-        transport_send(
-            transport, node,
-            raft_message_encode_heartbeat(is_new && transport->peer[node].inbound ? transport->peer[node].id : 0));
+        uint64_t to = engine_is_new(engine) && transport->peer[node].inbound ? transport->peer[node].id : 0;
+        transport_send(transport, node,
+                       raft_message_encode_heartbeat(to, engine->store.version, engine->running ? &progress : NULL));
     }
 }
 
@@ -271,6 +280,7 @@ void transport_reconnect(struct transport *transport)
     for (uint32_t node = 0; node < transport->voters; node++) {
         if (node == transport->self)
             continue;
+        transport->peer[node].is_blank = false; /* it may have been confirmed to our previous ID */
         (void)dialler_should_log(&transport->dialler, node, &err);
         dialler_drop(&transport->dialler, node, &err);
     }

@@ -7,7 +7,8 @@
 #include <ev.h>
 
 #include "net/link/dialler.h"
-#include "server/council/raft/consensus.h"
+#include "server/council/raft/engine.h"
+#include "server/council/raft/witness.h"
 
 /** A connection accepted from another voter. */
 struct inbound;
@@ -18,6 +19,8 @@ struct transport_peer {
     uint64_t id;             /* Voter ID from its Join. */
     bool is_new;             /* Its log was empty when it connected. */
     bool is_blank;           /* It has since confirmed that it is blank (see struct message_in). */
+    bool has_progress;       /* It has sent `progress` on this connection. */
+    struct log_progress progress;
 };
 
 /** A voter's connections. Use only on the loop's thread. A zeroed struct counts as closed. */
@@ -27,16 +30,17 @@ struct transport {
     struct ev_loop *loop; /* borrowed */
     struct dialler dialler;
     struct transport_peer peer[CONSENSUS_VOTERS_MAX];
-    struct inbound *inbounds; /* owned; includes rejected connections */
-    uint64_t tick_ns;         /* last transport_tick() */
-    /** Returns our voter ID and whether our log is empty, for a Join. */
-    void (*get_identity)(void *arg, uint64_t *id, bool *is_new);
+    struct inbound *inbounds;    /* owned; includes rejected connections */
+    uint64_t tick_ns;            /* last transport_tick() */
+    const struct engine *engine; /* borrowed; described in Joins and heartbeats */
+    struct witness witness;
+    bool is_rolled_back; /* A peer has reported that our log is an old one. Cleared by the owner. */
     /** Delivers a message. Returns false if it is malformed. */
     bool (*receive)(void *arg, uint32_t node, uint64_t id, const uint8_t *body, size_t bytes);
     void *arg;
 };
 
-/** Opens the transport. Set config, self, loop and the callbacks first. Errors: those of dialler_open(). */
+/** Opens the transport. Set config, self, loop, engine and the callback first. Errors: those of dialler_open(). */
 MUST_CHECK enum mcomp_status transport_open(struct transport *transport, struct err *err);
 /** Closes all connections. Safe if the transport is already closed. */
 void transport_close(struct transport *transport);

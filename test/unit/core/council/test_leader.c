@@ -595,6 +595,54 @@ static void unknown_node_is_ignored(void **state)
     close_council(&council);
 }
 
+static void report_closed_port(struct council *council, enum council_side side, uint64_t seen_entry)
+{
+    struct council_poll_request message = build_message(council, side, COUNCIL_NOTHING);
+    message.partner_unreachable = true;
+    message.seen_entry = seen_entry;
+    for (int i = 0; i < 2; i++) { /* a takeover needs a poll after its cause */
+        assert_nothing(council);
+        message.token = council_leader_next_token(council->council_leader);
+        assert_true(council_leader_record_poll(council->council_leader, &council->table, &message));
+    }
+}
+
+static void unreachable_primary_is_removed(void **state)
+{
+    struct council council = create_paired();
+    uint64_t entry = council.table.row[1].entry;
+    (void)state;
+    report_closed_port(&council, COUNCIL_HOME, entry);
+    report_closed_port(&council, COUNCIL_SECOND, entry - 1);
+    report_closed_port(&council, COUNCIL_SECOND, entry);
+    assert_next(&council, COUNCIL_OUT, COUNCIL_HOME);
+    close_council(&council);
+}
+
+/** The table says that the home process is alone, but the second one has served since. */
+static void distrusted_table_yields_to_the_newer_copy(void **state)
+{
+    struct council council = create_paired();
+    (void)state;
+    report_start(&council, COUNCIL_SECOND, false);
+    assert_next(&council, COUNCIL_START, COUNCIL_SECOND);
+    start_leader(&council);
+    council_leader_distrust_table(council.council_leader);
+    for (enum council_side side = COUNCIL_HOME; side <= COUNCIL_SECOND; side++) {
+        assert_nothing(&council);
+        council.start[side] = ++council.numbers;
+        struct council_poll_request message = build_message(&council, side, COUNCIL_START);
+        message.generation = side == COUNCIL_HOME ? 5 : 8;
+        assert_true(council_leader_record_poll(council.council_leader, &council.table, &message));
+    }
+    assert_next(&council, COUNCIL_BACKUP, COUNCIL_HOME);
+    assert_next(&council, COUNCIL_OUT, COUNCIL_HOME);
+    assert_next(&council, COUNCIL_START, COUNCIL_HOME);
+    assert_next(&council, COUNCIL_START, COUNCIL_SECOND);
+    assert_int_equal(council.table.row[1].side, COUNCIL_SECOND);
+    close_council(&council);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -622,6 +670,8 @@ int main(void)
         cmocka_unit_test(lost_proposal_is_retried),
         cmocka_unit_test(timeout_restarts_after_both_were_unreachable),
         cmocka_unit_test(unknown_node_is_ignored),
+        cmocka_unit_test(unreachable_primary_is_removed),
+        cmocka_unit_test(distrusted_table_yields_to_the_newer_copy),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
