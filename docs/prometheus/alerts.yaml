@@ -37,6 +37,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no contact with the council's leader"
           description: "It can neither vote nor take over. mcomp doctor says why."
+      - alert: McompOldDisk
+        expr: mcomp_old_disk > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has started with an old disk"
+          description: "Writes that its machine acknowledged alone may be missing. mcomp doctor says what to do."
       - alert: McompOneCopy
         expr: |
           count by (grid) ((mcomp_copies < 2) * on (instance) group_left (grid) mcomp_info

@@ -167,6 +167,11 @@ class Alerts(unittest.TestCase):
         servers[2].set(copies=then(2, 1, 80))
         self.check(servers, {25: (), 40: ("McompOneCopy",), 70: ("McompOneCopy",), 85: ()})
 
+    def test_a_disk_is_rolled_back(self) -> None:
+        servers = grid_of_two()
+        servers[1].set(old_disk=then(0, 1))
+        self.check(servers, {30: ("McompOldDisk",)})
+
     def test_the_council_fails(self) -> None:
         servers = grid_of_two()
         servers[1].set(council_has_leader=then(1, 0))

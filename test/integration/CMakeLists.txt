@@ -256,7 +256,7 @@ if(NOT MCOMP_SANITIZE)
 endif()
 
 if(NOT MCOMP_SANITIZE)
-  mcomp_some_integration_tests(durable_grid durable_grid 0 PowerCuts rolling_restart journal_on_and_off copies_off_and_on)
+  mcomp_some_integration_tests(durable_grid durable_grid 0 PowerCuts CouncilFaults rolling_restart journal_on_and_off copies_off_and_on)
   # The rolling restart needs 12 GiB of shared memory and 62 GiB on the disk of /var/tmp.
   mcomp_some_integration_tests(durable_grid_large durable_grid 0 RollingRestart Checkpoints reboot_of_all previous_release)
   set_property(TEST integration-durable_grid_large APPEND PROPERTY LABELS long)

@@ -63,6 +63,7 @@ static bool handle_status(const struct query *query, const Mcomp__V1__Response *
         .council_members = status->council_members,
     };
     text_show(result->state.council_problem, ERR_TEXT_BYTES, status->council_problem, strlen(status->council_problem));
+    text_show(result->state.old_disk_marker, ERR_TEXT_BYTES, status->old_disk_marker, strlen(status->old_disk_marker));
     return true;
 }
 
@@ -159,6 +160,11 @@ void process_survey_check_council(const struct process_survey *survey, struct fi
         const struct process_state *state = &survey->state[i % survey->nodes][i / survey->nodes];
         if (!state->council_members)
             continue;
+        if (state->old_disk_marker[0])
+            findings_addf(
+                findings, i % survey->nodes, GRADE_BAD, "disks",
+                "%s has started with an old disk, so writes that its machine acknowledged alone may be missing: check the data of that machine's nodes, then delete %s there",
+                process_format_name(i % survey->nodes, i / survey->nodes, false, name), state->old_disk_marker);
         first = first ? first : state;
         has_leader |= !state->council_problem[0];
     }
@@ -225,6 +231,8 @@ static json_t *process_json(const struct process_state *state, uint32_t node, bo
         json_object_set_new(object, "certificate_end_s", output_json_number(state->certificate_end_s));
     if (state->ca_end_s)
         json_object_set_new(object, "ca_end_s", output_json_number(state->ca_end_s));
+    if (state->old_disk_marker[0])
+        json_object_set_new(object, "old_disk_marker", output_json_text(state->old_disk_marker));
     if (state->council_members)
         json_object_set_new(object, "council",
                             json_pack("{s:i, s:b, s:b, s:o}", "members", (int)state->council_members, "member",

@@ -19,6 +19,7 @@ struct process_state {
     uint64_t certificate_end_s, ca_end_s; /* 0 if unknown. */
     uint32_t council_members;             /* 0 if there is no council, or the server is older than 0.5. */
     char council_problem[ERR_TEXT_BYTES];
+    char old_disk_marker[ERR_TEXT_BYTES]; /* As in StatusResult. */
 };
 
 struct process_survey {
@@ -42,7 +43,8 @@ MUST_CHECK bool process_survey_run(struct process_survey *survey, const struct c
                                    const struct config *config, uint32_t nodes, const struct node_set *served);
 void process_survey_free(struct process_survey *survey);
 
-/** Reports whether the council has a leader and all its members, and the processes that cannot reach it. */
+/** Reports whether the council has a leader and all its members, and the processes that cannot reach it or
+ *  that it has found to run on old disks. */
 void process_survey_check_council(const struct process_survey *survey, struct findings *findings);
 
 /** Reports the node and CA certificates that expire within 30 days. Returns true if there are any. */
