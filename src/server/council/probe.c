@@ -14,9 +14,9 @@
 #include "net/link/lookup.h"
 
 #define ROUND_PAUSE_MS 1000
-#define CONNECT_TIMEOUT_MS 1500               /* Allows for one retransmission. */
-#define OPEN_INTERVAL_NS UINT64_C(5000000000) /* Time between probes of an open port. */
-#define FAILURES_MAX 2u                       /* Consecutive failures after which a port counts as closed. */
+#define CONNECT_TIMEOUT_MS 1200               /* Allows for one retransmission. */
+#define OPEN_INTERVAL_NS UINT64_C(3000000000) /* Time between probes of an open port. */
+#define FAILURES_MAX 3u                       /* Consecutive failures after which a port counts as closed. */
 
 struct target {
     _Atomic bool is_requested; /* port_probe_is_closed() was called since the last round. */

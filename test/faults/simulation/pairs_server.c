@@ -124,22 +124,22 @@ static void poll_leader(struct pairs *world, uint32_t pair, enum council_side si
     if (world->now < server->heard)
         return;
     bool misled = council->leader[1].number != 0 && rng_chance(&world->rng, 300);
-    pairs_send(world,
-               &(struct message){
-                   .kind = MESSAGE_ASK,
-                   .pair = pair,
-                   .side = side,
-                   .incarnation = council->leader[misled ? 1 : 0].number,
-                   .ask = {.node = pair,
-                           .side = side,
-                           .seen_entry = server->row.entry,
-                           .proposal = server->knows ? server->wish : COUNCIL_START,
-                           .start_id = server->start,
-                           .has_copy = server->has_copy,
-                           .generation = generation_of(world, server),
-                           .partner_unreachable = server->silence > MISSED && world->now < world->pair[pair].cut[side],
-                           .token = server->word},
-               });
+    pairs_send(world, &(struct message){
+                          .kind = MESSAGE_ASK,
+                          .pair = pair,
+                          .side = side,
+                          .incarnation = council->leader[misled ? 1 : 0].number,
+                          .ask = {.node = pair,
+                                  .side = side,
+                                  .seen_entry = server->row.entry,
+                                  .proposal = server->knows ? server->wish : COUNCIL_START,
+                                  .start_id = server->start,
+                                  .has_copy = server->has_copy,
+                                  .generation = generation_of(world, server),
+                                  .partner_unreachable =
+                                      server->silence > UNREACHABLE && world->now < world->pair[pair].cut[side],
+                                  .token = server->word},
+                      });
 }
 
 /* ---- primary ---- */
