@@ -282,7 +282,7 @@ static enum mcomp_status check_region(struct checker *checker, const struct regi
     if (structure.is_damaged) {
         report(checker, STRUCTURE_GRADE_BAD, category,
                "%s is damaged at 0x%" PRIx64 ", since a program wrote over it: " RESTORE_TEXT, region->name,
-               structure.damaged_at, region->name);
+               structure.damaged_at, directory->entries[find_first_region(directory, entry)].info.name);
         return MCOMP_OK;
     }
     if (structure.kind == STRUCTURE_DICTIONARY || structure.kind == STRUCTURE_QUEUE) {
@@ -323,7 +323,7 @@ void structure_check(struct mcomp *grid, enum config_migration mode, const char 
     const struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = &error};
     enum mcomp_status status = region_load_directory(&call, &directory);
     uint32_t denied[STRUCTURE_KINDS] = {0};
-    if (status == MCOMP_PERMISSION_DENIED)
+    if (status == MCOMP_PERMISSION_DENIED || status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED)
         report(&checker, STRUCTURE_GRADE_HINT, STRUCTURE_DICTIONARY, "not checked, nor queues and logs: %s",
                error.text);
     if (status != MCOMP_OK)
@@ -350,6 +350,9 @@ void structure_check(struct mcomp *grid, enum config_migration mode, const char 
             report(&checker, STRUCTURE_GRADE_HINT, kind, "%" PRIu32 " not checked: this user has no right to read them",
                    denied[kind]);
     bool is_unreachable = status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED;
+    if (is_unreachable)
+        report(&checker, STRUCTURE_GRADE_HINT, STRUCTURE_DICTIONARY,
+               "not all were checked, nor queues and logs: %s; try a longer --timeout", error.text);
     report_shortages(&checker, &directory);
     bool has_any_refused = false;
     for (uint32_t node = 0; node < GRID_NODES_MAX; node++)

@@ -35,10 +35,21 @@ const structureOf = ({name, type}) =>
         type ? null : (/^(dict|jobs|log)\//.exec(baseName(name))?.[1] ?? null)
     );
 
+/** Returns a region and, if it is a split dictionary, its other parts. @param {Region} region */
+const partsOf = (region) => [region, ...grid.regions.filter(({part_of}) => part_of === region.name)];
+
+/** Describes the size and location of a region, with all its parts. @param {Region} region */
+function extentOf(region) {
+    const parts = partsOf(region),
+        size = bytes(parts.reduce((sum, part) => sum + part.bytes, 0));
+    return parts.length > 1 ? `${size} in ${parts.length} parts` : `${size} at ${hex(region.at, grid.digits)}`;
+}
+
 /** Describes what a region holds. @param {Region} region */
 function kindOf(region) {
     const {structure} = region;
-    if (structure) return structure.damaged ? "▲ damaged" : structure.kind === "queue" ? "jobs" : structure.kind;
+    if (partsOf(region).some((part) => part.structure?.damaged)) return "▲ damaged";
+    if (structure) return structure.kind === "queue" ? "jobs" : structure.kind;
     return structureOf(region) ? "unknown" : "bytes";
 }
 
@@ -269,12 +280,7 @@ function createRegionView(region, navigation) {
         const advice = structure
             ? ""
             : ". These are bytes without a structure that mcomp knows: zoom in, or open Bytes.";
-        setText(
-            place,
-            current
-                ? `${kindOf(current)}, ${bytes(current.bytes)} at ${hex(current.at, grid.digits)}${advice}`
-                : absent,
-        );
+        setText(place, current ? `${kindOf(current)}, ${extentOf(current)}${advice}` : absent);
     };
     return {
         nodes: [
