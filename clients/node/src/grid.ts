@@ -50,6 +50,9 @@ import {checkBytes, Transaction, wordBytes} from "./data/transaction.js";
 import {LineLocks} from "./txn/line_locks.js";
 import {type CertificateFiles, type ConnectionString, findUrl, isUrl, parseUrl} from "./base/url.js";
 import {Watch, Watches} from "./data/watch.js";
+import {warnOnce} from "./base/warnings.js";
+import {callOptions, Retries, withDeadline} from "./conn/retries.js";
+import {checkOptions, OPTIONS} from "./base/options.js";
 
 /** How to open a grid. */
 export interface GridOptions extends Certificates {
@@ -69,6 +72,11 @@ export interface GridOptions extends Certificates {
     /** {@link Grid.write}, and {@link Grid.multi} without reads, send again what was not answered when a connection is lost. What others wrote there in the
      *  meantime is then overwritten, so use it for bytes that only you write. {@link Grid.writeAtomic} needs no such option. Default: they fail. */
     retryWrites?: boolean | undefined;
+    /** Refuse values that would come back changed, such as NaN within an object, a Map, or text with an unpaired surrogate. Default: convert them as
+     *  JSON.stringify() and Buffer.from() do. */
+    strictValues?: boolean | undefined;
+    /** Milliseconds to wait for a grid that is down when it is opened by address, in addition to the timeout. Infinity waits until it is up. Default 0. */
+    waitMs?: number | undefined;
 }
 
 /** Bytes to be read by {@link Grid.multi}. */
@@ -148,7 +156,7 @@ export class Grid extends EventEmitter {
         /** Name of the grid, its nodes, bytes of each. */
         readonly config: GridConfig, options: GridOptions, files: CertificateFiles = {}) {
         const {timeoutMs = TIMEOUT, connectTimeoutMs = CONNECT_TIMEOUT, clientName = "mcomp-node", sameMemory, retryWrites = false,
-            ...certificates} = options;
+            strictValues = false, ...certificates} = options;
         super();
         this.#options = options;
         this.#files = files;
@@ -160,7 +168,7 @@ export class Grid extends EventEmitter {
             identity: Identity.of(config, certificates, files),
             connectTimeoutMs: checkTimeout(connectTimeoutMs, "connectTimeoutMs"), firstMemory: sameMemory ? new Map() : undefined, retryWrites,
             segmentSize: config.segmentSize, initialSize: this.size, epochs: new Epochs(), calls: new TimedList(), attempts: new List(),
-            turns: new LineLocks(), nodes,
+            turns: new LineLocks(), nodes, strictValues,
             get size() {
                 return nodes.addressLimit;
             },
@@ -176,8 +184,12 @@ export class Grid extends EventEmitter {
      *  or a configuration may stand in place of the options.
      *  Errors: McompError INVALID_ARGUMENT with file, line and remedy; NOT_FOUND when there is no such file; UNAUTHENTICATED when the grid is secured and
      *  there is no valid certificate. */
-    static async open(given: GridOptions | string | GridConfig = {}): Promise<Grid> {
+    static open(given?: GridOptions | string | GridConfig): Promise<Grid>;
+    static async open(given: GridOptions | string | GridConfig = {}, misplaced?: unknown): Promise<Grid> {
+        if (typeof misplaced === "object")
+            warnOnce("Grid.open() ignores its second argument: pass one object, as in Grid.open({config, timeoutMs})");
         const options = typeof given === "string" || "segmentSize" in given ? {config: given} : given, {config} = options;
+        checkOptions("Grid.open", options, OPTIONS.open);
         const url = findUrl(config);
         if (url)
             return Grid.learn(url, options);
@@ -192,6 +204,7 @@ export class Grid extends EventEmitter {
      *  string may stand in place of the addresses.
      *  Errors: UNAVAILABLE, UNAUTHENTICATED, INVALID_ARGUMENT. */
     static async connect(addresses: string | readonly string[], options: Omit<GridOptions, "config"> = {}): Promise<Grid> {
+        checkOptions("connect", options, OPTIONS.connect);
         const given = [addresses].flat();
         return Grid.learn(given.length === 1 && isUrl(given[0]) ? parseUrl(given[0]) : {addresses: given, options: {}, files: {}}, options);
     }
@@ -201,9 +214,12 @@ export class Grid extends EventEmitter {
         const {timeoutMs, connectTimeoutMs, clientName} = url.options;
         const options = {...given, timeoutMs: given.timeoutMs ?? timeoutMs, connectTimeoutMs: given.connectTimeoutMs ?? connectTimeoutMs,
             clientName: given.clientName ?? clientName};
+        const {waitMs = 0} = given;
+        if (typeof waitMs !== "number" || !(waitMs >= 0))
+            throw new RangeError(`waitMs = ${waitMs} is not a valid duration: use milliseconds from 0 on`);
         const asking = new Grid(provisionalConfig(url), options, url.files);
         try {
-            const grid = new Grid(await discover(asking.context, asking.timeoutMs), options, url.files), {nodes} = grid.context;
+            const grid = new Grid(await discover(asking.context, asking.timeoutMs + waitMs), options, url.files), {nodes} = grid.context;
             nodes.recordGrowth(nodes.listed.length); // discovery lists only nodes that have joined
             return grid;
         } finally {
@@ -232,6 +248,7 @@ export class Grid extends EventEmitter {
     /** Ask the grid which nodes have been added, and return {@link totalNodes}. Regions and structures do this themselves. Call it before using raw addresses
      *  on a node that the configuration does not list. */
     async refreshNodes(options: CallOptions = {}): Promise<number> {
+        checkOptions("refreshNodes", options);
         this.checkOpen();
         await refreshNodes(this.context, options, this.timeoutMs);
         return this.totalNodes;
@@ -258,6 +275,7 @@ export class Grid extends EventEmitter {
 
     /** Read bytes [address, address + length). */
     async read(address: Integer, length: Integer, options: CallOptions = {}): Promise<Buffer> {
+        checkOptions("read", options);
         const bytes = toLength(length);
         checkRange(this.context, toBigInt(address, "address"), bytes); // before there is memory for them
         const target = Buffer.allocUnsafe(bytes);
@@ -267,11 +285,13 @@ export class Grid extends EventEmitter {
 
     /** Read as many bytes as target has, into it. Its content is undefined if that fails. */
     async readInto(address: Integer, target: Uint8Array, options: CallOptions = {}): Promise<void> {
+        checkOptions("readInto", options);
         await this.transfer(ReadPiece, address, target, options);
     }
 
     /** Write data to [address, address + its length). When it succeeds all bytes are in the segments, and survive the death of the servers' processes. */
     async write(address: Integer, data: Uint8Array, options: CallOptions = {}): Promise<void> {
+        checkOptions("write", options);
         await this.transfer(WritePiece, address, data, options);
     }
 
@@ -279,6 +299,7 @@ export class Grid extends EventEmitter {
      *  its node: its reads show the state before its writes. Returns what was read, in the order of the reads.
      *  Errors: INVALID_ARGUMENT when two written ranges overlap. */
     async multi(ranges: readonly (ReadRange | WriteRange)[], options: CallOptions = {}): Promise<Buffer[]> {
+        checkOptions("multi", options);
         const reads: Buffer[] = [], parts = new Map<number, MultiPart[]>();
         const all = ranges.map((range, i) => {
             const data = "data" in range ? checkBytes(range.data) : undefined, length = "data" in range ? range.data.length : toLength(range.length);
@@ -318,6 +339,7 @@ export class Grid extends EventEmitter {
     /** Add delta, modulo 2^64, to the unsigned 64-bit little-endian integer at address, atomically and once. Returns the value before. The word need not be
      *  aligned, but lies on one node. Errors: INVALID_ARGUMENT if it does not; `isOutcomeUnknown` tells whether it may have been done. */
     async fetchAdd(address: Integer, delta: Integer, options: CallOptions = {}): Promise<bigint> {
+        checkOptions("fetchAdd", options, OPTIONS.commit);
         const word = toWord(delta, "delta"), plan = new Plan({adds: [{address: this.wordAt(address), length: WORD_BYTES, delta: word}]}, this.context);
         await new Run(this.context, plan, options, this.timeoutMs, true, "fetch_add").run();
         return plan.befores[0]!;
@@ -325,6 +347,7 @@ export class Grid extends EventEmitter {
 
     /** If the 64-bit little-endian integer at address equals expected, store desired, atomically and once. Errors: as {@link fetchAdd}. */
     async compareAndSwap(address: Integer, expected: Integer, desired: Integer, options: CallOptions = {}): Promise<SwapResult> {
+        checkOptions("compareAndSwap", options, OPTIONS.commit);
         const before = toWord(expected, "expected"), after = toWord(desired, "desired"), at = this.wordAt(address);
         const plan = new Plan({compares: [{address: at, length: WORD_BYTES, expected: wordBytes(before)}],
             writes: [{address: at, length: WORD_BYTES, data: wordBytes(after)}]}, this.context);
@@ -382,29 +405,35 @@ export class Grid extends EventEmitter {
 
     /** Ask a node for its state. Errors: OUT_OF_RANGE if there is no such node. */
     async nodeStatus(node: number, options: CallOptions = {}): Promise<NodeStatus> {
+        checkOptions("nodeStatus", options);
         const {value, roundTripMs} = await this.ask(node, {case: "status", value: {}}, "nodeStatus", fieldsOf, options);
         return withJSON({...value, roundTripMs});
     }
 
     /** What a node's server has done since it started, and how long that took. Errors: as {@link nodeStatus}. */
     async nodeStats(node: number, options: CallOptions = {}): Promise<OperationStats[]> {
+        checkOptions("nodeStats", options);
         return (await this.ask(node, {case: "stats", value: {}}, "stats", decodeStats, options)).value;
     }
 
     /** What usually goes wrong, as a node sees it. It tries to reach all others, and needs a second for that if one is away. Errors: as {@link nodeStatus}. */
     async nodeDiagnose(node: number, options: CallOptions = {}): Promise<Diagnosis> {
+        checkOptions("nodeDiagnose", options);
         return (await this.ask(node, {case: "diagnose", value: {}}, "diagnose", decodeDiagnosis, options)).value;
     }
 
     /** The transactions that a node has prepared and that are not decided there, the oldest 100. Errors: as {@link nodeStatus}. */
     async nodePrepared(node: number, options: CallOptions = {}): Promise<PreparedTransaction[]> {
+        checkOptions("nodePrepared", options);
         return (await this.ask(node, {case: "listTransactions", value: {}}, "listTransactions", decodePrepared, options)).value;
     }
 
     /** Which memory was written to, when and how often: a cell for each `cellBytes` bytes of a range on one node. All three are multiples of 4096.
      *  sinceRound: of a snapshot, from which `pagesChanged` counts; 0: ever. Errors: INVALID_ARGUMENT, OUT_OF_RANGE. */
-    async map(address: Integer, length: Integer, cellBytes: Integer, {sinceRound = 0, ...options}: CallOptions & {sinceRound?: number | undefined} = {}):
+    async map(address: Integer, length: Integer, cellBytes: Integer, options: CallOptions & {sinceRound?: number | undefined} = {}):
         Promise<WriteMap> {
+        checkOptions("map", options, OPTIONS.map);
+        const {sinceRound = 0} = options;
         const {node, ...wanted} = checkMapRequest(this.context, address, length, cellBytes), count = Number((wanted.length - 1n) / wanted.cellBytes) + 1;
         return (await this.ask(node, {case: "map", value: {...wanted, sinceRound}}, "map", (result) => decodeWriteMap(result, count), options)).value;
     }
@@ -426,6 +455,7 @@ export class Grid extends EventEmitter {
      *  Errors: OUT_OF_RANGE, INVALID_ARGUMENT. The loop ends with CANCELLED by its signal or the end of the grid, and with what does not pass by itself, such
      *  as PERMISSION_DENIED. */
     watch(address: Integer, length: Integer, options: CallOptions = {}): Watch {
+        checkOptions("watch", options);
         this.checkOpen();
         return new Watch(this.context, this.watches, toBigInt(address, "address"), toLength(length), options);
     }
@@ -451,14 +481,18 @@ export class Grid extends EventEmitter {
      *  place: as for {@link findLock}. Having a lock does not keep the process alive; waiting for one does.
      *  Errors: DEADLINE_EXCEEDED when others have it all the time; INVALID_ARGUMENT. */
     async lock(place: string | Integer, options: LockOptions = {}): Promise<Lock> {
+        checkOptions("lock", options, OPTIONS.lock);
+        const {signal, timeoutMs: totalMs = Infinity} = options, retries = new Retries(this.context, withDeadline(options, Infinity), Infinity);
+        const lookupMs = Math.min(this.timeoutMs, Math.max(totalMs, this.context.connectTimeoutMs)); // a very short wait must still find the lock
         for (let {timeoutMs} = options; ;) {
-            const address = await this.findLock(place, {signal: options.signal}), begun = now();
+            const address = await this.findLock(place, {timeoutMs: lookupMs, signal}), begun = now();
             this.checkOpen();
             try {
                 return await this.locks.acquire(address, {...options, timeoutMs});
             } catch (error) {
                 if (!(error instanceof McompError && error.status === "NOT_FOUND" && typeof place === "string"))
                     throw error; // else the name may lead elsewhere now
+                await retries.pause(error);
             }
             timeoutMs &&= Math.max(1, Math.ceil(timeoutMs - (now() - begun)));
         }
@@ -471,12 +505,15 @@ export class Grid extends EventEmitter {
 
     /** Join a group, until the lock is released or we are gone: who shares the lock is a member. {@link watchLock} tells who is. */
     membership(place: string | Integer, options: Omit<LockOptions, "shared"> = {}): Promise<Lock> {
+        checkOptions("membership", options, OPTIONS.lock);
         return this.lock(place, {...options, shared: true});
     }
 
     /** Tells who has a lock: at once, and then whenever somebody has taken or released it, as long as the loop runs. Changes that come close together are told
      *  as one. */
-    async *watchLock(place: string | Integer, {timeoutMs = this.timeoutMs, signal}: CallOptions = {}): AsyncGenerator<LockState, void, undefined> {
+    async *watchLock(place: string | Integer, options: CallOptions = {}): AsyncGenerator<LockState, void, undefined> {
+        checkOptions("watchLock", options);
+        const {timeoutMs = this.timeoutMs, signal} = options;
         for (let address = await this.findLock(place, {timeoutMs, signal}), seen = 0n; ;) {
             const node = nodeOf(this.context, address);
             const value = {address, seen, waitMs: LOCK_LOOK}, options = {timeoutMs: timeoutMs + LOCK_LOOK, signal};
@@ -493,6 +530,7 @@ export class Grid extends EventEmitter {
     /** The address of a lock: its own, a multiple of 8; or that of a name, such as "billing", or "jobs+64" for one within a region. If there is no region of
      *  that name, one of 64 bytes is created. Who needs a lock often looks it up once, which takes longer than the lock. */
     async findLock(place: string | Integer, options: CallOptions = {}): Promise<bigint> {
+        checkOptions("findLock", options);
         if (typeof place !== "string")
             return checkLockAddress(this.context, place);
         const [name, offset] = place.split(/\+(.*)/s, 2) as [string, string?], bytes = parseSize(offset ?? "0");
@@ -506,6 +544,7 @@ export class Grid extends EventEmitter {
                 return then();
             throw error;
         };
+        options = withDeadline(callOptions(options), this.timeoutMs);
         const find = () => this.region(name, options), last = this.context.config.nodes.length - 1;
         const create = (node?: number) => this.createRegion(name, {length: LOCK_BYTES, orOpen: true, node}, options);
         // On the node that has the names: a lock that outlived its name would be held when another client creates one of this name.
@@ -525,17 +564,20 @@ export class Grid extends EventEmitter {
      *  Here and in the next three, timeoutMs is how long a node may be silent, not how long the work takes, and each node needs a `snapshot_address` in
      *  mcomp.cfg. When a signal ends this, the snapshot may be taken all the same. */
     async takeSnapshot(options: CallOptions = {}): Promise<SnapshotInfo> {
+        checkOptions("takeSnapshot", options);
         return (await this.snapshotsWith(options)).take();
     }
 
     /** The snapshot files that the nodes have. */
     async snapshots(options: CallOptions = {}): Promise<SnapshotList> {
+        checkOptions("snapshots", options);
         return (await this.snapshotsWith(options)).list();
     }
 
     /** Copy a file that {@link snapshots} lists, by itself or by its name, from a node to this path, or into this folder. Returns the path. If
      *  the grid has a journal, a Date names the data of that moment. Errors: NOT_FOUND. */
     async fetchSnapshot(file: SnapshotInfo | Date | string, path = ".", options: CallOptions = {}): Promise<string> {
+        checkOptions("fetchSnapshot", options);
         return (await this.snapshotsWith(options)).fetch(typeof file === "string" || file instanceof Date ? file : file.name, path);
     }
 
@@ -546,6 +588,7 @@ export class Grid extends EventEmitter {
      *  they go on refusing until it is called again.
      *  Errors: OUT_OF_RANGE if the grid is smaller; DATA_LOSS; UNAVAILABLE while another restore or a snapshot is under way. */
     async restoreSnapshot(snapshot: SnapshotFile | SnapshotInfo | Date | string, options: CallOptions = {}): Promise<Restored> {
+        checkOptions("restoreSnapshot", options);
         this.checkOpen();
         if (snapshot instanceof SnapshotFile)
             return this.restore(snapshot, options);
@@ -589,7 +632,7 @@ export class Grid extends EventEmitter {
     private names(options: CallOptions): Regions {
         const service = new RegionService(this.context, async (node, op, kind, take, factor) =>
             (await this.ask(node, op, kind, take, {...options, timeoutMs: (options.timeoutMs ?? this.timeoutMs) * factor})).value);
-        return new Regions(this, this.context, this.timeoutMs, options, service);
+        return new Regions(this, this.context, this.timeoutMs, callOptions(options), service);
     }
 
     /** @internal Returns how many pages were ever written in each cell of a page-aligned range on one node, or undefined if the node refuses to tell. */
@@ -615,20 +658,24 @@ export class Grid extends EventEmitter {
         }
     }
 
-    /** The region of this name. Here and below, the options are those of each call that it takes.
+    /** The region of this name. Creating, growing and dropping one take time in proportion to its size, so their timeout applies to each step.
      *  Errors: NOT_FOUND, with the nearest name there is; PERMISSION_DENIED for a name that the user may not use, whether or not the region exists. */
     async region(name: string, options: CallOptions = {}): Promise<Region> {
-        return this.names(options).find(name);
+        checkOptions("region", options);
+        return this.names(withDeadline(options, this.timeoutMs)).find(name);
     }
 
     /** All regions that the user may see, in the order of their addresses. */
     async regions(options: CallOptions = {}): Promise<RegionInfo[]> {
-        return this.names(options).list();
+        checkOptions("regions", options);
+        return this.names(withDeadline(options, this.timeoutMs)).list();
     }
 
     /** Give a name to bytes that are zero and have none, or, with `at`, to those that are there.
      *  Errors: ALREADY_EXISTS, RESOURCE_EXHAUSTED if there is no space or the user's quota is used up, INVALID_ARGUMENT. */
     async createRegion(name: string, wanted: NewRegion, options: CallOptions = {}): Promise<Region> {
+        checkOptions("createRegion", options);
+        checkOptions("createRegion", wanted, OPTIONS.region);
         return this.names(options).create(name, wanted);
     }
 
@@ -636,11 +683,13 @@ export class Grid extends EventEmitter {
      *  first dimension grows. Otherwise the servers move a dictionary, queue or log to where it fits.
      *  Errors: RESOURCE_EXHAUSTED, with how long it can be. */
     async growRegion(name: string, length: Integer, options: CallOptions = {}): Promise<Region> {
+        checkOptions("growRegion", options);
         return growRegion(this.access(), name, toBigInt(length, "length"), options);
     }
 
     /** Remove a region, and overwrite its bytes with zeros unless it was created with `at`. */
     async dropRegion(name: string, options: CallOptions = {}): Promise<void> {
+        checkOptions("dropRegion", options);
         await this.names(options).drop(name);
     }
 
@@ -653,6 +702,7 @@ export class Grid extends EventEmitter {
     dict<Value = unknown>(name: string, options?: DictionaryOptions & {keys?: "text" | undefined}): Dictionary<Value>;
     dict<Value = unknown>(name: string, options: DictionaryOptions & {keys: "bytes"}): Dictionary<Value, Uint8Array>;
     dict(name: string, options: DictionaryOptions = {}): Dictionary<unknown, Key> {
+        checkOptions("dict", options, OPTIONS.dict);
         return new Dictionary(new DictionaryStore(this.access(), name, false, options));
     }
 
@@ -660,6 +710,7 @@ export class Grid extends EventEmitter {
     cache<Value = unknown>(name: string, options?: DictionaryOptions & {keys?: "text" | undefined}): Dictionary<Value>;
     cache<Value = unknown>(name: string, options: DictionaryOptions & {keys: "bytes"}): Dictionary<Value, Uint8Array>;
     cache(name: string, options: DictionaryOptions = {}): Dictionary<unknown, Key> {
+        checkOptions("cache", options, OPTIONS.dict);
         return new Dictionary(new DictionaryStore(this.access(), name, true, options));
     }
 
@@ -668,7 +719,9 @@ export class Grid extends EventEmitter {
      *  ```ts
      *  const {allowed, retryAfterMs} = await grid.limiter("logins", 10, {perMs: 60000}).allow(address);
      *  ``` */
-    limiter(name: string, limit: number, {perMs = 1000, nodes, strict = false}: LimiterOptions = {}): Limiter {
+    limiter(name: string, limit: number, options: LimiterOptions = {}): Limiter {
+        checkOptions("limiter", options, OPTIONS.limiter);
+        const {perMs = 1000, nodes, strict = false} = options;
         return new Limiter(new DictionaryStore(this.access(), name, false, {nodes}), limit, perMs, strict);
     }
 
@@ -681,6 +734,7 @@ export class Grid extends EventEmitter {
      *      await job.run((mail) => send(mail));
      *  ``` */
     jobs<Value = unknown>(name: string, options: QueueOptions = {}): Queue<Value> {
+        checkOptions("jobs", options, OPTIONS.jobs);
         return new Queue<Value>(new QueueStore(this.access(), name, options));
     }
 
@@ -697,6 +751,7 @@ export class Grid extends EventEmitter {
         });
         if (typeof options !== "object" || options instanceof Queue)
             throw new TypeError("pass several queues as an array, as in grid.worker([first, second])");
+        checkOptions("worker", options, OPTIONS.worker);
         return new Worker<Value>(stores, options);
     }
 
@@ -709,6 +764,7 @@ export class Grid extends EventEmitter {
      *      console.log(number, data.who);
      *  ``` */
     log<Value = unknown>(name: string, options: LogOptions = {}): Log<Value> {
+        checkOptions("log", options, OPTIONS.log);
         return new Log<Value>(new LogStore(this.access(), name, options));
     }
 
@@ -721,6 +777,7 @@ export class Grid extends EventEmitter {
     /** A stream of bytes [address, address + length), read ahead in chunks of up to 1 MiB, each of which is atomic. A read that fails destroys it.
      *  options: of each read; the signal ends the stream. */
     createReadStream(address: Integer, length: Integer, options: CallOptions = {}): Readable {
+        checkOptions("createReadStream", options);
         const from = toBigInt(address, "address"), bytes = toLength(length);
         checkRange(this.context, from, bytes);
         return readStream(this, from, bytes, options);
@@ -729,6 +786,7 @@ export class Grid extends EventEmitter {
     /** A stream whose bytes are written from address on, as {@link write} does, in as few calls as it comes fast. A write that fails destroys it.
      *  options: of each write; the signal ends the stream. */
     createWriteStream(address: Integer, options: CallOptions = {}): Writable {
+        checkOptions("createWriteStream", options);
         const to = toBigInt(address, "address");
         checkRange(this.context, to, 0);
         return writeStream(this, to, options);

@@ -55,7 +55,7 @@ test("batches are encoded and decoded as by the generated code", () => {
         {case: "text", value: Buffer.from([255])},
         {case: "json", value: Buffer.from("{")},
     ] as const;
-    for (const value of [...VALUES.map(encode), ...malformed]) {
+    for (const value of [...VALUES.map((value) => encode(value)), ...malformed]) {
         const result = create(DictGetManyResultSchema, {entries: [{}, {value: {value}, version: 1n << 63n}]});
         const encoded = toBinary(DictGetManyResultSchema, result);
         assert.deepEqual(decodeValues(deferEntries(encoded), VALUE_DECODER), [
@@ -92,7 +92,7 @@ describe("dictionaries", () => {
                 () => dict.setMany({new: 1, bad: undefined}),
             ])
                 await assert.rejects(call(), TypeError);
-            assert.equal((await failure(dict.setMany({new: 1, "\ud800": 2}))).status, "INVALID_ARGUMENT");
+            assert.equal((await failure(dict.setMany({new: 1, "": 2}))).status, "INVALID_ARGUMENT");
             assert.equal(await dict.has("new"), false);
         }),
     );

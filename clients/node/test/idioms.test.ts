@@ -78,3 +78,47 @@ test("commitOrThrow() throws if a compare fails", () =>
             refused.message,
         );
     }));
+
+test("options are never ignored silently", (t) =>
+    TestGrid.withClient({nodes: 2, segment_size: "16MiB"}, async (grid) => {
+        const warnings: string[] = [],
+            size = 1 << 20;
+        t.mock.method(process, "emitWarning", (text: string) => warnings.push(text));
+        const dict = grid.dict("d", {size, nodes: 1}),
+            queue = grid.jobs("q", {size, attempts: 2});
+        await grid
+            .transaction()
+            .put(queue, 1, {delayMs: 1})
+            .append(grid.log("l", {size: 2 * size}), 1)
+            .commit({attempts: 9});
+        await dict.update("a", () => 1, {expireMs: 3600000});
+        await (await grid.createRegion("r", {length: 8, node: 0})).fetchAdd(0, 1);
+        await grid.jobs("q").counts();
+        assert.equal(warnings.join(), "");
+        for (const call of [
+            () => dict.set("a", 2, 60 as never),
+            () => dict.set("a", 2, {NX: true} as never),
+            () => dict.setMany({a: 2}, {ifAbsent: true} as never),
+            () => dict.keys("prefix" as never).next(),
+            () => grid.transaction().put(queue, 1, {delay: 5} as never),
+            () => grid.cache("c", {ttl: 5} as never),
+            () => grid.limiter("logins", 1, {windowMs: 5} as never),
+        ])
+            await assert.rejects(async () => call(), TypeError);
+        assert.equal(await dict.get("a"), 1);
+        for (const [call, expected] of [
+            [() => dict.get("a", {timeout: 5} as never), /use timeoutMs/],
+            [() => dict.set("a", 1, {requestId: 5} as never), /no option "requestId"/],
+            [() => grid.read(0, 1, 5 as never), /number in place of its options/],
+            [() => grid.jobs("q", {attempts: 5}).counts(), /exists with attempts = 2/],
+            [() => grid.dict("d", {nodes: 2}).count(), /exists with nodes = 1/],
+            [() => grid.dict("d", {size: 2 * size}).count(), /exists with size = 1048576/],
+            [() => grid.log("l", {size}).state(), /exists with size = 2097152/],
+            [() => grid.createRegion("r", {length: 8, node: 1, orOpen: true}), /region r already exists/],
+        ] as const) {
+            await call();
+            await call();
+            assert.equal(warnings.length, 1, String(expected));
+            assert.match(warnings.pop()!, expected);
+        }
+    }));

@@ -5,6 +5,7 @@ import {tmpdir} from "node:os";
 import {win32} from "node:path";
 import {test} from "node:test";
 import {directoryOf, largeTempDirectory} from "../src/base/platform.js";
+import {mainTime, synchronize} from "../src/structures/lease_thread/clock.js";
 
 test("a configuration file's directory is found on each platform", () => {
     assert.equal(directoryOf("/etc/mcomp/mcomp.cfg"), "/etc/mcomp/");
@@ -25,4 +26,12 @@ test("the temporary directory for snapshots suits the platform", () => {
         Object.defineProperty(process, "platform", {value: system});
         if (given !== undefined) process.env["TMPDIR"] = given;
     }
+});
+
+test("the lease thread follows a main thread whose clock is ahead, as on Bun and Deno", () => {
+    const ahead = 3600n * 10n ** 9n,
+        sentAt = process.hrtime.bigint() + ahead;
+    synchronize(sentAt);
+    synchronize(sentAt - ahead); // a slower message
+    assert.ok(sentAt <= mainTime() && mainTime() <= process.hrtime.bigint() + ahead);
 });

@@ -4,14 +4,15 @@
 import assert from "node:assert/strict";
 import {spawn} from "node:child_process";
 import {once} from "node:events";
+import {readFileSync} from "node:fs";
 import {createRequire} from "node:module";
 import {join} from "node:path";
 import {createInterface} from "node:readline";
 import {after, before, describe, test} from "node:test";
 import {promisify} from "node:util";
-import type {Dictionary} from "../src/index.js";
+import {type Dictionary, Grid} from "../src/index.js";
 import type {McompStore} from "../src/plugins/express_session.js";
-import type {KeyvMcomp} from "../src/plugins/keyv.js";
+import {KeyvMcomp} from "../src/plugins/keyv.js";
 import {PATIENCE, SOURCE, TestGrid, until} from "./lib.js";
 import {examples, HERE, NPM, PACKED, Project} from "./project.js";
 import {Late, repeatIfStalled} from "./stalls.js";
@@ -20,6 +21,8 @@ const MIB = 1 << 20,
     HOUR = 3600000;
 const FRAMEWORKS = [
     "keyv@5.6.0",
+    "keyv4@npm:keyv@4.5.4",
+    "keyv6@npm:keyv@6.2.0",
     "express@5.1.0",
     "express-session@1.18.2",
     "@types/express-session@1.18.2",
@@ -37,6 +40,8 @@ interface Keyv {
     setMany(entries: {key: string; value: unknown; ttl?: number}[]): Promise<boolean[]>;
     hasMany(keys: string[]): Promise<boolean[]>;
     clear(): Promise<void>;
+    delete(keys: string[]): Promise<boolean | boolean[]>;
+    iterator(): AsyncIterable<unknown>;
 }
 
 type Hook = () => Promise<void>;
@@ -176,6 +181,66 @@ describe("plug-ins", () => {
     );
 
     test(
+        "the Keyv store works with Keyv 4, 5 and 6",
+        shared(async (grid) => {
+            type Class = ReturnType<typeof loadKeyv>;
+            for (const [Version, deleted] of [
+                [load("keyv4") as Class, false],
+                [loadKeyv(), false],
+                [(load("keyv6") as {Keyv: Class}).Keyv, [true, false]],
+            ] as const) {
+                const open = (namespace: string) => new Version({store: newKeyvStore(grid.dict("pages")), namespace});
+                const shop = open("shop"),
+                    blog = open("blog"),
+                    listed: unknown[] = [];
+                await Promise.all([shop.set("a", 1, HOUR), shop.set("b", 2), blog.set("a", 3)]);
+                assert.deepEqual(await shop.delete(["b", "missing"]), deleted);
+                for await (const entry of shop.iterator()) listed.push(entry);
+                await shop.clear();
+                assert.deepEqual([listed, await shop.get("a"), await blog.get("a")], [[["a", 1]], undefined, 3]);
+            }
+        }),
+    );
+
+    test(
+        "an ignored outage is a miss, and leaves no outdated value",
+        shared(async (grid, servers) => {
+            const pages = grid.cache("pages"),
+                store = new KeyvMcomp(pages, {ignoreOutages: true});
+            await pages.setMany({kept: 1, changed: 1});
+            await servers.do("signal", 0, "SIGSTOP");
+            assert.deepEqual([await store.get("kept"), await store.hasMany(["kept"])], [undefined, [false]]);
+            await servers.do("kill", 0);
+            const ordinary = pages.get("kept");
+            assert.equal(await store.set("changed", 2), false);
+            await until(() => store["breaker"]!["outdated"].has("changed"));
+            await servers.do("start", 0);
+            assert.deepEqual([await ordinary, await store.get("changed")], [1, undefined]);
+            await until(async () => (await store.get("kept")) === 1 && !(await pages.has("changed")));
+            await assert.rejects(store.set("a", undefined), TypeError);
+        }),
+    );
+
+    test(
+        "a program that starts during an outage works once the grid is back",
+        shared(async (grid, servers) => {
+            const {host, port} = grid.config.nodes[0]!,
+                options = {config: `mcomp://${host}:${port}`, timeoutMs: 20, connectTimeoutMs: PATIENCE};
+            let opened: Grid | undefined;
+            const open = async () => (opened = await Grid.open(options)).dict("early");
+            await servers.do("kill", 0);
+            const waiting = Grid.open({...options, waitMs: Infinity}),
+                store = new KeyvMcomp(open);
+            await assert.rejects(store.get("a"), {status: "UNAVAILABLE"});
+            await assert.rejects(new KeyvMcomp(open()).get("a"), /give it a function/);
+            options.timeoutMs = PATIENCE;
+            await servers.do("start", 0);
+            assert.equal(await store.set("a", 1), true);
+            await Promise.all([opened!.close(), (await waiting).close()]);
+        }),
+    );
+
+    test(
         "the Keyv programs of the manual run",
         shared(async (_, {config}) => {
             const [module, common] = programs("keyv.md", config).map((program) =>
@@ -235,6 +300,9 @@ describe("plug-ins", () => {
             await call("set", "b", plain);
             assert.deepEqual([await hoursLeft("a"), await hoursLeft("b")], [1, 5]);
             for (const id of ["b", "destroyed"]) await call("touch", id, lasting(3));
+            await call("touch", "a", lasting(4));
+            await call("set", "a", await call("get", "a")); // as session.save() does
+            assert.equal(await hoursLeft("a"), 4);
             await call("set", "a", lasting(-1));
             assert.deepEqual(
                 [await hoursLeft("b"), await call("get", "a"), await call("all"), await call("length")],
@@ -248,6 +316,10 @@ describe("plug-ins", () => {
     );
 
     test("have types that the frameworks accept", () => {
+        assert.doesNotMatch(
+            readFileSync(load.resolve("mcomp/express-session").replace(/js$/, "d.ts"), "utf8"),
+            /<reference path/,
+        );
         user.write({
             "types.ts": `import session = require("express-session");
             import {Keyv, type KeyvStoreAdapter} from "keyv";

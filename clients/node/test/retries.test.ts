@@ -2,6 +2,7 @@
 // Tests which requests are retried after a region has changed, and which must not be.
 import assert from "node:assert/strict";
 import {describe, test} from "node:test";
+import {fail, McompError} from "../src/base/errors.js";
 import type {Grid} from "../src/index.js";
 import {disableProbe, failure, TestGrid} from "./lib.js";
 
@@ -33,6 +34,39 @@ function dropResponse(grid: Grid, other: Grid, action: () => Promise<unknown>): 
 
 describe("when regions change", () => {
     const shared = TestGrid.shared({nodes: 1, segment_size: "16MiB"});
+
+    test(
+        "endless retries end by the deadline, with their reason",
+        shared(async (grid) => {
+            const dict = grid.dict("moving", {size: 1 << 20}),
+                region = await grid.createRegion("r", {length: 8});
+            await Promise.all([dict.set("a", 1), region.read()]);
+            // These stubs answer without the node, so that its speed does not matter.
+            const header = await grid.read(grid.size - 4096n, 40),
+                options = {timeoutMs: 30};
+            grid.read = async () => Buffer.from(header.fill(header[16]! + 1, 16, 17)); // the directory's generation
+            grid.readInto = async () => {};
+            grid["ask"] = () => Promise.reject(fail("NOT_FOUND", "it has moved"));
+            dict["store"].invalidate = () => {};
+            grid.transfer = (_, address) =>
+                Promise.reject(
+                    new McompError({
+                        status: "ABORTED",
+                        text: "new epoch",
+                        ranges: [{address: BigInt(address), length: 8n, outcome: "notDone"}],
+                    }),
+                );
+            const other = grid.dict("other");
+            for (const [call, message] of [
+                [() => dict.get("a", options), /it has moved/],
+                [() => region.read(0, 8, options), /new epoch/],
+                [() => grid.dropRegion("r", options), /keep changing the region directory/],
+                [() => other.setMany({a: 1}, options), /keep changing the region directory/],
+                [() => grid.transaction().set(other, "a", 1).commit(options), /keep changing the region directory/],
+            ] as const)
+                await assert.rejects(call(), {status: "DEADLINE_EXCEEDED", message});
+        }),
+    );
 
     for (const variant of ["alone", "in a transaction"]) {
         test(

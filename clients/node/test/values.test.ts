@@ -3,14 +3,19 @@
 import assert from "node:assert/strict";
 import {describe, test} from "node:test";
 import {runInNewContext} from "node:vm";
+import {parseValue} from "../src/structures/json_value.js";
 import {decode, encode} from "../src/structures/values.js";
 
 function roundTrip(value: unknown): unknown {
     return decode({$typeName: "mcomp.v1.Value", value: encode(value)});
 }
 
+function assertConverted(value: unknown): void {
+    assert.deepEqual(encode(value), {case: "json", value: Buffer.from(JSON.stringify(value))});
+}
+
 describe("values", () => {
-    test("that JSON cannot represent are refused", () => {
+    test("that JSON cannot represent are converted as by JSON.stringify(), or refused in strict mode", () => {
         class Hidden {
             readonly #secret = 1;
 
@@ -32,20 +37,32 @@ describe("values", () => {
             () => 1,
             Symbol("x"),
         ]) {
-            for (const outer of [value, [value], {a: {b: value}}]) assert.throws(() => encode(outer), TypeError);
+            for (const outer of [value, [value], {a: {b: value}}]) assert.throws(() => encode(outer, true), TypeError);
+            assertConverted({a: value, b: [value]});
         }
         const cycle: unknown[] = [];
         cycle.push(cycle, cycle);
         for (const value of [[undefined], new Array(1), {a: Buffer.from("x")}, [new Uint8Array(1)], cycle])
-            assert.throws(() => encode(value), TypeError);
-        assert.throws(() => encode({a: new Map()}), /Map.*Object\.fromEntries/);
+            assert.throws(() => encode(value, true), TypeError);
+        for (const value of [cycle, undefined, new Float64Array(1)]) assert.throws(() => encode(value), TypeError);
+        assertConverted([NaN, -Infinity, undefined, Buffer.from("x"), Object(1), Object("a"), {"\ud800": "\udc00"}]);
+        assertConverted(JSON.parse("[".repeat(600) + "]".repeat(600)));
+        assert.equal(roundTrip("a\ud83d"), "a\ufffd");
+        assert.throws(() => encode({a: new Map()}, true), /Map.*Object\.fromEntries/);
+    });
+
+    test("may have the NaN and Infinity that Python writes", () => {
+        assert.deepEqual(parseValue('{"NaN": [NaN, -Infinity, 9007199254740993]}'), {
+            NaN: [NaN, -Infinity, 2n ** 53n + 1n],
+        });
+        for (const text of ["{NaN: 1}", "[1NaN]", "-NaN"]) assert.throws(() => parseValue(text), SyntaxError);
     });
 
     test("store a Date as its ISO string", () => {
         const text = "1970-01-01T00:00:01.500Z";
         for (const date of [new Date(1500), runInNewContext("new Date(1500)")])
             assert.deepEqual([date, [date], {at: date}].map(roundTrip), [text, [text], {at: text}]);
-        assert.throws(() => encode({at: new Date("soon")}), /invalid date/);
+        assert.throws(() => encode({at: new Date("soon")}, true), /invalid date/);
     });
 
     test("are refused as soon as they are too long", () => {

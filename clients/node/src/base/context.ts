@@ -33,6 +33,8 @@ export interface Context extends Shape {
     readonly epochs: Epochs;
     /** Writes are sent again, too, when a connection is lost. */
     readonly retryWrites: boolean;
+    /** Values that would come back changed are refused instead of converted. */
+    readonly strictValues: boolean;
     /** Calls under way, which the end of the grid ends. */
     readonly calls: TimedList<Call<unknown>>;
     /** Transactions whose decision not all nodes have acknowledged. */

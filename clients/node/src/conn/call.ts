@@ -17,6 +17,15 @@ export interface CallOptions {
     signal?: AbortSignal | undefined;
 }
 
+/** The key under which the requests of one call share their deadline. No option of a user can collide with it. */
+export const DEADLINE = Symbol("deadline");
+
+/** The options of a request that may be part of a larger call. */
+export interface TimedOptions extends CallOptions {
+    /** `at` is on the now() clock. `retryReason` is why the call last started over. */
+    readonly [DEADLINE]?: {readonly at: number; retryReason?: string} | undefined;
+}
+
 /** Errors: RangeError. */
 export function checkTimeout(timeoutMs: number, what = "timeoutMs"): number {
     if (typeof timeoutMs !== "number" || !(timeoutMs > 0))
@@ -71,12 +80,15 @@ export abstract class Call<Result> implements Timed<Call<unknown>> {
     readonly deadline: number;
     wakeAt = Infinity;
     private readonly signal: AbortSignal | undefined;
+    private readonly retryReason: string | undefined;
     private resolve!: (result: Result | Promise<never>) => void;
 
     /** operation: its name for those who trace calls; undefined: it is a part of another. */
-    constructor(protected readonly context: Context, options: CallOptions, defaultMs: number, private readonly operation?: string) {
+    constructor(protected readonly context: Context, options: TimedOptions, defaultMs: number, private readonly operation?: string) {
         this.timeoutMs = checkTimeout(options.timeoutMs ?? defaultMs);
-        this.deadline = now() + this.timeoutMs;
+        const shared = options[DEADLINE];
+        this.deadline = shared?.at ?? now() + this.timeoutMs;
+        this.retryReason = shared?.retryReason;
         this.signal = options.signal;
     }
 
@@ -139,6 +151,8 @@ export abstract class Call<Result> implements Timed<Call<unknown>> {
 
     protected fail(failure: Failure): void {
         this.end();
+        if (this.retryReason && failure.status === "DEADLINE_EXCEEDED")
+            failure = {...failure, text: `${failure.text}; an earlier attempt failed: ${this.retryReason}`};
         this.resolve(failing(failure));
     }
 

@@ -61,6 +61,7 @@ export class Connection implements FrameSink, MonitoredConnection {
     private attempts = 0;             // to connect, since the node was heard last
     private answered = false;         // this connection was of use
     private lastError: Why | undefined;
+    private startedAt = 0;            // when the last attempt to connect started
     private retryAt = 0;
     private refusals = 0;             // "nothing was done, try again later", one after the other
     private refusal: Why | undefined;
@@ -153,6 +154,7 @@ export class Connection implements FrameSink, MonitoredConnection {
     private start(): void {
         const epoch = this.epoch;
         this.attempts++;
+        this.startedAt = now();
         this.state = "connecting";
         if (this.isPair)
             this.scout?.startMonitoring();
@@ -262,6 +264,7 @@ export class Connection implements FrameSink, MonitoredConnection {
     private attemptFailed(why: Why): void {
         if (this.fallBackToTcp())
             return;
+        const handshakeMs = this.socket && !this.socket.connecting ? now() - this.startedAt : 0;
         this.places.recordAttempt(this.place, this.state === "hello");
         this.disconnect();
         this.blame(why);
@@ -270,6 +273,7 @@ export class Connection implements FrameSink, MonitoredConnection {
             return;
         }
         this.planRetry();
+        this.retryAt += Math.random() * Math.min(handshakeMs, BACKOFF_LAST); // a slow handshake is a sign of overload, which the next would add to
         this.plan();
         if (this.isPair)
             this.scout?.startProbing();

@@ -8,8 +8,9 @@ import type {Context} from "../base/context.js";
 import {McompError, type Why} from "../base/errors.js";
 import type {ConnectionString} from "../base/url.js";
 import type {Op} from "../wire/frame.js";
-import {PlainCall} from "./call.js";
+import {type CallOptions, PlainCall} from "./call.js";
 import {MessagePiece, type Piece} from "./piece.js";
+import {withDeadline} from "./retries.js";
 
 const MESSAGE_MAX = 1 << 30;
 
@@ -56,8 +57,8 @@ class DiscoveryCall extends PlainCall {
     /** The node that owns the requested range, if the read was redirected. */
     owner: Why["owner"];
 
-    constructor(context: Context, timeoutMs: number, number: number, op: Op) {
-        super(context, {}, timeoutMs, []);
+    constructor(context: Context, options: CallOptions, number: number, op: Op) {
+        super(context, options, Infinity, []);
         this.add(number, new MessagePiece(this, op, (result) => result.case === "nodeStatus"));
     }
 
@@ -72,8 +73,9 @@ class DiscoveryCall extends PlainCall {
  *  Errors: McompError. */
 export async function discover(context: Context, timeoutMs: number): Promise<GridConfig> {
     const {nodes: given, ca, grid: expectedGrid} = context.config;
+    const options = withDeadline({timeoutMs}, timeoutMs);
     const responses = given.map(async (_, number) => {
-        await new DiscoveryCall(context, timeoutMs, number, {case: "status", value: {}}).run();
+        await new DiscoveryCall(context, options, number, {case: "status", value: {}}).run();
         const conn = context.conn(number),
             {node, nodeCount} = conn.hello!;
         if (nodeCount > 0 && node >= nodeCount)
@@ -93,7 +95,7 @@ export async function discover(context: Context, timeoutMs: number): Promise<Gri
     const {grid, segmentSize, nodes: initial, nodeCount, node, maxMessage} = hello!,
         count = Math.max(initial, nodeCount);
     const locateNode = async (other: number) => {
-        const call = new DiscoveryCall(context, timeoutMs, number, {
+        const call = new DiscoveryCall(context, options, number, {
             case: "read",
             value: {address: BigInt(other) * segmentSize, length: 1n},
         });

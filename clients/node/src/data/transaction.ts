@@ -13,6 +13,7 @@ import type {ByteRange, Region} from "../regions/region.js";
 import {type CommitOptions, Run} from "../txn/run.js";
 import {checkRange, checkWord, type Integer, toBigInt, toLength, toWord, WORD_BYTES} from "../base/split.js";
 import {commitWithSteps, type RefusedStep, type StepCommitResult, type StepItem} from "../structures/step_transaction.js";
+import {checkOptions, OPTIONS} from "../base/options.js";
 
 /** What became of a transaction. */
 export type CommitResult = {
@@ -143,6 +144,7 @@ export class Transaction {
     /** Add to a number in a dictionary, as {@link Dictionary.add}; the sum is in `steps` of the result. */
     add<K extends Key>(dictionary: Dictionary<unknown, K>, key: K, delta?: Integer, options?: Omit<AddOptions, keyof CallOptions>): this;
     add(where: Integer | Dictionary<unknown, Key>, what: Key | Integer, by: Integer = 1, options: AddOptions = {}): this {
+        checkOptions("add", options, OPTIONS.addStep);
         if (where instanceof Dictionary)
             return this.step(where.addStep(what as Key, by, options));
         const address = where, delta = what as Integer;
@@ -162,11 +164,13 @@ export class Transaction {
 
     /** Store a value in a dictionary. If `ifAbsent`, `ifPresent` or `ifVersion` does not hold, nothing of the transaction happens. */
     set<Value, K extends Key>(dictionary: Dictionary<Value, K>, key: K, value: Value, options: Omit<SetOptions, keyof CallOptions> = {}): this {
+        checkOptions("set", options, OPTIONS.setStep);
         return this.step(dictionary.setStep(key, value, options));
     }
 
     /** Remove a key from a dictionary, if it is there. If `ifVersion` does not hold, nothing of the transaction happens. */
     delete<K extends Key>(dictionary: Dictionary<unknown, K>, key: K, options: Pick<DeleteOptions, "ifVersion"> = {}): this {
+        checkOptions("delete", options, OPTIONS.deleteStep);
         return this.step(dictionary.deleteStep(key, options));
     }
 
@@ -177,6 +181,7 @@ export class Transaction {
 
     /** Add a job to a queue; its number is in `steps` of the result. If `key` is in use, the transaction commits without adding one. */
     put<Value>(queue: Queue<Value>, value: Value, options: Omit<PutOptions, keyof CallOptions> = {}): this {
+        checkOptions("put", options, OPTIONS.putStep);
         return this.step(queue.putStep(value, options));
     }
 
@@ -186,7 +191,9 @@ export class Transaction {
     }
 
     /** Give a job back, under the same condition. */
-    retry(job: Job, {delayMs = 0, error}: Omit<RetryOptions, keyof CallOptions> = {}): this {
+    retry(job: Job, options: Omit<RetryOptions, keyof CallOptions> = {}): this {
+        checkOptions("retry", options, OPTIONS.retryStep);
+        const {delayMs = 0, error} = options;
         return this.step(job.finishStep({delayMs, error}));
     }
 
@@ -202,6 +209,7 @@ export class Transaction {
      *  DEADLINE_EXCEEDED, UNAVAILABLE and others. Unless `isOutcomeUnknown`, nothing was changed, and will not be; else it may have been committed, or may
      *  yet be, as a whole. */
     async commit(options: CommitOptions = {}): Promise<CommitResult> {
+        checkOptions("commit", options, OPTIONS.commit);
         return await (this.region ? this.region.runTransaction(this.places, options, (within) => this.commitNow(within)) : this.commitNow(options));
     }
 

@@ -1,7 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 // A store for express-session, exported as "mcomp/express-session". See docs/use/express-session.md.
 import {type SessionData, Store} from "express-session";
+import {checkOptions} from "../base/options.js";
 import type {Dictionary} from "../index.js";
+import {type DictionarySource, openSource} from "./source.js";
+
+const CONCURRENT_LOADS = 256;
+const LATENCY_MS = 1000;
 
 type Callback<Result = void> = (error: unknown, result?: Result) => void;
 
@@ -12,19 +17,35 @@ export interface McompStoreOptions {
     readonly expireMs?: number | undefined;
 }
 
+/** Reads a session. touch() extends only the entry, so the cookie's expiry is derived from that. */
+async function load(sessions: Dictionary, id: string): Promise<SessionData | null> {
+    const requestedAt = Date.now();
+    const entry = await sessions.entry(id);
+    if (!entry) return null;
+    const session = JSON.parse(entry.value as string) as SessionData;
+    if (session.cookie?.expires && entry.ttlMs < Infinity) {
+        const expires = requestedAt + entry.ttlMs;
+        // A small difference is only the latency of set().
+        if (expires - new Date(session.cookie.expires).getTime() > Math.min(LATENCY_MS, entry.ttlMs / 10))
+            session.cookie.expires = new Date(expires).toISOString();
+    }
+    return session;
+}
+
 /** Keeps sessions in a dictionary, which must hold nothing else: `session({store: new
  *  McompStore(grid.dict("sessions")), ...})`. */
 export class McompStore extends Store {
     private readonly expireMs: number;
+    private readonly open: () => Promise<Dictionary>;
 
-    constructor(
-        private readonly dictionary: Dictionary | Promise<Dictionary>,
-        {expireMs = 86400000}: McompStoreOptions = {},
-    ) {
+    constructor(dictionary: DictionarySource, options: McompStoreOptions = {}) {
         super();
+        checkOptions("McompStore", options, ["expireMs"]);
+        const {expireMs = 86400000} = options;
         if (!(expireMs > 0 && expireMs < Infinity))
             throw new RangeError(`expireMs = ${expireMs} is not a valid duration: use milliseconds, more than 0`);
         this.expireMs = expireMs;
+        this.open = openSource(dictionary);
     }
 
     /** Passes an operation's outcome to the callback, outside the promise so that the callback's own exceptions are not
@@ -36,7 +57,7 @@ export class McompStore extends Store {
         const report =
             callback ??
             ((error) => error && process.emitWarning(`mcomp: the session store has failed: ${String(error)}`));
-        Promise.resolve(this.dictionary)
+        this.open()
             .then(operation)
             .then(
                 (result) => process.nextTick(report, null, result),
@@ -49,11 +70,7 @@ export class McompStore extends Store {
     }
 
     get(id: string, callback: Callback<SessionData | null>): void {
-        this.run(
-            callback,
-            async (sessions) =>
-                JSON.parse(((await sessions.get(id)) as string | undefined) ?? "null") as SessionData | null,
-        );
+        this.run(callback, (sessions) => load(sessions, id));
     }
 
     set(id: string, session: SessionData, callback?: Callback): void {
@@ -79,9 +96,15 @@ export class McompStore extends Store {
     /** Returns all sessions by their ids. */
     all(callback: Callback<Record<string, SessionData>>): void {
         this.run(callback, async (sessions) => {
-            const entries: [string, SessionData][] = [];
-            for await (const [id, text] of sessions) entries.push([id, JSON.parse(text as string) as SessionData]);
-            return Object.fromEntries(entries);
+            const ids: string[] = [];
+            const found = new Map<string, SessionData>();
+            for await (const id of sessions.keys()) ids.push(id);
+            while (ids.length > 0) {
+                const batch = ids.splice(-CONCURRENT_LOADS);
+                const loaded = await Promise.all(batch.map((id) => load(sessions, id)));
+                loaded.forEach((session, i) => session && found.set(batch[i]!, session));
+            }
+            return Object.fromEntries(found);
         });
     }
 

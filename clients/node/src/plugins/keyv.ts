@@ -1,9 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 // A storage adapter for Keyv, exported as "mcomp/keyv". See docs/use/keyv.md.
 import {EventEmitter} from "node:events";
+import {checkOptions} from "../base/options.js";
+import {checkTimeout} from "../conn/call.js";
 import type {Dictionary} from "../index.js";
+import {Breaker, type Operation} from "./breaker.js";
+import {type DictionarySource, openSource} from "./source.js";
 
 const CLEAR_KEYS = 1000; // keys that clear() removes in one call
+const OUTAGE_TIMEOUT_MS = 250;
 const CENTURY_MS = 100 * 365 * 86400000; // nodes refuse a much longer expiry
 
 /** Keyv accepts any number as a time to live. An entry whose time is already over expires at once. */
@@ -16,15 +21,54 @@ function prefixOf(namespace: string | undefined): string {
     return namespace ? `${namespace.replace(/[%:]/g, encodeURIComponent)}::` : "";
 }
 
+/** Options of {@link KeyvMcomp}. */
+export interface KeyvMcompOptions {
+    /** Treat an outage as cache misses: reads find nothing, and writes return false. Default: calls fail. */
+    readonly ignoreOutages?: boolean | undefined;
+    /** Milliseconds for each call on keys. Default: 250 with `ignoreOutages`, otherwise the grid's timeout. */
+    readonly timeoutMs?: number | undefined;
+}
+
 /** Keeps the entries of one Keyv in a dictionary or cache: `new Keyv({store: new KeyvMcomp(grid.cache("pages"))})`. */
 export class KeyvMcomp extends EventEmitter {
     /** Keyv offers iterator() only for the dialects on its own list. */
     opts = {dialect: "redis"};
     /** Set by Keyv. The store adds it to each key, because Keyv's own prefix can be turned off. */
-    namespace: string | undefined;
+    namespace: string | undefined = undefined; // Keyv 6 requires the property to exist
+    private readonly open: () => Promise<Dictionary>;
+    private readonly breaker: Breaker | undefined;
+    private readonly timeoutMs: number | undefined;
+    private isKeyv6 = false;
 
-    constructor(private readonly dictionary: Dictionary | Promise<Dictionary>) {
+    constructor(dictionary: DictionarySource, options: KeyvMcompOptions = {}) {
         super();
+        checkOptions("KeyvMcomp", options, ["ignoreOutages", "timeoutMs"]);
+        const outageTimeoutMs = checkTimeout(options.timeoutMs ?? OUTAGE_TIMEOUT_MS);
+        this.timeoutMs = options.timeoutMs;
+        this.open = openSource(dictionary);
+        this.breaker = options.ignoreOutages ? new Breaker(this.open, outageTimeoutMs) : undefined;
+    }
+
+    /** Keyv reads this from version 6 on, which is the only sign of its version that a store gets. Without
+     *  capabilities, it passes relative times to live, as earlier versions do. */
+    get capabilities(): undefined {
+        this.isKeyv6 = true;
+        return undefined;
+    }
+
+    /** Runs an operation on these stored keys. `miss` is its result during an outage that is ignored. */
+    private async run<Result>(
+        keys: string[],
+        miss: Result,
+        operation: Operation<Result>,
+        isWrite = false,
+    ): Promise<Result> {
+        if (this.breaker) return await this.breaker.run(keys, miss, operation, isWrite);
+        return await operation(await this.open(), {timeoutMs: this.timeoutMs});
+    }
+
+    private write(keys: string[], operation: Operation<boolean>): Promise<boolean> {
+        return this.run(keys, false, operation, true);
     }
 
     private toKey(key: string): string {
@@ -32,13 +76,23 @@ export class KeyvMcomp extends EventEmitter {
     }
 
     async get<Value>(key: string): Promise<Value | undefined> {
-        return (await (await this.dictionary).get(this.toKey(key))) as Value | undefined;
+        const stored = this.toKey(key);
+        return (await this.run([stored], undefined, (cache, options) => cache.get(stored, options))) as
+            | Value
+            | undefined;
     }
 
     async getMany<Value>(keys: string[]): Promise<(Value | undefined)[]> {
         const stored = keys.map((key) => this.toKey(key)),
-            found = await (await this.dictionary).getMany(stored);
+            found = await this.run(stored, new Map<string, unknown>(), (cache, options) =>
+                cache.getMany(stored, options),
+            );
         return stored.map((key) => found.get(key) as Value | undefined);
+    }
+
+    /** Keyv 6 passes its namespace only to a store that has this method. */
+    async has(key: string): Promise<boolean> {
+        return (await this.get(key)) !== undefined;
     }
 
     async hasMany(keys: string[]): Promise<boolean[]> {
@@ -46,33 +100,47 @@ export class KeyvMcomp extends EventEmitter {
     }
 
     async set(key: string, value: unknown, ttl?: number): Promise<boolean> {
-        return await (await this.dictionary).set(this.toKey(key), value, {expireMs: toExpireMs(ttl)});
+        const stored = this.toKey(key);
+        return await this.write([stored], (cache, options) =>
+            cache.set(stored, value, {...options, expireMs: toExpireMs(ttl)}),
+        );
     }
 
     // eslint-disable-next-line @typescript-eslint/no-explicit-any -- Keyv declares the result as void, but returns it to its caller as boolean[]
     async setMany(entries: {key: string; value: unknown; ttl?: number | undefined}[]): Promise<any> {
-        const dictionary = await this.dictionary,
+        const stored = entries.map(({key}) => this.toKey(key)),
             byTtl = new Map<number | undefined, Map<string, unknown>>();
         // the last entry of a key wins
         for (const {key, value, ttl} of new Map(entries.map((entry) => [entry.key, entry])).values())
             byTtl.set(ttl, (byTtl.get(ttl) ?? new Map<string, unknown>()).set(this.toKey(key), value));
-        await Promise.all([...byTtl].map(([ttl, batch]) => dictionary.setMany(batch, {expireMs: toExpireMs(ttl)})));
-        return entries.map(() => true);
+        const isStored = await this.write(stored, async (cache, options) => {
+            await Promise.all(
+                [...byTtl].map(([ttl, batch]) => cache.setMany(batch, {...options, expireMs: toExpireMs(ttl)})),
+            );
+            return true;
+        });
+        return entries.map(() => isStored);
     }
 
     async delete(key: string): Promise<boolean> {
-        return await (await this.dictionary).delete(this.toKey(key));
+        const stored = this.toKey(key);
+        return await this.write([stored], (cache, options) => cache.delete(stored, options));
     }
 
-    /** Returns true if all keys existed, as Keyv does for its own store. */
-    async deleteMany(keys: string[]): Promise<boolean> {
-        const stored = new Set(keys.map((key) => this.toKey(key)));
-        return (await (await this.dictionary).deleteMany(stored)) === stored.size;
+    /** Returns whether each key existed to Keyv 6, and whether all did to earlier versions. */
+    // eslint-disable-next-line @typescript-eslint/no-explicit-any -- no other type satisfies both versions
+    async deleteMany(keys: string[]): Promise<any> {
+        if (this.isKeyv6) return await Promise.all(keys.map((key) => this.delete(key)));
+        const stored = [...new Set(keys)].map((key) => this.toKey(key));
+        return await this.write(
+            stored,
+            async (cache, options) => (await cache.deleteMany(stored, options)) === stored.length,
+        );
     }
 
     /** Removes the entries of the namespace. Without a namespace, clears the whole dictionary. */
     async clear(): Promise<void> {
-        const dictionary = await this.dictionary,
+        const dictionary = await this.open(),
             prefix = prefixOf(this.namespace),
             keys: string[] = [];
         if (!prefix) return await dictionary.clear();
@@ -84,7 +152,7 @@ export class KeyvMcomp extends EventEmitter {
 
     async *iterator<Value>(namespace = this.namespace): AsyncGenerator<[string, Awaited<Value>], void> {
         const prefix = prefixOf(namespace);
-        for await (const [key, value] of (await this.dictionary).entries({prefix}))
+        for await (const [key, value] of (await this.open()).entries({prefix}))
             yield [key.slice(prefix.length), value as Awaited<Value>];
     }
 }

@@ -4,9 +4,11 @@ import {type Context, now} from "../base/context.js";
 import {Epochs} from "../base/epochs.js";
 import {fail, hasStatus, ignoreStatus, McompError} from "../base/errors.js";
 import {withJSON} from "../base/json.js";
+import {checkOptions, OPTIONS} from "../base/options.js";
 import {type Integer, nodeOf, splitRange, toBigInt, toLength, WORD_BYTES} from "../base/split.js";
-import {type CallOptions, checkTimeout} from "../conn/call.js";
+import {type CallOptions, checkTimeout, DEADLINE, type TimedOptions} from "../conn/call.js";
 import {ReadPiece, WritePiece} from "../conn/piece.js";
+import {Retries} from "../conn/retries.js";
 import {checkBytes, Transaction} from "../data/transaction.js";
 import type {Watch} from "../data/watch.js";
 import type {Grid, SwapResult} from "../grid.js";
@@ -58,9 +60,10 @@ export interface ByteRange {
     readonly length: number;
 }
 
-/** Returns the options for one step of a call that must finish by the deadline. */
-function withDeadline(deadline: number, {signal, attempts, waitMs}: CommitOptions, epochs?: Epochs): CommitOptions {
-    return {timeoutMs: Math.max(1, deadline - now()), signal, attempts, waitMs, epochs};
+/** Returns the options for the requests of a call, with one deadline for all. */
+function startCall(options: TimedOptions, defaultMs: number): TimedOptions {
+    const timeoutMs = checkTimeout(options.timeoutMs ?? defaultMs);
+    return {timeoutMs, signal: options.signal, [DEADLINE]: options[DEADLINE] ?? {at: now() + timeoutMs}};
 }
 
 /** A named range of the grid. Access beyond its end fails with OUT_OF_RANGE. Once the region has been dropped, or
@@ -102,6 +105,7 @@ export class Region {
 
     /** Reads `length` bytes, by default up to the end of the region. */
     async read(offset: Integer = 0n, length?: Integer, options: CallOptions = {}): Promise<Buffer> {
+        checkOptions("read", options);
         const bytes = length ?? this.info.length - toBigInt(offset, "offset"),
             address = this.address(offset, bytes);
         const target = Buffer.allocUnsafe(toLength(bytes));
@@ -111,11 +115,13 @@ export class Region {
 
     /** Like {@link Grid.write}, at an offset in the region. */
     async write(offset: Integer, data: Uint8Array, options: CallOptions = {}): Promise<void> {
+        checkOptions("write", options);
         await this.transfer(WritePiece, this.address(offset, checkBytes(data).length), data, options);
     }
 
     /** Like {@link Grid.fetchAdd}, at an offset in the region. */
     async fetchAdd(offset: Integer, delta: Integer, options: CallOptions = {}): Promise<bigint> {
+        checkOptions("fetchAdd", options, OPTIONS.commit);
         const address = this.address(offset, WORD_BYTES);
         return await this.runTransaction([{address, length: WORD_BYTES}], options, (callOptions) =>
             this.grid.fetchAdd(address, delta, callOptions),
@@ -129,6 +135,7 @@ export class Region {
         desired: Integer,
         options: CallOptions = {},
     ): Promise<SwapResult> {
+        checkOptions("compareAndSwap", options, OPTIONS.commit);
         const address = this.address(offset, WORD_BYTES);
         return await this.runTransaction([{address, length: WORD_BYTES}], options, (callOptions) =>
             this.grid.compareAndSwap(address, expected, desired, callOptions),
@@ -146,11 +153,9 @@ export class Region {
 
     /** Waits until the bytes at `offset` equal `expected`. They must be on one node. Waiting does not slow down
      *  writers. Errors: DEADLINE_EXCEEDED if they still differ. */
-    async wait(
-        offset: Integer,
-        expected: Uint8Array,
-        {timeoutMs = this.defaultMs, signal}: CallOptions = {},
-    ): Promise<void> {
+    async wait(offset: Integer, expected: Uint8Array, options: CallOptions = {}): Promise<void> {
+        checkOptions("wait", options);
+        const {timeoutMs = this.defaultMs, signal} = options;
         const transaction = this.transaction().compare(offset, expected),
             deadline = now() + checkTimeout(timeoutMs);
         for (let waitMs = Infinity; waitMs > WAIT_MAX_MS; ) {
@@ -172,6 +177,7 @@ export class Region {
     /** Like {@link Grid.watch}, by default up to the end of the region. The watch fails with NOT_FOUND as soon as the
      *  region no longer exists. */
     watch(offset: Integer = 0n, length?: Integer, options: CallOptions = {}): Watch {
+        checkOptions("watch", options);
         const bytes = length ?? this.info.length - toBigInt(offset, "offset");
         return this.grid.watchRegion(this, this.address(offset, bytes), bytes, options);
     }
@@ -184,12 +190,13 @@ export class Region {
         data: Uint8Array,
         options: CallOptions,
     ): Promise<void> {
-        const deadline = now() + checkTimeout(options.timeoutMs ?? this.defaultMs);
+        const timed = startCall(options, this.defaultMs);
+        let retries: Retries | undefined;
         for (let parts = [{address, length: data.length, data}], part; (part = parts.pop()); ) {
             const {address: at, data} = part;
-            if (!this.isUsable(part)) await this.checkRanges([part], deadline, options);
+            if (!this.isUsable(part)) await this.checkRanges([part], timed);
             try {
-                await this.grid.transfer(Kind, at, data, withDeadline(deadline, options), this.epochs);
+                await this.grid.transfer(Kind, at, data, timed, this.epochs);
             } catch (error) {
                 if (!hasStatus(error, "ABORTED")) throw error;
                 const {message: text, node, ranges} = error;
@@ -204,6 +211,7 @@ export class Region {
                         data: data.subarray(Number(from - at), Number(from - at + length)),
                     }))
                     .concat(parts);
+                await (retries ??= new Retries(this.context, timed, this.defaultMs)).pause(error);
             }
         }
     }
@@ -215,9 +223,9 @@ export class Region {
 
     /** Verifies that the region exists and contains these ranges. Errors: NOT_FOUND; OUT_OF_RANGE if restoring an older
      *  snapshot has shrunk it. */
-    private async checkRanges(ranges: readonly ByteRange[], deadline: number, options: CallOptions): Promise<void> {
+    private async checkRanges(ranges: readonly ByteRange[], options: CallOptions): Promise<void> {
         for (const {address, length} of ranges) {
-            if (!this.isCurrent(address, length)) await this.verify(address, length, withDeadline(deadline, options));
+            if (!this.isCurrent(address, length)) await this.verify(address, length, options);
             this.address(address - this.info.address, length);
         }
     }
@@ -226,19 +234,22 @@ export class Region {
     async runTransaction<Result>(
         ranges: readonly ByteRange[],
         options: CommitOptions,
-        run: (callOptions: CommitOptions) => Promise<Result>,
+        run: (callOptions: CommitOptions & TimedOptions) => Promise<Result>,
     ): Promise<Result> {
-        const deadline = now() + checkTimeout(options.timeoutMs ?? this.defaultMs + (options.waitMs ?? 0));
-        for (;;) {
-            if (!ranges.every((range) => this.isUsable(range))) await this.checkRanges(ranges, deadline, options);
+        const {attempts, waitMs} = options,
+            timed = startCall(options, this.defaultMs + (waitMs ?? 0)),
+            {timeoutMs, signal, [DEADLINE]: deadline} = timed;
+        for (let retries: Retries | undefined; ; ) {
+            if (!ranges.every((range) => this.isUsable(range))) await this.checkRanges(ranges, timed);
             // copy the epochs, because another call may update them before the response arrives
             const sent = this.epochsOf(ranges);
             try {
-                return await run(withDeadline(deadline, options, sent));
+                return await run({timeoutMs, signal, attempts, waitMs, epochs: sent, [DEADLINE]: deadline});
             } catch (error) {
                 // ABORTED means that an epoch has changed, or that the transaction conflicted
                 if (!hasStatus(error, "ABORTED") || error.isOutcomeUnknown || sent.matches(this.context.epochs))
                     throw error;
+                await (retries ??= new Retries(this.context, timed, this.defaultMs)).pause(error);
             }
         }
     }

@@ -4,7 +4,9 @@
 import type {Context} from "../base/context.js";
 import {fail, hasStatus, ignoreStatus, McompError} from "../base/errors.js";
 import {type Integer, roundUp, toBigInt, toLength} from "../base/split.js";
+import {warnOnce} from "../base/warnings.js";
 import type {CallOptions} from "../conn/call.js";
+import {Retries} from "../conn/retries.js";
 import type {Grid} from "../grid.js";
 import {firstPartOf, owningDictionary} from "../structures/parts.js";
 import {
@@ -53,6 +55,7 @@ export interface NewRegion {
 
 const STRUCTURE_NAME = /^(dict|jobs|log)\//; // region names of dictionaries, job queues and logs
 const UNNAMED_HINT = " (bytes that are not zero count as in use, also where they have no name)";
+const CONTENDED = "other clients keep changing the region directory";
 const SCAN_BYTES = 1 << 20; // chunk size when scanning for non-zero bytes
 // limits how often a client tries to create a name that is taken, but that it then cannot find
 const CREATE_ATTEMPTS = 3;
@@ -64,6 +67,15 @@ function least(...values: bigint[]): bigint {
 
 function isInUse({state}: Entry): boolean {
     return state === State.IN_USE;
+}
+
+/** Returns true if a region is where the options ask for it. */
+function isPlacedAs({address}: Entry, {node, at, alignment = 1}: NewRegion, segmentSize: bigint): boolean {
+    return (
+        (node === undefined || address / segmentSize === BigInt(node)) &&
+        (at === undefined || address === BigInt(at)) &&
+        address % BigInt(alignment) === 0n
+    );
 }
 
 /** Validates the options of a new region, and returns its directory entry without slot and id. */
@@ -139,13 +151,19 @@ export class Regions {
         return new Region(this.grid, this.context, this.defaultMs, entry);
     }
 
+    private retries(): Retries {
+        return new Retries(this.context, this.options, this.defaultMs);
+    }
+
     /** Reads a consistent copy of the directory. Errors: McompError NOT_FOUND if there is none. */
     private async load(): Promise<Directory> {
         const {grid, options} = this,
+            retries = this.retries(),
             {size, config} = grid,
             piece = Math.floor(config.maxMessage / ENTRY_BYTES) * ENTRY_BYTES;
         try {
-            for (let header = await grid.read(size - PAGE, HEADER_BYTES, options); ; ) {
+            for (;;) {
+                const header = await grid.read(size - PAGE, HEADER_BYTES, options);
                 const directory = Directory.fromHeader(size, config.segmentSize, header),
                     data = Buffer.alloc(directory.used * ENTRY_BYTES);
                 for (
@@ -160,7 +178,7 @@ export class Regions {
                     );
                 const reread = await grid.read(size - PAGE, HEADER_BYTES, options);
                 if (reread.equals(header)) return await this.learnNodes(directory.decode(data));
-                header = reread;
+                await retries.pause(CONTENDED);
             }
         } catch (error) {
             if (hasStatus(error, "PERMISSION_DENIED"))
@@ -304,8 +322,14 @@ export class Regions {
                 existing.length === entry.length &&
                 existing.type === entry.type &&
                 existing.shape.join() === entry.shape.join())
-        )
+        ) {
+            if (!isPlacedAs(existing, spec, this.context.segmentSize))
+                warnOnce(
+                    `region ${entry.name} already exists at 0x${existing.address.toString(16)}, so the options node, at and ` +
+                        "alignment are ignored: leave them out, or drop the region",
+                );
             return this.open(existing);
+        }
         throw fail("ALREADY_EXISTS", `region ${entry.name} exists already, with ${existing.length} bytes`);
     }
 
@@ -317,6 +341,7 @@ export class Regions {
 
     /** Finds a slot and an address for a new entry, and stores it. */
     private async insert(entry: Entry, spec: NewRegion, parent?: Entry): Promise<Region> {
+        const retries = this.retries();
         for (const used: Span[] = []; ; ) {
             const directory = await this.loadOrCreate();
             if (parent && !hasEntry(directory.entries, parent))
@@ -345,6 +370,7 @@ export class Regions {
                         `there are no ${entry.length} bytes in a row that are free${used.length > 0 ? UNNAMED_HINT : ""}: ` +
                             "drop a region that is not needed, or add a node",
                     );
+                await retries.pause(CONTENDED);
                 continue;
             }
             const isExtended = address >= directory.size,
@@ -368,6 +394,7 @@ export class Regions {
                     to: await this.findUnused(at + 1n, directory.limitAt(address), entry.length),
                 });
             else if (await this.store(directory, created)) return this.open(created);
+            else await retries.pause(CONTENDED);
         }
     }
 
@@ -420,7 +447,7 @@ export class Regions {
 
     /** Extends a region in place. */
     async grow(name: string, length: bigint): Promise<Region> {
-        for (;;) {
+        for (const retries = this.retries(); ; await retries.pause(CONTENDED)) {
             const {directory, entry} = await this.findEntry(name),
                 {shape, address} = entry;
             const row = entry.type ? (shape.length > 0 ? entry.length / shape[0]! : 0n) : 1n;
@@ -469,7 +496,7 @@ export class Regions {
 
     /** Drops a region. For a multi-node dictionary, also drops its other parts. */
     async drop(name: string): Promise<void> {
-        for (;;) {
+        for (const retries = this.retries(); ; await retries.pause(CONTENDED)) {
             const {directory, entry} = await this.findEntry(name),
                 first = owningDictionary(entry),
                 inUse = directory.entries.filter(isInUse);
@@ -507,7 +534,7 @@ export class Regions {
 
     /** Loads the directory, creating it if the grid has none. Another client may create it concurrently. */
     async loadOrCreate(): Promise<Directory> {
-        for (;;) {
+        for (const retries = this.retries(); ; await retries.pause(CONTENDED)) {
             try {
                 return await this.load();
             } catch (error) {
@@ -550,10 +577,10 @@ export class Regions {
                 // on failure, another client has finished clearing
                 at = result.committed ? await this.findUsed(at + length, end) : end;
             }
-            for (let done = false; !done; ) {
+            for (const retries = this.retries(); ; await retries.pause(CONTENDED)) {
                 const current = await this.load(),
                     stored = current.entries.find((item) => item.id === entry.id);
-                done = !stored || (await this.store(current, {...stored, state: State.FREE}));
+                if (!stored || (await this.store(current, {...stored, state: State.FREE}))) break;
             }
         }
     }

@@ -5,6 +5,7 @@ import type {Context} from "../base/context.js";
 import {hasStatus, McompError} from "../base/errors.js";
 import {nodeOf} from "../base/split.js";
 import type {CallOptions} from "../conn/call.js";
+import {callOptions} from "../conn/retries.js";
 import {type OpenPartResult, OpenPartSchema} from "../gen/mcomp_pb.js";
 import type {Grid} from "../grid.js";
 import type {Entry} from "../regions/directory.js";
@@ -78,7 +79,7 @@ export function sendOpen(
     return access
         .regions(options)
         .open(entry)
-        .runTransaction([{address, length: Number(length)}], options, (guarded) =>
+        .runTransaction([{address, length: Number(length)}], callOptions(options), (guarded) =>
             requestOpen(access, nodeOf(access.context, address), {...fields, part: {address, length, id}}, guarded),
         );
 }

@@ -3,16 +3,20 @@
 // is split or spans several nodes.
 import {type Context, now} from "../base/context.js";
 import {crc32} from "../base/crc32.js";
-import {fail, hasStatus, McompError} from "../base/errors.js";
+import {fail, McompError} from "../base/errors.js";
 import {type Integer, roundUp, toBigInt} from "../base/split.js";
-import {type CallOptions, checkTimeout} from "../conn/call.js";
+import {warnOnce} from "../base/warnings.js";
+import {type CallOptions, DEADLINE, type TimedOptions} from "../conn/call.js";
+import {Retries, withDeadline, withExplicitDeadline} from "../conn/retries.js";
 import type {OpenPartResult} from "../gen/mcomp_pb.js";
 import {hasEntry, shownName} from "../regions/directory.js";
 import type {GridAccess, StructureSpec} from "./access.js";
-import {waitUntilSettled} from "./long_poll.js";
+import {isOutage, waitUntilSettled} from "./long_poll.js";
 import {type Opened, Opener, type PartLocation} from "./opener.js";
 import {findPart} from "./parts.js";
-import {BLOCK_BYTES, growRegion, LENGTH_MIN} from "./placement.js";
+import {BLOCK_BYTES, givenLength, growRegion, LENGTH_MIN} from "./placement.js";
+
+const SHARED_TIMEOUT_MS = 100; // calls whose deadlines are this close time out together while opening
 
 /** The regions of one structure. They are opened, or created, on first use. */
 export abstract class BackingRegions {
@@ -21,7 +25,7 @@ export abstract class BackingRegions {
     /** The first hashes of the parts on which a request has failed since they were last opened. */
     private readonly suspects = new Set<number>();
     private opening:
-        | {readonly timeoutMs: number; readonly signal: AbortSignal | undefined; readonly done: Promise<unknown>}
+        | {readonly deadline: number; readonly signal: AbortSignal | undefined; readonly done: Promise<unknown>}
         | undefined;
 
     /** `region` is the name of the first region. `size` (in bytes) and `options` apply only when the structure is
@@ -37,6 +41,10 @@ export abstract class BackingRegions {
         if (length !== undefined && length < LENGTH_MIN)
             throw fail("INVALID_ARGUMENT", `${length} bytes are too few for ${name}: use 1 MiB or more`);
         this.spec = {name, region: shownName(region), length, options};
+    }
+
+    get strictValues(): boolean {
+        return this.access.context.strictValues;
     }
 
     /** Tells another handle of the same grid about the added nodes on which the parts may be. */
@@ -55,12 +63,36 @@ export abstract class BackingRegions {
         );
     }
 
-    /** Throws FAILED_PRECONDITION if the region holds a different kind of structure. */
+    /** Throws FAILED_PRECONDITION if the region holds a different kind of structure. Warns if only its options differ. */
     protected abstract checkKind(found: OpenPartResult): void;
+
+    /** Warns that the structure exists with another value for an option. */
+    protected warnOfOption(option: string, requested: Integer, actual: Integer): void {
+        const {region} = this.spec;
+        const action = option === "size" && actual < requested ? "grow" : "drop";
+        warnOnce(
+            `${this.name} already exists with ${option} = ${actual}, so ${option} = ${requested} is ignored: ` +
+                `use the same value in all programs, or ${action} the region ${region}`,
+        );
+    }
+
+    /** Warns if the size is not the requested one. A dictionary or queue may have grown beyond it. */
+    private checkSize(): void {
+        const {spec, locations} = this;
+        if (spec.length === undefined) return;
+        const parts = BigInt(locations.length);
+        const actual = locations.reduce((sum, {entry}) => sum + entry.length, 0n);
+        const excess = actual / parts - givenLength(spec, parts)!;
+        const isFixed = spec.options.log ?? spec.options.dict?.cache;
+        if (excess <= -BLOCK_BYTES || (isFixed && excess >= BLOCK_BYTES))
+            this.warnOfOption("size", spec.length, actual);
+    }
 
     /** Opens or creates the structure, and returns the nodes' responses. If `count` is set, there is one for each part,
      *  with its contents counted. */
     protected async openAll(options: CallOptions, count = false): Promise<Opened["results"]> {
+        options = withExplicitDeadline(options);
+        const retries = new Retries(this.access.context, options, this.access.defaultMs);
         for (;;) {
             const request = {
                 count,
@@ -71,8 +103,10 @@ export abstract class BackingRegions {
             if (opened) {
                 request.suspects.forEach((hash) => this.suspects.delete(hash));
                 this.locations = opened.locations;
+                this.checkSize();
                 return opened.results;
             }
+            await retries.pause(`the regions of ${this.name} changed while it was being opened`);
         }
     }
 
@@ -97,27 +131,31 @@ export abstract class BackingRegions {
     }
 
     /** Opens the structure. Only one call at a time sends requests; the others wait for it, each subject to its own
-     *  timeout and signal. They share its error, unless it was cancelled or had less time than they have. */
-    private async openShared(options: CallOptions): Promise<void> {
+     *  deadline and signal. They share its error, unless it was cancelled, or timed out well before their deadline. */
+    private async openShared(given: TimedOptions): Promise<void> {
         const {context, defaultMs} = this.access,
-            timeoutMs = checkTimeout(options.timeoutMs ?? defaultMs),
-            deadline = now() + timeoutMs;
+            options = withDeadline(given, defaultMs),
+            deadline = options[DEADLINE]!.at,
+            marginMs = Math.min(SHARED_TIMEOUT_MS, (options.timeoutMs ?? defaultMs) / 2);
         while (this.locations.length === 0) {
             const {opening} = this;
             if (!opening) {
                 this.opening = {
-                    timeoutMs,
+                    deadline,
                     signal: options.signal,
                     done: this.openAll(options).finally(() => (this.opening = undefined)),
                 };
                 await this.opening.done;
             } else {
-                const waitMs = timeoutMs === opening.timeoutMs ? Infinity : Math.max(1, deadline - now());
+                const waitMs = opening.deadline <= deadline ? Infinity : Math.max(1, deadline - now());
                 await waitUntilSettled(context, opening.done, waitMs, options.signal, {
                     status: "DEADLINE_EXCEEDED",
                     text: `timed out waiting for another call to open ${this.name}; nothing was changed`,
                 });
-                if (!opening.signal?.aborted && timeoutMs <= opening.timeoutMs) await opening.done;
+                await opening.done.catch((error: unknown) => {
+                    const hasMoreTime = isOutage(error) && deadline > opening.deadline + marginMs;
+                    if (!opening.signal?.aborted && !hasMoreTime) throw error;
+                });
             }
         }
     }
@@ -136,10 +174,12 @@ export abstract class BackingRegions {
             if (await isUnchanged())
                 await growRegion(this.access, name, roundUp((length * 3n) / 2n, BLOCK_BYTES), options, true);
         } catch (cause) {
-            if (!(await isUnchanged())) return;
-            if (!hasStatus(cause, "RESOURCE_EXHAUSTED")) throw cause;
+            if (!(await isUnchanged().catch(() => true))) return;
+            if (!(cause instanceof McompError) || !["RESOURCE_EXHAUSTED", "DEADLINE_EXCEEDED"].includes(cause.status))
+                throw cause;
             throw new McompError({
-                status: "RESOURCE_EXHAUSTED",
+                status: cause.status,
+                node: cause.node,
                 cause,
                 text: `${this.name} is full, and its region ${name} of ${length} bytes cannot grow: ${cause.message}`,
             });

@@ -6,6 +6,7 @@ import {fail, type Failure} from "../base/errors.js";
 import {operationName} from "../base/hooks.js";
 import {type CallOptions, PlainCall} from "../conn/call.js";
 import {type Frame, Piece, type PieceOwner} from "../conn/piece.js";
+import {Retries, withExplicitDeadline} from "../conn/retries.js";
 import {DictPutSchema, DictRemoveSchema, type Part, type Response} from "../gen/mcomp_pb.js";
 import {
     BatchItems,
@@ -95,6 +96,8 @@ export class Batch {
     found = 0;
     private readonly items = new BatchItems();
     private readonly longValues = new Set<number>();
+    /** Why a part last had to be located again. */
+    private lastError: unknown;
 
     /** `expireMs` is that of DictPutMany. */
     constructor(
@@ -126,7 +129,10 @@ export class Batch {
     async run(options: CallOptions): Promise<void> {
         let pending: number[] = [];
         for (let index = 0; index < this.items.count; index++) pending.push(index);
-        while (pending.length > 0) {
+        const {context, defaultMs} = this.store.access;
+        options = withExplicitDeadline(options);
+        for (let retries: Retries | undefined; pending.length > 0; ) {
+            const before = pending.length;
             const locations = await this.store.locateAll(options);
             pending =
                 locations.length === 1
@@ -138,6 +144,8 @@ export class Batch {
                               ),
                           )
                       ).flat();
+            if (pending.length < before) retries = undefined;
+            else await (retries ??= new Retries(context, options, defaultMs)).pause(this.lastError);
         }
     }
 
@@ -170,6 +178,7 @@ export class Batch {
                     );
             } catch (error) {
                 this.store.invalidateIfMoved(location, error);
+                this.lastError = error;
                 return indexes.slice(at);
             }
             at += progress.done;

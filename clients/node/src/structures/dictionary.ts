@@ -4,7 +4,9 @@
 import {create} from "@bufbuild/protobuf";
 import {backoff, now} from "../base/context.js";
 import {fail, hasStatus} from "../base/errors.js";
+import {checkOptions, OPTIONS} from "../base/options.js";
 import {type Integer, toBigInt} from "../base/split.js";
+import {warnOnce} from "../base/warnings.js";
 import {type CallOptions, checkTimeout} from "../conn/call.js";
 import {
     type Allowance as AllowanceMessage,
@@ -126,7 +128,7 @@ function toDurationMs(ms: number | undefined, what = "expireMs"): bigint {
 
 /** A dictionary with text keys also accepts the bytes that a scan yields for a key that is not UTF-8. */
 function encodeKey(entries: DictionaryStore, key: Key): Uint8Array {
-    if (typeof key === "string" && !entries.binary) return encodeText(key, "the key");
+    if (typeof key === "string" && !entries.binary) return encodeText(key, "the key", entries.strictValues);
     if (key instanceof Uint8Array && (entries.binary || typeof decodeText(key) !== "string")) return Buffer.from(key);
     throw new TypeError(`keys of ${entries.name} are ${entries.binary ? "Uint8Arrays" : "strings"}`);
 }
@@ -154,6 +156,7 @@ function toVersion(version: Integer): bigint {
 }
 
 function toCondition({ifAbsent, ifPresent, ifVersion}: SetOptions): DictPut["only"] {
+    if (ifAbsent && ifPresent) warnOnce("set() ignores ifPresent if ifAbsent is set: use one condition");
     if (ifVersion === undefined)
         return ifAbsent
             ? {case: "ifAbsent", value: true}
@@ -177,7 +180,7 @@ function toTtlMs({leftMs}: DictEntry): number {
  *
  *  Values are strings, numbers, bigints, Uint8Arrays, or anything that JSON can represent, up to 1 MiB. Reads return a
  *  copy: to change a value, store it again. Integers have 64 bits; those beyond 2^53 are returned as bigints, even
- *  inside objects and arrays. Maps, Sets and Dates are rejected.
+ *  inside objects and arrays. Other values are converted as by JSON.stringify(); see `strictValues`.
  *
  *  Each single-key method is atomic and is never applied twice, even if a server is killed. Errors: McompError, whose
  *  `isOutcomeUnknown` shows whether the change may have been applied; TypeError for keys and values of other types. */
@@ -215,30 +218,35 @@ export class Dictionary<Value = unknown, K extends Key = string> {
 
     /** Returns the key's value, or undefined if the key does not exist. */
     async get(key: K, options: CallOptions = {}): Promise<Value | undefined> {
+        checkOptions("get", options);
         const {entry} = await this.lookUp(key, options);
         return entry && (decode(entry.value) as Value);
     }
 
     /** Returns the key's value with its version and time to live, or undefined if the key does not exist. */
     async entry(key: K, options: CallOptions = {}): Promise<Entry<Value> | undefined> {
+        checkOptions("entry", options);
         const {entry} = await this.lookUp(key, options);
         return entry && {value: decode(entry.value) as Value, version: entry.version, ttlMs: toTtlMs(entry)};
     }
 
     /** Returns the milliseconds until the key expires, Infinity if it never does, or undefined if it does not exist. */
     async ttlMs(key: K, options: CallOptions = {}): Promise<number | undefined> {
+        checkOptions("ttlMs", options);
         const {entry} = await this.lookUp(key, options);
         return entry && toTtlMs(entry);
     }
 
     /** Returns true if the key exists. */
     async has(key: K, options: CallOptions = {}): Promise<boolean> {
-        return (await this.get(key, options)) !== undefined;
+        checkOptions("has", options);
+        return (await this.lookUp(key, options)).entry !== undefined;
     }
 
     /** Stores a value, replacing any existing one. Returns false if `ifAbsent`, `ifPresent` or `ifVersion` prevented
      *  that. */
     async set(key: K, value: Value, options: SetOptions = {}): Promise<boolean> {
+        checkOptions("set", options, OPTIONS.set);
         try {
             await this.store.step(this.putStep(key, value, options), options);
             return true;
@@ -254,7 +262,7 @@ export class Dictionary<Value = unknown, K extends Key = string> {
         const put: DictPut = {
             $typeName: "mcomp.v1.DictPut",
             key: encodeKey(this.store, key),
-            value: {$typeName: "mcomp.v1.Value", value: encode(value)},
+            value: {$typeName: "mcomp.v1.Value", value: encode(value, this.store.strictValues)},
             expireMs: toDurationMs(expireMs),
             only: toCondition(options),
             wantBefore: false,
@@ -303,6 +311,7 @@ export class Dictionary<Value = unknown, K extends Key = string> {
 
     /** Removes a key. Returns true if it existed, and had the version `ifVersion` if that is given. */
     async delete(key: K, options: DeleteOptions = {}): Promise<boolean> {
+        checkOptions("delete", options, OPTIONS.delete);
         return (await this.store.tryStep(this.deleteStep(key, options).step, options))?.found ?? false;
     }
 
@@ -315,6 +324,7 @@ export class Dictionary<Value = unknown, K extends Key = string> {
         change: (value: Value | undefined) => Value | PromiseLike<Value>,
         options: ExpireOptions = {},
     ): Promise<Value> {
+        checkOptions("update", options, OPTIONS.expire);
         const {timeoutMs = this.store.access.defaultMs, signal, expireMs} = options,
             deadline = now() + checkTimeout(timeoutMs);
         return await queueUpdate(
@@ -325,7 +335,7 @@ export class Dictionary<Value = unknown, K extends Key = string> {
             signal,
             async () => {
                 for (let attempts = 1; ; attempts++) {
-                    const entry = await this.entry(key, options),
+                    const entry = await this.entry(key, {timeoutMs, signal}),
                         value = await change(entry?.value);
                     if (
                         await this.set(key, value, {
@@ -351,6 +361,7 @@ export class Dictionary<Value = unknown, K extends Key = string> {
     /** Atomically removes a key and returns its value, or undefined if it did not exist. Only one client gets the
      *  value. */
     async pop(key: K, options: CallOptions = {}): Promise<Value | undefined> {
+        checkOptions("pop", options);
         const remove = create(DictRemoveSchema, {key: encodeKey(this.store, key), wantBefore: true});
         const {found, entry} = await this.applyStep(key, {case: "dictRemove", value: remove}, options);
         return found ? (decode(entry?.value) as Value) : undefined;
@@ -361,11 +372,9 @@ export class Dictionary<Value = unknown, K extends Key = string> {
      *  is not a number, or is an integer while `delta` is not; INVALID_ARGUMENT if the sum overflows 64 bits. */
     add(key: K, delta?: Integer, options?: ExpireOptions & {readonly ifPresent?: false | undefined}): Promise<Integer>;
     add(key: K, delta: Integer | undefined, options: AddOptions): Promise<Integer | undefined>;
-    async add(
-        key: K,
-        delta: Integer = 1,
-        {expireMs = this.store.expireMs, ifPresent, ...options}: AddOptions = {},
-    ): Promise<Integer | undefined> {
+    async add(key: K, delta: Integer = 1, options: AddOptions = {}): Promise<Integer | undefined> {
+        checkOptions("add", options, OPTIONS.add);
+        const {expireMs = this.store.expireMs, ifPresent} = options;
         const value = encode(delta),
             encodedKey = encodeKey(this.store, key),
             ttlMs = toDurationMs(expireMs);
@@ -394,6 +403,7 @@ export class Dictionary<Value = unknown, K extends Key = string> {
         expireMs: number | undefined = this.store.expireMs,
         options: CallOptions = {},
     ): Promise<Value | undefined> {
+        checkOptions("renew", options);
         const renew = create(DictRenewSchema, {key: encodeKey(this.store, key), expireMs: toDurationMs(expireMs)});
         const {found, entry} = await this.applyStep(key, {case: "dictRenew", value: renew}, options);
         return found ? (decode(entry?.value) as Value) : undefined;
@@ -401,6 +411,7 @@ export class Dictionary<Value = unknown, K extends Key = string> {
 
     /** Removes a key's expiry, also in a dictionary with a default `expireMs`. Returns true if the key exists. */
     async persist(key: K, options: CallOptions = {}): Promise<boolean> {
+        checkOptions("persist", options);
         return (
             await this.applyStep(
                 key,
@@ -412,12 +423,14 @@ export class Dictionary<Value = unknown, K extends Key = string> {
 
     /** Returns the number of entries that have not expired. */
     async count(options: CallOptions = {}): Promise<number> {
+        checkOptions("count", options);
         return await this.store.count(options);
     }
 
     /** Removes all keys, atomically in each part of the dictionary. Keys that other clients add meanwhile may
      *  remain. */
     async clear(options: CallOptions = {}): Promise<void> {
+        checkOptions("clear", options);
         try {
             await this.store.clear(options);
         } catch (error) {
@@ -433,6 +446,7 @@ export class Dictionary<Value = unknown, K extends Key = string> {
     /** Returns the values of those keys that exist, with one round trip for each node. Each key is read atomically, but
      *  not all at the same instant. */
     async getMany(keys: Iterable<K>, options: CallOptions = {}): Promise<Map<K, Value>> {
+        checkOptions("getMany", options);
         const list = listKeys(keys),
             batch = new Batch(this.store, "dictGetMany"),
             found = new Map<K, Value>();
@@ -453,19 +467,21 @@ export class Dictionary<Value = unknown, K extends Key = string> {
         entries: Iterable<readonly [K, Value]> | (K extends string ? Readonly<Record<string, Value>> : never),
         options: ExpireOptions = {},
     ): Promise<void> {
+        checkOptions("setMany", options, OPTIONS.expire);
         const {expireMs = this.store.expireMs} = options,
             batch = new Batch(this.store, "dictPutMany", toDurationMs(expireMs));
         if (typeof entries !== "object" || entries === null)
             throw new TypeError("pass the entries as a Map, an array of [key, value] pairs, or an object");
         for (const entry of (Symbol.iterator in entries ? entries : Object.entries(entries)) as Iterable<unknown>) {
             if (!Array.isArray(entry)) throw new TypeError("each entry must be a pair [key, value]");
-            batch.add(encodeBatchKey(this.store, entry[0] as Key), encodeInPlace(entry[1]));
+            batch.add(encodeBatchKey(this.store, entry[0] as Key), encodeInPlace(entry[1], this.store.strictValues));
         }
         await batch.run(options);
     }
 
     /** Removes keys, and returns how many of them existed. Errors are as for {@link setMany}. */
     async deleteMany(keys: Iterable<K>, options: CallOptions = {}): Promise<number> {
+        checkOptions("deleteMany", options);
         const batch = new Batch(this.store, "dictRemoveMany");
         for (const key of listKeys(keys)) batch.add(encodeBatchKey(this.store, key));
         await batch.run(options);
@@ -483,7 +499,7 @@ export class Dictionary<Value = unknown, K extends Key = string> {
             throw new TypeError("a prefix is a string or a Uint8Array");
         for await (const entries of this.store.scan(
             onlyKeys,
-            typeof prefix === "string" ? encodeText(prefix, "the prefix") : Buffer.from(prefix),
+            typeof prefix === "string" ? encodeText(prefix, "the prefix", true) : Buffer.from(prefix),
             options,
         )) {
             for (const {key, value} of entries)
@@ -497,16 +513,19 @@ export class Dictionary<Value = unknown, K extends Key = string> {
     /** Iterates over all entries, fetching about 64 KB per request. A key that exists throughout the scan is returned
      *  exactly once, even while other clients change the dictionary. */
     entries(options: ScanOptions = {}): AsyncGenerator<[K, Value], void, undefined> {
+        checkOptions("entries", options, OPTIONS.scan);
         return this.scan(false, options.prefix, options);
     }
 
     /** Iterates over all keys, with the guarantees of {@link entries}. */
     async *keys(options: ScanOptions = {}): AsyncGenerator<K, void, undefined> {
+        checkOptions("keys", options, OPTIONS.scan);
         for await (const [key] of this.scan(true, options.prefix, options)) yield key;
     }
 
     /** Iterates over all values, with the guarantees of {@link entries}. */
     async *values(options: ScanOptions = {}): AsyncGenerator<Value, void, undefined> {
+        checkOptions("values", options, OPTIONS.scan);
         for await (const [, value] of this.scan(false, options.prefix, options)) yield value;
     }
 
@@ -547,6 +566,7 @@ export class Limiter {
 
     /** Counts `count` requests against the key's limit, if they are within it. */
     async allow(key: string, count = 1, options: CallOptions = {}): Promise<Allowance> {
+        checkOptions("allow", options);
         try {
             const {allowance} = await this.entries.step(
                 {case: this.strict ? "dictAllowStrict" : "dictAllow", value: this.request(key, count)},
@@ -565,6 +585,7 @@ export class Limiter {
 
     /** Returns whether {@link allow} would allow `count` requests. It counts nothing, so `left` includes them. */
     async peek(key: string, count = 1, options: CallOptions = {}): Promise<Allowance> {
+        checkOptions("peek", options);
         const allow = this.request(key, count),
             {entries, strict} = this;
         return toAllowance(
@@ -579,6 +600,7 @@ export class Limiter {
 
     /** Forgets the key's requests, so that it has its whole limit again. */
     async reset(key: string, options: CallOptions = {}): Promise<void> {
+        checkOptions("reset", options);
         await this.entries.step(
             {case: "dictRemove", value: create(DictRemoveSchema, {key: encodeKey(this.entries, key)})},
             options,

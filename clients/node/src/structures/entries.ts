@@ -3,7 +3,9 @@
 import {create} from "@bufbuild/protobuf";
 import {crc32} from "../base/crc32.js";
 import {fail} from "../base/errors.js";
+import {warnOnce} from "../base/warnings.js";
 import type {CallOptions} from "../conn/call.js";
+import {withExplicitDeadline} from "../conn/retries.js";
 import {DictClearSchema, type DictScanResult, type OpenPartResult} from "../gen/mcomp_pb.js";
 import {type HashRange, storedName} from "../regions/directory.js";
 import type {GridAccess} from "./access.js";
@@ -32,6 +34,8 @@ function countNodes({grid}: GridAccess, name: string, nodes: number | "all"): nu
 }
 
 export class DictionaryStore extends Structure {
+    /** The number of nodes, if the program asked for one. */
+    private readonly nodes: number | undefined;
     readonly binary: boolean;
     readonly expireMs: number | undefined;
 
@@ -39,10 +43,12 @@ export class DictionaryStore extends Structure {
         access: GridAccess,
         name: string,
         private readonly cache: boolean,
-        {keys = "text", expireMs, size, nodes = 1}: DictionaryOptions,
+        {keys = "text", expireMs, size, nodes}: DictionaryOptions,
     ) {
-        const parts = countNodes(access, name, nodes);
+        const parts = countNodes(access, name, nodes ?? 1);
         super(access, name, PREFIX + name, size, {dict: {cache, parts}});
+        if (keys !== "text" && keys !== "bytes") warnOnce(`keys = ${String(keys)} is ignored: use "text" or "bytes"`);
+        this.nodes = nodes === undefined ? undefined : parts;
         this.binary = keys === "bytes";
         this.expireMs = expireMs;
     }
@@ -56,6 +62,10 @@ export class DictionaryStore extends Structure {
                     ? `${this.name} is a dictionary and no cache: open it with grid.dict()`
                     : `${this.name} is a cache: open it with grid.cache()`,
             );
+        const actual = dict.options?.parts || 1,
+            isSplit = Boolean(dict.options?.hashLast);
+        if (this.nodes !== undefined && this.nodes !== actual && !isSplit)
+            this.warnOfOption("nodes", this.nodes, actual);
     }
 
     async count(options: CallOptions): Promise<number> {
@@ -67,6 +77,7 @@ export class DictionaryStore extends Structure {
         const step: StepOp = {case: "dictClear", value: create(DictClearSchema)},
             {last} = equalRange(0, 1);
         let cleared!: HashRange;
+        options = withExplicitDeadline(options);
         for (let hash = 0; hash <= last; hash = cleared.last + 1)
             await this.step(step, {...options, hash, onSend: (location) => (cleared = location)});
     }

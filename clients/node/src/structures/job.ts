@@ -3,6 +3,7 @@
 import {types} from "node:util";
 import {now} from "../base/context.js";
 import {fail, hasStatus} from "../base/errors.js";
+import {checkOptions, OPTIONS} from "../base/options.js";
 import {type CallOptions, checkTimeout} from "../conn/call.js";
 import {type Job as JobMessage, JobPhase} from "../gen/mcomp_pb.js";
 import {Lease} from "./leases.js";
@@ -149,13 +150,16 @@ export class Job<Value = unknown> {
     /** Completes the job and removes it from the queue. Returns false if the lease had expired and another worker has
      *  taken the job. */
     async done(options: CallOptions = {}): Promise<boolean> {
+        checkOptions("done", options);
         this.#checkWritable();
         return await this.#endAfter(this.#store.done(this.#lease, options));
     }
 
     /** Releases the job, to be taken again after `delayMs`. A failed job starts over with all its attempts. Returns
      *  false as {@link done} does. */
-    async retry({delayMs = 0, error, ...options}: RetryOptions = {}): Promise<boolean> {
+    async retry(options: RetryOptions = {}): Promise<boolean> {
+        checkOptions("retry", options, OPTIONS.retry);
+        const {delayMs = 0, error} = options;
         this.#checkWritable();
         return await this.#endAfter(this.#store.retry(this.#lease, {delayMs, error}, options));
     }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Job queues. Nodes execute each step atomically. See docs/use/jobs.md.
 import {fail, hasStatus} from "../base/errors.js";
+import {checkOptions, OPTIONS} from "../base/options.js";
 import type {CallOptions} from "../conn/call.js";
 import {type DelayOptions, Job, takeJob, type TakeOptions} from "./job.js";
 import {pause, pauseForRetry} from "./long_poll.js";
@@ -45,17 +46,17 @@ export class Queue<Value = unknown> {
 
     /** Adds a job and returns its number. If `key` is in use, adds nothing and returns the number of the job that has
      *  it. */
-    async put(value: Value, {delayMs = 0, key, ...options}: PutOptions = {}): Promise<number> {
+    async put(value: Value, options: PutOptions = {}): Promise<number> {
+        checkOptions("put", options, OPTIONS.put);
+        const {delayMs = 0, key} = options;
         return Number((await this.store.step(this.store.putStep(value, delayMs, key).step, options)).number);
     }
 
     /** Adds a job unless its key is in use, which it is until the earlier job is done, is cancelled or has failed.
      *  `number` is that of the job with the key. */
-    async putUnique(
-        key: JobKey,
-        value: Value,
-        {delayMs = 0, ...options}: DelayOptions = {},
-    ): Promise<{number: number; added: boolean}> {
+    async putUnique(key: JobKey, value: Value, options: DelayOptions = {}): Promise<{number: number; added: boolean}> {
+        checkOptions("putUnique", options, OPTIONS.delay);
+        const {delayMs = 0} = options;
         const {number, found} = await this.store.step(this.store.putUniqueStep(key, value, delayMs, 0), options);
         return {number: Number(number), added: !found};
     }
@@ -77,6 +78,7 @@ export class Queue<Value = unknown> {
         everyMs: number,
         options: CallOptions = {},
     ): Promise<{added: boolean; nextPeriodMs: number}> {
+        checkOptions("putPeriodic", options);
         const {found, nextPeriodMs} = await this.store.step(this.periodicStep(key, value, everyMs), options);
         return {added: !found, nextPeriodMs: Number(nextPeriodMs)};
     }
@@ -88,8 +90,10 @@ export class Queue<Value = unknown> {
         key: JobKey,
         value: Value,
         everyMs: number,
-        {signal}: Pick<CallOptions, "signal"> = {},
+        options: Pick<CallOptions, "signal"> = {},
     ): Promise<void> {
+        checkOptions("schedule", options, OPTIONS.signal);
+        const {signal} = options;
         const {store} = this,
             step = this.periodicStep(key, value, everyMs);
         for (;;) {
@@ -106,17 +110,20 @@ export class Queue<Value = unknown> {
     /** Looks up a job by its number, or the newest job with a key. Returns undefined if there is none, for example
      *  because it is done. */
     async get(numberOrKey: number | JobKey, options: CallOptions = {}): Promise<Job<Value> | undefined> {
+        checkOptions("get", options);
         const found = await this.store.get(numberOrKey, options);
         return found && new Job<Value>(this.store, found);
     }
 
     /** Removes a waiting, delayed or failed job. Returns false if there is no such job, or a worker has it. */
     cancel(numberOrKey: number | JobKey, options: CallOptions = {}): Promise<boolean> {
+        checkOptions("cancel", options);
         return this.store.cancel(numberOrKey, options);
     }
 
     /** Takes the next job. Returns undefined if none became available within `waitMs`. */
     async take(options: TakeOptions = {}): Promise<Job<Value> | undefined> {
+        checkOptions("take", options, OPTIONS.take);
         return await takeJob(this.store, options);
     }
 
@@ -125,7 +132,9 @@ export class Queue<Value = unknown> {
      *
      *  Finish each job with {@link Job.run}, {@link Job.done} or {@link Job.retry}. If an error or `break` exits the
      *  loop first, the current job is retried later. */
-    async *each({signal}: Pick<CallOptions, "signal"> = {}): AsyncGenerator<Job<Value>, void, undefined> {
+    async *each(options: Pick<CallOptions, "signal"> = {}): AsyncGenerator<Job<Value>, void, undefined> {
+        checkOptions("each", options, OPTIONS.signal);
+        const {signal} = options;
         while (!signal?.aborted) {
             let job: Job<Value> | undefined,
                 exitedEarly = true;
@@ -152,17 +161,21 @@ export class Queue<Value = unknown> {
 
     /** Returns the number of jobs in each state. */
     counts(options: CallOptions = {}): Promise<JobCounts> {
+        checkOptions("counts", options);
         return this.store.counts(options);
     }
 
     /** Returns the failed jobs in queue order. Call retry() or done() on each. */
     async failed(options: CallOptions = {}): Promise<Job<Value>[]> {
+        checkOptions("failed", options);
         return (await this.store.scanFailed(0n, Infinity, options)).jobs.map((job) => new Job<Value>(this.store, job));
     }
 
     /** Returns one page of the failed jobs. Pages are in no particular order. A job that is failed throughout appears
      *  on exactly one. */
-    async failedPage({limit = 100, cursor = "0", ...options}: FailedPageOptions = {}): Promise<FailedPage<Value>> {
+    async failedPage(options: FailedPageOptions = {}): Promise<FailedPage<Value>> {
+        checkOptions("failedPage", options, OPTIONS.page);
+        const {limit = 100, cursor = "0"} = options;
         if (!(Number.isInteger(limit) && limit >= 1))
             throw fail("INVALID_ARGUMENT", `limit = ${limit}: give an integer from 1 on`);
         if (!/^\d{1,20}$/.test(cursor))
@@ -177,11 +190,13 @@ export class Queue<Value = unknown> {
     /** Lets all failed jobs start over, and returns their number. Not atomic: after an error, some may have been
      *  retried. */
     retryFailed(options: CallOptions = {}): Promise<number> {
+        checkOptions("retryFailed", options);
         return this.store.changeFailed((job) => retryStep(job, {delayMs: 0}), options);
     }
 
     /** Removes all failed jobs, and returns their number. Not atomic. */
     removeFailed(options: CallOptions = {}): Promise<number> {
+        checkOptions("removeFailed", options);
         return this.store.changeFailed(doneStep, options);
     }
 }

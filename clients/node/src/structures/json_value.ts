@@ -1,15 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
-// JSON for stored values. Unlike JSON.stringify() and JSON.parse(), these functions keep large integers exact, and
-// refuse what JSON cannot represent.
+// JSON for stored values. Unlike JSON.stringify() and JSON.parse(), these functions keep large integers exact. What
+// JSON cannot represent is converted as by JSON.stringify(), or refused if `strict` is set.
 import {randomUUID} from "node:crypto";
 import {types} from "node:util";
 import {fail} from "../base/errors.js";
+import {warnOnce} from "../base/warnings.js";
 
-const DEPTH_MAX = 512; // maximum nesting of arrays and objects, in all clients
+const DEPTH_MAX = 512; // maximum nesting of arrays and objects in strict mode, in all clients
 const LENGTH_MAX = 1 << 20; // the maximum value length, so serialization can stop there
 const SURROGATE = /\p{Surrogate}/u; // with the u flag, this matches only unpaired surrogates
-const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*|NaN|-?Infinity/g;
 const NEEDS_ESCAPE = /["\\\p{Cc}\p{Surrogate}]/u;
+const {isRawJSON} = JSON as {isRawJSON?: (value: unknown) => boolean}; // Node 21 and later
 
 const HINTS: Readonly<Record<string, string>> = {
     Map: "convert it with Object.fromEntries()",
@@ -29,8 +31,9 @@ export function checkWellFormed(text: string, what: string): string {
     return text;
 }
 
-function quote(text: string): string {
-    return NEEDS_ESCAPE.test(text) ? JSON.stringify(checkWellFormed(text, "a string within the value")) : `"${text}"`;
+function quote(text: string, strict: boolean): string {
+    if (!NEEDS_ESCAPE.test(text)) return `"${text}"`;
+    return JSON.stringify(strict ? checkWellFormed(text, "a string within the value") : text);
 }
 
 /** Numbers that are not safe integers get a fraction or an exponent, so that all languages read them as floating
@@ -51,72 +54,83 @@ function typeName(value: unknown): string {
     return Object.prototype.toString.call(value).slice("[object ".length, -1);
 }
 
-function unsupported(value: unknown): TypeError {
+function describeUnsupported(value: unknown): string {
     const name = typeName(value);
-    return new TypeError(
-        `a value of type ${name} cannot be stored as JSON: ${HINTS[name] ?? "convert it to a plain object, array, string or number"}`,
-    );
+    return `a value of type ${name} cannot be stored as JSON: ${HINTS[name] ?? "convert it to a plain object, array, string or number"}`;
 }
 
-/** Applies an object's toJSON(). Buffers and invalid Dates are left alone, because they would come back as an object
- *  and as null. */
-function applyToJSON(value: unknown, key: string | number): unknown {
-    if (typeof value !== "object" || value === null) return value;
+/** Applies an object's toJSON(). Strict mode leaves Buffers and invalid Dates alone, because they would come back as an
+ *  object and as null. */
+function applyToJSON(value: unknown, key: string | number, strict: boolean): unknown {
+    if ((typeof value !== "object" && typeof value !== "function") || value === null) return value;
     const {toJSON} = value as {toJSON?: unknown};
-    if (
-        typeof toJSON !== "function" ||
-        ArrayBuffer.isView(value) ||
-        (types.isDate(value) && Number.isNaN(value.getTime()))
-    )
-        return value;
+    if (typeof toJSON !== "function") return value;
+    if (strict && (ArrayBuffer.isView(value) || (types.isDate(value) && Number.isNaN(value.getTime())))) return value;
     return toJSON.call(value, String(key));
 }
 
-function formatObject(value: object, depth: number): string {
-    if (depth === DEPTH_MAX)
+/** Reports an object whose contents JSON would lose. */
+function reportLoss(text: string, strict: boolean): void {
+    if (strict) throw new TypeError(text);
+    warnOnce(`only the enumerable properties of an object are stored, because ${text}`);
+}
+
+function formatObject(value: object, depth: number, strict: boolean): string {
+    if (depth === DEPTH_MAX) {
+        if (!strict) return JSON.stringify(value); // it detects cycles, and needs less stack
         throw new TypeError(`the value contains itself, or has more than ${DEPTH_MAX} levels of nesting: flatten it`);
+    }
     let text = "";
     if (Array.isArray(value)) {
         for (let i = 0; i < value.length && text.length <= LENGTH_MAX; i++)
-            text += (i ? "," : "") + format(applyToJSON(value[i], i), depth + 1);
+            text += (i ? "," : "") + (format(applyToJSON(value[i], i, strict), depth + 1, strict) ?? "null");
         return `[${text}]`;
     }
-    if (typeName(value) !== "Object") throw unsupported(value);
     const keys = Object.keys(value),
         prototype = Object.getPrototypeOf(value) as object | null;
-    if (keys.length === 0 && prototype && Object.getPrototypeOf(prototype))
-        throw new TypeError(
+    if (!prototype && isRawJSON?.(value)) return JSON.stringify(value);
+    if (typeName(value) !== "Object") {
+        if (!strict && types.isBoxedPrimitive(value)) return JSON.stringify(value);
+        if (strict || keys.length === 0) reportLoss(describeUnsupported(value), strict);
+    } else if (keys.length === 0 && prototype && Object.getPrototypeOf(prototype)) {
+        reportLoss(
             "an instance of a class has no public fields, and would be stored as {}: give the class a method toJSON()",
+            strict,
         );
+    }
     for (const key of keys) {
-        const member = applyToJSON((value as Record<string, unknown>)[key], key);
-        if (member !== undefined)
-            // a missing property also reads as undefined
-            text += `${text && ","}${quote(key)}:${format(member, depth + 1)}`;
+        const member = applyToJSON((value as Record<string, unknown>)[key], key, strict);
+        // a missing property also reads as undefined, so strict mode allows that
+        const formatted = member === undefined ? undefined : format(member, depth + 1, strict);
+        if (formatted !== undefined) text += `${text && ","}${quote(key, strict)}:${formatted}`;
         if (text.length > LENGTH_MAX) break;
     }
     return `{${text}}`;
 }
 
-function format(value: unknown, depth: number): string {
+/** Returns undefined for a value that JSON omits. */
+function format(value: unknown, depth: number, strict: boolean): string | undefined {
     switch (typeof value) {
         case "string":
-            return quote(value);
+            return quote(value, strict);
         case "number":
-            return formatNumber(value);
+            return strict || Number.isFinite(value) ? formatNumber(value) : "null";
         case "bigint":
         case "boolean":
             return String(value);
         case "object":
-            return value === null ? "null" : formatObject(value, depth);
+            return value === null ? "null" : formatObject(value, depth, strict);
         default:
-            throw unsupported(value);
+            if (strict) throw new TypeError(describeUnsupported(value));
+            return undefined;
     }
 }
 
 /** Serializes a value as JSON. Errors: TypeError; McompError INVALID_ARGUMENT. */
-export function stringifyValue(value: unknown): string {
-    const text = format(applyToJSON(value, ""), 0);
+export function stringifyValue(value: unknown, strict: boolean): string {
+    const isBinary = ArrayBuffer.isView(value) || value instanceof ArrayBuffer;
+    const text = isBinary ? undefined : format(applyToJSON(value, "", strict), 0, strict);
+    if (text === undefined) throw new TypeError(describeUnsupported(value));
     if (text.length > LENGTH_MAX)
         throw fail(
             "INVALID_ARGUMENT",
@@ -125,19 +139,30 @@ export function stringifyValue(value: unknown): string {
     return text;
 }
 
-/** Parses JSON, returning integers beyond 2^53 as bigints. Errors: SyntaxError; RangeError if it is nested too
- *  deeply. */
+/** Returns the value of a token that JSON.parse() would round or refuse, or else undefined. */
+function parseSpecialNumber(token: string): bigint | number | undefined {
+    if (/^(NaN|-?Infinity)$/.test(token)) return Number(token);
+    return /^-?[1-9]\d{15,}$/.test(token) && !Number.isSafeInteger(Number(token)) ? BigInt(token) : undefined;
+}
+
+/** Parses JSON, returning integers beyond 2^53 as bigints. Accepts NaN and Infinity, which Python writes. Errors:
+ *  SyntaxError; RangeError if it is nested too deeply. */
 export function parseValue(text: string): unknown {
-    const parsed: unknown = JSON.parse(text);
-    if (!/\d{16}/.test(text)) return parsed;
+    let parsed: unknown;
+    try {
+        parsed = JSON.parse(text);
+        if (!/\d{16}/.test(text)) return parsed;
+    } catch {
+        JSON.parse(text.replace(/NaN|Infinity/g, "0 ")); // throws unless these words were the only problem
+    }
     // Before Node 21, a reviver cannot see a number's digits. So pass them as strings with a prefix that no real string
     // has.
     const prefix = randomUUID();
     const marked = text.replace(STRING_OR_NUMBER, (token) =>
-        /^-?\d{16,}$/.test(token) && !Number.isSafeInteger(Number(token)) ? `"${prefix}${token}"` : token,
+        parseSpecialNumber(token) === undefined ? token : `"${prefix}${token}"`,
     );
     if (marked.length === text.length) return parsed;
     return JSON.parse(marked, (_key, value: unknown) =>
-        typeof value === "string" && value.startsWith(prefix) ? BigInt(value.slice(prefix.length)) : value,
+        typeof value === "string" && value.startsWith(prefix) ? parseSpecialNumber(value.slice(prefix.length)) : value,
     );
 }

@@ -59,6 +59,8 @@ class LeaseThread {
         };
         try {
             this.worker = new Worker(SOURCE, {eval: true, execArgv: [], env: {}}).on("error", warn);
+            // Earlier messages wait for the thread to start, so their times are too old to set its clock exactly.
+            this.worker.once("message", () => this.post({kind: "clock"}));
             this.worker.unref();
             this.isRunning = true;
         } catch (error) {
@@ -125,7 +127,7 @@ class LeaseThread {
     }
 
     private post(message: Message): void {
-        this.worker?.postMessage(message);
+        this.worker?.postMessage({...message, sentAt: process.hrtime.bigint()});
     }
 
     /** Blocks until the thread has released all leases, for at most the connect timeout. */

@@ -3,6 +3,7 @@
 import {create} from "@bufbuild/protobuf";
 import {now} from "../base/context.js";
 import {fail, hasStatus} from "../base/errors.js";
+import {checkOptions, OPTIONS} from "../base/options.js";
 import type {Integer} from "../base/split.js";
 import {type CallOptions, checkTimeout} from "../conn/call.js";
 import {
@@ -91,7 +92,7 @@ export class LogStore extends Structure {
 
     /** Returns the transaction step for append(). */
     appendStep(value: unknown): StepItem {
-        const append = create(LogAppendSchema, {value: {value: encode(value)}});
+        const append = create(LogAppendSchema, {value: {value: encode(value, this.strictValues)}});
         return {
             structure: this,
             step: {case: "logAppend", value: append},
@@ -139,6 +140,7 @@ export class Log<Value = unknown> {
 
     /** Appends an entry and returns its number. */
     append(value: Value, options: CallOptions = {}): Promise<number> {
+        checkOptions("append", options);
         return this.store.append(value, options);
     }
 
@@ -152,12 +154,9 @@ export class Log<Value = unknown> {
      *  If the first number is not `after + 1`, the entries in between were overwritten. Iteration stops when the signal
      *  fires, or when no entry arrives for `waitMs`. Errors: OUT_OF_RANGE if the log was dropped or restored, and no
      *  longer has the last entry read. */
-    async *read({
-        after = 0,
-        waitMs = Infinity,
-        timeoutMs = this.store.defaultMs,
-        signal,
-    }: ReadOptions = {}): AsyncGenerator<LogEntry<Value>, void, undefined> {
+    async *read(options: ReadOptions = {}): AsyncGenerator<LogEntry<Value>, void, undefined> {
+        checkOptions("read", options, OPTIONS.read);
+        const {after = 0, waitMs = Infinity, timeoutMs = this.store.defaultMs, signal} = options;
         if (!(Number.isSafeInteger(after) && after >= 0))
             throw new RangeError(`after = ${after}: give the number of an entry, or 0 for the oldest`);
         if (!(waitMs >= 0))
@@ -196,6 +195,7 @@ export class Log<Value = unknown> {
 
     /** Returns the range of retained entries and the space that they use. */
     async state(options: CallOptions = {}): Promise<LogState> {
+        checkOptions("state", options);
         const {first, next, firstMs, usedBytes, roomBytes} = await this.store.state(options);
         return {
             first: Number(first),

@@ -1,14 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 // Long polling for workers and log readers. One wait consists of many requests, and survives outages.
 import {setTimeout as sleep} from "node:timers/promises";
-import {type Context, now} from "../base/context.js";
+import {backoff, type Context, now} from "../base/context.js";
 import {hasStatus, type Why} from "../base/errors.js";
 import {Call, type CallOptions} from "../conn/call.js";
+import {Pause} from "../conn/retries.js";
 import type {GridAccess} from "./access.js";
 
 /** Longest time that a node waits in one request. */
 export const REQUEST_WAIT_MS = 20000;
-const RETRY_DELAY_MS = 200; // delay before a request is retried during an outage
+const RETRY_DELAY_MS = 300; // longest delay before a request is retried during an outage
 // ABORTED: the data is locked by a transaction that is waiting for another node
 const OUTAGE_STATUSES = ["UNAVAILABLE", "DEADLINE_EXCEEDED", "ABORTED"] as const;
 
@@ -25,20 +26,7 @@ export function isOutage(error: unknown): boolean {
 /** Sleeps before a retry. Rethrows the error unless it indicates an outage and the deadline has not passed. */
 export async function pauseForRetry(error: unknown, deadline: number): Promise<void> {
     if (!isOutage(error) || now() >= deadline) throw error;
-    await sleep(RETRY_DELAY_MS);
-}
-
-/** A call that sends nothing, and succeeds at its deadline. */
-class Pause extends Call<void> {
-    protected begin(): void {}
-
-    protected onTime(): void {
-        this.succeed();
-    }
-
-    cancel(why: Why): void {
-        this.fail(why);
-    }
+    await sleep(backoff(1, RETRY_DELAY_MS, RETRY_DELAY_MS));
 }
 
 /** A call that sends nothing, and succeeds when a promise settles. */

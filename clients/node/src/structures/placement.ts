@@ -4,6 +4,7 @@ import {crc32} from "../base/crc32.js";
 import {hasStatus, ignoreStatus, McompError} from "../base/errors.js";
 import {roundUp} from "../base/split.js";
 import type {CallOptions} from "../conn/call.js";
+import {callOptions, Retries} from "../conn/retries.js";
 import {MigrationMode} from "../gen/mcomp_pb.js";
 import {type Entry, hasEntry, storedName, validateName} from "../regions/directory.js";
 import type {Region} from "../regions/region.js";
@@ -41,8 +42,10 @@ function atLeastMin(bytes: bigint): bigint {
 }
 
 /** Returns the length of each part, or undefined if the structure has the default size. */
-function givenLength({length, options: {dict}}: StructureSpec): bigint | undefined {
-    const parts = BigInt(dict?.parts ?? 1);
+export function givenLength(
+    {length, options: {dict}}: StructureSpec,
+    parts = BigInt(dict?.parts ?? 1),
+): bigint | undefined {
     return length === undefined || parts === 1n ? length : atLeastMin(roundUp(length / parts, BLOCK_BYTES));
 }
 
@@ -85,7 +88,8 @@ async function checkSupport(access: GridAccess, node: number, options: CallOptio
             options,
         );
     } catch (error) {
-        if (hasStatus(error, "UNIMPLEMENTED")) throw error;
+        if (["UNIMPLEMENTED", "UNAVAILABLE", "DEADLINE_EXCEEDED"].some((status) => hasStatus(error, status)))
+            throw error;
     } // any other error shows that the node understands the request
 }
 
@@ -144,7 +148,11 @@ async function placeRegion(
     const start = crc32(Buffer.from(storedName(spec.name))) + part;
     const initial = grid.config.nodes.length; // added nodes come last, since older clients cannot use them
     let noSpace: unknown;
-    for (let attempt = 0; attempt < grid.totalNodes || attempt < (await grid.refreshNodes(options)); attempt++) {
+    for (
+        let attempt = 0;
+        attempt < grid.totalNodes || attempt < (await grid.refreshNodes(callOptions(options)));
+        attempt++
+    ) {
         const node = attempt < initial ? (start + attempt) % initial : attempt,
             directory = await regions.loadOrCreate();
         await checkSupport(access, node, options);
@@ -191,6 +199,7 @@ export async function growRegion(
     options: CallOptions,
     once = false,
 ): Promise<Region> {
+    const retries = new Retries(access.context, options, access.defaultMs);
     for (const regions = access.regions(options); ; ) {
         try {
             return await regions.grow(name, length);
@@ -208,6 +217,7 @@ export async function growRegion(
                 hasChanged = !hasEntry([region.entry], entry);
             if (region.entry.length >= length || (once && hasChanged)) return region;
             if (!hasChanged) throw error;
+            await retries.pause(error);
         }
     }
 }

@@ -6,6 +6,7 @@ import type {Context} from "../base/context.js";
 import {fail} from "../base/errors.js";
 import type {Integer} from "../base/split.js";
 import type {CallOptions} from "../conn/call.js";
+import {withExplicitDeadline} from "../conn/retries.js";
 import {
     type Job as JobMessage,
     JobCancelSchema,
@@ -35,6 +36,7 @@ const PREFIX = "jobs/"; // prefix of the region name
 const EXIT_TIMEOUT_MS = 1000; // time to release a job when the program exits
 const KEY_BYTES_MAX = 256,
     ERROR_BYTES_MAX = 1000;
+const ATTEMPTS = 5;
 const BULK_JOBS = 64; // failed jobs that are retried or removed concurrently
 
 /** Options of {@link Grid.jobs}. */
@@ -90,7 +92,7 @@ export const UNUSED: Retry = {delayMs: 0, unused: true};
 function encodeKey(key: JobKey): Uint8Array {
     if (typeof key !== "string" && !(key instanceof Uint8Array))
         throw new TypeError(`the key of a job is a string or a Uint8Array, not ${typeof key}`);
-    const bytes = typeof key === "string" ? encodeText(key, "the key") : Buffer.from(key);
+    const bytes = typeof key === "string" ? encodeText(key, "the key", true) : Buffer.from(key);
     if (bytes.length === 0 || bytes.length > KEY_BYTES_MAX)
         throw fail("INVALID_ARGUMENT", `a key of ${bytes.length} bytes: keys of jobs have 1 to ${KEY_BYTES_MAX} bytes`);
     return bytes;
@@ -139,6 +141,8 @@ export function toDurationMs(value: number, what: string): number {
 export class QueueStore extends Structure implements LeaseQueue {
     readonly leaseMs: number;
     readonly renewalMs: number;
+    /** The number of attempts, if the program asked for one. */
+    private readonly attempts: number | undefined;
     private readonly pauseMs: number;
     private readonly backoff: number;
     private readonly maxPauseMs: number;
@@ -147,18 +151,11 @@ export class QueueStore extends Structure implements LeaseQueue {
     constructor(
         access: GridAccess,
         name: string,
-        {
-            size,
-            attempts = 5,
-            leaseMs = 30000,
-            pauseMs = 10000,
-            backoff = 1,
-            maxPauseMs = 3600000,
-            onError,
-        }: QueueOptions,
+        {size, attempts, leaseMs = 30000, pauseMs = 10000, backoff = 1, maxPauseMs = 3600000, onError}: QueueOptions,
     ) {
-        super(access, name, PREFIX + name, size, {jobs: {attempts}});
-        if (!(Number.isInteger(attempts) && attempts >= 1 && attempts <= 10000))
+        super(access, name, PREFIX + name, size, {jobs: {attempts: attempts ?? ATTEMPTS}});
+        this.attempts = attempts;
+        if (attempts !== undefined && !(Number.isInteger(attempts) && attempts >= 1 && attempts <= 10000))
             throw fail("INVALID_ARGUMENT", `attempts = ${attempts}: give a number from 1 to 10000`);
         if (!(leaseMs >= 1000 && leaseMs <= 86400000))
             throw fail("INVALID_ARGUMENT", `leaseMs = ${leaseMs}: give milliseconds from 1000 to 86400000`);
@@ -184,6 +181,9 @@ export class QueueStore extends Structure implements LeaseQueue {
 
     protected override checkKind({jobs}: OpenPartResult): void {
         if (!jobs) throw fail("FAILED_PRECONDITION", `the region ${PREFIX}${this.name} holds no job queue`);
+        const actual = jobs.options?.attempts || ATTEMPTS;
+        if (this.attempts !== undefined && this.attempts !== actual)
+            this.warnOfOption("attempts", this.attempts, actual);
     }
 
     /** Returns how a job is retried after its attempt number `attempts` has failed with this error. */
@@ -202,7 +202,7 @@ export class QueueStore extends Structure implements LeaseQueue {
                 : {
                       case: "jobPut",
                       value: create(JobPutSchema, {
-                          value: {value: encode(value)},
+                          value: {value: encode(value, this.strictValues)},
                           delayMs: BigInt(toDurationMs(delayMs, "delayMs")),
                       }),
                   };
@@ -215,7 +215,7 @@ export class QueueStore extends Structure implements LeaseQueue {
             case: "jobPutUnique",
             value: create(JobPutUniqueSchema, {
                 key: encodeKey(key),
-                value: {value: encode(value)},
+                value: {value: encode(value, this.strictValues)},
                 delayMs: BigInt(toDurationMs(delayMs, "delayMs")),
                 periodMs: BigInt(periodMs),
             }),
@@ -318,6 +318,7 @@ export class QueueStore extends Structure implements LeaseQueue {
      *  version 0.3 may exceed the limit. */
     async scanFailed(from: bigint, limit: number, options: CallOptions): Promise<{jobs: JobMessage[]; next: bigint}> {
         const found: JobMessage[] = [];
+        options = withExplicitDeadline(options);
         do {
             const fields = {from, onlyFailed: true, limit: Math.min(limit - found.length, 0xffffffff)};
             const {jobs, next} = await this.query<JobScanResult>(
@@ -335,6 +336,7 @@ export class QueueStore extends Structure implements LeaseQueue {
      *  that were changed. */
     async changeFailed(stepFor: (job: JobHandle) => StepOp, options: CallOptions): Promise<number> {
         const seen = new Set<bigint>();
+        options = withExplicitDeadline(options);
         let changed = 0,
             from = 0n;
         do {

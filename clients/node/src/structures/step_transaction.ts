@@ -4,7 +4,7 @@ import {create} from "@bufbuild/protobuf";
 import type {Context} from "../base/context.js";
 import {crc32} from "../base/crc32.js";
 import {hasStatus, McompError, type Outcome, type RangeOutcome} from "../base/errors.js";
-import type {CallOptions} from "../conn/call.js";
+import {callOptions, Retries, withDeadline} from "../conn/retries.js";
 import {Refusal, StepSchema, type StepResult, type TransactionResult} from "../gen/mcomp_pb.js";
 import {type Items, Plan, Share} from "../txn/plan.js";
 import {type CommitOptions, Run} from "../txn/run.js";
@@ -136,8 +136,9 @@ export async function commitWithSteps(
     options: CommitOptions,
     defaultMs: number,
 ): Promise<StepCommitResult> {
-    const {timeoutMs, signal} = options,
-        callOptions: CallOptions = {timeoutMs, signal};
+    options = withDeadline(options, defaultMs);
+    const timed = callOptions(options);
+    const retries = new Retries(context, options, defaultMs);
     if (options.waitMs)
         throw new McompError({
             status: "INVALID_ARGUMENT",
@@ -145,7 +146,7 @@ export async function commitWithSteps(
         });
     for (;;) {
         const locations: PartLocation[] = [];
-        for (const {structure, step} of steps) locations.push(await structure.locate(keyOf(step), callOptions));
+        for (const {structure, step} of steps) locations.push(await structure.locate(keyOf(step), timed));
         for (const {structure} of steps) structure.shareNodesWith(context);
         const plan = new StepPlan(items, context, steps, locations);
         try {
@@ -167,6 +168,7 @@ export async function commitWithSteps(
             if (!hasStatus(error, "NOT_FOUND")) throw error;
             // a part has moved, been split or been replaced since it was opened
             steps.forEach(({structure}, i) => structure.invalidate(locations[i]!));
+            await retries.pause(error);
             continue;
         }
         const {refused} = plan;
@@ -188,7 +190,8 @@ export async function commitWithSteps(
                 },
             };
         }
-        await structure.grow(location, callOptions);
+        await structure.grow(location, timed);
         structure.invalidate(location);
+        await retries.pause(`${structure.name} is full`);
     }
 }

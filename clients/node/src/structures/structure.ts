@@ -4,6 +4,7 @@ import {now} from "../base/context.js";
 import {fail, hasStatus, McompError, type Outcome, type RangeOutcome} from "../base/errors.js";
 import {operationName} from "../base/hooks.js";
 import type {CallOptions} from "../conn/call.js";
+import {Retries, withDeadline} from "../conn/retries.js";
 import {type Items, type Part, Refusal, type Step, type StepResult, type TransactionResult} from "../gen/mcomp_pb.js";
 import {Share, Work} from "../txn/plan.js";
 import {Run} from "../txn/run.js";
@@ -125,12 +126,20 @@ export abstract class Structure extends BackingRegions {
         options: CallOptions,
         keyOrHash: Uint8Array | number = 0,
     ): Promise<Result> {
-        for (;;) {
-            const location = this.cachedLocation(keyOrHash) ?? (await this.locate(keyOrHash, options));
+        const {context, defaultMs} = this.access,
+            startedAt = now();
+        for (let retries: Retries | undefined; ; ) {
+            let location = this.cachedLocation(keyOrHash);
+            if (!location) {
+                options = withDeadline(options, defaultMs, startedAt);
+                location = await this.locate(keyOrHash, options);
+            }
             try {
                 return (await this.access.request(location.node, op(location), kind, options)) as Result;
             } catch (error) {
                 this.invalidateIfMoved(location, error);
+                options = withDeadline(options, defaultMs, startedAt);
+                await (retries ??= new Retries(context, options, defaultMs)).pause(error);
             }
         }
     }
@@ -168,22 +177,31 @@ export abstract class Structure extends BackingRegions {
         const {context, defaultMs} = this.access,
             operation = operationName(step.case!),
             key = options.hash ?? keyOf(step);
-        const waitEnd = options.waitMs ? now() + options.waitMs : 0;
-        for (;;) {
-            const location = this.cachedLocation(key) ?? (await this.locate(key, options)),
-                work = new StepWork(location, step, options);
+        const startedAt = now(),
+            waitEnd = options.waitMs ? startedAt + options.waitMs : 0;
+        // Most calls need one request, so the options get their deadline only when there are more.
+        for (let retries: Retries | undefined; ; ) {
+            let location = this.cachedLocation(key);
+            if (!location) {
+                options = withDeadline(options, defaultMs, startedAt);
+                location = await this.locate(key, options);
+            }
+            // opening the queue, or following it when it moves, counts toward the wait
+            if (waitEnd) options = {...options, waitMs: Math.max(0, waitEnd - now())};
+            const work = new StepWork(location, step, options);
             try {
                 if (await new Run(context, work, options, defaultMs, false, operation).run()) return work.result!;
             } catch (error) {
                 this.invalidateIfMoved(location, error);
-                if (waitEnd)
-                    // the wait does not start over when the queue moves
-                    options = {...options, waitMs: Math.max(0, waitEnd - now())};
+                options = withDeadline(options, defaultMs, startedAt);
+                await (retries ??= new Retries(context, options, defaultMs)).pause(error);
                 continue;
             }
             if (work.refusal !== Refusal.FULL) throw new StepRefusedError(work.refusal);
+            options = withDeadline(options, defaultMs, startedAt);
             await this.grow(location, options);
             this.invalidate(location);
+            await (retries ??= new Retries(context, options, defaultMs)).pause(`${this.name} is full`);
         }
     }
 }

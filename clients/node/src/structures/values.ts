@@ -20,10 +20,10 @@ function checkSize<Bytes extends Content>(bytes: Bytes): Bytes {
     return bytes;
 }
 
-/** Encodes text as UTF-8. Errors: INVALID_ARGUMENT if it has an unpaired surrogate. */
-export function encodeText(text: string, what: string): Buffer {
+/** Encodes text as UTF-8. An unpaired surrogate becomes U+FFFD, or fails with INVALID_ARGUMENT if `strict` is set. */
+export function encodeText(text: string, what: string, strict: boolean): Buffer {
     const bytes = Buffer.from(text);
-    if (bytes.length !== text.length)
+    if (strict && bytes.length !== text.length)
         // ASCII needs no check
         checkWellFormed(text, what);
     return bytes;
@@ -50,8 +50,8 @@ function decodeJSON(bytes: Uint8Array, text = decodeText(bytes)): unknown {
 }
 
 /** Converts a JavaScript value to its stored form. Errors: TypeError; McompError INVALID_ARGUMENT. */
-export function encode(value: unknown): Stored["value"] {
-    if (typeof value === "string") return {case: "text", value: checkSize(encodeText(value, "the value"))};
+export function encode(value: unknown, strict = false): Stored["value"] {
+    if (typeof value === "string") return {case: "text", value: checkSize(encodeText(value, "the value", strict))};
     if (value instanceof Uint8Array) return {case: "data", value: Buffer.from(checkSize(value))}; // copied, so that a retry sends the same bytes
     if (typeof value === "number" && (!Number.isSafeInteger(value) || Object.is(value, -0)))
         return {case: "real", value};
@@ -61,13 +61,15 @@ export function encode(value: unknown): Stored["value"] {
             throw fail("INVALID_ARGUMENT", `${integer} does not fit into 64 bits: store it as a string`);
         return {case: "integer", value: integer};
     }
-    return {case: "json", value: checkSize(Buffer.from(stringifyValue(value)))};
+    return {case: "json", value: checkSize(Buffer.from(stringifyValue(value, strict)))};
 }
 
 /** Like encode(), for a caller that copies the result at once. Bytes and ASCII text are returned as they are. */
-export function encodeInPlace(value: unknown): ItemValue {
+export function encodeInPlace(value: unknown, strict = false): ItemValue {
     if (value instanceof Uint8Array) return {case: "data", value: checkSize(value)};
-    return typeof value === "string" && isAscii(value) ? {case: "text", value: checkSize(value)} : encode(value);
+    return typeof value === "string" && isAscii(value)
+        ? {case: "text", value: checkSize(value)}
+        : encode(value, strict);
 }
 
 /** Converts a stored value to JavaScript. Never fails: malformed text or JSON, which clients up to 0.3 could store, is

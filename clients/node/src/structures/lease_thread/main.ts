@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Entry point of the lease thread. build.mjs bundles it into the string that ../lease_thread.ts runs.
 import {parentPort} from "node:worker_threads";
+import {mainTime, synchronize} from "./clock.js";
 import {type Message, NEVER} from "./shared.js";
 import {findDue, grids, groupByNode, tables, timeAfter} from "./state.js";
 
@@ -13,7 +14,7 @@ const busyNodes = new Set<string>(); // nodes with renewals in flight
 const loadRequests = () => import("./requests.js");
 
 function renewDue(): void {
-    for (const [node, leases] of groupByNode(findDue(process.hrtime.bigint()))) {
+    for (const [node, leases] of groupByNode(findDue(mainTime()))) {
         if (busyNodes.has(node)) continue;
         busyNodes.add(node);
         for (const lease of leases) lease.next = timeAfter(lease.renewalMs < RETRY_MS ? lease.renewalMs : RETRY_MS);
@@ -23,8 +24,11 @@ function renewDue(): void {
     }
 }
 
-async function handleMessage(message: Message): Promise<void> {
+async function handleMessage(message: Message & {sentAt: bigint}): Promise<void> {
+    synchronize(message.sentAt);
     switch (message.kind) {
+        case "clock":
+            break;
         case "preload":
             await loadRequests();
             break;
@@ -52,3 +56,4 @@ async function handleMessage(message: Message): Promise<void> {
 
 setInterval(renewDue, CHECK_MS);
 parentPort!.on("message", handleMessage);
+parentPort!.postMessage("started");

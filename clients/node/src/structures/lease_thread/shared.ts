@@ -43,6 +43,7 @@ export interface GridSettings {
 
 /** A message to the thread. After "exit", it sets finished[0] to 1 once it has released the leases. */
 export type Message =
+    | {kind: "clock"}
     | {kind: "preload"}
     | {kind: "addSlots"; table: BigUint64Array}
     | {kind: "setGrid"; id: bigint; grid: GridSettings}

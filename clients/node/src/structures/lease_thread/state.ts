@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 // The lease thread's view of the open grids and of the slots in shared memory.
+import {mainTime} from "./clock.js";
 import {type GridSettings, SLOT_WORDS, WORDS} from "./shared.js";
 
 type Slot = Record<keyof typeof WORDS, bigint>;
 
 /** A copy of a slot, with the thread's own state. */
 export interface Lease extends Slot {
-    /** Time of the next renewal, as from process.hrtime.bigint(). */
+    /** Time of the next renewal, as from mainTime(). */
     next: bigint;
     /** True if the thread has resolved the take, so that the program has not seen the job. */
     isResolved: boolean;
@@ -19,7 +20,7 @@ export const grids = new Map<bigint, GridSettings>();
 const leases = new Map<number, Lease>(); // by the slot's offset in all tables
 
 export function timeAfter(ms: bigint): bigint {
-    return process.hrtime.bigint() + ms * 1000000n;
+    return mainTime() + ms * 1000000n;
 }
 
 export function nodeOf(grid: GridSettings, address: bigint): number {
