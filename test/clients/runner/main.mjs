@@ -6,7 +6,9 @@ import {createInterface} from "node:readline";
 const {Grid, McompError} = createRequire(import.meta.url)(process.env.MCOMP_CLIENT),
     TIMEOUT_MS = 300000;
 const grids = await Promise.all(
-    process.argv.slice(2).map((config) => Grid.open({config, timeoutMs: TIMEOUT_MS, connectTimeoutMs: TIMEOUT_MS})),
+    process.argv
+        .slice(2)
+        .map((config) => Grid.open({config, strictValues: true, timeoutMs: TIMEOUT_MS, connectTimeoutMs: TIMEOUT_MS})),
 );
 const handles = new Map(),
     jobs = new Map(); // jobs: the job most recently taken from each queue
