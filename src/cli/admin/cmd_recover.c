@@ -577,6 +577,8 @@ static enum cli_exit report_state(const struct grid_state *state)
         printf("the council has no leader: %s\n", state->council.problem);
     if (state->lost)
         printf("run 'mcomp recover' to choose how the lost nodes continue\n");
+    else if (state->council.problem[0] && state->unreachable)
+        printf("start or replace the missing members, and run this command again\n");
     else if (state->has_recovered_council)
         printf("done: %" PRIu32 " of %" PRIu32 " nodes serve\n", state->serving, state->count);
     else

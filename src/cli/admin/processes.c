@@ -163,7 +163,8 @@ void process_survey_check_council(const struct process_survey *survey, struct fi
         if (state->old_disk_marker[0])
             findings_addf(
                 findings, i % survey->nodes, GRADE_BAD, "disks",
-                "%s has started with an old disk, so writes that its machine acknowledged alone may be missing: check the data of that machine's nodes, then delete %s there",
+                "%s has started with an old disk, so writes that its machine acknowledged alone may be missing: "
+                "check the data of that machine's nodes, then delete %s there",
                 process_format_name(i % survey->nodes, i / survey->nodes, false, name), state->old_disk_marker);
         first = first ? first : state;
         has_leader |= !state->council_problem[0];

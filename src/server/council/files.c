@@ -45,10 +45,10 @@ static enum mcomp_status reset_voter(const struct config *config, uint32_t node,
     if (!directory)
         return errno == ENOENT || errno == ENOTDIR ? MCOMP_OK : err_sys(err, errno, "cannot open %s", path);
     if (keep || flock(dirfd(directory), LOCK_EX | LOCK_NB) != 0) {
-        log_line(
-            LOG_INFO, "main", "reset", "",
-            "%s remains, so the node gets its data back from its other process, or counts as lost. To start with zeros, stop and reset all processes of the grid",
-            path);
+        log_line(LOG_INFO, "main", "reset", "",
+                 "%s remains, so the node gets its data back from its other process, or counts as lost. "
+                 "To start with zeros, stop and reset all processes of the grid",
+                 path);
     } else {
         for (const struct dirent *entry; (entry = readdir(directory)) != NULL;)
             (void)unlinkat(dirfd(directory), entry->d_name, 0); /* rmdir() reports what remains */
