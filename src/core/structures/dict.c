@@ -111,10 +111,10 @@ static bool init_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uint64_
 bool dict_init_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uint64_t offset, uint64_t id,
                       const struct dict_options *options)
 {
-    struct stored_header header = {.magic = MAGIC,
-                                   .id = hash_range_toggle_id(options->range, id),
+    struct stored_header header = {.id = hash_range_toggle_id(options->range, id),
                                    .parts = options->parts,
                                    .options = options->cache ? OPTION_CACHE : 0};
+    memcpy(header.magic, MAGIC, sizeof header.magic);
     bool fits = init_header(head, bytes, offset, &header);
     if (hash_range_is_set(options->range))
         dict_set_range(head, options->range, false);
@@ -124,18 +124,20 @@ bool dict_init_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uint64_t 
 bool dict_init_queue_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uint64_t offset, uint64_t id,
                             uint32_t attempts)
 {
-    struct stored_header header = {.magic = QUEUE_MAGIC, .id = id, .options = attempts};
+    struct stored_header header = {.id = id, .options = attempts};
+    memcpy(header.magic, QUEUE_MAGIC, sizeof header.magic);
     return init_header(head, bytes, offset, &header);
 }
 
 bool dict_init_log_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uint64_t offset, uint64_t id)
 {
-    const struct stored_header header = {.magic = LOG_MAGIC,
+    struct stored_header header = {
                                          .format = FORMAT,
                                          .id = id,
                                          .parts = 1,
                                          .used = 1,
                                          .first = first_block_offset(offset, DICT_HEADER_BYTES)};
+    memcpy(header.magic, LOG_MAGIC, sizeof header.magic);
     memcpy(head, &header, sizeof header);
     return count_fitting_blocks(bytes, header.first) >= BLOCKS_MIN;
 }

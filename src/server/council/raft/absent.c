@@ -13,7 +13,7 @@ enum mcomp_status consensus_open(struct consensus **consensus, const struct cons
     *consensus = NULL;
     return err_set(err, MCOMP_UNIMPLEMENTED,
                    "this build of mcomp cannot keep two copies, because libraft 0.22.x was missing: run "
-                   "scripts/install-deps and build it again");
+                   "scripts/install-deps or install libraft 0.22.1, and build it again");
 }
 
 bool consensus_propose(struct consensus *consensus UNUSED, const void *bytes UNUSED, size_t count UNUSED)
