@@ -17,7 +17,7 @@ PROJECT = """cmake_minimum_required(VERSION 3.16)
 project(probe C)
 include("{top}/cmake/McompDependencies.cmake")
 if(TARGET libraft)
-  message(STATUS "with copies = 2")
+  message(STATUS "with copies = 2: ${{RAFT_LIBRARY}}")
 endif()
 """
 # Pretends that all packages are installed, libraft in version $RAFT, and that no others are available.
@@ -48,8 +48,9 @@ class Versions(unittest.TestCase):
 
     def test_build(self) -> None:
         self.write("probe/CMakeLists.txt", PROJECT.format(top=os.path.abspath(TOP)))
-        self.write("raft/libraft.a", "")
         for version, is_right in VERSIONS.items():
+            library = "raft/libraft.so" if version == "0.22.1" else "raft/libraft.a"
+            self.write(library, "")
             self.write(
                 "raft/raft.pc",
                 f"libdir={self.folder}/raft\nName: raft\nDescription: none\nVersion: {version}\nLibs: -L${{libdir}} -lraft\n",
@@ -64,7 +65,8 @@ class Versions(unittest.TestCase):
                 f"{self.folder}/build",
                 PKG_CONFIG_PATH=f"{self.folder}/raft",
             )
-            self.assertEqual("with copies = 2" in said, is_right, said)
+            os.remove(f"{self.folder}/{library}")
+            self.assertEqual(f"with copies = 2: {self.folder}/{library}" in said, is_right, said)
             self.assertEqual(f"needs libraft 0.22.x, and this is {version}" in said, not is_right, said)
 
     def test_install_deps(self) -> None:
