@@ -291,6 +291,23 @@ class Resources(SharedGrid):
         self.client.AppendLog(log="work", value={"text": "x"})
         self.assertEqual(self.other.DescribeResource(log="work").log.next_number, 2)
 
+    def test_settings_that_an_existing_resource_lacks_are_reported(self):
+        for kind, options, other, warning in (
+            ("region", {"node": 1}, {"region": {"node": 0}}, "node 1, so 0"),
+            ("dictionary", {"node_count": 2}, {"dictionary": {"node_count": 1}}, "node_count 2, so 1"),
+            ("dictionary", {}, {"size_bytes": 3 * MIB}, "size_bytes"),
+            ("dictionary", {"cache": True, "node_count": 2}, {"size_bytes": 3 * MIB}, "size_bytes"),
+            ("queue", {"max_attempts": 7}, {"queue": {"max_attempts": 3}}, "max_attempts 7, so 3"),
+            ("log", {}, {"size_bytes": MIB}, "size_bytes"),
+        ):
+            with self.subTest(kind=kind, other=other):
+                request = {"name": "kept", "size_bytes": 2 * MIB + 3, kind: options}
+                for _ in range(2):
+                    self.assertEqual(self.client.CreateResource(**request).warnings, [])
+                (text,) = self.client.CreateResource(**{**request, **other}).warnings
+                self.assertIn(f"kept exists with {warning}", text)
+                self.client.DropResource(**{kind: "kept"})
+
     def test_drop(self):
         for kind in ("region", "dictionary", "queue", "log"):
             self.create("doomed", kind, MIB)

@@ -408,6 +408,12 @@ class Dictionaries(SharedGridCase):
         self.assertEqual(self.client.Get(dictionary="malformed", key="k").entry.value, api.Value(data=b"a\xff"))
         self.assertEqual([entry.value for entry in scan(self.clients, "malformed")], [api.Value(data=b"a\xff")])
 
+    def test_stored_json_is_returned_unchecked(self):
+        for text in ("[NaN,-Infinity]", '"\\ud800"', "{"):
+            line = {"key": "k", "type": "json", "base64": base64.b64encode(text.encode()).decode()}
+            self.grid.mcomp("dict", "load", "unchecked", "-", stdin=json.dumps(line).encode())
+            self.assertEqual(self.client.Get(dictionary="unchecked", key="k").entry.value, api.Value(json=text))
+
     def test_a_page_token_belongs_to_one_scan(self):
         keys, value = [f"k{number}" for number in range(60)], api.Value(data=bytes(3000))
         put_all(self.client, "pages", keys, value)

@@ -52,6 +52,11 @@ class Health(GatewayCase):
                 Status.NOT_FOUND, "no such service", lambda: call_health(channel, "Check", SERVICE.full_name + "2")
             )
             self.assertEqual(channel.unary_unary("/grpc.health.v1.Health/Check")(b"", **PATIENT), b"\x08\x01")
+            listed = channel.unary_unary("/grpc.health.v1.Health/List")(b"", **PATIENT)
+            statuses = health.HealthListResponse.FromString(listed).statuses
+            self.assertEqual(
+                {name: statuses[name].status for name in statuses}, {"": SERVING, SERVICE.full_name: SERVING}
+            )
 
     def test_watch_reports_the_shutdown(self):
         with Grid() as grid, open_channel(grid, grid.port()) as channel:

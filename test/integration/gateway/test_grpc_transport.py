@@ -103,7 +103,7 @@ class Requests(TransportCase):
             ({"content-type": "application/json"}, write, Status.INVALID_ARGUMENT, "content-type", "415"),
             ({"content-type": "application/grpc-web"}, write, Status.INVALID_ARGUMENT, "content-type", "415"),
             ({"content-type": None}, write, Status.INVALID_ARGUMENT, "content-type", "415"),
-            ({"grpc-encoding": "gzip"}, write, Status.UNIMPLEMENTED, "compression"),
+            ({"grpc-encoding": "gzip"}, b"\1" + write[1:], Status.UNIMPLEMENTED, "compression"),
             ({"grpc-timeout": "soon"}, write, Status.INTERNAL, "grpc-timeout"),
             ({"grpc-timeout": "0n"}, write, Status.DEADLINE_EXCEEDED, "deadline"),
             ({"x-large": "x" * 16384}, write, Status.RESOURCE_EXHAUSTED, "headers"),
@@ -120,7 +120,7 @@ class Requests(TransportCase):
                 self.assert_rejected(self.connection.call(WRITE, body, fields=fields), *expected)
         fields = {
             "content-type": "application/grpc+proto",
-            "grpc-encoding": "identity",
+            "grpc-encoding": "gzip",  # applies only to messages that are marked as compressed
             "x-large": "x" * 15000,
             **PATIENT,
         }
@@ -129,7 +129,7 @@ class Requests(TransportCase):
             message(api.ReadResponse(data=bytes(5)).SerializeToString()),
         )
 
-    def test_an_oversized_request_is_answered_at_its_prefix(self):
+    def test_an_oversized_request_is_answered_even_if_it_never_ends(self):
         response = self.connection.call(WRITE, message(b"", announced=4 * MIB), end=False)
         self.assert_rejected(response, Status.RESOURCE_EXHAUSTED, "4 MiB")
         self.connection.read_until(lambda: response.reset == 0)

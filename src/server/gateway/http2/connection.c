@@ -23,6 +23,7 @@
                                 */
 #define REFUSING_NS 500000000u /* time allowed for the first calls of a refused client to arrive */
 #define TRIM_NS 1000000000u    /* TLS buffers are released after this much idle time. */
+#define HOLD_NS 1000000000u    /* A held rejection is sent after this much silence, or this long before the deadline. */
 #define SHORTAGE_NS 2000000000u /* replaces stall_timeout for unread responses while memory is short */
 
 static void log_closing(struct http2_connection *connection, enum mcomp_status code, const char *reason)
@@ -469,6 +470,13 @@ static uint64_t unread_timeout_ns(const struct http2_connection *connection)
                                                                         : server->options.stall_timeout_ns;
 }
 
+static void check_held_rejection(struct grpc_stream *stream)
+{
+    if (has_expired(stream->connection->server, stream->progress_tick, HOLD_NS) ||
+        (stream->deadline_ns && clock_mono_ns() + HOLD_NS >= stream->deadline_ns))
+        stream_release_rejection(stream);
+}
+
 /** Fails the requests that have stalled. Returns a stream whose response has stalled, or NULL. */
 static struct grpc_stream *check_streams(struct http2_connection *connection, uint64_t unread_ns)
 {
@@ -482,6 +490,8 @@ static struct grpc_stream *check_streams(struct http2_connection *connection, ui
         if (is_stalled)
             stream_reject(stream, "200", MCOMP_DEADLINE_EXCEEDED,
                           "the rest of the request did not arrive within server.stall_timeout: send it again");
+        else if (stream->held_http_status)
+            check_held_rejection(stream);
         else if (has_output && has_expired(server, stream->progress_tick, unread_ns))
             return stream;
     }

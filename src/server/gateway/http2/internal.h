@@ -32,6 +32,8 @@
 #define HTTP2_NO_MEMORY_TEXT \
     "the gateway's buffers are full: try again later, make fewer large calls at a time, or raise server.max_buffers"
 
+TAILQ_HEAD(stream_list, grpc_stream);
+
 /** What one user holds: the user of a certificate, or an IP address without TLS. It is freed with its last
  *  connection. */
 struct http2_share {
@@ -39,6 +41,7 @@ struct http2_share {
     uint32_t refs;
     uint32_t connections; /* number of connections that hold a slot */
     uint64_t bytes;
+    struct stream_list receiving; /* ordered by progress_tick */
     char name[IDENTITY_TEXT_BYTES];
 };
 
@@ -59,7 +62,7 @@ enum stream_state {
 /** One call. It is freed when nghttp2 has closed it and the service does not have it. */
 struct grpc_stream {
     TAILQ_ENTRY(grpc_stream) link; /* in connection->streams */
-    /* in server->receiving if RECEIVING, in connection->queued if QUEUED, in connection->drained if `is_drained` */
+    /* in share->receiving if RECEIVING, in connection->queued if QUEUED, in connection->drained if `is_drained` */
     TAILQ_ENTRY(grpc_stream) state_link;
     struct http2_connection *connection;
     int32_t id;
@@ -74,8 +77,9 @@ struct grpc_stream {
     /* the request */
     char path[GRPC_PATH_BYTES]; /* empty if it is too long */
     size_t header_bytes;
-    bool is_post, is_grpc, is_compressed, has_bad_timeout;
+    bool is_post, is_grpc, has_encoding, has_bad_timeout;
     bool takes_stream;
+    bool has_ended;       /* the client has sent END_STREAM */
     bool has_message;     /* the request `message` of a unary call is complete */
     uint64_t deadline_ns; /* monotonic, or 0 */
     uint8_t prefix[GRPC_PREFIX_BYTES], prefix_used;
@@ -88,10 +92,9 @@ struct grpc_stream {
     STAILQ_HEAD(, grpc_output) output;
     enum mcomp_status status;
     bool not_applied;
-    char *status_text; /* owned, percent-encoded; may be NULL */
+    char *status_text;            /* owned, percent-encoded; may be NULL */
+    const char *held_http_status; /* set while a rejection waits for the end of the request */
 };
-
-TAILQ_HEAD(stream_list, grpc_stream);
 
 enum connection_state {
     CONNECTION_OPEN,
@@ -137,7 +140,6 @@ struct http2_server {
     nghttp2_session_callbacks *callbacks;
     nghttp2_option *session_options;
     TAILQ_HEAD(connection_list, http2_connection) connections, dirty;
-    struct stream_list receiving; /* ordered by progress_tick */
     LIST_HEAD(, http2_share) shares;
     uint32_t connection_count, slots_used, refusing;
     uint64_t buffered;
@@ -209,8 +211,8 @@ void refusal_send_goaway(const struct http2_refusal *refusal, struct channel *ch
 /** Returns NULL if out of memory. The stream is counted against its user's share, even if that is used up. */
 struct grpc_stream *stream_create(struct http2_connection *connection, int32_t id);
 
-/** Counts memory against the stream's user. If there is no space, stalled requests of other streams are failed
- *  first. */
+/** Counts memory against the stream's user. If there is no space, stalled requests are failed first, except
+ *  those of users who hold less. */
 MUST_CHECK bool stream_claim_memory(struct grpc_stream *stream, size_t bytes);
 
 /** Frees the request message, and prepares for the next. */
@@ -219,9 +221,13 @@ void stream_drop_message(struct grpc_stream *stream);
 /** Moves the stream to another state, and to the list of that state. */
 void stream_set_state(struct grpc_stream *stream, enum stream_state state);
 
-/** Answers a stream that the service has not seen, and never will. `http_status` has three digits. */
+/** Answers a stream that the service has not seen, and never will. `http_status` is a literal of three digits.
+ *  While the client is still sending its message, the input is discarded and the answer is held back. */
 void stream_reject(struct grpc_stream *stream, const char *http_status, enum mcomp_status status, const char *format,
                    ...) PRINTF_LIKE(4, 5);
+
+/** Sends the answer that stream_reject() has held back, if any. */
+void stream_release_rejection(struct grpc_stream *stream);
 
 /** Discards the stream's output and sends RST_STREAM. The service is told at once. May free the stream. */
 void stream_reset(struct grpc_stream *stream, uint32_t error_code);

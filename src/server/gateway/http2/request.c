@@ -99,7 +99,7 @@ static void record_field(struct grpc_stream *stream, const uint8_t *name, size_t
     } else if (EQUALS(name, name_bytes, "content-type")) {
         stream->is_grpc = grpc_is_content_type(value, bytes);
     } else if (EQUALS(name, name_bytes, "grpc-encoding")) {
-        stream->is_compressed = !EQUALS(value, bytes, "identity");
+        stream->has_encoding = !EQUALS(value, bytes, "identity");
     } else if (EQUALS(name, name_bytes, "grpc-timeout")) {
         if (grpc_parse_timeout(value, bytes, &timeout_ms))
             stream->deadline_ns = clock_mono_ns() + timeout_ms * NS_PER_MS;
@@ -137,9 +137,6 @@ static void check_headers(struct grpc_stream *stream)
     else if (!stream->is_grpc)
         stream_reject(stream, "415", MCOMP_INVALID_ARGUMENT,
                       "content-type must be application/grpc or application/grpc+proto: use a gRPC client");
-    else if (stream->is_compressed)
-        stream_reject(stream, "200", MCOMP_UNIMPLEMENTED,
-                      "compressed requests are not supported: switch compression off in the client");
     else if (stream->has_bad_timeout)
         stream_reject(stream, "200", MCOMP_INTERNAL,
                       "grpc-timeout is malformed: it must be up to 8 digits and one of the units H, M, S, m, u and n");
@@ -171,7 +168,10 @@ static bool begin_message(struct grpc_stream *stream)
     uint32_t length;
     memcpy(&length, stream->prefix + 1, sizeof length);
     length = ntohl(length);
-    if (stream->prefix[0] != 0) {
+    if (stream->prefix[0] != 0 && stream->has_encoding) {
+        fail_input(stream, MCOMP_UNIMPLEMENTED,
+                   "compressed requests are not supported: switch compression off in the client");
+    } else if (stream->prefix[0] != 0) {
         fail_input(
             stream, MCOMP_INTERNAL,
             "the message is marked as compressed, but the request has no grpc-encoding: switch compression off in the client");
@@ -227,6 +227,8 @@ static int data_cb(nghttp2_session *session, uint8_t flags UNUSED, int32_t id, c
     struct grpc_stream *stream = nghttp2_session_get_stream_user_data(session, id);
     if (stream && stream->state == STREAM_RECEIVING && stream->progress_tick != stream->connection->server->tick)
         stream_set_state(stream, STREAM_RECEIVING);
+    else if (stream && stream->held_http_status)
+        stream->progress_tick = stream->connection->server->tick;
     for (size_t at = 0; at < bytes && accepts_input(stream);) {
         if (stream->has_message) {
             fail_input(stream, MCOMP_UNIMPLEMENTED,
@@ -277,9 +279,13 @@ static int frame_received_cb(nghttp2_session *session, const nghttp2_frame *fram
     if (frame->hd.type != NGHTTP2_HEADERS && frame->hd.type != NGHTTP2_DATA)
         return 0;
     struct grpc_stream *stream = nghttp2_session_get_stream_user_data(session, frame->hd.stream_id);
+    if (stream && frame->hd.flags & NGHTTP2_FLAG_END_STREAM) {
+        stream->has_ended = true;
+        stream_release_rejection(stream);
+    }
     if (accepts_input(stream) && frame->hd.type == NGHTTP2_HEADERS && frame->headers.cat == NGHTTP2_HCAT_REQUEST)
         check_headers(stream);
-    if (accepts_input(stream) && frame->hd.flags & NGHTTP2_FLAG_END_STREAM)
+    if (accepts_input(stream) && stream->has_ended)
         end_request(stream);
     return 0;
 }

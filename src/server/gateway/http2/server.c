@@ -5,6 +5,11 @@
 #include "server/gateway/http2/internal.h"
 
 #define CONTINUATIONS_MAX 8u
+/* nghttp2 1.67 and 1.68 count each DATA frame for a closed stream as a glitch, and by default allow only 1000. */
+#define GLITCHES_PER_S 100000u
+
+/* New in nghttp2 1.67. It is weak, because the library may be newer than the headers of this build. */
+void nghttp2_option_set_glitch_rate_limit(nghttp2_option *option, uint64_t burst, uint64_t rate) __attribute__((weak));
 
 #define STOPPING_TEXT "the node is shutting down: connect to another node"
 #define FULL_TEXT "the gateway has reached server.max_connections: try again later, or use fewer channels"
@@ -165,12 +170,13 @@ struct http2_server *http2_server_create(struct ev_loop *loop, const struct http
     nghttp2_option_set_no_closed_streams(server->session_options, 1);
     /* see connection_count_reset() */
     nghttp2_option_set_stream_reset_rate_limit(server->session_options, 3 * HTTP2_RESETS_BURST, HTTP2_RESETS_PER_S);
+    if (nghttp2_option_set_glitch_rate_limit)
+        nghttp2_option_set_glitch_rate_limit(server->session_options, GLITCHES_PER_S, GLITCHES_PER_S);
     nghttp2_option_set_max_continuations(server->session_options, CONTINUATIONS_MAX);
     server->options = *options;
     server->loop = loop;
     TAILQ_INIT(&server->connections);
     TAILQ_INIT(&server->dirty);
-    TAILQ_INIT(&server->receiving);
     ev_timer_init(&server->timer, tick_cb, 0., TICK_MS / 1000.);
     ev_idle_init(&server->stay_awake, stay_awake_cb);
     ev_prepare_init(&server->flusher, flush_cb);

@@ -22,6 +22,7 @@ struct http2_share *share_acquire(struct http2_server *server, const struct chan
         if (!share)
             return NULL;
         memcpy(share->name, name, sizeof share->name);
+        TAILQ_INIT(&share->receiving);
         LIST_INSERT_HEAD(&server->shares, share, link);
     }
     share->refs++;

@@ -30,7 +30,7 @@ struct grpc_stream *stream_create(struct http2_connection *connection, int32_t i
         .connection = connection, .id = id, .state = STREAM_RECEIVING, .progress_tick = connection->server->tick};
     STAILQ_INIT(&stream->output);
     TAILQ_INSERT_TAIL(&connection->streams, stream, link);
-    TAILQ_INSERT_TAIL(&connection->server->receiving, stream, state_link);
+    TAILQ_INSERT_TAIL(&connection->share->receiving, stream, state_link);
     connection->stream_count++;
     share_add(connection, STREAM_BYTES);
     return stream;
@@ -47,7 +47,7 @@ void stream_set_state(struct grpc_stream *stream, enum stream_state state)
 {
     struct http2_connection *connection = stream->connection;
     if (stream->state == STREAM_RECEIVING)
-        TAILQ_REMOVE(&connection->server->receiving, stream, state_link);
+        TAILQ_REMOVE(&connection->share->receiving, stream, state_link);
     else if (stream->state == STREAM_QUEUED)
         TAILQ_REMOVE(&connection->queued, stream, state_link);
     else if (stream->state == STREAM_RUNNING)
@@ -57,7 +57,7 @@ void stream_set_state(struct grpc_stream *stream, enum stream_state state)
     stream->progress_tick =
         state == STREAM_FINISHED && !STAILQ_EMPTY(&stream->output) ? stream->progress_tick : connection->server->tick;
     if (state == STREAM_RECEIVING)
-        TAILQ_INSERT_TAIL(&connection->server->receiving, stream, state_link);
+        TAILQ_INSERT_TAIL(&connection->share->receiving, stream, state_link);
     else if (state == STREAM_QUEUED)
         TAILQ_INSERT_TAIL(&connection->queued, stream, state_link);
     else if (state == STREAM_RUNNING)
@@ -127,13 +127,31 @@ void stream_reset(struct grpc_stream *stream, uint32_t error_code)
     stream_close_transport(stream);
 }
 
+static bool has_stalled(const struct grpc_stream *stream)
+{
+    return has_expired(stream->connection->server, stream->progress_tick, RECLAIM_NS);
+}
+
+/** Returns a stalled request whose memory `claimant` may take, or NULL. */
+static struct grpc_stream *find_reclaimable(const struct grpc_stream *claimant)
+{
+    const struct http2_connection *connection = claimant->connection;
+    const struct http2_share *share;
+    LIST_FOREACH (share, &connection->server->shares, link) {
+        struct grpc_stream *oldest = TAILQ_FIRST(&share->receiving);
+        if (oldest && oldest != claimant && share->bytes >= connection->share->bytes && has_stalled(oldest))
+            return oldest;
+    }
+    return NULL;
+}
+
 bool stream_claim_memory(struct grpc_stream *stream, size_t bytes)
 {
     struct http2_server *server = stream->connection->server;
     while (!share_has_space(stream->connection, bytes)) {
-        struct grpc_stream *stalled = TAILQ_FIRST(&server->receiving);
+        struct grpc_stream *stalled = find_reclaimable(stream);
         server->shortage_tick = server->tick + CLOSE_TICKS;
-        if (!stalled || stalled == stream || !has_expired(server, stalled->progress_tick, RECLAIM_NS))
+        if (!stalled)
             return false;
         stream_reject(stalled, "200", MCOMP_RESOURCE_EXHAUSTED,
                       "the rest of the request did not arrive while the gateway's buffers were full: send it again");
@@ -165,7 +183,9 @@ bool grpc_stream_charge(struct grpc_stream *stream, size_t bytes)
 
 bool grpc_stream_has_headroom(const struct grpc_stream *stream)
 {
-    return share_has_space(stream->connection, stream->connection->server->options.max_buffers / 4);
+    const struct http2_connection *connection = stream->connection;
+    uint64_t own = connection->share->bytes, quarter = connection->server->options.max_buffers / 4;
+    return share_has_space(connection, own < quarter ? own : quarter);
 }
 
 bool grpc_stream_reserve(struct grpc_stream *stream, size_t bytes)
@@ -311,7 +331,7 @@ static void send_status(struct grpc_stream *stream, const char *http_status, enu
         stream->status_text = strdup(encoded);
     if (stream->has_headers)
         resume_output(stream);
-    else
+    else if (!stream->held_http_status)
         submit_status_only(stream, http_status);
 }
 
@@ -327,6 +347,23 @@ void grpc_stream_finish(struct grpc_stream *stream, enum mcomp_status status, co
         send_status(stream, "200", status, message, not_applied);
 }
 
+/** Returns true if a rejection should wait for the end of the request. If a stream closes earlier, Node.js counts its
+ *  unsent bytes against the connection for ever, and finally fails all calls. */
+static bool should_hold_rejection(const struct grpc_stream *stream)
+{
+    return !stream->has_ended && !stream->has_message && !stream->takes_stream && !has_stalled(stream) &&
+           share_has_space(stream->connection, 0);
+}
+
+void stream_release_rejection(struct grpc_stream *stream)
+{
+    if (!stream->held_http_status)
+        return;
+    submit_status_only(stream, stream->held_http_status);
+    stream->held_http_status = NULL;
+    stream->progress_tick = stream->connection->server->tick;
+}
+
 void stream_reject(struct grpc_stream *stream, const char *http_status, enum mcomp_status status, const char *format,
                    ...)
 {
@@ -337,6 +374,8 @@ void stream_reject(struct grpc_stream *stream, const char *http_status, enum mco
     vsnprintf(message, sizeof message, format, arguments);
     va_end(arguments);
     stream_drop_message(stream);
+    if (should_hold_rejection(stream))
+        stream->held_http_status = http_status;
     stream_set_state(stream, STREAM_FINISHED);
     send_status(stream, http_status, status, message, true);
 }

@@ -53,7 +53,8 @@ MUST_CHECK uint8_t *grpc_stream_take_message(struct grpc_stream *stream);
  *  used up. */
 MUST_CHECK bool grpc_stream_charge(struct grpc_stream *stream, size_t bytes);
 
-/** Returns true if the stream's user could still get a quarter of the gateway's memory. */
+/** Returns true if the stream's user could still double its memory, or get a quarter of the gateway's. A user who holds
+ *  little thus needs little, however busy the others are. */
 bool grpc_stream_has_headroom(const struct grpc_stream *stream);
 
 /** Reserves memory for the next response, so that grpc_stream_send() cannot lack it. Each stream has a reservation of 1

@@ -34,6 +34,20 @@ void handle_health_check(struct rpc *rpc, const ProtobufCMessage *request)
         rpc_fail(rpc, MCOMP_NOT_FOUND, "there is no such service: leave service empty, or set it to " GRID_SERVICE);
 }
 
+void handle_health_list(struct rpc *rpc, const ProtobufCMessage *request UNUSED)
+{
+    typedef Grpc__Health__V1__HealthListResponse__StatusesEntry Entry;
+    Grpc__Health__V1__HealthListResponse response = GRPC__HEALTH__V1__HEALTH_LIST_RESPONSE__INIT;
+    Grpc__Health__V1__HealthCheckResponse health = describe_health(rpc, true);
+    Entry server = GRPC__HEALTH__V1__HEALTH_LIST_RESPONSE__STATUSES_ENTRY__INIT, grid = server;
+    Entry *entries[] = {&server, &grid};
+    grid.key = (char *)GRID_SERVICE;
+    server.value = grid.value = &health;
+    response.statuses = entries;
+    response.n_statuses = sizeof entries / sizeof *entries;
+    rpc_respond(rpc, &response.base);
+}
+
 static void end_watch(void *rpc)
 {
     rpc_end_stream(rpc);

@@ -51,6 +51,7 @@ static const struct method methods[] = {
     GRID(Batch, batch, 0),
 
     {"/grpc.health.v1.Health/Check", &grpc__health__v1__health_check_request__descriptor, handle_health_check, HEALTH},
+    {"/grpc.health.v1.Health/List", &grpc__health__v1__health_list_request__descriptor, handle_health_list, HEALTH},
     {"/grpc.health.v1.Health/Watch", &grpc__health__v1__health_check_request__descriptor, handle_health_watch,
      HEALTH | METHOD_NO_DEFAULT_DEADLINE},
     REFLECTION("v1"),

@@ -56,6 +56,6 @@ rpc_handler handle_acquire_lock, handle_renew_lock, handle_release_lock, handle_
 rpc_handler handle_create_resource, handle_describe_resource, handle_drop_resource;
 
 /* health.c, reflection.c */
-rpc_handler handle_health_check, handle_health_watch, handle_reflection;
+rpc_handler handle_health_check, handle_health_list, handle_health_watch, handle_reflection;
 
 #endif

@@ -158,6 +158,57 @@ static void only_stalled_requests_lose_their_memory(void **state UNUSED)
     assert_true(!peer_call_of(1)->is_answered && peer_call_of(3)->is_answered && peer_call_of(5)->is_answered);
 }
 
+static void a_busy_user_leaves_others_their_polls_and_slow_requests(void **state UNUSED)
+{
+    struct http2_share share = {0};
+    struct http2_connection connection = {.server = peer.server, .share = &share};
+    struct grpc_stream busy = {.connection = &connection};
+    peer_call(1, 'w');
+    peer_open(3, 'w', NULL, 0);
+    peer_send_message(3, 0, 1000, 1);
+    peer_exchange();
+    peer_tick(4);
+    for (size_t bytes = MIB; bytes > 0; bytes /= 2)
+        while (grpc_stream_charge(&busy, bytes)) {
+        }
+    peer_exchange();
+    assert_false(grpc_stream_has_headroom(&busy));
+    assert_true(grpc_stream_has_headroom(peer_call_of(1)->stream));
+    assert_false(peer_call_of(3)->is_answered);
+    share_subtract(&connection, busy.charged);
+}
+
+static void a_rejection_waits_while_the_client_is_sending(void **state UNUSED)
+{
+    for (uint32_t id = 1; id <= 3; id += 2) {
+        peer_open(id, 'w', NULL, 0);
+        peer_send_message(id, 0, 5 * MIB, 1);
+    }
+    for (unsigned i = 0; i < 2 * STALL_TICKS; i++) {
+        peer_send_frame(NGHTTP2_DATA, 0, 1, "x", 1);
+        peer_exchange();
+        peer_tick(1);
+    }
+    assert_false(peer_call_of(1)->is_answered);
+    assert_true(peer_call_of(3)->is_answered && peer_call_of(3)->is_reset);
+    peer_send_frame(NGHTTP2_DATA, NGHTTP2_FLAG_END_STREAM, 1, "x", 1);
+    peer_exchange();
+    assert_true(peer_call_of(1)->is_answered && !peer_call_of(1)->is_reset && !peer_call_of(1)->is_started);
+}
+
+static void late_data_for_a_rejected_call_keeps_the_connection(void **state UNUSED)
+{
+    peer_open(1, 's', NULL, 0);
+    peer_send_message(1, 0, MIB, 1);
+    peer_exchange();
+    assert_true(peer_call_of(1)->is_reset);
+    for (int i = 0; i < 4096; i++)
+        peer_send_frame(NGHTTP2_DATA, 0, 1, "x", 1);
+    peer_call(3, 'e');
+    peer_exchange();
+    assert_true(peer_call_of(3)->is_answered && peer.goaways == 0);
+}
+
 /* ---- GOAWAY ---- */
 
 static void shutdown_takes_two_steps(void **state UNUSED)
@@ -247,6 +298,9 @@ int main(void)
         PEER_TEST(an_unread_response_is_dropped_after_stall_timeout),
         PEER_TEST(a_reservation_outlasts_a_shortage),
         PEER_TEST(only_stalled_requests_lose_their_memory),
+        PEER_TEST(a_busy_user_leaves_others_their_polls_and_slow_requests),
+        PEER_TEST(a_rejection_waits_while_the_client_is_sending),
+        PEER_TEST(late_data_for_a_rejected_call_keeps_the_connection),
         PEER_TEST(shutdown_takes_two_steps),
         PEER_TEST(no_call_starts_while_the_final_goaway_waits_for_the_socket),
         PEER_TEST(a_burst_of_resets_is_allowed_and_a_flood_is_not),
