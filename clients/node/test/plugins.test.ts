@@ -19,12 +19,13 @@ import {Late, repeatIfStalled} from "./stalls.js";
 
 const MIB = 1 << 20,
     HOUR = 3600000;
+const pinned = (version: string) => (process.env["MCOMP_TEST_NEWEST"] ? "latest" : version);
 const FRAMEWORKS = [
     "keyv@5.6.0",
     "keyv4@npm:keyv@4.5.4",
-    "keyv6@npm:keyv@6.2.0",
-    "express@5.1.0",
-    "express-session@1.18.2",
+    `keyv6@npm:keyv@${pinned("6.2.0")}`,
+    `express@${pinned("5.1.0")}`,
+    `express-session@${pinned("1.18.2")}`,
     "@types/express-session@1.18.2",
     "@types/node@18.19.130",
 ];

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The Django cache backend: Django's own tests of backends, and a site whose sessions outlive the grid's server."""
 
+import importlib.metadata
 import os
 import pathlib
 import re
@@ -16,6 +17,8 @@ from lib import grid as real
 from lib.waiting import PATIENCE_S
 
 VERSION, DEPENDENCIES = "5.2.20", ("asgiref==3.14.0", "sqlparse==0.6.1")
+if os.environ.get("MCOMP_TEST_NEWEST"):
+    VERSION, DEPENDENCIES = importlib.metadata.version("django"), ("asgiref", "sqlparse")
 PROGRAMS = pathlib.Path(__file__).with_name("django_programs")
 
 
