@@ -197,6 +197,8 @@ class Json(unittest.TestCase):
             ("jobs retry", "mails"),
             ("jobs take", "mails"),
             ("region show", "jobs/mails"),
+            ("region scrub", "jobs/mails"),
+            ("region unpin", "jobs/mails"),
             ("region grow", "jobs", "128KiB"),
             ("region show", "jobs"),
             ("region trust", "jobs"),

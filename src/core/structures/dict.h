@@ -524,6 +524,11 @@ struct dict_full_block {
 MUST_CHECK enum dict_status dict_free_space(const struct dict *dict, const struct dict_full_block *full,
                                             uint64_t now_ms, struct dict_compaction *compaction);
 
+/** Fills all of compaction->from with the live entries of full->from_block and zeros, and sets compaction->reads. Of
+ *  `full`, it uses only the block, the released ids and the read bitmap. */
+MUST_CHECK enum dict_status dict_rewrite_block(const struct dict *dict, const struct dict_full_block *full,
+                                               uint64_t now_ms, struct dict_compaction *compaction);
+
 /** Rewrites full->from_block without its foreign keys and unreferenced pieces, into compaction->from. Sets from_bytes
  *  to 0 if it has none. Of `full`, it uses only the block and the released ids. */
 MUST_CHECK enum dict_status dict_discard_foreign_keys(const struct dict *dict, const struct dict_full_block *full,

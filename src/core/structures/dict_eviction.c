@@ -353,6 +353,17 @@ enum dict_status dict_free_space(const struct dict *dict, const struct dict_full
     return DICT_DONE;
 }
 
+enum dict_status dict_rewrite_block(const struct dict *dict, const struct dict_full_block *full, uint64_t now_ms,
+                                    struct dict_compaction *compaction)
+{
+    struct entry_list list;
+    if (!list_entries(&list, dict, full, full->from_block, compaction->listed[0], now_ms))
+        return DICT_DAMAGED;
+    compaction->reads = (struct dict_read_bitmap){.swept = full->reads ? full->reads->swept : 0};
+    compaction->from_bytes = write_block(compaction->from, &list, list.count, NULL, 0, &compaction->reads);
+    return DICT_DONE;
+}
+
 enum dict_status dict_discard_foreign_keys(const struct dict *dict, const struct dict_full_block *full,
                                            struct dict_compaction *compaction)
 {

@@ -82,7 +82,7 @@ static size_t list_groups(struct migration_context *context, struct group *group
     for (const struct region_entry *entry = directory->entries; entry < directory->entries + directory->count;
          entry++) {
         struct migration_part part;
-        if (!is_structure(entry) || migration_read_part(context, entry, &part) != MCOMP_OK)
+        if (!is_structure(entry) || migration_read_part(context, entry, &part) != MCOMP_OK || part.is_pinned)
             continue;
         struct group *group = groups;
         while (group < groups + count &&

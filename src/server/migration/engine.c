@@ -16,6 +16,7 @@
 #include "client/regions/policy.h"
 #include "core/regions/entry_copy.h"
 #include "core/structures/dict_layout.h"
+#include "core/structures/dict_pin.h"
 #include "server/migration/copy.h"
 #include "server/migration/peers.h"
 #include "server/migration/quotas.h"
@@ -307,6 +308,9 @@ static enum mcomp_status plan_cutover(struct migration *migration)
     const struct region_entry *target = find_unchanged(&context->directory, &migration->target);
     if (!source || !target)
         return migration_fail(context, MCOMP_ABORTED, "it or its target was dropped or changed during its migration");
+    if ((plan->is_split || target->is_extended) && !source->is_extended &&
+        dict_is_pinned(&migration->part->dict, migration->sealed_page))
+        return migration_fail(context, MCOMP_ABORTED, "an older program opened it during its migration");
     if (!migration_keeps_rights(migration->part, plan->address, plan->bytes))
         return migration_fail(context, MCOMP_ABORTED, "the users' rights changed during its migration");
     if (migration_check_quota(context, migration->part,

@@ -54,6 +54,7 @@ struct migration_part {
     struct region_entry entry;
     uint64_t offset; /* start of the region in the segment */
     struct dict dict;
+    bool is_pinned; /* it must stay within reach of legacy clients (core/structures/dict_pin.h) */
 };
 
 /** The writes of a cutover. The engine fills them in for a move, in which the part keeps its entry and the old region

@@ -10,6 +10,7 @@
 #include "core/regions/reserve.h"
 #include "core/structures/dict_layout.h"
 #include "core/structures/dict_long.h"
+#include "core/structures/dict_pin.h"
 #include "mcomp_dict.h"
 #include "server/migration/peers.h"
 #include "server/migration/quotas.h"
@@ -35,11 +36,17 @@ struct growth {
     bool has_met_quota;   /* they have ruled out a step */
 };
 
+/** Returns true if migration = "full" applies to the part. A pinned one is treated as with "compatible". */
+static bool may_spread(const struct growth *growth)
+{
+    return growth->context->node->config->migration == CONFIG_MIGRATION_FULL && !growth->part->is_pinned;
+}
+
 /** Returns the number of nodes that the part may use. Older clients cannot reach added nodes. */
 static uint32_t count_usable_nodes(const struct growth *growth)
 {
     const struct config *config = growth->context->node->config;
-    bool may_use_added = config->migration == CONFIG_MIGRATION_FULL || growth->part->entry.is_extended;
+    bool may_use_added = may_spread(growth) || growth->part->entry.is_extended;
     return config->nodes + (may_use_added ? growth->context->directory.added_nodes : 0);
 }
 
@@ -320,8 +327,8 @@ static bool is_for_full_part(const struct migration_context *context, const stru
 static bool may_split(const struct growth *growth)
 {
     const struct dict *dict = &growth->part->dict;
-    return growth->context->node->config->migration == CONFIG_MIGRATION_FULL &&
-           split_has_dictionary_name(growth->part) && !dict->attempts && !dict->is_log && !dict->cache;
+    return may_spread(growth) && split_has_dictionary_name(growth->part) && !dict->attempts && !dict->is_log &&
+           !dict->cache;
 }
 
 /** Returns true if a quota is why the part cannot grow, and then sets the error. */
@@ -359,6 +366,10 @@ static enum mcomp_status report_no_space(struct growth *growth)
                               REGION_OTHER_RIGHTS_TEXT " is larger than its %s: give its users more "
                                                        "addresses in mcomp.cfg, or remove entries",
                               size);
+    if (growth->part->is_pinned && context->node->config->migration == CONFIG_MIGRATION_FULL)
+        return migration_fail(
+            context, MCOMP_RESOURCE_EXHAUSTED,
+            "no initial node has space for more than its %s, and " DICT_PINNED_TEXT ". Nothing stored is lost", size);
     return migration_fail(
         context, MCOMP_RESOURCE_EXHAUSTED,
         "the grid has no space for more than its %s%s: %sadd a node, drop a region, or remove its own "
@@ -388,9 +399,8 @@ static uint64_t find_allowance(const struct growth *growth, enum space_need need
     /* Without "full", a full part may take all memory, as it could before servers migrated. So may a part for which a
      * user requests a length. Clients also request one after a refusal, though, which would let the parts of a split
      * dictionary take the reserve bit by bit. */
-    bool may_use_reserve = need == SPACE_REQUESTED
-                               ? !hash_range_is_set(growth->part->dict.range)
-                               : need == SPACE_FULL && context->node->config->migration != CONFIG_MIGRATION_FULL;
+    bool may_use_reserve = need == SPACE_REQUESTED ? !hash_range_is_set(growth->part->dict.range)
+                                                   : need == SPACE_FULL && !may_spread(growth);
     return may_use_reserve || DEFECT(NO_RESERVE)
                ? UINT64_MAX
                : region_growth_allowance(&context->directory, &growth->part->entry, count_usable_nodes(growth));

@@ -6,6 +6,7 @@
 #include "base/test_defects.h"
 #include "base/units.h"
 #include "client/regions/epochs.h"
+#include "core/structures/dict_pin.h"
 #include "net/daemon/rights.h"
 #include "server/migration/peers.h"
 #include "server/migration/quotas.h"
@@ -28,7 +29,7 @@ enum mcomp_status migration_read_part(struct migration_context *context, const s
 {
     const struct node *node = context->node;
     const struct mcomp_region_info *info = &entry->info;
-    uint8_t header[DICT_HEADER_BYTES];
+    uint8_t header[DICT_PIN_END];
     struct err err;
     *part = (struct migration_part){.entry = *entry, .offset = info->address - node->base};
     if (entry->state != REGION_IN_USE || !region_is_structure_name(info->name) || info->type[0] ||
@@ -41,6 +42,7 @@ enum mcomp_status migration_read_part(struct migration_context *context, const s
         return migration_fail(context, MCOMP_ABORTED, "a transaction has locked the header of region %s", info->name);
     if (dict_parse_header(header, info->bytes, &part->dict, &err) != MCOMP_OK)
         return migration_fail(context, MCOMP_NOT_FOUND, "region %s: %.300s", info->name, err.text);
+    part->is_pinned = !entry->is_extended && dict_is_pinned(&part->dict, header);
     return MCOMP_OK;
 }
 

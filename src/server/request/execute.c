@@ -266,7 +266,7 @@ static bool is_write(const struct wire_request *request)
     case WIRE_OP_OPEN_SESSION:
         return true; /* sessions are needed only for writes */
     case WIRE_OP_OPEN_PART:
-        return creates_structure(request);
+        return creates_structure(request) || request->full->open_part->maintenance;
     case WIRE_OP_MULTI:
         return !is_read_only(request->txn);
     default:

@@ -9,6 +9,10 @@
 #include "core/regions/format.h"
 #include "core/structures/dict_layout.h"
 #include "net/daemon/rights.h"
+#include "server/journal/writer.h"
+#include "server/migration/pin.h"
+#include "server/migration/scrub.h"
+#include "server/migration/seal.h"
 #include "server/migration/shared.h"
 #include "server/structures/dict_message.h"
 #include "server/structures/dictionary.h"
@@ -214,6 +218,43 @@ static enum execute_result request_length(const struct executor *executor, const
     return EXECUTED_WAIT;
 }
 
+/** Pins the part for a legacy client, and runs OpenPart.maintenance. */
+static enum segment_outcome maintain_part(const struct executor *executor, const Mcomp__V1__OpenPart *open,
+                                          struct reply *reply, const struct dict *dict, uint32_t *next_block,
+                                          struct err *err)
+{
+    const struct node *node = executor->node;
+    const Mcomp__V1__Maintenance *maintenance = open->maintenance;
+    struct structure_ref structure = structure_ref_from_part(node, open->part);
+    uint64_t notifications = waiting_migration_notifications(node->waiting);
+    enum segment_outcome outcome = SEGMENT_DONE;
+    structure.id = dict->id;
+    structure.kind = DICTIONARY_ANY;
+    if (maintenance && !reply->caller->may_create) {
+        (void)err_set(err, MCOMP_PERMISSION_DENIED,
+                      "scrubbing or unpinning a structure takes the right to write its region: ask an administrator");
+        return SEGMENT_UNDONE;
+    }
+    if (maintenance && maintenance->unpin)
+        outcome = pin_store(executor, &structure, dict, false, err);
+    else if (!reply->caller->supports_growth && reply->caller->may_create &&
+             !journal_writer_refuses_changes(node->journal))
+        outcome = pin_store(executor, &structure, dict, true, err);
+    if (outcome == SEGMENT_DONE && maintenance && maintenance->scrub) {
+        *next_block = maintenance->block;
+        outcome = scrub_blocks(executor, &structure, dict, next_block, err);
+    }
+    if (outcome != SEGMENT_MIGRATING)
+        return outcome;
+    uint64_t retry_ns = clock_mono_ns() + WAIT_MIGRATION_NS;
+    outcome = seal_remove_if_stale(executor, &structure, &retry_ns);
+    if (outcome != SEGMENT_DONE)
+        return outcome;
+    reply->wait.page_writes = notifications;
+    reply->wait.due_ns = retry_ns;
+    return SEGMENT_MIGRATING;
+}
+
 enum execute_result run_open_part(const struct executor *executor, const struct wire_request *request,
                                   struct reply *reply)
 {
@@ -233,6 +274,9 @@ enum execute_result run_open_part(const struct executor *executor, const struct 
         (void)err_set(
             &err, err.code,
             "the region is empty, and only a user whose  names  match it may create a dictionary, queue or log there");
+    Mcomp__V1__MaintenanceResult maintained = MCOMP__V1__MAINTENANCE_RESULT__INIT;
+    if (outcome == SEGMENT_DONE && (open->maintenance || !reply->caller->supports_growth))
+        outcome = maintain_part(executor, open, reply, &dict, &maintained.next_block, &err);
     if (outcome == SEGMENT_UNDONE && err.code == MCOMP_NOT_FOUND)
         outcome = report_tombstone(executor, &structure, &err);
     if (outcome != SEGMENT_DONE)
@@ -256,6 +300,7 @@ enum execute_result run_open_part(const struct executor *executor, const struct 
     Mcomp__V1__OpenPartResult result = MCOMP__V1__OPEN_PART_RESULT__INIT;
     struct part_message message;
     part_message_init(&message, &dict, &usage, &result);
+    result.maintenance = open->maintenance ? &maintained : NULL;
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_OPEN_PART, &result);
 }
 

@@ -231,7 +231,11 @@ class LegacyTests:
         self.open_grid("full")
         running = self.start(WITH_STRUCTURES)
         self.assertEqual(running.count("split", "counter"), 1)
-        self.fill("split", range(1500))
+        self.fill("split", range(1000))
+        self.assertEqual(self.start(WITH_STRUCTURES).count("split", "pinned"), 1)
+        del self.client.dict("split")["pinned"]
+        self.grid.mcomp("region", "unpin", "dict/split")
+        self.fill("split", range(1000, 3000))
         self.assertGreater(len(growth.parts_of(self.client, "split")), 1)
         self.grid.add_node()
         self.client.create_region("far", 4096, node=F).write(0, b"f")
@@ -248,7 +252,7 @@ class LegacyTests:
             self.assertRaises(Refused, program.drop, "dict/split")
             self.assertRaises(Refused, program.drop, "mcomp/placeholder")
         self.assertEqual((self.client.region("far").read(0, 1), self.client.region("far").info.length), (b"f", 4096))
-        self.assertEqual((self.client.dict("split")["counter"], len(self.client.dict("split"))), (1, 1501))
+        self.assertEqual((self.client.dict("split")["counter"], len(self.client.dict("split"))), (1, 3001))
 
     def test_a_cleared_dictionary_stays_usable(self):
         self.open_grid("compatible")

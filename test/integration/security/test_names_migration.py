@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Quotas and rights by name while structures grow, move and split."""
 
+import contextlib
 import itertools
 import random
 import struct
@@ -19,6 +20,7 @@ VALUE = bytes(range(250)) * 12
 OTHER = 'names = "other:*"  quota = "8MiB"'
 # fields of a structure's header
 NEEDS_AT, RANGE_AT, OPTIONS_AT, SLOTS_AT, INITIAL_AT, USED_AT, FIRST_AT = 12, 24, 32, 36, 40, 44, 48
+CLOCK_AT = 80
 NEEDS_RANGE, FOREIGN_KEYS = 4, 2
 STEPS = (
     ("dict", {"dict_put": {"key": b"k", "value": {"data": VALUE}}}),
@@ -261,6 +263,68 @@ class ForgedHeaders(Case):
             self.assertTrue(all(fence.read() == marker for fence in fences))
             shop.drop_region(name)
         self.assertGreater(moves, 0)
+
+
+class Maintenance(Case):
+    def test_scrubbing_leaves_only_live_data(self) -> None:
+        shop = self.start({**users("24MiB"), "blog": 'read_names = "shop:*"'}, nodes=2, segment_size=16 * MIB)
+        secret, live = b"SECRET", {}
+        values, jobs, log = shop.dict("shop:d", nodes=2), shop.jobs("shop:q"), shop.log("shop:l", MIB)
+        cache = shop.cache("shop:c", 4 * MIB)
+        for entries in values, cache:
+            entries.put_many({f"SECRET{i}": secret * i * 20 for i in range(50)})
+            entries.clear()
+            for count in 100, 2000:
+                entries["deleted"] = entries[f"replaced{count}"] = secret * count
+                entries.put(f"expired{count}", secret * count, expire=0.001)
+                del entries["deleted"]
+                entries[f"replaced{count}"] = live[f"replaced{count}"] = b"new" * count
+        wait_until(lambda: len(values) == len(cache) == len(live), what="expiry")
+        for count in 100, 2000:
+            jobs.put(secret * count, key="SECRET")
+            jobs.take().done()
+        jobs.put(VALUE * 3, key="stays")
+        for value in secret * 10000, *[VALUE * 11] * 20:
+            log.append(value)
+
+        def find_leaks() -> set[str]:
+            return {info.name for info in shop.regions() if secret in shop.region(info.name).read()}
+
+        names, events = (
+            ("dict/shop:d", "dict/shop:c", "jobs/shop:q", "log/shop:l"),
+            self.grid.mcomp("log", "read", "shop:l").stdout,
+        )
+        for command in "scrub", "unpin":
+            self.assertIn(
+                b"right to write", self.grid.mcomp_as("blog", "region", command, names[0], check=False).stderr
+            )
+        self.assertEqual(find_leaks(), {*names, "dict-1/shop:d"})
+        for name in names:
+            self.grid.mcomp_as("shop", "region", "scrub", name)
+        self.assertEqual(find_leaks(), set())
+        self.assertEqual((dict(values.items()), dict(cache.items()), jobs.take().data), (live, live, VALUE * 3))
+        self.assertFalse(jobs.put_unique("stays", 1)[1])
+        self.assertEqual(self.grid.mcomp("log", "read", "shop:l").stdout, events)
+
+    def test_a_dictionary_of_version_0_3_is_split_only_once_unpinned(self) -> None:
+        shop = self.start(users("all"), nodes=3, segment_size=8 * MIB, migration="full")
+        values = shop.dict("shop:d")
+        values["first"] = 1
+        shop.region("dict/shop:d").write(CLOCK_AT, bytes(32))  # as that version leaves it
+        values.put("saves the clock", 1, expire=3600)
+        with self.assertRaisesRegex(mcomp.ResourceExhausted, "mcomp region unpin"):
+            for number in itertools.count():
+                values[str(number)] = VALUE
+        self.assertEqual(len(shop.regions()), 1)
+        self.assertIn(b"mcomp region unpin", self.grid.mcomp("doctor", check=False).stdout)
+        self.grid.mcomp("region", "unpin", "dict/shop:d")
+
+        def is_split() -> bool:
+            with contextlib.suppress(mcomp.ResourceExhausted):  # a refusal is cached for a second
+                values[str(number)] = VALUE
+            return len(shop.regions()) > 1
+
+        wait_until(is_split, what="a split")
 
 
 if __name__ == "__main__":

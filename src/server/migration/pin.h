@@ -1,0 +1,13 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Sets and removes the pin of a part (core/structures/dict_pin.h). Any thread that executes requests. */
+#ifndef SERVER_MIGRATION_PIN_H
+#define SERVER_MIGRATION_PIN_H
+
+#include "server/structures/dictionary.h"
+
+/** Pins or unpins the part whose header is `dict`. Only reads if it is already in that state, or cannot be pinned.
+ *  Errors: as dictionary_read_header(). */
+MUST_CHECK enum segment_outcome pin_store(const struct executor *executor, const struct structure_ref *structure,
+                                          const struct dict *dict, bool is_pinned, struct err *err);
+
+#endif
