@@ -178,10 +178,10 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_remove(struct mcomp_dict
                                                                size_t key_bytes, struct mcomp_value *before,
                                                                uint32_t timeout_ms, struct mcomp_error *error);
 
-/** Atomically adds an INTEGER to an INTEGER, or a REAL to a REAL, and returns the result in *sum. A missing key counts
- *  as 0; `expire_ms` applies only in that case.
- *  Errors: FAILED_PRECONDITION if the value is not a number of the same type; INVALID_ARGUMENT if the sum overflows 64
- *  bits. */
+/** Atomically adds to a number, and returns the result in *sum, which is a REAL if either number is one. A missing key
+ *  counts as 0; `expire_ms` applies only in that case.
+ *  Errors: FAILED_PRECONDITION if the value is not a number, or an INTEGER beyond 2^53 would have to become a REAL;
+ * INVALID_ARGUMENT if the sum overflows 64 bits. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_add(struct mcomp_dict *dict, const void *key, size_t key_bytes,
                                                             struct mcomp_value delta, uint64_t expire_ms,
                                                             struct mcomp_value *sum, uint32_t timeout_ms,

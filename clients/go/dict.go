@@ -169,7 +169,7 @@ func (d *Dict) Add(ctx context.Context, key string, delta int64, options ...Dict
 	return sum.GetInteger(), err
 }
 
-// AddFloat is like Add, but for floats.
+// AddFloat is like Add, but for floats. A stored integer of up to 2^53 becomes a float.
 func (d *Dict) AddFloat(ctx context.Context, key string, delta float64, options ...DictOption) (float64, error) {
 	sum, err := d.add(ctx, key, &pbDictAdd{Delta: &pbDictAdd_Real{Real: delta}}, options)
 	return sum.GetReal(), err
@@ -476,7 +476,7 @@ func (r refusalError) toError(key string, byVersion bool) *Error {
 		fail.Err = ErrVersionMismatch
 		return fail
 	case pbRefusal_REFUSAL_TYPE:
-		return failf(FailedPrecondition, "the value of %q has another type; nothing was changed: integers are added to integers, and floats to floats", key)
+		return failf(FailedPrecondition, "the value of %q has another type; nothing was changed: Add needs an integer, and AddFloat a float or an integer of up to 2^53", key)
 	case pbRefusal_REFUSAL_RANGE:
 		return failf(InvalidArgument, "the sum at %q does not fit into 64 bits; nothing was changed", key)
 	}

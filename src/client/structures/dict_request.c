@@ -307,7 +307,7 @@ static enum mcomp_status explain_refusal(const struct dict_request *request, str
             error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE,
             request->outputs.allowance
                 ? "the value under this key does not belong to a limiter; nothing was changed"
-                : "the value is not a number of this type; nothing was changed: an integer is added to an integer, and 1.0 to 1.5");
+                : "the value is not a number of this type; nothing was changed: only integers up to 2^53 mix with reals");
     case MCOMP__V1__REFUSAL__REFUSAL_RANGE:
         return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE,
                          "the sum does not fit into 64 bits; nothing was changed");

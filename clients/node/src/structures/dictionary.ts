@@ -369,7 +369,7 @@ export class Dictionary<Value = unknown, K extends Key = string> {
 
     /** Adds to a number and returns the sum. A missing key counts as 0, and `expireMs` applies only in that case. With
      *  `ifPresent`, a missing key stays missing and the result is undefined. Errors: FAILED_PRECONDITION if the value
-     *  is not a number, or is an integer while `delta` is not; INVALID_ARGUMENT if the sum overflows 64 bits. */
+     *  is not a number, or an integer beyond 2^53 meets a real; INVALID_ARGUMENT if the sum overflows 64 bits. */
     add(key: K, delta?: Integer, options?: ExpireOptions & {readonly ifPresent?: false | undefined}): Promise<Integer>;
     add(key: K, delta: Integer | undefined, options: AddOptions): Promise<Integer | undefined>;
     async add(key: K, delta: Integer = 1, options: AddOptions = {}): Promise<Integer | undefined> {
@@ -380,7 +380,7 @@ export class Dictionary<Value = unknown, K extends Key = string> {
             ttlMs = toDurationMs(expireMs);
         if (value?.case !== "integer" && value?.case !== "real")
             throw new TypeError(`${String(delta)} is not a number`);
-        // retries as floating point, so that 1 can be added to 0.5
+        // retries as floating point, because servers before 0.5 do not add 1 to 0.5
         for (let amount = value; ; amount = {case: "real", value: Number(delta)}) {
             const add = create(DictAddSchema, {key: encodedKey, delta: amount, expireMs: ttlMs});
             try {
