@@ -41,6 +41,9 @@ def checkout(test: unittest.TestCase, release: str) -> Path:
     """Returns a copy of a release's sources, in which the test can replace the library. It lasts until the test ends."""
     tree = Path(test.enterContext(tempfile.TemporaryDirectory(prefix="mcomp-released-"))) / release
     shutil.copytree(releases.sources(COMMITS[release]), tree, symlinks=True, ignore=_build_directory)
+    wire = tree / "test" / "lib" / "wire.py"  # its decoder must skip newer fields, as the release's programs do
+    refusal = 'raise Malformed(f"{message} has no field {number}")'
+    wire.write_text(wire.read_text(encoding="utf-8").replace(refusal, "continue"), encoding="utf-8")
     return tree
 
 

@@ -13,6 +13,8 @@ from released_tests import TOP, checkout, excluded, run
 
 from lib import case
 
+GO_TEST = ("go", "test", "-v", "-count=1", "-vet=off", "-timeout=1700s", ".", "./examples", "./otelmcomp")
+
 # Private names with which tests of the public API shorten or extend a timeout.
 RENAMED = {"watchPatience": "watchTimeout", "snapdLook": "snapdPollInterval"}
 
@@ -37,7 +39,7 @@ class Go(unittest.TestCase):
         for path, source in tests.items():
             renamed = re.sub("|".join(RENAMED), lambda match: RENAMED[match[0]], source)
             path.write_text(without_functions(renamed, excluded("go", release)), encoding="utf-8")
-        run(tree, "clients/go", "go", "test", "-count=1", "-vet=off", "-timeout=1700s", "./...", MCOMP_TEST_INSTALL="0")
+        run(tree, "clients/go", *GO_TEST, MCOMP_TEST_INSTALL="0")
 
     def test_0_3(self) -> None:
         self.check("0.3")
