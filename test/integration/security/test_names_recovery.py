@@ -166,7 +166,7 @@ class DirectoryNode(RecoveryTestCase):
         self.lose(DIRECTORY_NODE)
         explanation = self.explanation()
         self.assertIn("regions keep their names if it can report", explanation)
-        self.assertNotRegex(explanation, "there are none|warning: node 0 cannot report its regions, probably")
+        self.assertNotRegex(explanation, "keep their names only if|warning: node 0 cannot report its regions, probably")
         self.assertEqual(self.recover(), "")
         regions = self.regions()
         self.assertEqual(set(regions), {"pay:new", "shop:stays", "shop:restored", "shop:forged"})
