@@ -70,6 +70,7 @@ void refresher_close(struct structure_location *location)
     if (location->refresher && location->refresher->is_joinable)
         pthread_join(location->refresher->thread, NULL);
     free(location->refresher);
+    location->refresher = NULL;
 }
 
 /* ---- parked calls ---- */

@@ -10,6 +10,7 @@
 #include "client/op.h"
 #include "client/queue.h"
 #include "client/structures/open.h"
+#include "client/structures/refresher.h"
 #include "core/txn/lane.h"
 
 #define PART_BYTES 65536u
@@ -144,13 +145,23 @@ static void a_disturbed_step_takes_effect_once(void **state)
     }
 }
 
+static enum mcomp_status deny_refresh(struct structure_location *location, uint32_t timeout_ms,
+                                      struct mcomp_error *error)
+{
+    (void)location;
+    (void)timeout_ms;
+    return error_set(error, MCOMP_PERMISSION_DENIED, 0, MCOMP_NO_NODE, "denied");
+}
+
 static void a_missing_part_marks_the_location_stale(void **state)
 {
     (void)state;
     start_single_step(PATIENCE_MS);
     SCRIPT(1, {.action = FAKE_STATUS, .status = MCOMP_NOT_FOUND});
+    dict.location.refresh = deny_refresh;
     run_all(queue);
-    assert_int_equal(records[0].status, MCOMP_ABORTED);
+    refresher_close(&dict.location);
+    assert_int_equal(records[0].status, MCOMP_PERMISSION_DENIED);
     assert_true(location_is_stale(&dict.location, NULL));
 }
 
