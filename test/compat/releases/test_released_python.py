@@ -1,0 +1,64 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""The released tests of the Python client, with today's package in place of theirs."""
+
+from __future__ import annotations
+
+import shutil
+import sys
+import unittest
+from pathlib import Path
+
+from released_tests import TOP, checkout, excluded, run
+
+from lib import case
+
+# Private names of 0.3, and what they are today. A module whose imports fail could run none of its tests.
+RENAMED = {
+    "from mcomp import _wire as wire": "from mcomp._base import wire",
+    "from mcomp._dicts import Entries": "",
+    "from mcomp._parts import encode": "",
+    "from mcomp._parts import Place": "",
+    "from mcomp import _grid": "from mcomp._client import grid as _grid",
+    "mcomp._turns import Turn, Turns": "mcomp._conn.line_locks import LineLockRequest as Turn, LineLocks as Turns",
+    "from mcomp import _watched": "from mcomp._data import watch_state as _watched",
+    "from mcomp import _memory": "from mcomp._arrays import mapped_segment as _memory",
+    "from mcomp import _exchange, _regions, _restore, _snapshot_writer, _wire as wire": (
+        "from mcomp._snapshots import exchange as _exchange, restore as _restore, writer as _snapshot_writer; "
+        "from mcomp._data import regions as _regions; from mcomp._base import wire"
+    ),
+    "from mcomp import _calls, _regions, _url, _wire as wire": (
+        "from mcomp._data import calls as _calls, regions as _regions; from mcomp._base import url as _url, wire"
+    ),
+    "mcomp._connection": "mcomp._conn.connection",
+    "mcomp._engine": "mcomp._conn.engine",
+    "mcomp._ops": "mcomp._conn.ops",
+    "mcomp._regions": "mcomp._data.regions",
+    "mcomp._secure": "mcomp._conn.tls",
+}
+
+
+class Python(unittest.TestCase):
+    def prepare(self, release: str) -> Path:
+        """Returns a checkout with today's package, and without the excluded tests."""
+        tree, names = checkout(self, release), excluded("python", release)
+        client = tree / "clients" / "python"
+        shutil.rmtree(client / "mcomp")
+        shutil.copytree(TOP / "clients" / "python" / "mcomp", client / "mcomp")
+        for path in client.glob("tests/test_*.py"):
+            source = path.read_text(encoding="utf-8")
+            for old, new in RENAMED.items() if release == "0.3" else ():
+                source = source.replace(old, new)
+            source += "".join(f"{name.partition('.')[2]} = None\n" for name in names if name.startswith(f"{path.stem}."))
+            path.write_text("" if path.stem in names else source, encoding="utf-8")
+        return tree
+
+    def test_0_3(self) -> None:
+        run(self.prepare("0.3"), "clients/python", sys.executable, "tests")
+
+    def test_0_4(self) -> None:
+        run(self.prepare("0.4"), "clients/python", sys.executable, "tests")
+
+
+if __name__ == "__main__":
+    case.main()
