@@ -13,7 +13,7 @@ from released_tests import TOP, checkout, excluded, run
 
 from lib import case
 
-# Private names of 0.3, and what they are today. A module whose imports fail could run none of its tests.
+# Private names and expectations of 0.3, and what they are today. This saves excluding whole tests or modules.
 RENAMED = {
     "from mcomp import _wire as wire": "from mcomp._base import wire",
     "from mcomp._dicts import Entries": "",
@@ -35,6 +35,13 @@ RENAMED = {
     "mcomp._ops": "mcomp._conn.ops",
     "mcomp._regions": "mcomp._data.regions",
     "mcomp._secure": "mcomp._conn.tls",
+    "NODE_WAITS_MS": "NODE_WAIT_MS",
+    "_restore.moved_regions": "_restore.directory_patches",
+    "_ticket.post": "_ticket.node_state",
+    "_regions.type_bytes": "_regions.element_size",
+    "_regions._type_of": "_regions._type_string",
+    ": upgrade it": ": upgrade",
+    "(0, [], True, False)": "(0, [], False, True)",  # programs of 0.4 rely on an empty dictionary being false
 }
 
 
@@ -49,7 +56,9 @@ class Python(unittest.TestCase):
             source = path.read_text(encoding="utf-8")
             for old, new in RENAMED.items() if release == "0.3" else ():
                 source = source.replace(old, new)
-            source += "".join(f"{name.partition('.')[2]} = None\n" for name in names if name.startswith(f"{path.stem}."))
+            source += "".join(
+                f"{name.partition('.')[2]} = None\n" for name in names if name.startswith(f"{path.stem}.")
+            )
             path.write_text("" if path.stem in names else source, encoding="utf-8")
         return tree
 
