@@ -15,6 +15,7 @@
 #include "client/structures/dict_request.h"
 #include "core/regions/reserve.h"
 #include "core/structures/dict_layout.h"
+#include "core/structures/dict_pin.h"
 
 #define FULL_PERCENT 95u   /* Above this usage, most new keys are rejected. */
 #define TIGHT_PERCENT 80u  /* Above this usage, long keys are rejected. */
@@ -29,6 +30,7 @@ static const char *const checks[STRUCTURE_KINDS] = {
 
 /** The fullest part of a structure among those that cannot grow. */
 struct shortage {
+    bool is_pinned;
     uint8_t percent; /* 0 if all parts have space, or can grow. */
     bool is_queue, is_part, has_refused;
     bool lacks_rights; /* There is free memory, but users have other rights to it. */
@@ -87,6 +89,17 @@ static bool is_refusal_of(const char *refusal, const char *region)
     return refusal && strncmp(refusal, region, length) == 0 && refusal[length] == ':' && refusal[length + 1] == ' ';
 }
 
+/** Returns true if the part is known to be pinned, so that migration = "full" does not apply to it. */
+static bool read_pin(const struct checker *checker, const struct region_entry *entry)
+{
+    uint8_t start[DICT_PIN_END];
+    struct dict dict;
+    struct err err;
+    return !entry->is_extended &&
+           mcomp_read(checker->grid, entry->info.address, start, sizeof start, checker->timeout_ms, NULL) == MCOMP_OK &&
+           dict_parse_header(start, entry->info.bytes, &dict, &err) == MCOMP_OK && dict_is_pinned(&dict, start);
+}
+
 /** Records a shortage if a nearly full dictionary or queue can neither grow in place nor migrate. Caches and logs never
  *  need to grow. */
 static enum mcomp_status check_capacity(struct checker *checker, const struct region_directory *directory,
@@ -101,14 +114,15 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
         !checker->sees_all_regions)
         return MCOMP_OK;
     enum mcomp_status status = region_find_limit(&call, directory, entry, next_bytes, &max_bytes);
-    bool can_split = mode == CONFIG_MIGRATION_FULL && structure->kind == STRUCTURE_DICTIONARY;
+    bool is_pinned = mode == CONFIG_MIGRATION_FULL && read_pin(checker, entry);
+    bool can_split = mode == CONFIG_MIGRATION_FULL && !is_pinned && structure->kind == STRUCTURE_DICTIONARY;
     const char *refusal = checker->refusals[entry->info.address / directory->segment_bytes];
     bool has_refused = refusal != NULL, is_named = is_refusal_of(refusal, entry->info.name);
     /* Only the servers know the rights, and whether the last gaps are of use to a split dictionary. Other refusals may
      * be out of date. */
     bool lacks_rights = is_named && strstr(refusal, REGION_OTHER_RIGHTS_TEXT);
     bool lacks_quota = is_named && strstr(refusal, " its quota of ");
-    bool is_stuck = lacks_rights || lacks_quota ||
+    bool is_stuck = lacks_rights || lacks_quota || (is_named && is_pinned) ||
                     (is_named && hash_range_is_set(entry->range) && capacity_is_short(&checker->capacity));
     /* A small part may migrate next to raw data. This test only bounds dict_default_reach() from above, so a server's
      * actual refusal overrides it. */
@@ -127,6 +141,7 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
     shortage->is_part |= &directory->entries[first] != entry || structure->is_part;
     shortage->has_refused |= has_refused;
     shortage->lacks_rights |= lacks_rights;
+    shortage->is_pinned |= is_pinned;
     shortage->lacks_quota |= lacks_quota;
     return MCOMP_OK;
 }
@@ -158,7 +173,8 @@ static void report_shortages(struct checker *checker, const struct region_direct
             : shortage->lacks_rights ? "at its last attempt, the server found " REGION_OTHER_RIGHTS_TEXT
                                        "; give its users more addresses in mcomp.cfg, "
                                        "or names in place of ranges"
-                                     : remedy);
+            : shortage->is_pinned ? DICT_PINNED_TEXT
+                                  : remedy);
     }
 }
 
