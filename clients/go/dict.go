@@ -476,7 +476,7 @@ func (r refusalError) toError(key string, byVersion bool) *Error {
 		fail.Err = ErrVersionMismatch
 		return fail
 	case pbRefusal_REFUSAL_TYPE:
-		return failf(FailedPrecondition, "the value of %q has another type; nothing was changed: Add needs an integer, and AddFloat a float or an integer of up to 2^53", key)
+		return failf(FailedPrecondition, "the value of %q has another type; nothing was changed: Add needs an integer; AddFloat converts one up to 2^53", key)
 	case pbRefusal_REFUSAL_RANGE:
 		return failf(InvalidArgument, "the sum at %q does not fit into 64 bits; nothing was changed", key)
 	}
