@@ -112,6 +112,8 @@ class Handles(unittest.TestCase):
             (copy.copy, copy.deepcopy, lambda handle: pickle.loads(pickle.dumps(handle))), 1
         ):
             grid, array, transaction = map(change, self.handles)
+            if change in (copy.copy, copy.deepcopy):  # these copy an array's elements, as in NumPy
+                array = self.handles[1]
             self.assertEqual(use_handles(grid, array, transaction), (b"together", [number - 1], [0, number]))
             self.assertEqual(
                 (grid.config.addresses, grid._options.timeout, grid._max_sessions),

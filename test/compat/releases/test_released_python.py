@@ -40,6 +40,9 @@ RENAMED = {
     "_ticket.post": "_ticket.node_state",
     "_regions.type_bytes": "_regions.element_size",
     "_regions._type_of": "_regions._type_string",
+    ".has_come(": ".is_granted(",
+    "directory.choose(": "directory.find_space(",
+    "room for only": "space for only",
     ": upgrade it": ": upgrade",
     "(0, [], True, False)": "(0, [], False, True)",  # programs of 0.4 rely on an empty dictionary being false
 }
