@@ -1,0 +1,70 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""The released tests of the JavaScript client, run in a copy of today's package."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import unittest
+
+from released_tests import BUILD, TOP, checkout, excluded, run
+
+from lib import case
+
+BUILT = BUILD / "clients" / "node" / "clients" / "node"
+# Private modules and names of 0.3, with which its tests set up a situation.
+MOVED = {"jobs": "queue_store", "portable": "platform", "turns": "line_locks"}
+RENAMED = {
+    r"\bJobs\b": "QueueStore",
+    r'\["access"\]\(\)\.ask': '["access"]().request',
+    r'\["steps"\]': '["store"]',
+    r"steps\.keep\b": "steps.renew",
+    r"\bisName\b": "isValidName",
+    r"\{Part\}": "{WatchPart as Part}",
+    r"\bfindType\b": "canonicalType",
+    r"lease, delayMs, unused,": "lease, how,",
+    r"\bfolderOf\b": "directoryOf",
+    r"\broomyFolder\b": "largeTempDirectory",
+    r"\bdecodeAnswer\b": "decodeDictResponse",
+}
+
+
+def with_current_names(source: str) -> str:
+    """Replaces the private names of 0.3, which had all its modules in one directory."""
+    paths = {path.stem: path.relative_to(BUILT).with_suffix(".js") for path in BUILT.glob("src/*/*.ts")}
+    for old, new in RENAMED.items():
+        source = re.sub(old, new, source)
+    return re.sub(r"src/(\w+)\.js", lambda match: str(paths.get(MOVED.get(match[1], match[1]), match[0])), source)
+
+
+class JavaScript(unittest.TestCase):
+    def check(self, release: str) -> None:
+        tree = checkout(self, release)
+        run(TOP, ".", "clients/node/test/run", "--build")
+        package = tree / "clients" / "node"
+        shutil.copytree(BUILT / "dist", package / "dist", ignore=shutil.ignore_patterns("test"))
+        shutil.copy(BUILT / "package.json", package)
+        (package / "node_modules").symlink_to(BUILT / "node_modules")
+        names = excluded("javascript", release)
+        sources = [path for path in package.glob("test/*.ts") if path.name not in names]
+        for path in sources:
+            source = path.read_text(encoding="utf-8")
+            for name in names:
+                source = re.sub(rf'\btest\((?=\s*["`]{re.escape(name)})', "test.skip(", source)
+            path.write_text(with_current_names(source) if release == "0.3" else source, encoding="utf-8")
+        # esbuild checks no types, so a private name that is gone fails only the tests that use it.
+        options = ["--format=cjs", "--target=es2022", "--log-level=error", "--outdir=dist/test"]
+        run(tree, "clients/node", "node_modules/.bin/esbuild", *options, *sources)
+        tests = sorted(package.glob("dist/test/*.test.js"))
+        run(tree, "clients/node", "node", "--test", "--test-concurrency=4", *tests, MCOMP_SOURCE=str(tree))
+
+    def test_0_3(self) -> None:
+        self.check("0.3")
+
+    def test_0_4(self) -> None:
+        self.check("0.4")
+
+
+if __name__ == "__main__":
+    case.main()
