@@ -26,6 +26,7 @@ const STALLED = 60000;     // ms: the node's machine has not taken a byte for th
 const WINDOW_BYTES = 16 << 20; // under way at once, both directions; more waits. One piece is always allowed
 const WINDOW_PIECES = 20480; // a node lets 16384 wait for locks, and a release must get past them
 const RECEIVE_BYTES = 256 * 1024;
+const HANDSHAKE_TIMEOUTS_MAX = 4; // each attempt allows a step of the TLS handshake one more connect timeout, up to this many
 const PROBE_AFTER = 1;     // ms: a connection idle for this long is looked at before something is written that may not be repeated
 const CLOSE_TIME = 1000;   // ms: that a node has for what it has been sent, before the connection is cut
 const SETTLED = Promise.resolve();
@@ -178,6 +179,15 @@ export class Connection implements FrameSink, MonitoredConnection {
             return;
         this.adopt(socket);
         socket.on(this.context.identity ? "secureConnect" : "connect", () => this.epoch === epoch && this.onConnect());
+        if (this.context.identity)
+            for (const event of ["connect", "secureConnect"])
+                socket.prependListener(event, () => this.epoch === epoch && this.extendHandshake());
+    }
+
+    /** Restarts the timeout. Abandoning a TLS handshake wastes the node's work, and the next one would wait at the end of its backlog. */
+    private extendHandshake(): void {
+        const timeouts = Math.min(this.attempts || 1, HANDSHAKE_TIMEOUTS_MAX);
+        this.setTimer(now() + timeouts * this.context.connectTimeoutMs, () => this.onConnectTimeout());
     }
 
     /** Returns the option `onread` for the socket of the given epoch. */
