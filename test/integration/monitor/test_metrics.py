@@ -245,6 +245,19 @@ class Snapshots(Scraped):
             self.assertEqual(named - there - CONDITIONAL_METRICS, set(), path)
 
 
+class AddedNode(unittest.TestCase):
+    def test_it_takes_the_next_port_on_a_shared_host(self) -> None:
+        ports = [Port(), Port(), Port()]
+        for port in ports:
+            self.addCleanup(port.close)
+        first, _, spare = sorted(port.number for port in ports)
+        settings = f"metrics_port = {first}  second_metrics_port = {spare - 1}"
+        with Grid(nodes=1, tls=False, server=settings) as grid:
+            grid.add_node(server=settings)
+            with urllib.request.urlopen(f"http://127.0.0.1:{spare}/metrics", timeout=PATIENCE_S) as response:
+                self.assertIn(b'node="1",process="home"', response.read())
+
+
 class Structures(Scraped):
     """Dictionaries, caches, queues and logs."""
     segment_size = "5MiB"
