@@ -132,11 +132,7 @@ bool dict_init_queue_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uin
 bool dict_init_log_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uint64_t offset, uint64_t id)
 {
     struct stored_header header = {
-                                         .format = FORMAT,
-                                         .id = id,
-                                         .parts = 1,
-                                         .used = 1,
-                                         .first = first_block_offset(offset, DICT_HEADER_BYTES)};
+        .format = FORMAT, .id = id, .parts = 1, .used = 1, .first = first_block_offset(offset, DICT_HEADER_BYTES)};
     memcpy(header.magic, LOG_MAGIC, sizeof header.magic);
     memcpy(head, &header, sizeof header);
     return count_fitting_blocks(bytes, header.first) >= BLOCKS_MIN;

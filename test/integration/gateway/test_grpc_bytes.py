@@ -293,19 +293,19 @@ class Resources(SharedGrid):
 
     def test_settings_that_an_existing_resource_lacks_are_reported(self):
         for kind, options, other, warning in (
-            ("region", {"node": 1}, {"region": {"node": 0}}, "node 1, so 0"),
-            ("dictionary", {"node_count": 2}, {"dictionary": {"node_count": 1}}, "node_count 2, so 1"),
-            ("dictionary", {}, {"size_bytes": 3 * MIB}, "size_bytes"),
-            ("dictionary", {"cache": True, "node_count": 2}, {"size_bytes": 3 * MIB}, "size_bytes"),
-            ("queue", {"max_attempts": 7}, {"queue": {"max_attempts": 3}}, "max_attempts 7, so 3"),
-            ("log", {}, {"size_bytes": MIB}, "size_bytes"),
+            ("region", {"node": 1}, {"region": {"node": 0}}, "on node 1"),
+            ("dictionary", {"node_count": 2}, {"dictionary": {"node_count": 1}}, "with nodes 2"),
+            ("dictionary", {}, {"size_bytes": 3 * MIB}, "with size"),
+            ("dictionary", {"cache": True, "node_count": 2}, {"size_bytes": 3 * MIB}, "with size"),
+            ("queue", {"max_attempts": 7}, {"queue": {"max_attempts": 3}}, "with attempts 7"),
+            ("log", {}, {"size_bytes": MIB}, "with size"),
         ):
             with self.subTest(kind=kind, other=other):
                 request = {"name": "kept", "size_bytes": 2 * MIB + 3, kind: options}
                 for _ in range(2):
                     self.assertEqual(self.client.CreateResource(**request).warnings, [])
                 (text,) = self.client.CreateResource(**{**request, **other}).warnings
-                self.assertIn(f"kept exists with {warning}", text)
+                self.assertIn(f"kept exists {warning}", text)
                 self.client.DropResource(**{kind: "kept"})
 
     def test_drop(self):

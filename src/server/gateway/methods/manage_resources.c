@@ -16,7 +16,6 @@
 #include "server/gateway/resources.h"
 
 #define ATTEMPTS_MAX 10000
-#define WARNINGS_MAX 2u /* the size, and one other setting */
 
 struct operation_state {
     struct rpc *rpc;
@@ -32,9 +31,7 @@ struct operation_state {
     struct mcomp_region_info region;
     struct open_part_args structure;
     uint64_t bytes;
-    uint32_t parts;
-    char warnings[WARNINGS_MAX][ERR_TEXT_BYTES];
-    size_t warning_count;
+    char warning[384]; /* names the settings that an existing resource does not have, or is empty */
 };
 
 static const struct {
@@ -113,62 +110,44 @@ static enum mcomp_outcome find_outcome(const struct operation_state *state)
                                                                                            : MCOMP_MAYBE;
 }
 
-static enum mcomp_status inspect_structure(struct operation_state *state, struct mcomp_dict *handle)
+static enum mcomp_status count_structure(struct operation_state *state, struct mcomp_dict *handle)
 {
-    state->structure.count = !state->create;
+    uint32_t count;
+    state->structure.count = true;
     enum mcomp_status status = structure_locate(handle, &state->structure, rpc_time_left_ms(state->rpc), &state->error);
     if (status != MCOMP_OK)
         return status;
-    struct part_location *parts = location_copy_parts(&handle->location, &state->parts);
+    struct part_location *parts = location_copy_parts(&handle->location, &count);
     if (!parts)
         return error_memory(&state->error);
-    for (uint32_t i = 0; i < state->parts; i++)
+    for (uint32_t i = 0; i < count; i++)
         state->bytes += parts[i].part.length;
     free(parts);
     return MCOMP_OK;
 }
 
-/** Opens a dictionary, queue or log with the options in *handle, reads its settings, and closes it again. For
- *  DescribeResource, also counts its entries. */
+/** Opens a dictionary, queue or log with the options in *handle, and closes it again. DescribeResource reads its counts
+ *  in between. */
 static enum mcomp_status visit_structure(struct operation_state *state, struct mcomp_dict *handle)
 {
     handle->grid = rpc_grid(state->rpc);
     handle->location.kind = kinds[state->kind].location;
     enum mcomp_status status = structure_handle_open(handle, state->name, rpc_time_left_ms(state->rpc), &state->error);
-    if (status == MCOMP_OK)
-        status = inspect_structure(state, handle);
+    if (status == MCOMP_OK && !state->create)
+        status = count_structure(state, handle);
     structure_handle_close(handle);
     return status;
 }
 
 /* ---- CreateResource ---- */
 
-/** Adds a warning if the resource does not have the requested value of a setting. */
-static void compare_setting(struct operation_state *state, const char *field, uint64_t requested, uint64_t actual)
+static void compare_node(struct operation_state *state, const struct mcomp_region_info *region, uint32_t requested)
 {
-    if (requested == actual)
-        return;
-    MC_ASSERT(state->warning_count < WARNINGS_MAX);
-    char text[ERR_TEXT_BYTES];
-    snprintf(text, sizeof text,
-             "the %s %s exists with %s %" PRIu64 ", so %" PRIu64
-             " is ignored: omit the field, or drop the resource first",
-             kinds[state->kind].noun, state->name, field, actual, requested);
-    memcpy(state->warnings[state->warning_count++], text, sizeof text);
-}
-
-/** Compares the options in *handle with the structure. Growth and rounding do not count as differences. */
-static void compare_structure(struct operation_state *state, const struct mcomp_dict *handle)
-{
-    bool grows = !handle->cache && state->kind != RESOURCE_LOG;
-    uint64_t rounding = (uint64_t)state->parts * REGION_PART_ALIGNMENT;
-    if (handle->bytes &&
-        (handle->bytes > state->bytes + rounding || (!grows && handle->bytes + rounding < state->bytes)))
-        compare_setting(state, "size_bytes", handle->bytes, state->bytes);
-    if (handle->nodes && (handle->nodes > state->parts || !handle->is_ranged))
-        compare_setting(state, "node_count", handle->nodes, state->parts);
-    if (handle->attempts)
-        compare_setting(state, "max_attempts", handle->attempts, state->structure.found_attempts);
+    uint64_t node = region->address / mcomp_segment_size(rpc_grid(state->rpc));
+    if (node != requested)
+        snprintf(state->warning, sizeof state->warning,
+                 "%s exists on node %" PRIu64 ", so node %" PRIu32 " is ignored: omit it, or drop the region first",
+                 region->name, node, requested);
 }
 
 static enum mcomp_status create_region(struct operation_state *state)
@@ -189,7 +168,7 @@ static enum mcomp_status create_region(struct operation_state *state)
         mcomp_region_create(rpc_grid(state->rpc), state->name, (uint64_t)state->create->size_bytes, &options, NULL,
                             rpc_time_left_ms(state->rpc), &state->error);
     if (status == MCOMP_OK && options.on_node && find_region(state, &existing, NULL) == MCOMP_OK)
-        compare_setting(state, "node", options.node, existing.address / mcomp_segment_size(rpc_grid(state->rpc)));
+        compare_node(state, &existing, options.node);
     return status == MCOMP_FAILED_PRECONDITION && find_region(state, &existing, NULL) == MCOMP_OK ? MCOMP_ALREADY_EXISTS
                                                                                                   : status;
 }
@@ -203,8 +182,7 @@ static enum mcomp_status create_structure(struct operation_state *state)
                                 .nodes = is_dictionary ? (uint32_t)request->dictionary->node_count : 0,
                                 .attempts = state->kind == RESOURCE_QUEUE ? (uint32_t)request->queue->max_attempts : 0};
     enum mcomp_status status = visit_structure(state, &handle);
-    if (status == MCOMP_OK)
-        compare_structure(state, &handle);
+    snprintf(state->warning, sizeof state->warning, "%s", handle.ignored_options);
     if (status != MCOMP_FAILED_PRECONDITION || !is_dictionary)
         return status;
     const struct mcomp_error first_error = state->error;
@@ -231,15 +209,12 @@ static void on_created(void *arg)
 {
     struct operation_state *state = arg;
     Mcomp__Api__V1__CreateResourceResponse response = MCOMP__API__V1__CREATE_RESOURCE_RESPONSE__INIT;
-    ProtobufCBinaryData warnings[WARNINGS_MAX];
+    ProtobufCBinaryData warning = {strlen(state->warning), (uint8_t *)state->warning};
     static struct log_limit log_limit;
-    for (size_t i = 0; i < state->warning_count; i++) {
-        warnings[i] = (ProtobufCBinaryData){strlen(state->warnings[i]), (uint8_t *)state->warnings[i]};
-        if (log_limit_allow(&log_limit, "gateway"))
-            log_line(LOG_WARN, "gateway", "create", "", "%s", state->warnings[i]);
-    }
-    response.warnings = warnings;
-    response.n_warnings = state->warning_count;
+    response.warnings = &warning;
+    response.n_warnings = warning.len > 0;
+    if (warning.len > 0 && log_limit_allow(&log_limit, "gateway"))
+        log_line(LOG_WARN, "gateway", "create", "", "%s", state->warning);
     if (state->status == MCOMP_OK)
         rpc_respond(state->rpc, &response.base);
     else
