@@ -9,6 +9,7 @@ MCOMP_TEST_IO_THREADS sets server.io_threads in grids that do not set it themsel
 With snapd=True each node has a snapshot process too. Ports are chosen by the kernel and held for the grid's life, readiness is waited for, and
 leaving the block checks that every daemon ended in order, that no sanitizer found anything, and that nothing is left in /dev/shm.
 """
+import ctypes
 import glob
 import os
 import secrets
@@ -102,6 +103,14 @@ def neighbours(count):
                 port.close()
 
 
+def open_pidfd(pid: int) -> int:
+    """Like os.pidfd_open(), which conda-forge's Python lacks."""
+    fd = ctypes.CDLL(None, use_errno=True).syscall(434, pid, 0)  # SYS_pidfd_open
+    if fd < 0:
+        raise OSError(ctypes.get_errno(), f"cannot watch process {pid}")
+    return fd
+
+
 class Daemon:
     """One mcompd or mcomp-snapd process and what it said."""
 
@@ -134,7 +143,7 @@ class Daemon:
 
     def wait_notice(self, notice, seconds=READY_S):
         """Wait until the daemon tells its manager so ("READY=1"); fails when it ends before."""
-        end = os.pidfd_open(self.pid)
+        end = open_pidfd(self.pid)
         try:
             poller = select.poll()
             poller.register(self.notify, select.POLLIN)
