@@ -44,7 +44,7 @@ void handle_health_list(struct rpc *rpc, const ProtobufCMessage *request UNUSED)
     grid.key = (char *)GRID_SERVICE;
     server.value = grid.value = &health;
     response.statuses = entries;
-    response.n_statuses = sizeof entries / sizeof *entries;
+    response.n_statuses = 2;
     rpc_respond(rpc, &response.base);
 }
 
