@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "base/file_permissions.h"
+#include "base/madvise.h"
 #include "base/memory.h"
 #include "base/signals.h"
 #include "base/units.h"

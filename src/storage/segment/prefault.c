@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/madvise.h"
 #include "base/memory.h"
 #include "base/priority.h"
 #include "base/signals.h"

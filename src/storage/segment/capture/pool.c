@@ -21,6 +21,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/madvise.h"
 #include "base/memory.h"
 #include "storage/segment/capture/preserve.h"
 #include "storage/segment/object.h"

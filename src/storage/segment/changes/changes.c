@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/madvise.h"
 #include "storage/segment/changes/recording.h"
 #include "storage/segment/copy.h"
 #include "storage/segment/internal.h"
