@@ -20,7 +20,7 @@ TOP = os.path.abspath(sys.argv[1] if len(sys.argv) > 1 else os.path.join(os.path
 CODE = (".c", ".h", ".py", ".proto", ".cmake", ".txt", ".json", ".yaml")
 FRAGMENT_BYTES_MIN = 4
 FOREIGN = re.compile(r"^(SIG[A-Z]+|E[A-Z]{3,}|SO_\w+|TCP_\w+|MSG_\w+|SPDX\w*|NOTIFY_SOCKET|LISTEN_\w+|CMAKE_\w+|UTF|README|HACKING|LICENSE|TSAN_\w+|ASAN_\w+|"
-                     r"KEY_PREFIX|KEY_FUNCTION|MAX_ENTRIES)$")  # the last three are settings of Django
+                     r"KEY_PREFIX|KEY_FUNCTION|MAX_ENTRIES|IGNORE_EXCEPTIONS)$")  # the last four are settings of Django
 
 
 def read(path):

@@ -113,7 +113,7 @@ class GridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
         """The bytes themselves as a read-only array of numpy, without a copy, if they lie on one node and that is on this machine.
 
         It always shows what is there at this moment, also when that belongs to another region by then. So it changes while you compute, and may show half of a
-        write, a transaction or a restore; :meth:`read` gives a copy that does not. It keeps working when the server ends. After ``mcompd --reset`` do not read it
+        write, a transaction or a restore; :meth:`read` gives a copy that does not. It still works when the server ends. After ``mcompd --reset`` do not read it
         any more, but call this again: the old memory is gone, and where /dev/shm is full, reading it ends the program (SIGBUS).
         Raises :class:`FailedPrecondition`, with the reason, if this program cannot read that memory.
         """
