@@ -46,7 +46,8 @@ class C(unittest.TestCase):
             for name in excluded("c", release):
                 module, test = name.split(".")
                 if module == path.stem:  # a method, or one of the cases that a method passes to its program
-                    source = re.sub(rf', \(\d, "{test}"\)', "", source.replace(f"def {test}(", f"def _{test}("))
+                    source = source.replace(f"def {test}(", f"def _{test}(")
+                    source = re.sub(rf'\(\d, "{test}"\),?', "", source)
             path.write_text(source, encoding="utf-8")
             with self.subTest(path.stem):
                 run(tree, ".", sys.executable, path, MCOMP_BUILD=str(build))
