@@ -28,7 +28,13 @@ const held = new Set<Lease>();
 const isFailing = () => isFailureCode(Number(process.exitCode ?? 0));
 // the pending requests keep the process alive
 const onExit = () => void Promise.all([...held].map((lease) => lease.release(isFailing())));
-const finalizer = new FinalizationRegistry<Lease>((lease) => lease.end());
+const finalizer = new FinalizationRegistry<Lease>((lease) => {
+    process.emitWarning(
+        `mcomp: job ${lease.number} was garbage collected before it was finished, so its lease will expire: ` +
+            "call its run(), done() or retry()",
+    );
+    lease.end();
+});
 
 /** Tracks a take request and renews the lease of its job. It holds no reference to the Job, so a job that the program
  *  has dropped can be garbage collected, and its lease then expires. */
