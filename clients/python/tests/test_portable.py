@@ -12,7 +12,7 @@ from lib import grid as real
 
 # Removes what CPython lacks on Windows. macOS lacks a subset of that.
 SIMULATE_WINDOWS = """
-import asyncio, errno, multiprocessing, os, select, socket, ssl, subprocess, sys, threading, time
+import asyncio, errno, multiprocessing, os, select, socket, ssl, subprocess, sys, tempfile, threading, time
 
 class Hides(type):
     def __getattribute__(cls, name):

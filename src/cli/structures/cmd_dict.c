@@ -96,7 +96,7 @@ static bool print_line(const struct cli *cli, struct mcomp_key key, const struct
 static enum cli_exit get_one(const struct cli *cli, struct mcomp_dict *dict, const char *name, const char *key)
 {
     struct mcomp_value value = {0};
-    struct mcomp_error error;
+    struct mcomp_error error = {0};
     enum cli_exit code = dictionary_report_result(
         cli, name, key, &error, mcomp_dict_get(dict, key, strlen(key), &value, cli_timeout_ms(cli), &error));
     if (code == CLI_DONE)
@@ -372,7 +372,7 @@ static enum cli_exit remove_one(const struct cli *cli, struct mcomp_dict *dict, 
                                 uint64_t version)
 {
     const char *key = settings->keys.items[0];
-    struct mcomp_error error;
+    struct mcomp_error error = {0};
     enum cli_exit code =
         settings->version
             ? report_version_result(

@@ -30,7 +30,7 @@ static enum cli_exit read_entry(const struct cli *cli, struct mcomp *grid, const
                                 struct versioned_entry *entry)
 {
     struct mcomp_dict *dict = NULL;
-    struct mcomp_error error;
+    struct mcomp_error error = {0};
     enum cli_exit code = dictionary_open(cli, grid, settings->name, false, &dict);
     if (code == CLI_DONE) {
         code = dictionary_report_result(cli, settings->name, settings->key, &error,
@@ -128,7 +128,7 @@ static enum cli_exit set_expiry(const struct cli *cli, struct mcomp *grid, const
     const struct entry_settings *settings = opaque;
     const uint64_t expire_ms = args_ceil_ms(settings->expire_ns);
     struct mcomp_dict *dict = NULL;
-    struct mcomp_error error;
+    struct mcomp_error error = {0};
     enum cli_exit code = dictionary_open(cli, grid, settings->name, false, &dict);
     if (code == CLI_DONE) {
         code = dictionary_report_result(

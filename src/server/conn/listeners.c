@@ -26,7 +26,7 @@ static void bind_unix_sockets(struct listeners *listeners)
 {
     uint64_t random[2];
     if (getrandom(random, sizeof random, 0) == (ssize_t)sizeof random) {
-        struct sockaddr_un address;
+        struct sockaddr_un address = {0};
         /* an even number tells clients that the padded name is ours, too */
         uint64_t number = (random[0] | 2u) & ~UINT64_C(1);
         listeners->unix_fd = bind_unix_address(&address, unix_socket_address(&address, number));

@@ -16,7 +16,7 @@
 
 /* Calls that wait for a timer or a worker thread at shutdown never finish. This keeps their memory reachable for leak
  * checkers. */
-static struct dispatcher *destroyed_dispatcher __attribute__((used));
+static struct dispatcher *destroyed_dispatcher __attribute__((used, unused));
 
 /* ---- starting a call ---- */
 

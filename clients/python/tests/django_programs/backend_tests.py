@@ -176,4 +176,4 @@ class OwnTests(SimpleTestCase):
 
 
 if __name__ == "__main__":
-    sys.exit(DiscoverRunner(verbosity=1).run_tests(["__main__.DjangoTests", "__main__.OwnTests"]))
+    sys.exit(DiscoverRunner(verbosity=1).run_tests(["__main__"]))
