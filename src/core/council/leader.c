@@ -320,7 +320,10 @@ static void verify_row(const struct council_leader *leader, struct node_state *s
         is_current &= process->proposal != COUNCIL_START && process->seen_entry == row->entry;
         has_two_copies &= process->generation > COUNCIL_GENERATION_NONE;
     }
-    enum council_side newer = find_newer_copy(home, second);
+    enum council_side newer = second->generation > home->generation ? COUNCIL_SECOND : COUNCIL_HOME;
+    /* A running process reports the history that it had at its start. */
+    if (home->proposal == COUNCIL_START && second->proposal == COUNCIL_START)
+        newer = find_newer_copy(home, second);
     if (row->primary_epoch == 0 || !has_two_copies || home->generation == second->generation ||
         (row->side == newer && (is_current || !row->has_backup))) {
         state->is_unverified = false;
