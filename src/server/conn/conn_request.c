@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** One request of a connection: executed here, or handed to the workers, or kept until what it waits for has come. */
+#include <fnmatch.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -80,8 +81,8 @@ static __attribute__((noinline)) void greet(struct conn *conn, const Mcomp__V1__
     conn->caller.hello_done = true;
     conn->takes_farewell |= hello->takes_farewell;
     conn->caller.supports_growth = hello->supports_growth;
-    /* Go's Dict.Add returns an int64, and would report a real sum as 0. */
-    conn->caller.has_typed_sums = strncmp(hello->library, "mcomp-go/", strlen("mcomp-go/")) == 0;
+    /* Go's Dict.Add returns an int64, and libmcomp before 0.5 promises the delta's type. Both would read a real sum as 0. */
+    conn->caller.has_typed_sums = fnmatch("mcomp-go/*", hello->library, 0) == 0 || fnmatch("libmcomp/0.[34].*", hello->library, 0) == 0;
     connected_users_set_hello(&conn->user, hello);
     conn_note_unusual(conn);
     char client[OPLOG_CLIENT_TEXT_BYTES], keys[OPLOG_CLIENT_TEXT_BYTES + 16], name[TEXT_QUOTE_BYTES];
