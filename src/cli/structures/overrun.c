@@ -55,8 +55,9 @@ struct copy {
     const struct overrun *source;
     uint64_t target;
     bool *is_intact;
-    uint32_t number;      /* index of `block` in the source */
-    bool has_foreign_key; /* `block` has a key that the slot table assigns to another block */
+    struct region_directory directory;
+    uint32_t number;                 /* index of `block` in the source */
+    uint32_t own_keys, foreign_keys; /* keys in `block` that a lookup would and would not find */
     uint8_t block[DICT_BLOCK_BYTES];
     uint8_t start[]; /* all bytes before the first block */
 };
@@ -74,13 +75,27 @@ static enum mcomp_status write_block(struct copy *copy, uint32_t number)
                        DICT_BLOCK_BYTES, copy->call->timeout_ms, copy->call->error);
 }
 
-static void check_key(void *arg, uint64_t hash, const struct dict_entry *entry UNUSED)
+/** Returns true if the block starts in another region whose name has this prefix. */
+static bool is_in_neighbour(const struct copy *copy, const char *prefix)
+{
+    uint64_t address = copy->source->region.address + dict_block_offset(&copy->source->dict, copy->number);
+    const struct region_entry *entry = region_find_overlap(&copy->directory, address, address + 1, NULL);
+    return entry && entry->info.address != copy->source->region.address &&
+           strncmp(entry->info.name, prefix, strlen(prefix)) == 0;
+}
+
+/** Only a block that was written with the structure's seed has its keys in the right chains. */
+static void check_key(void *arg, uint64_t hash, const struct dict_entry *entry)
 {
     struct copy *copy = arg;
     const struct dict *dict = &copy->source->dict;
     uint32_t slot = dict_slot(dict, hash);
-    copy->has_foreign_key |=
-        dict_block_of_slot(dict, slot, le32_get(copy->start + dict_slot_offset(slot))) != copy->number;
+    struct dict_entry found;
+    if (dict_block_of_slot(dict, slot, le32_get(copy->start + dict_slot_offset(slot))) == copy->number &&
+        dict_get(copy->block, dict->generation, hash, entry->key, entry->key_bytes, 0, &found) == DICT_DONE)
+        copy->own_keys++;
+    else
+        copy->foreign_keys++;
 }
 
 static bool is_intact_dict_block(struct copy *copy)
@@ -89,9 +104,12 @@ static bool is_intact_dict_block(struct copy *copy)
     const struct dict *dict = &copy->source->dict;
     if (dict_block_offset(dict, copy->number + 1) <= copy->source->region.bytes)
         return true;
-    copy->has_foreign_key = false;
-    return memcmp(copy->block, zeros, sizeof zeros) != 0 &&
-           dict_for_each(dict, copy->block, 0, check_key, copy) == DICT_DONE && !copy->has_foreign_key;
+    copy->own_keys = copy->foreign_keys = 0;
+    if (memcmp(copy->block, zeros, sizeof zeros) == 0 ||
+        dict_for_each(dict, copy->block, 0, check_key, copy) != DICT_DONE || copy->foreign_keys > 0)
+        return false;
+    /* Without a key, nothing shows whose long values the block holds. */
+    return copy->own_keys > 0 || !(is_in_neighbour(copy, "dict") || is_in_neighbour(copy, REGION_JOBS_PREFIX));
 }
 
 /** Copies the blocks of a dictionary or queue. A lost block stays zero, which means empty. */
@@ -107,7 +125,8 @@ static enum mcomp_status copy_dict_blocks(struct copy *copy)
     return status;
 }
 
-/** Sets is_intact for a log, and counts the intact blocks. */
+/** Sets is_intact for a log, and counts the intact blocks. A block within another log cannot be told from that log's
+ * own. */
 static enum mcomp_status find_intact_log_blocks(struct copy *copy, uint32_t *count)
 {
     const struct dict *dict = &copy->source->dict;
@@ -116,8 +135,9 @@ static enum mcomp_status find_intact_log_blocks(struct copy *copy, uint32_t *cou
         struct events_block_header header;
         struct events_range run;
         status = read_block(copy, i);
-        copy->is_intact[i] = status == MCOMP_OK && events_parse_header(copy->block, &header) &&
-                             (header.entries > 0 || header.first > 1) && !header.is_closed == (i == dict->current) &&
+        copy->is_intact[i] = status == MCOMP_OK && !is_in_neighbour(copy, REGION_LOG_PREFIX) &&
+                             events_parse_header(copy->block, &header) && (header.entries > 0 || header.first > 1) &&
+                             !header.is_closed == (i == dict->current) &&
                              events_select(copy->block, 0, header.entries, DICT_BLOCK_BYTES, &run) &&
                              run.end == header.end;
         *count += copy->is_intact[i];
@@ -160,8 +180,12 @@ enum mcomp_status overrun_copy(const struct region_call *call, const struct over
     copy->source = overrun;
     copy->target = target;
     copy->is_intact = is_intact;
-    enum mcomp_status status =
-        mcomp_read(call->grid, overrun->region.address, copy->start, dict->first, call->timeout_ms, call->error);
+    enum mcomp_status status = region_load_directory(call, &copy->directory);
+    if (status != MCOMP_OK) {
+        free(copy);
+        return status;
+    }
+    status = mcomp_read(call->grid, overrun->region.address, copy->start, dict->first, call->timeout_ms, call->error);
     memcpy(copy->start, overrun->header, DICT_HEADER_BYTES);
     if (stored_length_fits(dict)) {
         memset(copy->start + REGION_ENTRY_COPY_AT, 0, REGION_ENTRY_BYTES);
@@ -171,6 +195,7 @@ enum mcomp_status overrun_copy(const struct region_call *call, const struct over
         status = dict->is_log ? copy_log_blocks(copy) : copy_dict_blocks(copy);
     if (status == MCOMP_OK)
         status = mcomp_write(call->grid, target, copy->start, dict->first, call->timeout_ms, call->error);
+    region_directory_free(&copy->directory);
     free(copy);
     return status;
 }

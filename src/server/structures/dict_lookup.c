@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "base/le.h"
 #include "base/test_defects.h"
 #include "core/structures/dict_layout.h"
@@ -14,6 +15,7 @@
 #include "server/structures/structure_table.h"
 
 #define US_PER_MS 1000u
+#define ADMISSION_WAIT_NS UINT64_C(250000000) /* After this, a step tries to do without another block. */
 #define ROOM_ATTEMPTS 16u /* In a nearly full region, each attempt frees about half of the missing space. */
 
 void dict_lookup_set_damaged(const struct executor *executor, uint64_t offset, struct err *err)
@@ -258,7 +260,10 @@ enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, cons
         return report_growth(lookup, SEGMENT_DONE);
     }
     enum segment_outcome outcome = lookup->dict.used < lookup->dict.blocks ? bounds_admit_block(lookup) : SEGMENT_DONE;
-    if (outcome != SEGMENT_DONE)
+    /* The directory's node may be down, and discarding the block's removed entries may be enough. */
+    bool stays_in_block = outcome == SEGMENT_MIGRATING && executor->received_ns &&
+                          clock_mono_ns() - executor->received_ns > ADMISSION_WAIT_NS;
+    if (outcome != SEGMENT_DONE && !stays_in_block)
         return outcome;
     struct compaction_state *state = malloc(sizeof *state);
     if (!state) {
@@ -272,7 +277,9 @@ enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, cons
     state->status = DICT_DONE;
     state->skipped_block = false;
     state->garbage.count = 0;
-    state->to = dict_choose_target_block(&lookup->dict, lookup->block, lookup->hash, read_candidate, state);
+    state->to = stays_in_block
+                    ? DICT_NO_BLOCK
+                    : dict_choose_target_block(&lookup->dict, lookup->block, lookup->hash, read_candidate, state);
     uint64_t offset = lookup->structure->offset, block_at = offset + dict_block_offset(&lookup->dict, lookup->block);
     struct dict_read_bitmap *reads = cache_reads_of(executor->node, &lookup->dict, block_at);
     struct segment_step step = {
@@ -300,6 +307,8 @@ enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, cons
     /* Workers wait for busy blocks, so a worker skips only locked ones. */
     if (state->status == DICT_REFUSED && state->skipped_block)
         outcome = executor->may_sleep ? SEGMENT_LOCKED : SEGMENT_BUSY;
+    if (state->status == DICT_REFUSED && stays_in_block)
+        outcome = SEGMENT_MIGRATING;
     lookup->is_out_of_space =
         state->status == DICT_REFUSED || (!state->compaction.was_cleared && ++lookup->attempts == ROOM_ATTEMPTS);
     bool was_full = state->compaction.was_full;

@@ -15,6 +15,7 @@ BLOCK = 1 << 16
 K = 8 << 20
 SHORT, LONG = 4 * BLOCK, 32 * BLOCK
 FIRST_ENTRY_LENGTH_AT = K - 4096 - 256 + 24
+STORED_LENGTH_AT = 4032
 VALUES = [f"{number:010}" * 390 for number in range(100)]
 
 
@@ -80,6 +81,34 @@ class Bounds(unittest.TestCase):
                 self.assertTrue(values == [value for value in VALUES if value in values])
                 self.assertIn(len(VALUES) - len(values), range(1, BLOCK // len(VALUES[0]) + 1))
                 self.assertTrue(neighbour.read() == before)
+
+    def test_repair_takes_no_entries_from_a_neighbour_of_the_same_kind(self):
+        for kind in ("dict", "log"):
+            with self.subTest(kind):
+                structure = self.create_overrun(kind)
+                self.client.write(SHORT, bytes(LONG))
+                self.assertEqual(self.client.create_region(f"{kind}/b", LONG, alignment=BLOCK).info.address, SHORT)
+                neighbour = getattr(self.client, kind)("b")
+                for number in range(60):
+                    if kind == "dict":
+                        neighbour[str(number)] = "n" * 3900
+                    else:
+                        neighbour.append("n" * 3900)
+                self.repair(kind)
+                self.assertTrue(set() < set(self.read_values(kind, structure)) < set(VALUES))
+
+    def test_older_structure_reuses_its_blocks_while_the_directory_is_down(self):
+        grid = self.enterContext(Grid(nodes=2, segment_size=K))
+        client = self.enterContext(mcomp.Grid(grid.config, timeout=PATIENCE_S))
+        region = client.create_region("dict/a", LONG, node=0, alignment=BLOCK)
+        values = client.dict("a")
+        values["key"] = ""
+        region.write(STORED_LENGTH_AT, bytes(16))
+        grid.kill(1)
+        for length in range(3000, 3900, 32):  # each value needs new space
+            values["key"] = "v" * length
+        self.assertEqual(len(values["key"]), length)
+        grid.start(1)
 
     def test_dictionary_that_raw_data_keeps_from_growing_says_so(self):
         self.open_grid("compatible")
