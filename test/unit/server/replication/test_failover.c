@@ -105,6 +105,10 @@ void council_member_accept(struct council_member *self, struct channel *channel,
     channel_close(channel);
 }
 
+void council_member_report_journal(struct council_member *member UNUSED, uint64_t history UNUSED, uint64_t lsn UNUSED)
+{
+}
+
 void council_member_close(struct council_member *self)
 {
     (void)self;
