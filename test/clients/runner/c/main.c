@@ -652,7 +652,7 @@ int main(int argc, char **argv)
     for (unsigned i = 0; i < GRIDS; i++)
         if (argc != GRIDS + 1 || mcomp_open(&grids[i], argv[i + 1], NULL, &error) != MCOMP_OK)
             return 1;
-    for (int i = 0; i < GRIDS; i++)
+    for (unsigned i = 0; i < GRIDS; i++)
         mcomp_set_strict_values(grids[i], 1);
     for (json_t *step; (step = json_loadf(stdin, JSON_DISABLE_EOF_CHECK, NULL)); json_decref(step)) {
         json_t *reply = json_object();
