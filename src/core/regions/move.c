@@ -353,11 +353,11 @@ enum mcomp_status region_move_plan_smaller(struct region_move *move, const struc
     if (status != MCOMP_OUT_OF_RANGE && status != MCOMP_ALREADY_EXISTS)
         return status;
     const struct err cause = *err;
+    uint64_t new_total_bytes = grid_bytes + added_nodes * segment_bytes;
     return err_set(
         err, MCOMP_OUT_OF_RANGE,
         "its array of %llu bytes does not fit into this grid of %llu, because %s: raise segment_size or nodes in mcomp.cfg, or add nodes",
-        (unsigned long long)old_total_bytes, (unsigned long long)(grid_bytes + added_nodes * segment_bytes),
-        cause.text);
+        (unsigned long long)old_total_bytes, (unsigned long long)new_total_bytes, cause.text);
 }
 
 enum mcomp_status region_move_check_target(const struct region_move *move, const struct region_source *old,
