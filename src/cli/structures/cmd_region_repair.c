@@ -119,8 +119,8 @@ static enum mcomp_status move_structure(struct repair *repair)
 static enum cli_exit print_result(const struct cli *cli, const char *name, uint32_t blocks, uint32_t lost)
 {
     if (cli->json)
-        return cli_json_done(cli, output_json(json_pack("{s:s, s:b, s:I}", "name", name, "repaired", blocks > 0,
-                                                        "lost_blocks", (json_int_t)lost)));
+        return cli_json_done(cli, output_json(json_pack("{s:s, s:b, s:o}", "name", name, "repaired", blocks > 0,
+                                                        "lost_blocks", output_json_number(lost))));
     if (blocks == 0)
         printf("%s does not extend beyond its region: nothing was changed\n", name);
     else if (lost == 0)
