@@ -569,8 +569,9 @@ static enum cli_exit recover_council(struct grid_state *state, bool is_confirmed
 /** Reports the state of a grid in which no node's data is to be replaced. */
 static enum cli_exit report_state(const struct grid_state *state)
 {
+    enum cli_exit code = state->council.problem[0] && state->unreachable ? CLI_FAILED : CLI_DONE;
     if (state->cli->json)
-        return cli_json_done(state->cli, output_json(state_json(state)));
+        return cli_json_done(state->cli, output_json(state_json(state))) == CLI_DONE ? code : CLI_FAILED;
     if (state->unreachable || state->lost)
         explain_state(state);
     if (state->council.problem[0])
@@ -583,7 +584,7 @@ static enum cli_exit report_state(const struct grid_state *state)
         printf("done: %" PRIu32 " of %" PRIu32 " nodes serve\n", state->serving, state->count);
     else
         printf("no node that answers has lost its memory: there is nothing to recover\n");
-    return CLI_DONE;
+    return code;
 }
 
 static enum cli_exit choose_and_recover(struct grid_state *state, const struct recover_settings *settings,

@@ -169,7 +169,10 @@ void process_survey_check_council(const struct process_survey *survey, struct fi
         first = first ? first : state;
         has_leader |= !state->council_problem[0];
     }
-    if (first && !has_leader)
+    if (first && !has_leader && strstr(first->council_problem, "mcomp recover"))
+        findings_addf(findings, MCOMP_NO_NODE, GRADE_BAD, "council",
+                      "no process can take over until the council has a leader: %s", first->council_problem);
+    else if (first && !has_leader)
         findings_addf(findings, MCOMP_NO_NODE, GRADE_BAD, "council",
                       "no process can take over until the council has a leader: %s. Start the home processes of "
                       "nodes 0-%" PRIu32 "; if most of them have lost their disks, run 'mcomp recover'",

@@ -584,7 +584,8 @@ static void check_standby(struct doctor *doctor, const struct patient *patient)
     const uint32_t node = patient->node;
     if (patient->status != MCOMP_OK && !is_denied(patient))
         find_at(doctor, node, GRADE_HINT, "standby", "the machine of %s is not checked: %s", patient->name,
-                patient->status == MCOMP_UNIMPLEMENTED ? "it is starting or taking over, or needs an upgrade to version 0.5" : patient->error.text);
+                patient->status == MCOMP_UNIMPLEMENTED ? "it runs, but is starting, waits for the council, or needs an upgrade to version 0.5"
+                                                       : patient->error.text);
     if (doctor->survey.state[node][patient->copy.second].is_state_unsafe)
         find_at(doctor, node, GRADE_BAD, "memory", "%s would not notice a loss of its memory after a reboot: make its state directory writable, and "
                 "restart it", patient->name);
