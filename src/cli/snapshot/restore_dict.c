@@ -13,9 +13,11 @@
 #include "cli/snapshot/serve/structures.h"
 #include "cli/snapshot/snapshot.h"
 #include "cli/structures/entry_sender.h"
+#include "cli/structures/overrun.h"
 #include "client/regions/replace.h"
 #include "core/regions/format.h"
 #include "core/structures/dict_clock.h"
+#include "core/structures/dict_layout.h"
 
 #define DICT_BYTES_MIN (UINT64_C(1) << 20) /* Smallest size that mcomp_dict_open() accepts. */
 #define SLICES 64u                         /* Number of steps in which each region of the snapshot is read. */
@@ -540,6 +542,8 @@ static enum mcomp_status add_old_region(struct dict_restore *restore, const stru
     struct old_region *old = &restore->old_regions[restore->old_count];
     uint8_t header[DICT_CLOCK_END];
     enum mcomp_status status = snapshot_reader_read(restore->part->reader, region->address, sizeof header, header, err);
+    if (status == MCOMP_OK && dict_exceeds_region(header, region->bytes))
+        return err_set(err, MCOMP_DATA_LOSS, OVERRUN_IN_SNAPSHOT_FORMAT, region->name);
     if (status == MCOMP_OK)
         status = dict_parse_header(header, region->bytes, &old->dict, err);
     if (status != MCOMP_OK)

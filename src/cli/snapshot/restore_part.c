@@ -13,7 +13,9 @@
 #include "cli/snapshot/restore_jobs_log.h"
 #include "cli/snapshot/restore_owners.h"
 #include "cli/snapshot/snapshot.h"
+#include "cli/structures/overrun.h"
 #include "client/regions/directory_access.h"
+#include "core/structures/dict_layout.h"
 
 static bool starts_with(const char *text, const char *prefix)
 {
@@ -144,6 +146,8 @@ static enum cli_exit restore_queue_or_log(const struct cli *cli, const struct re
     if (snapshot_reader_read(part->reader, info->address, info->bytes < sizeof bytes ? info->bytes : sizeof bytes,
                              bytes, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
+    if (info->bytes >= sizeof bytes && dict_exceeds_region(bytes, info->bytes))
+        return cli_quit(cli, CLI_FAILED, OVERRUN_IN_SNAPSHOT_FORMAT, info->name);
     bool is_log = starts_with(info->name, REGION_LOG_PREFIX);
     if (dict_parse_header(bytes, info->bytes, &header, &err) == MCOMP_OK &&
         (is_log ? header.is_log : header.attempts > 0))

@@ -20,6 +20,7 @@ static const struct arg_spec operands[] = {
 };
 
 struct repair {
+    const struct cli *cli;
     struct region_call call;
     struct overrun overrun;
     char staging[MCOMP_REGION_NAME_BYTES]; /* name of the new region until it is complete, and then of the old one */
@@ -93,6 +94,20 @@ static enum mcomp_status erase_stray_blocks(const struct repair *repair, const s
     return status;
 }
 
+/** Values have no checksums, so a neighbour's write within one cannot be detected. */
+static void warn_of_neighbours(const struct repair *repair, const struct region_directory *directory)
+{
+    const struct mcomp_region_info *old = &repair->overrun.region;
+    for (size_t i = 0; i < directory->count; i++) {
+        const struct mcomp_region_info *other = &directory->entries[i].info;
+        if (other->address > old->address && other->address < old->address + repair->overrun.bytes &&
+            other->address != repair->target)
+            cli_message(repair->cli,
+                        "%s shared memory with %s, so each may hold bytes of the other: check the values of both",
+                        old->name, other->name);
+    }
+}
+
 static enum mcomp_status move_structure(struct repair *repair)
 {
     const struct region_call *call = &repair->call;
@@ -109,8 +124,10 @@ static enum mcomp_status move_structure(struct repair *repair)
         if ((status = region_load_directory(call, &directory)) != MCOMP_OK)
             break;
         status = exchange_names(repair, &directory, &raced);
-        if (status == MCOMP_OK && !raced)
+        if (status == MCOMP_OK && !raced) {
+            warn_of_neighbours(repair, &directory);
             status = erase_stray_blocks(repair, &directory);
+        }
         region_directory_free(&directory);
     }
     return status == MCOMP_OK ? mcomp_region_drop(call->grid, repair->staging, call->timeout_ms, call->error) : status;
@@ -136,7 +153,7 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
 {
     const struct repair_settings *settings = opaque;
     struct mcomp_error error;
-    struct repair repair = {.call = {.grid = grid, .timeout_ms = cli_timeout_ms(cli), .error = &error}};
+    struct repair repair = {.cli = cli, .call = {.grid = grid, .timeout_ms = cli_timeout_ms(cli), .error = &error}};
     struct region_entry entry;
     if (region_read_entry(&repair.call, settings->name, &entry) != MCOMP_OK ||
         region_check_reachable(&repair.call, &entry) != MCOMP_OK ||

@@ -7,6 +7,10 @@
 #include "client/regions/directory_access.h"
 #include "core/structures/dict.h"
 
+/** Error for a restore by name, with the name as its argument. */
+#define OVERRUN_IN_SNAPSHOT_FORMAT \
+    "in this snapshot, %s extends beyond its region: use another snapshot, or restore all of this one into a spare grid, and run 'mcomp region repair' there"
+
 struct overrun {
     struct mcomp_region_info region;
     uint8_t header[DICT_HEADER_BYTES]; /* without the mark of overrun_stop_clients() */

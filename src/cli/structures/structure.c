@@ -11,6 +11,7 @@
 #include "client/structures/dict_request.h"
 #include "core/regions/format.h"
 #include "core/structures/dict_clock.h"
+#include "core/structures/dict_layout.h"
 #include "core/structures/event_log.h"
 
 /* Block headers per request. The node blocks writers to their stripes during the request. */
@@ -125,6 +126,7 @@ static enum mcomp_status inspect_region(struct mcomp *grid, const struct mcomp_r
         info->kind = structure_kind_from_name(region);
         record_damage(info, region->address);
     }
+    info->exceeds_region = status == MCOMP_NOT_FOUND && dict_exceeds_region(header, region->bytes);
     info->holds_other_data = status == MCOMP_FAILED_PRECONDITION;
     if (status != MCOMP_OK) /* The region is uninitialized, holds other data, or is being grown. */
         return MCOMP_OK;
@@ -224,6 +226,8 @@ const char *structure_format_summary(const struct structure *structure, char tex
     text[0] = 0;
     if (structure->is_damaged)
         (void)snprintf(text, STRUCTURE_TEXT_BYTES, "damaged at 0x%" PRIx64, structure->damaged_at);
+    else if (structure->exceeds_region)
+        (void)snprintf(text, STRUCTURE_TEXT_BYTES, "damaged: extends beyond its region");
     else if (structure->read_status != MCOMP_OK)
         (void)snprintf(text, STRUCTURE_TEXT_BYTES, "unknown: %s",
                        structure->read_status == MCOMP_PERMISSION_DENIED ? "no right to read" : "cannot be read now");

@@ -32,6 +32,7 @@ struct structure {
     uint64_t dropped;      /* Entries that a cache or log evicted to free space. */
     bool is_damaged;       /* The structure is corrupt at `damaged_at`. The counters cover only the readable blocks. */
     uint64_t damaged_at;   /* Grid address of the first corruption found. */
+    bool exceeds_region;   /* The structure needs a repair (overrun.h). `kind` is NONE. */
     bool holds_other_data; /* The region is named like a structure but holds other data. `kind` is NONE. */
     /* The region, or another part of its dictionary, is suspect. Set only by suspects_inspect_regions(). */
     bool is_suspect;

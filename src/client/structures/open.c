@@ -333,15 +333,24 @@ static enum mcomp_status find_other_parts(const struct mcomp_dict *dict, const s
 }
 
 /** Explains why the node found no structure in the region of part 0. It also finds none if the part has outgrown the
- *  length that was looked up. Errors: ABORTED if the region has changed since; otherwise NOT_FOUND. */
+ *  length that was looked up. Errors: ABORTED if the region has changed since; DATA_LOSS if the part extends beyond it;
+ * otherwise NOT_FOUND. */
 static enum mcomp_status confirm_missing(const struct mcomp_dict *dict, const struct part_lookup *first,
                                          uint64_t deadline_ns, struct mcomp_error *error)
 {
     struct part_lookup now = {0};
     struct err err;
+    uint8_t header[DICT_HEADER_BYTES];
+    bool exceeds = mcomp_read(dict->grid, first->region.address, header, sizeof header,
+                              region_io_remaining_ms(deadline_ns), NULL) == MCOMP_OK &&
+                   dict_exceeds_region(header, first->region.bytes);
     enum mcomp_status status = find_region(dict, NULL, &now, deadline_ns, error);
     if (status != MCOMP_OK)
         return status;
+    if (exceeds && is_unchanged(&now, first))
+        return FAIL(error, MCOMP_DATA_LOSS,
+                    "%s extends beyond its region: run 'mcomp region repair %s' to save its entries", dict->region,
+                    dict->region);
     return is_unchanged(&now, first)
                ? MCOMP_NOT_FOUND
                : FAIL(error, MCOMP_ABORTED, "the region %s has changed while it was opened", dict->region);

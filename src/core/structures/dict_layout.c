@@ -102,6 +102,14 @@ void dict_set_layout(uint8_t header[DICT_HEADER_BYTES], const struct dict *layou
     le64_put(header + DICT_FIRST_AT, layout->first);
 }
 
+bool dict_exceeds_region(const uint8_t header[DICT_HEADER_BYTES], uint64_t bytes)
+{
+    struct dict dict;
+    struct err ignored;
+    return dict_parse_header(header, UINT64_MAX / 2, &dict, &ignored) == MCOMP_OK &&
+           dict_block_offset(&dict, dict.used) > bytes;
+}
+
 void dict_init_target_header(uint8_t header[DICT_HEADER_BYTES], uint64_t token, uint64_t chunks)
 {
     memset(header, 0, DICT_HEADER_BYTES);

@@ -44,6 +44,9 @@ struct dict dict_layout_of_copy(const struct dict *dict, uint64_t bytes);
 /** Stores the result of dict_layout_of_copy() in the structure's header. */
 void dict_set_layout(uint8_t header[DICT_HEADER_BYTES], const struct dict *layout);
 
+/** Returns true if the header is valid, but its blocks in use do not fit into a region of `bytes` bytes. */
+bool dict_exceeds_region(const uint8_t header[DICT_HEADER_BYTES], uint64_t bytes);
+
 /** Builds the header of a migration's unfinished target, which has received `chunks` transactions. */
 void dict_init_target_header(uint8_t header[DICT_HEADER_BYTES], uint64_t token, uint64_t chunks);
 

@@ -55,9 +55,11 @@ class Bounds(unittest.TestCase):
 
     def repair(self, kind):
         self.assertIn(f"run 'mcomp region repair {kind}/a'", self.doctor())
-        result = json.loads(self.grid.mcomp("region", "repair", "--json", f"{kind}/a").stdout)
+        self.assertIn(b"region repair", self.grid.mcomp(kind, "status", "a", check=False).stderr)
+        self.assertIn(b"damaged", self.grid.mcomp("region", "list").stdout)
+        self.repair_run = self.grid.mcomp("region", "repair", "--json", f"{kind}/a")
         self.assertNotIn("repair", self.doctor())
-        return result["lost_blocks"]
+        return json.loads(self.repair_run.stdout)["lost_blocks"]
 
     def test_repair_keeps_all_entries_and_frees_the_old_memory(self):
         for kind in ("dict", "jobs", "log"):
@@ -77,6 +79,7 @@ class Bounds(unittest.TestCase):
                 before = neighbour.read()
                 self.assertIn(f"neighbour may have been overwritten by {kind}/a", self.doctor())
                 self.assertEqual(self.repair(kind), 1)
+                self.assertIn(b"shared memory with neighbour", self.repair_run.stderr)
                 values = self.read_values(kind, structure)
                 self.assertTrue(values == [value for value in VALUES if value in values])
                 self.assertIn(len(VALUES) - len(values), range(1, BLOCK // len(VALUES[0]) + 1))
