@@ -220,6 +220,17 @@ class Arrays(unittest.TestCase):
         with self.assertWarnsRegex(RuntimeWarning, "no masks"):
             there[0] = np.ma.masked_equal([1, 2, 3, 4], 2)
 
+    def test_writes_to_temporary_copies_are_refused(self):
+        names = {"np": np, "a": self.grid.array(0, (2, 2), "f8", views=True), "b": self.grid.array(0, (2, 2), "f8")}
+        names["a"][...] = 1
+        for text in ("np.add.at(a.ravel(), [0], 1)", "flat = np.ravel(a); np.add.at(flat[1:], [0], 1)", "np.add(1, 1, out=b[0])",
+                     "np.add(1, 1, out=b[:, 1], where=True)", "np.add.at(b[0], [0], 1)", "np.copyto(b[0], 2)", "np.nditer(a, op_flags=['readwrite'])",
+                     "np.ma.masked_array(a)[0] = 1", "view = np.lib.stride_tricks.as_strided(a); view[0] = 1"):
+            with self.subTest(text):
+                self.assertRaisesRegex(ValueError, "read-only", exec, text, names)
+        for text in ("a.ravel().copy()", "a.ravel() + 1", "b[0]", "np.asarray(a)", "np.add(b[0], b[1], out=np.empty(2))", "np.array(list(np.nditer(a)))"):
+            exec(f"mine = {text}; np.add.at(mine, [0], 1); mine[0] = 5", names)
+
     def test_read_into_an_array(self):
         there = self.grid.array(5, (4, 3), "<i2", views=True)
         there[...] = np.arange(12).reshape(4, 3)

@@ -12,11 +12,12 @@ from typing import TYPE_CHECKING, Any
 from .._data.calls import move, multi
 from .._data.epochs import transfer
 from ..errors import FailedPrecondition
-from .chained_assignment import is_calling, is_chained_assignment, is_result_assigned_to
+from .chained_assignment import is_calling, is_chained_assignment, is_making_view, is_output_argument, is_result_assigned_to
 from .strided import Transfers, Strided, as_tuple
 
 import numpy as np  # behind _strided, which says what to do without it
 
+from .read_only import protect
 from .record import Record
 
 if TYPE_CHECKING:
@@ -228,13 +229,15 @@ class GridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
                 self[...] = found
             return change
         found.flags.writeable = False
-        return getattr(found, name)
+        attribute = getattr(found, name)
+        return (lambda *given, **more: protect(attribute(*given, **more))) if callable(attribute) else protect(attribute)
 
     def __array__(self, dtype: Any = None, copy: bool | None = None) -> np.ndarray[Any, Any]:
         if copy is False:
             raise ValueError("an array in the grid cannot be had without a copy")
         found = np.asarray(self._read(), dtype=dtype)
-        found.flags.writeable = bool(copy) or not is_result_assigned_to(sys._getframe(1))
+        caller = sys._getframe(1)
+        found.flags.writeable = bool(copy) or not (is_result_assigned_to(caller) or is_making_view(caller))
         return found
 
     def __array_ufunc__(self, ufunc: Any, method: Any, *inputs: Any, **more: Any) -> Any:
@@ -264,7 +267,7 @@ class GridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
             if isinstance(one, GridArray):
                 one[...] = _arrays(one, known)
                 result = one if result is known[id(one)] else result
-        return result
+        return protect(result)
 
     def __getitem__(self, key: Any) -> Any:
         if not self.views and is_chained_assignment(sys._getframe(1)):
@@ -277,6 +280,9 @@ class GridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
         found = part._read()
         if self.views and found.dtype.names:
             return next(Record.attach(found, part))
+        if found.ndim and is_output_argument(sys._getframe(1)):
+            found.flags.writeable = False
+            return protect(found)
         return found if found.ndim or ... in as_tuple(key) else found[()]
 
     def __setitem__(self, key: Any, value: Any) -> None:
