@@ -57,7 +57,7 @@ const CRITICAL = new Map([
     ["expireMs", ["ttl", "ex", "px", "exat", "pxat", "expiry", "expiration", "expiresin", "expireat", "maxage"]],
     ["ifAbsent", ["nx", "ifnotexists", "condition"]],
     ["ifPresent", ["xx", "ifexists"]],
-    ["ifVersion", ["cas"]],
+    ["ifVersion", ["cas", "version", "expectedversion", "ifmatch", "etag", "revision"]],
     ["keepExpiry", ["keepttl"]],
     ["delayMs", ["countdown", "eta", "runat"]],
     ["key", ["jobid", "deduplication"]],
@@ -65,6 +65,19 @@ const CRITICAL = new Map([
     ["prefix", ["match", "pattern"]],
     ["after", ["since"]],
 ]);
+
+/** Calls that remove or replace data in bulk. Any unknown option might have been meant to spare some of it. */
+const BULK_CALLS = /^(clear|deleteMany|removeFailed|retryFailed|dropRegion|restoreSnapshot)$/;
+/** Other calls that remove or overwrite data, and the option names that evidently restrict them. */
+const CHANGING_CALLS = /^(set|setMany|update|add|delete|pop|renew|persist|reset|cancel|write|multi|commit)$/;
+const RESTRICTION =
+    /^(if|only|unless|expect)|^(nx|xx|gt|lt|cas|version|etag|revision|condition|when|where|filter|dryrun)$/;
+
+/** Returns true if ignoring an option could destroy data that the caller meant to keep. */
+function isRestriction(call: string, name: string, value: unknown): boolean {
+    if (!CHANGING_CALLS.test(call)) return BULK_CALLS.test(call);
+    return (value === false ? /^(overwrite|replace|upsert)$/ : RESTRICTION).test(normalize(name));
+}
 
 /** Removes case, underscores and a unit from a name. */
 function normalize(name: string): string {
@@ -88,19 +101,28 @@ function reportUnknown(call: string, options: Record<string, unknown>, name: str
     const intended = findIntended(name, names);
     const problem = `${call}() has no option "${name}"`;
     if (intended !== undefined && options[intended] === undefined) {
-        report(CRITICAL.has(intended), problem, `use ${intended}${intended.endsWith("Ms") ? ", in milliseconds" : ""}`);
+        report(
+            CRITICAL.has(intended) || BULK_CALLS.test(call),
+            problem,
+            `use ${intended}${intended.endsWith("Ms") ? ", in milliseconds" : ""}`,
+        );
     } else {
-        const wouldOverwrite = names === OPTIONS.expire && name.startsWith("if") && CONDITIONS.includes(name);
-        report(wouldOverwrite && options[name] !== false, problem, `its options are ${names.join(", ")}`);
+        report(isRestriction(call, name, options[name]), problem, `its options are ${names.join(", ")}`);
     }
 }
 
 /** Checks that a call's options are an object with only these properties. Errors: TypeError. */
 export function checkOptions(call: string, options: unknown, names: readonly string[] = CALL): void {
-    if (typeof options !== "object" || options instanceof AbortSignal || options instanceof Date) {
+    if (
+        typeof options !== "object" ||
+        options instanceof AbortSignal ||
+        options instanceof Date ||
+        options instanceof RegExp
+    ) {
         const type = typeof options === "object" ? options.constructor.name : typeof options;
         report(
-            ["number", "bigint", "string", "Date"].includes(type) && names.some((name) => CRITICAL.has(name)),
+            (BULK_CALLS.test(call) && type !== "AbortSignal") ||
+                (["number", "bigint", "string", "Date"].includes(type) && names.some((name) => CRITICAL.has(name))),
             `${call}() got a value of type ${type} in place of its options`,
             `pass an object with any of ${names.join(", ")}`,
         );
