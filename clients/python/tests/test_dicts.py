@@ -11,6 +11,7 @@ from unittest import mock
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
+import numpy as np
 import support
 from lib import grid as real
 from lib.old_release import OldReleaseRelay
@@ -76,6 +77,13 @@ class Dictionaries(unittest.TestCase):
     def open(self, **options: Any) -> None:
         self.real = self.enterContext(real.Grid(**{"nodes": 2, "segment_size": 8 * MIB, **options}))
         self.grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S))
+
+    def test_mixed_sums(self) -> None:
+        self.open()
+        counters = self.grid.dict("mixed", size="1MiB")
+        self.assertEqual([counters.add("c", np.int64(5)), counters.add("c", np.float32(0.5))], [5, 5.5])
+        counters["c"] = 2**53 + 1
+        self.assertRaisesRegex(TypeError, "mix with reals", counters.add, "c", 0.5)
 
     def test_old_server_gives_upgrade_hint(self) -> None:
         with (

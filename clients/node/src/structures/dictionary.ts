@@ -202,7 +202,8 @@ export class Dictionary<Value = unknown, K extends Key = string> {
             ? fail("INVALID_ARGUMENT", `the sum at ${String(key)} does not fit into 64 bits; nothing was changed`)
             : fail(
                   "FAILED_PRECONDITION",
-                  `the value at ${String(key)} is not a number of this type; nothing was changed`,
+                  `the value at ${String(key)} is not a number of this type; nothing was changed: ` +
+                      "only integers up to 2^53 mix with reals",
               );
     }
 

@@ -8,6 +8,7 @@ Operations are generators of calls, so that the blocking and the asyncio interfa
 from __future__ import annotations
 
 import copy
+import numbers
 import random
 import time
 import zlib
@@ -79,6 +80,9 @@ def pack_put(
 
 def encode_delta(delta: float) -> dict[str, Any]:
     """Returns the field of a DictAdd. Raises TypeError."""
+    number: Any = delta
+    if hasattr(number, "dtype") and isinstance(number, numbers.Real):  # a NumPy scalar
+        delta = int(delta) if isinstance(number, numbers.Integral) else float(delta)
     value = encode(delta)
     if not value.keys() & {"integer", "real"}:
         raise TypeError(f"{delta!r} is not a number")
@@ -281,7 +285,8 @@ class DictOps(Structure):
                 else ". A number that the serializer stored is not one to the server: create it with add()"
             )
             raise TypeError(
-                f"the value at {key!r} is not of the type {type(delta).__name__}; nothing was changed{hint}"
+                f"the value at {key!r} is not of the type {type(delta).__name__}; nothing was changed: "
+                f"it must be a number, and only integers up to 2^53 mix with reals{hint}"
             ) from None
         return decode(found.sum)
 

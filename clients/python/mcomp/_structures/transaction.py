@@ -49,7 +49,10 @@ REASONS = {
     FULL: ("full", "there is no room"),
     VERSION: ("version", "the entry does not have this version"),
     JOB_LOST: ("job_lost", "it is done, or was given to another worker after its lease had ended"),
-    TYPE: ("type", "the value there is not of this type"),
+    TYPE: (
+        "type",
+        "the value there is not of this type: it must be a number, and only integers up to 2^53 mix with reals",
+    ),
     RANGE: ("range", "the sum does not fit into 64 bits"),
 }
 
