@@ -121,6 +121,7 @@ export interface GridEvents {
 }
 
 const TIMEOUT = 10000, CONNECT_TIMEOUT = 2000; // ms
+const LOCK_LOOKUP_MIN_MS = 500; // a very short wait must still find the lock
 const LOCK_BYTES = 64;   // of its region: a whole line, so that no transaction meets it by chance
 const LOCK_LOOK = 10000; // ms: that a node waits before it says that nothing has changed
 const CLOSE_TIME = 1000; // ms: that close() waits for nodes to acknowledge transactions which are decided
@@ -483,7 +484,7 @@ export class Grid extends EventEmitter {
     async lock(place: string | Integer, options: LockOptions = {}): Promise<Lock> {
         checkOptions("lock", options, OPTIONS.lock);
         const {signal, timeoutMs: totalMs = Infinity} = options, retries = new Retries(this.context, withDeadline(options, Infinity), Infinity);
-        const lookupMs = Math.min(this.timeoutMs, Math.max(totalMs, this.context.connectTimeoutMs)); // a very short wait must still find the lock
+        const lookupMs = Math.min(this.timeoutMs, Math.max(totalMs, LOCK_LOOKUP_MIN_MS));
         for (let {timeoutMs} = options; ;) {
             const address = await this.findLock(place, {timeoutMs: lookupMs, signal}), begun = now();
             this.checkOpen();

@@ -222,6 +222,15 @@ describe("plug-ins", () => {
         }),
     );
 
+    test("an ignored outage at start-up causes a warning", async (t) => {
+        const {mock} = t.mock.method(process, "emitWarning", () => {});
+        assert.equal(
+            await new KeyvMcomp(new Promise(() => {}), {ignoreOutages: true, timeoutMs: 1}).get("a"),
+            undefined,
+        );
+        assert.match(mock.calls.map((call) => call.arguments[0]).join(), /reports misses/);
+    });
+
     test(
         "a program that starts during an outage works once the grid is back",
         shared(async (grid, servers) => {

@@ -41,7 +41,8 @@ export class Breaker {
             return miss;
         };
         return new Promise((resolve, reject) => {
-            let isOver = false;
+            let isOver = false,
+                isOpen = false;
             const giveUp = () => {
                 if (!isOver && !isOutage) {
                     this.failedKeys ??= keys;
@@ -50,14 +51,20 @@ export class Breaker {
                 isOver = true;
                 resolve(miss);
             };
-            const timer = callAt(now() + (isOutage ? OUTAGE_WAIT_MS : this.timeoutMs), giveUp);
+            const timer = callAt(now() + (isOutage ? OUTAGE_WAIT_MS : this.timeoutMs), () => {
+                giveUp();
+                if (!isOpen) this.warn("its dictionary is not open yet"); // opening may wait forever
+            });
             void this.open()
-                .then((dictionary) => (isOver ? recordFailure() : operation(dictionary, {timeoutMs: this.timeoutMs})))
+                .then((dictionary) => {
+                    isOpen = true;
+                    return isOver ? recordFailure() : operation(dictionary, {timeoutMs: this.timeoutMs});
+                })
                 .then(resolve, (error: unknown) => {
                     if (!isUnreachable(error)) return reject(error);
                     recordFailure();
                     giveUp();
-                    this.warn(error);
+                    this.warn(error.message);
                 })
                 .finally(() => {
                     isOver = true;
@@ -66,10 +73,10 @@ export class Breaker {
         });
     }
 
-    private warn(error: Error): void {
+    private warn(reason: string): void {
         if (this.hasWarned || !this.failedKeys) return;
         this.hasWarned = true;
-        process.emitWarning(`mcomp: the cache reports misses until the grid responds: ${error.message}`);
+        process.emitWarning(`mcomp: the cache reports misses until the grid responds: ${reason}`);
     }
 
     private async probe(): Promise<void> {
