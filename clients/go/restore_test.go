@@ -47,7 +47,12 @@ func TestSnapshots(t *testing.T) {
 	if err := g.Read(ctx, 0, before); err != nil {
 		t.Fatal(err)
 	}
-	taken := takeSnapshot(t, g)
+	discovered, err := Connect(ctx, g.config.Nodes[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer discovered.Close()
+	taken := takeSnapshot(t, discovered)
 	var silent []error
 	files, silent, err := g.Snapshots(ctx)
 	for ; err == nil && len(silent) > 0; files, silent, err = g.Snapshots(ctx) { // retry if the machine stalls

@@ -33,7 +33,7 @@ type SnapshotFile struct {
 }
 
 // TakeSnapshot takes a snapshot of the current state, and waits until the file is on disk on the node named in the result. It requires running snapshot
-// processes and Config.SnapshotAddresses. If ctx is done first, the request is withdrawn.
+// processes. If ctx is done first, the request is withdrawn.
 func (g *Grid) TakeSnapshot(ctx context.Context) (file *SnapshotFile, err error) {
 	err = g.observed(ctx, "take_snapshot", -1, func(ctx context.Context) (err error) {
 		file, err = g.takeSnapshot(ctx)
@@ -295,10 +295,37 @@ type snapdConn struct {
 	last uint64 // id of the last request
 }
 
+// discoverSnapd fills in the addresses of a node's snapshot processes from the first server that responds. Servers before 0.4 report none.
+func (g *Grid) discoverSnapd(ctx context.Context, number int, config *NodeConfig) (fail *Error) {
+	for i := range g.nodes {
+		var response *pbResponse
+		query := &pbRequest{Op: &pbRequest_Status{Status: &pbStatusQuery{SnapshotAddresses: true, AddedNodes: true}}}
+		attempt, cancel := context.WithTimeout(ctx, g.connectTimeout())
+		response, fail = g.nodes[(number+i)%len(g.nodes)].ask(attempt, query, func(r *pbResponse) bool { return r.GetNodeStatus() != nil })
+		cancel()
+		if fail != nil {
+			continue
+		}
+		status := response.GetNodeStatus()
+		if added := number - len(g.nodes); added >= 0 && added < len(status.AddedNodes) {
+			config.SnapshotAddress, config.SecondSnapshotAddress = status.AddedNodes[added].SnapshotAddress, status.AddedNodes[added].SecondSnapshotAddress
+		} else if number < len(status.SnapshotAddresses) && number < len(status.SecondSnapshotAddresses) {
+			config.SnapshotAddress, config.SecondSnapshotAddress = status.SnapshotAddresses[number], status.SecondSnapshotAddresses[number]
+		}
+		break
+	}
+	return fail
+}
+
 // openSnapd connects to a node's snapshot process. If the node has two, it picks the active one, or any reachable one if neither becomes active within the
 // timeout.
 func (g *Grid) openSnapd(ctx context.Context, number int, timeout time.Duration) (*snapdConn, *Error) {
 	config := g.node(number).config
+	if config.SnapshotAddress == "" {
+		if fail := g.discoverSnapd(ctx, number, &config); fail != nil {
+			return nil, fail
+		}
+	}
 	addresses := []string{config.SnapshotAddress, config.SecondSnapshotAddress}
 	if config.SnapshotAddress == "" {
 		return nil, failf(FailedPrecondition, "node %d has no snapshot_address: give each node one in mcomp.cfg, as in node %d { address = \"HOST:PORT\" "+

@@ -264,13 +264,11 @@ async function testServerRestart(grid: Grid, servers: TestGrid): Promise<void> {
     await file.close();
 }
 
-async function testMissingSnapshotAddress({config}: Grid): Promise<void> {
+async function testDiscoveredAddresses({config}: Grid): Promise<void> {
     const [node] = config.nodes,
         grid = await Grid.connect(`${node!.host}:${node!.port}`, {timeoutMs: PATIENCE, connectTimeoutMs: PATIENCE});
-    for (const error of await Promise.all(
-        [grid.takeSnapshot(), grid.snapshots(), grid.fetchSnapshot("one")].map(failure),
-    ))
-        assert.match(error.message, /has no snapshot_address in mcomp\.cfg/);
+    assert.deepEqual(grid.config.snapshotAddresses, config.snapshotAddresses);
+    await takeSnapshot(grid);
     const fired = AbortSignal.abort("enough");
     assert.equal((await failure(grid.snapshots({signal: fired}))).cause, "enough");
     await grid.close();
@@ -285,7 +283,7 @@ test("a snapshot", async (t) => {
         await t.test("of another grid keeps its regions", () => testRegionNames(grid, servers));
         await t.test("is restored in two runs", () => testResumedRestore(grid, servers));
         await t.test("is restored though servers are restarted", () => testServerRestart(grid, servers));
-        await t.test("needs snapshot addresses in the configuration", () => testMissingSnapshotAddress(grid));
+        await t.test("is taken without a configuration file", () => testDiscoveredAddresses(grid));
     });
 });
 

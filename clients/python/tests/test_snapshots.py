@@ -180,8 +180,16 @@ class Snapshots(unittest.TestCase):
         self.assertIsNone(next(starts, None))
         self.assertEqual(self.grid.read(0, 2 * K), before)
 
-    def test_without_snapshot_processes(self) -> None:
+    def test_snapshot_processes_are_discovered(self) -> None:
         with mcomp.Grid.connect(f"127.0.0.1:{self.real.port()}", timeout=PATIENCE_S) as grid:
+            self.assertEqual(grid.config.snapshot_addresses, self.grid.config.snapshot_addresses)
+            grid.snapshots()
+
+    def test_without_snapshot_processes(self) -> None:
+        full = self.grid.config
+        with mcomp.Grid(
+            mcomp.Config(full.grid, full.segment_size, full.addresses, ca=full.ca), timeout=PATIENCE_S
+        ) as grid:
             self.assertRaisesRegex(mcomp.FailedPrecondition, "snapshot_address", grid.take_snapshot)
             self.assertRaisesRegex(mcomp.FailedPrecondition, "snapshot_address", grid.snapshots)
 

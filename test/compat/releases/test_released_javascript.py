@@ -55,7 +55,7 @@ class JavaScript(unittest.TestCase):
         for path in sources:
             source = path.read_text(encoding="utf-8")
             for name in names:
-                source = re.sub(rf'\btest\((?=\s*["`]{re.escape(name)})', "test.skip(", source)
+                source = re.sub(rf'\b(t\.)?test\((?=\s*["`]{re.escape(name)})', "test.skip(", source)
             path.write_text(with_current_names(source) if release == "0.3" else source, encoding="utf-8")
         # esbuild checks no types, so a private name that is gone fails only the tests that use it.
         options = ["--format=cjs", "--target=es2022", "--log-level=error", "--outdir=dist/test"]

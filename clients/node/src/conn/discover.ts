@@ -7,6 +7,7 @@ import {type Endpoint, type GridConfig, type NodeConfig, NODES_MAX, toEndpoint} 
 import type {Context} from "../base/context.js";
 import {McompError, type Why} from "../base/errors.js";
 import type {ConnectionString} from "../base/url.js";
+import type {StatusResult} from "../gen/mcomp_pb.js";
 import type {Op} from "../wire/frame.js";
 import {type CallOptions, PlainCall} from "./call.js";
 import {MessagePiece, type Piece} from "./piece.js";
@@ -22,6 +23,10 @@ function parseEndpoint(address: string): Endpoint {
             text: `${JSON.stringify(address)} is no address of a node: write HOST:PORT, as in 192.0.2.1:7100`,
         });
     return endpoint;
+}
+
+function optional(address: string | undefined): Endpoint | undefined {
+    return address ? parseEndpoint(address) : undefined;
 }
 
 /** Returns a provisional configuration that has only the given node addresses. Errors: McompError INVALID_ARGUMENT. */
@@ -43,7 +48,6 @@ export function provisionalConfig({addresses, grid = "", files}: ConnectionStrin
 
 /** Parses the addresses that a server reports for a node. Errors: McompError INVALID_ARGUMENT. */
 export function parseNodeConfig(reported: {address: string} & Partial<Record<keyof NodeConfig, string>>): NodeConfig {
-    const optional = (address: string | undefined) => (address ? parseEndpoint(address) : undefined);
     return {
         address: parseEndpoint(reported.address),
         snapshotAddress: optional(reported.snapshotAddress),
@@ -56,10 +60,17 @@ export function parseNodeConfig(reported: {address: string} & Partial<Record<key
 class DiscoveryCall extends PlainCall {
     /** The node that owns the requested range, if the read was redirected. */
     owner: Why["owner"];
+    nodeStatus: StatusResult | undefined;
 
     constructor(context: Context, options: CallOptions, number: number, op: Op) {
         super(context, options, Infinity, []);
-        this.add(number, new MessagePiece(this, op, (result) => result.case === "nodeStatus"));
+        this.add(
+            number,
+            new MessagePiece(this, op, (result) => {
+                if (result.case === "nodeStatus") this.nodeStatus = result.value;
+                return result.case === "nodeStatus";
+            }),
+        );
     }
 
     override pieceFailed(piece: Piece, notDone: boolean, reason: Why): void {
@@ -69,26 +80,40 @@ class DiscoveryCall extends PlainCall {
     }
 }
 
+/** Requests a node's status. Errors: McompError, UNAVAILABLE if the node has not joined the grid. */
+async function queryNode(context: Context, options: CallOptions, number: number) {
+    const call = new DiscoveryCall(context, options, number, {
+        case: "status",
+        value: {snapshotAddresses: true, addedNodes: true},
+    });
+    await call.run();
+    const conn = context.conn(number),
+        {node, nodeCount} = conn.hello!;
+    if (nodeCount > 0 && node >= nodeCount)
+        throw new McompError({
+            status: "UNAVAILABLE",
+            text: `${conn.title} is node ${node}, which has not joined the grid yet`,
+        });
+    return {conn, status: call.nodeStatus!};
+}
+
+/** Returns the addresses of a node's snapshot processes. Servers before 0.4 report none. */
+function findSnapshotAddresses(status: StatusResult, node: number): Partial<NodeConfig> {
+    const added = status.addedNodes[node - status.nodes];
+    const snapshotAddress = optional(added?.snapshotAddress ?? status.snapshotAddresses[node]);
+    const secondSnapshotAddress = optional(added?.secondSnapshotAddress ?? status.secondSnapshotAddresses[node]);
+    return snapshotAddress ? {snapshotAddress, secondSnapshotAddress} : {};
+}
+
 /** Queries all nodes of a provisional configuration and returns the full one. The first node to respond is used.
  *  Errors: McompError. */
 export async function discover(context: Context, timeoutMs: number): Promise<GridConfig> {
     const {nodes: given, ca, grid: expectedGrid} = context.config;
     const options = withDeadline({timeoutMs}, timeoutMs);
-    const responses = given.map(async (_, number) => {
-        await new DiscoveryCall(context, options, number, {case: "status", value: {}}).run();
-        const conn = context.conn(number),
-            {node, nodeCount} = conn.hello!;
-        if (nodeCount > 0 && node >= nodeCount)
-            throw new McompError({
-                status: "UNAVAILABLE",
-                text: `${conn.title} is node ${node}, which has not joined the grid yet`,
-            });
-        return conn;
-    });
+    const responses = given.map((_, number) => queryNode(context, options, number));
     const {
-        node: number,
-        hello,
-        title,
+        conn: {node: number, hello, title},
+        status,
     } = await Promise.any(responses).catch(({errors}: AggregateError) => {
         throw errors[0];
     });
@@ -119,7 +144,7 @@ export async function discover(context: Context, timeoutMs: number): Promise<Gri
         });
     const inOrder = node === number && [initial, count].includes(given.length) ? given : [],
         isPair = hello!.secondAddress !== "";
-    const all = await Promise.all(
+    const servers = await Promise.all(
         Array.from({length: count}, async (_, i): Promise<NodeConfig> => {
             const address = inOrder[i];
             if (!isPair && (address || i === node)) return {address: address ?? given[number]!};
@@ -132,6 +157,7 @@ export async function discover(context: Context, timeoutMs: number): Promise<Gri
                 : {address};
         }),
     );
+    const all = servers.map((item, i) => ({...item, ...findSnapshotAddresses(status, i)}));
     const first = all.slice(0, initial);
     return {
         grid,
@@ -140,6 +166,10 @@ export async function discover(context: Context, timeoutMs: number): Promise<Gri
         ...(ca && {ca}),
         nodes: first.map((item) => item.address),
         ...((isPair || inOrder.length === 0) && {secondAddresses: first.map((item) => item.secondAddress)}),
+        ...(first.some((item) => item.snapshotAddress) && {
+            snapshotAddresses: first.map((item) => item.snapshotAddress),
+            secondSnapshotAddresses: first.map((item) => item.secondSnapshotAddress),
+        }),
         ...(count > initial && {addedNodes: all.slice(initial)}),
     };
 }

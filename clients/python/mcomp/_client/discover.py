@@ -43,6 +43,12 @@ class SeedConfig(Config):
             self.grid = read_grid_name(cert)
 
 
+def _parse_addresses(initial: Sequence[str], status: Any, field: str) -> dict[int, Endpoint]:
+    """Returns the initial nodes' addresses and this field of the added nodes, by node. Raises ValueError."""
+    added = enumerate((getattr(node, field) for node in status.added_nodes), status.nodes)
+    return {node: parse_endpoint(text) for node, text in (*enumerate(initial), *added) if text}
+
+
 class _Discovery(PlainOp):
     """Requests the status of all known nodes, then gets the other nodes' addresses from the first that responds."""
 
@@ -53,6 +59,8 @@ class _Discovery(PlainOp):
         super().__init__(engine, timeout)
         self.addresses_by_node: dict[int, Endpoint] = {}
         self.second_by_node: dict[int, Endpoint] = {}
+        self.snapd_by_node: dict[int, Endpoint] = {}
+        self.second_snapd_by_node: dict[int, Endpoint] = {}
         for number in range(len(engine.config.addresses)):
             self.add_piece(number, wire.STATUS)
 
@@ -60,7 +68,7 @@ class _Discovery(PlainOp):
         if piece.kind == wire.READ:
             return [wire.read_request(piece.id, timeout_ms, piece.address, piece.length)]
         request = wire.Request(id=piece.id, timeout_ms=timeout_ms)
-        request.status.SetInParent()
+        request.status.snapshot_addresses = request.status.added_nodes = True
         return [wire.frame(request)]
 
     def take(self, piece: Piece, answer: wire.Answer) -> bool:
@@ -74,6 +82,13 @@ class _Discovery(PlainOp):
             )
             return True
         if not status.node < count <= NODES_MAX or not status.nodes or not status.segment_size:
+            return False
+        try:
+            self.snapd_by_node = _parse_addresses(status.snapshot_addresses, status, "snapshot_address")
+            self.second_snapd_by_node = _parse_addresses(
+                status.second_snapshot_addresses, status, "second_snapshot_address"
+            )
+        except ValueError:
             return False
         for other in list(self.pieces):
             if other is not piece:
@@ -127,16 +142,13 @@ class _Discovery(PlainOp):
             self.why = None  # ignore errors from other nodes, since one has responded
             config = self.engine.config
             max_bytes = min(conn.max_message for conn in self.engine.connections.values() if conn.max_message)
-            nodes = range(self.initial_nodes)
-            addresses, second_addresses = (
-                [self.addresses_by_node[node] for node in nodes],
-                [self.second_by_node.get(node) for node in nodes],
-            )
-            added = [
-                NodeConfig(self.addresses_by_node[node], second_address=self.second_by_node.get(node))
-                for node in range(len(nodes), self.nodes)
+            others = self.snapd_by_node, self.second_by_node, self.second_snapd_by_node
+            rows: list[Any] = [
+                (self.addresses_by_node[node], *(other.get(node) for other in others)) for node in range(self.nodes)
             ]
-            self.value = *self.value, addresses, max_bytes, config.ca, (), second_addresses, (), added
+            addresses, *other_addresses = zip(*rows[: self.initial_nodes])
+            added = [NodeConfig(*row) for row in rows[self.initial_nodes :]]
+            self.value = *self.value, addresses, max_bytes, config.ca, *other_addresses, added
         super().finish()
 
     def note(self, piece: Piece, outcome: Outcome) -> None:

@@ -102,7 +102,7 @@ class DaemonConnection:
         if address is None:
             raise FailedPrecondition(
                 f"node {self.node} has no snapshot_address in mcomp.cfg: give each node one, as in node {self.node} "
-                '{ address = "HOST:PORT" snapshot_address = "HOST:PORT" }',
+                '{ address = "HOST:PORT" snapshot_address = "HOST:PORT" }. Servers before 0.4 do not report it: open the grid with that file',
                 node=self.node,
             )
         self.reader, self.writer = await asyncio.open_connection(
