@@ -56,8 +56,11 @@ bool durable_file_create_directory(const char *directory)
 
 static int rename_without_replacing(const char *temporary, const char *path)
 {
-    /* musl has no wrapper before 1.2.6. */
+#ifdef __GLIBC__
+    int rc = renameat2(AT_FDCWD, temporary, AT_FDCWD, path, RENAME_NOREPLACE);
+#else /* musl has no wrapper before 1.2.6. */
     int rc = (int)syscall(SYS_renameat2, AT_FDCWD, temporary, AT_FDCWD, path, RENAME_NOREPLACE);
+#endif
     if (rc == 0 || (errno != EINVAL && errno != ENOSYS))
         return rc;
     if (access(path, F_OK) != 0) /* the file system lacks the flag; a racy check is the best that all of them support */
