@@ -690,7 +690,7 @@ export class Grid extends EventEmitter {
 
     /** Remove a region, and overwrite its bytes with zeros unless it was created with `at`. */
     async dropRegion(name: string, options: CallOptions = {}): Promise<void> {
-        checkOptions("dropRegion", options);
+        checkOptions("dropRegion", options, OPTIONS.call, arguments[2]); // eslint-disable-line prefer-rest-params
         await this.names(options).drop(name);
     }
 
@@ -703,7 +703,7 @@ export class Grid extends EventEmitter {
     dict<Value = unknown>(name: string, options?: DictionaryOptions & {keys?: "text" | undefined}): Dictionary<Value>;
     dict<Value = unknown>(name: string, options: DictionaryOptions & {keys: "bytes"}): Dictionary<Value, Uint8Array>;
     dict(name: string, options: DictionaryOptions = {}): Dictionary<unknown, Key> {
-        checkOptions("dict", options, OPTIONS.dict);
+        checkOptions("dict", options, OPTIONS.dict, arguments[2]); // eslint-disable-line prefer-rest-params
         return new Dictionary(new DictionaryStore(this.access(), name, false, options));
     }
 
@@ -711,7 +711,7 @@ export class Grid extends EventEmitter {
     cache<Value = unknown>(name: string, options?: DictionaryOptions & {keys?: "text" | undefined}): Dictionary<Value>;
     cache<Value = unknown>(name: string, options: DictionaryOptions & {keys: "bytes"}): Dictionary<Value, Uint8Array>;
     cache(name: string, options: DictionaryOptions = {}): Dictionary<unknown, Key> {
-        checkOptions("cache", options, OPTIONS.dict);
+        checkOptions("cache", options, OPTIONS.dict, arguments[2]); // eslint-disable-line prefer-rest-params
         return new Dictionary(new DictionaryStore(this.access(), name, true, options));
     }
 

@@ -94,6 +94,9 @@ test("options are never ignored silently", (t) =>
         await dict.update("a", () => 1, {expireMs: 3600000});
         await (await grid.createRegion("r", {length: 8, node: 0})).fetchAdd(0, 1);
         await grid.jobs("q").counts();
+        await Promise.all([1, 2].map(queue.put.bind(queue) as never));
+        await Promise.all(["x", "y"].map(dict.delete.bind(dict) as never));
+        await dict.set("a", 1, {ttl: null} as never);
         assert.equal(warnings.join(), "");
         for (const call of [
             () => dict.set("a", 2, 60 as never),
@@ -104,6 +107,11 @@ test("options are never ignored silently", (t) =>
             () => dict.pop("a", {ifVersion: 1n} as never),
             () => dict.clear({prefix: "b"} as never),
             () => dict.clear("b" as never),
+            () => dict.clear(["b"] as never),
+            () => dict.clear({dry_run: true} as never),
+            () => dict.set("a", 2, {version: 0} as never),
+            () => queue.put(1, 5 as never),
+            () => queue.removeFailed({olderThanMs: 1} as never),
             () => queue.removeFailed({limit: 1} as never),
             () => dict.keys("prefix" as never).next(),
             () => grid.transaction().put(queue, 1, {delay: 5} as never),
@@ -115,6 +123,10 @@ test("options are never ignored silently", (t) =>
         for (const [call, expected] of [
             [() => dict.get("a", {timeout: 5} as never), /use timeoutMs/],
             [() => dict.set("a", 1, {requestId: 5} as never), /no option "requestId"/],
+            [() => dict.set("a", 1, {NX: false} as never), /use ifAbsent/],
+            [() => queue.put(1, {delay: 0} as never), /use delayMs/],
+            [() => dict.deleteMany(["a"], {expireMs: 5} as never), /no option "expireMs"/],
+            [() => dict.clear({requestId: 5} as never), /no option "requestId"/],
             [() => grid.read(0, 1, 5 as never), /number in place of its options/],
             [() => grid.jobs("q", {attempts: 5}).counts(), /exists with attempts = 2/],
             [() => grid.dict("d", {nodes: 2}).count(), /exists with nodes = 1/],

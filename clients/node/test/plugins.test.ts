@@ -231,6 +231,15 @@ describe("plug-ins", () => {
         assert.match(mock.calls.map((call) => call.arguments[0]).join(), /reports misses/);
     });
 
+    test("an ignored outage at start-up keeps no values", async (t) => {
+        t.mock.method(process, "emitWarning", () => {});
+        const store = new KeyvMcomp(new Promise(() => {}), {ignoreOutages: true, timeoutMs: 1});
+        await store.get("a");
+        const {mock} = t.mock.method(store["open"](), "then");
+        assert.equal(await store.set("a", 1), false);
+        assert.deepEqual([mock.calls.length, store["breaker"]!["outdated"].has("a")], [0, true]);
+    });
+
     test(
         "a program that starts during an outage works once the grid is back",
         shared(async (grid, servers) => {

@@ -66,17 +66,30 @@ const CRITICAL = new Map([
     ["after", ["since"]],
 ]);
 
-/** Calls that remove or replace data in bulk. Any unknown option might have been meant to spare some of it. */
+/** Calls that remove or replace data in bulk, and the option names that evidently spare some of it. */
 const BULK_CALLS = /^(clear|deleteMany|removeFailed|retryFailed|dropRegion|restoreSnapshot)$/;
-/** Other calls that remove or overwrite data, and the option names that evidently restrict them. */
+const SELECTION = new RegExp(
+    "prefix|suffix|match|pattern|regex|filter|^(older|newer|before|after|since|until|except|exclude|dry)|" +
+        "^(limit|count|max|(max|min)?age|grace|expired|keep|glob|startswith|namespace|predicate|range|from|to)$|" +
+        "^(key|id|jobid|number|tag|node|region)s?$",
+);
+/** Other calls that remove or overwrite data, and the option names that evidently restrict both kinds. */
 const CHANGING_CALLS = /^(set|setMany|update|add|delete|pop|renew|persist|reset|cancel|write|multi|commit)$/;
 const RESTRICTION =
     /^(if|only|unless|expect)|^(nx|xx|gt|lt|cas|version|etag|revision|condition|when|where|filter|dryrun)$/;
 
 /** Returns true if ignoring an option could destroy data that the caller meant to keep. */
 function isRestriction(call: string, name: string, value: unknown): boolean {
-    if (!CHANGING_CALLS.test(call)) return BULK_CALLS.test(call);
-    return (value === false ? /^(overwrite|replace|upsert)$/ : RESTRICTION).test(normalize(name));
+    const given = normalize(name),
+        isBulk = BULK_CALLS.test(call);
+    if (!isBulk && !CHANGING_CALLS.test(call)) return false;
+    if (value === false) return /^(overwrite|replace|upsert)$/.test(given);
+    return RESTRICTION.test(given) || (isBulk && SELECTION.test(given));
+}
+
+/** Returns true if ignoring this value of an option changes the data. A duration of 0 is none, unlike version 0. */
+function hasEffect(name: string, value: unknown): boolean {
+    return CRITICAL.has(name) && value !== false && value !== "" && !(value === 0 && name.endsWith("Ms"));
 }
 
 /** Removes case, underscores and a unit from a name. */
@@ -97,12 +110,12 @@ function report(isCritical: boolean, problem: string, remedy: string): void {
 }
 
 function reportUnknown(call: string, options: Record<string, unknown>, name: string, names: readonly string[]): void {
-    if (options[name] === undefined) return;
+    if (options[name] === undefined || options[name] === null) return;
     const intended = findIntended(name, names);
     const problem = `${call}() has no option "${name}"`;
     if (intended !== undefined && options[intended] === undefined) {
         report(
-            CRITICAL.has(intended) || BULK_CALLS.test(call),
+            hasEffect(intended, options[name]),
             problem,
             `use ${intended}${intended.endsWith("Ms") ? ", in milliseconds" : ""}`,
         );
@@ -111,10 +124,13 @@ function reportUnknown(call: string, options: Record<string, unknown>, name: str
     }
 }
 
-/** Checks that a call's options are an object with only these properties. Errors: TypeError. */
-export function checkOptions(call: string, options: unknown, names: readonly string[] = CALL): void {
+/** Checks that a call's options are an object with only these properties. `next` is the argument after them, if
+ *  any: a collection there means that the method is a callback of map() or forEach(). Errors: TypeError. */
+export function checkOptions(call: string, options: unknown, names: readonly string[] = CALL, next?: unknown): void {
+    if (typeof next === "object" && Symbol.iterator in Object(next)) return;
     if (
         typeof options !== "object" ||
+        Array.isArray(options) ||
         options instanceof AbortSignal ||
         options instanceof Date ||
         options instanceof RegExp

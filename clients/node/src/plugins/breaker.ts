@@ -18,6 +18,7 @@ export class Breaker {
     private failedKeys: readonly string[] | undefined;
     /** The keys of failed writes. Their old values may survive the outage, so they are hidden until they are removed. */
     private readonly outdated = new Set<string>();
+    private isOpen = false;
     private isProbing = false;
     private hasWarned = false;
 
@@ -40,9 +41,10 @@ export class Breaker {
             if (isWrite && this.outdated.size < OUTDATED_MAX) keys.forEach((key) => this.outdated.add(key));
             return miss;
         };
+        // Only the probe waits: a pending promise would keep the value of each call that subscribes to it.
+        if (isOutage && !this.isOpen) return Promise.resolve(recordFailure());
         return new Promise((resolve, reject) => {
-            let isOver = false,
-                isOpen = false;
+            let isOver = false;
             const giveUp = () => {
                 if (!isOver && !isOutage) {
                     this.failedKeys ??= keys;
@@ -53,11 +55,11 @@ export class Breaker {
             };
             const timer = callAt(now() + (isOutage ? OUTAGE_WAIT_MS : this.timeoutMs), () => {
                 giveUp();
-                if (!isOpen) this.warn("its dictionary is not open yet"); // opening may wait forever
+                if (!this.isOpen) this.warn("its dictionary is not open yet"); // opening may wait forever
             });
             void this.open()
                 .then((dictionary) => {
-                    isOpen = true;
+                    this.isOpen = true;
                     return isOver ? recordFailure() : operation(dictionary, {timeoutMs: this.timeoutMs});
                 })
                 .then(resolve, (error: unknown) => {
@@ -84,6 +86,7 @@ export class Breaker {
         this.isProbing = true;
         try {
             const dictionary = await this.open();
+            this.isOpen = true;
             const options = {timeoutMs: Math.max(this.timeoutMs, PROBE_TIMEOUT_MS)};
             await dictionary.getMany(this.failedKeys ?? [], options);
             for (const keys = [...this.outdated]; keys.length > 0; ) {

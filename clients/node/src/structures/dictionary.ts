@@ -312,7 +312,7 @@ export class Dictionary<Value = unknown, K extends Key = string> {
 
     /** Removes a key. Returns true if it existed, and had the version `ifVersion` if that is given. */
     async delete(key: K, options: DeleteOptions = {}): Promise<boolean> {
-        checkOptions("delete", options, OPTIONS.delete);
+        checkOptions("delete", options, OPTIONS.delete, arguments[2]); // eslint-disable-line prefer-rest-params
         return (await this.store.tryStep(this.deleteStep(key, options).step, options))?.found ?? false;
     }
 
@@ -468,7 +468,7 @@ export class Dictionary<Value = unknown, K extends Key = string> {
         entries: Iterable<readonly [K, Value]> | (K extends string ? Readonly<Record<string, Value>> : never),
         options: ExpireOptions = {},
     ): Promise<void> {
-        checkOptions("setMany", options, OPTIONS.expire);
+        checkOptions("setMany", options, OPTIONS.expire, arguments[2]); // eslint-disable-line prefer-rest-params
         const {expireMs = this.store.expireMs} = options,
             batch = new Batch(this.store, "dictPutMany", toDurationMs(expireMs));
         if (typeof entries !== "object" || entries === null)
@@ -482,7 +482,7 @@ export class Dictionary<Value = unknown, K extends Key = string> {
 
     /** Removes keys, and returns how many of them existed. Errors are as for {@link setMany}. */
     async deleteMany(keys: Iterable<K>, options: CallOptions = {}): Promise<number> {
-        checkOptions("deleteMany", options);
+        checkOptions("deleteMany", options, OPTIONS.call, arguments[2]); // eslint-disable-line prefer-rest-params
         const batch = new Batch(this.store, "dictRemoveMany");
         for (const key of listKeys(keys)) batch.add(encodeBatchKey(this.store, key));
         await batch.run(options);

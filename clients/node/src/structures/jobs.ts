@@ -47,7 +47,7 @@ export class Queue<Value = unknown> {
     /** Adds a job and returns its number. If `key` is in use, adds nothing and returns the number of the job that has
      *  it. */
     async put(value: Value, options: PutOptions = {}): Promise<number> {
-        checkOptions("put", options, OPTIONS.put);
+        checkOptions("put", options, OPTIONS.put, arguments[2]); // eslint-disable-line prefer-rest-params
         const {delayMs = 0, key} = options;
         return Number((await this.store.step(this.store.putStep(value, delayMs, key).step, options)).number);
     }
