@@ -22,6 +22,7 @@ from . import Config, Dictionary, Error, FailedPrecondition, Grid, InvalidArgume
 from ._base.hooks import report_warning
 from ._base.url import find_url
 from ._client.cache_breaker import CacheBreaker
+from ._structures.dict_ops import KeyConflict
 from ._structures.parts import SECONDS_MAX
 from ._structures.waits import OUTAGE
 from .config import NODES_MAX
@@ -109,7 +110,7 @@ class GridCache(BaseCache):  # type: ignore[misc]
             try:
                 return function()
             except OUTAGE as error:
-                if not self._ignores_outage:
+                if not self._ignores_outage or isinstance(error, KeyConflict):
                     raise
                 self._invalidate_later(changed)
                 self._breaker.trip(error)

@@ -203,6 +203,7 @@ class Arrays(unittest.TestCase):
         for duplicate in (copy.copy, copy.deepcopy, np.copy, np.array, np.sort, lambda a: a.copy()):
             mine = duplicate(there)
             mine[...] = 0
+        self.assertEqual(np.median(there, 0, None, True).tolist(), [7, 7])  # overwrites its input
         self.assertEqual(there.tolist(), [[7, 7], [7, 7]])
 
     def test_writes_through_numpy_arrive_or_are_refused(self):
@@ -255,6 +256,9 @@ class Arrays(unittest.TestCase):
                 for text in ("a[3] = 1", "a == 0", "a + 1", "np.sum(a)", "np.asarray(a)", "if a: pass", "0 in a", "a[3] += 1"):
                     self.assertRaisesRegex(TypeError, "await a", exec, text, {"a": there, "np": np})
                 self.assertRaisesRegex(AttributeError, "await a", getattr, there, "sum")
+                for duplicate in (copy.copy, copy.deepcopy):
+                    with self.assertWarnsRegex(RuntimeWarning, "await a"):
+                        self.assertIs(duplicate(there), there)
         asyncio.run(use())
 
     def test_names_and_an_array_of_the_whole_grid_keep_out_of_each_other(self):

@@ -68,16 +68,21 @@ def _form(given: Any) -> Any:
     return np.broadcast_to(np.empty((), given.dtype), given.shape) if isinstance(given, GridArray) else given
 
 
-def _changed(function: Any, given: tuple[Any, ...], more: dict[str, Any]) -> tuple[Any, ...]:
-    """The arguments that a function of numpy writes to."""
-    name, first, named = function.__name__, (*given, *(more[one] for one in FIRST_NAMES if one in more))[:1], dict(more)
+def _bind(function: Any, given: tuple[Any, ...], more: dict[str, Any]) -> dict[str, Any]:
+    """Returns the arguments of a call by name, including the positional ones whose names are known."""
+    name, named = function.__name__, dict(more)
     try:
         named.update(inspect.signature(function).bind(*given, **more).arguments)
     except ValueError:  # it is written in C
         if name in ("concatenate", "dot") and len(given) > 2:
             named["out"] = given[2]
+    return named
+
+
+def _changed(name: str, given: tuple[Any, ...], named: dict[str, Any]) -> tuple[Any, ...]:
+    """The arguments that a function of numpy writes to."""
     if name in CHANGE_FIRST or (name == "nan_to_num" and not named.get("copy", True)):
-        return first
+        return (*given, *(named[one] for one in FIRST_NAMES if one in named))[:1]
     out = named.get("out")
     return out if isinstance(out, tuple) else (out,)
 
@@ -257,9 +262,10 @@ class GridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
         if function.__name__ in NEED_FORM:
             return function(*map(_form, given), **{name: _form(one) for name, one in more.items()})
         known: dict[int, Any] = {}
-        changed = _changed(function, given, more)
+        bound = _bind(function, given, more)
+        changed = _changed(function.__name__, given, bound)
         arguments, named = _arrays(given, known), {name: _arrays(one, known) for name, one in more.items()}
-        if self._is_writable and not more.get("overwrite_input") and (self.views or is_result_assigned_to(sys._getframe(1))):
+        if self._is_writable and not bound.get("overwrite_input") and (self.views or is_result_assigned_to(sys._getframe(1))):
             for number in known.keys() - map(id, changed):  # a write to these copies, or to views of them, would be lost
                 known[number].flags.writeable = False
         result = function(*arguments, **named)

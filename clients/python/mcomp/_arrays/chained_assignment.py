@@ -6,7 +6,7 @@ is legitimate."""
 from __future__ import annotations
 
 import dis
-import functools
+from collections.abc import Callable
 from types import CodeType, FrameType
 
 SUBSCRIPT_OPS = ("BINARY_SUBSCR", "BINARY_SLICE")
@@ -14,6 +14,23 @@ VIEW_ATTRIBUTES = ("T", "flat", "real", "imag")  # attributes that are writable 
 MUTATING_METHODS = ("fill", "partition", "put", "sort")  # methods that modify an array in place
 MUTATING_FUNCTIONS = ("at", "copyto", "fill_diagonal", "put_along_axis", "putmask")  # modify their first argument
 ATTRIBUTE_OPS = ("LOAD_ATTR", "LOAD_METHOD")
+SITES_MAX = 1024
+
+
+def _cache_by_site(function: Callable[..., bool]) -> Callable[..., bool]:
+    """Caches a function of a code object and an offset. lru_cache() would hash all of the code in each call."""
+    results: dict[tuple[int, tuple[int, ...]], tuple[bool, CodeType]] = {}  # holds the code, so its id is not reused
+
+    def cached(code: CodeType, *arguments: int) -> bool:
+        key = id(code), arguments
+        found = results.get(key)
+        if found is None:
+            if len(results) >= SITES_MAX:
+                results.clear()
+            found = results[key] = function(code, *arguments), code
+        return found[0]
+
+    return cached
 
 
 def is_chained_assignment(caller: FrameType) -> bool:
@@ -53,12 +70,12 @@ def _split_at_expression(code: CodeType, at: int) -> tuple[list[dis.Instruction]
     return instructions[:start], instructions[start:end], instructions[end:]
 
 
-@functools.lru_cache(maxsize=1024)
+@_cache_by_site
 def _is_nditer_at(code: CodeType, at: int) -> bool:
     return "nditer" in code.co_names and any(one.argval == "nditer" for one in _split_at_expression(code, at)[1][:3])
 
 
-@functools.lru_cache(maxsize=1024)
+@_cache_by_site
 def _is_output_at(code: CodeType, at: int) -> bool:
     before, _, after = _split_at_expression(code, at)
     loaded = [one for one in before[-2:] if one.opname != "PUSH_NULL"]
@@ -78,7 +95,7 @@ def is_calling(caller: FrameType) -> bool:
     return _is_call_at(caller.f_code, caller.f_lasti)
 
 
-@functools.lru_cache(maxsize=1024)
+@_cache_by_site
 def _is_call_at(code: CodeType, at: int) -> bool:
     return "CALL" in [one for one in dis.get_instructions(code) if one.offset <= at][-1].opname
 
@@ -87,7 +104,7 @@ def _is_subscript(one: dis.Instruction) -> bool:
     return one.opname in SUBSCRIPT_OPS or (one.opname == "BINARY_OP" and one.argrepr == "[]")
 
 
-@functools.lru_cache(maxsize=1024)
+@_cache_by_site
 def _is_chained_at(code: CodeType, at: int, is_call: bool) -> bool:
     instructions = list(dis.get_instructions(code))
     here = max(number for number, one in enumerate(instructions) if one.offset <= at)

@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
@@ -65,10 +66,20 @@ class AsyncGridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
     def __setitem__(self, key: Any, value: Any) -> None:
         raise TypeError("with asyncio an array in the grid is written to with await a[key].write(value)")
 
+    def __deepcopy__(self, _memo: Any = None) -> AsyncGridArray:
+        warnings.warn(
+            "with asyncio a copy of an array still refers to the grid: use await a.read() for an independent one",
+            RuntimeWarning,
+            stacklevel=3,
+        )
+        return self
+
+    __copy__ = __deepcopy__
+
     def _refuse(self, *_: Any, **__: Any) -> Any:
         raise TypeError("with asyncio an array in the grid has to be read first: use what await a.read() gives")
 
-    __array__ = __array_ufunc__ = __array_function__ = __bool__ = __contains__ = __copy__ = __deepcopy__ = _refuse
+    __array__ = __array_ufunc__ = __array_function__ = __bool__ = __contains__ = _refuse
     __hash__ = object.__hash__
 
     if not TYPE_CHECKING:

@@ -28,7 +28,10 @@ class CacheBreaker:
         self._open_cache = open_cache
         self._opened: list[Dictionary] = []  # the first one counts
         self._probes: dict[int, threading.Thread] = {}  # by process id, since a forked child inherits no thread
-        self._stale: set[str | None] = set()
+        self._stale_by_pid: dict[int, set[str | None]] = {}  # a forked child must not repeat its parent's removals
+
+    def _stale(self) -> set[str | None]:
+        return self._stale_by_pid.setdefault(os.getpid(), set())
 
     def entries(self) -> Dictionary:
         """Returns the cache, opening it if no earlier attempt has succeeded."""
@@ -53,7 +56,8 @@ class CacheBreaker:
 
     def invalidate_later(self, keys: Iterable[str | None]) -> None:
         """Records keys whose change was skipped, since their old values may survive the outage. None means all."""
-        self._stale.update(key for key in keys if key is None or len(self._stale) < STALE_KEYS_MAX)
+        stale = self._stale()
+        stale.update(key for key in keys if key is None or len(stale) < STALE_KEYS_MAX)
 
     def _probe(self) -> None:
         with contextlib.suppress(Error):  # the application's next call gets the same error
@@ -75,9 +79,9 @@ class CacheBreaker:
             pause = min(2 * pause, PAUSE_LAST_S)
 
     def _remove_stale(self) -> None:
-        keys = self._stale.copy()
+        keys = self._stale().copy()
         if None in keys:
             self.entries().clear()
         else:
             self.entries().delete_many(keys)
-        self._stale -= keys
+        self._stale().difference_update(keys)

@@ -409,6 +409,10 @@ class DictOps(Structure):
         return _parse_allowance(found)
 
 
+class KeyConflict(Conflict):
+    """Others kept changing one key. Unlike other conflicts, this is no sign of an outage."""
+
+
 class Modification:
     """One call of modify(), which alternates between read() and write() until a write succeeds."""
 
@@ -440,7 +444,7 @@ class Modification:
     def retry_pause(self) -> float:
         """Returns the seconds to sleep before the next attempt. Raises Conflict after the grid's timeout."""
         if time.monotonic() >= self.deadline:
-            raise Conflict(
+            raise KeyConflict(
                 f"others changed {self.key!r} of {self.entries.name} during each attempt until the timeout; nothing was changed"
             )
         pause, self.backoff = _jitter.uniform(0, self.backoff), min(2 * self.backoff, BACKOFF_LAST_S)

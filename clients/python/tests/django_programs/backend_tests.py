@@ -23,6 +23,8 @@ from lib.stalls import Late, repeat_if_stalled
 from lib.waiting import PATIENCE_S, wait_until
 
 import mcomp
+from mcomp._client.cache_breaker import CacheBreaker
+from mcomp._structures.dict_ops import Modification
 from mcomp.django import GridCache
 
 BACKEND = {
@@ -165,6 +167,27 @@ class OwnTests(SimpleTestCase):
         servers.start(0)
         wait_until(lambda: lenient.has_key("kept"))
         self.assertEqual(ordinary.get_many(["kept", "set", "deleted"]), {"kept": 1})
+
+    def test_only_the_process_that_skipped_a_clear_repeats_it(self):
+        breaker = CacheBreaker(mock.Mock)
+        breaker.invalidate_later([None])
+        with mock.patch("mcomp._client.cache_breaker.os", getpid=os.getppid):
+            breaker._probe()
+        breaker.entries().clear.assert_not_called()
+        breaker._probe()
+        breaker.entries().clear.assert_called_once()
+
+    def test_contention_is_no_outage(self):
+        def write_too_late(change, value, write=Modification.write):
+            cache.set("number", 2.5)
+            change.deadline = 0
+            return write(change, value)
+
+        lenient = GridCache(sys.argv[1], {"OPTIONS": {"timeout": PATIENCE_S, "IGNORE_EXCEPTIONS": True}})
+        lenient.set("number", 0.5)
+        with mock.patch.object(Modification, "write", write_too_late):
+            self.assertRaises(mcomp.Conflict, lenient.incr, "number", 1 << 70)
+        self.assertEqual(lenient.get("number"), 2.5)
 
     def test_incr_of_other_numbers(self):
         for value, delta in (0.5, 1), (1, 0.5), (1 << 70, 1), ((1 << 63) - 1, 1), (1, 1 << 70):
