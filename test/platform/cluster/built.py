@@ -51,7 +51,7 @@ def make_package(folder, name, destination, files):
     output(
         "dpkg-deb",
         "--root-owner-group",
-        "-Zgzip",
+        "-Zxz",  # as in the real packages, which count towards the image's size
         "--build",
         root,
         os.path.join(folder, f"{name}_0_{architecture}.deb"),
