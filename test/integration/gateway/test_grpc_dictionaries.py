@@ -152,15 +152,18 @@ class Model(SharedGridCase):
     def do_increment(self, client, key, old, names):
         kind, delta = self.random.choice((("integer", 3), ("integer", -2), ("integer", 0), ("real", 0.25)))
         fields = {kind: delta, "initial_ttl_ms": self.choose_ttl(), "if_present": self.flip(), **names}
-        total = delta + (getattr(old.value, kind) if old else 0)
-        if old and old.value.WhichOneof("kind") != kind:
+        old_kind = old.value.WhichOneof("kind") if old else kind
+        before = getattr(old.value, old_kind) if old else 0
+        can_add = old_kind in (kind, "real") or (old_kind == "integer" and abs(before) <= 2**53)
+        total = before + delta if can_add else None
+        if not can_add:
             self.assert_refused(Status.FAILED_PRECONDITION, f"not an? {kind}", client.Increment, **fields)
         elif not -(2**63) <= total < 2**63:
             self.assert_refused(Status.OUT_OF_RANGE, "64 bits", client.Increment, **fields)
         elif not old and fields["if_present"]:
             self.assertFalse(client.Increment(**fields).HasField("value"))
         else:
-            value = api.Value(**{kind: total})
+            value = api.Value(real=total) if isinstance(total, float) else api.Value(integer=total)
             self.assertEqual(client.Increment(**fields).value, value)
             self.store(
                 key, value, client.Get(**names).entry.version, old.expires if old else fields["initial_ttl_ms"] > 0

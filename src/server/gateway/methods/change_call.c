@@ -27,7 +27,8 @@ static void finish_refused(struct change_call *call, const struct dict_completio
         else
             rpc_fail(
                 call->rpc, MCOMP_FAILED_PRECONDITION,
-                "the key holds a rate limiter, or another value that is not %s: use another key or type of delta, or replace the value with Put",
+                "the key holds a rate limiter, or another value that is not %s, and only integers up to 2^53 mix with reals: "
+                "use another key, or replace the value with Put",
                 step->value.type == WIRE_VALUE_REAL ? "a real" : "an integer");
         break;
     case MCOMP__V1__REFUSAL__REFUSAL_RANGE:
