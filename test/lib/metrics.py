@@ -23,6 +23,7 @@ CONDITIONAL_METRICS = {
     "mcomp_quota_used_names",
     # with copies = 2
     "mcomp_serves",
+    "mcomp_old_disk",
     "mcomp_council_members",
     "mcomp_council_member",
     "mcomp_council_has_leader",

@@ -142,7 +142,11 @@ class Quotas(Case):
         for number, (client, length) in enumerate(((shop, 4 * MIB), (root, 6 * MIB))):
             root.create_region(f"fence{number}", 8, at=shop.region("log/shop:events").info.end)
             self.assertRaisesRegex(
-                mcomp.ResourceExhausted, "user partner .*`quota`", shop.grow_region, "log/shop:events", 5 * MIB
+                mcomp.ResourceExhausted,
+                "^(?!.*partner).*several users share this name.*`quota`",
+                shop.grow_region,
+                "log/shop:events",
+                5 * MIB,
             )
             self.assertEqual(len(client.grow_region("log/shop:events", length)), length)
         self.assertEqual([entry.data for entry in shop.log("shop:events").read(wait=0)], ["first"])

@@ -471,6 +471,7 @@ class Rights(unittest.TestCase):
             "partial",
             "secure",
             "certificate_end_s",
+            "ca_end_s",
             "node_count",
         }
         self.assertEqual(
