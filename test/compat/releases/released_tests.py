@@ -7,6 +7,7 @@ A test may be excluded for its wording or for a private name, but not for behavi
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import shutil
@@ -44,6 +45,11 @@ def checkout(test: unittest.TestCase, release: str) -> Path:
     wire = tree / "test" / "lib" / "wire.py"  # its decoder must skip newer fields, as the release's programs do
     refusal = 'raise Malformed(f"{message} has no field {number}")'
     wire.write_text(wire.read_text(encoding="utf-8").replace(refusal, "continue"), encoding="utf-8")
+    for file, name in (line.split("/") for line in excluded("vectors", release)):
+        (path,) = tree.glob(f"test/**/vectors/{file}")
+        vectors = json.loads(path.read_text(encoding="utf-8"))
+        vectors["cases"] = [case for case in vectors["cases"] if case["name"] != name]
+        path.write_text(json.dumps(vectors), encoding="utf-8")
     return tree
 
 

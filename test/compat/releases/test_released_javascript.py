@@ -31,6 +31,9 @@ RENAMED = {
     r"\bfolderOf\b": "directoryOf",
     r"\broomyFolder\b": "largeTempDirectory",
     r"\bdecodeAnswer\b": "decodeDictResponse",
+    # the wording of errors
+    "room for only 0": "space for only 0",
+    r"(server of node 0 is of an earlier release\.\*upgrade) it": r"\1",
 }
 
 
