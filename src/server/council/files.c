@@ -51,11 +51,13 @@ static enum mcomp_status reset_voter(const struct config *config, uint32_t node,
                  path);
     } else {
         for (const struct dirent *entry; (entry = readdir(directory)) != NULL;)
-            (void)unlinkat(dirfd(directory), entry->d_name, 0); /* rmdir() reports what remains */
-        if (rmdir(path) == 0 && durable_file_sync_directory(config->state))
-            log_line(LOG_INFO, "main", "reset", "", "%s is deleted, too", path);
-        else
+            if (unlinkat(dirfd(directory), entry->d_name, 0) != 0 && errno != EISDIR && errno != ENOENT)
+                code = err_sys(err, errno, "cannot delete %s/%s", path, entry->d_name);
+        /* A mount point or a symbolic link stays, without its files. */
+        if (code == MCOMP_OK && !durable_file_sync_directory(rmdir(path) == 0 ? config->state : path))
             code = err_sys(err, errno, "cannot delete %s", path);
+        if (code == MCOMP_OK)
+            log_line(LOG_INFO, "main", "reset", "", "%s is deleted, too", path);
     }
     closedir(directory);
     return code;
