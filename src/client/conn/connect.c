@@ -419,7 +419,7 @@ void conn_close_if_unavailable(struct conn *conn)
 static void close_if_idle(struct conn *conn, const struct err *why)
 {
     if (conn && conn->state == CONN_READY && conn->under_way == 0 && TAILQ_EMPTY(&conn->line) && conn->queue->internal == 0)
-        conn_lost(conn, why, false); /* nothing is under way: nothing calls back */
+        conn_lost(conn, why, false); /* no request is in flight, so no callback runs */
 }
 
 void conn_close_spare(const struct conn *refused, const struct err *why)

@@ -18,7 +18,7 @@ struct dict_request {
     };
     void *arg;
     struct mcomp_queue *queue; /* NULL for a blocking call */
-    uint64_t deadline_ns;      /* of a queued call */
+    uint64_t deadline_ns;      /* deadline of a queued call */
     size_t bytes;              /* length of `message` */
     uint32_t wait_ms;          /* how long the node waits until a short step can commit */
     int refusal;               /* Mcomp__V1__Refusal, or 0 if the step was not refused */

@@ -15,7 +15,7 @@
 struct refresher {
     pthread_t thread;
     bool is_joinable, is_running;
-    uint32_t timeout_ms;      /* constant while the thread runs */
+    uint32_t timeout_ms;      /* timeout of the lookup; constant while the thread runs */
     uint64_t finished;        /* number of refreshes that have ended */
     struct mcomp_error error; /* result of the last one; its status may be OK */
 };
