@@ -105,8 +105,10 @@ static void send_mark_answer(struct snapshot_agent *agent, const struct segment_
                              enum segment_answer_result result, uint64_t pause_ns)
 {
     struct segment_answer reply = {.result = result, .max_round = agent->freeze.max_round, .pause_ns = pause_ns};
-    if (result == SEGMENT_ANSWER_FROZEN)
+    if (result == SEGMENT_ANSWER_FROZEN) {
         reply.last_time_ns = journal_writer_newest_mark(agent->node->journal, &reply.last_shift_ns);
+        reply.idle = journal_writer_is_at_mark(agent->node->journal);
+    }
     segment_mailbox_answer(agent->node->segment, command, &reply);
 }
 
@@ -154,7 +156,8 @@ static bool handle_mark_command(struct snapshot_agent *agent, const struct segme
         return true;
     case SEGMENT_COMMAND_MARK:
         if (held && hold->drained &&
-            journal_writer_add_mark(agent->node->journal, command->time_ns, command->shift_ns, command->measured))
+            journal_writer_add_mark(agent->node->journal, command->time_ns, command->shift_ns, command->measured,
+                                    command->idle))
             send_mark_answer(agent, command, SEGMENT_ANSWER_CUT, pause_ns);
         else
             send_mark_answer(agent, command, SEGMENT_ANSWER_REFUSED, pause_ns);

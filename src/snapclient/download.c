@@ -62,6 +62,7 @@ exchange_request *download_prepare_request(struct download *download, uint32_t n
     mcomp__snapshot__v1__pull_file__init(&pull->pull_file);
     pull->pull_file.name = download->name;
     pull->pull_file.header = header;
+    pull->pull_file.summary = header && download->wants_summary;
     pull->pull_file.address = header ? 0 : download->address;
     pull->pull_file.relative = download->is_relative;
     pull->pull_file.n_range_start = pull->pull_file.n_range_end =

@@ -27,6 +27,7 @@ struct download {
     char name[SNAPSHOT_NAME_BYTES]; /* Name under which the nodes know the data. */
     bool is_time;                   /* Fetching a point in time, of which each node has only its own segment. */
     bool is_relative;               /* The requested time is relative to now. */
+    bool wants_summary;             /* Headers should come with the size of the file. */
     struct snapshot_writer *writer; /* Verifies and stores the chunks. */
 
     struct node_query *node;   /* Per node. A node with a response has the data, and the response holds the header. */

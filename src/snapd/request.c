@@ -175,6 +175,7 @@ static enum mcomp_status take_operation(const struct conn *conn, struct task *ta
         task->time_ns = request->mark->time_ns;
         task->shift_ns = request->mark->shift_ns;
         task->measured = request->mark->measured;
+        task->idle = request->mark->idle;
         return MCOMP_OK;
     default:
         return err_set(err, MCOMP_UNIMPLEMENTED, "the request has no operation known to this version");

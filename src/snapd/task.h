@@ -43,7 +43,7 @@ struct task {
     uint32_t node_count; /* FREEZE, MARK: number of nodes that take part */
     uint32_t step;          /* MARK: Mark.Step */
     uint64_t mark, time_ns, shift_ns; /* MARK */
-    bool measured;          /* MARK */
+    bool measured, idle;    /* MARK */
     uint32_t bytes;         /* PULL: of addresses; a multiple of a chunk's, at most EXCHANGE_PULL_BYTES. PULL_FILE: that the answer may have */
     uint64_t offset;        /* PULL */
     uint32_t failures;      /* TAKE_SNAPSHOT: rounds that were to serve it and did not come to their end */

@@ -20,6 +20,12 @@ PROGRAMS["weak_disk"] = "test/integration/libweak_disk.so"
 PAGE = 4096
 
 
+def io_counter(process: Daemon, name: str) -> int:
+    """Returns a counter of /proc/PID/io, such as rchar or write_bytes."""
+    with open(f"/proc/{process.pid}/io", encoding="ascii") as file:
+        return int(dict(line.split(": ") for line in file)[name])
+
+
 def lose_unsynced(undo_path: str, journal: str, rng: random.Random) -> None:
     """Reverts a random half of the journal's pages that a dead server wrote since its last sync, since a disk may write
     them in any order."""

@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** mcomp snapshot show, verify: what a snapshot file is, and whether it is whole. */
-#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <sys/stat.h>
 
 #include "base/clock.h"
 #include "base/text.h"
@@ -24,20 +22,6 @@ static const struct arg_spec operands[] = {
 };
 
 /* ---- show ---- */
-
-static enum mcomp_status count_chunks(struct snapshot_reader *reader, uint64_t *chunks, struct err *err)
-{
-    uint64_t segment_size = snapshot_reader_header(reader)->segment_size, found = 0;
-    *chunks = 0;
-    for (uint64_t address = 0;; address = found + chunk_window_bytes(segment_size, found)) {
-        enum mcomp_status status = snapshot_reader_next(reader, address, &found, err);
-        if (status != MCOMP_OK)
-            return status;
-        if (found == UINT64_MAX)
-            return MCOMP_OK;
-        ++*chunks;
-    }
-}
 
 /** How it was taken. */
 static void print_round(const Mcomp__Snapshot__V1__Header *header)
@@ -86,44 +70,35 @@ static json_t *show_json(const char *path, const Mcomp__Snapshot__V1__Header *he
     return object;
 }
 
-static enum cli_exit show(const struct cli *cli, const struct snapshot_argument *argument)
+static enum cli_exit show(const struct cli *cli, const struct snapshot_argument *argument, struct snapshot_reader *reader)
 {
-    struct snapshot_reader *reader = NULL;
-    struct stat stat_now;
+    Mcomp__Snapshot__V1__Header header = *snapshot_reader_header(reader);
+    struct file_summary summary = argument->summary;
     struct err err;
-    uint64_t chunks = 0;
-    if (snapshot_reader_open(&reader, argument->path, &err) != MCOMP_OK)
-        return snapshot_argument_fail(cli, argument, &err);
-    enum mcomp_status status = count_chunks(reader, &chunks, &err);
-    if (status == MCOMP_OK && stat(argument->path, &stat_now) != 0)
-        status = err_sys(&err, errno, "%s", argument->path);
-    enum cli_exit code = CLI_DONE;
-    if (status != MCOMP_OK)
-        code = snapshot_argument_fail(cli, argument, &err);
-    else if (cli->json)
-        code = cli_json_done(cli, output_json(show_json(argument->name, snapshot_reader_header(reader), (uint64_t)stat_now.st_size, chunks)));
+    if (summary.bytes)
+        header.pages_stored = summary.pages;
+    else if (snapshot_reader_count_chunks(reader, &summary.chunks, &err) == MCOMP_OK)
+        summary.bytes = snapshot_reader_file_bytes(reader);
     else
-        print_header(snapshot_reader_header(reader), (uint64_t)stat_now.st_size, chunks);
-    snapshot_reader_close(reader);
-    return code;
+        return snapshot_argument_fail(cli, argument, &err);
+    if (cli->json)
+        return cli_json_done(cli, output_json(show_json(argument->name, &header, summary.bytes, summary.chunks)));
+    print_header(&header, summary.bytes, summary.chunks);
+    return CLI_DONE;
 }
 
-/** Have the file that the command names, and run it on that. */
-static enum cli_exit run_on_file(const struct cli *cli, const struct file_settings *settings, enum cli_exit (*run)(const struct cli *,
-                                                                                                                   const struct snapshot_argument *))
+static enum cli_exit run_show(const struct cli *cli, const void *opaque)
 {
+    const struct file_settings *settings = opaque;
     struct snapshot_argument argument;
-    enum cli_exit code = snapshot_argument_open(cli, settings->file, &argument);
+    struct snapshot_reader *reader;
+    enum cli_exit code = snapshot_argument_open_reader(cli, settings->file, &(struct snapshot_part){.summary_only = true}, &argument, &reader);
     if (code == CLI_DONE) {
-        code = run(cli, &argument);
+        code = show(cli, &argument, reader);
+        snapshot_reader_close(reader);
         snapshot_argument_close(&argument);
     }
     return code;
-}
-
-static enum cli_exit run_show(const struct cli *cli, const void *settings)
-{
-    return run_on_file(cli, settings, show);
 }
 
 const struct command command_snapshot_show = {
@@ -131,8 +106,8 @@ const struct command command_snapshot_show = {
     .summary = "show what a snapshot file contains",
     .description = "Print the header of a snapshot file: grid, round, time of the snapshot, how long\n"
                    "writers were paused, the phases of the round, and how much data is stored. The\n"
-                   "data is not verified. A file needs no grid and no configuration; a name that\n"
-                   "'snapshot list' shows is fetched from a node that has it.",
+                   "data is not verified. A file needs no grid and no configuration; of a name that\n"
+                   "'snapshot list' shows, only the header is fetched from a node.",
     .examples = "  mcomp snapshot show snapshots/demo-00000100-20260203T101112Z.mcsnap\n"
                 "  mcomp --json snapshot show yesterday.mcsnap | jq .longest_pause_ns",
     .operands = ARG_TABLE(operands),
@@ -213,9 +188,16 @@ static enum cli_exit verify(const struct cli *cli, const struct snapshot_argumen
     return code;
 }
 
-static enum cli_exit run_verify(const struct cli *cli, const void *settings)
+static enum cli_exit run_verify(const struct cli *cli, const void *opaque)
 {
-    return run_on_file(cli, settings, verify);
+    const struct file_settings *settings = opaque;
+    struct snapshot_argument argument;
+    enum cli_exit code = snapshot_argument_open(cli, settings->file, &argument);
+    if (code == CLI_DONE) {
+        code = verify(cli, &argument);
+        snapshot_argument_close(&argument);
+    }
+    return code;
 }
 
 const struct command command_snapshot_verify = {

@@ -321,6 +321,25 @@ static enum mcomp_status write_file(struct fetcher *fetcher, struct err *err)
     return status;
 }
 
+/** If the nodes have sent a summary, stores it in fetcher->file and clears the ranges, so that no data is fetched. */
+static void use_summary(struct fetcher *fetcher)
+{
+    const struct download *download = &fetcher->download;
+    struct file_summary sum = {0};
+    for (uint32_t i = 0; i < config_node_count(fetcher->config) && (download->is_time || !sum.bytes); i++) {
+        if (!download_node_header(download, i))
+            continue;
+        const PullResult *result = download->node[i].response->pull;
+        if (!result->file_bytes)
+            return;
+        sum.pages += result->header->pages_stored;
+        sum.chunks += result->file_chunks;
+        sum.bytes += result->file_bytes;
+    }
+    fetcher->file->summary = sum;
+    fetcher->file->ranges.count = 0;
+}
+
 /** Fetches the ranges in fetcher->file. If `part` is not NULL and turns out to need more addresses, adds them and
  *  leaves the file's fd at -1. */
 static enum mcomp_status fetch_ranges(struct fetcher *fetcher, const struct snapshot_part *part, struct err *err)
@@ -328,6 +347,8 @@ static enum mcomp_status fetch_ranges(struct fetcher *fetcher, const struct snap
     struct fetched_file *file = fetcher->file;
     struct snapshot_reader *excerpt = NULL;
     struct sigaction saved[FATAL_SIGNAL_COUNT];
+    if (fetcher->download.wants_summary)
+        use_summary(fetcher);
     install_signal_handlers(saved);
     enum mcomp_status status = create_temp_directory(file->name, err);
     if (status == MCOMP_OK) {
@@ -414,7 +435,10 @@ enum mcomp_status file_fetch(const struct cli *cli, const struct config *config,
                                          .ranges = &file->ranges,
                                          .warn = print_warning,
                                          .arg = cli,
-                                         .is_time = name[0] == '@'};
+                                         .is_time = name[0] == '@',
+                                         .wants_summary = part && part->summary_only};
+    if (fetcher.download.wants_summary)
+        part = NULL; /* a summary describes all addresses */
     *file = (struct fetched_file){.fd = -1};
     snapshot_ranges_add(&file->ranges, 0, UINT64_MAX);
     fetcher.other = calloc(config_node_count(config), sizeof *fetcher.other);

@@ -10,11 +10,18 @@
 
 #define FILE_FETCH_NEWEST "newest"
 
+/** The sizes of a snapshot of which only the header was fetched. All zero if a node could not report them, in which
+ * case all data was fetched. */
+struct file_summary {
+    uint64_t pages, chunks, bytes;
+};
+
 struct fetched_file {
     int fd;                         /* An unlinked file in $TMPDIR or /var/tmp. The caller closes it. */
     char name[SNAPSHOT_NAME_BYTES]; /* Snapshot name. Point-in-time data is named like a snapshot of round 0. */
     struct snapshot_ranges ranges;  /* Address ranges that the file contains. */
     uint64_t fallback_ns; /* If the journals lack the requested time: the earlier time of the data. Otherwise 0. */
+    struct file_summary summary;
 };
 
 /** Fetches `name`, which is a snapshot name, FILE_FETCH_NEWEST, or "@" followed by a time (see past_time.h). If `part`

@@ -6,6 +6,7 @@
 #include <limits.h>
 
 #include "cli/cli.h"
+#include "cli/snapshot/file_fetch.h"
 #include "cli/snapshot/snapshot_part.h"
 
 #define SNAPSHOT_ARGUMENT_HELP \
@@ -17,6 +18,7 @@ struct snapshot_argument {
     int fd;                        /* The fetched file, owned, or -1 for a local file. */
     struct snapshot_ranges ranges; /* Address ranges that the file contains, if it was fetched. */
     uint64_t fallback_ns;          /* See struct fetched_file. */
+    struct file_summary summary;
 };
 
 /** Resolves `text`. An existing file takes precedence. Otherwise "newest", a snapshot name or @TIME (past_time.h) is

@@ -12,6 +12,7 @@ struct snapshot_part {
     uint64_t length;      /* ARG_ALL means up to the end of the region or grid. */
     bool whole_structure; /* For a multi-node dictionary, include the regions of all its parts. */
     bool with_directory;  /* Include the region directory even for an address range. */
+    bool summary_only;    /* No data is needed, and the other fields are ignored. See struct file_summary. */
 };
 
 /** Sets *ranges to the addresses to fetch first: the part itself, or the region directory if the part names a region.

@@ -146,7 +146,11 @@ static bool attach_mark(struct journal_writer *writer)
         mark.position < state->in_sync_from || mark.position > journal_next_location(journal)->position)
         return false;
     writer->newest_mark_ns = mark.last_ns;
-    journal_add_mark(journal, &mark);
+    /* Every change waits for this journal, so a mark at its end can always be extended after a takeover. */
+    if (mark.position == segment_changes_end(writer->options.segment))
+        journal_add_idle_mark(journal, &mark);
+    else
+        journal_add_mark(journal, &mark);
     return true;
 }
 

@@ -82,127 +82,6 @@ static void gather_records(struct journal_writer *writer)
     atomic_store(&writer->expedited, false);
 }
 
-/* ---- marks ---- */
-
-static void dequeue_marks_locked(struct journal_writer *writer, uint32_t count)
-{
-    writer->mark_count -= count;
-    memmove(&writer->marks[0], &writer->marks[count], writer->mark_count * sizeof writer->marks[0]);
-    memmove(&writer->mark_tickets[0], &writer->mark_tickets[count],
-            writer->mark_count * sizeof writer->mark_tickets[0]);
-}
-
-static void queue_mark_locked(struct journal_writer *writer, uint64_t time_ns, struct feed_ticket ticket)
-{
-    struct journal_mark *last = &writer->last_mark,
-                        *newest = writer->mark_count ? &writer->marks[writer->mark_count - 1] : NULL;
-    uint64_t position = segment_changes_end(writer->options.segment);
-    bool same = last->first_ns && last->position == position && last->last_ns < time_ns;
-    *last = (struct journal_mark){same ? last->first_ns : time_ns, time_ns, position};
-    if (newest && newest->position == position) {
-        *newest = *last;
-    } else {
-        if (writer->mark_count == QUEUED_MARKS) /* the disk is behind: drop the oldest mark */
-            dequeue_marks_locked(writer, 1);
-        writer->marks[writer->mark_count++] = *last;
-    }
-    writer->mark_tickets[writer->mark_count - 1] = ticket;
-}
-
-/** Adds a mark's time to the timeline. Returns false unless it is the newest. */
-static bool observe_mark(struct journal_writer *writer, uint64_t time_ns, uint64_t shift_ns, bool measured)
-{
-    LOCK_GUARD(&writer->lock);
-    if (time_ns <= writer->newest_mark_ns)
-        return false;
-    /* A new leader raises the shift only to continue right after the previous mark. That mark may be in the partner's
-     * journal. */
-    bool follows_directly = !measured && (int64_t)(shift_ns - writer->mark_timeline.span[0].shift_ns) > 0;
-    if (timeline_observe(&writer->mark_timeline, follows_directly ? time_ns - 1 : writer->newest_mark_ns, time_ns,
-                         shift_ns, measured))
-        atomic_fetch_add(&writer->timeline_version, 1);
-    writer->newest_mark_ns = time_ns;
-    return true;
-}
-
-bool journal_writer_add_mark(struct journal_writer *writer, uint64_t time_ns, uint64_t shift_ns, bool measured)
-{
-    /* first, so that the backup has the timeline when it confirms the ticket */
-    if (!observe_mark(writer, time_ns, shift_ns, measured))
-        return false;
-    struct feed *feed = writer->options.feed;
-    bool needs_backup = writer->options.start.history && !DEFECT(UNCONFIRMED_MARK);
-    const struct feed_ticket ticket =
-        needs_backup ? feed_request(feed, feed_position(feed), false) : (struct feed_ticket){0};
-    LOCK_GUARD(&writer->lock);
-    queue_mark_locked(writer, time_ns, ticket);
-    return true;
-}
-
-void journal_writer_repeat_mark(struct journal_writer *writer, uint64_t time_ns)
-{
-    LOCK_GUARD(&writer->lock);
-    queue_mark_locked(writer, time_ns, (struct feed_ticket){0});
-}
-
-uint64_t journal_writer_newest_mark(struct journal_writer *writer, uint64_t *shift_ns)
-{
-    LOCK_GUARD(&writer->lock);
-    *shift_ns = writer->mark_timeline.span[0].shift_ns;
-    return writer->newest_mark_ns;
-}
-
-uint64_t journal_writer_mark_utc(struct journal_writer *writer, uint64_t time_ns)
-{
-    LOCK_GUARD(&writer->lock);
-    return timeline_to_utc(&writer->mark_timeline, time_ns);
-}
-
-/** Adds the queued marks up to position `end` to the next block. Returns true if it added any. */
-static bool attach_marks(struct journal_writer *writer, uint64_t end)
-{
-    uint32_t put = 0, dequeued = 0;
-    pthread_mutex_lock(&writer->lock);
-    for (; dequeued < writer->mark_count && put < JOURNAL_MARKS && writer->marks[dequeued].position <= end;
-         dequeued++) {
-        if (writer->marks[dequeued].position < writer->marks_from)
-            continue;
-        if (!feed_has_confirmed(writer->options.feed, &writer->mark_tickets[dequeued]))
-            break;
-        journal_add_mark(writer->options.journal, &writer->marks[dequeued]);
-        writer->shared_mark = writer->marks[dequeued];
-        writer->shared_mark.position = journal_writer_lsn_at(writer, writer->marks[dequeued].position);
-        atomic_store(&writer->shared_mark_ns, writer->shared_mark.last_ns);
-        put++;
-    }
-    if (put)
-        journal_set_mark_timeline(writer->options.journal, &writer->mark_timeline);
-    dequeue_marks_locked(writer, dequeued);
-    writer->marked_ns = put ? clock_mono_ns() : writer->marked_ns;
-    pthread_mutex_unlock(&writer->lock);
-    return put > 0;
-}
-
-/** Returns true if an idle node should write an empty block for its marks. Asynchronous mode does so at once, because a
- *  power cut rolls back to a mark. */
-static bool marks_are_due(struct journal_writer *writer, uint64_t now_ns)
-{
-    uint64_t pause_ns = writer->options.async ? 0 : JOURNAL_MARK_NS / 2;
-    pthread_mutex_lock(&writer->lock);
-    bool due = writer->mark_count && writer->job == JOURNAL_JOB_NONE && now_ns >= writer->marked_ns + pause_ns &&
-               feed_has_confirmed(writer->options.feed, &writer->mark_tickets[0]);
-    pthread_mutex_unlock(&writer->lock);
-    return due;
-}
-
-static void set_marks_from(struct journal_writer *writer, uint64_t position)
-{
-    pthread_mutex_lock(&writer->lock);
-    writer->marks_from = position;
-    writer->last_mark = (struct journal_mark){0};
-    pthread_mutex_unlock(&writer->lock);
-}
-
 /* ---- writing ---- */
 
 /** Appends a block that ends at position `end`. */
@@ -247,7 +126,7 @@ static enum mcomp_status append_records(struct journal_writer *writer, uint64_t 
         size_t bytes = get_records(writer, *end, &records);
         if (bytes == 0)
             break;
-        (void)attach_marks(writer, *end + bytes);
+        (void)writer_attach_marks(writer, *end + bytes);
         code = append_block(writer, flags, records, bytes, *end + bytes, err);
         if (writer_is_out_of_space(code, err) && *end != first)
             return MCOMP_OK; /* sync the blocks that fitted, or the next round would append them again */
@@ -258,7 +137,7 @@ static enum mcomp_status append_records(struct journal_writer *writer, uint64_t 
     if (code == MCOMP_OK && flags && journal_base_is_recorded(writer->base, &gap_end) && *end >= gap_end) {
         code = append_block(writer, flags | JOURNAL_GAP_END, NULL, 0, *end, err);
         writer->job = code == MCOMP_OK ? JOURNAL_JOB_NONE : writer->job;
-        set_marks_from(writer, *end);
+        writer_set_marks_from(writer, *end);
     }
     return code;
 }
@@ -267,7 +146,7 @@ static enum mcomp_status append_records(struct journal_writer *writer, uint64_t 
  *  durable. */
 static void extend_async_lead(struct journal_writer *writer, uint64_t time_ns)
 {
-    if (writer->options.async)
+    if (writer->options.async && !atomic_load(&writer->ends_idle))
         atomic_store(&writer->receiver.async_until_ns, time_ns + ASYNC_LEAD_NS);
 }
 
@@ -279,14 +158,14 @@ static bool write_pending(struct journal_writer *writer)
     uint64_t taken = atomic_load(&writer->receiver.consumed), end = taken, now_ns = clock_mono_ns(),
              all = segment_changes_end(writer->options.segment);
     atomic_store(&writer->has_request, false);
-    bool marks = all == taken && marks_are_due(writer, now_ns);
+    bool marks = all == taken && writer_marks_are_due(writer, now_ns);
     if (all == taken && job != JOURNAL_JOB_GAP && !marks) {
         extend_async_lead(writer, now_ns);
         return false;
     }
     atomic_store(&writer->io_started_ns, now_ns);
     enum mcomp_status code = append_records(writer, &end, &err);
-    if (code == MCOMP_OK && marks && end == taken && attach_marks(writer, end))
+    if (code == MCOMP_OK && marks && end == taken && writer_attach_marks(writer, end))
         code = append_block(writer, 0, NULL, 0, end, &err);
     /* no reply requests a job's records, and the ring keeps them until the node's other process has them */
     if (job != JOURNAL_JOB_NONE)
@@ -297,11 +176,14 @@ static bool write_pending(struct journal_writer *writer)
     atomic_store(&writer->io_started_ns, 0);
     if (code != MCOMP_OK) {
         writer->job = job;
+        writer->mark_written_ns = 0;
         writer_report_failure(writer, &err);
         return false;
     }
     if (!any)
         return false;
+    if (end != taken)
+        atomic_store(&writer->ends_idle, false);
     release_records(writer, end);
     if (job == JOURNAL_JOB_GAP && writer->job != job && !writer->options.async)
         writer_clear_old_flags(writer);
@@ -436,8 +318,10 @@ static void *writer_main(void *arg)
             sleep_for(writer, PARTIAL_NS, false);
     }
     if (!atomic_load(&writer->given_up) && !atomic_load(&writer->refuses_changes)) {
-        if (!writer->options.follows)
+        if (!writer->options.follows) {
+            (void)write_pending(writer); /* a mark may still be queued */
             writer_clear_lag_flag(writer);
+        }
         record_position(writer, true);
     }
     pthread_mutex_lock(&writer->lock);
@@ -460,6 +344,8 @@ void journal_writer_get_status(struct journal_writer *writer, struct journal_wri
                     : writer_has_usable_base(writer) ? JOURNAL_STATE_WHOLE
                                                      : JOURNAL_STATE_FIRST;
     uint64_t async_until_ns = atomic_load(&writer->receiver.async_until_ns);
+    if (async_until_ns && atomic_load(&writer->ends_idle)) /* replies wait then, however fast the disk is */
+        async_until_ns = clock_coarse_ns() + ASYNC_LEAD_NS - journal_writer_busy_ns(writer);
     /* use the same coarse clock as the replies */
     status->late = status->state == JOURNAL_STATE_WHOLE && async_until_ns != 0 && clock_coarse_ns() >= async_until_ns;
     status->percent =
@@ -497,6 +383,8 @@ enum mcomp_status journal_writer_open(struct journal_writer **out, const struct 
     writer->lsn_offset = options->start.lsn - journal_next_location(options->journal)->position;
     writer->marks_from = options->is_new ? 0 : UINT64_MAX;
     writer->marked_ns = clock_mono_ns();
+    if (writer->job == JOURNAL_JOB_GAP)
+        journal_extend_idle_mark(options->journal);
     writer->newest_mark_ns = journal_get_mark_timeline(options->journal, &writer->mark_timeline);
     atomic_store(&writer->timeline_version, writer->mark_timeline.span[0].from_ns != 0);
     pthread_mutex_init(&writer->lock, NULL);

@@ -84,12 +84,16 @@ static inline bool journal_writer_refuses_changes(const struct journal_writer *w
 }
 
 /** Records a mark, a point in time that all nodes' journals share (snapd/past/marker.h). `time_ns` is by the leader's
- *  steady clock. Writes must be frozen on all nodes. shift_ns and measured are as for timeline_observe(). Returns
- *  false, and records nothing, unless the time is later than that of all earlier marks. With two copies, the mark is
- *  written only once the backup has confirmed it, so a deposed primary never shows data that was not acknowledged.
- *  Thread-safe, like the next three functions. */
+ *  steady clock. Writes must be frozen on all nodes. shift_ns and measured are as for timeline_observe(). Set
+ *  `idle` if no node has changed since an earlier common mark; writing may then be deferred. Returns false, and records
+ * nothing, unless the time is later than that of all earlier marks. With two copies, the mark is written only once the
+ * backup has confirmed it, so a deposed primary never shows data that was not acknowledged. Thread-safe, like the next
+ * four functions. */
 MUST_CHECK bool journal_writer_add_mark(struct journal_writer *writer, uint64_t time_ns, uint64_t shift_ns,
-                                        bool measured);
+                                        bool measured, bool idle);
+
+/** Returns true if the node has not changed since its newest mark. Writes must be frozen. */
+bool journal_writer_is_at_mark(struct journal_writer *writer);
 
 /** Records an earlier mark again, after the node has rolled back to it. */
 void journal_writer_repeat_mark(struct journal_writer *writer, uint64_t time_ns);
@@ -115,7 +119,7 @@ struct journal_writer_status {
     uint64_t syncs;          /* number of syncs since the start */
     uint64_t sync_ns;        /* total time of all syncs */
     uint64_t slow_syncs;     /* syncs that took longer than JOURNAL_SLOW_NS */
-    uint64_t unmarked_ns;    /* time since the last mark was written, or since the start */
+    uint64_t unmarked_ns;    /* time since the last mark was written or deferred, or since the start */
     uint64_t last_change_ns; /* wall-clock time of the last change on disk, up to a second too early; 0 if unknown */
     bool late;               /* in asynchronous mode, replies wait because the disk is over a second behind */
     char problem[ERR_TEXT_BYTES]; /* the error, in state JOURNAL_STATE_FAILS */

@@ -58,7 +58,9 @@ struct journal_writer {
     uint64_t awaited;
     /* when the file was last checked, and when its header last got the durable position; monotonic */
     uint64_t verified_ns, header_updated_ns;
+    uint64_t mark_written_ns; /* when a mark was last written, monotonic; 0 if never, or if a write has failed since */
     /* Shared between threads. */
+    _Atomic bool ends_idle; /* the last block on disk may be an idle block, so replies must not run ahead of it */
     _Atomic uint64_t header_position; /* copy of journal_recorded_position() */
     /* arguments of a pending journal_writer_report_damage(); the offset is 0 if there is none */
     _Atomic uint64_t bad_offset, bad_base_position;
@@ -95,7 +97,9 @@ struct journal_writer {
     struct journal_mark shared_mark;
     uint64_t newest_mark_ns; /* time of the newest mark, written or not */
     struct timeline mark_timeline;
-    uint64_t marked_ns; /* when a mark was last written, monotonic */
+    uint64_t marked_ns;        /* when a mark was last written or deferred, monotonic */
+    uint64_t deferred_mark_ns; /* time of the last mark that was deferred */
+    bool grid_is_idle;         /* no node had changed at the newest mark */
     /* marks before this position are invalid, because the journal lacks changes from that period */
     uint64_t marks_from;
 };
@@ -136,6 +140,17 @@ static inline bool writer_is_out_of_space(enum mcomp_status code, const struct e
 {
     return code == MCOMP_RESOURCE_EXHAUSTED && err->sys_errno == 0;
 }
+
+/* ---- marks.c ---- */
+
+/** Adds the queued marks up to position `end` to the next block, which must end there. Returns true if it added any. */
+bool writer_attach_marks(struct journal_writer *writer, uint64_t end);
+
+/** Returns true if a node without pending records should write an empty block for its marks. */
+bool writer_marks_are_due(struct journal_writer *writer, uint64_t now_ns);
+
+/** Invalidates the marks before `position`. */
+void writer_set_marks_from(struct journal_writer *writer, uint64_t position);
 
 /* ---- checkpoints.c ---- */
 

@@ -108,11 +108,14 @@ static enum mcomp_status put_chunks(struct snapshot_reader *reader, const struct
 
 /** Builds a reply with the file's full header. A client needs it to write an identical file; listings contain only part
  *  of it. */
-static struct outgoing *build_header_reply(struct snapshot_reader *reader, uint64_t id)
+static struct outgoing *build_header_reply(struct snapshot_reader *reader, bool with_summary, uint64_t id)
 {
     Mcomp__Snapshot__V1__Header header = *snapshot_reader_header(reader);
     Mcomp__Snapshot__V1__PullResult pull = MCOMP__SNAPSHOT__V1__PULL_RESULT__INIT;
     Mcomp__Snapshot__V1__Response response = MCOMP__SNAPSHOT__V1__RESPONSE__INIT;
+    struct err ignored; /* without a summary, the client fetches the file, which reports the damage */
+    if (with_summary && snapshot_reader_count_chunks(reader, &pull.file_chunks, &ignored) == MCOMP_OK)
+        pull.file_bytes = snapshot_reader_file_bytes(reader);
     header.padding = (ProtobufCBinaryData){0};
     pull.header = &header;
     response.result_case = MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL;
@@ -131,7 +134,7 @@ static void handle_pull(struct files *files, struct task *task)
     (void)snapshot_ranges_from_request(params, &ranges);
     enum mcomp_status code = files_open_snapshot(files, params->name, &reader, &err);
     if (code == MCOMP_OK && params->header) {
-        task->reply = build_header_reply(reader, task->id);
+        task->reply = build_header_reply(reader, params->summary, task->id);
         return;
     }
     struct outgoing *reply = code == MCOMP_OK ? exchange_pull_begin(EXCHANGE_PULL_CHUNKS) : NULL;

@@ -131,13 +131,16 @@ static void start_mark(struct marker *marker, uint64_t now_ns)
 static void record_mark(struct marker *marker, uint64_t now_ns)
 {
     bool measured = marker->own_time_ns && marker->own_time_ns >= marker->newest_time_ns;
+    marker->is_idle &= measured; /* another leader's mark may have reached only some nodes */
     marker->own_time_ns = measured
                               ? steady_clock_read(&marker->clock, marker->own_time_ns + 1)
                               : steady_clock_start(&marker->clock, marker->newest_shift_ns, marker->newest_time_ns);
-    enter_phase(
-        marker, MARKER_RECORDING,
-        (struct peer_call){.time_ns = marker->own_time_ns, .shift_ns = marker->clock.shift_ns, .measured = measured},
-        now_ns);
+    enter_phase(marker, MARKER_RECORDING,
+                (struct peer_call){.time_ns = marker->own_time_ns,
+                                   .shift_ns = marker->clock.shift_ns,
+                                   .measured = measured,
+                                   .idle = marker->is_idle},
+                now_ns);
 }
 
 static void complete_mark(struct marker *marker, uint64_t now_ns)
@@ -148,6 +151,7 @@ static void complete_mark(struct marker *marker, uint64_t now_ns)
              marker->failed ? " again" : "");
     marker->failed = false;
     marker->failures = 0;
+    marker->is_idle = true;
     schedule_next(marker, marker->longest_ns, now_ns);
 }
 
@@ -187,6 +191,8 @@ static bool process_result(struct marker *marker, const struct exchange_response
             ? mcomp__snapshot__v1__mark_result__unpack(NULL, response->bytes, response->data)
             : NULL;
     bool done = result && result->done;
+    if (done && marker->phase == MARKER_HOLDING && !result->idle)
+        marker->is_idle = false;
     if (done && result->pause_ns > marker->longest_ns)
         marker->longest_ns = result->pause_ns;
     if (done && result->last_time_ns > marker->newest_time_ns) {

@@ -43,7 +43,8 @@ struct marker {
     uint64_t own_time_ns;                     /* steady time of the last mark that this process created, or 0 */
     uint64_t newest_time_ns, newest_shift_ns; /* time and clock shift of the newest mark that any node reported */
     bool answered[GRID_NODES_MAX];
-    bool failed; /* a failure has been logged since the last success */
+    bool is_idle; /* all nodes have recorded a mark of this process, and have reported no change since */
+    bool failed;  /* a failure has been logged since the last success */
 };
 
 void marker_init(struct marker *marker, const struct snapd *snapd, struct peers *peers);

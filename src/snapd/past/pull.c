@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "snapd/exchange.h"
+#include "snapd/past/block_keys.h"
 #include "snapd/past/journal_source.h"
 #include "snapd/past/rebuild.h"
 #include "storage/journal/journal.h"
@@ -13,13 +14,15 @@
 #define IDLE_NS UINT64_C(60000000000)          /* idle time after which the cached data is dropped */
 #define CONTENDED_IDLE_NS UINT64_C(5000000000) /* shorter idle limit while a request for another time is waiting */
 #define PROGRESS_NS UINT64_C(1000000000)       /* delay before a waiting client gets a progress response */
+#define CHUNK_OVERHEAD_BYTES 44u               /* typical size of a chunk's fields and index entry in a file */
 #define WRITTEN_BY "mcomp-snapd " MCOMP_VERSION
 
 struct past_cache {
-    struct snapd *snapd;     /* borrowed */
-    struct inbox *inbox;     /* borrowed */
-    struct rebuild *rebuild; /* owned; the cached or running rebuild, or NULL */
-    bool fully_read;         /* a client has read the data to its end */
+    struct snapd *snapd;         /* borrowed */
+    struct inbox *inbox;         /* borrowed */
+    struct rebuild *rebuild;     /* owned; the cached or running rebuild, or NULL */
+    struct journal_index *index; /* owned; used by one rebuild after another */
+    bool fully_read;             /* a client has read the data to its end, or needs none */
     uint64_t used_ns;
     struct task_list waiting; /* requests waiting for this rebuild or a later one */
     uint64_t progress_ns;     /* when waiting requests get a progress response; UINT64_MAX if none are waiting */
@@ -81,8 +84,9 @@ static struct outgoing *build_progress_reply(uint64_t id, uint32_t percent)
     return exchange_result(id, &response);
 }
 
-static struct outgoing *build_header_reply(const struct past_cache *cache, uint64_t time_ns, uint64_t id)
+static struct outgoing *build_header_reply(struct past_cache *cache, uint64_t time_ns, bool with_summary, uint64_t id)
 {
+    uint64_t chunks;
     Mcomp__Snapshot__V1__Header header = MCOMP__SNAPSHOT__V1__HEADER__INIT;
     Mcomp__Snapshot__V1__PullResult pull = MCOMP__SNAPSHOT__V1__PULL_RESULT__INIT;
     Mcomp__Snapshot__V1__Response response = MCOMP__SNAPSHOT__V1__RESPONSE__INIT;
@@ -93,9 +97,15 @@ static struct outgoing *build_header_reply(const struct past_cache *cache, uint6
     header.page_bytes = SNAPSHOT_PAGE_BYTES;
     header.chunk_bytes = SNAPSHOT_CHUNK_BYTES;
     header.cut_utc_ns = rebuild_time_ns(cache->rebuild, time_ns);
-    header.pages_stored = rebuild_page_count(cache->rebuild);
+    header.pages_stored = rebuild_page_count(cache->rebuild, &chunks);
     header.written_by = (char *)WRITTEN_BY;
     pull.header = &header;
+    if (with_summary) {
+        pull.file_chunks = chunks;
+        pull.file_bytes = header.pages_stored * SNAPSHOT_PAGE_BYTES + chunks * CHUNK_OVERHEAD_BYTES +
+                          (SNAPSHOT_HEADER_BYTES + SNAPSHOT_TRAILER_BYTES) / header.nodes;
+        cache->fully_read = true;
+    }
     response.result_case = MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL;
     response.pull = &pull;
     return exchange_result(id, &response);
@@ -155,7 +165,7 @@ static void reply_with_result(struct past_cache *cache, struct task *task, uint6
     const struct window_store *store;
     struct err err;
     if (rebuild_result(cache->rebuild, &store, &err) == MCOMP_OK) {
-        task->reply = params->header ? build_header_reply(cache, time_ns, task->id)
+        task->reply = params->header ? build_header_reply(cache, time_ns, params->summary, task->id)
                                      : build_data_reply(cache, store, ranges, params->address, time_ns, task->id);
     } else {
         task_answer(task, err.code, err.text);
@@ -188,7 +198,7 @@ static bool ensure_rebuild(struct past_cache *cache, struct timeline_query query
     if (cache->rebuild)
         return rebuild_is_done(cache->rebuild, percent);
     cache->fully_read = false;
-    return rebuild_start(&cache->rebuild, cache->snapd, query, ranges, ended_cb, cache, err) != MCOMP_OK;
+    return rebuild_start(&cache->rebuild, cache->snapd, cache->index, query, ranges, ended_cb, cache, err) != MCOMP_OK;
 }
 
 /** Replies to the task if its data is ready, or with the progress if `must_reply` is set. Returns false if the task
@@ -253,8 +263,10 @@ struct past_cache *past_cache_create(struct snapd *snapd, struct inbox *inbox)
 {
     struct past_cache *cache = calloc(1, sizeof *cache);
     struct err ignored; /* initializing the builder cannot fail without compression */
-    if (!cache)
+    if (!cache || !(cache->index = journal_index_create(block_keys_find))) {
+        free(cache);
         return NULL;
+    }
     cache->snapd = snapd;
     cache->inbox = inbox;
     cache->progress_ns = UINT64_MAX;
@@ -269,6 +281,7 @@ void past_cache_free(struct past_cache *cache)
     drop_cache(cache);
     for (struct task *task; (task = task_list_take(&cache->waiting));)
         task_free(task);
+    journal_index_free(cache->index);
     chunk_builder_close(&cache->builder);
     free(cache);
 }

@@ -11,6 +11,7 @@
 #include "base/priority.h"
 #include "base/steady_clock.h"
 #include "config/config.h"
+#include "snapd/past/block_keys.h"
 #include "snapd/past/journal_source.h"
 #include "snapd/snapd.h"
 #include "storage/journal/journal.h"
@@ -18,14 +19,16 @@
 #include "storage/snapshot/chunk.h"
 
 #define LAG_NS UINT64_C(1000000000) /* with journal = "1s", acknowledged changes reach the disk within this time */
-#define MARK_LAG_NS                                                                                   \
-    (JOURNAL_MARK_NS + LAG_NS) /* marks, which multi-node grids need, reach the disk within this time \
-                                */
+#define MARK_LAG_NS                                                                                              \
+    (JOURNAL_MARK_NS + LAG_NS)            /* marks, which multi-node grids need, reach the disk within this time \
+                                           */
+#define MARK_POLL_NS UINT64_C(1250000000) /* interval for checking whether a mark has reached the disk */
 
 _Static_assert(PAST_SEGMENT_PART_BYTES == SNAPSHOT_CHUNK_BYTES, "a chunk for each part");
 
 struct rebuild {
-    const struct snapd *snapd;   /* borrowed */
+    struct snapd *snapd;         /* borrowed */
+    struct journal_index *index; /* borrowed */
     const struct config *config; /* borrowed */
     uint32_t node;
     struct timeline_query query;
@@ -48,7 +51,8 @@ struct rebuild {
     uint64_t last_block_ns;   /* time of the last block that was applied */
     struct past_segment past;
     struct window_store *store; /* owned */
-    uint64_t pages;
+    struct journal_keys keys;   /* selects the blocks that must be applied */
+    uint64_t pages, windows;
     struct err err; /* code is MCOMP_OK on success */
 };
 
@@ -92,10 +96,19 @@ static void update_progress(struct rebuild *rebuild, uint64_t first_ns, uint64_t
     atomic_store(&rebuild->percent, percent < 1 ? 1 : percent > 99 ? 99 : percent);
 }
 
+static void select_blocks(struct rebuild *rebuild)
+{
+    uint64_t size = rebuild->config->segment_size;
+    rebuild->keys =
+        block_keys_select(&rebuild->ranges, size * rebuild->node, size, !past_segment_is_consistent(&rebuild->past));
+}
+
 static enum mcomp_status apply_all(struct rebuild *rebuild, struct journal *journal, struct err *err)
 {
     struct journal_block block;
     uint64_t first_ns = 0;
+    select_blocks(rebuild);
+    journal_set_index(journal, rebuild->index, &rebuild->keys);
     for (bool end = false;;) {
         enum mcomp_status code = journal_read(journal, &block, &end, err);
         if (code != MCOMP_OK || end)
@@ -103,9 +116,12 @@ static enum mcomp_status apply_all(struct rebuild *rebuild, struct journal *jour
         first_ns = first_ns ? first_ns : block.time_ns;
         rebuild->last_block_ns = block.time_ns;
         update_progress(rebuild, first_ns, block.time_ns);
-        if (past_segment_is_consistent(&rebuild->past))
+        bool was_consistent = past_segment_is_consistent(&rebuild->past);
+        if (was_consistent)
             rebuild->restore_ns = block.time_ns;
         code = past_segment_apply(&rebuild->past, block.records, block.bytes, err);
+        if (was_consistent != past_segment_is_consistent(&rebuild->past))
+            select_blocks(rebuild);
         if (code == MCOMP_OK)
             code = window_store_check(rebuild->store, err);
         if (code != MCOMP_OK)
@@ -146,8 +162,8 @@ static enum mcomp_status open_at_time(struct rebuild *rebuild, struct journal **
     if (!by_marks)
         return time->is_future ? reject_future_time(rebuild, err)
                                : journal_open_at_time(journal, source->directory, source->name, time->steady_ns, err);
-    code = journal_open_at_last_mark(journal, source->directory, source->name, time->steady_ns, &rebuild->mark,
-                                     is_final, err);
+    code = journal_open_at_last_mark(journal, source->directory, source->name, rebuild->index, time->steady_ns,
+                                     &rebuild->mark, is_final, err);
     /* the time is in the future by the leader's clock too */
     if (code == MCOMP_OK && time->is_future && rebuild->mark.last_ns + MARK_LAG_NS < time->steady_ns) {
         journal_close(*journal);
@@ -162,6 +178,7 @@ static enum mcomp_status wait_for_journal(struct rebuild *rebuild, uint64_t dura
 {
     struct steady_clock clock;
     (void)steady_clock_start(&clock, 0, 0);
+    atomic_store(&rebuild->snapd->awaits_marks, duration_ns > 0);
     if (!sleep_unless_stopped(rebuild, duration_ns))
         return err_set(err, MCOMP_CANCELLED, "the snapshot process is stopping");
     (void)steady_clock_read(&clock, 0);
@@ -180,15 +197,21 @@ static enum mcomp_status open_when_time_is_covered(struct rebuild *rebuild, stru
     enum mcomp_status code = wait_for_journal(rebuild, is_recent ? lag_ns + (uint64_t)ahead_ns : 0, err);
     if (code == MCOMP_OK)
         code = open_at_time(rebuild, journal, &is_final, err);
-    /* The time may be recent by the leader's clock, or the mark that reports a clock step may not have been written
-     * yet. */
-    bool awaits_marks = rebuild->by_marks && (rebuild->time.just_stepped || (code == MCOMP_OK && !is_final));
-    if (is_recent || !awaits_marks)
+    if (is_recent || !rebuild->by_marks)
         return code;
-    if (code == MCOMP_OK)
-        journal_close(*journal);
-    code = wait_for_journal(rebuild, lag_ns, err);
-    return code == MCOMP_OK ? open_at_time(rebuild, journal, &is_final, err) : code;
+    /* An idle grid may have deferred its marks, the time may be recent by the leader's clock, or the mark that reports
+     * a clock step may not have been written yet. */
+    bool just_stepped = rebuild->time.just_stepped;
+    uint64_t pause_ns = just_stepped ? lag_ns : MARK_POLL_NS;
+    for (uint64_t waited_ns = 0; waited_ns < lag_ns && (just_stepped || (code == MCOMP_OK && !is_final));
+         waited_ns += pause_ns) {
+        if (code == MCOMP_OK)
+            journal_close(*journal);
+        code = wait_for_journal(rebuild, pause_ns, err);
+        if (code == MCOMP_OK)
+            code = open_at_time(rebuild, journal, &is_final, err);
+    }
+    return code;
 }
 
 /** Builds the data from an open journal, then closes the journal. */
@@ -233,6 +256,7 @@ static enum mcomp_status run_rebuild(struct rebuild *rebuild, struct err *err)
     rebuild->by_marks = rebuild->growth.nodes > 1 && rebuild->query.utc_ns >= rebuild->growth.marks_from_ns;
     if (code == MCOMP_OK)
         code = open_when_time_is_covered(rebuild, &journal, err);
+    atomic_store(&rebuild->snapd->awaits_marks, false);
     if (code == MCOMP_OUT_OF_RANGE && rebuild->growth.joined_ns &&
         rebuild->query.utc_ns <= rebuild->growth.joined_ns + JOURNAL_JOIN_LAG_NS)
         return use_state_before_join(rebuild, err);
@@ -250,7 +274,7 @@ static enum mcomp_status run_rebuild(struct rebuild *rebuild, struct err *err)
         code = apply_journal(rebuild, journal, err);
     }
     if (code == MCOMP_OK)
-        rebuild->pages = window_store_count_pages(rebuild->store);
+        rebuild->pages = window_store_count_pages(rebuild->store, &rebuild->windows);
     if (code == MCOMP_DATA_LOSS)
         err_append(err, ". Choose another time: 'mcomp snapshot list' shows from when on all can be read");
     return code;
@@ -300,8 +324,9 @@ enum mcomp_status rebuild_result(const struct rebuild *rebuild, const struct win
     return rebuild->err.code;
 }
 
-uint64_t rebuild_page_count(const struct rebuild *rebuild)
+uint64_t rebuild_page_count(const struct rebuild *rebuild, uint64_t *windows)
 {
+    *windows = rebuild->windows;
     return rebuild->pages;
 }
 
@@ -310,15 +335,16 @@ const struct snapshot_ranges *rebuild_ranges(const struct rebuild *rebuild)
     return &rebuild->ranges;
 }
 
-enum mcomp_status rebuild_start(struct rebuild **out, const struct snapd *snapd, struct timeline_query query,
-                                const struct snapshot_ranges *ranges, void (*ended)(void *arg), void *arg,
-                                struct err *err)
+enum mcomp_status rebuild_start(struct rebuild **out, struct snapd *snapd, struct journal_index *index,
+                                struct timeline_query query, const struct snapshot_ranges *ranges,
+                                void (*ended)(void *arg), void *arg, struct err *err)
 {
     struct rebuild *rebuild = calloc(1, sizeof *rebuild);
     *out = NULL;
     if (!rebuild)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     rebuild->snapd = snapd;
+    rebuild->index = index;
     rebuild->config = snapd->config;
     rebuild->node = snapd->node;
     rebuild->query = query;

@@ -11,12 +11,14 @@
 #include "snapd/past/window_store.h"
 #include "storage/journal/timeline.h"
 
+struct journal_index;
 struct rebuild;
 struct snapd;
 
-/** Starts rebuilding the windows that overlap `ranges`, which is copied. `snapd` is borrowed. The thread calls `ended`
- *  when it has finished. Errors: RESOURCE_EXHAUSTED, and those of pthread_create(3). */
-MUST_CHECK enum mcomp_status rebuild_start(struct rebuild **rebuild, const struct snapd *snapd,
+/** Starts rebuilding the windows that overlap `ranges`, which is copied. `snapd` and `index` (block_keys.h) are
+ *  borrowed. The thread calls `ended` when it has finished. Errors: RESOURCE_EXHAUSTED, and those of pthread_create(3).
+ */
+MUST_CHECK enum mcomp_status rebuild_start(struct rebuild **rebuild, struct snapd *snapd, struct journal_index *index,
                                            struct timeline_query query, const struct snapshot_ranges *ranges,
                                            void (*ended)(void *arg), void *arg, struct err *err);
 
@@ -43,7 +45,7 @@ MUST_CHECK enum mcomp_status rebuild_result(const struct rebuild *rebuild, const
  *  their results are consistent. Otherwise the client should repeat the request with the earliest time reported. */
 uint64_t rebuild_time_ns(const struct rebuild *rebuild, uint64_t time_ns);
 
-/** Returns the number of nonzero pages in the result. */
-uint64_t rebuild_page_count(const struct rebuild *rebuild);
+/** Returns the number of nonzero pages in the result, and sets *windows to the number of windows that have any. */
+uint64_t rebuild_page_count(const struct rebuild *rebuild, uint64_t *windows);
 
 #endif

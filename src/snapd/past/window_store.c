@@ -116,10 +116,15 @@ const uint8_t *window_store_find(const struct window_store *store, uint64_t inde
     return find_window(store, index);
 }
 
-uint64_t window_store_count_pages(const struct window_store *store)
+uint64_t window_store_count_pages(const struct window_store *store, uint64_t *windows)
 {
     uint64_t pages = 0;
-    for (uint64_t at = 0; at < (uint64_t)store->used * SNAPSHOT_CHUNK_BYTES; at += SNAPSHOT_PAGE_BYTES)
-        pages += !chunk_page_is_zero(store->mapping + at);
+    *windows = 0;
+    for (uint64_t slot = 0; slot < store->used; slot++) {
+        uint64_t before = pages;
+        for (uint64_t at = 0; at < SNAPSHOT_CHUNK_BYTES; at += SNAPSHOT_PAGE_BYTES)
+            pages += !chunk_page_is_zero(store->mapping + slot * SNAPSHOT_CHUNK_BYTES + at);
+        *windows += pages > before;
+    }
     return pages;
 }

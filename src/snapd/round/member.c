@@ -228,7 +228,7 @@ static void run_mark(struct member *member, struct task *task)
                                      [MCOMP__SNAPSHOT__V1__MARK__STEP__STEP_RELEASE] = SEGMENT_COMMAND_RELEASE};
     const struct segment_command command = {.kind = task->step < sizeof kinds / sizeof *kinds ? kinds[task->step] : 0,
                                             .lease_ms = task->lease_ms, .mark = task->mark, .time_ns = task->time_ns,
-                                            .shift_ns = task->shift_ns, .measured = task->measured};
+                                            .shift_ns = task->shift_ns, .measured = task->measured, .idle = task->idle};
     struct segment_answer answer = {0};
     Mcomp__Snapshot__V1__MarkResult result = MCOMP__SNAPSHOT__V1__MARK_RESULT__INIT;
     struct err err;
@@ -249,6 +249,7 @@ static void run_mark(struct member *member, struct task *task)
     result.pause_ns = answer.pause_ns;
     result.last_time_ns = answer.last_time_ns;
     result.last_shift_ns = answer.last_shift_ns;
+    result.idle = answer.idle && !atomic_load(&member->snapd->awaits_marks);
     response.result_case = MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_MARK;
     response.mark = &result;
     answer_result(member, task, &response);

@@ -131,6 +131,7 @@ static struct outgoing *make_request(const struct config *config, const struct p
         mark.time_ns = call->time_ns;
         mark.shift_ns = call->shift_ns;
         mark.measured = call->measured;
+        mark.idle = call->idle;
         request.op_case = MCOMP__SNAPSHOT__V1__REQUEST__OP_MARK;
         request.mark = &mark;
         break;

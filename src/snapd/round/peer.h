@@ -27,7 +27,7 @@ struct peer_call {
     uint32_t node_count; /* FREEZE, MARK: number of nodes that take part */
     uint32_t step;     /* MARK: Mark.Step */
     uint64_t mark, time_ns, shift_ns; /* MARK */
-    bool measured;     /* MARK */
+    bool measured, idle; /* MARK */
     uint64_t offset;   /* PULL */
     uint32_t bytes;    /* PULL */
     uint64_t id;       /* filled in */

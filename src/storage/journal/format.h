@@ -99,7 +99,7 @@ struct journal_block_header {
     /* position up to which the journal was durable when this block was written; never inside an unfinished gap */
     uint64_t durable_position;
     uint64_t time_ns;                        /* steady time of the write; never less than in the previous block */
-    struct journal_mark mark[JOURNAL_MARKS]; /* unused entries are zero */
+    struct journal_mark mark[JOURNAL_MARKS]; /* unused entries are zero; an idle block has the same mark twice */
     uint64_t newest_mark_ns; /* time of the newest mark up to this block; zero in files of version 0.3.0 */
     uint32_t paused;         /* 1 if the node was not serving clients, as during a restore */
     /* length of the struct journal_stamp after the records, or 0; earlier versions take it for padding */

@@ -4,6 +4,7 @@
 #define STORAGE_JOURNAL_INTERNAL_H
 
 #include "storage/journal/format.h"
+#include "storage/journal/index.h"
 
 #define JOURNAL_PATH_BYTES 4352u
 /* size of the largest block, unless it holds one oversized record */
@@ -38,6 +39,8 @@ struct journal {
     uint64_t durable_position;    /* a replay that stops before this position has found damage */
     uint64_t unwritten_offset;    /* from this offset on, the file may be allocated but unwritten */
     uint64_t mean_block_bytes;    /* moving average of the length of the blocks written */
+    uint64_t mean_interval_ns;    /* moving average of the time between those blocks */
+    uint64_t appended_ns;         /* when the last of them was written, or 0 */
     uint64_t last_ns;             /* time of the last block that was read, or written with records */
     /* after DATA_LOSS: end position and time of the newest block that is known to have existed */
     uint64_t lost_position, lost_ns;
@@ -49,6 +52,8 @@ struct journal {
     struct journal_mark mark[JOURNAL_MARKS]; /* marks for the next block */
     uint32_t marks;
     struct journal_mark last_mark; /* the last mark that was appended successfully */
+    struct journal_mark idle_mark; /* mark of the idle block after which the journal was resumed, or zero */
+    uint64_t idle_block_ns;        /* when that block was written */
     struct journal_stamp stamp;    /* stamp for the next block */
     uint64_t newest_mark_ns;       /* time of the newest mark; copied into the next block's header */
     bool paused;                   /* the node is not serving clients; copied into the next block's header */
@@ -58,6 +63,10 @@ struct journal {
     const _Atomic bool *cancel;    /* borrowed, or NULL; see journal_set_cancel_flag() */
     bool has_clock;                /* journal_now() has been called */
     uint64_t now_ns;               /* last result of journal_now() */
+    /* Set by journal_set_index(). */
+    struct journal_index *index;     /* borrowed, or NULL */
+    const struct journal_keys *keys; /* borrowed; selects the blocks that must not be skipped */
+    uint64_t until_mark_ns;          /* blocks with a mark that starts after this time must not be skipped */
     /* Read buffer. */
     bool unbuffered;                /* read only the bytes that are needed */
     uint8_t *buffer;                /* owned */
@@ -102,6 +111,32 @@ void journal_checkpoint_resume(struct journal *journal, const struct journal_blo
 
 /** Returns the stamp that follows a valid block's records, or zeros if it has none. */
 struct journal_stamp journal_block_stamp(const struct journal_block_header *block);
+
+/** Replaces *last with a mark that follows it in the journal, unless that is unused or only repeats part of it, as
+ * after a rollback. */
+static inline void journal_mark_advance(struct journal_mark *last, const struct journal_mark *mark)
+{
+    if (mark->first_ns && (mark->first_ns < last->first_ns || mark->last_ns >= last->last_ns))
+        *last = *mark;
+}
+
+/** Consecutive blocks, as an index describes them. */
+struct journal_run {
+    struct journal_location next; /* location after the last block */
+    uint64_t last;                /* offset of the last block */
+    uint64_t length;              /* total length of the blocks */
+    uint64_t time_ns;             /* time of the newest block */
+    struct journal_mark mark;     /* the last mark, or zero */
+};
+
+/** Adds a verified block to the journal's index, if it has one. */
+void journal_index_add(struct journal *journal, const struct journal_location *location,
+                       const struct journal_block_header *block);
+
+/** Finds the longest run of blocks from `location` on that the reader does not need. A run never enters or leaves a
+ * gap. Returns false if there is none. */
+bool journal_index_skip(struct journal *journal, const struct journal_location *location, bool in_gap,
+                        struct journal_run *run);
 
 /** Discards the read buffer, so that the next read sees the current file. */
 static inline void journal_drop_buffer(struct journal *journal)

@@ -25,6 +25,8 @@
 #define AHEAD_PAGES 256u /* pages that are zeroed at once ahead of the cursor */
 /* for blocks that are longer on average, writing everything twice costs more than it saves */
 #define AHEAD_BLOCK_BYTES (16u << 10)
+/* an idle grid writes blocks at longer intervals on average, and zeroing would double its writes */
+#define AHEAD_INTERVAL_NS UINT64_C(4000000000)
 #define HUGE_PAGE_BYTES (2u << 20)
 
 static const uint8_t zeros[JOURNAL_PAGE];
@@ -573,8 +575,11 @@ static bool write_zeros_ahead(struct journal *journal, size_t length)
     struct iovec parts[AHEAD_PAGES];
     uint64_t from = journal->cursor.next.offset, until = from + sizeof zeros * AHEAD_PAGES;
     journal->mean_block_bytes = (7 * journal->mean_block_bytes + length) / 8;
+    if (journal->appended_ns)
+        journal->mean_interval_ns = (7 * journal->mean_interval_ns + journal->now_ns - journal->appended_ns) / 8;
+    journal->appended_ns = journal->now_ns;
     if (from <= journal->unwritten_offset || journal->mean_block_bytes > AHEAD_BLOCK_BYTES ||
-        from < retained_offset(journal) || until > journal->bytes) {
+        journal->mean_interval_ns > AHEAD_INTERVAL_NS || from < retained_offset(journal) || until > journal->bytes) {
         journal->unwritten_offset = from > journal->unwritten_offset ? from : journal->unwritten_offset;
         return true;
     }
@@ -644,6 +649,26 @@ void journal_add_mark(struct journal *journal, const struct journal_mark *mark)
         journal->clocks_changed = true;
     }
     journal->newest_mark_ns = mark->last_ns > journal->newest_mark_ns ? mark->last_ns : journal->newest_mark_ns;
+}
+
+void journal_add_idle_mark(struct journal *journal, const struct journal_mark *mark)
+{
+    MC_ASSERT(mark->position == journal->cursor.next.position);
+    journal_add_mark(journal, mark);
+    journal_add_mark(journal, mark);
+}
+
+void journal_extend_idle_mark(struct journal *journal)
+{
+    /* A running server would have written another block within this time. The limit keeps an old copy of the file from
+     * covering a period that it knows nothing about. */
+    const uint64_t limit_ns = JOURNAL_IDLE_NS + JOURNAL_MARK_NS;
+    struct journal_mark mark = journal->idle_mark;
+    if (!mark.first_ns)
+        return;
+    uint64_t elapsed_ns = journal_now(journal) - journal->idle_block_ns;
+    mark.last_ns += elapsed_ns < limit_ns ? elapsed_ns : limit_ns;
+    journal_add_mark(journal, &mark);
 }
 
 enum mcomp_status journal_sync(struct journal *journal, struct err *err)

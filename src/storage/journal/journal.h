@@ -31,6 +31,7 @@
 #define JOURNAL_SEGMENT_BYTES 512u
 
 struct journal;
+struct journal_index;
 
 /** The location of a block, in the file and in the stream of records. */
 struct journal_location {
@@ -58,9 +59,10 @@ struct journal_mark {
     uint64_t first_ns, last_ns;
     uint64_t position; /* records from this position on are newer than the mark */
 };
-#define JOURNAL_MARKS 2u                     /* maximum number of marks in a block */
-#define JOURNAL_MARK_NS UINT64_C(4000000000) /* longest delay before an idle node writes a mark to the file */
-#define JOURNAL_HOLE_NS UINT64_C(3000000000) /* a mark stands for the time after it for at most this long */
+#define JOURNAL_MARKS 2u                      /* maximum number of marks in a block */
+#define JOURNAL_MARK_NS UINT64_C(4000000000)  /* longest delay before a mark is written, unless the grid is idle */
+#define JOURNAL_HOLE_NS UINT64_C(3000000000)  /* a mark stands for the time after it for at most this long */
+#define JOURNAL_IDLE_NS UINT64_C(30000000000) /* interval at which an idle grid writes its marks */
 
 /** Identifies the state that a replay gives, so that the two copies of a node can be compared. All zero with one
  *  copy. */
@@ -233,11 +235,11 @@ MUST_CHECK enum mcomp_status journal_open_at_time(struct journal **journal, cons
 bool journal_has_later_block(const struct journal *journal);
 
 /** Like journal_open_at_time(), but stops at the last mark at or before `until_ns`, and returns it in *found, with
- *  last_ns clamped to `until_ns`. *is_final is false if a closer mark may not have reached the file yet. Errors: also
- *  OUT_OF_RANGE if there is no such mark. */
+ *  last_ns clamped to `until_ns`. *is_final is false if a closer mark may not have reached the file yet. The search
+ * uses `index` (index.h), which may be NULL. Errors: also OUT_OF_RANGE if there is no such mark. */
 MUST_CHECK enum mcomp_status journal_open_at_last_mark(struct journal **journal, const char *directory,
-                                                       const char *name, uint64_t until_ns, struct journal_mark *found,
-                                                       bool *is_final, struct err *err);
+                                                       const char *name, struct journal_index *index, uint64_t until_ns,
+                                                       struct journal_mark *found, bool *is_final, struct err *err);
 
 /** A mark, and how much later work a rollback to it would lose. */
 struct journal_mark_entry {
@@ -311,6 +313,15 @@ MUST_CHECK enum mcomp_status journal_record_times(struct journal *journal, struc
 
 /** Adds a mark to the next block. A block holds at most JOURNAL_MARKS. */
 void journal_add_mark(struct journal *journal, const struct journal_mark *mark);
+
+/** Adds the next block's only mark, which must be at the end of the records. If the block gets no records, it is an
+ *  idle block: no change may then be acknowledged until a later block is durable. */
+void journal_add_idle_mark(struct journal *journal, const struct journal_mark *mark);
+
+/** If the journal was resumed after an idle block, adds that block's mark to the next one, extended towards the
+ * present. This replaces the marks that the previous server had only in memory. Call it only if no other process can
+ * have changed the node's data since that block. */
+void journal_extend_idle_mark(struct journal *journal);
 
 /** Makes all appended blocks durable. After an error here or in journal_append(), the kernel may have dropped the
  *  blocks since the last successful sync, so the caller must append their records again. */

@@ -10,8 +10,9 @@
 #include "base/crc32c.h"
 #include "storage/journal/internal.h"
 
-#define READ_BYTES (UINT64_C(8) << 20)  /* size of a read, unless a block is longer */
-#define AHEAD_BYTES (UINT64_C(8) << 20) /* read-ahead that is requested from the kernel */
+#define READ_BYTES (UINT64_C(8) << 20)          /* size of a read, unless a block is longer */
+#define INDEXED_READ_BYTES (UINT64_C(64) << 10) /* replaces READ_BYTES for a reader that skips blocks */
+#define AHEAD_BYTES (UINT64_C(8) << 20)         /* read-ahead that is requested from the kernel */
 /* how far to search for valid blocks after an invalid one, in addition to the length of the longest record */
 #define SEARCH_BYTES (UINT64_C(4) << 20)
 
@@ -25,8 +26,13 @@ static enum mcomp_status read_range(struct journal *journal, uint64_t offset, ui
         *at = journal->buffer + (offset - journal->buffer_at);
         return MCOMP_OK;
     }
-    uint64_t length = bytes > READ_BYTES || journal->unbuffered ? bytes : READ_BYTES, rest = journal->bytes - offset;
+    uint64_t least = journal->unbuffered ? 0 : journal->index ? INDEXED_READ_BYTES : READ_BYTES;
+    uint64_t length = bytes > least ? bytes : least, rest = journal->bytes - offset, reused = 0;
     length = length < rest ? length : rest;
+    if (offset >= journal->buffer_at && offset < journal->buffer_end && length <= journal->buffer_bytes) {
+        reused = journal->buffer_end - offset;
+        memmove(journal->buffer, journal->buffer + (offset - journal->buffer_at), reused);
+    }
     journal->buffer_at = journal->buffer_end = 0;
     if (length > journal->buffer_bytes) {
         uint8_t *larger = aligned_alloc(JOURNAL_PAGE, length);
@@ -37,12 +43,12 @@ static enum mcomp_status read_range(struct journal *journal, uint64_t offset, ui
         journal->buffer = larger;
         journal->buffer_bytes = length;
     }
-    if (!journal_pread(journal->fd, journal->buffer, length, offset)) {
+    if (!journal_pread(journal->fd, journal->buffer + reused, length - reused, offset + reused)) {
         length = bytes; /* retry with the exact range, so that a bad sector after it does not fail this read */
         if (!journal_pread(journal->fd, journal->buffer, length, offset))
             return err_sys(err, errno, "read the journal %s", journal->path);
     }
-    if (!journal->unbuffered)
+    if (least == READ_BYTES)
         (void)posix_fadvise(journal->fd, (off_t)(offset + length), AHEAD_BYTES, POSIX_FADV_WILLNEED);
     journal->buffer_at = offset;
     journal->buffer_end = offset + length;
@@ -146,7 +152,10 @@ static enum mcomp_status check_truncation(struct journal *journal, const struct 
 static enum mcomp_status find_later_blocks(struct journal *journal, const struct journal_location *location,
                                            uint64_t *durable, struct err *err)
 {
-    const uint64_t window = SEARCH_BYTES + 2 * journal->info.redo_bytes, ring = journal->bytes - JOURNAL_FIRST_BLOCK_AT;
+    /* Small reads search only past one block. The header reveals wider damage within a second. */
+    const uint64_t window =
+        journal->index ? JOURNAL_STAGING_BYTES + JOURNAL_PAGE : SEARCH_BYTES + 2 * journal->info.redo_bytes;
+    const uint64_t ring = journal->bytes - JOURNAL_FIRST_BLOCK_AT;
     uint64_t until = window;
     for (uint64_t distance = 0; distance < until && distance < ring; distance += JOURNAL_PAGE) {
         const struct journal_block_header *block;
@@ -199,11 +208,15 @@ static enum mcomp_status find_gap_end(struct journal *journal, struct journal_lo
     *found = false;
     for (;;) {
         const struct journal_block_header *block;
+        struct journal_run run;
+        if (journal_index_skip(journal, &location, true, &run))
+            location = run.next;
         enum mcomp_status code = journal_load_block(journal, &location, &block, err);
         if (code != MCOMP_OK)
             return code;
         if (!block)
             return check_for_damage(journal, &location, err);
+        journal_index_add(journal, &location, block);
         *found = block->flags & JOURNAL_GAP_END;
         if (*found)
             return MCOMP_OK;
@@ -212,6 +225,23 @@ static enum mcomp_status find_gap_end(struct journal *journal, struct journal_lo
         if (read > journal->bytes) /* the chain has a cycle */
             return fail_damaged(journal, &location, err);
     }
+}
+
+/** Moves the cursor past the blocks that the index rules out, and describes them in *out. Returns false if there are
+ * none. */
+static bool skip_blocks(struct journal *journal, struct journal_block *out)
+{
+    struct journal_cursor *cursor = &journal->cursor;
+    struct journal_run run;
+    if (journal->read > journal->bytes || !journal_index_skip(journal, &cursor->next, cursor->in_gap, &run))
+        return false;
+    cursor->next = run.next;
+    cursor->last = run.last;
+    journal->read += run.length;
+    journal->last_ns = run.time_ns;
+    *out = (struct journal_block){
+        .position = run.next.position, .time_ns = run.time_ns, .in_gap = cursor->in_gap, .mark = {run.mark}};
+    return true;
 }
 
 static enum mcomp_status read_next(struct journal *journal, struct journal_block *out, bool *end, struct err *err)
@@ -235,6 +265,7 @@ static enum mcomp_status read_next(struct journal *journal, struct journal_block
         journal->read += block ? block->length : 0;
         if (!block || journal->read > journal->bytes)
             return fail_damaged(journal, &journal->cursor.next, err);
+        journal_index_add(journal, &journal->cursor.next, block);
         journal->cursor =
             (struct journal_cursor){.next = journal_location_after(&journal->cursor.next, block),
                                     .last = journal->cursor.next.offset,
@@ -258,7 +289,7 @@ enum mcomp_status journal_read(struct journal *journal, struct journal_block *ou
 {
     const struct journal_block_header *base;
     *end = journal->cursor.next.position >= journal->until_position;
-    if (*end)
+    if (*end || skip_blocks(journal, out))
         return MCOMP_OK;
     enum mcomp_status code = read_next(journal, out, end, err);
     if (code == MCOMP_OK && !*end && out->bytes > journal->until_position - out->position)
@@ -304,6 +335,11 @@ enum mcomp_status journal_resume(struct journal *journal, uint64_t last, struct 
     journal->durable_position = block->durable_position;
     journal->now_ns = block->time_ns;
     journal->newest_mark_ns = block->newest_mark_ns;
+    if (block->bytes == 0 && memcmp(&block->mark[0], &block->mark[1], sizeof block->mark[0]) == 0 &&
+        !journal->info.salvaged && !journal->info.stale) {
+        journal->idle_mark = block->mark[0];
+        journal->idle_block_ns = block->time_ns;
+    }
     journal_checkpoint_resume(journal, block);
     return MCOMP_OK;
 }

@@ -50,7 +50,9 @@ static enum mcomp_status check_base_intact(struct journal *journal, uint32_t ind
                                   *newer = index ? &journal->info.checkpoints[index - 1].base : NULL;
     const struct journal_block_header *block;
     struct journal_block_header first;
+    journal->unbuffered = true;
     enum mcomp_status code = journal_load_block(journal, base, &block, err);
+    journal->unbuffered = false;
     *intact = code == MCOMP_OK && block;
     if (!*intact || !newer || base->offset < newer->offset)
         return code;
@@ -240,8 +242,8 @@ static enum mcomp_status find_mark(struct journal *journal, uint64_t until_ns, s
             *has_later = mark->first_ns > until_ns;
             if (*has_later)
                 return MCOMP_OK;
-            if (mark->first_ns && mark->position >= journal->info.base_end)
-                *found = *mark;
+            if (mark->position >= journal->info.base_end)
+                journal_mark_advance(found, mark);
         }
     }
 }
@@ -258,10 +260,11 @@ static enum mcomp_status fail_no_mark(const struct journal *journal, uint32_t co
 }
 
 enum mcomp_status journal_open_at_last_mark(struct journal **out, const char *directory, const char *name,
-                                            uint64_t until_ns, struct journal_mark *found, bool *is_final,
-                                            struct err *err)
+                                            struct journal_index *index, uint64_t until_ns, struct journal_mark *found,
+                                            bool *is_final, struct err *err)
 {
     struct journal *journal;
+    static const struct journal_keys no_keys;
     const struct journal_checkpoint *start = NULL;
     uint32_t count;
     *found = (struct journal_mark){0};
@@ -273,7 +276,10 @@ enum mcomp_status journal_open_at_last_mark(struct journal **out, const char *di
         if (i + 1 < count && (start->first_mark_ns ? start->first_mark_ns : start->since_ns) > until_ns)
             continue;
         rewind_to(journal, start);
+        journal_set_index(journal, index, &no_keys);
+        journal->until_mark_ns = until_ns;
         code = find_mark(journal, until_ns, found, is_final, err);
+        journal_set_index(journal, NULL, NULL);
     }
     if (code == MCOMP_OK && !found->first_ns)
         code = fail_no_mark(journal, count, until_ns, err);

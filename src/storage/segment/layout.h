@@ -98,7 +98,7 @@ struct layout_mailbox {
     _Atomic uint32_t round;
     _Atomic uint32_t lease_ms;
     _Atomic uint32_t windows;  /* of CAPTURE_WINDOW_BYTES that were captured since the segment was made, modulo 2^32: a capture that goes on shows here */
-    uint32_t unused_a;
+    _Atomic uint32_t idle_command; /* equals `sequence` if segment_command.idle is set; a plain flag would go stale under an older process */
     _Atomic uint64_t mark;     /* of commands about marks, with the next */
     _Atomic uint64_t time_ns;
     _Atomic uint64_t shift_ns;
@@ -110,7 +110,8 @@ struct layout_mailbox {
     _Atomic uint32_t max_round;
     _Atomic uint64_t pause_ns;
     _Atomic uint64_t last_time_ns, last_shift_ns;
-    uint8_t unused_b[24];
+    _Atomic uint32_t idle_answer; /* equals `answered` if segment_answer.idle is set */
+    uint8_t unused_b[20];
 };
 
 /** What processes look at that read the bytes themselves through a mapping without the right to write. docs/internals/segment.md has the rules that they

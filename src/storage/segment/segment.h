@@ -307,6 +307,7 @@ struct segment_command {
     uint64_t time_ns;  /* MARK: when all nodes were held, as a steady time (base/steady_clock.h) */
     uint64_t shift_ns; /* MARK: the shift of that clock */
     bool measured;     /* MARK: the same clock has run since the previous mark */
+    bool idle;         /* MARK: no node has changed since an earlier common mark */
     uint32_t sequence; /* of the mailbox, for the answer */
 };
 
@@ -326,6 +327,7 @@ struct segment_answer {
     uint32_t max_round;
     uint64_t pause_ns; /* CUT */
     uint64_t last_time_ns, last_shift_ns; /* FROZEN, to HOLD: of the node's newest mark, or 0 */
+    bool idle;                            /* FROZEN, to HOLD: the node has not changed since its newest mark */
 };
 
 #define SEGMENT_NO_TIMEOUT UINT32_MAX

@@ -106,6 +106,12 @@ MUST_CHECK enum mcomp_status snapshot_reader_read(struct snapshot_reader *reader
  *  reading zeros; chunk_window_bytes() is its length. Errors: DATA_LOSS as of read. */
 MUST_CHECK enum mcomp_status snapshot_reader_next(struct snapshot_reader *reader, uint64_t address, uint64_t *found, struct err *err);
 
+/** Counts the chunks, without reading them. Errors: as of snapshot_reader_next(). */
+MUST_CHECK enum mcomp_status snapshot_reader_count_chunks(struct snapshot_reader *reader, uint64_t *chunks, struct err *err);
+
+/** Returns the size of the file. */
+uint64_t snapshot_reader_file_bytes(const struct snapshot_reader *reader);
+
 /** The pages that the window at `window` (its first address) stores: bit i of *pages is page i; 0: none, all are zero. They stand at *data one behind the
  *  other, in room, which is the caller's and has SNAPSHOT_ROOM_BYTES: so they are copied once, out of the file. Errors: as of read. */
 #define SNAPSHOT_ROOM_BYTES (SNAPSHOT_CHUNK_BYTES + 64u)

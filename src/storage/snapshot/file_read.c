@@ -85,6 +85,25 @@ uint64_t snapshot_reader_grid_bytes(const struct snapshot_reader *reader)
     return reader->segment_size * reader->nodes;
 }
 
+enum mcomp_status snapshot_reader_count_chunks(struct snapshot_reader *reader, uint64_t *chunks, struct err *err)
+{
+    uint64_t segment_size = snapshot_reader_header(reader)->segment_size, found = 0;
+    *chunks = 0;
+    for (uint64_t address = 0;; address = found + chunk_window_bytes(segment_size, found)) {
+        enum mcomp_status status = snapshot_reader_next(reader, address, &found, err);
+        if (status != MCOMP_OK)
+            return status;
+        if (found == UINT64_MAX)
+            return MCOMP_OK;
+        ++*chunks;
+    }
+}
+
+uint64_t snapshot_reader_file_bytes(const struct snapshot_reader *reader)
+{
+    return reader->file_bytes;
+}
+
 /* ---- one chunk ---- */
 
 /** Have bytes [offset, offset+want) in raw, of which *got are there. */

@@ -17,7 +17,7 @@ import unittest
 from lib import case
 from lib.accounts import ACCOUNTS, LINE
 from lib.grid import neighbours, program
-from lib.journaled import Journaled
+from lib.journaled import Journaled, io_counter
 from lib.snapshots import Exchange, File, take
 from lib.waiting import wait_for_end, wait_until
 from lib.wire import Closed, Connection
@@ -261,6 +261,42 @@ class Past(unittest.TestCase):
                 refused = past("read", timestamp, "100", "5", check=False)
                 self.assertEqual(refused.returncode, 1)
                 self.assertIn(message, refused.stderr)
+
+    def test_small_questions_read_little(self) -> None:
+        size = 24 << 20
+        with Journaled(segment_size="32MiB", snapd=True) as grid:
+
+            def ask(limit: float, *arguments: object) -> bytes:
+                """Runs a command for which the snapshot process may read `limit` times the size of the data."""
+                before = io_counter(grid.snapds[0], "rchar")
+                output = grid.mcomp("snapshot", *arguments).stdout
+                self.assertLess(io_counter(grid.snapds[0], "rchar") - before, limit * size, arguments)
+                return output
+
+            data, path = os.urandom(size), grid.path("fetched.mcsnap")
+            grid.mcomp("region", "create", "table", size)
+            for at in range(0, size, 1 << 20):
+                grid.mcomp("write", f"table+{at}", stdin=data[at : at + (1 << 20)])
+            moment = f"@{time.time_ns()}"
+            self.assertEqual(take(grid)["status"], "OK")
+            for name, at, limit in ((moment, 0, 1.5), (moment, size // 2, 0.3), ("newest", 0, 0.1)):
+                self.assertEqual(ask(limit, "read", name, f"table+{at}", 8, "--raw"), data[at : at + 8])
+            for name, limit in (("newest", 0.01), (moment, 1.5)):
+                shown = json.loads(ask(limit, "show", name, "--json"))
+                grid.mcomp("snapshot", "fetch", name, path)
+                fetched = json.loads(grid.mcomp("snapshot", "show", path, "--json").stdout)
+                self.assertAlmostEqual(shown.pop("file_bytes"), fetched.pop("file_bytes"), delta=size / 10000)
+                self.assertEqual({**shown, "file": path, "file_bytes_str": fetched["file_bytes_str"]}, fetched)
+
+    def test_skipped_blocks_hide_no_restore(self) -> None:
+        with Journaled(segment_size=K, snapd=True) as grid:
+            grid.mcomp("write", 0, stdin=b"old" * (1 << 20))
+            self.assertEqual(take(grid)["status"], "OK")
+            grid.mcomp("write", 0, stdin=b"new" * (1 << 20))
+            grid.mcomp("snapshot", "restore", "--yes", "newest")
+            for _ in range(3):  # the end of the restore is indexed once other blocks follow it
+                grid.mcomp("write", K // 2, stdin=b"x" * (1 << 20))
+                self.assertEqual(grid.mcomp("snapshot", "read", "@now", 0, 3, "--raw").stdout, b"old")
 
     def test_single_dictionary_is_restored(self) -> None:
         with Journaled(segment_size=K, snapd=True) as grid:

@@ -214,6 +214,7 @@ static uint32_t post(struct capture *capture, const struct segment_command *comm
     atomic_store_explicit(&mailbox->time_ns, command->time_ns, memory_order_release);
     atomic_store_explicit(&mailbox->shift_ns, command->shift_ns, memory_order_release);
     atomic_store_explicit(&mailbox->measured, command->measured, memory_order_release);
+    atomic_store_explicit(&mailbox->idle_command, command->idle ? sequence : 0, memory_order_release);
     atomic_store_explicit(&mailbox->sequence, sequence, memory_order_release);
     futex_call(&mailbox->calls);
     return sequence;
@@ -229,6 +230,7 @@ static bool take_answer(struct capture *capture, uint32_t sequence, struct segme
     answer->pause_ns = atomic_load_explicit(&mailbox->pause_ns, memory_order_acquire);
     answer->last_time_ns = atomic_load_explicit(&mailbox->last_time_ns, memory_order_acquire);
     answer->last_shift_ns = atomic_load_explicit(&mailbox->last_shift_ns, memory_order_acquire);
+    answer->idle = atomic_load_explicit(&mailbox->idle_answer, memory_order_acquire) == sequence;
     return atomic_load_explicit(&mailbox->answered, memory_order_acquire) == sequence;
 }
 

@@ -163,6 +163,7 @@ static bool take_command(struct segment *segment, struct segment_command *comman
     command->time_ns = atomic_load_explicit(&mailbox->time_ns, memory_order_acquire);
     command->shift_ns = atomic_load_explicit(&mailbox->shift_ns, memory_order_acquire);
     command->measured = atomic_load_explicit(&mailbox->measured, memory_order_acquire);
+    command->idle = atomic_load_explicit(&mailbox->idle_command, memory_order_acquire) == sequence;
     command->sequence = sequence;
     if (atomic_load_explicit(&mailbox->sequence, memory_order_acquire) != sequence)
         return false; /* another is being written; its writer calls when it is there */
@@ -225,6 +226,7 @@ void segment_mailbox_answer(struct segment *segment, const struct segment_comman
     atomic_store_explicit(&mailbox->pause_ns, answer->pause_ns, memory_order_release);
     atomic_store_explicit(&mailbox->last_time_ns, answer->last_time_ns, memory_order_release);
     atomic_store_explicit(&mailbox->last_shift_ns, answer->last_shift_ns, memory_order_release);
+    atomic_store_explicit(&mailbox->idle_answer, answer->idle ? command->sequence : 0, memory_order_release);
     atomic_store_explicit(&mailbox->answered, command->sequence, memory_order_release);
     futex_call(&mailbox->answers);
 }

@@ -17,7 +17,7 @@
 #define S UINT64_C(1000000000)
 
 static struct {
-    bool connected[NODES];
+    bool connected[NODES], idle[NODES];
     uint32_t pings, sent[4]; /* `sent` counts the requests of each step */
     struct peer_call last;
     uint64_t last_time_ns[NODES], last_shift_ns[NODES]; /* the newest marks that the nodes report */
@@ -72,6 +72,7 @@ static void answer(uint32_t node, bool done, uint64_t pause_ns, uint64_t now_ns)
     uint8_t data[64];
     Mcomp__Snapshot__V1__MarkResult result = MCOMP__SNAPSHOT__V1__MARK_RESULT__INIT;
     result.done = done;
+    result.idle = fake.idle[node];
     result.pause_ns = pause_ns;
     result.last_time_ns = fake.last_time_ns[node];
     result.last_shift_ns = fake.last_shift_ns[node];
@@ -170,6 +171,33 @@ static void mark_is_later_than_all_existing_marks(void **state)
     }
 }
 
+/** Creates a mark, which the last node records only if `succeeds` is set. Returns true if it was declared idle. */
+static bool create_mark(bool succeeds)
+{
+    uint64_t now_ns = marker.next_ns;
+    marker_on_timer(&marker, true, now_ns);
+    while (marker.phase != MARKER_RECORDING)
+        answer_all(now_ns);
+    for (uint32_t i = 0; i < NODES; i++)
+        answer(i, succeeds || i + 1 < NODES, 0, now_ns);
+    return fake.last.idle;
+}
+
+static void idle_mark_needs_an_earlier_common_one(void **state)
+{
+    (void)state;
+    memset(fake.idle, true, sizeof fake.idle);
+    assert_false(create_mark(true));
+    assert_true(create_mark(true));
+    fake.idle[1] = false; /* the node has changed, or runs an older version */
+    assert_false(create_mark(false));
+    fake.idle[1] = true;
+    assert_false(create_mark(true));
+    assert_true(create_mark(true));
+    fake.last_time_ns[1] = fake.last.time_ns + 1; /* another leader's mark */
+    assert_false(create_mark(true));
+}
+
 static void refusal_costs_nothing(void **state)
 {
     (void)state;
@@ -198,6 +226,7 @@ int main(void)
         cmocka_unit_test_setup(backs_off_after_wasted_holds, set_up),
         cmocka_unit_test_setup(marks_resume_as_soon_as_a_stalled_node_responds, set_up),
         cmocka_unit_test_setup(mark_is_later_than_all_existing_marks, set_up),
+        cmocka_unit_test_setup(idle_mark_needs_an_earlier_common_one, set_up),
         cmocka_unit_test_setup(refusal_costs_nothing, set_up),
         cmocka_unit_test_setup(no_hold_while_a_node_is_missing, set_up),
     };

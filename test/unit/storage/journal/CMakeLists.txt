@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 mcomp_unit_test(journal_file test_file.c journal_fixture.c LINK mcomp_journal)
 mcomp_unit_test(journal_past test_seek.c journal_fixture.c LINK mcomp_journal)
+mcomp_unit_test(journal_index test_index.c journal_fixture.c LINK mcomp_journal)
 mcomp_unit_test(journal_timeline test_timeline.c LINK mcomp_journal)
 mcomp_unit_test(journal_checkpoint test_checkpoint.c journal_fixture.c LINK mcomp_journal)
 mcomp_unit_test(journal_cuts test_cuts.c journal_fixture.c LINK mcomp_journal)

@@ -208,8 +208,9 @@ static void expect_mark(const struct fixture *fixture, uint64_t until_ns, uint64
     struct err err;
     size_t seen = 0;
     bool is_final;
-    assert_ok(journal_open_at_last_mark(&past, fixture->directory, FIXTURE_NAME, until_ns, &found, &is_final, &err),
-              err);
+    assert_ok(
+        journal_open_at_last_mark(&past, fixture->directory, FIXTURE_NAME, NULL, until_ns, &found, &is_final, &err),
+        err);
     assert_int_equal(found.last_ns, expected_ns);
     expect_block(past, base, BASE);
     for (bool end = false; !end;) {
@@ -239,7 +240,7 @@ static void reading_to_mark_returns_earlier_records(void **state)
     expect_mark(fixture, t + 40, t + 40, 100, 2400);
     expect_mark(fixture, t + 999, t + 50, 100, 2400);
     assert_int_equal(
-        journal_open_at_last_mark(&past, fixture->directory, FIXTURE_NAME, t + 9, &found, &(bool){false}, &err),
+        journal_open_at_last_mark(&past, fixture->directory, FIXTURE_NAME, NULL, t + 9, &found, &(bool){false}, &err),
         MCOMP_OUT_OF_RANGE);
     uint64_t since_ns = write_base(fixture, 101);
     fixture_append(fixture, 0, 5, 800);
@@ -358,9 +359,42 @@ static void disabled_journal_rejects_later_times(void **state)
     journal_close(past);
 }
 
+static void only_an_intact_idle_block_is_extended(void **state)
+{
+    enum { IDLE, PLAIN_MARK, CHANGED, SALVAGED, STALE, CASES };
+    struct fixture *fixture = *state;
+    struct journal_mark found;
+    struct journal *past;
+    struct err err;
+    for (uint32_t i = 0; i < CASES; i++) {
+        uint64_t time_ns = write_base(fixture, i);
+        const struct journal_mark mark = {time_ns, time_ns, journal_next_location(fixture->journal)->position};
+        (i == PLAIN_MARK ? journal_add_mark : journal_add_idle_mark)(fixture->journal, &mark);
+        fixture_append(fixture, 0, i, i == CHANGED ? 8 : 0);
+        fixture_sync(fixture);
+        struct journal_info info = *journal_get_info(fixture->journal);
+        info.salvaged = i == SALVAGED;
+        info.stale = i == STALE;
+        assert_ok(journal_write_info(fixture->journal, &info, &err), err);
+        uint64_t last = journal_synced_offset(fixture->journal);
+        fixture_close(fixture);
+        fixture_open(fixture);
+        assert_ok(journal_resume(fixture->journal, last, &err), err);
+        journal_extend_idle_mark(fixture->journal);
+        fixture_append(fixture, JOURNAL_GAP_BEGIN | JOURNAL_GAP_END, i, 8);
+        assert_ok(journal_open_at_last_mark(&past, fixture->directory, FIXTURE_NAME, NULL, UINT64_MAX, &found,
+                                            &(bool){false}, &err),
+                  err);
+        journal_close(past);
+        assert_int_equal(found.position, mark.position);
+        assert_int_equal(found.last_ns > time_ns, i == IDLE);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(only_an_intact_idle_block_is_extended, fixture_setup, fixture_teardown),
         cmocka_unit_test_setup_teardown(base_that_the_writer_skipped_is_not_offered, fixture_setup, fixture_teardown),
         cmocka_unit_test_setup_teardown(blocks_written_during_restore_do_not_count_as_lost, fixture_setup,
                                         fixture_teardown),
