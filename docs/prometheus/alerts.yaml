@@ -288,6 +288,27 @@ groups:
         annotations:
           summary: "{{ $labels.machine }} has room for less than two more snapshots"
           description: "Make room, or lower keep."
+      - alert: McompSnapshotDamaged
+        expr: |
+          max by (job, machine) (label_replace(mcomp_snapshot_damaged_files > 0, "machine", "$1", "instance", "(.*?)(:[0-9]+)?"))
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} snapshots on {{ $labels.machine }} are damaged"
+          description: "mcomp snapshot list names them. Check the disk, run mcomp snapshot now, and delete them."
+      - alert: McompFullSnapshotOverdue
+        expr: max by (grid) (mcomp_snapshot_full_overdue * on (instance) group_left (grid) mcomp_info) > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "Only differential snapshots of {{ $labels.grid }} succeed"
+          description: "mcomp snapshot now says why full ones fail."
+      - alert: McompMemoryChangedWithoutWrite
+        expr: max by (grid) (mcomp_snapshot_stamps_failed * on (instance) group_left (grid) mcomp_info) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "Memory of {{ $labels.grid }} has changed without a write"
+          description: "The leading snapshot process has logged the address (op=stamps). Check that node's RAM."
       - alert: McompSnapshotWithoutCopy
         expr: max by (grid) (mcomp_snapshot_without_copy * on (instance) group_left (grid) mcomp_info) > 0
         for: 1h

@@ -78,7 +78,7 @@ struct schema_key {
     const char *example;      /* a right value, as written in a file */
 };
 
-#define SCHEMA_KEYS 51u
+#define SCHEMA_KEYS 52u
 extern const struct schema_key schema_keys[SCHEMA_KEYS];
 _Static_assert(SCHEMA_KEYS <= 64, "config->literal_paths has a bit for each key");
 

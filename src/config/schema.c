@@ -81,6 +81,8 @@ const struct schema_key schema_keys[SCHEMA_KEYS] = {
 
     {.section = SECTION_SNAPSHOT, .name = "interval", .kind = KIND_TIME, .offset = FIELD(snapshot.interval_ns),
      .least = 10 * MS, .most = YEAR, .zero_means = "only on request", .initial = 60 * SECOND, .example = "\"60s\""},
+    {.section = SECTION_SNAPSHOT, .name = "full_interval", .kind = KIND_TIME, .since = 5, .offset = FIELD(snapshot.full_interval_ns),
+     .least = 10 * MS, .most = YEAR, .zero_means = "every snapshot is a full file", .initial = 0, .example = "\"1h\""},
     {.section = SECTION_SNAPSHOT, .name = "directory", .kind = KIND_PATH, .offset = FIELD(snapshot.directory),
      .initial_path = "snapshots", .example = "\"snapshots\""},
     {.section = SECTION_SNAPSHOT, .name = "keep", .kind = KIND_COUNT, .offset = FIELD(snapshot.keep),

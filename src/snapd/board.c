@@ -14,9 +14,9 @@
 #include "snapd/exchange.h"
 #include "snapd/files/listing.h"
 
-void board_open(struct board *board, uint32_t node, const char *directory)
+void board_open(struct board *board, uint32_t node, const struct config *config)
 {
-    *board = (struct board){.node = node, .directory = directory};
+    *board = (struct board){.node = node, .config = config};
     pthread_mutex_init(&board->lock, NULL);
     board->state.phase = MCOMP__SNAPSHOT__V1__ROUND_STATUS__PHASE__PHASE_IDLE;
 }
@@ -47,6 +47,24 @@ void board_post_copies(struct board *board, uint32_t files_without_copy, const c
     if (problem)
         snprintf(board->copy_problem, sizeof board->copy_problem, "%s", problem);
     pthread_mutex_unlock(&board->lock);
+}
+
+void board_post_verified(struct board *board, const char *name)
+{
+    pthread_mutex_lock(&board->lock);
+    snprintf(board->verified_file, sizeof board->verified_file, "%s", name);
+    board->verified_utc_ns = clock_utc_ns();
+    pthread_mutex_unlock(&board->lock);
+}
+
+Mcomp__Snapshot__V1__Verification *board_get_verified(struct board *board, Mcomp__Snapshot__V1__Verification *message, char name[SNAPSHOT_NAME_BYTES])
+{
+    mcomp__snapshot__v1__verification__init(message);
+    pthread_mutex_lock(&board->lock);
+    message->file = memcpy(name, board->verified_file, SNAPSHOT_NAME_BYTES);
+    message->utc_ns = board->verified_utc_ns;
+    pthread_mutex_unlock(&board->lock);
+    return name[0] ? message : NULL;
 }
 
 static Mcomp__Snapshot__V1__NodeRound part_message(const struct board_part *part)
@@ -121,6 +139,16 @@ struct outgoing *board_answer(struct board *board, uint64_t id, struct snapshot_
     status.files_without_copy = files_without_copy;
     status.copy_problem = copy_problem;
     status.clock_utc_ns = clock_utc_ns();
+    status.interval_ns = board->config->snapshot.interval_ns;
+    status.full_interval_ns = board->config->snapshot.full_interval_ns;
+    status.busy_percent = state.busy_percent;
+    status.full_overdue = state.full_overdue;
+    status.stamps_failed = state.stamps_failed;
+    Mcomp__Snapshot__V1__Verification verified;
+    char verified_name[SNAPSHOT_NAME_BYTES];
+    status.verified = board_get_verified(board, &verified, verified_name);
+    for (size_t i = 0; i < count; i++)
+        status.damaged_files += !snapshot_entry_is_intact(&files[i]);
     if (count > 0 && !files[0].sound)
         status.damaged_file = files[0].name;
     struct snapshot_entry *newest = NULL;
@@ -130,11 +158,12 @@ struct outgoing *board_answer(struct board *board, uint64_t id, struct snapshot_
     if (newest) {
         listing_fill_header(&header, newest, "");
         status.newest_file = newest->name;
-        status.newest_bytes = newest->bytes;
+        status.newest_bytes = newest->merged_bytes;
         status.newest = &header;
+        status.is_newest_damaged = !snapshot_entry_is_intact(newest);
     }
     char problem[ERR_TEXT_BYTES];
-    status.directory_free_bytes = look_at_directory(board->directory, problem);
+    status.directory_free_bytes = look_at_directory(board->config->snapshot.directory, problem);
     status.directory_problem = problem;
     Mcomp__Snapshot__V1__Response response = MCOMP__SNAPSHOT__V1__RESPONSE__INIT;
     response.result_case = MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_ROUND_STATUS;

@@ -9,6 +9,7 @@
 
 #include "base/err.h"
 #include "base/limits.h"
+#include "config/config.h"
 #include "net/link/outgoing.h"
 #include "snapshot.pb-c.h"
 #include "storage/snapshot/file.h"
@@ -33,21 +34,25 @@ struct board_state {
     char last_error[ERR_TEXT_BYTES];
     char last_file[SNAPSHOT_NAME_BYTES];
     bool has_last;
+    bool full_overdue, stamps_failed; /* these and the next as in RoundStatus */
+    uint32_t busy_percent;
     uint64_t last_bytes, last_commit_ns;
     Mcomp__Snapshot__V1__Header last; /* strings in it are literals or live as long as the process */
 };
 
 struct board {
     uint32_t node;
-    const char *directory; /* borrowed: where snapshots go */
+    const struct config *config; /* borrowed */
     pthread_mutex_t lock; /* guards: what follows */
     struct board_state state;
     struct board_part part;
     uint32_t files_without_copy;
     char copy_problem[ERR_TEXT_BYTES];
+    char verified_file[SNAPSHOT_NAME_BYTES]; /* empty if none was verified yet */
+    uint64_t verified_utc_ns;
 };
 
-void board_open(struct board *board, uint32_t node, const char *directory);
+void board_open(struct board *board, uint32_t node, const struct config *config);
 void board_close(struct board *board);
 
 /** Replace what is known. The director's thread. */
@@ -58,6 +63,12 @@ void board_post_part(struct board *board, const struct board_part *part);
 
 /** The same of copies, as message RoundStatus has them; problem NULL: as it was. The files thread. */
 void board_post_copies(struct board *board, uint32_t files_without_copy, const char *problem);
+
+/** Records that all data of a snapshot was just found intact. The files thread. */
+void board_post_verified(struct board *board, const char *name);
+
+/** Fills in *message with the last verification, using `name` as its buffer. Returns `message`, or NULL if there was none. Any thread. */
+Mcomp__Snapshot__V1__Verification *board_get_verified(struct board *board, Mcomp__Snapshot__V1__Verification *message, char name[SNAPSHOT_NAME_BYTES]);
 
 /** Answer to a RoundQuery. files: the `count` snapshots of the directory, newest first, if the newest was asked for. Any thread. NULL: out of memory. */
 struct outgoing *board_answer(struct board *board, uint64_t id, struct snapshot_entry *files, size_t count);

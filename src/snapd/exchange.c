@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/le.h"
 #include "base/text.h"
 #include "base/varint.h"
 #include "storage/snapshot/format.h"
@@ -199,7 +200,7 @@ enum mcomp_status exchange_check_greeting(uint32_t node, const struct exchange_r
 /* ---- PullResult, written: [head] ([room for the chunk's head][pages])… [tail], each part at the end of its room ---- */
 
 #define HEAD_BYTES 64u /* prefix of the frame, Response and PullResult up to the first chunk */
-#define TAIL_BYTES 32u
+#define TAIL_BYTES 48u
 #define CHUNK_BYTES (FORMAT_CHUNK_HEAD_BYTES_MAX + SNAPSHOT_CHUNK_BYTES)
 
 enum { /* number << 3 | wire type */
@@ -210,6 +211,8 @@ enum { /* number << 3 | wire type */
     TAG_COMPLETE = 3 << 3,
     TAG_PRESERVED = 4 << 3,
     TAG_HEADER = 5 << 3 | 2,
+    TAG_STAMP_TOKEN = 9 << 3 | 1,
+    TAG_UNCHANGED = 10 << 3,
     TAG_CUT = 8 << 3
 };
 
@@ -266,6 +269,12 @@ void exchange_pull_end(struct outgoing *out, uint64_t id, const struct exchange_
         end = put_number(end, TAG_HEADER, 1 + varint_size(pull->cut_utc_ns)); /* its length */
         end = put_number(end, TAG_CUT, pull->cut_utc_ns);
     }
+    if (pull->stamp_token) {
+        *end++ = TAG_STAMP_TOKEN;
+        le64_put(end, pull->stamp_token);
+        end += sizeof pull->stamp_token;
+    }
+    end = put_number(end, TAG_UNCHANGED, pull->unchanged_windows);
     outgoing_add(out, tail, (size_t)(end - tail));
 
     uint8_t offset[1 + VARINT_BYTES_MAX], fields[HEAD_BYTES], head[HEAD_BYTES];
@@ -308,6 +317,12 @@ static bool decode_chunk(Mcomp__Snapshot__V1__Chunk *chunk, const uint8_t *data,
             chunk->data_crc32c = (uint32_t)field.value;
         else if (is(&field, 6, TYPE_BYTES))
             chunk->data = (ProtobufCBinaryData){.len = field.bytes, .data = (uint8_t *)field.data};
+        else if (is(&field, 7, TYPE_VARINT))
+            chunk->is_delta = field.value != 0;
+        else if (is(&field, 8, TYPE_64))
+            chunk->window_pages = field.value;
+        else if (is(&field, 9, TYPE_32))
+            chunk->window_crc32c = (uint32_t)field.value;
     }
     return true;
 }
@@ -316,9 +331,9 @@ bool exchange_pull_decode(struct exchange_pull *pull, const uint8_t *data, size_
 {
     struct varint_cursor in = {data, data + bytes};
     struct field field;
-    pull->next_offset = pull->pages_preserved = 0;
+    pull->next_offset = pull->pages_preserved = pull->stamp_token = 0;
     pull->complete = false;
-    pull->chunks = 0;
+    pull->chunks = pull->unchanged_windows = 0;
     while (in.at < in.end) {
         if (!take_field(&in, &field))
             return false;
@@ -331,6 +346,10 @@ bool exchange_pull_decode(struct exchange_pull *pull, const uint8_t *data, size_
             pull->complete = field.value != 0;
         } else if (is(&field, 4, TYPE_VARINT)) {
             pull->pages_preserved = field.value;
+        } else if (is(&field, 9, TYPE_64)) {
+            pull->stamp_token = field.value;
+        } else if (is(&field, 10, TYPE_VARINT)) {
+            pull->unchanged_windows = (uint32_t)field.value;
         }
     }
     return true;

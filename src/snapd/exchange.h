@@ -83,6 +83,8 @@ void exchange_pull_add(struct outgoing *out, const Mcomp__Snapshot__V1__Chunk *c
 struct exchange_pull {
     uint64_t next_offset, pages_preserved;
     uint64_t cut_utc_ns; /* time of rebuilt past data, or 0; it is encoded as a header, and not decoded */
+    uint64_t stamp_token;
+    uint32_t unchanged_windows;
     bool complete;
     uint32_t chunks;
     Mcomp__Snapshot__V1__Chunk chunk[EXCHANGE_PULL_CHUNKS]; /* data points into the frame */

@@ -110,7 +110,7 @@ static enum mcomp_status serve(const struct config *config, uint32_t node, bool 
     if (code != MCOMP_OK)
         return code;
     daemon_block_signals();
-    board_open(&snapd->board, node, config->snapshot.directory);
+    board_open(&snapd->board, node, config);
     inbox_open(&snapd->answers, running.loop, answers_cb, &running);
     conns_open(&running.conns, snapd, running.loop);
     priority_expendable();

@@ -47,7 +47,8 @@ static enum mcomp_status check_pull(const struct conn *conn, const Mcomp__Snapsh
 
 static enum mcomp_status check_copy(const struct snapd *snapd, const Mcomp__Snapshot__V1__Copy *copy, struct err *err)
 {
-    if (!snapshot_is_name(copy->name, snapd->config->grid) || !copy->header)
+    if (!snapshot_is_name(copy->name, snapd->config->grid) || !copy->header ||
+        (copy->differential && !snapshot_is_name(copy->differential->base_name, snapd->config->grid)))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "this is not a snapshot of the grid");
     if (copy->node >= config_node_count(snapd->config) || copy->node == snapd->node)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "no file can be copied from node %" PRIu32 " to this one", copy->node);
@@ -143,6 +144,8 @@ static enum mcomp_status take_operation(const struct conn *conn, struct task *ta
         task->round = request->pull->round;
         task->offset = request->pull->offset;
         task->bytes = request->pull->max_bytes;
+        task->base_round = request->pull->base_round;
+        task->differential = request->pull->differential;
         return code;
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_END:
         task->op = TASK_END;

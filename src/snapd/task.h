@@ -46,6 +46,8 @@ struct task {
     bool measured, idle;    /* MARK */
     uint32_t bytes;         /* PULL: of addresses; a multiple of a chunk's, at most EXCHANGE_PULL_BYTES. PULL_FILE: that the answer may have */
     uint64_t offset;        /* PULL */
+    uint32_t base_round;    /* PULL */
+    bool differential;      /* PULL */
     uint32_t failures;      /* TAKE_SNAPSHOT: rounds that were to serve it and did not come to their end */
     char user[IDENTITY_NAME_BYTES_MAX + 1]; /* TAKE_SNAPSHOT: who asks; empty: an administrator, or nobody knows */
     bool started;           /* TAKE_SNAPSHOT: the round that runs serves it */

@@ -275,6 +275,8 @@ class Alerts(unittest.TestCase):
             ({"certificate_remaining_seconds": 86400}, "McompCertificateEnds"),
             ({"restore_state": 1}, "McompRestoring"),
             ({"transactions_in_doubt": 1}, "McompTransactionsInDoubt"),
+            ({"snapshot_full_overdue": 1}, "McompFullSnapshotOverdue"),
+            ({"snapshot_stamps_failed": 1}, "McompMemoryChangedWithoutWrite"),
             ({"snapshot_without_copy": 2}, "McompSnapshotWithoutCopy"),
             ({"connections_broken_total": " ".join(str(10 * i) for i in range(MINUTES))}, "McompBrokenConnections"),
         ):
@@ -362,6 +364,12 @@ class Alerts(unittest.TestCase):
         for server in (servers[1], servers[4]):
             server.set(snapshot_free_bytes=1e6)
         self.check(servers, {60: ("McompSnapshotDiskFull",)})
+
+    def test_damaged_snapshots_on_the_disk_of_two_processes(self):
+        servers = grid_of_two()
+        for server in (servers[1], servers[4]):
+            server.set(snapshot_damaged_files=2)
+        self.check(servers, {60: ("McompSnapshotDamaged",)})
 
 
 if __name__ == "__main__":

@@ -159,6 +159,7 @@ mcomp_integration_test(serve 1800 address)
 mcomp_integration_test(restore_running 1800)
 mcomp_integration_test(restore_part 1800 address)
 mcomp_integration_test(damaged_snapshots 1800)
+mcomp_integration_test(differentials 1800 address)
 
 add_executable(migrating_user migration/migrating_user.c)
 target_link_libraries(migrating_user PRIVATE mcomp_client mcomp_flags Threads::Threads)

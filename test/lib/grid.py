@@ -52,8 +52,8 @@ def program(name):
     """Path of a program of the build under test: $MCOMP_BUILD, else build/release of this tree."""
     here = os.path.dirname(os.path.abspath(__file__))
     build = os.environ.get("MCOMP_BUILD") or os.path.join(here, "..", "..", "build", "release")
-    has_defect = name == "mcompd" and os.environ.get("MCOMP_TEST_DEFECT")  # see src/base/test_defects.h
-    path = os.path.abspath(os.path.join(build, "test/faults/defects/mcompd_with_defects" if has_defect else PROGRAMS[name]))
+    has_defect = name in ("mcompd", "mcomp-snapd") and os.environ.get("MCOMP_TEST_DEFECT")  # see src/base/test_defects.h
+    path = os.path.abspath(os.path.join(build, f"test/faults/defects/{name}_with_defects" if has_defect else PROGRAMS[name]))
     if not os.access(path, os.X_OK):
         raise FileNotFoundError(f"{path} is missing: build it, or set MCOMP_BUILD to the build folder")
     return path

@@ -257,7 +257,8 @@ static void put_last_snapshot(FILE *out, const RoundStatus *status, const RoundS
         return;
     const struct figure figures[] = {
         {"mcomp_snapshot_last_timestamp_seconds", "gauge", "Time of the newest complete snapshot in the node's folder.", seconds(last->cut_utc_ns)},
-        {"mcomp_snapshot_last_bytes", "gauge", "Size of its file.", (last == status->last ? status->last_bytes : newest->newest_bytes)},
+        {"mcomp_snapshot_last_bytes", "gauge", "Size of its file; for a differential, the estimated size of a full one.",
+         (last == status->last ? status->last_bytes : newest->newest_bytes)},
         {"mcomp_snapshot_last_duration_seconds", "gauge", "How long it took.", seconds(last->duration_ns)},
         {"mcomp_snapshot_last_pause_seconds", "gauge", "The longest time for which it paused the writers of a node.", seconds(last->longest_pause_ns)},
     };
@@ -284,8 +285,14 @@ static void put_snapshots(FILE *out, const struct metrics *metrics, bool is_serv
         {"mcomp_snapshot_failures_total", "counter", "Snapshots that it began and that failed.", status->rounds_failed},
         {"mcomp_snapshot_without_copy", "gauge", "Its snapshots that are on too few nodes.", status->files_without_copy},
         {"mcomp_snapshot_free_bytes", "gauge", "Free space on the disk of the node's folder for snapshots.", status->directory_free_bytes},
+        {"mcomp_snapshot_full_overdue", "gauge", "1: a full file is due, but only differentials succeed.", status->full_overdue},
+        {"mcomp_snapshot_stamps_failed", "gauge", "1: memory has changed without a write, so differentials are off.", status->stamps_failed},
+        {"mcomp_snapshot_verified_timestamp_seconds", "gauge", "When the node last found all data of its newest snapshot intact; 0: not yet.",
+         seconds(status->verified ? status->verified->utc_ns : 0)},
     };
     put_figures(out, figures, sizeof figures / sizeof *figures);
+    if (newest)
+        put_figures(out, &(struct figure){"mcomp_snapshot_damaged_files", "gauge", "Snapshots of the node that are damaged.", newest->damaged_files}, 1);
 }
 
 #define JOURNAL_FAILED_HELP "1: the process cannot write its journal. Unless another process serves the node, that refuses changes."

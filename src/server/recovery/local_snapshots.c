@@ -124,9 +124,10 @@ void local_snapshots_find(const struct config *config, const struct bad_snapshot
         snapshot->history_round = entries[count - 1].round;
     }
     for (size_t i = 0; i < count; i++) {
-        if (is_bad(bad, entries[i].name))
+        const char *name = is_bad(bad, entries[i].base) ? entries[i].base : entries[i].name;
+        if (is_bad(bad, name))
             snprintf(snapshot->problem, sizeof snapshot->problem, "%s is damaged ('mcomp snapshot verify' tells where)",
-                     entries[i].name);
+                     name);
         else if (!entries[i].sound)
             snprintf(snapshot->problem, sizeof snapshot->problem, "%.150s: %.300s", entries[i].name,
                      entries[i].problem);

@@ -22,6 +22,7 @@
 #include "server/recovery/partial_restore.h"
 #include "server/recovery/saved_names.h"
 #include "server/recovery/survey.h"
+#include "storage/snapshot/damage.h"
 
 #define PAUSE_NS UINT64_C(300000000)            /* base interval for polling the other nodes */
 #define PAUSE_PER_NODE_NS UINT64_C(20000000)    /* added per node, since every node may poll every other */
@@ -186,6 +187,20 @@ static bool load_names(const struct recovery *recovery, const struct restore_pla
            recovery->options.node == config->nodes - 1 && saved_names_load(config, plan->only, names);
 }
 
+/** Keeps later attempts from a snapshot that could not be read, or from all that need its base if the fault is there.
+ *  Records damage for `doctor` and the alerts. `reader` is NULL if the file could not be opened. */
+static void exclude_snapshot(struct recovery *recovery, const struct snapshot_reader *reader,
+                             const struct local_snapshot *snapshot, enum mcomp_status status, const char *reason)
+{
+    const char *base = reader ? snapshot_reader_failed_base(reader) : NULL;
+    struct err err;
+    pthread_mutex_lock(&recovery->lock);
+    local_snapshots_mark_bad(&recovery->bad, base ? base : snapshot->path);
+    pthread_mutex_unlock(&recovery->lock);
+    if (reader && status == MCOMP_DATA_LOSS && damage_record(reader, reason, &err) != MCOMP_OK)
+        log_err(LOG_WARN, "recover", "record", "", &err);
+}
+
 /** Runs a restore of `snapshot`, or of zeros if that is NULL. The caller sets the plan's grid, only, lost and
  *  may_change. Returns true on success. */
 static bool run_plan(struct recovery *recovery, struct restore_plan *plan, const struct local_snapshot *snapshot,
@@ -220,14 +235,12 @@ static bool run_plan(struct recovery *recovery, struct restore_plan *plan, const
             region_directory_free(&names);
         plan->names = NULL;
     }
+    bool bad = status != MCOMP_OK ? status != MCOMP_CANCELLED && status != MCOMP_RESOURCE_EXHAUSTED : result.file_bad;
+    const char *reason = status != MCOMP_OK ? err.text : result.error.text;
+    if (bad)
+        exclude_snapshot(recovery, plan->reader, snapshot, status != MCOMP_OK ? status : result.error.status, reason);
     snapshot_reader_close(plan->reader);
     plan->reader = NULL;
-    bool bad = status != MCOMP_OK ? status != MCOMP_CANCELLED && status != MCOMP_RESOURCE_EXHAUSTED : result.file_bad;
-    if (bad) {
-        pthread_mutex_lock(&recovery->lock);
-        local_snapshots_mark_bad(&recovery->bad, snapshot->path);
-        pthread_mutex_unlock(&recovery->lock);
-    }
     if (result.effect == RESTORE_DONE && status == MCOMP_OK) {
         if (result.regions_problem[0])
             log_line(LOG_WARN, "recover", "regions", "", "%s", result.regions_problem);
@@ -236,7 +249,6 @@ static bool run_plan(struct recovery *recovery, struct restore_plan *plan, const
         log_status(recovery, "%s%s", result.regions_problem[0] ? RESTORE_WARNING_PREFIX : "", result.regions_problem);
         return true;
     }
-    const char *reason = status != MCOMP_OK ? err.text : result.error.text;
     log_line(LOG_WARN, "recover", "fail", "", "%s: %s", recovery->description, reason);
     log_status(recovery, "%s: that failed: %s", recovery->description, reason);
     set_failure(recovery, reason);
@@ -276,7 +288,7 @@ static void delegate_restore(struct recovery *recovery, enum mcomp_recover_choic
 /* ---- automatic recovery ---- */
 
 /** Restores all nodes after all of them lost their memory. */
-static void restore_all(struct recovery *recovery, struct mcomp *grid, bool from_snapshot)
+static void restore_all(struct recovery *recovery, struct mcomp *grid, const struct survey *survey, bool from_snapshot)
 {
     struct restore_plan plan = {.grid = grid, .lost = true};
     struct recovery_source source;
@@ -296,6 +308,9 @@ static void restore_all(struct recovery *recovery, struct mcomp *grid, bool from
                                              from_snapshot ? "all nodes lost their memory, and get"
                                                            : "all nodes lost their memory, have no snapshot, and get",
                                              from_snapshot ? &source.snapshot : NULL);
+    /* run_plan() reports this process's own unusable files. */
+    if (from_snapshot && survey->problem[0] && (!source.snapshot.problem[0] || source.on_other_process))
+        log_line(LOG_WARN, "recover", "skip", "", "a snapshot that may be newer cannot be used: %s", survey->problem);
     if (from_snapshot && source.on_other_process) {
         delegate_restore(recovery, MCOMP_RECOVER_ALL, &source);
         return;
@@ -382,7 +397,7 @@ static void apply_decision(struct recovery *recovery, struct mcomp *grid, const 
         break;
     case DECIDE_RESTORE:
     case DECIDE_START_EMPTY:
-        restore_all(recovery, grid, decision.step == DECIDE_RESTORE);
+        restore_all(recovery, grid, survey, decision.step == DECIDE_RESTORE);
         break;
     }
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Internals of the files thread. files.c runs the loop and reads files, offer.c asks other nodes to copy this node's
- *  files, and fetch.c copies theirs. */
+ *  files, fetch.c copies theirs, and verify.c checks the newest one. */
 #ifndef SNAPD_FILES_COPYING_H
 #define SNAPD_FILES_COPYING_H
 
@@ -21,21 +21,27 @@
 /* response timeout; generous, since the peer may have a slow disk or a busy CPU */
 #define COPYING_TIMEOUT_NS 60000000000ull
 
-/** The file currently open for other nodes and clients. It stays readable even if retention deletes it. */
+#define OPEN_FILES_MAX 8u
+
+/** A file that is open for other nodes and clients. It stays readable even if retention deletes it. */
 struct open_file {
     struct snapshot_reader *reader; /* owned; NULL if no file is open */
     char name[SNAPSHOT_NAME_BYTES];
     uint64_t used_ns;
+    bool is_in_transfer; /* a reader has some of its chunks, and will ask for more */
 };
 
 /** The leader's request that another node copy a file. */
 struct copy_offer {
     bool in_progress;
     uint32_t file, node;
+    char base[SNAPSHOT_NAME_BYTES];    /* the file's base, if it is a differential */
+    bool is_of_base;                   /* the base is being offered instead, because the node lacks it */
     uint64_t bytes, inode, changed_ns; /* the file's size, inode and mtime, as sent in the Copy request */
     uint64_t id;                       /* id of the outstanding request, or 0 */
-    uint64_t due_ns;                   /* time of the next poll, or the response deadline */
-    bool failed;                       /* the last offer failed, and the failure was logged */
+    uint64_t started_ns;
+    uint64_t due_ns; /* time of the next poll, or the response deadline */
+    bool failed;     /* the last offer failed, and the failure was logged */
 };
 
 /** A file that this node is copying from another node. */
@@ -49,6 +55,14 @@ struct fetch {
     struct err err;                        /* error not yet reported to the leader; code MCOMP_OK if none */
 };
 
+/** The periodic check of the newest snapshot's data. */
+struct verifier {
+    struct snapshot_reader *reader; /* owned; NULL between checks */
+    char name[SNAPSHOT_NAME_BYTES];
+    uint64_t address; /* next address to check */
+    uint64_t due_ns;  /* time of the next step or check */
+};
+
 /** State of the files thread. Other threads may only use the inbox and the atomic fields. */
 struct files {
     struct snapd *snapd;         /* borrowed */
@@ -60,16 +74,17 @@ struct files {
     ev_timer due;
     struct dialler dialler;
     uint64_t last_id;
-    struct open_file open_file;
+    struct open_file open_file[OPEN_FILES_MAX];
+    struct verifier verifier;
     struct copy_offer offer;
     struct fetch fetch;
     struct copy_scheduler copies;
     struct past_cache *past_cache; /* owned */
 };
 
-/** Opens a snapshot file, or reuses the open one. *reader is borrowed until the next call. Errors: NOT_FOUND, and those
+/** Opens a snapshot file, or reuses the open one. *file is borrowed until the next call. Errors: NOT_FOUND, and those
  *  of snapshot_reader_open(). */
-MUST_CHECK enum mcomp_status files_open_snapshot(struct files *files, const char *name, struct snapshot_reader **reader,
+MUST_CHECK enum mcomp_status files_open_snapshot(struct files *files, const char *name, struct open_file **file,
                                                  struct err *err);
 
 /** Returns DIRECTORY/NAME, which the caller must free, or NULL if out of memory. */
@@ -77,6 +92,14 @@ char *files_path(const struct files *files, const char *name);
 
 /** Sends a request to another node. Returns its newly assigned id, or 0 if out of memory. */
 uint64_t files_send_request(struct files *files, uint32_t node, Mcomp__Snapshot__V1__Request *request);
+
+/* ---- verify.c ---- */
+
+void verify_init(struct files *files, uint64_t now_ns);
+void verify_on_timer(struct files *files, uint64_t now_ns);
+
+/** Logs and records the damage if that is why a read from `reader` has failed with `err`. */
+void verify_report_failure(const struct snapshot_reader *reader, const struct err *err);
 
 /* ---- offer.c ---- */
 

@@ -19,6 +19,7 @@ typedef Mcomp__Snapshot__V1__CopyResult__Outcome Outcome;
 #define COPYING MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_COPYING
 #define KEPT MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_KEPT
 #define SHARED MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_SHARED
+#define NEEDS_BASE MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_NEEDS_BASE
 #define UNWANTED MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_UNWANTED
 
 void fetch_reset(struct fetch *fetch)
@@ -58,12 +59,25 @@ static enum mcomp_status check_retention(const struct config *config, struct sna
     entries[at] =
         (struct snapshot_entry){.sound = true, .round = copy->header->round, .cut_utc_ns = copy->header->cut_utc_ns};
     snprintf(entries[at].user, sizeof entries[at].user, "%s", copy->header->taken_for);
+    if (copy->differential)
+        snprintf(entries[at].base, sizeof entries[at].base, "%s", copy->differential->base_name);
     for (size_t i = 0; i < copy->header->n_lost_before; i++)
         losses_add(&entries[at].losses, copy->header->lost_before[i]);
     retention_choose(&retention, entries, count + 1, reasons);
     *outcome = reasons[at] ? COPYING : UNWANTED;
     free(reasons);
     return MCOMP_OK;
+}
+
+/** Returns true if this node's file of that name is the offered one itself, so that both nodes share a directory. */
+static bool is_same_file(const struct files *files, const Copy *copy)
+{
+    struct stat st = {0};
+    char *path = files_path(files, copy->name);
+    bool same = path && snapshot_stat(path, &st) && st.st_ino == copy->inode &&
+                (uint64_t)st.st_mtim.tv_sec * 1000000000u + (uint64_t)st.st_mtim.tv_nsec == copy->changed_ns;
+    free(path);
+    return same;
 }
 
 /** Sets *outcome according to whether this node already has or wants the file. COPYING means that it should be
@@ -75,20 +89,20 @@ static enum mcomp_status classify_offer(const struct files *files, const Copy *c
     enum mcomp_status code =
         snapshot_list(files->config->snapshot.directory, files->config->grid, &entries, &count, err);
     *outcome = COPYING;
-    for (size_t i = 0; i < count && code == MCOMP_OK; i++) {
-        if (strcmp(entries[i].name, copy->name) != 0)
-            continue;
-        struct stat st = {0};
-        char *path = files_path(files, copy->name);
-        bool same = path && stat(path, &st) == 0 && st.st_ino == copy->inode &&
-                    (uint64_t)st.st_mtim.tv_sec * 1000000000u + (uint64_t)st.st_mtim.tv_nsec == copy->changed_ns;
-        free(path);
-        *outcome = same ? SHARED : KEPT;
-        if (!same && !entries[i].sound)
-            code = err_set(err, MCOMP_FAILED_PRECONDITION, "a damaged file has its name: %s", entries[i].problem);
-    }
-    if (code == MCOMP_OK && *outcome == COPYING)
+    const struct snapshot_entry *own = snapshot_find_entry(entries, count, copy->name);
+    const struct snapshot_entry *base =
+        copy->differential ? snapshot_find_entry(entries, count, copy->differential->base_name) : NULL;
+    bool lacks_base = copy->differential && !(base && snapshot_entry_is_intact(base));
+    if (own && is_same_file(files, copy))
+        *outcome = SHARED;
+    else if (own && snapshot_entry_is_intact(own))
+        *outcome = KEPT;
+    else if (own && !(own->is_orphan && lacks_base))
+        code = err_set(err, MCOMP_FAILED_PRECONDITION, "a damaged file has its name: %s", own->problem);
+    else if (code == MCOMP_OK && !own && !copy->is_base)
         code = check_retention(files->config, &entries, count, copy, outcome, err);
+    if (*outcome == COPYING && lacks_base)
+        *outcome = NEEDS_BASE;
     free(entries);
     return code;
 }
@@ -119,6 +133,7 @@ static void request_chunks(struct files *files, uint64_t now_ns)
     Mcomp__Snapshot__V1__Request request = MCOMP__SNAPSHOT__V1__REQUEST__INIT;
     params.name = fetch->request->copy->name;
     params.address = fetch->address;
+    params.unmerged = fetch->request->copy->differential != NULL;
     request.op_case = MCOMP__SNAPSHOT__V1__REQUEST__OP_PULL_FILE;
     request.pull_file = &params;
     fetch->sent_ns = now_ns;
@@ -142,6 +157,8 @@ static enum mcomp_status start_fetch(struct files *files, struct task *task, uin
         code = check_free_space(files, copy, err);
     if (code != MCOMP_OK)
         return code;
+    if (copy->differential)
+        snapshot_writer_set_base(fetch->writer, copy->differential->base_name, copy->differential->base_header_crc32c);
     request_chunks(files, now_ns);
     return MCOMP_OK;
 }
@@ -197,10 +214,11 @@ static enum mcomp_status commit_copy(struct files *files, struct err *err)
 {
     struct fetch *fetch = &files->fetch;
     const Copy *copy = fetch->request->copy;
-    uint64_t bytes;
-    if (snapshot_writer_pages(fetch->writer) != copy->header->pages_stored)
+    uint64_t bytes, pages = copy->differential ? copy->differential->pages : copy->header->pages_stored;
+    bool is_base = copy->is_base; /* retention would not know yet that a differential needs the file */
+    if (snapshot_writer_pages(fetch->writer) != pages)
         return err_set(err, MCOMP_DATA_LOSS, "%" PRIu64 " pages of %s arrived, but it has %" PRIu64,
-                       snapshot_writer_pages(fetch->writer), copy->name, copy->header->pages_stored);
+                       snapshot_writer_pages(fetch->writer), copy->name, pages);
     enum mcomp_status code = snapshot_writer_commit(fetch->writer, copy->header, &bytes, err);
     if (code != MCOMP_OK)
         return code;
@@ -209,7 +227,7 @@ static enum mcomp_status commit_copy(struct files *files, struct err *err)
              copy->node);
     fetch_reset(fetch);
     struct err ignored;
-    if (files_apply_retention(files->config, &ignored) != MCOMP_OK)
+    if (!is_base && files_apply_retention(files->config, &ignored) != MCOMP_OK)
         log_err(LOG_WARN, "copy", "retain", "", &ignored);
     return MCOMP_OK;
 }

@@ -12,7 +12,7 @@
 #include "base/log.h"
 #include "snapd/files/copying.h"
 
-#define IDLE_NS 60000000000ull /* idle time after which the open file is closed */
+#define IDLE_NS 60000000000ull /* idle time after which an open file is closed */
 #define NICE 10
 #define BEST_EFFORT_LAST (2 << 13 | 7) /* for ioprio_set(2): best-effort class, lowest priority */
 
@@ -24,32 +24,59 @@ char *files_path(const struct files *files, const char *name)
     return asprintf(&path, "%s/%s", files->config->snapshot.directory, name) < 0 ? NULL : path;
 }
 
-static void close_file(struct open_file *open_file)
+static void close_file(struct open_file *file)
 {
-    snapshot_reader_close(open_file->reader);
-    open_file->reader = NULL;
+    snapshot_reader_close(file->reader);
+    *file = (struct open_file){0};
 }
 
-enum mcomp_status files_open_snapshot(struct files *files, const char *name, struct snapshot_reader **reader,
-                                      struct err *err)
+/** Closes the files that are not being transferred, since they may be deleted ones that hold disk space. Returns a free
+ *  slot, if necessary the least recently used one. */
+static struct open_file *free_slot(struct files *files)
 {
-    struct open_file *open_file = &files->open_file;
-    open_file->used_ns = clock_mono_ns();
-    if (!open_file->reader || strcmp(open_file->name, name) != 0) {
-        close_file(open_file);
+    struct open_file *oldest = files->open_file;
+    for (struct open_file *file = files->open_file; file < files->open_file + OPEN_FILES_MAX; file++) {
+        if (!file->is_in_transfer)
+            close_file(file);
+        if (file->used_ns < oldest->used_ns)
+            oldest = file;
+    }
+    close_file(oldest);
+    return oldest;
+}
+
+enum mcomp_status files_open_snapshot(struct files *files, const char *name, struct open_file **out, struct err *err)
+{
+    struct open_file *file = files->open_file, *end = file + OPEN_FILES_MAX;
+    while (file < end && !(file->reader && strcmp(file->name, name) == 0))
+        file++;
+    if (file == end) {
         char *path = files_path(files, name);
         if (!path)
             return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-        enum mcomp_status code = snapshot_reader_open(&open_file->reader, path, err);
+        file = free_slot(files);
+        enum mcomp_status code = snapshot_reader_open(&file->reader, path, err);
         free(path);
-        if (code != MCOMP_OK) {
-            open_file->reader = NULL;
+        if (code != MCOMP_OK)
             return code;
-        }
-        snprintf(open_file->name, sizeof open_file->name, "%s", name);
+        snprintf(file->name, sizeof file->name, "%s", name);
     }
-    *reader = open_file->reader;
+    file->used_ns = clock_mono_ns();
+    *out = file;
     return MCOMP_OK;
+}
+
+/** Closes the files that have been idle for IDLE_NS. Returns when the next one will have, or UINT64_MAX. */
+static uint64_t close_idle_files(struct files *files, uint64_t now_ns)
+{
+    uint64_t next_ns = UINT64_MAX;
+    for (struct open_file *file = files->open_file; file < files->open_file + OPEN_FILES_MAX; file++) {
+        if (now_ns >= file->used_ns + IDLE_NS)
+            close_file(file);
+        else if (file->reader && file->used_ns + IDLE_NS < next_ns)
+            next_ns = file->used_ns + IDLE_NS;
+    }
+    return next_ns;
 }
 
 struct retention files_retention_policy(const struct config *config)
@@ -81,7 +108,7 @@ static enum mcomp_status find_requested_window(struct snapshot_reader *reader, c
 
 /** Appends the next chunks to `reply`, stopping before a damaged one. Fails, like snapshot_reader_chunk(), only if the
  *  first chunk is damaged. */
-static enum mcomp_status put_chunks(struct snapshot_reader *reader, const struct snapshot_ranges *ranges,
+static enum mcomp_status put_chunks(struct snapshot_reader *reader, const struct snapshot_ranges *ranges, bool unmerged,
                                     struct outgoing *reply, struct exchange_pull *pull, struct err *err)
 {
     uint64_t segment_size = snapshot_reader_header(reader)->segment_size;
@@ -90,8 +117,9 @@ static enum mcomp_status put_chunks(struct snapshot_reader *reader, const struct
     for (uint32_t i = 0; i < EXCHANGE_PULL_CHUNKS; i++) {
         Mcomp__Snapshot__V1__Chunk chunk;
         uint64_t window = pull->next_offset;
-        code = find_requested_window(reader, ranges, &window, err);
-        if (code == MCOMP_OK)
+        if (unmerged)
+            code = snapshot_reader_unmerged_chunk(reader, window, &chunk, &found, err);
+        else if ((code = find_requested_window(reader, ranges, &window, err)) == MCOMP_OK)
             code = snapshot_reader_chunk(reader, window, &chunk, &found, err);
         if (code != MCOMP_OK && i == 0)
             return code;
@@ -127,23 +155,26 @@ static void handle_pull(struct files *files, struct task *task)
 {
     const Mcomp__Snapshot__V1__PullFile *params = task->request->pull_file;
     struct exchange_pull pull = {.next_offset = params->address};
-    struct snapshot_reader *reader;
+    struct open_file *file;
     struct snapshot_ranges ranges;
     struct err err;
     /* cannot fail: the ranges were validated when the request arrived */
     (void)snapshot_ranges_from_request(params, &ranges);
-    enum mcomp_status code = files_open_snapshot(files, params->name, &reader, &err);
-    if (code == MCOMP_OK && params->header) {
-        task->reply = build_header_reply(reader, params->summary, task->id);
+    if (files_open_snapshot(files, params->name, &file, &err) != MCOMP_OK) {
+        task_answer(task, err.code, err.text);
         return;
     }
-    struct outgoing *reply = code == MCOMP_OK ? exchange_pull_begin(EXCHANGE_PULL_CHUNKS) : NULL;
-    if (code == MCOMP_OK && !reply)
-        code = err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for a part of a file");
-    if (code == MCOMP_OK)
-        code = put_chunks(reader, &ranges, reply, &pull, &err);
+    if (params->header) {
+        task->reply = build_header_reply(file->reader, params->summary, task->id);
+        return;
+    }
+    struct outgoing *reply = exchange_pull_begin(EXCHANGE_PULL_CHUNKS);
+    enum mcomp_status code = reply ? put_chunks(file->reader, &ranges, params->unmerged, reply, &pull, &err)
+                                   : err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for a part of a file");
+    file->is_in_transfer = !pull.complete;
     if (code != MCOMP_OK) {
-        close_file(&files->open_file); /* a damaged file may be replaced by an intact copy before the next request */
+        verify_report_failure(file->reader, &err);
+        close_file(file); /* a damaged file may be replaced by an intact copy before the next request */
         free(reply);
         task_answer(task, code, err.text);
         return;
@@ -231,19 +262,13 @@ static void timer_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
 {
     struct files *files = watcher->data;
     uint64_t now_ns = clock_mono_ns();
-    if (files->open_file.reader && now_ns >= files->open_file.used_ns + IDLE_NS)
-        close_file(&files->open_file);
+    verify_on_timer(files, now_ns);
     fetch_on_timer(files, now_ns);
     offer_on_timer(files, now_ns);
     past_cache_on_timer(files->past_cache, now_ns);
     uint64_t next_ns =
         min_ns(min_ns(offer_next_ns(files, now_ns), fetch_next_ns(files)), past_cache_next_ns(files->past_cache));
-    if (files->open_file.reader)
-        next_ns = min_ns(next_ns, files->open_file.used_ns + IDLE_NS);
-    if (next_ns == UINT64_MAX) {
-        ev_timer_stop(loop, watcher);
-        return;
-    }
+    next_ns = min_ns(next_ns, min_ns(files->verifier.due_ns, close_idle_files(files, now_ns)));
     ev_now_update(loop);
     watcher->repeat = next_ns > now_ns ? (double)(next_ns - now_ns) / 1e9 : 1e-3;
     ev_timer_again(loop, watcher);
@@ -304,7 +329,8 @@ static void destroy_files(struct files *files)
 {
     past_cache_free(files->past_cache);
     fetch_reset(&files->fetch);
-    close_file(&files->open_file);
+    (void)close_idle_files(files, UINT64_MAX);
+    snapshot_reader_close(files->verifier.reader);
     dialler_close(&files->dialler);
     inbox_close(&files->inbox);
     ev_loop_destroy(files->loop);
@@ -328,6 +354,7 @@ enum mcomp_status files_start(struct files **out, struct snapd *snapd, struct er
     inbox_open(&files->inbox, loop, wake_cb, files);
     ev_init(&files->due, timer_cb);
     files->due.data = files;
+    verify_init(files, clock_mono_ns());
     files->past_cache = past_cache_create(snapd, &files->inbox);
     copy_scheduler_init(&files->copies, snapd->node, snapd->node < config->nodes ? config->nodes : snapd->node + 1,
                         config->snapshot.copies);

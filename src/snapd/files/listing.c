@@ -28,7 +28,8 @@ static void fill_file(Mcomp__Snapshot__V1__ListResult__File *file, Mcomp__Snapsh
     mcomp__snapshot__v1__list_result__file__init(file);
     file->name = entry->name;
     file->bytes = entry->bytes;
-    if (!entry->sound) {
+    file->base_name = entry->base;
+    if (!snapshot_entry_is_intact(entry)) {
         file->problem = entry->problem;
         return;
     }
@@ -42,10 +43,13 @@ struct listed {
 };
 
 /** NULL: out of memory. */
-static struct outgoing *make_list(uint64_t id, struct snapshot_entry *entries, size_t count, const struct snapd *snapd)
+static struct outgoing *make_list(uint64_t id, struct snapshot_entry *entries, size_t count, struct snapd *snapd)
 {
     Mcomp__Snapshot__V1__ListResult list = MCOMP__SNAPSHOT__V1__LIST_RESULT__INIT;
     Mcomp__Snapshot__V1__Response response = MCOMP__SNAPSHOT__V1__RESPONSE__INIT;
+    Mcomp__Snapshot__V1__Verification verified;
+    char verified_name[SNAPSHOT_NAME_BYTES];
+    list.verified = board_get_verified(&snapd->board, &verified, verified_name);
     struct listed *listed = calloc(count + 1, sizeof *listed);
     list.file = calloc(count + 1, sizeof *list.file);
     struct outgoing *out = NULL;
@@ -66,7 +70,7 @@ static struct outgoing *make_list(uint64_t id, struct snapshot_entry *entries, s
     return out;
 }
 
-struct outgoing *listing_answer(const struct snapd *snapd, uint64_t id)
+struct outgoing *listing_answer(struct snapd *snapd, uint64_t id)
 {
     const struct config *config = snapd->config;
     struct snapshot_entry *entries = NULL;

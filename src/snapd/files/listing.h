@@ -13,6 +13,6 @@
 void listing_fill_header(Mcomp__Snapshot__V1__Header *header, const struct snapshot_entry *entry, const char *grid);
 
 /** Read the directory (blocks) and answer. NULL: out of memory. */
-struct outgoing *listing_answer(const struct snapd *snapd, uint64_t id);
+struct outgoing *listing_answer(struct snapd *snapd, uint64_t id);
 
 #endif

@@ -10,13 +10,15 @@
 #include "base/log.h"
 #include "snapd/files/copying.h"
 
-#define POLL_NS 500000000u /* interval for polling a copy's progress */
+/* The pauses between polls of a copy's progress double within these bounds, since most differentials are small. */
+#define FIRST_POLL_NS 20000000u
+#define POLL_NS 500000000u
 
 typedef Mcomp__Snapshot__V1__CopyResult CopyResult;
 
 static const char *offered_name(const struct files *files)
 {
-    return files->copies.file[files->offer.file].name;
+    return files->offer.is_of_base ? files->offer.base : files->copies.file[files->offer.file].name;
 }
 
 static void log_outcome(struct files *files, enum copies_outcome outcome, const struct err *err)
@@ -43,24 +45,27 @@ static void finish_offer(struct files *files, enum copies_outcome outcome, const
     log_outcome(files, outcome, err);
     offer->in_progress = false;
     offer->id = 0;
-    copy_scheduler_on_result(&files->copies, offer->file, offer->node, outcome, now_ns);
+    if (!offer->is_of_base || outcome != COPIES_STORED) /* after its base, the differential is still due */
+        copy_scheduler_on_result(&files->copies, offer->file, offer->node, outcome, now_ns);
+    offer->is_of_base = false;
     board_post_copies(&files->snapd->board, copy_scheduler_count_missing(&files->copies),
                       offer->failed && err ? err->text : "");
 }
 
 /** Starts an offer by reading the file's metadata. Errors: NOT_FOUND if the file was deleted, and those of stat(2). */
-static enum mcomp_status start_offer(struct files *files, struct err *err)
+static enum mcomp_status start_offer(struct files *files, uint64_t now_ns, struct err *err)
 {
     struct copy_offer *offer = &files->offer;
     struct stat st;
     char *path = files_path(files, offered_name(files));
     if (!path)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-    enum mcomp_status code = stat(path, &st) == 0 ? MCOMP_OK : err_path(err, errno, path, "%s", path);
+    enum mcomp_status code = snapshot_stat(path, &st) ? MCOMP_OK : err_path(err, errno, path, "%s", path);
     free(path);
     if (code != MCOMP_OK)
         return code;
     offer->in_progress = true;
+    offer->started_ns = now_ns;
     offer->bytes = (uint64_t)st.st_size;
     offer->inode = st.st_ino;
     offer->changed_ns = (uint64_t)st.st_mtim.tv_sec * 1000000000u + (uint64_t)st.st_mtim.tv_nsec;
@@ -72,22 +77,26 @@ static enum mcomp_status start_offer(struct files *files, struct err *err)
 static void send_offer(struct files *files, uint64_t now_ns)
 {
     struct copy_offer *offer = &files->offer;
-    struct snapshot_reader *reader;
+    struct open_file *file;
     struct err err;
-    enum mcomp_status code = offer->in_progress ? MCOMP_OK : start_offer(files, &err);
+    enum mcomp_status code = offer->in_progress ? MCOMP_OK : start_offer(files, now_ns, &err);
     if (code == MCOMP_OK)
-        code = files_open_snapshot(files, offered_name(files), &reader, &err);
+        code = files_open_snapshot(files, offered_name(files), &file, &err);
     if (code != MCOMP_OK) {
         finish_offer(files, code == MCOMP_RESOURCE_EXHAUSTED ? COPIES_FAILED : COPIES_SOURCE_MISSING, &err, now_ns);
         return;
     }
-    Mcomp__Snapshot__V1__Header header = *snapshot_reader_header(reader);
+    Mcomp__Snapshot__V1__Header header = *snapshot_reader_header(file->reader);
     header.padding = (ProtobufCBinaryData){0};
     Mcomp__Snapshot__V1__Copy copy = MCOMP__SNAPSHOT__V1__COPY__INIT;
     copy.node = files->snapd->node;
     copy.name = (char *)offered_name(files);
     copy.bytes = offer->bytes;
     copy.header = &header;
+    copy.differential = (Mcomp__Snapshot__V1__Differential *)snapshot_reader_differential(file->reader);
+    copy.is_base = offer->is_of_base;
+    if (!offer->is_of_base)
+        snprintf(offer->base, sizeof offer->base, "%s", copy.differential ? copy.differential->base_name : "");
     copy.inode = offer->inode;
     copy.changed_ns = offer->changed_ns;
     Mcomp__Snapshot__V1__Request request = MCOMP__SNAPSHOT__V1__REQUEST__INIT;
@@ -95,6 +104,14 @@ static void send_offer(struct files *files, uint64_t now_ns)
     request.copy = &copy;
     offer->id = files_send_request(files, offer->node, &request);
     offer->due_ns = now_ns + (offer->id ? COPYING_TIMEOUT_NS : POLL_NS);
+}
+
+/** Replaces the offer of a differential with one of its base. */
+static void offer_base(struct files *files, uint64_t now_ns)
+{
+    files->offer.in_progress = false;
+    files->offer.is_of_base = true;
+    send_offer(files, now_ns);
 }
 
 static void scan_directory(struct files *files, uint64_t now_ns)
@@ -163,12 +180,16 @@ void offer_on_response(struct files *files, const struct exchange_response *resp
         finish_offer(files, response->status == MCOMP_DATA_LOSS ? COPIES_SOURCE_MISSING : COPIES_FAILED, &err, now_ns);
         return;
     }
+    uint64_t pause_ns = now_ns - files->offer.started_ns + FIRST_POLL_NS;
     if (result->outcome == MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_COPYING)
-        files->offer.due_ns = now_ns + POLL_NS;
+        files->offer.due_ns = now_ns + (pause_ns < POLL_NS ? pause_ns : POLL_NS);
     else if (result->outcome == MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_KEPT)
         finish_offer(files, COPIES_STORED, NULL, now_ns);
     else if (result->outcome == MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_SHARED)
         finish_offer(files, COPIES_SAME_DIRECTORY, NULL, now_ns);
+    else if (result->outcome == MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_NEEDS_BASE &&
+             !files->offer.is_of_base)
+        offer_base(files, now_ns);
     else
         finish_offer(files, COPIES_UNWANTED, NULL, now_ns);
     mcomp__snapshot__v1__copy_result__free_unpacked(result, NULL);

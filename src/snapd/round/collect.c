@@ -72,6 +72,17 @@ void collect_on_answer(struct collect *collect, uint32_t node)
         collect->busy--;
 }
 
+void collect_set_open_ended(struct collect *collect)
+{
+    collect->pulls_max = 1;
+}
+
+void collect_on_open_answer(struct collect *collect, uint32_t node, uint64_t end)
+{
+    collect_on_answer(collect, node);
+    collect->node[node].asked = collect->node[node].got = end;
+}
+
 bool collect_is_complete(const struct collect *collect, uint32_t node)
 {
     return collect->node[node].got == collect->segment_size;

@@ -50,6 +50,12 @@ void collect_expected(const struct collect *collect, uint32_t node, uint64_t *be
 /** That answer came. */
 void collect_on_answer(struct collect *collect, uint32_t node);
 
+/** Lets the nodes choose where their answers end, for a differential. Each then has one Pull in flight. Call it before the first Pull. */
+void collect_set_open_ended(struct collect *collect);
+
+/** Like collect_on_answer(), for an open-ended answer that has reached `end`. */
+void collect_on_open_answer(struct collect *collect, uint32_t node, uint64_t end);
+
 /** Is all of the node here? */
 bool collect_is_complete(const struct collect *collect, uint32_t node);
 

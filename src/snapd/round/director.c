@@ -21,6 +21,7 @@
 
 #define REQUEST_ROUNDS 3u   /* a request is tried in so many rounds, if nodes are only unwilling at that moment */
 #define REQUEST_ROUNDS_TWOFOLD 7u /* the same where a node may be about to change to its other process: with the pauses that takes 3 s at least */
+#define BUSY_ROUNDS 128u    /* roughly this many rounds count towards RoundStatus.busy_percent */
 #define LOOK_NS 200000000u  /* between two looks at who serves a node that has two processes */
 #define STOP_NS 1000000000u /* how long the last messages to the nodes may take */
 
@@ -42,6 +43,8 @@ struct director {
     struct task_list waiting;    /* TAKE_SNAPSHOT: as long as there is one, rounds are asked for */
     struct task_list lists;      /* LIST */
     struct board_state board;
+    uint64_t done_ns;            /* when the last round was completed, or the process started */
+    uint64_t busy_ns, elapsed_ns; /* decaying sums of the rounds' durations, and of the times from one round to the next */
     bool stopping;
     uint64_t stop_ns;            /* when it ends at the latest */
 };
@@ -72,6 +75,8 @@ static void post(void *arg)
     const struct runner *runner = &director->runner;
     board->leader = leader_node(&director->leader);
     board->phase = phase_of(runner->round.phase);
+    board->full_overdue = director->led && runner->differ.policy.is_overdue;
+    board->stamps_failed = runner->differ.stamps_failed;
     if (runner_is_running(runner)) {
         bool collected = runner->round.phase == ROUND_COLLECTING || runner->round.phase == ROUND_COMMITTING;
         board->round = runner->round.number;
@@ -173,6 +178,7 @@ static void take_request(struct director *director, struct task *task)
         return;
     }
     task->started = director->runner.round.phase == ROUND_FREEZING; /* its cut is yet to come */
+    director->runner.is_requested |= task->started;
     task_list_put(&director->waiting, task);
 }
 
@@ -195,7 +201,8 @@ static void log_done(const struct director *director, bool recovered)
              header->round, header->freeze_ns, header->cut_ns - header->freeze_ns, header->collect_ns - header->cut_ns,
              director->board.last_commit_ns, header->longest_pause_ns, header->pages_stored, header->pages_preserved,
              header->pages_preserved * SNAPSHOT_PAGE_BYTES, runner->file_bytes, rate_of(header));
-    log_line(LOG_INFO, "round", "done", keys, "%s: %s in %s, writers paused for %s%s", runner->file, units_format_bytes(runner->file_bytes, bytes),
+    log_line(LOG_INFO, "round", "done", keys, "%s: %s%s in %s, writers paused for %s%s", runner->file,
+             runner->differ.kind == ROUND_KIND_DIFFERENTIAL ? "a differential of " : "", units_format_bytes(runner->file_bytes, bytes),
              units_format_duration(header->duration_ns, duration), units_format_duration(header->longest_pause_ns, pause),
              recovered ? "; previous rounds had failed" : "");
 }
@@ -216,6 +223,14 @@ static uint64_t random_u64(void)
     return value;
 }
 
+static void measure_busy_time(struct director *director, uint64_t now_ns)
+{
+    director->busy_ns = director->busy_ns - director->busy_ns / BUSY_ROUNDS + (now_ns - director->runner.round.started_ns);
+    director->elapsed_ns = director->elapsed_ns - director->elapsed_ns / BUSY_ROUNDS + (now_ns - director->done_ns);
+    director->done_ns = now_ns;
+    director->board.busy_percent = (uint32_t)(director->busy_ns / (director->elapsed_ns / 100 + 1));
+}
+
 /** The runner's call. */
 static void round_ended(void *arg, const struct err *why, bool again)
 {
@@ -227,6 +242,8 @@ static void round_ended(void *arg, const struct err *why, bool again)
         board->last_bytes = runner->file_bytes;
         board->last_commit_ns = now_ns - runner->round.collected_ns;
         log_done(director, schedule_on_done(&director->schedule, !runner->user[0], now_ns) == SCHEDULE_LOG_RECOVERY);
+        director->schedule.owed |= runner->needs_full_round;
+        measure_busy_time(director, now_ns);
         board->rounds_done++;
         board->last_error[0] = '\0';
         snprintf(board->last_file, sizeof board->last_file, "%s", runner->file);
@@ -261,6 +278,7 @@ static void start_round(struct director *director, uint64_t now_ns)
     schedule_on_started(&director->schedule);
     for (struct task *task = director->waiting.first; task; task = task->next)
         task->started = true;
+    director->runner.is_requested = director->waiting.first != NULL;
     runner_start(&director->runner, user, now_ns);
     if (!runner_is_running(&director->runner))
         return;
@@ -483,6 +501,7 @@ static uint32_t look_at_directory(const struct config *config)
 static void destroy(struct director *director)
 {
     peers_close(&director->peers);
+    differ_free(&director->runner.differ);
     inbox_close(&director->inbox);
     ev_loop_destroy(director->loop);
     free(director);
@@ -503,6 +522,7 @@ enum mcomp_status director_start(struct director **out, struct snapd *snapd, str
     director->snapd = snapd;
     director->config = config;
     director->loop = loop;
+    director->done_ns = now_ns;
     inbox_open(&director->inbox, loop, wake_cb, director);
     ev_init(&director->due, due_cb);
     ev_set_priority(&director->due, EV_MINPRI);

@@ -11,6 +11,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/priority.h"
+#include "base/test_defects.h"
 #include "snapd/exchange.h"
 #include "snapd/round/pace.h"
 #include "snapd/round/yield.h"
@@ -20,6 +21,8 @@
 _Static_assert(CAPTURE_WINDOW_BYTES == SNAPSHOT_CHUNK_BYTES, "what is captured at once becomes one chunk");
 
 #define PULLS_MAX 2u   /* that a leader asks for at once: their answers are in memory */
+#define SCAN_BYTES (UINT64_C(1) << 30) /* addresses that one Pull of a differential covers at most */
+#define SKIP_WINDOWS 64u /* unchanged windows skipped between two checks for other requests */
 #define MARK_MS 150u   /* how long the server may take to a step of a mark: snapshots must not wait for long */
 #define SERVER_MS 250u /* how long the server may take to answer to anything but Freeze */
 
@@ -50,7 +53,9 @@ struct member {
     uint64_t cut_ns;         /* when the part's segment was cut, monotonic */
     struct board_part figures; /* of the part, as they were posted last */
     struct task *pull;       /* owned: under way, its reply begun */
-    uint64_t pull_end;       /* where it ends, bytes of the segment */
+    uint64_t pull_end;       /* where it ends at the latest, bytes of the segment */
+    uint32_t windows;        /* captured for it so far */
+    uint32_t unchanged_windows; /* as in PullResult */
 };
 
 /* ---- attaching ---- */
@@ -168,6 +173,7 @@ static void run_freeze(struct member *member, struct task *task)
         result.node_count = capture_node_count(member->capture);
     }
     result.max_round = max_round;
+    result.stamp_token = outcome == CAPTURE_FROZEN ? capture_stamp_token(member->capture) : 0;
     Mcomp__Snapshot__V1__Response response = MCOMP__SNAPSHOT__V1__RESPONSE__INIT;
     response.result_case = MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_FREEZE;
     response.freeze = &result;
@@ -333,7 +339,8 @@ static void begin_pull(struct member *member, struct task *task)
         return;
     }
     member->pull = task;
-    member->pull_end = task->offset + bytes;
+    member->pull_end = task->offset + (!task->differential ? bytes : SCAN_BYTES < left ? SCAN_BYTES : left);
+    member->windows = member->unchanged_windows = 0;
 }
 
 /** All windows of the Pull are captured. */
@@ -342,17 +349,21 @@ static void end_pull(struct member *member)
     struct task *task = member->pull;
     struct part *part = &member->part;
     struct err err;
-    struct exchange_pull pull = {.next_offset = part->position, .pages_preserved = capture_preserved(member->capture)};
+    struct exchange_pull pull = {.next_offset = part->position, .pages_preserved = capture_preserved(member->capture),
+                                 .unchanged_windows = member->unchanged_windows};
     if (part->position == member->snapd->config->segment_size) {
         if (capture_finish(member->capture, part->round, &err) != MCOMP_OK) {
             fail_pull(member, &err);
             return;
         }
         pull.complete = true;
+        pull.stamp_token = capture_stamp_token(member->capture);
     }
     post_figures(member, pull.complete);
     if (task->own) {
         task->own->pages_preserved = pull.pages_preserved;
+        task->own->stamp_token = pull.stamp_token;
+        task->own->unchanged_windows = pull.unchanged_windows;
         task->own->complete = pull.complete;
         task->own->next_offset = pull.next_offset;
     } else {
@@ -379,13 +390,59 @@ static void give_way(struct member *member)
     member->rest_end_ns = now_ns + yield_pause_ns(&member->yield, &progress);
 }
 
-/** Capture the next window of the Pull under way. */
-static void step_pull(struct member *member)
+/** Returns a bitmap of the next window's pages that may differ from the base. */
+static uint64_t find_changes(const struct member *member)
+{
+    uint32_t base_round = member->pull->base_round;
+    return base_round ? capture_find_changes(member->capture, base_round + (DEFECT(DIFFERENTIAL_MISSES_STAMP) ? 1 : 0), member->part.position) : UINT64_MAX;
+}
+
+/** Skips some unchanged windows of a differential. Returns the changed pages of the window at which it stopped, or 0 if it has not reached one. */
+static uint64_t skip_unchanged(struct member *member)
+{
+    struct part *part = &member->part;
+    for (uint32_t i = 0; i < SKIP_WINDOWS && part->position < member->pull_end; i++) {
+        uint64_t changed = find_changes(member);
+        if (changed)
+            return changed;
+        capture_skip_window(member->capture, part->round, part->position);
+        part->position += chunk_window_bytes(member->snapd->config->segment_size, part->position);
+    }
+    return 0;
+}
+
+/** Captures the next window into the answer. `changed` is its result of find_changes(). */
+static enum mcomp_status add_window(struct member *member, uint64_t changed, struct err *err)
 {
     struct task *task = member->pull;
     struct part *part = &member->part;
     struct capture_window window;
     Mcomp__Snapshot__V1__Chunk chunk;
+    uint64_t k = member->snapd->config->segment_size, address = k * member->snapd->node + part->position;
+    chunk_begin(&member->builder, address, exchange_pull_room(task->reply));
+    if (capture_window(member->capture, part->round, part->position, chunk_page(&member->builder), &window, err) != MCOMP_OK)
+        return err->code;
+    chunk_take(&member->builder, window.pages, window.crc32c);
+    if (task->differential)
+        chunk_end_delta(&member->builder, changed, &chunk);
+    if (task->differential ? chunk.pages || !DEFECT(DIFFERENTIAL_OMITS_ZEROED) : chunk_end(&member->builder, &chunk)) {
+        exchange_pull_add(task->reply, &chunk);
+        if (task->own)
+            task->own->chunk[task->own->chunks++] = chunk;
+    }
+    member->unchanged_windows |= (uint32_t)!changed << member->windows++;
+    uint32_t bytes = chunk_window_bytes(k, address);
+    pace_take(&member->pace, bytes, clock_mono_ns());
+    part->position += bytes;
+    give_way(member);
+    return MCOMP_OK;
+}
+
+/** Capture the next window of the Pull under way. */
+static void step_pull(struct member *member)
+{
+    struct task *task = member->pull;
+    struct part *part = &member->part;
     struct err err;
     priority_background(!atomic_load(&member->snapd->hurries));
     if (part->round != task->round || atomic_load(&task->abandoned)) {
@@ -393,23 +450,10 @@ static void step_pull(struct member *member)
         fail_pull(member, &err);
         return;
     }
-    uint64_t k = member->snapd->config->segment_size, address = k * member->snapd->node + part->position;
-    chunk_begin(&member->builder, address, exchange_pull_room(task->reply));
-    if (capture_window(member->capture, part->round, part->position, chunk_page(&member->builder), &window, &err) != MCOMP_OK) {
+    uint64_t changed = task->differential ? skip_unchanged(member) : find_changes(member);
+    if ((changed || !task->differential) && add_window(member, changed, &err) != MCOMP_OK)
         fail_pull(member, &err);
-        return;
-    }
-    chunk_take(&member->builder, window.pages, window.crc32c);
-    if (chunk_end(&member->builder, &chunk)) {
-        exchange_pull_add(task->reply, &chunk);
-        if (task->own)
-            task->own->chunk[task->own->chunks++] = chunk;
-    }
-    uint32_t bytes = chunk_window_bytes(k, address);
-    pace_take(&member->pace, bytes, clock_mono_ns());
-    part->position += bytes;
-    give_way(member);
-    if (part->position == member->pull_end)
+    else if (part->position == member->pull_end || member->windows == task->bytes / SNAPSHOT_CHUNK_BYTES)
         end_pull(member);
 }
 

@@ -120,6 +120,8 @@ static struct outgoing *make_request(const struct config *config, const struct p
         pull.round = call->round;
         pull.offset = call->offset;
         pull.max_bytes = call->bytes;
+        pull.base_round = call->base_round;
+        pull.differential = call->differential;
         request.op_case = MCOMP__SNAPSHOT__V1__REQUEST__OP_PULL;
         request.pull = &pull;
         break;
@@ -149,7 +151,8 @@ static bool pull_own(struct peers *peers, const struct peer_call *call)
         free(own);
         return false;
     }
-    *task = (struct task){.op = TASK_PULL, .id = call->id, .round = call->round, .offset = call->offset, .bytes = call->bytes, .own = own};
+    *task = (struct task){.op = TASK_PULL, .id = call->id, .round = call->round, .offset = call->offset, .bytes = call->bytes, .own = own,
+                          .base_round = call->base_round, .differential = call->differential};
     member_put(peers->snapd->member, task);
     return true;
 }

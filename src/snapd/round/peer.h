@@ -30,6 +30,8 @@ struct peer_call {
     bool measured, idle; /* MARK */
     uint64_t offset;   /* PULL */
     uint32_t bytes;    /* PULL */
+    uint32_t base_round; /* PULL */
+    bool differential; /* PULL */
     uint64_t id;       /* filled in */
 };
 

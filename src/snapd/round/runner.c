@@ -22,6 +22,11 @@
 
 static void carry_out(struct runner *runner, const struct round_effects *effects, uint64_t now_ns);
 
+static bool is_differential(const struct runner *runner)
+{
+    return runner->differ.kind == ROUND_KIND_DIFFERENTIAL;
+}
+
 /* ---- the end of a round ---- */
 
 static void report(struct runner *runner, const struct err *why, bool again)
@@ -42,6 +47,7 @@ static void discard(struct runner *runner, const struct round_effects *effects)
         err_wrap(&why, why.code, "node %" PRIu32, effects->node);
     snapshot_writer_discard(runner->writer);
     runner->writer = NULL;
+    differ_abort(&runner->differ);
     for (uint32_t i = 0; i < runner->round.nodes; i++)
         if (!peers_are_connected(runner->peers, i))
             peers_forget(runner->peers, i); /* a late connection must not freeze a node for a round that is over */
@@ -73,6 +79,7 @@ static void fill_header(struct runner *runner)
     header->cut_ns = round->cut_ns - round->started_ns;
     for (uint32_t i = 0; i < round->nodes; i++)
         header->pages_preserved += runner->preserved[i];
+    header->pages_stored = runner->differ.pages;
     header->written_by = (char *)WRITTEN_BY;
     header->lost_before = runner->losses.round;
     header->n_lost_before = losses_count(&runner->losses);
@@ -102,11 +109,13 @@ static void commit(struct runner *runner, uint64_t now_ns)
     runner->changed(runner->arg);
     take_losses(runner);
     fill_header(runner);
+    uint64_t file_pages = snapshot_writer_pages(runner->writer);
     if (snapshot_writer_commit(runner->writer, &runner->header, &runner->file_bytes, &err) != MCOMP_OK) {
         fail(runner, UINT32_MAX, &err, now_ns);
         return;
     }
     runner->writer = NULL;
+    runner->needs_full_round = differ_commit(&runner->differ, file_pages);
     runner->header.format_version = 0; /* others see the header from here on: its format is the file's own affair, */
     runner->header.n_lost_before = 0;  /* and what it points to must not change */
     runner->header.taken_for = (char *)protobuf_c_empty_string;
@@ -155,7 +164,8 @@ static void pump(struct runner *runner)
 {
     struct collect_pull next;
     while (collect_next(&runner->collect, &next)) {
-        struct peer_call call = {.op = PEER_PULL, .round = runner->round.number, .offset = next.offset, .bytes = next.bytes};
+        struct peer_call call = {.op = PEER_PULL, .round = runner->round.number, .offset = next.offset, .bytes = next.bytes,
+                                 .base_round = differ_base_round(&runner->differ), .differential = is_differential(runner)};
         if (!peers_send(runner->peers, next.node, &call))
             return; /* memory is short: the node falls silent, and the round ends for it */
     }
@@ -185,6 +195,9 @@ static void carry_out(struct runner *runner, const struct round_effects *effects
         break;
     case ROUND_COLLECT:
         collect_init(&runner->collect, runner->round.nodes, runner->config->segment_size);
+        differ_choose(&runner->differ, runner->round.nodes, runner->is_requested, runner->writer);
+        if (is_differential(runner))
+            collect_set_open_ended(&runner->collect);
         pump(runner);
         break;
     case ROUND_COMMIT:
@@ -226,6 +239,7 @@ static void answered_freeze(struct runner *runner, uint32_t node, const Mcomp__S
     }
     if (result->outcome == MCOMP__SNAPSHOT__V1__FREEZE_RESULT__OUTCOME__OUTCOME_FROZEN) {
         uint64_t utc_ns = clock_utc_ns();
+        runner->differ.current.token[node] = result->stamp_token;
         round_on_frozen(round, node, now_ns, &effects);
         if (effects.send == ROUND_SEND_CUT)
             runner->cut_utc_ns = utc_ns; /* all are frozen, and none has cut */
@@ -248,6 +262,8 @@ static enum mcomp_status check_pull(const struct runner *runner, uint32_t node, 
 {
     uint64_t begin, end, k = runner->config->segment_size, base = k * node;
     collect_expected(&runner->collect, node, &begin, &end);
+    if (is_differential(runner) && pull->next_offset > begin && pull->next_offset <= k)
+        end = pull->next_offset;
     if (pull->next_offset != end)
         return err_set(err, MCOMP_INTERNAL, "it sent pages up to offset %" PRIu64 ", and was asked for those up to %" PRIu64, pull->next_offset, end);
     if (end == k && !pull->complete)
@@ -287,12 +303,17 @@ static void answered_pull(struct runner *runner, uint32_t node, const struct exc
     enum mcomp_status code = check_pull(runner, node, pull, &err);
     if (code == MCOMP_OK)
         code = put_chunks(runner, node, pull, &fault, &err);
+    if (code == MCOMP_OK)
+        code = differ_add_pull(&runner->differ, node, runner->collect.node[node].got, pull, &err);
     if (code != MCOMP_OK) {
         fail(runner, fault, &err, now_ns);
         return;
     }
     runner->preserved[node] = pull->pages_preserved;
-    collect_on_answer(&runner->collect, node);
+    if (is_differential(runner))
+        collect_on_open_answer(&runner->collect, node, pull->next_offset);
+    else
+        collect_on_answer(&runner->collect, node);
     round_on_progress(&runner->round, node, clock_mono_ns());
     if (!collect_is_complete(&runner->collect, node)) {
         priority_background(!has_to_hurry(runner));
@@ -388,6 +409,7 @@ void runner_init(struct runner *runner, struct snapd *snapd, struct peers *peers
 {
     *runner = (struct runner){.snapd = snapd, .config = snapd->config, .peers = peers};
     round_init(&runner->round, seen);
+    differ_init(&runner->differ, snapd->config);
 }
 
 /** Before any node is frozen. */
@@ -419,6 +441,8 @@ void runner_start(struct runner *runner, const char *user, uint64_t now_ns)
         return;
     }
     struct round_effects effects;
+    differ_begin(&runner->differ, runner->file, number, now_ns);
+    now_ns = clock_mono_ns(); /* the time for freezing starts after the file operations */
     round_start(&runner->round, number, nodes, now_ns, &effects);
     carry_out(runner, &effects, now_ns);
 }

@@ -12,6 +12,7 @@
 #include "base/err.h"
 #include "core/snapshot/round.h"
 #include "snapd/round/collect.h"
+#include "snapd/round/differ.h"
 #include "snapd/round/peer.h"
 #include "storage/snapshot/file.h"
 
@@ -33,6 +34,9 @@ struct runner {
     struct snapshot_writer *writer; /* owned; NULL: no round runs */
     char file[SNAPSHOT_NAME_BYTES]; /* its name in the directory */
     struct collect collect;
+    struct differ differ;
+    bool is_requested;              /* a client waits for the round, so it writes a full file; the director sets it before the cut */
+    bool needs_full_round;          /* the completed round was a differential, and a full one must follow at once */
     uint64_t preserved[GRID_NODES_MAX]; /* pages, as each node said last */
     struct loss_list losses;        /* that the nodes tell of */
     uint64_t cut_utc_ns;

@@ -191,7 +191,9 @@ struct layout_header {
     _Atomic uint64_t saved_attach; /* attach_count of the last server that kept saved_as right: if another has come since, it is wrong */
     _Atomic uint64_t joined_ns;    /* see segment_found */
     _Atomic uint32_t node_count;   /* number of nodes including added ones, or 0 if none was added */
-    uint8_t unused_e[20];
+    uint8_t unused_e[4];
+    _Atomic uint64_t stamp_token;  /* random; while it stays the same, layout_writes.round records every change. Never replicated or journaled */
+    _Atomic uint64_t stamp_attach; /* attach_count for which stamp_token is valid */
     struct layout_copy copy;
     uint8_t unused_f[LAYOUT_HEADER_BYTES - 1600];
 };

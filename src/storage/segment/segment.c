@@ -193,6 +193,7 @@ static enum mcomp_status attach(struct segment *segment, const struct layout_hea
 static void begin_restore(struct layout_header *header, const struct segment_restore *restore)
 {
     note_saved(header, 0, 0);
+    atomic_fetch_add(&header->stamp_token, 1);
     atomic_store(&header->restoring, SEGMENT_RESTORE_PART);
     atomic_store(&header->restore_id, restore->id);
     atomic_store(&header->restore_file, restore->file);
@@ -347,6 +348,9 @@ static enum mcomp_status adopt(struct segment *segment, const struct segment_opt
     struct layout_header *header = segment->header;
     const struct layout_section *redo = layout_redo_section(header);
     enum mcomp_status code = gate_init(&segment->gate, options->writers, &header->mailbox.calls, true, err);
+    uint64_t stamp_token = 0;
+    if (code == MCOMP_OK)
+        code = random_id(&stamp_token, err);
     if (code != MCOMP_OK)
         return code;
     segment->redo = segment->object.base + redo->offset;
@@ -361,6 +365,8 @@ static enum mcomp_status adopt(struct segment *segment, const struct segment_opt
         note_saved(header, 0, 0);
     segment->info.attach_count = atomic_fetch_add(&header->attach_count, 1) + 1;
     atomic_store(&header->saved_attach, segment->info.attach_count);
+    atomic_store(&header->stamp_token, stamp_token);
+    atomic_store(&header->stamp_attach, options->follow ? 0 : segment->info.attach_count); /* a backup or a replay overwrites stamps */
     atomic_fetch_add(&header->reading.allowed, 2); /* what the former server told its readers is over, also where it was even already */
     alive_register(&header->reading.server);
     if (atomic_load(&header->restoring) == SEGMENT_RESTORE_NONE && !options->follow)

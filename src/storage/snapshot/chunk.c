@@ -40,6 +40,25 @@ static size_t stored_bytes(uint64_t pages)
     return (size_t)__builtin_popcountll(pages) * SNAPSHOT_PAGE_BYTES;
 }
 
+uint32_t chunk_checksum(uint64_t address, uint64_t pages, const uint8_t *data)
+{
+    return crc32c(checksum_begin(address, pages), data, stored_bytes(pages));
+}
+
+/** Extends a chunk's checksum over the fields that only deltas have. */
+static uint32_t checksum_delta(uint32_t crc, uint64_t window_pages, uint32_t window_crc)
+{
+    uint8_t tail[16];
+    le64_put(tail, window_pages);
+    le64_put(tail + 8, window_crc);
+    return crc32c(crc, tail, sizeof window_pages + sizeof window_crc);
+}
+
+uint32_t chunk_zeroing_checksum(uint64_t address)
+{
+    return checksum_delta(checksum_begin(address, 0), 0, 0);
+}
+
 /* ---- making ---- */
 
 enum mcomp_status chunk_builder_init(struct chunk_builder *builder, bool compress, struct err *err)
@@ -89,31 +108,67 @@ void chunk_take(struct chunk_builder *builder, uint64_t pages, uint32_t crc)
     builder->has_crc = true;
 }
 
-bool chunk_end(struct chunk_builder *builder, Chunk *chunk)
+static uint8_t *collected_pages(const struct chunk_builder *builder)
 {
-    if (builder->pages == 0)
-        return false;
+    return builder->collected ? builder->collected : builder->room;
+}
+
+static uint32_t checksum_collected(const struct chunk_builder *builder)
+{
+    if (builder->has_crc)
+        return crc32c_join(checksum_begin(builder->address, builder->pages), builder->pages_crc, stored_bytes(builder->pages));
+    return chunk_checksum(builder->address, builder->pages, collected_pages(builder));
+}
+
+static void pack_chunk(struct chunk_builder *builder, Chunk *chunk)
+{
     size_t bytes = stored_bytes(builder->pages);
-    const uint8_t *pages = builder->collected ? builder->collected : builder->room;
+    const uint8_t *pages = collected_pages(builder);
     mcomp__snapshot__v1__chunk__init(chunk);
     chunk->address = builder->address;
     chunk->pages = builder->pages;
-    uint32_t begin = checksum_begin(builder->address, builder->pages);
-    chunk->crc32c = builder->has_crc ? crc32c_join(begin, builder->pages_crc, bytes) : crc32c(begin, pages, bytes);
+    chunk->crc32c = checksum_collected(builder);
     chunk->compression = NONE;
     chunk->data.data = builder->room;
     chunk->data.len = bytes;
-    if (!builder->collected)
-        return true;
+    if (!builder->collected || bytes == 0)
+        return;
+
     size_t packed = ZSTD_compressCCtx(builder->zstd, builder->room, bytes - bytes / 8, pages, bytes, SNAPSHOT_ZSTD_LEVEL);
     if (ZSTD_isError(packed)) { /* does not fit: too little to be saved */
         memcpy(builder->room, pages, bytes);
-        return true;
+        return;
     }
     chunk->compression = ZSTD;
     chunk->data.len = packed;
     chunk->data_crc32c = crc32c(0, builder->room, packed);
+}
+
+bool chunk_end(struct chunk_builder *builder, Chunk *chunk)
+{
+    if (builder->pages == 0)
+        return false;
+    pack_chunk(builder, chunk);
     return true;
+}
+
+void chunk_end_delta(struct chunk_builder *builder, uint64_t changed, Chunk *chunk)
+{
+    uint64_t window_pages = builder->pages;
+    uint32_t window_crc = window_pages ? checksum_collected(builder) : 0;
+    uint8_t *data = collected_pages(builder);
+    if (window_pages & ~changed) {
+        builder->pages &= changed;
+        builder->has_crc = false;
+        for (uint32_t i = 0; i < SNAPSHOT_CHUNK_PAGES; i++)
+            if (builder->pages >> i & 1)
+                memmove(data + chunk_page_offset(builder->pages, i), data + chunk_page_offset(window_pages, i), SNAPSHOT_PAGE_BYTES);
+    }
+    pack_chunk(builder, chunk);
+    chunk->is_delta = true;
+    chunk->window_pages = window_pages;
+    chunk->window_crc32c = window_crc;
+    chunk->crc32c = checksum_delta(chunk->crc32c, window_pages, window_crc);
 }
 
 /* ---- checking ---- */
@@ -133,7 +188,7 @@ static enum mcomp_status check_place(const Chunk *chunk, uint64_t segment_size, 
     if (chunk_window_of(segment_size, chunk->address) != chunk->address)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "chunk at address 0x%llx, where no window begins", (unsigned long long)chunk->address);
     uint32_t pages = chunk_window_bytes(segment_size, chunk->address) / SNAPSHOT_PAGE_BYTES;
-    if (pages < SNAPSHOT_CHUNK_PAGES && chunk->pages >> pages != 0)
+    if (pages < SNAPSHOT_CHUNK_PAGES && (chunk->pages | chunk->window_pages) >> pages != 0)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "chunk at address 0x%llx with pages %#llx; its window has %u", (unsigned long long)chunk->address,
                        (unsigned long long)chunk->pages, pages);
     return MCOMP_OK;
@@ -145,7 +200,9 @@ static enum mcomp_status check_lengths(const Chunk *chunk, struct err *err)
     bool right = chunk->compression == NONE   ? chunk->data.len == bytes && chunk->data_crc32c == 0
                  : chunk->compression == ZSTD ? chunk->data.len < bytes
                                               : false;
-    if (!right || chunk->data.len == 0)
+    bool is_consistent = chunk->is_delta ? !(chunk->pages & ~chunk->window_pages) && (chunk->window_pages || !chunk->window_crc32c)
+                                         : chunk->data.len > 0 && !chunk->window_pages && !chunk->window_crc32c;
+    if (!right || !is_consistent)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "chunk at address 0x%llx with %zu bytes of data, compression %d, for %zu bytes of pages",
                        (unsigned long long)chunk->address, chunk->data.len, (int)chunk->compression, bytes);
     return MCOMP_OK;
@@ -195,5 +252,6 @@ enum mcomp_status chunk_open(struct chunk_opener *opener, const Chunk *chunk, ui
             return status;
         *pages = opener->unpacked;
     }
-    return check_sum(chunk, "pages", crc32c(checksum_begin(chunk->address, chunk->pages), *pages, stored_bytes(chunk->pages)), chunk->crc32c, err);
+    uint32_t crc = chunk_checksum(chunk->address, chunk->pages, *pages);
+    return check_sum(chunk, "pages", chunk->is_delta ? checksum_delta(crc, chunk->window_pages, chunk->window_crc32c) : crc, chunk->crc32c, err);
 }

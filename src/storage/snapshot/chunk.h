@@ -56,6 +56,22 @@ void chunk_take(struct chunk_builder *builder, uint64_t pages, uint32_t crc);
  *  the builder compresses and an eighth or more is saved. */
 bool chunk_end(struct chunk_builder *builder, Mcomp__Snapshot__V1__Chunk *chunk);
 
+/** Like chunk_end(), but builds a delta for a differential, which stores only the pages in the bitmap `changed`. There is always a chunk, if only to record
+ *  that pages have become zero. */
+void chunk_end_delta(struct chunk_builder *builder, uint64_t changed, Mcomp__Snapshot__V1__Chunk *chunk);
+
+/** Returns the crc32c of a full file's chunk with these uncompressed pages. */
+uint32_t chunk_checksum(uint64_t address, uint64_t pages, const uint8_t *data);
+
+/** Returns the crc32c of the delta that makes the window at `address` all zero. */
+uint32_t chunk_zeroing_checksum(uint64_t address);
+
+/** Returns the position of page `index` in the uncompressed data of a chunk with the bitmap `pages`. */
+static inline size_t chunk_page_offset(uint64_t pages, uint32_t index)
+{
+    return (size_t)__builtin_popcountll(pages & ((UINT64_C(1) << index) - 1)) * SNAPSHOT_PAGE_BYTES;
+}
+
 /** Checks and unpacks chunks, from whatever source. One thread at a time. Zeroed: ready to use, and may be closed. */
 struct chunk_opener {
     void *zstd;        /* owned; made when first needed */

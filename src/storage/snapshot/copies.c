@@ -41,7 +41,7 @@ void copy_scheduler_set_files(struct copy_scheduler *copies, const struct snapsh
         copies->cache_expiry_ns = now_ns + COPIES_CACHE_NS;
     }
     for (size_t i = 0; i < count && copies->files < COPIES_FILES_MAX; i++) {
-        if (!entries[i].sound)
+        if (!snapshot_entry_is_intact(&entries[i]))
             continue;
         const struct copy_scheduler_file *same = find_file(before, known, entries[i].name);
         struct copy_scheduler_file *file = &copies->file[copies->files++];

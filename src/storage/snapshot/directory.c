@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -13,13 +14,18 @@
 #include <unistd.h>
 
 #include "base/file_permissions.h"
-#include "storage/snapshot/format.h"
+#include "storage/snapshot/damage.h"
+#include "storage/snapshot/merge.h"
 #include "storage/snapshot/retention.h"
 
 #define ROUND_DIGITS 8u
 #define TIME_FORMAT "%Y%m%dT%H%M%SZ"
 #define TIME_BYTES 16u
+#define SUFFIX_BYTES (sizeof SNAPSHOT_SUFFIX - 1)
+#define LOCK_TRIES 1000
+#define LOCK_PAUSE_US 10000u
 
+_Static_assert(sizeof SNAPSHOT_SUFFIX == sizeof SNAPSHOT_DIFFERENTIAL_SUFFIX, "one replaces the other in place");
 _Static_assert(SNAPSHOT_NAME_BYTES > GRID_NAME_BYTES_MAX + ROUND_DIGITS + TIME_BYTES + 32, "names fit");
 
 void snapshot_name(char name[SNAPSHOT_NAME_BYTES], const char *grid, uint32_t round, uint64_t utc_ns)
@@ -83,6 +89,28 @@ bool snapshot_is_name(const char *name, const char *grid)
     return take_name(name, grid, SNAPSHOT_SUFFIX, &round, &utc_ns);
 }
 
+/** Like take_name(), for a complete file of either kind. */
+static bool parse_stored_name(const char *name, const char *grid, uint32_t *round, uint64_t *utc_ns)
+{
+    return take_name(name, grid, SNAPSHOT_SUFFIX, round, utc_ns) || take_name(name, grid, SNAPSHOT_DIFFERENTIAL_SUFFIX, round, utc_ns);
+}
+
+bool snapshot_to_differential_name(char *name)
+{
+    size_t bytes = strlen(name);
+    if (bytes < SUFFIX_BYTES || strcmp(name + bytes - SUFFIX_BYTES, SNAPSHOT_SUFFIX) != 0)
+        return false;
+    memcpy(name + bytes - SUFFIX_BYTES, SNAPSHOT_DIFFERENTIAL_SUFFIX, SUFFIX_BYTES);
+    return true;
+}
+
+bool snapshot_stat(const char *path, struct stat *st)
+{
+    char other[PATH_MAX];
+    snprintf(other, sizeof other, "%s", path);
+    return stat(path, st) == 0 || (errno == ENOENT && snapshot_to_differential_name(other) && stat(other, st) == 0);
+}
+
 void snapshot_name_time(char name[SNAPSHOT_NAME_BYTES], uint64_t utc_ns)
 {
     snprintf(name, SNAPSHOT_NAME_BYTES, "@%" PRIu64, utc_ns);
@@ -126,7 +154,7 @@ enum mcomp_status snapshot_highest_round(const char *directory, const char *grid
     while ((name = next_name(directory, folder, &status, err))) {
         uint32_t has;
         uint64_t utc_ns;
-        if ((take_name(name, grid, SNAPSHOT_SUFFIX, &has, &utc_ns) || take_name(name, grid, SNAPSHOT_SUFFIX SNAPSHOT_TEMPORARY_SUFFIX, &has, &utc_ns)) &&
+        if ((parse_stored_name(name, grid, &has, &utc_ns) || take_name(name, grid, SNAPSHOT_SUFFIX SNAPSHOT_TEMPORARY_SUFFIX, &has, &utc_ns)) &&
             has > *round)
             *round = has;
     }
@@ -210,10 +238,17 @@ static enum mcomp_status look_into(const char *directory, const char *grid, stru
     char *path;
     if (asprintf(&path, "%s/%s", directory, entry->name) < 0)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "not enough memory to list directory %s", directory);
-    if (stat(path, &st) == 0)
+    if (snapshot_stat(path, &st))
         entry->bytes = (uint64_t)st.st_size;
-    enum mcomp_status status = snapshot_reader_open(&reader, path, &reason);
+    enum mcomp_status status = reader_open_single(&reader, path, &reason);
     free(path);
+    if (status == MCOMP_OK && reader->is_differential) {
+        snprintf(entry->base, sizeof entry->base, "%s", snapshot_reader_differential(reader)->base_name);
+        status = reader_open_base(reader, &reason);
+        entry->is_orphan = status != MCOMP_OK || damage_find(reader->base, entry->problem);
+    }
+    if (status != MCOMP_OK)
+        snapshot_reader_close(reader);
     if (status == MCOMP_RESOURCE_EXHAUSTED)
         return err_set(err, status, "%s", reason.text);
     if (status != MCOMP_OK) {
@@ -225,6 +260,8 @@ static enum mcomp_status look_into(const char *directory, const char *grid, stru
         snprintf(entry->problem, sizeof entry->problem, "it was renamed: it holds round %08" PRIx32 " of grid %.64s", header->round, header->grid);
     } else {
         entry->sound = true;
+        (void)damage_find(reader, entry->problem);
+        entry->merged_bytes = snapshot_reader_file_bytes(reader);
         entry->cut_utc_ns = header->cut_utc_ns;
         entry->segment_size = header->segment_size;
         entry->nodes = header->nodes;
@@ -262,6 +299,20 @@ static enum mcomp_status add_entry(struct snapshot_entry **entries, size_t *coun
     return MCOMP_OK;
 }
 
+static bool exists(DIR *directory, const char *name)
+{
+    struct stat st;
+    return fstatat(dirfd(directory), name, &st, AT_SYMLINK_NOFOLLOW) == 0 || errno != ENOENT;
+}
+
+const struct snapshot_entry *snapshot_find_entry(const struct snapshot_entry *entries, size_t count, const char *name)
+{
+    for (size_t i = 0; i < count; i++)
+        if (strcmp(entries[i].name, name) == 0)
+            return &entries[i];
+    return NULL;
+}
+
 enum mcomp_status snapshot_list(const char *directory, const char *grid, struct snapshot_entry **entries, size_t *count, struct err *err)
 {
     DIR *folder;
@@ -273,11 +324,13 @@ enum mcomp_status snapshot_list(const char *directory, const char *grid, struct 
         return status;
     while (status == MCOMP_OK && (name = next_name(directory, folder, &status, err))) {
         struct snapshot_entry entry = {0};
-        if (!take_name(name, grid, SNAPSHOT_SUFFIX, &entry.round, &entry.cut_utc_ns))
+        if (!parse_stored_name(name, grid, &entry.round, &entry.cut_utc_ns))
             continue;
-        snprintf(entry.name, sizeof entry.name, "%s", name);
+        snprintf(entry.name, sizeof entry.name, "%.*s" SNAPSHOT_SUFFIX, (int)(strlen(name) - SUFFIX_BYTES), name);
+        if (strcmp(name, entry.name) != 0 && exists(folder, entry.name))
+            continue; /* the merged snapshot was fetched into this directory */
         status = look_into(directory, grid, &entry, err);
-        if (status == MCOMP_OK)
+        if (status == MCOMP_OK && (entry.sound || exists(folder, name))) /* else retention has just deleted it */
             status = add_entry(entries, count, &entry, err);
     }
     closedir(folder);
@@ -291,29 +344,79 @@ enum mcomp_status snapshot_list(const char *directory, const char *grid, struct 
     return status;
 }
 
+/* ---- retention ---- */
+
+enum mcomp_status format_lock_directory(const char *directory, int operation, int *fd, struct err *err)
+{
+    *fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (*fd < 0)
+        return err_path(err, errno, directory, "cannot open directory %s", directory);
+    for (int i = 0; i < LOCK_TRIES; i++) {
+        if (flock(*fd, operation | LOCK_NB) == 0 || errno != EWOULDBLOCK)
+            return MCOMP_OK;
+        usleep(LOCK_PAUSE_US);
+    }
+    close(*fd);
+    return err_set(err, MCOMP_ABORTED, "another process keeps the directory %s locked (flock)", directory);
+}
+
+/** Removes a snapshot under both of its possible names. Returns false and sets errno on failure. */
+static bool remove_snapshot(int directory, const char *name)
+{
+    char differential[SNAPSHOT_NAME_BYTES];
+    snprintf(differential, sizeof differential, "%s", name);
+    (void)snapshot_to_differential_name(differential);
+    return (unlinkat(directory, differential, 0) == 0 || errno == ENOENT) && (unlinkat(directory, name, 0) == 0 || errno == ENOENT);
+}
+
+/** Removes the damage records of files that no longer exist. */
+static void remove_stale_records(const char *directory, const char *grid)
+{
+    DIR *listing = opendir(directory);
+    if (!listing)
+        return;
+    for (const struct dirent *entry; (entry = readdir(listing));) {
+        char name[SNAPSHOT_NAME_BYTES];
+        const char *dot = strrchr(entry->d_name, '.');
+        if (!dot || strcmp(dot, DAMAGE_SUFFIX) != 0)
+            continue;
+        snprintf(name, sizeof name, "%.*s", (int)(dot - entry->d_name), entry->d_name);
+        if (parse_stored_name(name, grid, &(uint32_t){0}, &(uint64_t){0}) && !exists(listing, name))
+            (void)unlinkat(dirfd(listing), entry->d_name, 0);
+    }
+    closedir(listing);
+}
+
+/** Removes the files newest first, so that differentials go before their base. */
+static enum mcomp_status remove_unwanted(int fd, const char *directory, const struct snapshot_entry *entries, size_t count, const struct retention *retention,
+                                         struct err *err)
+{
+    enum mcomp_status status = MCOMP_OK;
+    uint8_t *reasons = malloc(count + 1);
+    if (!reasons)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "not enough memory to list snapshots");
+    retention_choose(retention, entries, count, reasons);
+    for (size_t i = 0; i < count; i++) {
+        if (!reasons[i] && !remove_snapshot(fd, entries[i].name) && status == MCOMP_OK)
+            status = err_sys(err, errno, "cannot remove the old snapshot %s/%s", directory, entries[i].name);
+    }
+    free(reasons);
+    return status;
+}
+
 enum mcomp_status snapshot_retain(const char *directory, const char *grid, const struct retention *retention, struct err *err)
 {
     struct snapshot_entry *entries;
     size_t count;
-    enum mcomp_status status = snapshot_list(directory, grid, &entries, &count, err);
-    if (status != MCOMP_OK || count == 0)
-        return status;
-    uint8_t *reasons = malloc(count);
-    if (!reasons) {
-        free(entries);
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "not enough memory to list snapshots");
-    }
-    retention_choose(retention, entries, count, reasons);
-    int folder = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (folder < 0)
-        status = err_path(err, errno, directory, "cannot open directory %s", directory);
-    for (size_t i = 0; i < count && folder >= 0; i++) {
-        if (!reasons[i] && unlinkat(folder, entries[i].name, 0) != 0 && errno != ENOENT && status == MCOMP_OK)
-            status = err_sys(err, errno, "cannot remove the old snapshot %s/%s", directory, entries[i].name);
-    }
-    if (folder >= 0)
-        close(folder);
-    free(reasons);
+    int fd;
+    enum mcomp_status status = format_lock_directory(directory, LOCK_SH, &fd, err);
+    if (status != MCOMP_OK)
+        return access(directory, F_OK) != 0 && errno == ENOENT ? MCOMP_OK : status;
+    status = snapshot_list(directory, grid, &entries, &count, err);
+    if (status == MCOMP_OK)
+        status = remove_unwanted(fd, directory, entries, count, retention, err);
+    close(fd);
     free(entries);
+    remove_stale_records(directory, grid);
     return status;
 }

@@ -8,6 +8,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <sys/stat.h>
 
 #include "base/err.h"
 #include "core/snapshot/losses.h"
@@ -18,6 +19,8 @@
 #define SNAPSHOT_HEADER_BYTES 4096u /* magic and header record together; chunks follow */
 #define SNAPSHOT_TRAILER_BYTES 64u
 #define SNAPSHOT_SUFFIX ".mcsnap"
+/* Replaces SNAPSHOT_SUFFIX on disk for a differential. Everywhere else, a differential has the name of the merged snapshot. */
+#define SNAPSHOT_DIFFERENTIAL_SUFFIX ".mcdiff"
 #define SNAPSHOT_TEMPORARY_SUFFIX ".tmp" /* after the name: left behind by a crash, swept at start */
 #define SNAPSHOT_NAME_BYTES 256u
 
@@ -30,6 +33,10 @@ struct snapshot_writer;
  *  Errors: those of open(2), with the path; ALREADY_EXISTS when a file has one of the two names. */
 MUST_CHECK enum mcomp_status snapshot_writer_open(struct snapshot_writer **writer, const char *directory, const char *name, uint64_t segment_size,
                                                   uint32_t nodes, struct err *err);
+
+/** Makes the file a differential against a base in the same directory. Call it before the first chunk; all chunks must then be deltas. The commit keeps the
+ *  caller's pages_stored, which counts the merged pages, and fails if the base has disappeared. */
+void snapshot_writer_set_base(struct snapshot_writer *writer, const char *base_name, uint32_t base_header_crc);
 
 /** Append one chunk as it came (compressed or not). Its checksum is verified. Chunks must be given in ascending order for each node. Memory: 8 MiB,
  *  20 KiB for each node, 32 bytes for 1024 chunks.
@@ -67,11 +74,18 @@ MUST_CHECK enum mcomp_status snapshot_writer_end_stream(struct snapshot_writer *
 struct snapshot_reader;
 
 /** Open and check magic, trailer, header and index. Memory: 20 KiB for each node, 30 bytes for 1024 chunks, 1 MiB.
+ *  A differential is found under either suffix. It is opened together with its base, and reads as the merged snapshot.
  *  Errors: those of open(2); INVALID_ARGUMENT no regular file; DATA_LOSS with what is wrong and at which offset; UNIMPLEMENTED a later format. */
 MUST_CHECK enum mcomp_status snapshot_reader_open(struct snapshot_reader **reader, const char *path, struct err *err);
 void snapshot_reader_close(struct snapshot_reader *reader);
 const Mcomp__Snapshot__V1__Header *snapshot_reader_header(const struct snapshot_reader *reader);
 uint64_t snapshot_reader_grid_bytes(const struct snapshot_reader *reader);
+
+/** Returns the reference to the base if the file is a differential, or else NULL. */
+const Mcomp__Snapshot__V1__Differential *snapshot_reader_differential(const struct snapshot_reader *reader);
+
+/** Returns the name of the differential's base if that caused the reader's last error, or else NULL. */
+const char *snapshot_reader_failed_base(const struct snapshot_reader *reader);
 
 /** Returns the number of nodes without the added ones. The region directory is at the end of the last of these. */
 static inline uint32_t snapshot_initial_nodes(const Mcomp__Snapshot__V1__Header *header)
@@ -109,7 +123,7 @@ MUST_CHECK enum mcomp_status snapshot_reader_next(struct snapshot_reader *reader
 /** Counts the chunks, without reading them. Errors: as of snapshot_reader_next(). */
 MUST_CHECK enum mcomp_status snapshot_reader_count_chunks(struct snapshot_reader *reader, uint64_t *chunks, struct err *err);
 
-/** Returns the size of the file. */
+/** Returns the size of the file. For a differential, estimates that of the merged file. */
 uint64_t snapshot_reader_file_bytes(const struct snapshot_reader *reader);
 
 /** The pages that the window at `window` (its first address) stores: bit i of *pages is page i; 0: none, all are zero. They stand at *data one behind the
@@ -122,6 +136,17 @@ MUST_CHECK enum mcomp_status snapshot_reader_pages(struct snapshot_reader *reade
  *  none. Its checksums were checked. Errors: as of read. */
 MUST_CHECK enum mcomp_status snapshot_reader_chunk(struct snapshot_reader *reader, uint64_t address, Mcomp__Snapshot__V1__Chunk *chunk, bool *found,
                                                    struct err *err);
+
+/** Like snapshot_reader_chunk(), but returns the deltas of a differential instead of merged chunks. */
+MUST_CHECK enum mcomp_status snapshot_reader_unmerged_chunk(struct snapshot_reader *reader, uint64_t address, Mcomp__Snapshot__V1__Chunk *chunk, bool *found,
+                                                            struct err *err);
+
+/** Looks up the crc32c of a window's chunk in the index of a full file. Sets *crc to 0 if the window is zero. Errors: as of read. */
+MUST_CHECK enum mcomp_status snapshot_reader_checksum(struct snapshot_reader *reader, uint64_t window, uint32_t *crc, struct err *err);
+
+/** Checks the next window at or after *address in the file and in its base, and advances *address past it, or to UINT64_MAX at the end. Start at 0. Reads from
+ *  the disk, and leaves nothing in the page cache. Errors: as of read. */
+MUST_CHECK enum mcomp_status snapshot_reader_scrub(struct snapshot_reader *reader, uint64_t *address, struct err *err);
 
 /** One problem of a file. */
 struct snapshot_problem {
@@ -149,6 +174,12 @@ void snapshot_name(char name[SNAPSHOT_NAME_BYTES], const char *grid, uint32_t ro
 
 /** Is this how a complete snapshot of the grid is called? Then it has no slash in it. */
 bool snapshot_is_name(const char *name, const char *grid);
+
+/** Replaces SNAPSHOT_SUFFIX at the end of a name or path with SNAPSHOT_DIFFERENTIAL_SUFFIX. Returns false if it has another ending. */
+bool snapshot_to_differential_name(char *name);
+
+/** Like stat(2), but also finds a differential under the name of the merged snapshot. Returns false and sets errno on failure. */
+bool snapshot_stat(const char *path, struct stat *st);
 
 /** In place of the name of a file, that of a time (ns since 1970): "@1797957850000000000". The snapshot process makes the data of then from the journal. */
 void snapshot_name_time(char name[SNAPSHOT_NAME_BYTES], uint64_t utc_ns);
@@ -181,15 +212,27 @@ MUST_CHECK enum mcomp_status snapshot_retain(const char *directory, const char *
 struct snapshot_entry {
     char name[SNAPSHOT_NAME_BYTES];
     uint64_t bytes;
+    uint64_t merged_bytes; /* snapshot_reader_file_bytes(); zero unless sound */
     uint32_t round;        /* as the name has it */
     bool sound;            /* trailer, header and index could be read, and agree with the name */
-    char problem[ERR_TEXT_BYTES]; /* unless sound: what is wrong */
+    bool is_orphan;        /* an intact differential whose base is missing or damaged */
+    char problem[ERR_TEXT_BYTES]; /* what is wrong; a sound file has one if damage was found in its data (damage.h) */
+    char base[SNAPSHOT_NAME_BYTES]; /* name of a differential's base; empty for a full file */
     uint64_t cut_utc_ns;   /* from the header; unless sound: from the name */
     uint64_t segment_size, duration_ns, longest_pause_ns, pages_stored; /* zero unless sound, as is nodes */
     uint32_t nodes, initial_nodes;
     struct loss_list losses;
     char user[SNAPSHOT_USER_BYTES]; /* who asked for it; empty: the schedule or an administrator */
 };
+
+/** Returns true if no damage is known in the file or its base. */
+static inline bool snapshot_entry_is_intact(const struct snapshot_entry *entry)
+{
+    return entry->sound && !entry->problem[0];
+}
+
+/** Returns the entry with this name, or NULL. */
+const struct snapshot_entry *snapshot_find_entry(const struct snapshot_entry *entries, size_t count, const char *name);
 
 /** Files of the grid, newest round first; what is not named like one is passed over. *entries is malloc'ed, the caller frees it; NULL when there is
  *  none. A missing directory is an empty one. Errors: those of opendir(3); RESOURCE_EXHAUSTED. */

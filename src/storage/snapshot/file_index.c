@@ -16,21 +16,32 @@
 
 #define SPARE_SLOTS 2u
 
+/** Opens `path`, or else the differential of that name. Changes reader->path to match. */
+static enum mcomp_status open_file(struct snapshot_reader *reader, const char *path, struct err *err)
+{
+    const int flags = O_RDONLY | O_CLOEXEC | O_NOCTTY | O_NONBLOCK; /* not blocking, in case it is a pipe */
+    reader->fd = open(path, flags);
+    if (reader->fd < 0 && errno == ENOENT && snapshot_to_differential_name(reader->path))
+        reader->fd = open(reader->path, flags);
+    if (reader->fd >= 0)
+        return MCOMP_OK;
+    path = errno == ENOENT ? path : reader->path;
+    enum mcomp_status status = err_path(err, errno, path, "cannot open %s", path);
+    err_add_cwd_hint(err, path);
+    return status;
+}
+
 enum mcomp_status reader_start(struct snapshot_reader *reader, const char *path, struct err *err)
 {
     struct stat st;
     *reader = (struct snapshot_reader){.fd = -1, .window = UINT64_MAX, .expected = SNAPSHOT_PAGE_BYTES};
-    /* Not blocking, in case it is a pipe. */
-    reader->fd = open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY | O_NONBLOCK);
-    enum mcomp_status status = reader->fd < 0 ? err_path(err, errno, path, "cannot open %s", path) : MCOMP_OK;
-    if (status != MCOMP_OK) {
-        err_add_cwd_hint(err, path);
-        return status;
-    }
     reader->path = strdup(path);
     reader->raw = malloc(FORMAT_CHUNK_RECORD_BYTES_MAX);
+    enum mcomp_status status = MCOMP_OK;
     if (!reader->path || !reader->raw)
         status = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "not enough memory to read %s", path);
+    else if (open_file(reader, path, err) != MCOMP_OK)
+        status = err->code;
     else if (fstat(reader->fd, &st) != 0)
         status = err_sys(err, errno, "cannot look at %s", path);
     else if (!S_ISREG(st.st_mode))
@@ -52,6 +63,9 @@ void reader_end(struct snapshot_reader *reader)
     mcomp__snapshot__v1__header__free_unpacked(reader->header, NULL);
     mcomp__snapshot__v1__record__free_unpacked(reader->index, NULL);
     chunk_opener_close(&reader->opener);
+    snapshot_reader_close(reader->base);
+    chunk_builder_close(&reader->packer);
+    free(reader->merged);
     free(reader->raw);
     free(reader->path);
     *reader = (struct snapshot_reader){.fd = -1};
@@ -114,6 +128,9 @@ enum mcomp_status reader_read_header(struct snapshot_reader *reader, struct err 
     if (got < sizeof raw)
         return err_set(err, MCOMP_DATA_LOSS, "not a snapshot, or cut: the file has %zu bytes, and a header alone has %u", got, SNAPSHOT_HEADER_BYTES);
     const struct format_trailer *trailer = &reader->trailer;
+    reader->is_differential = memcmp(raw, FORMAT_DIFFERENTIAL_MAGIC, FORMAT_MAGIC_BYTES) == 0;
+    if (reader->is_differential) /* the checksum is that of the merged file's header */
+        memcpy(raw, FORMAT_MAGIC, FORMAT_MAGIC_BYTES);
     uint32_t crc = crc32c(0, raw, sizeof raw);
     if (trailer->format_version && crc != trailer->header_crc)
         return err_set(err, MCOMP_DATA_LOSS, "the header is damaged: CRC-32C of bytes 0 to %u is %08" PRIx32 " and should be %08" PRIx32,
@@ -142,6 +159,9 @@ static bool window_ok(uint64_t address, uint64_t segment_size, uint32_t nodes)
 static bool index_ok(const struct snapshot_reader *reader, const Index *index)
 {
     size_t count = index->n_offset;
+    if (reader->header && (index->differential ? !reader->is_differential || !snapshot_is_name(index->differential->base_name, reader->header->grid)
+                                               : reader->is_differential))
+        return false;
     if (index->n_first_address != count || index->n_last_address != count || index->n_crc32c != count)
         return false;
     if (index->chunks < count || index->chunks > count * FORMAT_BLOCK_CHUNKS)

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "storage/snapshot/reader.h"
+#include "storage/snapshot/merge.h"
 
 _Static_assert(SNAPSHOT_ROOM_BYTES == FORMAT_CHUNK_RECORD_BYTES_MAX, "room for a chunk's record, or for its pages");
 
@@ -25,7 +25,7 @@ static enum mcomp_status open_parts(struct snapshot_reader *reader, struct err *
     return status;
 }
 
-enum mcomp_status snapshot_reader_open(struct snapshot_reader **out, const char *path, struct err *err)
+enum mcomp_status reader_open_single(struct snapshot_reader **out, const char *path, struct err *err)
 {
     *out = NULL;
     struct snapshot_reader *reader = malloc(sizeof *reader);
@@ -38,12 +38,22 @@ enum mcomp_status snapshot_reader_open(struct snapshot_reader **out, const char 
     }
     status = open_parts(reader, err);
     if (status != MCOMP_OK) {
-        reader_end(reader);
-        free(reader);
-        return err_wrap(err, status, "%s", path);
+        (void)err_wrap(err, status, "%s", reader->path);
+        snapshot_reader_close(reader);
+        return status;
     }
     *out = reader;
     return MCOMP_OK;
+}
+
+enum mcomp_status snapshot_reader_open(struct snapshot_reader **reader, const char *path, struct err *err)
+{
+    enum mcomp_status status = reader_open_single(reader, path, err);
+    if (status == MCOMP_OK && (status = reader_open_base(*reader, err)) != MCOMP_OK) {
+        snapshot_reader_close(*reader);
+        *reader = NULL;
+    }
+    return status;
 }
 
 enum mcomp_status snapshot_reader_open_fitting(struct snapshot_reader **reader, const char *path, uint64_t grid_bytes, struct err *err)
@@ -101,7 +111,12 @@ enum mcomp_status snapshot_reader_count_chunks(struct snapshot_reader *reader, u
 
 uint64_t snapshot_reader_file_bytes(const struct snapshot_reader *reader)
 {
-    return reader->file_bytes;
+    const struct snapshot_reader *base = reader->base;
+    if (!base || !base->header->pages_stored)
+        return reader->file_bytes;
+    uint64_t own_pages = snapshot_reader_differential(reader)->pages, pages = reader->header->pages_stored;
+    double base_share = pages > own_pages ? (double)(pages - own_pages) / (double)base->header->pages_stored : 0;
+    return reader->file_bytes + (uint64_t)((base_share < 1 ? base_share : 1) * (double)(base->trailer.index_offset - SNAPSHOT_HEADER_BYTES));
 }
 
 /* ---- one chunk ---- */
@@ -147,11 +162,11 @@ enum mcomp_status reader_load_record(struct snapshot_reader *reader, uint64_t of
     return MCOMP_OK;
 }
 
-static enum mcomp_status load_chunk(struct snapshot_reader *reader, const struct reader_entry *entry, Chunk *chunk, struct err *err)
+enum mcomp_status reader_load_chunk(struct snapshot_reader *reader, const struct reader_entry *entry, Chunk *chunk, struct err *err)
 {
     uint64_t record_bytes;
     enum mcomp_status status = reader_load_record(reader, entry->offset, reader->trailer.index_offset, chunk, &record_bytes, err);
-    if (status == MCOMP_OK && (chunk->address != entry->address || chunk->crc32c != entry->crc)) {
+    if (status == MCOMP_OK && (chunk->address != entry->address || chunk->crc32c != entry->crc || (bool)chunk->is_delta != reader->is_differential)) {
         reader->window = UINT64_MAX;
         status = err_set(err, MCOMP_DATA_LOSS, "it is another one than the index says");
     }
@@ -164,7 +179,7 @@ static enum mcomp_status load_chunk(struct snapshot_reader *reader, const struct
 static enum mcomp_status load_entry(struct snapshot_reader *reader, const struct reader_entry *entry, struct err *err)
 {
     Chunk chunk;
-    return load_chunk(reader, entry, &chunk, err);
+    return reader_load_merged(reader, entry, reader->merged, &chunk, err);
 }
 
 /** Copy bytes [from, from+bytes) of the window that is unpacked. */
@@ -208,7 +223,7 @@ enum mcomp_status snapshot_reader_check(struct snapshot_reader *reader, uint64_t
     for (uint64_t at = address; status == MCOMP_OK && at < address + length;) {
         struct reader_entry entry;
         bool found;
-        status = reader_find_chunk(reader, chunk_window_of(reader->segment_size, at), &entry, &found, err);
+        status = reader_find_merged(reader, chunk_window_of(reader->segment_size, at), &entry, &found, err);
         if (status != MCOMP_OK || !found || entry.address >= address + length)
             break;
         status = load_entry(reader, &entry, err);
@@ -231,7 +246,7 @@ enum mcomp_status snapshot_reader_read(struct snapshot_reader *reader, uint64_t 
         bool found = true;
         enum mcomp_status status = MCOMP_OK;
         if (reader->window != window) {
-            status = reader_find_chunk(reader, window, &entry, &found, err);
+            status = reader_find_merged(reader, window, &entry, &found, err);
             found = found && entry.address == window;
             if (status == MCOMP_OK && found)
                 status = load_entry(reader, &entry, err);
@@ -256,18 +271,21 @@ enum mcomp_status snapshot_reader_pages(struct snapshot_reader *reader, uint64_t
     bool found;
     *pages = 0;
     *data = room;
-    enum mcomp_status status = reader_find_chunk(reader, window, &entry, &found, err);
+    enum mcomp_status status = reader_find_merged(reader, window, &entry, &found, err);
     if (status != MCOMP_OK || !found || entry.address != window)
         return status;
-    uint8_t *own = reader->raw;
-    reader->raw = room;
-    status = load_entry(reader, &entry, err);
-    reader->raw = own;
+    /* A chunk that needs no merging is read directly into the caller's buffer. */
+    struct snapshot_reader *file = entry.is_in_base ? reader->base : reader;
+    uint8_t *own = file->raw;
+    Chunk chunk;
+    file->raw = file->base ? own : room;
+    status = reader_load_merged(reader, &entry, room, &chunk, err);
+    file->raw = own;
     reader->window = UINT64_MAX; /* its data is the caller's */
     if (status != MCOMP_OK)
         return status;
     *pages = reader->window_pages;
-    if (reader->window_data == reader->opener.unpacked)
+    if (reader->window_data == file->opener.unpacked)
         memcpy(room, reader->window_data, (size_t)__builtin_popcountll(*pages) * SNAPSHOT_PAGE_BYTES);
     else
         *data = reader->window_data;
@@ -281,7 +299,7 @@ enum mcomp_status snapshot_reader_next(struct snapshot_reader *reader, uint64_t 
     *found = UINT64_MAX;
     if (address >= snapshot_reader_grid_bytes(reader))
         return MCOMP_OK;
-    enum mcomp_status status = reader_find_chunk(reader, chunk_window_of(reader->segment_size, address), &entry, &any, err);
+    enum mcomp_status status = reader_find_merged(reader, chunk_window_of(reader->segment_size, address), &entry, &any, err);
     if (status == MCOMP_OK && any)
         *found = entry.address;
     return status;
@@ -293,6 +311,26 @@ enum mcomp_status snapshot_reader_chunk(struct snapshot_reader *reader, uint64_t
     *found = false;
     if (address >= snapshot_reader_grid_bytes(reader))
         return MCOMP_OK;
+    enum mcomp_status status = reader_find_merged(reader, chunk_window_of(reader->segment_size, address), &entry, found, err);
+    return status == MCOMP_OK && *found ? reader_pack_merged(reader, &entry, chunk, err) : status;
+}
+
+enum mcomp_status snapshot_reader_unmerged_chunk(struct snapshot_reader *reader, uint64_t address, Chunk *chunk, bool *found, struct err *err)
+{
+    struct reader_entry entry;
+    reader->has_base_failed = false;
     enum mcomp_status status = reader_find_chunk(reader, chunk_window_of(reader->segment_size, address), &entry, found, err);
-    return status == MCOMP_OK && *found ? load_chunk(reader, &entry, chunk, err) : status;
+    if (status == MCOMP_OK && *found)
+        status = reader_load_chunk(reader, &entry, chunk, err);
+    reader->window = UINT64_MAX; /* a delta is not the window's data */
+    return status;
+}
+
+enum mcomp_status snapshot_reader_checksum(struct snapshot_reader *reader, uint64_t window, uint32_t *crc, struct err *err)
+{
+    struct reader_entry entry;
+    bool found;
+    enum mcomp_status status = reader_find_chunk(reader, window, &entry, &found, err);
+    *crc = status == MCOMP_OK && found && entry.address == window ? entry.crc : 0;
+    return status;
 }

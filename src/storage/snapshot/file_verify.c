@@ -9,7 +9,7 @@
 
 #include "base/crc32c.h"
 #include "base/varint.h"
-#include "storage/snapshot/reader.h"
+#include "storage/snapshot/merge.h"
 
 #define SCAN_BYTES (64u << 10)
 #define SCAN_OVERLAP FORMAT_CHUNK_HEAD_BYTES_MAX
@@ -135,7 +135,8 @@ static enum mcomp_status check_against_index(struct verify *verify, const Chunk 
         return status;
     if (status != MCOMP_OK) /* its block is damaged, which is told there */
         return MCOMP_OK;
-    if (any && entry.address == chunk->address && entry.offset == offset && entry.crc == chunk->crc32c)
+    if (any && entry.address == chunk->address && entry.offset == offset && entry.crc == chunk->crc32c &&
+        !chunk->is_delta == !snapshot_reader_differential(&verify->reader))
         return MCOMP_OK;
     return err_set(err, MCOMP_DATA_LOSS, "a chunk of address 0x%" PRIx64 " that the index does not have there", chunk->address);
 }
@@ -348,6 +349,15 @@ static void tell_trailer(struct verify *verify, uint64_t at, const char *text)
         problem(verify, reader->file_bytes, 0, 0, 0, text);
 }
 
+static void check_pages(struct verify *verify, uint64_t expected)
+{
+    char text[160];
+    if (expected == verify->pages)
+        return;
+    snprintf(text, sizeof text, "the header counts %" PRIu64 " pages, and the file has %" PRIu64, expected, verify->pages);
+    problem(verify, 0, SNAPSHOT_HEADER_BYTES, 0, 0, text);
+}
+
 /** What can only be said when all records were seen, and all were sound. */
 static void check_counts(struct verify *verify)
 {
@@ -359,10 +369,40 @@ static void check_counts(struct verify *verify)
         snprintf(text, sizeof text, "the index counts %" PRIu64 " chunks, and the file has %" PRIu64, reader_index(reader)->chunks, verify->chunks);
         problem(verify, reader->trailer.index_offset, reader->trailer.index_bytes, 0, 0, text);
     }
-    if (reader->header->pages_stored != verify->pages) {
-        snprintf(text, sizeof text, "the header counts %" PRIu64 " pages, and the file has %" PRIu64, reader->header->pages_stored, verify->pages);
-        problem(verify, 0, SNAPSHOT_HEADER_BYTES, 0, 0, text);
+    check_pages(verify, reader->is_differential ? snapshot_reader_differential(reader)->pages : reader->header->pages_stored);
+}
+
+/** Checks each window that an intact differential gives together with its base, and counts those chunks instead of the deltas. */
+static enum mcomp_status check_merged(struct verify *verify, struct err *err)
+{
+    struct snapshot_reader *reader = &verify->reader;
+    uint64_t address = 0, size = snapshot_reader_grid_bytes(reader);
+    enum mcomp_status status = reader_open_base(reader, err);
+    verify->chunks = verify->pages = 0;
+    while (status == MCOMP_OK) {
+        struct reader_entry entry;
+        Chunk chunk;
+        bool found;
+        status = reader_find_merged(reader, address, &entry, &found, err);
+        if (status != MCOMP_OK || !found)
+            break;
+        address = window_end(verify, entry.address);
+        if (reader_load_merged(reader, &entry, reader->merged, &chunk, err) == MCOMP_OK)
+            note_sound(verify, &(struct found){.address = entry.address});
+        else if (err->code == MCOMP_RESOURCE_EXHAUSTED)
+            return err->code;
+        else
+            problem(verify, 0, 0, entry.address, address - entry.address, err->text);
+        if (verify->progress)
+            verify->progress(verify->arg, verify->pages * SNAPSHOT_PAGE_BYTES, reader->header->pages_stored * SNAPSHOT_PAGE_BYTES);
     }
+    if (status == MCOMP_DATA_LOSS)
+        problem(verify, 0, 0, address, size - address, err->text);
+    else if (status != MCOMP_OK)
+        return status;
+    if (verify->problems == 0)
+        check_pages(verify, reader->header->pages_stored);
+    return MCOMP_OK;
 }
 
 /** Errors: whatever keeps the file from being looked at. What is wrong with it is reported. */
@@ -393,7 +433,7 @@ static enum mcomp_status verify_file(struct verify *verify, struct err *err)
     else
         check_counts(verify);
     tell_progress(verify, reader->file_bytes);
-    return MCOMP_OK;
+    return reader->is_differential && verify->problems == 0 ? check_merged(verify, err) : MCOMP_OK;
 }
 
 enum mcomp_status snapshot_verify(const char *path, void (*report)(void *arg, const struct snapshot_problem *problem),

@@ -14,7 +14,7 @@
 #include "base/crc32c.h"
 #include "base/durable_file.h"
 #include "base/file_permissions.h"
-#include "storage/snapshot/format.h"
+#include "storage/snapshot/merge.h"
 #include "storage/snapshot/sink.h"
 
 #define OPEN_TRIES 10
@@ -52,6 +52,8 @@ struct snapshot_writer {
     void *output_arg;
     uint64_t header_pages;  /* pages that the header of a stream has announced */
     uint32_t header_crc;
+    char base_name[SNAPSHOT_NAME_BYTES]; /* empty for a full file */
+    Differential differential;           /* valid with base_name */
     struct node_state node[];
 };
 
@@ -143,6 +145,8 @@ static enum mcomp_status make_index(struct snapshot_writer *writer, Index *index
     index->offset = index->last_address + count;
     index->crc32c = (uint32_t *)(index->offset + count);
     index->chunks = writer->chunks;
+    index->differential = writer->base_name[0] ? &writer->differential : NULL;
+    writer->differential.pages = writer->pages;
     for (size_t i = 0; i < count; i++) {
         index->first_address[i] = writer->block[i].first;
         index->last_address[i] = writer->block[i].last;
@@ -269,6 +273,16 @@ enum mcomp_status snapshot_writer_open(struct snapshot_writer **out, const char 
     return MCOMP_OK;
 }
 
+void snapshot_writer_set_base(struct snapshot_writer *writer, const char *base_name, uint32_t base_header_crc)
+{
+    bool is_renamed = snapshot_to_differential_name(writer->path);
+    MC_ASSERT(is_renamed && writer->chunks == 0);
+    snprintf(writer->base_name, sizeof writer->base_name, "%s", base_name);
+    mcomp__snapshot__v1__differential__init(&writer->differential);
+    writer->differential.base_name = writer->base_name;
+    writer->differential.base_header_crc32c = base_header_crc;
+}
+
 /* ---- chunks ---- */
 
 static enum mcomp_status check_order(struct snapshot_writer *writer, uint32_t node, uint64_t address, struct err *err)
@@ -287,6 +301,8 @@ enum mcomp_status snapshot_writer_put(struct snapshot_writer *writer, const Chun
     MC_ASSERT(!writer->failed);
     const uint8_t *pages;
     enum mcomp_status status = chunk_open(&writer->opener, chunk, writer->segment_size, writer->nodes, &pages, err);
+    if (status == MCOMP_OK && !chunk->is_delta != !writer->base_name[0])
+        status = err_set(err, MCOMP_INVALID_ARGUMENT, "chunk at address 0x%" PRIx64 " belongs to another kind of file", chunk->address);
     if (status != MCOMP_OK)
         return fail(writer, status);
     uint32_t node = (uint32_t)(chunk->address / writer->segment_size);
@@ -303,7 +319,7 @@ enum mcomp_status snapshot_writer_put(struct snapshot_writer *writer, const Chun
     writer->pages += (uint64_t)__builtin_popcountll(chunk->pages);
     uint8_t head[FORMAT_CHUNK_HEAD_BYTES_MAX];
     status = append(writer, head, format_chunk_head_put(head, chunk), err);
-    if (status == MCOMP_OK)
+    if (status == MCOMP_OK && chunk->data.len > 0)
         status = append(writer, chunk->data.data, chunk->data.len, err);
     if (status == MCOMP_OK && block->count == FORMAT_BLOCK_CHUNKS)
         status = append_block(writer, node, err);
@@ -367,7 +383,9 @@ static enum mcomp_status append_index_and_trailer(struct snapshot_writer *writer
 static enum mcomp_status complete(struct snapshot_writer *writer, Header *header, struct err *err)
 {
     uint8_t begin[SNAPSHOT_HEADER_BYTES];
-    enum mcomp_status status = encode_header(writer, header, writer->pages, begin, err);
+    enum mcomp_status status = encode_header(writer, header, writer->base_name[0] ? header->pages_stored : writer->pages, begin, err);
+    if (writer->base_name[0])
+        memcpy(begin, FORMAT_DIFFERENTIAL_MAGIC, FORMAT_MAGIC_BYTES);
     if (status == MCOMP_OK)
         status = append_index_and_trailer(writer, err);
     if (status == MCOMP_OK)
@@ -383,6 +401,23 @@ static enum mcomp_status publish(struct snapshot_writer *writer, struct err *err
     if (!writer->renamed)
         return err_sys(err, errno, "cannot rename %s to %s", writer->temporary, writer->path);
     return result == DURABLE_OK ? MCOMP_OK : err_sys(err, errno, "cannot sync directory %s", writer->directory);
+}
+
+/** Publishes a differential if its base is still there. The lock keeps retention from deleting the base in between. */
+static enum mcomp_status publish_differential(struct snapshot_writer *writer, struct err *err)
+{
+    struct snapshot_reader *base;
+    int lock;
+    if (format_lock_directory(writer->directory, LOCK_EX, &lock, err) != MCOMP_OK)
+        return err->code;
+    enum mcomp_status status = merge_open_base(&base, writer->path, &writer->differential, err);
+    snapshot_reader_close(base);
+    if (status == MCOMP_OK)
+        status = publish(writer, err);
+    else
+        status = err_wrap(err, MCOMP_FAILED_PRECONDITION, "the differential was discarded");
+    close(lock);
+    return status;
 }
 
 static void release(struct snapshot_writer *writer)
@@ -407,7 +442,7 @@ enum mcomp_status snapshot_writer_commit(struct snapshot_writer *writer, Header 
     if (status == MCOMP_OK && fsync(writer->fd) != 0)
         status = err_sys(err, errno, "cannot sync %s (%" PRIu64 " bytes) to its disk", writer->temporary, writer->bytes);
     if (status == MCOMP_OK)
-        status = publish(writer, err);
+        status = writer->base_name[0] ? publish_differential(writer, err) : publish(writer, err);
     if (status != MCOMP_OK)
         return fail(writer, status);
     *bytes = writer->bytes;

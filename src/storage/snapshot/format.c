@@ -177,7 +177,10 @@ enum { /* number << 3 | wire type */
     TAG_CRC = 3 << 3 | 5,
     TAG_COMPRESSION = 4 << 3,
     TAG_DATA_CRC = 5 << 3 | 5,
-    TAG_DATA = 6 << 3 | 2
+    TAG_DATA = 6 << 3 | 2,
+    TAG_IS_DELTA = 7 << 3,
+    TAG_WINDOW_PAGES = 8 << 3 | 1,
+    TAG_WINDOW_CRC = 9 << 3 | 5
 };
 
 static uint8_t *fixed32_put(uint8_t *out, uint8_t tag, uint32_t value)
@@ -203,6 +206,13 @@ size_t format_chunk_head_put(uint8_t out[FORMAT_CHUNK_HEAD_BYTES_MAX], const Chu
     *at++ = TAG_COMPRESSION;
     at = varint_put(at, (uint32_t)chunk->compression);
     at = fixed32_put(at, TAG_DATA_CRC, chunk->data_crc32c);
+    if (chunk->is_delta) {
+        *at++ = TAG_IS_DELTA;
+        *at++ = 1;
+        *at++ = TAG_WINDOW_PAGES;
+        le64_put(at, chunk->window_pages);
+        at = fixed32_put(at + 8, TAG_WINDOW_CRC, chunk->window_crc32c);
+    }
     *at++ = TAG_DATA;
     at = varint_put(at, chunk->data.len);
     size_t bytes = (size_t)(at - fields);
@@ -247,9 +257,10 @@ bool format_chunk_head_get(Chunk *chunk, uint64_t *record_bytes, const uint8_t *
         return false;
     if (!take_fixed(&cursor, TAG_PAGES, &chunk->pages, 8) || !take_fixed(&cursor, TAG_CRC, &chunk->crc32c, 4) ||
         !take_tag(&cursor, TAG_COMPRESSION) || !varint_take(&cursor, &compression) || !take_fixed(&cursor, TAG_DATA_CRC, &chunk->data_crc32c, 4) ||
-        !take_tag(&cursor, TAG_DATA) || !varint_take(&cursor, &length))
+        !take_fixed(&cursor, TAG_IS_DELTA, &chunk->is_delta, 1) || !take_fixed(&cursor, TAG_WINDOW_PAGES, &chunk->window_pages, 8) ||
+        !take_fixed(&cursor, TAG_WINDOW_CRC, &chunk->window_crc32c, 4) || !take_tag(&cursor, TAG_DATA) || !varint_take(&cursor, &length))
         return false;
-    if (length == 0 || length > SNAPSHOT_CHUNK_BYTES || compression > MCOMP__SNAPSHOT__V1__COMPRESSION__COMPRESSION_ZSTD)
+    if ((length == 0 && !chunk->is_delta) || length > SNAPSHOT_CHUNK_BYTES || compression > MCOMP__SNAPSHOT__V1__COMPRESSION__COMPRESSION_ZSTD)
         return false;
     chunk->compression = (Mcomp__Snapshot__V1__Compression)compression;
     chunk->data = (ProtobufCBinaryData){.len = (size_t)length, .data = (uint8_t *)cursor.at};

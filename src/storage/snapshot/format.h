@@ -11,10 +11,12 @@ typedef Mcomp__Snapshot__V1__Header Header;
 typedef Mcomp__Snapshot__V1__Chunk Chunk;
 typedef Mcomp__Snapshot__V1__IndexBlock IndexBlock;
 typedef Mcomp__Snapshot__V1__Index Index;
+typedef Mcomp__Snapshot__V1__Differential Differential;
 typedef Mcomp__Snapshot__V1__Record Record;
 
 #define FORMAT_VERSION 1u
 #define FORMAT_MAGIC "MCSNAP1\n"
+#define FORMAT_DIFFERENTIAL_MAGIC "MCDIFF1\n"
 #define FORMAT_TRAILER_MAGIC "MCSEND1\n"
 #define FORMAT_MAGIC_BYTES 8u
 #define FORMAT_WRITTEN_BY_BYTES_MAX 255u
@@ -33,7 +35,7 @@ enum format_record { FORMAT_HEADER = 0x0a, FORMAT_CHUNK = 0x12, FORMAT_BLOCK = 0
 /** Bytes that the index of a file may have: all blocks but each node's last are full. */
 static inline uint64_t format_index_bytes_max(uint64_t file_bytes)
 {
-    return 64 + FORMAT_INDEX_BYTES_PER_BLOCK_MAX * (GRID_NODES_MAX + file_bytes / FORMAT_CHUNK_RECORD_BYTES_MIN / FORMAT_BLOCK_CHUNKS);
+    return 64 + SNAPSHOT_NAME_BYTES + FORMAT_INDEX_BYTES_PER_BLOCK_MAX * (GRID_NODES_MAX + file_bytes / FORMAT_CHUNK_RECORD_BYTES_MIN / FORMAT_BLOCK_CHUNKS);
 }
 
 /** What the trailer says. */
@@ -73,6 +75,10 @@ Record *format_record_unpack(enum format_record kind, const uint8_t *in, size_t 
 bool format_shape_ok(uint64_t segment_size, uint64_t nodes);
 /** May a grid be called so? */
 bool format_grid_name_ok(const char *name);
+
+/** Opens a snapshot directory and locks it with flock(2), if its file system can. Retention holds LOCK_SH, and the publishing of a differential LOCK_EX. The
+ *  caller closes *fd. Errors: those of open(2); ABORTED if the lock stays taken for ten seconds. */
+MUST_CHECK enum mcomp_status format_lock_directory(const char *directory, int operation, int *fd, struct err *err);
 
 /** pread until all is there. *got < bytes: the file ends. Errors: of pread, with path. */
 MUST_CHECK enum mcomp_status format_pread(int fd, const char *path, void *buf, size_t bytes, uint64_t offset, size_t *got, struct err *err);

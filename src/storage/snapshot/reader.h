@@ -29,13 +29,22 @@ struct snapshot_reader {
     uint8_t *raw;        /* owned, FORMAT_CHUNK_RECORD_BYTES_MAX; the record of the window */
     size_t expected;     /* bytes of the last record: the next one is likely to be as long */
     uint64_t window, window_pages; /* whose chunk is unpacked; UINT64_MAX: none */
-    const uint8_t *window_data;    /* its stored pages, in raw or in opener */
+    const uint8_t *window_data;    /* its stored pages, in raw, in opener, in merged or in the base */
+
+    bool is_differential;          /* according to the magic */
+    struct snapshot_reader *base;  /* owned; NULL for a full file, and before reader_open_base() */
+    bool has_base_failed;          /* the last error came from the base */
+    uint8_t *merged;               /* owned, SNAPSHOT_CHUNK_BYTES, with a base; the pages of a merged window */
+    struct chunk_builder packer;   /* compresses merged windows; initialized when first needed */
+    uint64_t zero_start, zero_end; /* the last range of addresses that a search found zeroed, so that the next need not walk it again */
+    uint32_t scrubbed;             /* windows that snapshot_reader_scrub() has checked */
 };
 
 /** Where a chunk stands, as the index has it. */
 struct reader_entry {
     uint64_t address, offset;
     uint32_t crc;
+    bool is_in_base; /* the chunk is in the base of a differential */
 };
 
 /* Opening in steps, each as far as it can without the others. What is damaged stays as it is in a zeroed reader. */
@@ -71,6 +80,12 @@ MUST_CHECK enum mcomp_status reader_find_chunk(struct snapshot_reader *reader, u
  *  even that is known. Errors: DATA_LOSS; those of reading. */
 MUST_CHECK enum mcomp_status reader_load_record(struct snapshot_reader *reader, uint64_t offset, uint64_t end, Chunk *chunk, uint64_t *record_bytes,
                                                 struct err *err);
+
+/** Loads and checks the file's own chunk for an entry of its index, and makes it the window. Errors: DATA_LOSS naming offset and addresses. */
+MUST_CHECK enum mcomp_status reader_load_chunk(struct snapshot_reader *reader, const struct reader_entry *entry, Chunk *chunk, struct err *err);
+
+/** Like snapshot_reader_open(), but does not open the base of a differential. */
+MUST_CHECK enum mcomp_status reader_open_single(struct snapshot_reader **reader, const char *path, struct err *err);
 
 /** Read the file's bytes [offset, offset+bytes) into malloc'ed memory. Errors: DATA_LOSS the file ends before; RESOURCE_EXHAUSTED; of reading. */
 MUST_CHECK enum mcomp_status reader_read_raw(struct snapshot_reader *reader, uint64_t offset, uint64_t bytes, uint8_t **out, struct err *err);

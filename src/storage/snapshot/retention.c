@@ -7,6 +7,11 @@
 #define HOUR_NS 3600000000000ull
 #define DAY_NS (24 * HOUR_NS)
 
+static bool is_intact_full(const struct snapshot_entry *entry)
+{
+    return snapshot_entry_is_intact(entry) && !entry->base[0];
+}
+
 /** Returns true if a newer file is already kept for the same period. */
 static bool is_period_covered(const struct snapshot_entry *entries, const uint8_t *reasons, size_t i,
                               uint64_t period_ns, uint8_t reason)
@@ -23,7 +28,7 @@ static void retain_by_period(const struct snapshot_entry *entries, size_t count,
                              uint32_t periods, uint8_t reason)
 {
     for (size_t i = 0; i < count && periods > 0; i++) {
-        if (!entries[i].sound || is_period_covered(entries, reasons, i, period_ns, reason))
+        if (!is_intact_full(&entries[i]) || is_period_covered(entries, reasons, i, period_ns, reason))
             continue;
         reasons[i] |= reason;
         periods--;
@@ -37,8 +42,10 @@ static void retain_before_losses(const struct snapshot_entry *entries, size_t co
         newest++;
     for (size_t loss = 0; newest < count && loss < losses_count(&entries[newest].losses); loss++) {
         size_t i = newest;
-        while (i < count && !(entries[i].sound && entries[i].round < entries[newest].losses.round[loss]))
+        while (i < count && entries[i].round >= entries[newest].losses.round[loss])
             i++;
+        for (; i < count && !snapshot_entry_is_intact(&entries[i]); i++)
+            reasons[i] = RETENTION_DAMAGED;
         if (i < count)
             reasons[i] |= RETENTION_LOSS;
     }
@@ -53,16 +60,38 @@ static uint32_t count_newer_by_user(const struct snapshot_entry *entries, const 
     return count;
 }
 
+/** Retains the newest `full_files` full files, and the bases of all retained differentials. */
+static void retain_bases(const struct snapshot_entry *entries, size_t count, uint8_t *reasons, uint32_t full_files)
+{
+    const char *last_base = "";
+    for (size_t i = 0; i < count; i++) {
+        if (full_files > 0 && is_intact_full(&entries[i])) {
+            full_files--;
+            reasons[i] |= reasons[i] ? 0 : RETENTION_FALLBACK;
+        }
+        if (!reasons[i] || !entries[i].base[0] || strcmp(entries[i].base, last_base) == 0)
+            continue;
+        last_base = entries[i].base;
+        const struct snapshot_entry *base = snapshot_find_entry(entries + i, count - i, last_base);
+        if (base)
+            reasons[base - entries] |= RETENTION_BASE;
+    }
+}
+
 void retention_choose(const struct retention *retention, const struct snapshot_entry *entries, size_t count,
                       uint8_t *reasons)
 {
     uint32_t keep = retention->keep ? retention->keep : 1, others = 0;
     for (size_t i = 0; i < count; i++) {
         uint32_t newer = entries[i].user[0] ? count_newer_by_user(entries, reasons, i) : others;
-        reasons[i] = !entries[i].sound ? RETENTION_DAMAGED : newer < keep ? RETENTION_NEWEST : 0;
+        if (snapshot_entry_is_intact(&entries[i]))
+            reasons[i] = newer < keep ? RETENTION_NEWEST : 0;
+        else
+            reasons[i] = newer < keep || !entries[i].is_orphan ? RETENTION_DAMAGED : 0;
         others += reasons[i] == RETENTION_NEWEST && !entries[i].user[0];
     }
     retain_by_period(entries, count, reasons, HOUR_NS, retention->hourly, RETENTION_HOURLY);
     retain_by_period(entries, count, reasons, DAY_NS, retention->daily, RETENTION_DAILY);
     retain_before_losses(entries, count, reasons);
+    retain_bases(entries, count, reasons, keep > 1 ? 2 : 1);
 }

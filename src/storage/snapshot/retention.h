@@ -16,10 +16,14 @@
 enum retention_reason {
     /* among the newest `keep`; counted per user, and jointly for the schedule and administrators */
     RETENTION_NEWEST = 1,
-    RETENTION_HOURLY = 2,  /* the last file of its UTC hour, for the latest `hourly` hours that have one */
-    RETENTION_DAILY = 4,   /* the last file of its UTC day, for the latest `daily` days that have one */
-    RETENTION_LOSS = 8,    /* the last file before a memory loss listed in the newest file (losses.h) */
-    RETENTION_DAMAGED = 16 /* the file is damaged, and is left for the operator; it counts toward no limit */
+    RETENTION_HOURLY = 2, /* the last full file of its UTC hour, for the latest `hourly` hours that have one */
+    RETENTION_DAILY = 4,  /* the last full file of its UTC day, for the latest `daily` days that have one */
+    RETENTION_LOSS = 8,   /* the last file before a memory loss listed in the newest file (losses.h) */
+    /* The file is damaged, and is left for the operator; it counts toward no limit. A differential that only lacks an
+     * intact base stays until it would be deleted anyway. */
+    RETENTION_DAMAGED = 16,
+    RETENTION_BASE = 32,    /* the base of a retained differential */
+    RETENTION_FALLBACK = 64 /* one of the two newest full files, unless `keep` is 1 */
 };
 
 /** Sets reasons[i] to the enum retention_reason flags for entries[i]. The entries must be sorted newest first. */

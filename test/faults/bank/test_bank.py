@@ -1,12 +1,14 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Every snapshot shows the state that the whole grid had at one instant, under load and whatever is killed. And the checker that says so can say no."""
+import glob
 import os
 import unittest
 
 import bank
 from lib import case
-from lib.grid import sanitized
+from lib.grid import Grid, sanitized
+from lib.snapshots import directory, take
 from lib.waiting import wait_until
 
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or "1")
@@ -102,6 +104,23 @@ class Bank(unittest.TestCase):
 
     def test_pages_while_servers_and_snapshot_processes_are_killed(self):
         bank.run(kind="pages", clients=CLIENTS // 4, rounds=case.scale(60, 6), kill_every=8, seed=SEED, segment_size=2 * bank.MIB)
+
+    def test_every_differential(self):
+        settings = 'interval = "50ms" full_interval = "1h" keep = 10000 preserve_limit = 1GiB'
+        for kind in ("accounts", "pages"):
+            with Grid(nodes=3, segment_size=bank.MIB + 3 * 4096, snapd=True, snapshot=settings) as grid, bank.Clients(grid, kind, SEED, 4) as load:
+                some_operations(load)
+                first = os.path.join(directory(grid), take(grid)["take_snapshot"]["file"])
+
+                def find_differentials(first=first):
+                    return [path for path in glob.glob(os.path.join(os.path.dirname(first), "*.mcdiff")) if path > first]
+
+                for count in range(case.scale(40, 8)):
+                    wait_until(lambda count=count: len(find_differentials()) > count, what="a differential")
+                grid.kill_snapd(0)
+                for path in find_differentials():
+                    self.assertRegex(load.check(path), "^sound ", path)
+                load.stop()
 
     def test_while_servers_and_snapshot_processes_are_stopped(self):
         rounds = case.scale(30, 6)

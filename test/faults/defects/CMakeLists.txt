@@ -3,7 +3,9 @@
 file(GLOB_RECURSE sources ${PROJECT_SOURCE_DIR}/src/*.c)
 foreach(source ${sources})
   file(STRINGS ${source} found REGEX "^#include \"base/test_defects.h\"")
-  if(found)
+  if(found AND source MATCHES "/src/(snapd|storage/snapshot)/")
+    list(APPEND snapd_with_switches ${source})
+  elseif(found)
     list(APPEND with_switches ${source})
   endif()
 endforeach()
@@ -14,6 +16,11 @@ target_link_libraries(with_defects PUBLIC mcomp_server PRIVATE mcomp_flags)
 
 add_executable(mcompd_with_defects ${PROJECT_SOURCE_DIR}/src/server/main.c)
 target_link_libraries(mcompd_with_defects PRIVATE with_defects mcomp_flags)
+
+add_executable(mcomp-snapd_with_defects ${PROJECT_SOURCE_DIR}/src/snapd/main.c defect.c ${snapd_with_switches})
+target_compile_definitions(mcomp-snapd_with_defects PRIVATE MCOMP_TEST_DEFECTS)
+target_compile_options(mcomp-snapd_with_defects PRIVATE -O1 -g1)
+target_link_libraries(mcomp-snapd_with_defects PRIVATE mcomp_snapd mcomp_flags)
 
 add_executable(follower_with_defects ../../unit/server/journal/test_follower.c)
 target_link_libraries(follower_with_defects PRIVATE with_defects segment_fixture mcomp_flags PkgConfig::CMOCKA)
@@ -117,3 +124,7 @@ integration_test_finds(COUNT_NOT_STORED ${join} test_the_count_survives_a_reboot
 integration_test_finds(COUNT_NOT_LEARNED ${join} test_a_replaced_machine_learns_the_count)
 integration_test_finds(ROUND_OMITS_NODE ${join} test_a_round_or_mark_that_omits_a_node_is_refused)
 integration_test_finds(RESTORE_OMITS_NODE ${join} test_a_restore_that_omits_a_node_is_refused)
+
+foreach(defect DIFFERENTIAL_MISSES_STAMP DIFFERENTIAL_OMITS_ZEROED DIFFERENTIAL_IGNORES_TOKENS MERGE_MISPLACES_PAGES MERGE_ACCEPTS_ANY_BASE)
+  integration_test_finds(${defect} snapshot/test_differentials.py test_merged_snapshots_match_the_model)
+endforeach()

@@ -46,6 +46,7 @@ struct capture {
     /* in them */
     const uint8_t *bytes;
     const _Atomic uint64_t *slot_of;
+    const struct layout_writes *writes;
     _Atomic uint32_t *page_epoch;
 };
 
@@ -85,6 +86,7 @@ static enum mcomp_status map_sections(struct capture *capture, const struct layo
     madvise(map, capture->map_bytes, MADV_HUGEPAGE);
     capture->bytes = capture->map + data->offset;
     capture->slot_of = (const void *)(capture->map + layout_section(sections, count, LAYOUT_SLOT_OF)->offset);
+    capture->writes = (const void *)(capture->map + layout_section(sections, count, LAYOUT_WRITES)->offset);
     capture->page_epoch = (void *)(capture->words + before);
     capture->size = header->fixed.size;
     return MCOMP_OK;
@@ -462,12 +464,46 @@ static bool is_zero(const uint8_t *page)
     return true;
 }
 
+static uint32_t count_window_pages(const struct capture *capture, uint64_t offset)
+{
+    MC_ASSERT(offset % CAPTURE_WINDOW_BYTES == 0 && offset < capture->size);
+    uint64_t left = (capture->size - offset) / PAGE_BYTES;
+    return left < CAPTURE_WINDOW_PAGES ? (uint32_t)left : CAPTURE_WINDOW_PAGES;
+}
+
+uint64_t capture_stamp_token(const struct capture *capture)
+{
+    const struct layout_header *header = capture->header;
+    copy_fence_after_loads();
+    uint64_t attach = atomic_load(&header->stamp_attach), token = atomic_load(&header->stamp_token);
+    return attach == atomic_load(&header->attach_count) ? token : 0;
+}
+
+uint64_t capture_find_changes(const struct capture *capture, uint32_t base_round, uint64_t offset)
+{
+    const struct layout_writes *writes = capture->writes + offset / PAGE_BYTES;
+    uint64_t changed = 0;
+    for (uint32_t i = 0, count = count_window_pages(capture, offset); i < count; i++)
+        changed |= (uint64_t)(atomic_load_explicit(&writes[i].round, memory_order_relaxed) >= base_round) << i;
+    return changed;
+}
+
+void capture_skip_window(struct capture *capture, uint32_t round, uint64_t offset)
+{
+    _Atomic uint32_t *epoch = capture->page_epoch + offset / PAGE_BYTES;
+    for (uint32_t i = 0, count = count_window_pages(capture, offset); i < count; i++) {
+        uint32_t old = atomic_load_explicit(&epoch[i], memory_order_relaxed);
+        if (old < round) /* a plain store could undo the epoch of a later round */
+            atomic_compare_exchange_strong(&epoch[i], &old, round);
+    }
+    atomic_fetch_add_explicit(&capture->header->mailbox.windows, 1, memory_order_relaxed);
+}
+
 enum mcomp_status capture_window(struct capture *capture, uint32_t round, uint64_t offset, uint8_t *data, struct capture_window *window,
                                  struct err *err)
 {
-    MC_ASSERT(offset % CAPTURE_WINDOW_BYTES == 0 && offset < capture->size);
-    uint64_t left = (capture->size - offset) / PAGE_BYTES, first = offset / PAGE_BYTES;
-    uint32_t count = left < CAPTURE_WINDOW_PAGES ? (uint32_t)left : CAPTURE_WINDOW_PAGES;
+    uint64_t first = offset / PAGE_BYTES;
+    uint32_t count = count_window_pages(capture, offset);
     *window = (struct capture_window){0};
     if (!capture_is_live(capture, round))
         return refuse_dead(capture, round, err);

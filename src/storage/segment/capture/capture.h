@@ -82,6 +82,17 @@ struct capture_window {
 MUST_CHECK enum mcomp_status capture_window(struct capture *capture, uint32_t round, uint64_t offset, uint8_t *data, struct capture_window *window,
                                             struct err *err);
 
+/** Returns a random number that changes whenever the page stamps may have missed a change: at each start of a server, role change and restore. Returns 0 if
+ *  the server is a backup or too old to maintain it. */
+uint64_t capture_stamp_token(const struct capture *capture);
+
+/** Returns a bitmap of the window's pages that were written since the cut of `base_round`, including writes after the current cut. The result is valid only
+ *  if capture_stamp_token() is afterwards the same as at that cut. */
+uint64_t capture_find_changes(const struct capture *capture, uint32_t base_round, uint64_t offset);
+
+/** Marks the window as captured without reading it, so that writers stop preserving its pages. */
+void capture_skip_window(struct capture *capture, uint32_t round, uint64_t offset);
+
 /** After the last window: was the capture valid to its end? ABORTED if not; then nothing of it may be used. */
 MUST_CHECK enum mcomp_status capture_finish(struct capture *capture, uint32_t round, struct err *err);
 

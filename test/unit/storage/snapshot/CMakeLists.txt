@@ -14,6 +14,7 @@ mcomp_unit_test(snapshot_windows test_windows.c LINK snapshot_fixture mcomp_snap
 mcomp_unit_test(snapshot_damage test_damage.c LINK snapshot_fixture mcomp_snapshot)
 mcomp_unit_test(snapshot_hostile test_hostile.c LINK snapshot_fixture mcomp_snapshot)
 mcomp_unit_test(snapshot_diff test_diff.c LINK snapshot_fixture mcomp_snapshot)
+mcomp_unit_test(snapshot_merge test_merge.c LINK snapshot_fixture mcomp_snapshot)
 mcomp_unit_test(snapshot_directory test_directory.c LINK snapshot_fixture mcomp_snapshot)
 mcomp_unit_test(snapshot_faults test_faults.c LINK snapshot_fixture mcomp_snapshot)
 foreach(call write pwrite pread fsync flock renameat2)
