@@ -19,6 +19,7 @@
 #include "cli/inspect/findings.h"
 #include "cli/inspect/growth_check.h"
 #include "cli/snapshot/snapshot.h"
+#include "cli/snapshot/snapshot_check.h"
 #include "cli/structures/structure_check.h"
 #include "client/admin/quotas.h"
 #include "client/conn/discover_snapd.h"
@@ -714,7 +715,7 @@ static void check_last_snapshot(struct doctor *doctor, const Mcomp__Snapshot__V1
         find(doctor, GRADE_BAD, "snapshots", "the last one failed: %s", status->last_error);
         return;
     }
-    if (status->damaged_file[0]) /* reported with its node */
+    if (status->damaged_file[0] || status->is_newest_damaged) /* reported with its node */
         return;
     const Mcomp__Snapshot__V1__Header *last = status->last ? status->last : newest; /* the latter: of before the process started */
     if (!last) {
@@ -750,9 +751,8 @@ static void check_snapshots(struct doctor *doctor, const struct patient *patient
         if (patients[i].snapshot_problem[0] && !has_only_standbys)
             find_at(doctor, i, GRADE_BAD, "snapshots", "%s: start mcomp-snapd there; without it, every snapshot fails", patients[i].snapshot_problem);
         const Mcomp__Snapshot__V1__RoundStatus *status = patients[i].round ? patients[i].round->round_status : NULL;
-        if (status && snapshot_is_name(status->damaged_file, doctor->config->grid))
-            find_at(doctor, i, GRADE_BAD, "snapshots", "its newest one, %s, is damaged or unreadable: 'mcomp snapshot list' says why; take another with "
-                    "'mcomp snapshot now'", status->damaged_file);
+        if (status && status->node == i)
+            snapshot_check_files(&doctor->findings, status);
         if (status && status->newest && (!newest || status->newest->round > newest->round))
             newest = status->newest;
         if (status && status->leader == i)
@@ -768,6 +768,7 @@ static void check_snapshots(struct doctor *doctor, const struct patient *patient
         find(doctor, GRADE_HINT, "snapshots", "node %" PRIu32 ", the leader, has %s of free disk space; a full snapshot may need %s", leader->node,
              units_format_bytes(leader->directory_free_bytes, have), units_format_bytes(need, want));
     check_last_snapshot(doctor, leader, newest);
+    snapshot_check_schedule(&doctor->findings, leader);
     if (leader->files_without_copy && leader->copy_problem[0])
         find(doctor, GRADE_HINT, "snapshots", "%" PRIu32 " are on too few nodes: %s", leader->files_without_copy, leader->copy_problem);
 }

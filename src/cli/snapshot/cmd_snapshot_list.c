@@ -33,6 +33,7 @@ static const struct arg_spec options[] = {
 /** One file, from either source. Texts are borrowed. */
 struct listed {
     const char *name, *problem; /* problem: "" when sound */
+    const char *base;           /* of a differential; otherwise "" */
     uint64_t bytes, cut_utc_ns, grid_bytes, pause_ns;
     uint32_t round;
     json_t *header; /* owned; NULL: damaged, or not asked for */
@@ -76,7 +77,7 @@ static bool fill_row(struct table *table, const struct listed *file)
         snprintf(row[COLUMN_ROUND].text, TABLE_CELL_BYTES, "%08" PRIx32, file->round);
     if (file->cut_utc_ns)
         snprintf(row[COLUMN_TIME].text, TABLE_CELL_BYTES, "%s", snapshot_format_time(file->cut_utc_ns, text));
-    snprintf(row[COLUMN_SIZE].text, TABLE_CELL_BYTES, "%s", units_format_bytes(file->bytes, text));
+    snprintf(row[COLUMN_SIZE].text, TABLE_CELL_BYTES, "%s%s", file->base[0] ? "+" : "", units_format_bytes(file->bytes, text));
     if (sound) {
         snprintf(row[COLUMN_ARRAY].text, TABLE_CELL_BYTES, "%s", units_format_bytes(file->grid_bytes, text));
         snprintf(row[COLUMN_PAUSE].text, TABLE_CELL_BYTES, "%s", units_format_duration(file->pause_ns, text));
@@ -95,7 +96,7 @@ static bool fill_row(struct table *table, const struct listed *file)
 /** The table, and below it what is wrong with files, in full. */
 static enum cli_exit print_table(const struct cli *cli, const struct listed *files, size_t count)
 {
-    bool filled = true, all_sound = true, with_nodes = count > 0 && files[0].node;
+    bool filled = true, all_sound = true, has_differentials = false, with_nodes = count > 0 && files[0].node;
     struct table_column shown[COLUMNS];
     memcpy(shown, columns, sizeof shown);
     if (!with_nodes)
@@ -110,7 +111,10 @@ static enum cli_exit print_table(const struct cli *cli, const struct listed *fil
     for (size_t i = 0; i < count; i++) {
         if (files[i].problem[0])
             printf("%s: %s\n", OUTPUT_ESCAPED(files[i].name), OUTPUT_ESCAPED(files[i].problem));
+        has_differentials |= files[i].base[0] != 0;
     }
+    if (has_differentials)
+        puts("+: stored as the changes since a full file; 'mcomp snapshot fetch' gives a complete file");
     return CLI_DONE;
 }
 
@@ -123,6 +127,8 @@ static enum cli_exit print_json(const struct cli *cli, struct listed *files, siz
         json_t *file = json_pack("{s:o, s:o, s:o, s:b, s:o, s:o}", "file", output_json_text(files[i].name), "bytes",
                                                output_json_number(files[i].bytes), "round", files[i].round ? json_integer(files[i].round) : json_null(),
                                                "sound", !files[i].problem[0], "problem", output_json_text(files[i].problem), "header", header);
+        if (files[i].base[0])
+            json_object_set_new(file, "base", output_json_text(files[i].base));
         json_t *nodes = files[i].node ? json_array() : NULL;
         for (size_t j = 0; nodes && j < files[i].nodes; j++)
             json_array_append_new(nodes, json_integer(files[i].node[j]));
@@ -168,10 +174,9 @@ static enum cli_exit list_folder(const struct cli *cli, const char *directory, c
     for (size_t i = 0; files && i < count; i++) {
         const struct snapshot_entry *entry = &entries[i];
         files[i] = (struct listed){.name = entry->name, .problem = entry->problem, .bytes = entry->bytes, .cut_utc_ns = entry->cut_utc_ns,
-                                   .grid_bytes = entry->segment_size * entry->nodes, .pause_ns = entry->longest_pause_ns, .round = entry->round};
-        if (entry->sound)
-            files[i].problem = "";
-        if (entry->sound && cli->json)
+                                   .grid_bytes = entry->segment_size * entry->nodes, .pause_ns = entry->longest_pause_ns, .round = entry->round,
+                                   .base = entry->base};
+        if (snapshot_entry_is_intact(entry) && cli->json)
             files[i].header = entry_json(entry, grid);
     }
     if (files)
@@ -188,7 +193,7 @@ static enum cli_exit list_folder(const struct cli *cli, const char *directory, c
 static struct listed describe(const ListedFile *file, bool json)
 {
     const Mcomp__Snapshot__V1__Header *header = file->header;
-    struct listed listed = {.name = file->name, .problem = file->problem, .bytes = file->bytes};
+    struct listed listed = {.name = file->name, .problem = file->problem, .base = file->base_name, .bytes = file->bytes};
     if (!header) {
         listed.problem = file->problem[0] ? file->problem : "damaged";
         return listed;
@@ -229,6 +234,16 @@ static void print_past(struct node_query *asked, const struct config *config)
                clock_format_utc(since_ns + 999999999u, since));
 }
 
+static void print_verified(const struct node_query *asked, uint32_t nodes)
+{
+    char when[CLOCK_TEXT_BYTES];
+    for (uint32_t i = 0; i < nodes; i++) {
+        const Mcomp__Snapshot__V1__Verification *verified = asked[i].response ? asked[i].response->list->verified : NULL;
+        if (verified)
+            printf("node %" PRIu32 " last verified %s at %s\n", i, OUTPUT_ESCAPED(verified->file), clock_format_utc(verified->utc_ns, when));
+    }
+}
+
 /** One line for each file, with all nodes that have it. */
 static enum cli_exit print_answers(const struct cli *cli, struct node_query *asked, const struct config *config)
 {
@@ -255,8 +270,10 @@ static enum cli_exit print_answers(const struct cli *cli, struct node_query *ask
     free(node);
     free(files);
     free(found);
-    if (code == CLI_DONE && !cli->json)
+    if (code == CLI_DONE && !cli->json) {
+        print_verified(asked, nodes);
         print_past(asked, config);
+    }
     for (uint32_t i = 0; i < nodes && !cli->json; i++)
         if (!asked[i].response)
             cli_message(cli, "files that only node %" PRIu32 " has are missing: %s", i, asked[i].err.text);
@@ -314,8 +331,9 @@ const struct command command_snapshot_list = {
     .summary = "list the snapshot files",
     .description = "List the snapshot files of all nodes, or those in a folder, newest first: round,\n"
                    "time, size of the file and of the grid, the longest pause of writers, and which\n"
-                   "nodes have the file. Damaged files are listed with the problem. Only the\n"
-                   "beginning and end of each file are checked; 'snapshot verify' checks all of it.\n"
+                   "nodes have the file. A size with + is that of a differential. Damaged files are\n"
+                   "listed with the problem. The nodes verify their newest file periodically; of the\n"
+                   "others, only the beginning and end are checked: see 'snapshot verify'.\n"
                    "Exits 4 if no leading snapshot process can be reached.",
     .examples = "  mcomp snapshot list\n"
                 "  mcomp snapshot list --directory backup --grid demo\n"
