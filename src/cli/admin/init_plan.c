@@ -215,6 +215,38 @@ static void print_size(uint64_t bytes, FILE *out)
     fprintf(out, "\"%" PRIu64 "%s\"", bytes, units[unit]);
 }
 
+/** Snapshot settings by the size of the grid. Up to 1 TiB, a filled grid writes its full files at less than 13 MiB/s on
+ *  average. */
+static const struct snapshot_tier {
+    uint64_t max_gib;
+    const char *interval, *journaled_interval, *full_interval;
+    bool is_large; /* disk space matters, and a full capture takes so long that writers may change every page */
+} snapshot_tiers[] = {
+    {8, "60s", "10min", "1h", false},
+    {64, "5min", "30min", "6h", true},
+    {512, "30min", "2h", "24h", true},
+    {UINT64_MAX, "2h", "6h", "24h", true},
+};
+
+static void print_snapshot_section(const struct init_plan *plan, FILE *out)
+{
+    const struct snapshot_tier *tier = snapshot_tiers;
+    bool has_journal = plan->durability != INIT_SNAPSHOTS && plan->durability != INIT_TWO_COPIES;
+    while (((plan->segment_size * plan->nodes - 1) >> 30) >= tier->max_gib)
+        tier++;
+    bool saves_space = tier->is_large || has_journal; /* a journal has the recent past, and takes most of the disk */
+    fprintf(out,
+            "\n# Between full files, snapshots store only the changes. Back up with: mcomp snapshot fetch newest DIR/\n"
+            "snapshot { interval = \"%s\"  full_interval = \"%s\"  keep = %d  compression = \"%s\"",
+            has_journal ? tier->journaled_interval : tier->interval, tier->full_interval, saves_space ? 2 : 5,
+            saves_space ? "zstd" : "none");
+    if (tier->is_large) {
+        fputs("  preserve_limit = ", out);
+        print_size(plan->segment_size, out);
+    }
+    fputs(" }\n", out);
+}
+
 void init_plan_print(const struct init_plan *plan, FILE *out)
 {
     static const char *const durability_settings[] = {
@@ -249,5 +281,5 @@ void init_plan_print(const struct init_plan *plan, FILE *out)
                     node->second_address.text, node->second_snapshot_address.text);
         fputs(" }\n", out);
     }
-    fputs("\nsnapshot { interval = \"60s\"  keep = 5 }\n", out);
+    print_snapshot_section(plan, out);
 }

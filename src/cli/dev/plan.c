@@ -125,7 +125,9 @@ static void print_config(const struct plan *plan, FILE *out)
             fprintf(out, " %s = \"%s:%u\" ", keys[group], plan->host, plan->port[group * plan->nodes + node]);
         fputs("}\n", out);
     }
-    fprintf(out, "server { max_message = %" PRIu64 " }\nsnapshot { directory = \"snapshots\"  copies = 1 }\n",
+    fprintf(out,
+            "server { max_message = %" PRIu64
+            " }\nsnapshot { directory = \"snapshots\"  copies = 1  full_interval = \"1h\" }\n",
             choose_max_message(plan->segment_size));
 }
 
