@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** mcomp load: a file into the grid. */
+#include <string.h>
+
 #include "cli/commands.h"
 #include "cli/data/larger_file.h"
+#include "cli/data/npy_load.h"
 #include "cli/data/source.h"
 #include "cli/grid_nodes.h"
 #include "cli/place.h"
@@ -10,6 +13,12 @@
 struct load_settings {
     const char *file;
     struct arg_place at;
+    bool npy;
+};
+
+static const struct arg_spec options[] = {
+    {.name = "npy", .kind = ARG_FLAG, .offset = offsetof(struct load_settings, npy),
+     .help = "FILE is a NumPy array: load it into a region of its\ntype and shape, which is created if needed"},
 };
 
 static const struct arg_spec operands[] = {
@@ -50,11 +59,15 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     struct source source;
     struct err err;
     struct mcomp *grid;
+    if (settings->npy && (!settings->at.region || strchr(settings->at.region, '+')))
+        return cli_quit(cli, CLI_USAGE, "--npy loads an entire region: give its name, without an offset");
     if (source_open_file(&source, settings->file, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
     enum cli_exit code = CLI_FAILED;
-    if (cli_open(cli, 0, &grid) == MCOMP_OK) {
-        if (!settings->at.region && settings->at.address == 0)
+    if (cli_open(cli, settings->npy ? 1 : 0, &grid) == MCOMP_OK) {
+        if (settings->npy)
+            code = npy_load(cli, grid, &source, settings->at);
+        else if (!settings->at.region && settings->at.address == 0)
             code = load_grid(cli, grid, &source, settings->at);
         else
             code = source_to_grid(cli, grid, &source, settings->at, transfer_piece_bulk(grid), "load");
@@ -75,6 +88,7 @@ const struct command command_load = {
                    "piece.",
     .examples = "  mcomp load data.bin 0\n"
                 "  zstd -dc data.zst | mcomp load - 64MiB",
+    .options = ARG_TABLE(options),
     .operands = ARG_TABLE(operands),
     .settings_bytes = sizeof(struct load_settings),
     .run = run,

@@ -7,6 +7,7 @@
 
 #include "base/units.h"
 #include "cli/commands.h"
+#include "cli/data/array_region.h"
 #include "cli/data/quota_output.h"
 #include "cli/data/region_output.h"
 #include "cli/data/suspects.h"
@@ -371,6 +372,8 @@ static enum cli_exit run_drop(const struct cli *cli, struct mcomp *grid, const v
         return cli_fail(cli, &error, false);
     if (mcomp_region_drop(grid, settings->name, cli_timeout_ms(cli), &error) != MCOMP_OK)
         return cli_fail(cli, &error, false);
+    if (array_region_drop_fields(cli, grid, settings->name) != CLI_DONE)
+        return CLI_FAILED;
     return cli->json ? cli_json_done(cli, output_json(json_pack("{s:s}", "dropped", settings->name))) : CLI_DONE;
 }
 

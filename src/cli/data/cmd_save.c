@@ -8,6 +8,7 @@
 #include "base/text.h"
 #include "base/units.h"
 #include "cli/commands.h"
+#include "cli/data/array_region.h"
 #include "cli/data/local_file.h"
 #include "cli/data/transfer.h"
 #include "cli/output/out.h"
@@ -21,6 +22,11 @@ struct save_settings {
     struct arg_place at;
     uint64_t length;
     const char *file;
+    bool npy;
+};
+
+static const struct arg_spec options[] = {
+    {.name = "npy", .kind = ARG_FLAG, .offset = offsetof(struct save_settings, npy), .help = "save a region's array as a NumPy file, with its type\nand shape"},
 };
 
 static const struct arg_spec operands[] = {
@@ -42,6 +48,8 @@ struct saver {
     uint64_t address; /* grid address of the next piece */
     struct mcomp_region *region; /* owned; NULL for plain addresses */
     struct region_directory regions; /* owned; the directory before the first piece was read, if the range is exactly the initial nodes */
+    const uint8_t *header; /* written before the first piece */
+    size_t header_bytes;
 };
 
 static enum mcomp_status take_bytes(void *self, uint8_t *bytes, size_t *length, struct err *err)
@@ -51,7 +59,10 @@ static enum mcomp_status take_bytes(void *self, uint8_t *bytes, size_t *length, 
     if (status != MCOMP_OK)
         return status;
     saver->address += *length;
-    int reason = out_write_all(saver->file.fd, bytes, *length);
+    int reason = saver->header_bytes ? out_write_all(saver->file.fd, saver->header, saver->header_bytes) : 0;
+    saver->header_bytes = 0;
+    if (reason == 0)
+        reason = out_write_all(saver->file.fd, bytes, *length);
     return reason == 0 ? MCOMP_OK : err_sys(err, reason, "cannot write to %s", saver->name);
 }
 
@@ -191,6 +202,16 @@ static enum cli_exit save_grown_grid(const struct cli *cli, struct mcomp *grid, 
     return code;
 }
 
+static enum cli_exit prepare_npy_header(const struct cli *cli, struct mcomp *grid, struct saver *saver)
+{
+    static struct npy_array array;
+    static uint8_t header[NPY_HEADER_BYTES_MAX];
+    enum cli_exit code = array_region_describe(cli, grid, mcomp_region_info(saver->region), &array);
+    saver->header = header;
+    saver->header_bytes = code == CLI_DONE ? npy_header_format(&array, header) : 0;
+    return code;
+}
+
 static enum cli_exit save_grid(const struct cli *cli, struct mcomp *grid, const struct save_settings *settings, struct saver *saver)
 {
     struct interrupt interrupt;
@@ -199,6 +220,8 @@ static enum cli_exit save_grid(const struct cli *cli, struct mcomp *grid, const 
     enum cli_exit placed = at.region ? refuse_spread(cli, grid, at.region) : CLI_DONE;
     if (placed == CLI_DONE)
         placed = place_open(cli, grid, &at, &length, &saver->region);
+    if (placed == CLI_DONE && settings->npy)
+        placed = prepare_npy_header(cli, grid, saver);
     if (placed != CLI_DONE)
         return placed;
     struct transfer_plan plan = {
@@ -230,6 +253,8 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     struct saver saver = {0};
     struct mcomp *grid;
     bool to_stdout = strcmp(settings->file, "-") == 0;
+    if (settings->npy && (!settings->at.region || strchr(settings->at.region, '+') || settings->length != ARG_ALL))
+        return cli_quit(cli, CLI_USAGE, "--npy saves an entire region: give its name, without an offset or length");
     if (to_stdout && cli->json)
         return cli_quit(cli, CLI_USAGE, "FILE - and --json both use standard output: choose one");
     if (to_stdout && cli->out_terminal)
@@ -258,6 +283,7 @@ const struct command command_save = {
     .examples = "  mcomp save 0 64MiB node-0.bin\n"
                 "  mcomp save 0 all grid.bin\n"
                 "  mcomp save 0 all - | zstd > grid.zst",
+    .options = ARG_TABLE(options),
     .operands = ARG_TABLE(operands),
     .settings_bytes = sizeof(struct save_settings),
     .run = run,

@@ -25,6 +25,8 @@ EMBED_FILE(panel, "panel.js")
 EMBED_FILE(snapshots, "snapshots.js")
 EMBED_FILE(text, "text.js")
 EMBED_FILE(time, "time.js")
+EMBED_FILE(array, "array.js")
+EMBED_FILE(elements, "elements.js")
 EMBED_FILE(bytes, "bytes.js")
 EMBED_FILE(clients, "clients.js")
 EMBED_FILE(data, "data.js")
@@ -50,6 +52,8 @@ static const struct web_file files[] = {
     ENTRY(snapshots, "/snapshots.js", SCRIPT),
     ENTRY(text, "/text.js", SCRIPT),
     ENTRY(time, "/time.js", SCRIPT),
+    ENTRY(array, "/array.js", SCRIPT),
+    ENTRY(elements, "/elements.js", SCRIPT),
     ENTRY(bytes, "/bytes.js", SCRIPT),
     ENTRY(clients, "/clients.js", SCRIPT),
     ENTRY(data, "/data.js", SCRIPT),

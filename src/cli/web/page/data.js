@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The Data tab: regions and locks, the contents of one region, or what differs between two moments. */
+import {createArrayView, describeArray} from "./array.js";
 import {fillChanges, fillRegion} from "./changes.js";
 import {grid, fetchJson} from "./grid.js";
 import {showRange} from "./map.js";
@@ -50,7 +51,7 @@ function kindOf(region) {
     const {structure} = region;
     if (partsOf(region).some((part) => part.structure?.damaged)) return "▲ damaged";
     if (structure) return structure.kind === "queue" ? "jobs" : structure.kind;
-    return structureOf(region) ? "unknown" : "bytes";
+    return structureOf(region) ? "unknown" : region.type ? "array" : "bytes";
 }
 
 /** Returns a structure's name without the region's prefix, such as "dict/". @param {Region} region */
@@ -270,17 +271,23 @@ function createRegionView(region, navigation) {
     const caption = el("span"),
         place = el("p", {className: "muted small"}),
         structure = structureOf(region);
-    const rows = structure ? createRowsView(structure, structureName(region), caption, navigation.reload) : null;
+    const rows = structure
+        ? createRowsView(structure, structureName(region), caption, navigation.reload)
+        : region.type
+          ? createArrayView(region.name, navigation.reload)
+          : null;
     // look the region up again: it may have been selected at another point in time, or been dropped or moved since
     const draw = () => {
         const current = grid.regions.find((one) => one.name === region.name);
         const absent = grid.regions_ms
             ? `There ${grid.moment ? "was no such region at this time" : "is no such region now"}.`
             : "";
-        const advice = structure
-            ? ""
-            : ". These are bytes without a structure that mcomp knows: zoom in, or open Bytes.";
-        setText(place, current ? `${kindOf(current)}, ${extentOf(current)}${advice}` : absent);
+        const advice =
+            structure || current?.type
+                ? ""
+                : ". These are bytes without a structure that mcomp knows: zoom in, or open Bytes.";
+        const type = current?.type ? ` of ${describeArray(current)}` : "";
+        setText(place, current ? `${kindOf(current)}${type}, ${extentOf(current)}${advice}` : absent);
     };
     return {
         nodes: [

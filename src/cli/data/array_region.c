@@ -1,0 +1,129 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/data/array_region.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "core/regions/format.h"
+
+#define FIELDS_SUFFIX ".dtype"
+#define FIELDS_TYPE_PREFIX ">S"
+#define FIELDS_NAME_BYTES (MCOMP_REGION_NAME_BYTES + sizeof FIELDS_SUFFIX)
+
+/** Opens the region that would list the fields of array `name`. On OK, the caller closes *region. */
+static enum mcomp_status open_fields(const struct cli *cli, struct mcomp *grid, const char *name,
+                                     struct mcomp_region **region, struct mcomp_error *error)
+{
+    char fields_name[FIELDS_NAME_BYTES];
+    snprintf(fields_name, sizeof fields_name, "%s" FIELDS_SUFFIX, name);
+    return mcomp_region_open(grid, fields_name, region, cli_timeout_ms(cli), error);
+}
+
+/** Distinguishes a list of fields from a user's region that happens to have its name. */
+static bool is_field_list(const struct mcomp_region_info *info)
+{
+    return strncmp(info->type, FIELDS_TYPE_PREFIX, 2) == 0 && info->dimensions == 0 &&
+           info->bytes <= NPY_FIELDS_BYTES_MAX;
+}
+
+enum cli_exit array_region_describe(const struct cli *cli, struct mcomp *grid, const struct mcomp_region_info *info,
+                                    struct npy_array *array)
+{
+    struct mcomp_region *region;
+    struct mcomp_error error;
+    if (!info->type[0])
+        return cli_quit(cli, CLI_FAILED,
+                        "region %s has no type and shape: use another region, or omit --npy to copy bytes", info->name);
+    memset(array, 0, sizeof *array);
+    memcpy(array->type, info->type, sizeof array->type);
+    memcpy(array->shape, info->shape, sizeof array->shape);
+    array->dimensions = info->dimensions;
+    if (strncmp(info->type, NPY_RECORD_PREFIX, 2) != 0)
+        return CLI_DONE;
+    enum mcomp_status status = open_fields(cli, grid, info->name, &region, &error);
+    if (status == MCOMP_OK) {
+        if (is_field_list(mcomp_region_info(region)))
+            status = mcomp_region_read(region, 0, array->fields, mcomp_region_info(region)->bytes, cli_timeout_ms(cli),
+                                       &error);
+        mcomp_region_close(region);
+    }
+    if (status != MCOMP_OK && status != MCOMP_NOT_FOUND)
+        return cli_fail(cli, &error, false);
+    if (npy_record_bytes(array->fields) != region_type_bytes(info->type))
+        return cli_quit(cli, CLI_FAILED,
+                        "region %s" FIELDS_SUFFIX
+                        ", which lists the fields of the records, is missing or damaged: restore it from a snapshot",
+                        info->name);
+    return CLI_DONE;
+}
+
+enum cli_exit array_region_drop_fields(const struct cli *cli, struct mcomp *grid, const char *name)
+{
+    struct mcomp_region *region;
+    struct mcomp_error error;
+    if (open_fields(cli, grid, name, &region, &error) != MCOMP_OK)
+        return CLI_DONE;
+    const struct mcomp_region_info *info = mcomp_region_info(region);
+    enum mcomp_status status =
+        is_field_list(info) ? mcomp_region_drop(grid, info->name, cli_timeout_ms(cli), &error) : MCOMP_OK;
+    mcomp_region_close(region);
+    return status == MCOMP_OK || status == MCOMP_NOT_FOUND ? CLI_DONE : cli_fail(cli, &error, false);
+}
+
+/** Stores the fields of an array that does not exist yet, replacing any that a dropped array has left. */
+static enum cli_exit store_fields(const struct cli *cli, struct mcomp *grid, const char *name, const char *fields)
+{
+    char fields_name[FIELDS_NAME_BYTES], type[MCOMP_REGION_TYPE_BYTES];
+    struct mcomp_region *region;
+    struct mcomp_error error;
+    if (array_region_drop_fields(cli, grid, name) != CLI_DONE)
+        return CLI_FAILED;
+    snprintf(fields_name, sizeof fields_name, "%s" FIELDS_SUFFIX, name);
+    snprintf(type, sizeof type, FIELDS_TYPE_PREFIX "%zu", strlen(fields));
+    const struct mcomp_region_options options = {.type = type, .shape = (const uint64_t[]){0}};
+    enum mcomp_status status =
+        mcomp_region_create(grid, fields_name, 0, &options, &region, cli_timeout_ms(cli), &error);
+    if (status == MCOMP_OK) {
+        status = mcomp_region_write(region, 0, fields, strlen(fields), cli_timeout_ms(cli), &error);
+        mcomp_region_close(region);
+    }
+    return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
+}
+
+static enum cli_exit check_existing(const struct cli *cli, struct mcomp *grid, const struct mcomp_region_info *info,
+                                    const struct npy_array *array)
+{
+    static struct npy_array existing;
+    if (array_region_describe(cli, grid, info, &existing) != CLI_DONE)
+        return CLI_FAILED;
+    bool has_type = strcmp(existing.type, array->type) == 0 && strcmp(existing.fields, array->fields) == 0;
+    if (has_type && existing.dimensions == array->dimensions &&
+        memcmp(existing.shape, array->shape, array->dimensions * sizeof *array->shape) == 0)
+        return CLI_DONE;
+    return cli_quit(cli, CLI_FAILED, "region %s has another %s than the file: drop it first, or choose another name",
+                    info->name, has_type ? "shape" : "element type");
+}
+
+enum cli_exit array_region_prepare(const struct cli *cli, struct mcomp *grid, const char *name,
+                                   const struct npy_array *array)
+{
+    struct mcomp_region *region;
+    struct mcomp_error error;
+    enum mcomp_status status = mcomp_region_open(grid, name, &region, cli_timeout_ms(cli), &error);
+    if (status == MCOMP_OK) {
+        enum cli_exit code = check_existing(cli, grid, mcomp_region_info(region), array);
+        mcomp_region_close(region);
+        return code;
+    }
+    if (status != MCOMP_NOT_FOUND)
+        return cli_fail(cli, &error, false);
+    if (array->fields[0] && store_fields(cli, grid, name, array->fields) != CLI_DONE)
+        return CLI_FAILED;
+    const struct mcomp_region_options options = {
+        .type = array->type, .shape = array->shape, .dimensions = array->dimensions};
+    status = mcomp_region_create(grid, name, 0, &options, NULL, cli_timeout_ms(cli), &error);
+    if (status == MCOMP_RESOURCE_EXHAUSTED && array->fields[0])
+        (void)array_region_drop_fields(cli, grid, name);
+    return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
+}

@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Regions that hold arrays. An array of records has a second region, NAME.dtype, which lists its fields; see "Element
+ *  types" in docs/internals/regions.md. All functions report their errors and return the exit code. */
+#ifndef CLI_DATA_ARRAY_REGION_H
+#define CLI_DATA_ARRAY_REGION_H
+
+#include "cli/cli.h"
+#include "cli/data/npy_header.h"
+
+/** Gets the type, fields and shape of a region. Fails if it holds no array. */
+MUST_CHECK enum cli_exit array_region_describe(const struct cli *cli, struct mcomp *grid,
+                                               const struct mcomp_region_info *info, struct npy_array *array);
+
+/** Creates a region for the array. If there is one with this name, checks that it has the same type, fields and shape.
+ */
+MUST_CHECK enum cli_exit array_region_prepare(const struct cli *cli, struct mcomp *grid, const char *name,
+                                              const struct npy_array *array);
+
+/** Drops the list of fields of the array with this name, if there is one. */
+enum cli_exit array_region_drop_fields(const struct cli *cli, struct mcomp *grid, const char *name);
+
+#endif
