@@ -39,7 +39,7 @@ from ._data import calls
 from ._data import epochs
 from ._data import growth
 from ._data import locks
-from ._data import region_requests
+from ._data import record_types, region_requests
 from ._data import regions as named
 from ._data.calls import Call, Committed, Data, Swap
 from ._data.locks import Lock, LockState
@@ -582,10 +582,10 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncWorkerMixin, AsyncLogMixin):
         from ._arrays.variants import AsyncGridArray
         return AsyncGridArray(self, address, shape, dtype)
 
-    async def _write_end(self, places: Sequence[tuple[int, memoryview]]) -> None:
+    async def _write_end(self, reaches: bool, data: memoryview) -> None:
         """An array that reaches into the last bytes of the grid is about to be written to."""
         assert self._options.end is not None
-        if await self._steps(self._options.end.write(places), None):
+        if await self._steps(self._options.end.write(reaches, data), None):
             async with copy.copy(self) as own:  # on whose connection the node is told
                 await own.status(self.config.nodes - 1)
 
@@ -593,7 +593,7 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncWorkerMixin, AsyncLogMixin):
 
     async def region(self, name: str, *, timeout: Duration | None = None) -> Region:
         """As :meth:`mcomp.Grid.region`."""
-        return Region(self, await self._steps(region_requests.look_up(self._options, name), timeout))
+        return Region(self, await self._steps(record_types.load_fields(self, region_requests.look_up(self._options, name)), timeout))
 
     async def regions(self, *, timeout: Duration | None = None) -> list[RegionInfo]:
         """As :meth:`mcomp.Grid.regions`."""
@@ -603,16 +603,17 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncWorkerMixin, AsyncLogMixin):
                             alignment: Size | None = None, node: int | None = None, at: int | None = None, exist_ok: bool = False,
                             timeout: Duration | None = None) -> Region:
         """As :meth:`mcomp.Grid.create_region`."""
+        dtype, fields = record_types.split_type(dtype)
         wanted = named.region_spec(self.config, name, to_bytes(length, "length"), dtype, shape, to_bytes(alignment, "alignment"), node, at)
-        return Region(self, await self._steps(region_requests.create_or_warn(self._options, wanted, node, exist_ok), timeout))
+        return Region(self, await self._steps(record_types.create(self, wanted, fields, node, exist_ok), timeout))
 
     async def grow_region(self, name: str, length: Size, *, timeout: Duration | None = None) -> Region:
         """As :meth:`mcomp.Grid.grow_region`."""
-        return Region(self, await self._steps(grow_region(self, name, to_bytes(length, "length")), timeout))
+        return Region(self, await self._steps(record_types.load_fields(self, grow_region(self, name, to_bytes(length, "length"))), timeout))
 
     async def drop_region(self, name: str, *, timeout: Duration | None = None) -> None:
         """As :meth:`mcomp.Grid.drop_region`."""
-        await self._steps(region_requests.drop(self._options, name), timeout)
+        await self._steps(record_types.drop(self, name), timeout)
 
     def _open_blocking_copy(self) -> BlockingGrid:
         """Returns a blocking grid with the same options and its own connections, for a background thread."""
@@ -742,7 +743,7 @@ class Region(named.RegionBase):
         """As :meth:`mcomp.Region.array`."""
         from ._arrays.variants import AsyncGridArray
         info = self.info
-        return AsyncGridArray(self.grid, info.address, info.shape if info.dtype else info.length, info.dtype or "u1", self)
+        return AsyncGridArray(self.grid, info.address, info.shape if info.dtype else info.length, record_types.element_type(info), self)
 
     async def refresh(self, *, timeout: Duration | None = None) -> None:
         """As :meth:`mcomp.Region.refresh`."""

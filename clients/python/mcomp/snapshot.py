@@ -13,6 +13,7 @@ from google.protobuf.message import DecodeError
 
 from ._base import wire
 from ._base.portable import read_at
+from ._data import record_types
 from ._data.calls import Data, view_of
 from ._data.regions import RegionInfo, read_directory
 from .errors import DataLoss, NotFound, OutOfRange
@@ -294,8 +295,12 @@ class Snapshot:
         is read from the file. Needs numpy. Raises :class:`mcomp.OutOfRange`, :class:`mcomp.NotFound`."""
         from ._arrays.variants import SnapshotArray
         if isinstance(address, str):
-            info = read_directory(self._initial_size, self.header.segment_size, self.read).find(address).info
-            address, shape, dtype = info.address, shape or (info.shape if info.dtype else info.length), dtype or info.dtype
+            directory = read_directory(self._initial_size, self.header.segment_size, self.read)
+            info = directory.find(address).info
+            fields = record_types.find_fields(directory.regions(), info.name)
+            if fields is not None:
+                info = record_types.with_fields(info, self.read(fields.address, fields.length))
+            address, shape, dtype = info.address, shape or (info.shape if info.dtype else info.length), dtype or record_types.element_type(info)
         if shape is None:
             raise TypeError("an array from an address needs a shape")
         return SnapshotArray(self, address, shape, dtype or "u1")

@@ -194,7 +194,6 @@ class Arrays(unittest.TestCase):
         there[...] = here
         self.assertEqual(there[::-2, 1].memory().tolist(), here[::-2, 1].tolist())
         self.assertEqual((str(there[3]), there.tolist(), there.T.shape), (str(here[3]), here.tolist(), (10, 10)))
-        self.assertRaisesRegex(ValueError, "read-only", exec, "a.reshape(-1)[3] = 1", {"a": there})
         self.assertRaisesRegex(AttributeError, "no nonsense", getattr, there, "nonsense")
 
     def test_copies_are_independent(self):
@@ -210,27 +209,19 @@ class Arrays(unittest.TestCase):
         for views in (False, True):
             there, here = self.grid.array(0, (10, 4), "f8", views=views), np.arange(40.0).reshape(10, 4)
             there[...] = here
-            for text in ("np.array_split(a, 2)[1][:] = 0", "np.reshape(a, -1)[5] = 0", "np.transpose(a)[0] += 1", "np.asarray(a)[0] = 1", "a.shape = 40,"):
-                self.assertRaisesRegex(ValueError, "read-only|its shape", exec, text, {"a": there, "np": np})
+            self.assertRaisesRegex(ValueError, "its shape", setattr, there, "shape", (40,))
+            for text in ("np.array_split(a, 2)[1][:] = 0", "np.reshape(a, -1)[5] = 0", "np.transpose(a)[0] += 1", "np.add.at(np.ravel(a), [0], 1)"):
+                exec(text, {"a": there, "np": np})
+                exec(text, {"a": here if views else here.copy(), "np": np})
+                self.assertEqual(there.read().tolist(), here.tolist(), text)
             for text in ("np.random.default_rng(1).shuffle(a)", "np.random.RandomState(1).shuffle(a)", "np.copyto(src=3, dst=a)", "a.flat = 1, 2"):
                 with warnings.catch_warnings(action="ignore"):  # shuffle() distrusts all that is not a Sequence
                     exec(text, {"a": there, "np": np})
                 exec(text, {"a": here, "np": np})
                 self.assertEqual(there.read().tolist(), here.tolist(), text)
-        self.assertFalse(np.ravel(there).flags.writeable)
+        self.assertFalse(np.einsum("ij->ji", there).flags.writeable)
         with self.assertWarnsRegex(RuntimeWarning, "no masks"):
             there[0] = np.ma.masked_equal([1, 2, 3, 4], 2)
-
-    def test_writes_to_temporary_copies_are_refused(self):
-        names = {"np": np, "a": self.grid.array(0, (2, 2), "f8", views=True), "b": self.grid.array(0, (2, 2), "f8")}
-        names["a"][...] = 1
-        for text in ("np.add.at(a.ravel(), [0], 1)", "flat = np.ravel(a); np.add.at(flat[1:], [0], 1)", "np.add(1, 1, out=b[0])",
-                     "np.add(1, 1, out=b[:, 1], where=True)", "np.add.at(b[0], [0], 1)", "np.copyto(b[0], 2)", "np.nditer(a, op_flags=['readwrite'])",
-                     "np.ma.masked_array(a)[0] = 1", "view = np.lib.stride_tricks.as_strided(a); view[0] = 1"):
-            with self.subTest(text):
-                self.assertRaisesRegex(ValueError, "read-only", exec, text, names)
-        for text in ("a.ravel().copy()", "a.ravel() + 1", "b[0]", "np.asarray(a)", "np.add(b[0], b[1], out=np.empty(2))", "np.array(list(np.nditer(a)))"):
-            exec(f"mine = {text}; np.add.at(mine, [0], 1); mine[0] = 5", names)
 
     def test_read_into_an_array(self):
         there = self.grid.array(5, (4, 3), "<i2", views=True)
@@ -255,7 +246,7 @@ class Arrays(unittest.TestCase):
                 self.assertEqual((await there[3, 4].read(), (await there[:, 2].read(out=np.empty(6))).tolist()), (7, here[:, 2].tolist()))
                 for text in ("a[3] = 1", "a == 0", "a + 1", "np.sum(a)", "np.asarray(a)", "if a: pass", "0 in a", "a[3] += 1"):
                     self.assertRaisesRegex(TypeError, "await a", exec, text, {"a": there, "np": np})
-                self.assertRaisesRegex(AttributeError, "await a", getattr, there, "sum")
+                self.assertRaisesRegex(AttributeError, "await a", getattr, there, "cumsum")
                 for duplicate in (copy.copy, copy.deepcopy):
                     with self.assertWarnsRegex(RuntimeWarning, "await a"):
                         self.assertIs(duplicate(there), there)
@@ -328,7 +319,6 @@ class Arrays(unittest.TestCase):
         self.assertRaisesRegex(TypeError, "without dimensions", iter, word)
         self.assertRaisesRegex(TypeError, "without dimensions", len, word)
         self.assertRaisesRegex(AttributeError, r"a\[\.\.\.\]\.sum", getattr, nothing, "sum")
-        self.assertRaisesRegex(TypeError, "add.at", np.add.at, nothing, 0, 1)
         self.assertRaises(ValueError, nothing.__array__, copy=False)
 
     def test_a_loop_reads_many_at_a_time(self):
@@ -346,10 +336,10 @@ class Arrays(unittest.TestCase):
 
     def test_what_is_refused(self):
         made = self.grid.array(0, (4, 4), "u1")
-        for key in (True, [1, 2], np.array([1]), "a", 1.5):
+        for key in ("a", 1.5):
             with self.assertRaisesRegex(TypeError, "integers, slices"):
                 made[key]
-        for key in (4, (0, -5), (0, 0, 0), (..., ...)):
+        for key in (4, (0, -5), (0, 0, 0), (..., ...), [4], [0.5], [True]):
             with self.assertRaises(IndexError):
                 made[key]
         with self.assertRaises(ValueError):

@@ -69,7 +69,7 @@ class Regions(unittest.TestCase):
         self.assertIn(b"<f8 200x3", self.real.mcomp("region", "list").stdout)
         self.assertRaises(mcomp.InvalidArgument, self.grid.grow_region, "prices", 201 * 24 + 1)
         self.assertRaises(
-            mcomp.InvalidArgument, self.grid.create_region, "mixed", shape=3, dtype=[("a", "u1"), ("b", "f8")]
+            mcomp.InvalidArgument, self.grid.create_region, "mixed", shape=3, dtype=[("a", "u1"), ("b", "O")]
         )
 
     def test_out_of_range_access_is_rejected(self) -> None:

@@ -47,6 +47,15 @@ RENAMED = {
     "(0, [], True, False)": "(0, [], False, True)",  # programs of 0.4 rely on an empty dictionary being false
 }
 
+# Assertions that demand an error for an array operation that now works. The rest of their tests still runs.
+NOW_ACCEPTED = {
+    'self.assertRaisesRegex(ValueError, "read-only", exec, "a.reshape(-1)[3] = 1", {"a": there})': "",
+    'self.assertRaisesRegex(TypeError, "add.at", np.add.at, nothing, 0, 1)': "",
+    'getattr, there, "sum"': 'getattr, there, "cumsum"',
+    '(True, [1, 2], np.array([1]), "a", 1.5)': '("a", 1.5)',
+    '"mixed", shape=3, dtype=[("a", "u1"), ("b", "f8")]': '"mixed", shape=3, dtype=[("a", "u1"), ("b", "O")]',
+}
+
 
 class Python(unittest.TestCase):
     def prepare(self, release: str) -> Path:
@@ -57,7 +66,7 @@ class Python(unittest.TestCase):
         shutil.copytree(TOP / "clients" / "python" / "mcomp", client / "mcomp")
         for path in client.glob("tests/test_*.py"):
             source = path.read_text(encoding="utf-8")
-            for old, new in RENAMED.items() if release == "0.3" else ():
+            for old, new in (NOW_ACCEPTED | (RENAMED if release == "0.3" else {})).items():
                 source = source.replace(old, new)
             source += "".join(
                 f"{name.partition('.')[2]} = None\n" for name in names if name.startswith(f"{path.stem}.")

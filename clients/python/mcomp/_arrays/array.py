@@ -2,118 +2,79 @@
 """The grid as an array of numpy: slices read and write it."""
 from __future__ import annotations
 
-import inspect
+import functools
+import os
 import sys
 import threading
 import weakref
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
-from .._data.calls import move, multi
-from .._data.epochs import transfer
+import numpy as np
+
 from ..errors import FailedPrecondition
-from .chained_assignment import is_calling, is_chained_assignment, is_making_view, is_output_argument, is_result_assigned_to
-from .strided import Transfers, Strided, as_tuple
-
-import numpy as np  # behind _strided, which says what to do without it
-
-from .read_only import protect
+from .assign import assign, assign_rows
+from .atomic import update_at
+from .base import ArrayBase, run_blocking
+from .chained_assignment import is_chained_assignment
+from .flat import Flat
+from .functions import call_function, call_method, call_ufunc
 from .record import Record
+from .selection import is_advanced, select_rows
+from .strided import as_tuple
+from .views import VIEW_ATTRIBUTES, create_stand_in, derive_view
 
 if TYPE_CHECKING:
     from .._client.grid import Grid
     from .._client.handles import Region
 
 LOOP_BYTES = 1 << 20  # a loop over an array reads about so much at a time
-#: Functions of numpy that change their first argument, and those that look at its form only.
-CHANGE_FIRST = frozenset(("copyto", "fill_diagonal", "place", "put", "put_along_axis", "putmask"))
-CHANGE_ALL = ("fill", "partition", "put", "sort")  # methods
 SHOWN_MAX = 1000  # elements: print() shows more in short, but would have to read them
-NEED_FORM = frozenset(("can_cast", "common_type", "empty_like", "full_like", "iscomplexobj", "isrealobj", "ndim", "ones_like", "result_type", "shape", "size",
-                       "zeros_like"))
-FIRST_NAMES = ("dst", "a", "arr", "x")  # of the argument that is changed
-_latest = threading.local()  # `view` is a weak reference to the thread's newest view
 
 
-def takes_end(grid: Any, array: Strided) -> bool:
-    """Whether it has bytes where the names of regions and locks are, or would be."""
-    end = grid._options.end
-    return end is not None and end.overlaps(array.address, array.nbytes)
+class _Swap(threading.local):
+    """Makes ``a[i], a[j] = a[j], a[i]`` swap two rows, which is how shuffle() treats all but NumPy's own arrays. The right side has views, so the first
+    assignment would lose row i, and the second would do nothing."""
+
+    newest: Any = None  # weak reference to the view that the thread has created last
+    saved: Any = None  # directly after the first assignment: the views of rows i and j, and the old contents of row i
+
+    def resolve(self, target: GridArray, key: Any, value: Any) -> Any:
+        """Returns what to assign to `target` in place of `value`."""
+        saved, self.saved = self.saved, None
+        if isinstance(value, GridArray) and isinstance(key, (int, np.integer)):
+            if saved and value is saved[0]() and target.is_same(saved[1]):
+                return saved[2]
+            newest = self.newest and self.newest()
+            if newest is not None and newest.grid is value.grid is target.grid and newest.is_same(target) and not value.is_same(target):
+                self.saved = self.newest, value.select(...), newest.read()
+        return value
 
 
-def check_out(array: Strided, out: Any) -> np.ndarray[Any, Any]:
-    """What is read can go there. None: an array is made."""
-    if out is None:
-        return np.empty(array.shape, array.dtype)
-    if not isinstance(out, np.ndarray) or out.shape != array.shape or not out.flags.writeable:
-        raise ValueError(f"out must be an array of numpy that has the shape {array.shape} and can be written to")
-    if not np.can_cast(array.dtype, out.dtype, "same_kind"):
-        raise TypeError(f"out has the type {out.dtype}, to which {array.dtype} cannot be cast without loss")
-    return out
+_swap = _Swap()
 
 
-def _arrays(given: Any, known: dict[int, Any]) -> Any:
-    """The same with arrays of numpy in place of those in the grid, also within lists. known: those that were read already."""
-    if isinstance(given, GridArray):
-        if id(given) not in known:
-            known[id(given)] = given._read()
-        return known[id(given)]
-    if type(given) in (list, tuple):
-        return type(given)(_arrays(one, known) for one in given)
-    return given
+class GridArray(ArrayBase):
+    """Bytes of the grid as an array in C order. Created by :meth:`mcomp.Region.array` and :meth:`mcomp.Grid.array`.
 
+    It takes NumPy's keys, operators and functions. Indexing transfers only the selected elements, and gaps of up to 512 bytes when it reads. Of records,
+    ``a["age"]`` is a field of all, and ``a[3, "age"]`` that of one. Assignments and reductions work in bounded memory; most other functions read the
+    entire array. :meth:`read`, ``numpy.asarray(a)`` and ``copy.copy(a)`` return independent NumPy arrays.
 
-def _form(given: Any) -> Any:
-    """An array of the same shape and type, without its elements."""
-    return np.broadcast_to(np.empty((), given.dtype), given.shape) if isinstance(given, GridArray) else given
+    With ``views=True``, whatever is a view in NumPy, such as ``a[3]`` or ``numpy.reshape(a, -1)``, is a view of the grid: creating it reads nothing, and
+    writing to it writes to the grid. Such an array also has NumPy's methods. A single record is read at once, and ``a[3]["age"] = 41`` writes that field.
 
+    With ``views=False``, all results are copies. ``a[3][5] = 1`` is refused: write ``a[3, 5] = 1``.
 
-def _bind(function: Any, given: tuple[Any, ...], more: dict[str, Any]) -> dict[str, Any]:
-    """Returns the arguments of a call by name, including the positional ones whose names are known."""
-    name, named = function.__name__, dict(more)
-    try:
-        named.update(inspect.signature(function).bind(*given, **more).arguments)
-    except ValueError:  # it is written in C
-        if name in ("concatenate", "dot") and len(given) > 2:
-            named["out"] = given[2]
-    return named
-
-
-def _changed(name: str, given: tuple[Any, ...], named: dict[str, Any]) -> tuple[Any, ...]:
-    """The arguments that a function of numpy writes to."""
-    if name in CHANGE_FIRST or (name == "nan_to_num" and not named.get("copy", True)):
-        return (*given, *(named[one] for one in FIRST_NAMES if one in named))[:1]
-    out = named.get("out")
-    return out if isinstance(out, tuple) else (out,)
-
-
-class GridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
-    """Bytes of the grid as an array in C order. Made by :meth:`mcomp.Grid.array`.
-
-    ``a[key]`` reads, and gives an array of numpy that is a copy, or a scalar; ``a[key] = value`` writes. Keys are integers, slices with any step,
-    ``...`` and ``None``, as in numpy; lists and masks are refused. Of records, ``a["age"]`` is a field of all, and ``a[3, "age"]`` that of one. Only what is
-    selected is written; what is read has at most gaps of 512 bytes read along. ``numpy.asarray(a)`` and :meth:`read` read all.
-
-    Comparisons, operators and functions of numpy read all and give arrays of numpy; ``a += 1`` and ``out=a`` also write all. What is read is a copy, also
-    in a loop over the array. To change a copy that no variable holds, as in ``a[3][5] = 1``, is refused: write ``a[3, 5] = 1``.
-
-    Made with ``views=True``, ``a[key]`` is a view, as in numpy: part of the same array in the grid, which reads nothing yet. Whoever writes to it, as in
-    ``row = a[3]; row[5] = 1`` or ``for row in a: row[:] = 0``, writes to the grid. It has the methods of arrays of numpy, which read it when they are called.
-    A single record is read at once, and ``a[3]["age"] = 41`` writes that field to the grid. Where a function of numpy would return a view, as
-    ``numpy.reshape(a, -1)`` does, the result is read-only. ``copy.copy(a)`` and ``copy.deepcopy(a)`` give independent arrays of numpy.
-
-    Each call of the grid that this makes is atomic as :meth:`mcomp.Grid.read`, :meth:`mcomp.Grid.write` and :meth:`mcomp.Grid.multi` are. ``a[i] += 1``
-    reads and then writes; use :meth:`mcomp.Grid.fetch_add` where others do the same.
+    Each request is atomic, as with :meth:`mcomp.Grid.multi`. ``a[i] += 1`` reads and then writes; use :meth:`add_at` where others do the same.
     """
 
-    _is_writable = True
+    grid: Grid
+    region: Region | None
 
     def __init__(self, grid: Grid, address: int, shape: int | Sequence[int], dtype: Any, views: bool = False, region: Region | None = None) -> None:
-        self.grid = grid
-        self.region = region  # that it lies in; None: it was made for an address
-        self.views = views  #: parts are views, not copies
-        self.lay_out(grid.config, address, shape, dtype)
-        self.takes_end = region is None and takes_end(grid, self)  # parts have it from the whole
+        self.views = views
+        self._open(grid, address, shape, dtype, region)
 
     def memory(self) -> np.ndarray[Any, Any]:
         """The bytes themselves as a read-only array of numpy, without a copy, if they lie on one node and that is on this machine.
@@ -143,31 +104,42 @@ class GridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
         return found if found.ndim or out is not None else found[()]
 
     def _read(self, out: np.ndarray[Any, Any] | None = None) -> np.ndarray[Any, Any]:
-        found = check_out(self, out)
-        self._do(self.reading(found), False)
-        return found
+        return run_blocking(self._fetch(out))
 
-    def _do(self, moves: Transfers, write: bool) -> None:
-        config = self.grid.config
-        for places in moves:
-            if write and self.takes_end:
-                self.grid._write_end(places)
-            if self.region is not None:
-                self.grid._steps_within(transfer(self.region, places, write), None)
-            elif len(places) == 1:
-                self.grid._run(move(config, *places[0], write), None)
-            else:
-                self.grid._run(multi(config, () if write else places, places if write else ()), None)
-
-    def _part(self, place: Strided) -> GridArray:
-        """A view."""
-        part = type(self).__new__(type(self))
-        vars(part).update({**vars(self), **vars(place)})
-        return part
+    def add_at(self, key: Any, values: Any) -> None:
+        """Add ``values`` to ``self[key]``, like ``numpy.add.at(self, key, values)``: a repeated index is added to repeatedly. Each row is updated atomically
+        and exactly once, so concurrent adds are never lost. The spans of an :class:`Error` say which rows were updated."""
+        _swap.saved = None
+        run_blocking(update_at(self, np.add, key, values))
 
     # ---- as an array of numpy ----
 
-    __hash__ = object.__hash__  # of the object; elements are no part of it
+    def __dask_tokenize__(self) -> str:
+        return os.urandom(16).hex()  # the contents may have changed, so dask must not reuse earlier results
+
+    def _copy(self, order: str = "C") -> Any:
+        """Implements the method copy(). dask.array.from_array() calls it on whatever has one, and has no option or protocol to prevent that. So dask
+        gets an array whose slices are copies."""
+        caller = sys._getframe(1)
+        if caller.f_code.co_name == "from_array" and caller.f_globals.get("__name__", "").startswith("dask"):
+            lazy = self._view(...)
+            lazy.views = False
+            return lazy
+        return self._read() if order == "C" else call_method(self, "copy", order)
+
+    def _read_single(self) -> Any:
+        if self.size != 1:
+            raise TypeError("only an array with one element can be converted to a number")
+        return self._read()
+
+    def __int__(self) -> int:
+        return int(self._read_single())
+
+    def __float__(self) -> float:
+        return float(self._read_single())
+
+    def __complex__(self) -> complex:
+        return complex(self._read_single())
 
     def __copy__(self) -> np.ndarray[Any, Any]:
         return self._read()
@@ -194,7 +166,9 @@ class GridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
         return Record.attach(found, self) if self.views and self.dtype.names else iter(found)
 
     def __contains__(self, value: Any) -> bool:
-        return value in np.asarray(self)
+        if np.ndim(value) or not self.size:
+            return value in self._read()
+        return any(value in self._view(key)._read() for key in self._blocks(self._block_size))
 
     def __str__(self) -> str:
         return str(self.read()) if self.views and self.size <= SHOWN_MAX else repr(self)
@@ -208,102 +182,64 @@ class GridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
 
         def __setattr__(self, name: str, value: Any) -> None:
             if name in ("flat", "real", "imag"):
-                found = self._read()
-                setattr(found, name, value)
-                self[...] = found
+                self._attribute(name)[...] = value
             elif name == "shape" and name in vars(self):
                 self._refuse_new_shape()
             else:
                 super().__setattr__(name, value)
 
     def _refuse_new_shape(self, *_: Any, **__: Any) -> None:
-        raise ValueError("an array in the grid cannot change its shape: reshape a.read(), or open the bytes again with grid.array()")
+        raise ValueError("an array in the grid cannot change its shape: use numpy.reshape(a, shape)")
 
     def _attribute(self, name: str) -> Any:
-        """Of a view: what arrays of numpy have. No change is lost: what would be a view of the elements cannot be written to."""
-        if name == "T":
-            part = self._part(self)
-            vars(part).update(shape=self.shape[::-1], strides=self.strides[::-1])
-            return part
-        if name == "resize":
-            return self._refuse_new_shape
-        found = self._read()
-        if name in CHANGE_ALL:
-            def change(*given: Any, **more: Any) -> None:
-                getattr(found, name)(*given, **more)
-                self[...] = found
-            return change
-        found.flags.writeable = False
-        attribute = getattr(found, name)
-        return (lambda *given, **more: protect(attribute(*given, **more))) if callable(attribute) else protect(attribute)
+        """Returns an attribute of NumPy's arrays. Only `data` and `ctypes`, which point to the elements, read them."""
+        if name in VIEW_ATTRIBUTES:
+            if name == "imag" and self.dtype.kind != "c":
+                return np.broadcast_to(np.zeros((), self.dtype), self.shape)
+            return derive_view(self, lambda stand_in: getattr(stand_in, name))
+        if name in ("data", "ctypes"):
+            found = self._read()
+            found.flags.writeable = False
+            return getattr(found, name)
+        special = {"base": None, "copy": self._copy, "flat": Flat(self), "resize": self._refuse_new_shape}
+        if name in special:
+            return special[name]
+        return functools.partial(call_method, self, name) if callable(getattr(np.ndarray, name)) else getattr(create_stand_in(self), name)
 
     def __array__(self, dtype: Any = None, copy: bool | None = None) -> np.ndarray[Any, Any]:
         if copy is False:
             raise ValueError("an array in the grid cannot be had without a copy")
-        found = np.asarray(self._read(), dtype=dtype)
-        caller = sys._getframe(1)
-        found.flags.writeable = bool(copy) or not (is_result_assigned_to(caller) or is_making_view(caller))
-        return found
+        return np.asarray(self._read(), dtype=dtype)
 
     def __array_ufunc__(self, ufunc: Any, method: Any, *inputs: Any, **more: Any) -> Any:
-        if method == "at":
-            raise TypeError(f"{ufunc.__name__}.at() does not change an array in the grid: read it, change what you have read, and write that")
-        known: dict[int, Any] = {}
-        out = more.pop("out", ())
-        if out:
-            more["out"] = _arrays(out, known)
-        result = getattr(ufunc, method)(*_arrays(inputs, known), **{name: _arrays(one, known) for name, one in more.items()})
-        for one in out:
-            if isinstance(one, GridArray):
-                one[...] = _arrays(one, known)
-        return result if not out else out[0] if len(out) == 1 else out
+        _swap.saved = None
+        return call_ufunc(ufunc, method, inputs, more)
 
     def __array_function__(self, function: Any, _types: Any, given: tuple[Any, ...], more: dict[str, Any]) -> Any:
-        if function.__name__ in NEED_FORM:
-            return function(*map(_form, given), **{name: _form(one) for name, one in more.items()})
-        known: dict[int, Any] = {}
-        bound = _bind(function, given, more)
-        changed = _changed(function.__name__, given, bound)
-        arguments, named = _arrays(given, known), {name: _arrays(one, known) for name, one in more.items()}
-        if self._is_writable and not bound.get("overwrite_input") and (self.views or is_result_assigned_to(sys._getframe(1))):
-            for number in known.keys() - map(id, changed):  # a write to these copies, or to views of them, would be lost
-                known[number].flags.writeable = False
-        result = function(*arguments, **named)
-        for one in changed:
-            if isinstance(one, GridArray):
-                one[...] = _arrays(one, known)
-                result = one if result is known[id(one)] else result
-        return protect(result)
+        return call_function(function, given, more)
 
     def __getitem__(self, key: Any) -> Any:
         if not self.views and is_chained_assignment(sys._getframe(1)):
             raise TypeError("this would change a copy of what a[...] reads, and not the grid: write a[i, j] = value in place of a[i][j] = value, or make the "
                             "array with views=True")
-        part = self._part(self.select(key))
+        if is_advanced(key):
+            found = run_blocking(self._fetch_rows(select_rows(self, key)))
+            return found if found.ndim or any(item is ... for item in as_tuple(key)) else found[()]
+        part = self._view(key)
         if self.views and (part.ndim or ... in as_tuple(key)):
-            _latest.view = weakref.ref(part)
+            _swap.newest = weakref.ref(part)
             return part
         found = part._read()
         if self.views and found.dtype.names:
             return next(Record.attach(found, part))
-        if found.ndim and is_output_argument(sys._getframe(1)):
-            found.flags.writeable = False
-            return protect(found)
         return found if found.ndim or ... in as_tuple(key) else found[()]
 
     def __setitem__(self, key: Any, value: Any) -> None:
-        part = self._part(self.select(key))
-        if isinstance(value, GridArray) and isinstance(key, int) and is_calling(sys._getframe(1)):
-            value = part._prepare_swap(value)
-        if not (isinstance(value, GridArray) and value._is_writable and self._is_writable and value.grid is self.grid and value.is_same(part)):
-            self._do(part.writing(value), True)  # else it is there already: a[3] += 1 ends like that
-
-    def _prepare_swap(self, value: GridArray) -> Any:
-        """Returns what compiled code means to assign to this row. The shuffle() of numpy swaps with ``a[i], a[j] = a[j], a[i]``, which would lose row i,
-        since the right side has views. So the first assignment saves that row in its view, for the second."""
-        if "_overwritten" in vars(value):
-            return vars(value).pop("_overwritten")
-        view = _latest.view() if hasattr(_latest, "view") else None
-        if view is not None and view is not value and view.is_same(self):
-            vars(view)["_overwritten"] = view._read()
-        return value
+        if is_advanced(key):
+            _swap.saved = None
+            run_blocking(assign_rows(self, select_rows(self, key), value))
+            return
+        part = self._view(key)
+        value = _swap.resolve(part, key, value)
+        if not (isinstance(value, GridArray) and self._is_writable and value.grid is self.grid and value.is_same(part)):
+            run_blocking(assign(part, value))  # else it is there already: a[3] += 1 ends like that

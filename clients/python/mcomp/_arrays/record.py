@@ -40,10 +40,10 @@ class Record(np.void):
         return view[(*index, self._field_name(key))]  # a nested array or record, which the caller may assign to
 
     def __setitem__(self, key: Any, value: Any) -> None:
+        np.void.__setitem__(self, key, value)
         if self._source is not None:
             view, index = self._source
             view[(*index, self._field_name(key))] = value
-        np.void.__setitem__(self, key, value)
 
     def __reduce__(self) -> Any:
         """Pickle the record as a plain NumPy record."""

@@ -3,21 +3,17 @@
 
 from __future__ import annotations
 
+import itertools
 import math
 import operator
-import warnings
-from collections.abc import Generator, Sequence
-from typing import Any, TypeVar
+from collections.abc import Generator, Iterator, Sequence
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
 
 from .._txn.plan import Sized, check_range
 from ..errors import InvalidArgument
-
-try:
-    import numpy as np
-except ImportError as _error:
-    raise ImportError(
-        "arrays need numpy, which is not installed: pip install numpy, or apt-get install python3-numpy"
-    ) from _error
 
 GAP_BYTES = 512  # gaps up to this size between short runs are read too, which is cheaper than separate ranges
 RUN_BYTES = 4096  # a contiguous run below this size counts as short
@@ -25,7 +21,8 @@ RUNS_MAX = 32768  # maximum number of runs in one batch
 
 Buffers = Sequence[tuple[int, memoryview]]  # (address, buffer) pairs to read into or write from
 Transfers = Generator[Buffers, None, None]  # yields batches; the caller must complete each before requesting the next
-SelfT = TypeVar("SelfT", bound="Strided")
+Array = NDArray[Any]
+Block = tuple[Any, ...]  # a key with one slice for each axis
 
 
 def as_tuple(key: Any) -> tuple[Any, ...]:
@@ -34,17 +31,25 @@ def as_tuple(key: Any) -> tuple[Any, ...]:
 
 
 def _check_index(key: Any) -> int:
-    if isinstance(key, (bool, np.bool_)) or not hasattr(key, "__index__") or isinstance(key, np.ndarray):
+    if not hasattr(key, "__index__"):
         raise TypeError(
-            f"an array in the grid takes integers, slices, ..., None and names of fields as indices, not {type(key).__name__}: "
-            "read a slice, and index what you get"
+            "an array in the grid takes integers, slices, ..., None, lists of integers, masks and names of fields as "
+            f"indices, not {type(key).__name__}"
         )
     return operator.index(key)
 
 
-def _has_masked_elements(value: Any) -> bool:
-    """Returns true for a masked array that hides an element, or a field of a record."""
-    return isinstance(value, np.ndarray) and hasattr(value, "_mask") and b"\1" in np.ma.getmaskarray(value).tobytes()
+class Runs(Sequence[tuple[int, memoryview]]):
+    """Buffers of equal length: row i of the byte matrix `data` belongs at ``addresses[i]``."""
+
+    def __init__(self, addresses: Array, data: Array) -> None:
+        self.addresses, self.data, self.length = addresses, data, data.shape[1]
+
+    def __len__(self) -> int:
+        return len(self.addresses)
+
+    def __getitem__(self, index: Any) -> Any:
+        return int(self.addresses[index]), self.data[index].data
 
 
 class Strided:
@@ -54,6 +59,13 @@ class Strided:
     shape: tuple[int, ...]
     strides: tuple[int, ...]
     dtype: np.dtype[Any]
+    _offsets: Any = None  # for rows that were selected by indices: their byte offsets along axis 0, whose stride is 0
+
+    @staticmethod
+    def _create(address: int, shape: Sequence[int], strides: Sequence[int], dtype: np.dtype[Any]) -> Strided:
+        found = Strided()
+        found.address, found.shape, found.strides, found.dtype = address, tuple(shape), tuple(strides), dtype
+        return found
 
     def lay_out(self, container: Sized, address: int, shape: int | Sequence[int], dtype: Any) -> None:
         """Sets up a C-order layout at the address. Raises OutOfRange, TypeError or ValueError."""
@@ -80,6 +92,11 @@ class Strided:
     def size(self) -> int:
         """Number of elements."""
         return math.prod(self.shape)
+
+    @property
+    def itemsize(self) -> int:
+        """Size of one element in bytes."""
+        return self.dtype.itemsize
 
     @property
     def nbytes(self) -> int:
@@ -155,12 +172,48 @@ class Strided:
 
     def is_same(self, other: Strided) -> bool:
         """Returns true if both layouts cover the same elements in the same order."""
-        return (self.address, self.shape, self.strides, self.dtype) == (
+        return self._offsets is other._offsets and (self.address, self.shape, self.strides, self.dtype) == (
             other.address,
             other.shape,
             other.strides,
             other.dtype,
         )
+
+    def _with_axes(self, axes: Sequence[int]) -> Strided:
+        """Returns the layout of these axes, at index 0 of all others."""
+        return self._create(
+            self.address, [self.shape[axis] for axis in axes], [self.strides[axis] for axis in axes], self.dtype
+        )
+
+    def _with_offsets(self, offsets: Array) -> Strided:
+        """Returns a layout whose axis 0 has rows at these byte offsets."""
+        found = self._create(self.address, (len(offsets), *self.shape[1:]), (0, *self.strides[1:]), self.dtype)
+        found._offsets = offsets
+        return found
+
+    def _extent(self) -> tuple[int, int]:
+        """Returns the address of the first byte, and the address after the last."""
+        if not self.size:
+            return self.address, self.address
+        spans = [(length - 1) * stride for length, stride in zip(self.shape, self.strides)]
+        low, high = (0, 0) if self._offsets is None else (int(self._offsets.min()), int(self._offsets.max()))
+        start = self.address + low + sum(span for span in spans if span < 0)
+        return start, start + high - low + sum(map(abs, spans)) + self.itemsize
+
+    def _blocks(self, size: int) -> Iterator[Block]:
+        """Divides the array into blocks of at most `size` elements, which are as contiguous as possible."""
+        slices: list[list[slice]] = [[]] * self.ndim
+        for axis in reversed(self._axes_by_stride()):
+            step = max(1, min(size, self.shape[axis]))
+            slices[axis] = [slice(first, first + step) for first in range(0, self.shape[axis], step)]
+            size //= step
+        return itertools.product(*slices)
+
+    def _block(self, key: Block) -> Strided:
+        """Returns the layout of a block. Unlike select(), this also slices `_offsets`."""
+        if self._offsets is None:
+            return self.select(key)
+        return self.select((slice(None), *key[1:]))._with_offsets(self._offsets[key[0]])
 
     # ---- transfers ----
 
@@ -168,42 +221,36 @@ class Strided:
         """Yields the transfers that read all elements into an array of the same shape, with any strides and type."""
         if not self.size:
             return
-        ordered, reordered = self._in_address_order(), self._reorder(into)
-        direct = into.flags.c_contiguous and into.dtype == self.dtype and ordered.is_same(self)
-        block = into if direct else np.empty(ordered.shape, self.dtype)
+        ordered = self._in_address_order()
+        reordered = into if ordered is self else self._reorder(into)
+        direct = reordered.flags.c_contiguous and into.dtype == self.dtype
+        block = reordered if direct else np.empty(ordered.shape, self.dtype)
         yield from ordered._transfer(block, False)
         if not direct:
             reordered[...] = block
 
-    def writing(self, value: Any) -> Transfers:
-        """Yields the transfers that write `value`, broadcast as NumPy would."""
-        if _has_masked_elements(value):
-            warnings.warn(
-                "the grid stores no masks, so masked elements become ordinary ones: write value.filled(...) instead",
-                RuntimeWarning,
-                stacklevel=4,
-            )
-        # zero the padding between record fields
-        given = np.zeros(self.shape, self.dtype) if self.dtype.fields else np.empty(self.shape, self.dtype)
-        given[...] = value
+    def writing(self, data: Array) -> Transfers:
+        """Yields the transfers that write an array of the same shape and type."""
         if self.size:
-            yield from self._in_address_order()._transfer(np.ascontiguousarray(self._reorder(given)), True)
+            ordered = self._in_address_order()
+            if ordered is not self or not data.flags.c_contiguous:  # as raw bytes, records keep their padding
+                data = np.ascontiguousarray(self._reorder(data.view(f"V{self.itemsize}")))
+            yield from ordered._transfer(data, True)
 
     def _axes_by_stride(self) -> list[int]:
-        """Returns the axes, sorted by decreasing absolute stride."""
-        return sorted(range(self.ndim), key=lambda axis: -abs(self.strides[axis]))
+        """Returns the axes, sorted by decreasing absolute stride. Those with a stride of 0 come first."""
+        return sorted(range(self.ndim), key=lambda axis: -abs(self.strides[axis] or math.inf))
 
     def _in_address_order(self) -> Strided:
-        """Returns a layout of the same elements in address order."""
-        found, axes = Strided(), self._axes_by_stride()
-        found.dtype, found.shape, found.strides = (
-            self.dtype,
-            tuple(self.shape[axis] for axis in axes),
-            tuple(abs(self.strides[axis]) for axis in axes),
-        )
-        found.address = self.address + sum(
+        """Returns a layout of the same elements in address order, apart from `_offsets`. It may be this one."""
+        axes = self._axes_by_stride()
+        if axes == sorted(axes) and min(self.strides, default=0) >= 0:
+            return self
+        found = self._with_axes(axes)
+        found.address += sum(
             (length - 1) * stride for length, stride in zip(self.shape, self.strides) if stride < 0 < length
         )
+        found.strides, found._offsets = tuple(map(abs, found.strides)), self._offsets
         return found
 
     def _reorder(self, array: np.ndarray[Any, Any]) -> np.ndarray[Any, Any]:
@@ -212,33 +259,45 @@ class Strided:
         reordered: np.ndarray[Any, Any] = array[backward].transpose(self._axes_by_stride())
         return reordered
 
-    def _transfer(self, data: np.ndarray[Any, Any], write: bool) -> Transfers:
-        """Yields the transfers between this layout, which must be in address order, and a C-order array. Contiguous
-        elements form one range."""
-        strides = self.strides
+    def _run_length(self) -> tuple[int, int]:
+        """Returns the bytes in each contiguous run, and the number of leading axes that enumerate the runs. Here and
+        below, the layout must be in address order and not empty."""
         run, outer = self.dtype.itemsize, self.ndim
-        while outer and (self.shape[outer - 1] == 1 or strides[outer - 1] == run):
+        while outer > (self._offsets is not None) and (self.shape[outer - 1] == 1 or self.strides[outer - 1] == run):
             outer -= 1
             run *= self.shape[outer]
-        view = data.reshape(-1).view("u1").data
-        if run == len(view):
-            yield [(self.address, view)]
-            return
-        merge_gaps = not write and run < RUN_BYTES and strides[outer - 1] - run <= GAP_BYTES
-        count = len(view) // run
+        return run, outer
+
+    def _runs(self) -> Iterator[tuple[Array, int]]:
+        """Yields the addresses of the runs in batches, each with the length of a run."""
+        run, outer = self._run_length()
+        count = self.nbytes // run
         for first in range(0, count, RUNS_MAX):
-            index = np.unravel_index(np.arange(first, min(first + RUNS_MAX, count)), self.shape[:outer])
-            addresses = np.full(len(index[0]), self.address)
-            for one, stride in zip(index, strides):
-                addresses += one * stride
-            batch = view[first * run : (first + len(addresses)) * run]
-            if merge_gaps:
-                yield from _read_with_gaps(addresses, run, batch)
+            numbers = np.arange(first, min(first + RUNS_MAX, count), dtype=np.int64)
+            index = np.unravel_index(numbers, self.shape[:outer]) if outer > 1 else (numbers,)
+            addresses = np.full(len(numbers), self.address, np.int64)
+            for axis in range(outer):
+                addresses += (
+                    self._offsets[index[0]]
+                    if axis == 0 and self._offsets is not None
+                    else index[axis] * self.strides[axis]
+                )
+            yield addresses, run
+
+    def _transfer(self, data: Array, write: bool) -> Transfers:
+        """Yields the transfers between this layout and a C-order array."""
+        run, outer = self._run_length()
+        remaining = data.reshape(-1).view("u1")
+        if not outer:
+            yield [(self.address, remaining.data)]
+            return
+        merge_gaps = not write and run < RUN_BYTES and 0 < self.strides[outer - 1] - run <= GAP_BYTES
+        for addresses, _ in self._runs():
+            batch, remaining = remaining[: len(addresses) * run], remaining[len(addresses) * run :]
+            if merge_gaps and self._offsets is None and (addresses[1:] > addresses[:-1]).all():
+                yield from _read_with_gaps(addresses, run, batch.data)
             else:
-                yield [
-                    (address_in_grid, batch[at * run : (at + 1) * run])
-                    for at, address_in_grid in enumerate(addresses.tolist())
-                ]
+                yield Runs(addresses, batch.reshape(-1, run))
 
 
 def _read_with_gaps(addresses: np.ndarray[Any, Any], run: int, to: memoryview) -> Transfers:

@@ -3,65 +3,85 @@
 
 from __future__ import annotations
 
+import functools
 import warnings
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from .._data.calls import move, multi
-from .._data.epochs import transfer
-from .array import GridArray, check_out, takes_end
-from .strided import Transfers, Strided
-
 import numpy as np
+
+from .array import GridArray
+from .assign import assign, assign_rows
+from .atomic import update_at
+from .base import ArrayBase, check_out
+from .reductions import REDUCTIONS, bind_options, reduce
+from .selection import Selection, is_advanced, select_rows
+from .strided import Array
+from .views import VIEW_ATTRIBUTES, VIEW_METHODS, derive_view
 
 if TYPE_CHECKING:
     from ..aio import Grid, Region
     from ..snapshot import Snapshot
 
 
-class AsyncGridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
+def _refuse(*_: Any, **__: Any) -> Any:
+    raise TypeError("with asyncio an array in the grid has to be read first: use what await a.read() gives")
+
+
+class AsyncSelection(np.lib.mixins.NDArrayOperatorsMixin):
+    """The elements of an :class:`AsyncGridArray` that lists of indices or masks select."""
+
+    def __init__(self, array: AsyncGridArray, selection: Selection) -> None:
+        self._array, self._selection = array, selection
+        self.shape, self.dtype = selection.shape, selection.rows.dtype
+
+    async def read(self, *, out: Array | None = None) -> Any:
+        """Like :meth:`mcomp.GridArray.read`."""
+        found = await self._array._fetch_rows(self._selection)
+        if out is None:
+            return found[()]
+        check_out(self.shape, self.dtype, out)[...] = found
+        return out
+
+    async def write(self, value: Any) -> None:
+        """Write ``value``, as ``a[key] = value`` would in NumPy."""
+        await assign_rows(self._array, self._selection, value)
+
+    __array__ = __array_ufunc__ = __array_function__ = __bool__ = __getitem__ = _refuse
+
+
+class AsyncGridArray(ArrayBase):
     """A C-order array in the grid, for asyncio. Created by :meth:`mcomp.aio.Grid.array`.
 
-    ``a[key]`` is a view, as in NumPy, and reads nothing.
-    ``await a[key].read()`` returns a NumPy array or a scalar, and ``await a[key].write(value)`` writes. Operations that
+    ``a[key]``, ``a.T`` and ``a.reshape()`` read nothing. ``await a[key].read()`` returns a NumPy array or a scalar, and
+    ``await a[key].write(value)`` writes. Reductions are awaited too, as in ``await a.sum(axis=0)``. Operations that
     would have to read without ``await``, such as ``a + 1``, raise TypeError.
     """
+
+    grid: Grid
+    region: Region | None
+    _is_async = True
 
     def __init__(
         self, grid: Grid, address: int, shape: int | Sequence[int], dtype: Any, region: Region | None = None
     ) -> None:
-        self.grid = grid
-        self.region = region  # the containing region, or None if the array was opened by address
-        self.lay_out(grid.config, address, shape, dtype)
-        # true if the array overlaps the space of the region directory; views inherit this
-        self.takes_end = region is None and takes_end(grid, self)
-
-    async def _do(self, moves: Transfers, write: bool) -> None:
-        config = self.grid.config
-        for places in moves:
-            if write and self.takes_end:
-                await self.grid._write_end(places)
-            if self.region is not None:
-                await self.grid._steps_within(transfer(self.region, places, write), None)
-            elif len(places) == 1:
-                await self.grid._run(move(config, *places[0], write), None)
-            else:
-                await self.grid._run(multi(config, () if write else places, places if write else ()), None)
+        self._open(grid, address, shape, dtype, region)
 
     async def read(self, *, out: np.ndarray[Any, Any] | None = None) -> Any:
         """Like :meth:`mcomp.GridArray.read`."""
-        found = check_out(self, out)
-        await self._do(self.reading(found), False)
+        found = await self._fetch(out)
         return found if found.ndim or out is not None else found[()]
 
     async def write(self, value: Any) -> None:
         """Write ``value``, as ``a[...] = value`` would in NumPy."""
-        await self._do(self.writing(value), True)
+        await assign(self, value)
 
-    def __getitem__(self, key: Any) -> AsyncGridArray:
-        part = type(self).__new__(type(self))
-        vars(part).update({**vars(self), **vars(self.select(key))})
-        return part
+    async def add_at(self, key: Any, values: Any) -> None:
+        """Like :meth:`mcomp.GridArray.add_at`."""
+        await update_at(self, np.add, key, values)
+
+    def __getitem__(self, key: Any) -> Any:
+        return AsyncSelection(self, select_rows(self, key)) if is_advanced(key) else self._view(key)
 
     def __setitem__(self, key: Any, value: Any) -> None:
         raise TypeError("with asyncio an array in the grid is written to with await a[key].write(value)")
@@ -76,15 +96,22 @@ class AsyncGridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
 
     __copy__ = __deepcopy__
 
-    def _refuse(self, *_: Any, **__: Any) -> Any:
-        raise TypeError("with asyncio an array in the grid has to be read first: use what await a.read() gives")
-
     __array__ = __array_ufunc__ = __array_function__ = __bool__ = __contains__ = _refuse
-    __hash__ = object.__hash__
+
+    def _call(self, name: str, /, *arguments: Any, **named: Any) -> Any:
+        """Calls a method of NumPy's arrays that reduces or returns a view."""
+        if name in REDUCTIONS:
+            return reduce(self, getattr(np, name), bind_options(getattr(np, name), arguments, named))
+        view = derive_view(self, lambda stand_in: getattr(stand_in, name)(*arguments, **named), name)
+        return _refuse() if view is None else view
 
     if not TYPE_CHECKING:
 
         def __getattr__(self, name: str) -> Any:
+            if name in VIEW_ATTRIBUTES and (name != "imag" or self.dtype.kind == "c"):
+                return derive_view(self, lambda stand_in: getattr(stand_in, name))
+            if name in VIEW_METHODS | REDUCTIONS and hasattr(np.ndarray, name):
+                return functools.partial(self._call, name)
             hint = f": read it first, as in (await a.read()).{name}" if hasattr(np.ndarray, name) else ""
             raise AttributeError(f"an array in the grid has no {name}{hint}")
 
@@ -100,12 +127,12 @@ class SnapshotArray(GridArray):
         self.views = True
         self.lay_out(snapshot, address, shape, dtype)
 
-    def _do(self, moves: Transfers, write: bool) -> None:
-        if write:
-            raise ValueError("assignment destination is read-only: it lies in a snapshot")
-        for places in moves:
-            for address, view in places:
+    async def _fetch(self, out: Array | None = None) -> Array:
+        found = check_out(self.shape, self.dtype, out)
+        for buffers in self.reading(found):
+            for address, view in sorted(buffers, key=lambda buffer: buffer[0]):  # unpacks each chunk only once
                 self.snapshot.readinto(address, view)
+        return found
 
     def memory(self) -> np.ndarray[Any, Any]:
         """Always raises TypeError: a snapshot cannot be mapped like a node's memory."""

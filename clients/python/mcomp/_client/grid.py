@@ -24,7 +24,7 @@ from .._conn.line_locks import HOLD_MAX_S, LineLockRequest, LineLocks
 from .._data import calls
 from .._data import growth
 from .._data import locks
-from .._data import region_requests
+from .._data import record_types, region_requests
 from .._data import regions as named
 from .._data.calls import Call, Data, Swap
 from .._data.locks import Lock, LockState, check_options
@@ -378,10 +378,10 @@ class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
         from .._arrays.array import GridArray
         return GridArray(self, address, shape, dtype, views)
 
-    def _write_end(self, places: Sequence[tuple[int, memoryview]]) -> None:
+    def _write_end(self, reaches: bool, data: memoryview) -> None:
         """An array that reaches into the last bytes of the grid is about to be written to."""
         assert self._options.end is not None
-        if self._steps(self._options.end.write(places), None):
+        if self._steps(self._options.end.write(reaches, data), None):
             with copy.copy(self) as own:  # on whose connection the node is told
                 own.status(self.config.nodes - 1)
 
@@ -389,7 +389,7 @@ class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
 
     def region(self, name: str, *, timeout: Duration | None = None) -> Region:
         """The region of this name. Raises :class:`NotFound`, with the nearest name there is. Here and below, the time-out is that of each request."""
-        return Region(self, self._steps(region_requests.look_up(self._options, name), timeout))
+        return Region(self, self._steps(record_types.load_fields(self, region_requests.look_up(self._options, name)), timeout))
 
     def regions(self, *, timeout: Duration | None = None) -> list[RegionInfo]:
         """All regions in the order of their addresses."""
@@ -404,17 +404,18 @@ class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
         ``exist_ok``: if there is such a region, with the same length, type and shape, that is the one. Raises :class:`AlreadyExists`,
         :class:`ResourceExhausted` if there is no room, :class:`InvalidArgument`.
         """
+        dtype, fields = record_types.split_type(dtype)
         wanted = named.region_spec(self.config, name, to_bytes(length, "length"), dtype, shape, to_bytes(alignment, "alignment"), node, at)
-        return Region(self, self._steps(region_requests.create_or_warn(self._options, wanted, node, exist_ok), timeout))
+        return Region(self, self._steps(record_types.create(self, wanted, fields, node, exist_ok), timeout))
 
     def grow_region(self, name: str, length: Size, *, timeout: Duration | None = None) -> Region:
         """Extend the region to ``length`` bytes. An array grows along its first dimension. If the bytes after the region are not free, the servers move a
         dictionary, queue or log to where it fits. Raises :class:`ResourceExhausted` if there is no space."""
-        return Region(self, self._steps(grow_region(self, name, to_bytes(length, "length")), timeout))
+        return Region(self, self._steps(record_types.load_fields(self, grow_region(self, name, to_bytes(length, "length"))), timeout))
 
     def drop_region(self, name: str, *, timeout: Duration | None = None) -> None:
         """Remove it, and overwrite its bytes with zeros unless it was created with ``at``."""
-        self._steps(region_requests.drop(self._options, name), timeout)
+        self._steps(record_types.drop(self, name), timeout)
 
     def _steps(self, steps: named.Steps[T], timeout: Duration | None) -> T:
         return named.run(steps, self._run, self._options.resolve_timeout(timeout), for_all=False)

@@ -6,7 +6,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from .._base.units import Duration, to_seconds
-from .._data import epochs
+from .._data import epochs, record_types
 from .._data.calls import Committed, Data, Swap, view_of
 from .._data.regions import RegionBase, RegionInfo
 from .._structures.transaction import TransactionItems
@@ -108,7 +108,12 @@ class Region(RegionBase):
 
         info = self.info
         return GridArray(
-            self.grid, info.address, info.shape if info.dtype else info.length, info.dtype or "u1", views, self
+            self.grid,
+            info.address,
+            info.shape if info.dtype else info.length,
+            record_types.element_type(info),
+            views,
+            self,
         )
 
     def refresh(self, *, timeout: Duration | None = None) -> None:

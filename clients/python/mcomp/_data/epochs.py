@@ -4,11 +4,12 @@ docs/internals/regions.md for the rules and why they suffice."""
 
 from __future__ import annotations
 
+import bisect
 import dataclasses
 import functools
 import time
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Callable, TypeVar
+from typing import TYPE_CHECKING, Any, Callable, Protocol, TypeVar
 
 from .._base.units import Duration
 from .._base.wire import WORD_BYTES
@@ -115,35 +116,49 @@ def fetch(region: RegionBase, address: int, length: int) -> Steps[bytes]:
             retries = yield from retries.pause(error)
 
 
-def transfer(region: RegionBase, extents: Buffers, write: bool) -> Steps[None]:
+class PreparedTransfer(Protocol):
+    """A faster way to transfer a particular list of buffers."""
+
+    extents: list[tuple[int, int]]  # ranges that cover the buffers
+
+    def call(self, epochs: Epochs) -> Call[None]:
+        """Returns the call that transfers all buffers."""
+
+
+def transfer(
+    region: RegionBase, extents: Buffers, write: bool, prepared: PreparedTransfer | None = None
+) -> Steps[None]:
     """Reads or writes ranges of a region. Raises NotFound if it no longer exists."""
     retries = NO_RETRIES
     while extents:
-        ranges = [(address, len(view)) for address, view in extents]
+        ranges = prepared.extents if prepared else [(address, len(view)) for address, view in extents]
         epochs = _cached_epochs(region, ranges) or (yield from confirm(region, ranges))
         try:
-            yield _transfer_call(region.grid.config, extents, write, epochs)
+            yield prepared.call(epochs) if prepared else transfer_call(region.grid.config, extents, write, epochs)
             return
         except Aborted as error:
             # the write also lost its connection, so its outcome is unknown and it must not be retried
             if error.unknown:
                 raise make_error(Status.UNAVAILABLE, str(error), node=error.node, spans=error.spans) from None
             if write:
-                extents = _clip_buffers(extents, error.not_done)
+                extents, prepared = _clip_buffers(extents, error.not_done), None
             retries = yield from retries.pause(error)
 
 
-def _transfer_call(config: Config, extents: Buffers, write: bool, epochs: Epochs) -> Call[None]:
+def transfer_call(config: Config, extents: Buffers, write: bool, epochs: Epochs) -> Call[None]:
+    """Returns the call that reads or writes the buffers."""
     if len(extents) == 1:
         return move(config, *extents[0], write, epochs)
     return multi(config, () if write else extents, extents if write else (), epochs)
 
 
 def _clip_buffers(extents: Buffers, ranges: Ranges) -> Buffers:
-    """Returns the parts of the buffers that overlap the ranges."""
-    remaining = []
+    """Returns the parts of the buffers that overlap the ranges, which must be disjoint."""
+    remaining, ranges = [], sorted(ranges)
+    starts = [start for start, _ in ranges]
     for address, view in extents:
-        for begin, length in ranges:
+        low, high = bisect.bisect(starts, address), bisect.bisect(starts, address + len(view))
+        for begin, length in ranges[max(0, low - 1) : high]:
             first, end = max(address, begin), min(address + len(view), begin + length)
             if first < end:
                 remaining.append((first, view[first - address : end - address]))

@@ -84,6 +84,8 @@ class RegionInfo:
     _placeholder: int | None = dataclasses.field(default=None, repr=False)
     # a recovery could not verify the entry, so it grants no rights by name
     _suspect: bool = dataclasses.field(default=False, repr=False)
+    # the fields of an opened array of records (see record_types.py)
+    _fields: str | None = dataclasses.field(default=None, compare=False, repr=False)
 
     @property
     def end(self) -> int:
@@ -408,10 +410,9 @@ class DirectoryGuard:
         """Returns true if the range has bytes of the directory's space."""
         return address < self.config.size and address + length > self.begin
 
-    def write(self, places: Sequence[tuple[int, memoryview]]) -> Steps[bool]:
-        """Checks a write to the array. Returns true when the array first claims the directory's space, which the nodes
+    def write(self, reaches: bool, data: memoryview) -> Steps[bool]:
+        """Checks a write of `data`; `reaches` says whether it overlaps the directory's space. Returns true when the array first claims the directory's space, which the nodes
         must then be told. Raises FailedPrecondition if the write would overwrite region entries."""
-        reaches = any(self.overlaps(address, len(data)) for address, data in places)
         if (self.is_claimed or self.is_checked) and not reaches:
             return False
         try:
@@ -420,9 +421,7 @@ class DirectoryGuard:
             if self.is_claimed:
                 return False
             self.is_claimed = any(
-                data[at : at + SCAN_BYTES] != ZEROS[: len(data) - at]
-                for _, data in places
-                for at in range(0, len(data), SCAN_BYTES)
+                data[at : at + SCAN_BYTES] != ZEROS[: len(data) - at] for at in range(0, len(data), SCAN_BYTES)
             )
             return self.is_claimed  # a write of only zeros may be clearing space for a directory
         except Error:  # the last node may be down, which must not block writes to the others

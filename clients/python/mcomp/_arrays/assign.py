@@ -1,0 +1,155 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Assigns to arrays block by block, in bounded memory."""
+
+from __future__ import annotations
+
+import mmap
+import tempfile
+import warnings
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any
+
+import numpy as np
+
+from .base import ArrayBase
+from .selection import Selection, is_advanced, select_rows
+from .strided import Array, Block
+from .views import derive_view
+
+
+def _warn_of_mask(value: Any) -> None:
+    if isinstance(value, np.ndarray) and hasattr(value, "_mask") and b"\1" in np.ma.getmaskarray(value).tobytes():
+        text = "the grid stores no masks, so masked elements become ordinary ones: write value.filled(...) instead"
+        warnings.warn(text, RuntimeWarning, stacklevel=6)
+
+
+def _rearrange(source: Any, operation: Callable[[Array], Array]) -> Any:
+    """Applies an operation that returns a view to a NumPy array or a grid array."""
+    return derive_view(source, operation) if isinstance(source, ArrayBase) else operation(source)
+
+
+def _broadcast(value: Array, shape: tuple[int, ...]) -> Array:
+    """Broadcasts as an assignment does, which also drops leading axes of length 1."""
+    while value.ndim > len(shape) and len(value) == 1:
+        value = value[0, ...]
+    try:
+        return value if value.shape == shape else np.broadcast_to(value, shape)
+    except ValueError:
+        raise ValueError(f"could not broadcast input array from shape {value.shape} into shape {shape}") from None
+
+
+async def _open_source(target: ArrayBase, value: Any, shape: tuple[int, ...]) -> Any:
+    """Returns the value as an array of this shape. A large grid array is not read yet."""
+    _warn_of_mask(value)
+    if not isinstance(value, ArrayBase) or (value._is_async and not target._is_async):
+        value = np.asarray(value, None if isinstance(value, np.ndarray) else target.dtype)
+    elif value.size <= value._block_size:
+        value = await value._fetch()
+    return _rearrange(value, lambda array: _broadcast(array, shape))
+
+
+async def _read_block(source: Any, key: tuple[Any, ...]) -> Any:
+    if not isinstance(source, ArrayBase):
+        return source[(*key, ...)]
+    return await (source._fetch_rows(select_rows(source, key)) if is_advanced(key) else source._view(key)._fetch())
+
+
+def _may_alias(target: ArrayBase, source: Any) -> bool:
+    """Returns true if writing one block of the target may change another block of the source."""
+    if isinstance(source, ArrayBase):
+        (start, end), (source_start, source_end) = target._extent(), source._extent()
+        return source.grid is not None and start < source_end and source_start < end and not target.is_same(source)
+    while isinstance(source, np.ndarray) and not isinstance(source, np.memmap):
+        source = source.base
+    return isinstance(source, (mmap.mmap, memoryview))  # it may come from memory()
+
+
+def _needs_staging(target: ArrayBase, source: Any) -> bool:
+    """Returns true if the source overlaps the target, or if its conversion may fail for some values only."""
+    may_fail = source.dtype != target.dtype and (
+        source.dtype.kind in "OSU" or source.dtype.names or "raise" in np.geterr().values()
+    )
+    return bool(may_fail) or _may_alias(target, source)
+
+
+def _convert(target: ArrayBase, value: Any) -> Array:
+    """Returns a new array with the target's shape and type. Padding in records is zero."""
+    data = np.zeros(target.shape, target.dtype) if target.dtype.names else np.empty(target.shape, target.dtype)
+    data[...] = value
+    return data
+
+
+async def _write(target: ArrayBase, data: Array, reaches_directory: bool) -> None:
+    if target.takes_end and data.size:
+        await target._guard_directory(reaches_directory, data)
+    await target._store(data)
+
+
+async def _write_blocks(target: ArrayBase, compute: Callable[[Block], Awaitable[Any]], is_staged: bool) -> None:
+    """Writes compute(key) to each block. With `is_staged`, all blocks are first computed into a temporary file."""
+    reaches = target._reaches_directory()
+    blocks = [(key, target._part(target._block(key))) for key in target._blocks(target._block_size)]
+    if not is_staged or len(blocks) < 2:
+        for key, block in blocks:
+            await _write(block, _convert(block, await compute(key)), reaches)
+        return
+    with tempfile.TemporaryFile() as file:
+        for key, block in blocks:
+            file.write(_convert(block, await compute(key)).reshape(-1).view("u1").data)
+        file.seek(0)
+        for _, block in blocks:
+            await _write(block, np.ndarray(block.shape, block.dtype, file.read(block.nbytes)), reaches)
+
+
+async def assign(target: ArrayBase, value: Any) -> None:
+    """Does ``target[...] = value``."""
+    target._check_writable()
+    if target.size <= target._block_size and not isinstance(value, ArrayBase):
+        _warn_of_mask(value)
+        await _write(target, _convert(target, value), target._reaches_directory())
+        return
+    source = await _open_source(target, value, target.shape)
+    await _write_blocks(target, lambda key: _read_block(source, key), _needs_staging(target, source))
+
+
+async def assign_rows(array: ArrayBase, selection: Selection, value: Any) -> None:
+    """Assigns to the selected elements. If an index is repeated, its last value is written."""
+    array._check_writable()
+    target, offsets = array._part(selection.rows), selection.rows._offsets
+    source = _rearrange(await _open_source(target, value, selection.shape), selection.indices_first)
+    ordered = np.sort(offsets)
+    if len(selection.index_shape) == 1 and (ordered[1:] != ordered[:-1]).all():
+        await assign(target, source)
+        return
+    distinct, from_end = np.unique(offsets[::-1], return_index=True)
+    target, numbers = array._part(target._with_offsets(distinct)), len(offsets) - 1 - from_end
+    await _write_blocks(
+        target,
+        lambda key: _read_block(source, selection.locate(numbers[key[0]]) + key[1:]),
+        _needs_staging(target, source),
+    )
+
+
+async def assign_ufunc(target: ArrayBase, ufunc: Any, inputs: Sequence[Any], options: dict[str, Any]) -> None:
+    """Does ``ufunc(*inputs, out=target, **options)`` for an element-wise function with one result."""
+    target._check_writable()
+    operands = [
+        item if isinstance(item, ArrayBase) or np.isscalar(item) else np.asarray(item)
+        for item in (*inputs, options.get("where", True))
+    ]
+    if np.broadcast_shapes(target.shape, *map(np.shape, operands)) != target.shape:
+        raise ValueError(f"the operands cannot be broadcast to the output's shape {target.shape}")
+    for number, item in enumerate(operands):
+        if np.ndim(item):  # scalars have their own rules of type promotion
+            operands[number] = await _open_source(target, item, target.shape)
+        elif isinstance(item, ArrayBase):
+            operands[number] = await item._fetch()
+
+    async def compute(key: Block) -> Any:
+        *arguments, where = [await _read_block(item, key) if np.ndim(item) else item for item in operands]
+        block = target._view(key)
+        out = np.empty(block.shape, block.dtype) if where is True else await block._fetch()
+        return ufunc(*arguments, out=out, **{**options, "where": where})
+
+    may_fail = "raise" in np.geterr().values() or (ufunc is np.power and np.ndim(operands[1]) > 0)
+    await _write_blocks(target, compute, may_fail or any(_may_alias(target, item) for item in operands))

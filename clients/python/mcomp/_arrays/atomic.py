@@ -1,0 +1,158 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Atomic ``ufunc.at()``.
+
+The client reads a batch of rows, computes their new values, and commits a transaction that writes these only if the rows
+are unchanged. A transaction takes effect exactly once, even if a server is killed. After a conflict the batch is split,
+so that contended rows do not hold up the others.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from .._base.wire import MULTI_RANGES_MAX
+from .._data import epochs
+from .._data.calls import Call, result, run_plan
+from .._data.regions import Steps
+from .._data.retries import NO_RETRIES
+from .._txn.plan import COMPARE, WRITE, Item, Plan
+from ..errors import CompareFailed, Error, Outcome, Span
+from .base import ArrayBase
+from .selection import select_rows
+from .strided import Array, Block, Strided
+
+RUNS_MAX = MULTI_RANGES_MAX // 2  # in a transaction, each run is compared and written
+
+
+class _Batch(NamedTuple):
+    """The elements that one transaction updates."""
+
+    rows: Array  # numbers of distinct rows
+    columns: Block  # the part of each row; all of it unless it is too large for a transaction
+
+
+class _Update:
+    """One call of ``ufunc.at()``."""
+
+    def __init__(self, array: ArrayBase, ufunc: Any, key: Any, values: tuple[Any, ...]) -> None:
+        self.ufunc, self.selection = ufunc, select_rows(array, key)
+        self.values = [
+            self.selection.indices_first(np.broadcast_to(value, self.selection.shape)) if np.ndim(value) else value
+            for value in values
+        ]
+        # The indices that select distinct row i have the numbers order[starts[i] : starts[i] + counts[i]].
+        offsets = self.selection.rows._offsets
+        self.order = offsets.argsort(kind="stable")
+        distinct, self.starts, self.counts = np.unique(offsets[self.order], return_index=True, return_counts=True)
+        self.target = array._part(self.selection.rows._with_offsets(distinct))
+
+    def batches(self) -> Iterator[_Batch]:
+        """Divides the rows by node, and by the limits of a transaction."""
+        target, config = self.target, self.target.grid.config
+        row = target._with_axes(range(1, target.ndim))
+        run = row._in_address_order()._run_length()[0]
+        size = max(1, min(config.max_message // 2, RUNS_MAX * run) // target.itemsize)
+        step = max(1, size // row.size)
+        nodes = (target.address + target._offsets) // config.segment_size
+        for rows in np.split(np.arange(len(target)), np.flatnonzero(nodes[1:] != nodes[:-1]) + 1):
+            for first in range(0, len(rows), step):
+                yield from (_Batch(rows[first : first + step], columns) for columns in row._blocks(size))
+
+    def layout(self, batch: _Batch) -> Strided:
+        """Returns the layout of the batch's elements."""
+        return self.target._block((batch.rows, *batch.columns))
+
+    def compute(self, batch: _Batch, old: Array) -> Array:
+        """Returns the new contents of a batch."""
+        new, starts, counts = old.copy(), self.starts[batch.rows], self.counts[batch.rows]
+
+        def operands(positions: Array) -> list[Any]:
+            key = self.selection.locate(self.order[positions]) + batch.columns
+            return [value[key] if np.ndim(value) else value for value in self.values]
+
+        if all(map(np.ndim, self.values)):  # at() is slow, so leave only the repetitions to it
+            self.ufunc(old, *operands(starts), out=new, casting="unsafe")
+            starts, counts = starts + 1, counts - 1
+        rows = np.arange(len(new)).repeat(counts)
+        if len(rows):
+            self.ufunc.at(new, rows, *operands((starts + counts - counts.cumsum())[rows] + np.arange(len(rows))))
+        return new
+
+    def commit(self, batch: _Batch) -> Steps[list[_Batch]]:
+        """Updates a batch and returns [], or changes nothing and returns the smaller batches to try instead."""
+        layout, retries = self.layout(batch), NO_RETRIES
+        old = np.empty(layout.shape, layout.dtype)
+        while True:
+            for buffers in layout.reading(old):
+                yield from self.target._transfer_steps(buffers, False)
+            items = [
+                Item(kind, address, len(view), bytes(view))
+                for kind, data in ((COMPARE, old), (WRITE, self.compute(batch, old)))
+                for buffers in layout.writing(data)
+                for address, view in buffers
+            ]
+            try:
+                yield from self._execute(items)
+                return []
+            except CompareFailed as error:
+                if len(old) > 1:
+                    runs_per_row = len(items) // 2 // len(old)
+                    return _split(batch, [mismatch.compare // runs_per_row for mismatch in error.mismatches])
+            retries = yield from retries.pause(
+                "other clients keep changing the row: combine their updates, or raise the timeout"
+            )
+
+    def _execute(self, items: list[Item]) -> Steps[None]:
+        def build_call() -> Call[Any]:
+            return run_plan(Plan(self.target.grid.config, items), result)
+
+        if self.target.region is None:
+            yield build_call()
+        else:
+            extents = [(item.address, item.length) for item in items if item.kind == WRITE]
+            yield from epochs.execute(self.target.region, extents, build_call)
+
+    def spans(self, batches: list[_Batch], outcome: Outcome) -> list[Span]:
+        """Returns the ranges of these batches, for an error."""
+        return [
+            Span(address, length, outcome)
+            for batch in batches
+            for addresses, length in self.layout(batch)._in_address_order()._runs()
+            for address in addresses.tolist()
+        ]
+
+
+def _split(batch: _Batch, conflicts: list[int]) -> list[_Batch]:
+    """Separates the rows at these positions from the others. If that leaves one side empty, halves the batch."""
+    chosen = np.zeros(len(batch.rows), bool)
+    chosen[conflicts] = True
+    if chosen.all() or not chosen.any():
+        chosen = np.arange(len(chosen)) < len(chosen) // 2
+    return [batch._replace(rows=batch.rows[side]) for side in (chosen, ~chosen)]
+
+
+async def update_at(array: ArrayBase, ufunc: Any, key: Any, *values: Any) -> None:
+    """Does ``ufunc.at(array, key, *values)``, atomically for each row."""
+    array._check_writable()
+    update = _Update(array, ufunc, key, tuple(value if np.isscalar(value) else np.asarray(value) for value in values))
+    if not update.target.size:
+        ufunc.at(np.empty(0, update.target.dtype), [], *(np.ravel(value)[:0] for value in values))  # checks the types
+        return
+    if array.takes_end:
+        await array._guard_directory(update.target._reaches_directory(), np.ones(1))
+    pending = list(update.batches())
+    done: list[_Batch] = []
+    while pending:
+        batch = pending.pop()
+        try:
+            smaller = await array._run(update.commit(batch))
+        except Error as error:
+            failed = update.spans([batch], Outcome.UNKNOWN if error.unknown else Outcome.NOT_DONE)
+            error.spans = (*update.spans(done, Outcome.DONE), *failed, *update.spans(pending, Outcome.NOT_DONE))
+            raise
+        pending += smaller
+        if not smaller:
+            done.append(batch)

@@ -1,0 +1,96 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Access to a blocking array by flat indices: ``a.flat``, take() and put()."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+import numpy as np
+
+from .selection import select_rows
+from .strided import Array, Strided
+
+
+class Flat(np.lib.mixins.NDArrayOperatorsMixin):
+    """Like ``numpy.flatiter``. Indexing transfers only the selected elements."""
+
+    def __init__(self, array: Any) -> None:
+        self.base = array if array.ndim else array._view(None)
+        self._iterator: Any = None  # over a copy, which is read on first use
+
+    def _locate(self, key: Any) -> tuple[Any, ...]:
+        """Converts a flat key to index arrays for `base`."""
+        if key is ... or isinstance(key, slice):
+            numbers = np.arange(*(slice(None) if key is ... else key).indices(len(self)))
+        else:
+            selection = select_rows(Strided._create(0, (len(self),), (1,), np.dtype("u1")), (key,))
+            numbers = selection.rows._offsets.reshape(selection.shape)
+        return tuple(map(np.asarray, np.unravel_index(numbers, self.base.shape)))
+
+    def __len__(self) -> int:
+        return int(self.base.size)
+
+    def __getitem__(self, key: Any) -> Any:
+        return self.base[self._locate(key)]
+
+    def __setitem__(self, key: Any, value: Any) -> None:
+        values = np.asarray(value, self.base.dtype)
+        if values.size == 1 and (key is ... or (isinstance(key, slice) and key == slice(None))):
+            self.base[...] = values.reshape(())
+        elif values.size:
+            index = self._locate(key)
+            self.base[index] = np.resize(values, index[0].shape)
+
+    def __array__(self, dtype: Any = None, copy: bool | None = None) -> Array:
+        return np.ravel(self.base.__array__(dtype, copy))
+
+    def _start(self) -> Any:
+        if self._iterator is None:
+            self._iterator = np.asarray(self.base).flat
+        return self._iterator
+
+    def __iter__(self) -> Iterator[Any]:
+        return iter(self._start())
+
+    def __next__(self) -> Any:
+        return next(self._start())
+
+    def __getattr__(self, name: str) -> Any:
+        if name not in ("coords", "copy", "index"):
+            raise AttributeError(f"the flat iterator has no {name}")
+        return getattr(self._start(), name)
+
+
+def _apply_mode(indices: Any, length: int, mode: str) -> Any:
+    """Returns the indices of take() or put() as integers, wrapped or clipped to `length`."""
+    found = (
+        indices.astype(np.int64, casting="same_kind")
+        if isinstance(indices, np.ndarray)
+        else np.asarray(indices, np.int64)
+    )
+    if mode not in ("raise", "wrap", "clip"):
+        raise ValueError(f"mode must be 'raise', 'wrap' or 'clip', not {mode!r}")
+    if mode == "raise" or not length:
+        return found
+    return np.asarray(found % length if mode == "wrap" else found.clip(0, length - 1))
+
+
+def take(array: Any, indices: Any, axis: int | None = None, out: Any = None, mode: str = "raise") -> Any:
+    """Like ``numpy.take()``."""
+    if axis is None or not array.ndim:
+        found = Flat(array)[_apply_mode(indices, array.size, mode)]
+    else:
+        np.empty((0,) * array.ndim).swapaxes(axis, axis)  # raises AxisError
+        found = array[(slice(None),) * (axis % array.ndim) + (_apply_mode(indices, array.shape[axis], mode),)]
+    if out is None:
+        return found
+    if out.shape != found.shape:
+        raise ValueError(f"out must have the shape {found.shape}, not {out.shape}")
+    out[...] = found
+    return out
+
+
+def put(array: Any, indices: Any, values: Any, mode: str = "raise") -> None:
+    """Like ``numpy.ndarray.put()``."""
+    Flat(array)[_apply_mode(indices, array.size, mode)] = values

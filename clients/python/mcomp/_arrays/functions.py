@@ -1,0 +1,194 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Applies NumPy's functions, ufuncs and methods to blocking arrays. Those without a cheaper way work on a copy."""
+
+from __future__ import annotations
+
+import inspect
+from typing import Any
+
+import numpy as np
+
+from .assign import assign_ufunc
+from .atomic import update_at
+from .base import ArrayBase, run_blocking
+from .flat import Flat, put, take
+from .reductions import ASSOCIATIVE, REDUCTIONS, bind_options, reduce
+from .strided import Array, Strided, as_tuple
+from .views import VIEW_FUNCTIONS, VIEW_METHODS, create_stand_in, derive_view
+
+# These change their first argument.
+MUTATING_FUNCTIONS = frozenset("copyto fill_diagonal place put put_along_axis putmask".split())
+MUTATING_METHODS = frozenset("itemset partition setfield sort".split())
+# These need only the shape and type of their first argument.
+METADATA_FUNCTIONS = frozenset(
+    "can_cast common_type empty_like full_like iscomplexobj isrealobj ndim ones_like result_type shape size zeros_like".split()
+)
+# NumPy implements these by indexing, so its code also works on an array with views.
+INDEXING_FUNCTIONS = frozenset("fill_diagonal put put_along_axis take_along_axis".split())
+FIRST_NAMES = ("dst", "a", "arr", "ary", "array", "m", "x", "val", "prototype")  # NumPy's names for a first parameter
+
+
+class _Copies:
+    """Local copies of the grid arrays among the arguments of one call."""
+
+    def __init__(self) -> None:
+        self.pairs: dict[int, tuple[Any, Array]] = {}  # a grid array and its copy, by the id of the former
+
+    def substitute(self, value: Any) -> Any:
+        """Replaces grid arrays with their copies, also in lists and tuples."""
+        if isinstance(value, ArrayBase) and not value._is_async:
+            if id(value) not in self.pairs:
+                order: Any = "F" if value.ndim > 1 and value.strides[0] < value.strides[-1] and value.flags.fnc else "C"
+                self.pairs[id(value)] = value, run_blocking(value._fetch(np.empty(value.shape, value.dtype, order)))
+            return self.pairs[id(value)][1]
+        return type(value)(map(self.substitute, value)) if type(value) in (list, tuple) else value
+
+    def restore(self, result: Any, changed: list[Any]) -> Any:
+        """Replaces the copies of changed arrays with these arrays. Other views of a copy become read-only where the caller
+        expects a view of the grid, because writes to them would be lost."""
+        if type(result) in (list, tuple) and any(isinstance(item, np.ndarray) for item in result[:2]):
+            return type(result)(self.restore(item, changed) for item in result)
+        for array, copy in self.pairs.values() if isinstance(result, np.ndarray) else ():
+            if result is copy and any(array is item for item in changed):
+                return array
+            if array.views and np.may_share_memory(result, copy):
+                result.flags.writeable = False
+        return result
+
+
+def _call_on_copies(function: Any, arguments: tuple[Any, ...], named: dict[str, Any], outputs: Any) -> Any:
+    """Calls the function on copies of all grid arrays, and writes back those among `outputs`."""
+    copies = _Copies()
+    changed: list[Any] = [item for item in as_tuple(outputs) if isinstance(item, ArrayBase)]
+    for array in changed:
+        array._check_writable()
+    result = function(*copies.substitute(arguments), **{name: copies.substitute(item) for name, item in named.items()})
+    for array in changed:
+        array[...] = copies.substitute(array)
+    return copies.restore(result, changed)
+
+
+def _find_outputs(function: Any, arguments: tuple[Any, ...], named: dict[str, Any]) -> Any:
+    """Returns the argument, or the tuple of arguments, that a NumPy function writes to."""
+    name, bound = function.__name__, dict(named)
+    try:
+        bound.update(inspect.signature(function).bind(*arguments, **named).arguments)
+    except ValueError:  # the function is written in C
+        if name in ("concatenate", "dot") and len(arguments) > 2:
+            return arguments[2]
+    if name in MUTATING_FUNCTIONS or (name == "nan_to_num" and not bound.get("copy", True)):
+        return arguments[0]
+    return bound.get("out")
+
+
+def _call_for_view(name: str, function: Any, array: Any, arguments: tuple[Any, ...], named: dict[str, Any]) -> Any:
+    """Calls one of VIEW_FUNCTIONS or VIEW_METHODS. Reads the array only if NumPy would copy it."""
+    view = derive_view(array, lambda stand_in: function(stand_in, *arguments, **named), name)
+    return function(_read_for_order(array, arguments, named), *arguments, **named) if view is None else view
+
+
+def _read_for_order(array: Any, arguments: tuple[Any, ...], named: dict[str, Any]) -> Any:
+    """Returns a copy for which the orders "A" and "K" among the arguments mean what they do for the array."""
+    if any(isinstance(item, str) and item.upper() == "K" for item in (*arguments, *named.values())):
+        start, end = array._extent()
+        memory = np.empty(end - start + 1, "u1")
+        return array.read(out=np.ndarray(array.shape, array.dtype, memory, array.address - start, array.strides))
+    return _Copies().substitute(array)
+
+
+def _copy_to(dst: Any, src: Any, casting: Any = "same_kind", where: Any = True) -> None:
+    """Like ``numpy.copyto()``."""
+    src = src if isinstance(src, ArrayBase) or np.isscalar(src) else np.asarray(src)
+    np.copyto(np.empty(0, dst.dtype), np.empty(0, src.dtype) if np.ndim(src) else _Copies().substitute(src), casting)
+    if where is True:
+        dst[...] = src
+    else:
+        mask = np.broadcast_to(np.asarray(where, bool), dst.shape)
+        dst[mask] = np.broadcast_to(src, dst.shape)[mask]
+
+
+def _storage(array: Any) -> Any:
+    """Returns a value that identifies the array's grid or snapshot."""
+    return array.snapshot if array.grid is None else array.grid.config.grid
+
+
+def _share_memory(function: Any, first: Any, second: Any, *arguments: Any, **named: Any) -> Any:
+    """Calls ``numpy.shares_memory()`` or ``numpy.may_share_memory()``."""
+    if not isinstance(second, ArrayBase) or _storage(first) != _storage(second):
+        return False
+    memory = create_stand_in(Strided._create(0, (max(first._extent()[1], second._extent()[1]),), (1,), np.dtype("u1")))
+    pair: list[Array] = [
+        np.ndarray(item.shape, item.dtype, memory, item.address, item.strides) for item in (first, second)
+    ]
+    return function(*pair, *arguments, **named)
+
+
+def _without_elements(value: Any) -> Any:
+    return np.broadcast_to(np.empty((), value.dtype), value.shape) if isinstance(value, ArrayBase) else value
+
+
+def call_function(function: Any, arguments: tuple[Any, ...], named: dict[str, Any]) -> Any:
+    """Implements ``__array_function__``."""
+    name, named = function.__name__, dict(named)
+    arguments = arguments or tuple(named.pop(key) for key in [key for key in FIRST_NAMES if key in named][:1])
+    array: Any = arguments[0] if arguments else None
+    others = arguments[1:]
+    if name in METADATA_FUNCTIONS and arguments:
+        return function(
+            _without_elements(array), *(others if name == "full_like" else map(_without_elements, others)), **named
+        )
+    if isinstance(array, ArrayBase) and not array._is_async:
+        if name in REDUCTIONS and (options := bind_options(function, others, named)).get("out") is None:
+            return run_blocking(reduce(array, function, options))
+        if name in ("take", "copyto"):
+            return take(array, *others, **named) if name == "take" else _copy_to(array, *others, **named)
+        if name in ("shares_memory", "may_share_memory"):
+            return _share_memory(function, *arguments, **named)
+        if name in VIEW_FUNCTIONS and array.views:
+            if name.startswith("atleast_") and others:
+                return type(function(0, 0))(map(function, arguments))
+            return _call_for_view(name, function, array, others, named)
+        if name in INDEXING_FUNCTIONS and array.views and not any(item is None for item in (*others, *named.values())):
+            return np.empty(0).__array_function__(function, (np.ndarray,), arguments, named)
+    return _call_on_copies(function, arguments, named, _find_outputs(function, arguments, named))
+
+
+def call_ufunc(ufunc: Any, method: str, inputs: tuple[Any, ...], named: dict[str, Any]) -> Any:
+    """Implements ``__array_ufunc__``."""
+    first, outputs = inputs[0], named.get("out", ())
+    if any(isinstance(item, ArrayBase) and item._is_async for item in (*inputs, *outputs)):
+        return NotImplemented
+    if method == "at" and isinstance(first, ArrayBase):
+        return run_blocking(update_at(first, ufunc, *inputs[1:]))
+    if method == "reduce" and isinstance(first, ArrayBase) and ufunc in ASSOCIATIVE and not outputs:
+        return run_blocking(reduce(first, ufunc.reduce, named))
+    target = outputs[0] if method == "__call__" and len(outputs) == 1 and ufunc.signature is None else None
+    if isinstance(target, ArrayBase) and target.size > target._block_size:
+        run_blocking(assign_ufunc(target, ufunc, inputs, {key: item for key, item in named.items() if key != "out"}))
+        return target
+    return _call_on_copies(getattr(ufunc, method), inputs, named, outputs)
+
+
+def call_method(array: Any, name: str, /, *arguments: Any, **named: Any) -> Any:
+    """Calls a method of ``numpy.ndarray`` on an array with views."""
+    method = getattr(np.ndarray, name)
+    if name in VIEW_METHODS:
+        return _call_for_view(name, method, array, arguments, named)
+    if name in ("copy", "flatten"):
+        return method(_read_for_order(array, arguments, named), *arguments, **named)
+    if name in REDUCTIONS or name in ("take", "cumsum", "cumprod", "dot", "round", "trace"):
+        return getattr(np, name)(array, *arguments, **named)
+    if name == "put":
+        return put(array, *arguments, **named)
+    if name == "fill":
+        value = np.zeros((), array.dtype)
+        value.fill(*arguments, **named)
+        array[...] = value
+        return None
+    if name == "item" and arguments:
+        key = arguments[0] if len(arguments) == 1 else arguments
+        return (array[key] if len(as_tuple(key)) > 1 else Flat(array)[key]).item()
+    if name in MUTATING_METHODS or (name == "byteswap" and any((*arguments, *named.values()))):
+        return _call_on_copies(method, (array, *arguments), named, array)
+    positional_out = arguments[2:3] if name in ("clip", "compress") else ()
+    return _call_on_copies(method, (array, *arguments), named, named.get("out", positional_out))
