@@ -149,6 +149,14 @@ class Readme(unittest.TestCase):
     def test_regions(self):
         self.check_on_dev_grid([*session("docs/use/regions.md"), ("mcomp add accounts 0", "60\n")], 6)
 
+    @unittest.skipUnless(all(map(importlib.util.find_spec, ("google", "numpy", "crc32c", "zstandard"))), "needs the Python client with its extras")
+    def test_arrays(self):
+        with open(self.path("train.py"), "w", encoding="utf-8") as file:
+            file.write(blocks("docs/use/arrays.md")[0][1])
+        train = f"for _ in {{1..5}}; do {shlex.quote(sys.executable)} train.py 2>>python.log && break; done"  # a snapshot fails if the machine stalls
+        steps = [(train, "True\n"), *session("docs/use/arrays.md", "Types and files")]
+        self.check_on_dev_grid([*steps, ("mcomp save --npy experiment - | cmp - embeddings.npy", "")], 4)
+
     @needs_protobuf
     def test_transactions(self):
         results = [("mcomp dict get mails count", "1\n"), ("mcomp add ana 0", "60\n"), ("mcomp add bo 0", "40\n")]

@@ -124,6 +124,24 @@ class Page(unittest.TestCase):
         page.wait("document.querySelectorAll('#body tbody tr').length === 1", "the entry by its key")
         self.assertEqual(page.errors, [])
 
+    def test_an_array_shows_its_elements(self):
+        with mcomp.Grid(self.grid.config, timeout=PATIENCE_S) as grid:
+            grid.create_region("prices", shape=(1000, 30), dtype="f4", node=0).array()[500, 20] = 0.1
+            grid.create_region("people", shape=2, dtype=[(MARKUP, "U3")], node=1).array()[1] = ("ana",)
+        page = self.open()
+        page.wait("[...document.querySelectorAll('#places option')].some((one) => one.value === 'people')")
+        self.search(page, "people")
+        page.wait(f"{BODY}.includes({MARKUP!r}) && {BODY}.includes('1ana')", "the record")
+        self.search(page, "prices")
+        page.wait(f"{BODY}.includes('array of float32')", "the type")
+        page.run(
+            "const start = document.querySelector('.search'); start.value = '500, 20'; start.dispatchEvent(new Event('input'))"
+        )
+        page.wait("document.querySelectorAll('.elements td')[1]?.textContent === '0.1'", "the element")
+        self.assertEqual(page.errors, [])
+        self.grid.kill(0)
+        page.wait("document.querySelectorAll('.elements td')[1]?.textContent === '?'", "that it is unknown")
+
     def test_keys_that_differ_in_spaces_look_different(self):
         for key in ("a b", "a  b"):
             self.grid.mcomp("dict", "put", "sessions", key, "1")

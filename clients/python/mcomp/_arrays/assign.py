@@ -73,7 +73,15 @@ def _needs_staging(target: ArrayBase, source: Any) -> bool:
 
 
 def _convert(target: ArrayBase, value: Any) -> Array:
-    """Returns a new array with the target's shape and type. Padding in records is zero."""
+    """Returns the value as a C-order array with the target's shape and type. Padding in records is zero."""
+    is_ready = value.__class__ is np.ndarray and (value.shape, value.dtype) == (target.shape, target.dtype)
+    # with asyncio, another task could change the value while it is being sent
+    if (
+        is_ready
+        and value.flags.c_contiguous
+        and not (target.dtype.names or target._is_async or _may_alias(target, value))
+    ):
+        return np.asarray(value)
     data = np.zeros(target.shape, target.dtype) if target.dtype.names else np.empty(target.shape, target.dtype)
     data[...] = value
     return data
