@@ -95,9 +95,11 @@ static bool transact(struct client *client, uint32_t node, uint64_t before)
 static bool change_with_lock(struct client *client, uint32_t node, uint64_t before)
 {
     struct mcomp_lock **lock = &client->lock[node];
+    /* The longest lease, because a change of role can outlast the default under ThreadSanitizer. */
+    const struct mcomp_lock_options options = {.lease_ms = 30000};
     uint64_t found;
     if (!*lock &&
-        mcomp_lock_take(grid, client_address(client, node), NULL, lock, TIMEOUT_MS, &client->error) != MCOMP_OK)
+        mcomp_lock_take(grid, client_address(client, node), &options, lock, TIMEOUT_MS, &client->error) != MCOMP_OK)
         return fail(client, "lock");
     mcomp_txn_reset(client->txn);
     if (mcomp_lock_fence(*lock, client->txn, &client->error) != MCOMP_OK ||

@@ -15,7 +15,7 @@ from lib.durable import DurableGrid
 from lib.grid import SHARED_MEMORY, Grid
 from lib.journaled import Journaled
 from lib.memory_loss import lose_memory
-from lib.replicated import HOME, SECOND, ReplicatedGrid
+from lib.replicated import HOME, ReplicatedGrid
 from lib.snapshots import CHUNK, HEADER_BYTES, PAGE, Exchange, directory, status, take
 from lib.waiting import wait_until
 
