@@ -172,6 +172,7 @@ static enum mcomp_status read_regions_in_page(struct page_reader *reader, uint64
 static void read_pages(struct page_reader *reader, uint64_t first, uint64_t count, uint32_t node, uint8_t *to)
 {
     struct mcomp *grid = reader->grid;
+    MC_ASSERT(count > 0);
     uint8_t *bytes = malloc(count * MCOMP_PAGE_BYTES);
     enum mcomp_status code = MCOMP_UNAVAILABLE;
     if (bytes && node != reader->unreachable)

@@ -204,7 +204,7 @@ static void *refresh_node(void *arg)
 /** Refreshes the stale tiles of all nodes in parallel. `tile` is in the order of the query's runs. */
 static void refresh_tiles(struct tile_cache *tiles, const struct tile_query *query, struct tile **tile)
 {
-    struct node_fetch *fetch = calloc(query->runs, sizeof *fetch);
+    struct node_fetch *fetch = calloc(query->runs + 1, sizeof *fetch);
     unsigned nodes = 0, at = 0;
     for (unsigned i = 0; fetch && i < query->runs; i++) {
         const struct tile_run *run = &query->run[i];

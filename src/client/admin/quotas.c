@@ -119,7 +119,7 @@ enum mcomp_status quota_report_fetch_own(struct mcomp *grid, struct quota_report
     if (self.role != IDENTITY_USER)
         return MCOMP_OK;
     enum mcomp_status status = quota_report_fetch(grid, self.name, report, timeout_ms, error);
-    if (report->count > 0 && !user_quota_has_patterns(&report->users[0]))
+    if (status == MCOMP_OK && report->count > 0 && !user_quota_has_patterns(&report->users[0]))
         quota_report_free(report);
     return status == MCOMP_UNIMPLEMENTED ? MCOMP_OK : status;
 }

@@ -214,5 +214,6 @@ void sessions_close(struct conn *conn)
         if (session->state == SESSION_OPENING)
             op_end_internal(session->op);
         session_free(session);
+        MC_ASSERT(conn->sessions.first != session);
     }
 }

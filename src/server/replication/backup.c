@@ -610,8 +610,10 @@ bool backup_is_complete(const struct backup *backup)
 
 void backup_stop_following(struct backup *backup)
 {
-    while (!LIST_EMPTY(&backup->callers))
-        free_conn(LIST_FIRST(&backup->callers));
+    for (struct backup_conn *conn = LIST_FIRST(&backup->callers), *next; conn; conn = next) {
+        next = LIST_NEXT(conn, link);
+        free_conn(conn);
+    }
     close_memory(backup);
 }
 

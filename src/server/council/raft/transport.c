@@ -299,7 +299,9 @@ enum mcomp_status transport_open(struct transport *transport, struct err *err)
 
 void transport_close(struct transport *transport)
 {
-    while (transport->inbounds)
-        drop_inbound(transport->inbounds);
+    for (struct inbound *inbound = transport->inbounds, *next; inbound; inbound = next) {
+        next = inbound->next;
+        drop_inbound(inbound);
+    }
     dialler_close(&transport->dialler);
 }
