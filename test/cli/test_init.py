@@ -41,6 +41,16 @@ class Files(InitCase):
         self.init("--force", *arguments)
         return json.loads(self.mcomp("--json", "config", "check").stdout)
 
+    def test_snapshots_fit_size_and_durability(self):
+        for size, durability, expected in (
+            ("1GiB", "snapshots", '"60s"  full_interval = "1h"  keep = 5  compression = "none" }'),
+            ("1GiB", "two-copies-journal", '"10min"  full_interval = "1h"  keep = 2  compression = "zstd" }'),
+            ("64GiB", "snapshots", '"24h"  keep = 2  compression = "zstd"  preserve_limit = "64GiB" }'),
+        ):
+            self.generate("--size", size, "--durability", durability, "a", "b", "c")
+            with open(f"{self.directory}/mcomp.cfg", encoding="utf-8") as file:
+                self.assertIn(expected, file.read())
+
     def test_durability(self):
         for level, expected in {
             "snapshots": ("off", "ask", 1),

@@ -220,12 +220,13 @@ static void print_size(uint64_t bytes, FILE *out)
 static const struct snapshot_tier {
     uint64_t max_gib;
     const char *interval, *journaled_interval, *full_interval;
-    bool is_large; /* disk space matters, and a full capture takes so long that writers may change every page */
+    bool is_large;      /* disk space matters */
+    bool preserves_all; /* a full capture takes so long that writers may change every page */
 } snapshot_tiers[] = {
-    {8, "60s", "10min", "1h", false},
-    {64, "5min", "30min", "6h", true},
-    {512, "30min", "2h", "24h", true},
-    {UINT64_MAX, "2h", "6h", "24h", true},
+    {8, "60s", "10min", "1h", false, false},
+    {64, "5min", "30min", "6h", true, false},
+    {512, "30min", "2h", "24h", true, true},
+    {UINT64_MAX, "2h", "6h", "24h", true, true},
 };
 
 static void print_snapshot_section(const struct init_plan *plan, FILE *out)
@@ -240,7 +241,7 @@ static void print_snapshot_section(const struct init_plan *plan, FILE *out)
             "snapshot { interval = \"%s\"  full_interval = \"%s\"  keep = %d  compression = \"%s\"",
             has_journal ? tier->journaled_interval : tier->interval, tier->full_interval, saves_space ? 2 : 5,
             saves_space ? "zstd" : "none");
-    if (tier->is_large) {
+    if (tier->preserves_all) {
         fputs("  preserve_limit = ", out);
         print_size(plan->segment_size, out);
     }

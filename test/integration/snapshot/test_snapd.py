@@ -205,7 +205,7 @@ class Rounds(unittest.TestCase):
                     taken = exchange.receive()
                 if late(answer) or late(taken) or answer["freeze"]["outcome"] != BUSY:
                     return False  # the capture did stand still, or was over
-                self.assertEqual(answer["freeze"], {"outcome": BUSY, "max_round": state["round"], "node_count": 0})
+                self.assertEqual(answer["freeze"], {"outcome": BUSY, "max_round": state["round"], "node_count": 0, "stamp_token": 0})
                 self.assertEqual((taken["status"], taken["take_snapshot"]["header"]["round"]), ("OK", state["round"]), taken["message"])
                 return status(grid)["rounds_failed"] == failed
             wait_until(attempt, what="a long capture, and a rival that is refused")
@@ -616,6 +616,7 @@ class Requests(unittest.TestCase):
                     answer = freeze(number, 10000)
                     if not answer or answer["outcome"] == BUSY:
                         continue
+                    self.assertNotEqual(answer.pop("stamp_token"), 0)
                     self.assertEqual(answer, {"outcome": FROZEN, "max_round": number, "node_count": 0})
                     held = connection.send("write", address=0, data=b"held")
                     reads = connection.send("read", address=0, length=4)
@@ -627,7 +628,7 @@ class Requests(unittest.TestCase):
             self.assertEqual(answered, [reads, held], "readers are not held")
             with Exchange(grid) as leader:
                 answer = wait_until(lambda: freeze(number, 500), what="an answer of the server")
-                self.assertEqual(answer, {"outcome": OLD, "max_round": number, "node_count": 0})
+                self.assertEqual(answer, {"outcome": OLD, "max_round": number, "node_count": 0, "stamp_token": 0})
             self.assertGreater(snapshot_of(self, grid).header["round"], number)
 
     def test_many_requests_on_one_connection(self):

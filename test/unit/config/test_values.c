@@ -273,6 +273,7 @@ static void print_says_everything(void **state)
         "server.metrics_port      0 (none)\n"
         "server.grpc              true\n"
         "snapshot.interval        0 (only on request)\n"
+        "snapshot.full_interval   0 (every snapshot is a full file)\n"
         "snapshot.directory       snapshots\n"
         "snapshot.keep            5\n"
         "snapshot.keep_hourly     24 (hours: the last snapshot of each)\n"

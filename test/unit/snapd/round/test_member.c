@@ -202,6 +202,21 @@ enum mcomp_status capture_window(struct capture *capture, uint32_t round, uint64
     return code;
 }
 
+uint64_t capture_stamp_token(const struct capture *capture UNUSED)
+{
+    return 0;
+}
+
+uint64_t capture_find_changes(const struct capture *capture UNUSED, uint32_t base_round UNUSED, uint64_t offset UNUSED)
+{
+    return UINT64_MAX;
+}
+
+void capture_skip_window(struct capture *capture UNUSED, uint32_t round UNUSED, uint64_t offset UNUSED)
+{
+    abort(); /* every window counts as changed */
+}
+
 enum mcomp_status capture_finish(struct capture *capture, uint32_t round, struct err *err)
 {
     (void)capture;

@@ -115,7 +115,38 @@ static void each_kind_of_write_preserves_what_it_changes(void **state)
     DONE(segment_cas(segment, 0, 12 * PAGE_BYTES, word, 1, &word, true));             /* page 12 */
     DONE(multi(segment, 0, NULL, 0, NULL, writes, 3));                  /* pages 49, 50, 30 */
     assert_int_equal(capture_preserved(capture), 12);
+    assert_int_equal(capture_find_changes(capture, 256, 0), UINT64_C(3) << 49 | UINT64_C(1) << 30 | 0x176d); /* the same pages */
     assert_captured(capture, 256);
+    capture_close(capture);
+}
+
+static void skipping_a_window_affects_only_its_own_round(void **state)
+{
+    struct fixture *fixture = *state;
+    tend(fixture);
+    fill(fixture, 3);
+    struct capture *capture = fixture_capture_open(fixture);
+    cut(fixture, 300);
+    capture_skip_window(capture, 300, 0);
+    fill(fixture, 4);
+    assert_int_equal(capture_preserved(capture), PAGES - CAPTURE_WINDOW_PAGES);
+    cut(fixture, 301);
+    fill(fixture, 5);
+    capture_skip_window(capture, 300, 0); /* a slow capture of the earlier round */
+    assert_captured(capture, 301);
+    capture_close(capture);
+}
+
+static void restore_renews_the_stamp_token(void **state)
+{
+    struct fixture *fixture = *state;
+    struct capture *capture = fixture_capture_open(fixture);
+    uint64_t token = capture_stamp_token(capture);
+    assert_int_not_equal(token, 0);
+    fill(fixture, 3);
+    assert_int_equal(capture_stamp_token(capture), token);
+    segment_restore_begin(fixture->segment, &(struct segment_restore){.id = 1});
+    assert_int_not_equal(capture_stamp_token(capture), token);
     capture_close(capture);
 }
 
@@ -740,6 +771,8 @@ int main(void)
         TEST(capture_shows_the_state_at_the_cut),
         TEST(each_kind_of_write_preserves_what_it_changes),
         TEST(page_is_not_preserved_once_it_is_captured),
+        TEST(skipping_a_window_affects_only_its_own_round),
+        TEST(restore_renews_the_stamp_token),
         TEST(superseded_capture_is_refused),
         TEST(capture_ends_at_the_limit_and_writers_go_on),
         TEST(frozen_segment_refuses_what_would_change_it),
