@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Queues the marks of a serving process, and decides when they are written.
  *
- * The first mark of an idle grid is written as an idle block (journal_add_idle_mark). Later ones only extend it in
+ * Once the journal ends with an idle block (journal_add_idle_mark), the marks of an idle grid only extend it in
  * memory. They are deferred until any node changes, a read of the past needs them, the marks stop, or JOURNAL_IDLE_NS
  * has passed. */
 #include <string.h>
@@ -130,7 +130,9 @@ bool writer_attach_marks(struct journal_writer *writer, uint64_t end)
             break;
         bool is_alone =
             writer->mark_count == 1 && mark->position == end && journal_next_location(journal)->position == end;
-        if (is_alone && (writer->grid_is_idle || atomic_load(&writer->ends_idle)) && begin_idle_block(writer, end))
+        /* an idle block delays a reply only if that could otherwise run ahead of the disk */
+        bool replies_wait = !writer->options.async || atomic_load(&writer->ends_idle);
+        if (is_alone && (writer->grid_is_idle || replies_wait) && begin_idle_block(writer, end))
             journal_add_idle_mark(journal, mark);
         else
             journal_add_mark(journal, mark);

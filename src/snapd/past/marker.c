@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "snapd/round/peer.h"
 #include "snapd/snapd.h"
+#include "storage/journal/journal.h"
 
 #define INTERVAL_NS UINT64_C(1000000000)
 #define PAUSE_RATIO 100u                       /* writers are paused for at most 1/PAUSE_RATIO of the time */
@@ -127,14 +128,25 @@ static void start_mark(struct marker *marker, uint64_t now_ns)
     enter_phase(marker, marker->failures ? MARKER_PROBING : MARKER_HOLDING, (struct peer_call){0}, now_ns);
 }
 
+/** Returns true if the newest mark can be this process's last one, as a restarted server has extended it. The clock
+ * then continues, so that the restart does not use up a span of each journal's timeline. */
+static bool extends_own_mark(const struct marker *marker)
+{
+    struct steady_clock clock = marker->clock;
+    return marker->own_time_ns && marker->newest_shift_ns == clock.shift_ns &&
+           marker->newest_time_ns <= marker->own_time_ns + JOURNAL_EXTENSION_NS &&
+           marker->newest_time_ns < steady_clock_read(&clock, 0);
+}
+
 /** Chooses the mark's time and tells all nodes to record it. All writers are paused at this point. */
 static void record_mark(struct marker *marker, uint64_t now_ns)
 {
-    bool measured = marker->own_time_ns && marker->own_time_ns >= marker->newest_time_ns;
-    marker->is_idle &= measured; /* another leader's mark may have reached only some nodes */
-    marker->own_time_ns = measured
-                              ? steady_clock_read(&marker->clock, marker->own_time_ns + 1)
-                              : steady_clock_start(&marker->clock, marker->newest_shift_ns, marker->newest_time_ns);
+    bool is_own = marker->own_time_ns && marker->own_time_ns >= marker->newest_time_ns;
+    bool measured = is_own || extends_own_mark(marker);
+    marker->is_idle &= is_own; /* another leader's mark may have reached only some nodes */
+    marker->own_time_ns =
+        measured ? steady_clock_read(&marker->clock, (is_own ? marker->own_time_ns : marker->newest_time_ns) + 1)
+                 : steady_clock_start(&marker->clock, marker->newest_shift_ns, marker->newest_time_ns);
     enter_phase(marker, MARKER_RECORDING,
                 (struct peer_call){.time_ns = marker->own_time_ns,
                                    .shift_ns = marker->clock.shift_ns,

@@ -660,14 +660,11 @@ void journal_add_idle_mark(struct journal *journal, const struct journal_mark *m
 
 void journal_extend_idle_mark(struct journal *journal)
 {
-    /* A running server would have written another block within this time. The limit keeps an old copy of the file from
-     * covering a period that it knows nothing about. */
-    const uint64_t limit_ns = JOURNAL_IDLE_NS + JOURNAL_MARK_NS;
     struct journal_mark mark = journal->idle_mark;
     if (!mark.first_ns)
         return;
     uint64_t elapsed_ns = journal_now(journal) - journal->idle_block_ns;
-    mark.last_ns += elapsed_ns < limit_ns ? elapsed_ns : limit_ns;
+    mark.last_ns += elapsed_ns < JOURNAL_EXTENSION_NS ? elapsed_ns : JOURNAL_EXTENSION_NS;
     journal_add_mark(journal, &mark);
 }
 

@@ -194,8 +194,9 @@ static void idle_mark_needs_an_earlier_common_one(void **state)
     fake.idle[1] = true;
     assert_false(create_mark(true));
     assert_true(create_mark(true));
-    fake.last_time_ns[1] = fake.last.time_ns + 1; /* another leader's mark */
+    fake.last_time_ns[1] = fake.last.time_ns + 1; /* an extended mark, or another leader's */
     assert_false(create_mark(true));
+    assert_true(fake.last.measured);
 }
 
 static void refusal_costs_nothing(void **state)
