@@ -229,8 +229,10 @@ static void record_position(struct journal_writer *writer, bool at_once)
     struct err err;
     uint64_t now_ns = clock_mono_ns();
     bool is_idle = writer->job != JOURNAL_JOB_GAP && !writer_has_records(writer);
-    bool is_due = journal_durable_position(journal) > journal_recorded_position(journal) &&
-                  (at_once || now_ns >= writer->header_updated_ns + UPKEEP_NS);
+    bool is_behind = journal_durable_position(journal) > journal_recorded_position(journal);
+    bool is_due = is_behind && (at_once || now_ns >= writer->header_updated_ns + UPKEEP_NS);
+    if (!is_behind) /* so that a short burst, such as a snapshot round, costs only one update */
+        writer->header_updated_ns = now_ns;
     if (atomic_load(&writer->refuses_changes) ? is_idle && !journal_follower_is_attaching(writer) : is_due) {
         writer->header_updated_ns = now_ns;
         atomic_store(&writer->io_started_ns, now_ns);

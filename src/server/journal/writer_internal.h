@@ -56,7 +56,7 @@ struct journal_writer {
     bool paused; /* the node is not serving clients, as during a restore */
     /* position from which replies wait for a new journal; 0 until its first base (checkpoint) is recorded */
     uint64_t awaited;
-    /* when the file was last checked, and when its header last got the durable position; monotonic */
+    /* when the file was last checked, and when its header last had the durable position; monotonic */
     uint64_t verified_ns, header_updated_ns;
     uint64_t mark_written_ns; /* when a mark was last written, monotonic; 0 if never, or if a write has failed since */
     /* Shared between threads. */
