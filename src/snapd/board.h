@@ -34,7 +34,8 @@ struct board_state {
     char last_error[ERR_TEXT_BYTES];
     char last_file[SNAPSHOT_NAME_BYTES];
     bool has_last;
-    bool full_overdue, stamps_failed; /* these and the next as in RoundStatus */
+    /* The fields of RoundStatus with the same names. */
+    bool full_overdue, stamps_failed;
     uint32_t busy_percent;
     uint64_t last_bytes, last_commit_ns;
     Mcomp__Snapshot__V1__Header last; /* strings in it are literals or live as long as the process */

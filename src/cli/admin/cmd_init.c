@@ -404,7 +404,7 @@ const struct command command_init = {
     .description = "Write a checked configuration with one node for each HOST, and print how to\n"
                    "start the grid. Repeat a host to run several nodes on it. Contacts no host.\n"
                    "\n"
-                   "Every grid takes a snapshot each minute. --durability chooses what else it does:\n"
+                   "Every grid takes periodic snapshots. --durability chooses what else it does:\n"
                    "  snapshots       nothing: a power cut loses the changes since the last one\n"
                    "  journal-1s      a power cut loses the last few seconds\n"
                    "  journal-always  a power cut loses nothing; each write waits for the disk\n"

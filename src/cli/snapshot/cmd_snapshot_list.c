@@ -33,7 +33,8 @@ static const struct arg_spec options[] = {
 /** One file, from either source. Texts are borrowed. */
 struct listed {
     const char *name, *problem; /* problem: "" when sound */
-    const char *base;           /* of a differential; otherwise "" */
+    const char *base;           /* name of a differential's base; otherwise "" */
+    uint64_t differential_bytes; /* size of a differential on disk; `bytes` is that of the merged file */
     uint64_t bytes, cut_utc_ns, grid_bytes, pause_ns;
     uint32_t round;
     json_t *header; /* owned; NULL: damaged, or not asked for */
@@ -77,7 +78,8 @@ static bool fill_row(struct table *table, const struct listed *file)
         snprintf(row[COLUMN_ROUND].text, TABLE_CELL_BYTES, "%08" PRIx32, file->round);
     if (file->cut_utc_ns)
         snprintf(row[COLUMN_TIME].text, TABLE_CELL_BYTES, "%s", snapshot_format_time(file->cut_utc_ns, text));
-    snprintf(row[COLUMN_SIZE].text, TABLE_CELL_BYTES, "%s%s", file->base[0] ? "+" : "", units_format_bytes(file->bytes, text));
+    snprintf(row[COLUMN_SIZE].text, TABLE_CELL_BYTES, "%s%s", file->base[0] ? "+" : "",
+             units_format_bytes(file->base[0] ? file->differential_bytes : file->bytes, text));
     if (sound) {
         snprintf(row[COLUMN_ARRAY].text, TABLE_CELL_BYTES, "%s", units_format_bytes(file->grid_bytes, text));
         snprintf(row[COLUMN_PAUSE].text, TABLE_CELL_BYTES, "%s", units_format_duration(file->pause_ns, text));
@@ -127,8 +129,10 @@ static enum cli_exit print_json(const struct cli *cli, struct listed *files, siz
         json_t *file = json_pack("{s:o, s:o, s:o, s:b, s:o, s:o}", "file", output_json_text(files[i].name), "bytes",
                                                output_json_number(files[i].bytes), "round", files[i].round ? json_integer(files[i].round) : json_null(),
                                                "sound", !files[i].problem[0], "problem", output_json_text(files[i].problem), "header", header);
-        if (files[i].base[0])
+        if (files[i].base[0]) {
             json_object_set_new(file, "base", output_json_text(files[i].base));
+            json_object_set_new(file, "differential_bytes", output_json_number(files[i].differential_bytes));
+        }
         json_t *nodes = files[i].node ? json_array() : NULL;
         for (size_t j = 0; nodes && j < files[i].nodes; j++)
             json_array_append_new(nodes, json_integer(files[i].node[j]));
@@ -173,9 +177,9 @@ static enum cli_exit list_folder(const struct cli *cli, const char *directory, c
     enum cli_exit code = CLI_FAILED;
     for (size_t i = 0; files && i < count; i++) {
         const struct snapshot_entry *entry = &entries[i];
-        files[i] = (struct listed){.name = entry->name, .problem = entry->problem, .bytes = entry->bytes, .cut_utc_ns = entry->cut_utc_ns,
+        files[i] = (struct listed){.name = entry->name, .problem = entry->problem, .cut_utc_ns = entry->cut_utc_ns,
                                    .grid_bytes = entry->segment_size * entry->nodes, .pause_ns = entry->longest_pause_ns, .round = entry->round,
-                                   .base = entry->base};
+                                   .base = entry->base, .bytes = entry->sound ? entry->merged_bytes : entry->bytes, .differential_bytes = entry->bytes};
         if (snapshot_entry_is_intact(entry) && cli->json)
             files[i].header = entry_json(entry, grid);
     }
@@ -193,7 +197,8 @@ static enum cli_exit list_folder(const struct cli *cli, const char *directory, c
 static struct listed describe(const ListedFile *file, bool json)
 {
     const Mcomp__Snapshot__V1__Header *header = file->header;
-    struct listed listed = {.name = file->name, .problem = file->problem, .base = file->base_name, .bytes = file->bytes};
+    struct listed listed = {.name = file->name, .problem = file->problem, .base = file->base_name, .bytes = file->bytes,
+                            .differential_bytes = file->differential_bytes};
     if (!header) {
         listed.problem = file->problem[0] ? file->problem : "damaged";
         return listed;

@@ -24,9 +24,11 @@ void snapshot_check_files(struct findings *findings, const Mcomp__Snapshot__V1__
                       status->damaged_file);
     else if (status->damaged_files)
         findings_addf(findings, status->node, status->is_newest_damaged ? GRADE_BAD : GRADE_HINT, CHECK,
-                      "node %" PRIu32 " has %" PRIu32 " damaged, %s its newest one: 'mcomp snapshot list' names the "
+                      "node %" PRIu32 " has %" PRIu32
+                      " damaged snapshot%s, %s its newest one: 'mcomp snapshot list' names the "
                       "files; check the disk, %sand delete them",
-                      status->node, status->damaged_files, status->is_newest_damaged ? "including" : "but not",
+                      status->node, status->damaged_files, status->damaged_files == 1 ? "" : "s",
+                      status->is_newest_damaged ? "including" : "but not",
                       status->is_newest_damaged ? "run 'mcomp snapshot now', " : "");
     else if (status->verified)
         findings_addf(findings, status->node, GRADE_OK, CHECK, "node %" PRIu32 " verified its newest one at %s",

@@ -33,7 +33,7 @@ struct full_policy {
     uint64_t last_pages, total_pages; /* in the last differential, and in all since the base */
     bool expects_changes;             /* the next differential would not be empty */
     bool is_overdue;                  /* a periodic full round has failed since the base */
-    bool has_just_failed;             /* that was the last round */
+    bool has_just_failed;             /* the last periodic round was a failed full one */
 };
 
 /** Returns true if the round must write a full file. */

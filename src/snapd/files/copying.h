@@ -93,13 +93,16 @@ char *files_path(const struct files *files, const char *name);
 /** Sends a request to another node. Returns its newly assigned id, or 0 if out of memory. */
 uint64_t files_send_request(struct files *files, uint32_t node, Mcomp__Snapshot__V1__Request *request);
 
+/** Makes the next round that this process leads write a full file, if its base is the one with this name. */
+void files_spoil_base(struct files *files, const char *name);
+
 /* ---- verify.c ---- */
 
 void verify_init(struct files *files, uint64_t now_ns);
 void verify_on_timer(struct files *files, uint64_t now_ns);
 
 /** Logs and records the damage if that is why a read from `reader` has failed with `err`. */
-void verify_report_failure(const struct snapshot_reader *reader, const struct err *err);
+void verify_report_failure(struct files *files, const struct snapshot_reader *reader, const struct err *err);
 
 /* ---- offer.c ---- */
 

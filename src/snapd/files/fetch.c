@@ -20,6 +20,7 @@ typedef Mcomp__Snapshot__V1__CopyResult__Outcome Outcome;
 #define KEPT MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_KEPT
 #define SHARED MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_SHARED
 #define NEEDS_BASE MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_NEEDS_BASE
+#define BASE_DAMAGED MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_BASE_DAMAGED
 #define UNWANTED MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_UNWANTED
 
 void fetch_reset(struct fetch *fetch)
@@ -93,6 +94,7 @@ static enum mcomp_status classify_offer(const struct files *files, const Copy *c
     const struct snapshot_entry *base =
         copy->differential ? snapshot_find_entry(entries, count, copy->differential->base_name) : NULL;
     bool lacks_base = copy->differential && !(base && snapshot_entry_is_intact(base));
+    Outcome base_problem = base ? BASE_DAMAGED : NEEDS_BASE;
     if (own && is_same_file(files, copy))
         *outcome = SHARED;
     else if (own && snapshot_entry_is_intact(own))
@@ -102,7 +104,7 @@ static enum mcomp_status classify_offer(const struct files *files, const Copy *c
     else if (code == MCOMP_OK && !own && !copy->is_base)
         code = check_retention(files->config, &entries, count, copy, outcome, err);
     if (*outcome == COPYING && lacks_base)
-        *outcome = NEEDS_BASE;
+        *outcome = base_problem;
     free(entries);
     return code;
 }
@@ -142,6 +144,13 @@ static void request_chunks(struct files *files, uint64_t now_ns)
         err_set(&fetch->err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
 }
 
+static void apply_retention(const struct files *files)
+{
+    struct err err;
+    if (files_apply_retention(files->config, &err) != MCOMP_OK)
+        log_err(LOG_WARN, "copy", "retain", "", &err);
+}
+
 /** Starts fetching the file. Takes ownership of the task's request. */
 static enum mcomp_status start_fetch(struct files *files, struct task *task, uint64_t now_ns, struct err *err)
 {
@@ -151,6 +160,8 @@ static enum mcomp_status start_fetch(struct files *files, struct task *task, uin
     fetch->request = task->request;
     fetch->requested_ns = now_ns;
     task->request = NULL;
+    if (copy->is_base) /* earlier bases may have arrived without their differentials */
+        apply_retention(files);
     enum mcomp_status code = snapshot_writer_open(&fetch->writer, files->config->snapshot.directory, copy->name,
                                                   copy->header->segment_size, copy->header->nodes, err);
     if (code == MCOMP_OK)
@@ -226,9 +237,8 @@ static enum mcomp_status commit_copy(struct files *files, struct err *err)
     log_line(LOG_INFO, "copy", "kept", "", "%s is a copy of the file that node %" PRIu32 " has", copy->name,
              copy->node);
     fetch_reset(fetch);
-    struct err ignored;
-    if (!is_base && files_apply_retention(files->config, &ignored) != MCOMP_OK)
-        log_err(LOG_WARN, "copy", "retain", "", &ignored);
+    if (!is_base)
+        apply_retention(files);
     return MCOMP_OK;
 }
 

@@ -79,6 +79,13 @@ static uint64_t close_idle_files(struct files *files, uint64_t now_ns)
     return next_ns;
 }
 
+void files_spoil_base(struct files *files, const char *name)
+{
+    uint32_t round = snapshot_round_of_name(name, files->config->grid);
+    if (round > atomic_load(&files->snapd->spoiled_base))
+        atomic_store(&files->snapd->spoiled_base, round);
+}
+
 struct retention files_retention_policy(const struct config *config)
 {
     return (struct retention){
@@ -173,7 +180,7 @@ static void handle_pull(struct files *files, struct task *task)
                                    : err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for a part of a file");
     file->is_in_transfer = !pull.complete;
     if (code != MCOMP_OK) {
-        verify_report_failure(file->reader, &err);
+        verify_report_failure(files, file->reader, &err);
         close_file(file); /* a damaged file may be replaced by an intact copy before the next request */
         free(reply);
         task_answer(task, code, err.text);

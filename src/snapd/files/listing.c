@@ -27,7 +27,8 @@ static void fill_file(Mcomp__Snapshot__V1__ListResult__File *file, Mcomp__Snapsh
 {
     mcomp__snapshot__v1__list_result__file__init(file);
     file->name = entry->name;
-    file->bytes = entry->bytes;
+    file->bytes = entry->sound ? entry->merged_bytes : entry->bytes;
+    file->differential_bytes = entry->base[0] ? entry->bytes : 0;
     file->base_name = entry->base;
     if (!snapshot_entry_is_intact(entry)) {
         file->problem = entry->problem;

@@ -114,6 +114,17 @@ static void offer_base(struct files *files, uint64_t now_ns)
     send_offer(files, now_ns);
 }
 
+/** Ends the offer of a differential whose base is damaged on the other node. That file stays for the operator, so the
+ *  node can get further copies only on a new base. */
+static void request_new_base(struct files *files, uint64_t now_ns)
+{
+    struct err err;
+    err_set(&err, MCOMP_FAILED_PRECONDITION, "its copy of the base %s is damaged", files->offer.base);
+    files_spoil_base(files, files->offer.base);
+    log_outcome(files, COPIES_FAILED, &err);
+    finish_offer(files, COPIES_UNWANTED, &err, now_ns);
+}
+
 static void scan_directory(struct files *files, uint64_t now_ns)
 {
     struct snapshot_entry *entries = NULL;
@@ -190,6 +201,8 @@ void offer_on_response(struct files *files, const struct exchange_response *resp
     else if (result->outcome == MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_NEEDS_BASE &&
              !files->offer.is_of_base)
         offer_base(files, now_ns);
+    else if (result->outcome == MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_BASE_DAMAGED)
+        request_new_base(files, now_ns);
     else
         finish_offer(files, COPIES_UNWANTED, NULL, now_ns);
     mcomp__snapshot__v1__copy_result__free_unpacked(result, NULL);

@@ -25,12 +25,14 @@ void verify_init(struct files *files, uint64_t now_ns)
     files->verifier.due_ns = now_ns + (get_period_ns(files) < FIRST_CHECK_NS ? get_period_ns(files) : FIRST_CHECK_NS);
 }
 
-void verify_report_failure(const struct snapshot_reader *reader, const struct err *err)
+void verify_report_failure(struct files *files, const struct snapshot_reader *reader, const struct err *err)
 {
     struct err failure;
     if (err->code != MCOMP_DATA_LOSS && err->sys_errno != EIO)
         return;
     log_line(LOG_WARN, "verify", "damaged", "", "%s", err->text);
+    if (snapshot_reader_differential(reader)) /* if it lacks a change, so will all later ones on that base */
+        files_spoil_base(files, snapshot_reader_differential(reader)->base_name);
     if (damage_record(reader, err->text, &failure) != MCOMP_OK)
         log_err(LOG_WARN, "verify", "record", "", &failure);
 }
@@ -75,7 +77,7 @@ void verify_on_timer(struct files *files, uint64_t now_ns)
     if (status == MCOMP_OK)
         board_post_verified(&files->snapd->board, verifier->name);
     else
-        verify_report_failure(verifier->reader, &err);
+        verify_report_failure(files, verifier->reader, &err);
     snapshot_reader_close(verifier->reader);
     verifier->reader = NULL;
 }

@@ -58,7 +58,7 @@ static void reject_base(struct differ *differ, enum log_level level, const char 
     close_base(differ);
 }
 
-void differ_begin(struct differ *differ, const char *name, uint32_t round, uint64_t now_ns)
+void differ_begin(struct differ *differ, const char *name, uint32_t round, uint32_t spoiled_base, uint64_t now_ns)
 {
     struct err err;
     uint32_t header_crc = 0;
@@ -74,6 +74,8 @@ void differ_begin(struct differ *differ, const char *name, uint32_t round, uint6
         reject_base(differ, LOG_WARN, err.text);
     else if (header_crc != differ->base.header_crc)
         reject_base(differ, LOG_WARN, "the last one was replaced by another file");
+    else if (differ->policy.base.round == spoiled_base)
+        reject_base(differ, LOG_WARN, "a differential or a copy of the last one is damaged");
 }
 
 static uint64_t count_node_windows(const struct differ *differ)

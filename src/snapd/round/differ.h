@@ -41,8 +41,9 @@ struct differ {
 void differ_init(struct differ *differ, const struct config *config);
 void differ_free(struct differ *differ);
 
-/** Starts a round whose snapshot is called `name`. Opens the base, so call it before any node is frozen. */
-void differ_begin(struct differ *differ, const char *name, uint32_t round, uint64_t now_ns);
+/** Starts a round whose snapshot is called `name`. Opens the base, so call it before any node is frozen.
+ *  The base is not used if its round is `spoiled_base`. */
+void differ_begin(struct differ *differ, const char *name, uint32_t round, uint32_t spoiled_base, uint64_t now_ns);
 
 /** Decides the kind of file after all `nodes` have cut, and sets up the writer for it. */
 void differ_choose(struct differ *differ, uint32_t nodes, bool is_requested, struct snapshot_writer *writer);

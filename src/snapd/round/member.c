@@ -432,7 +432,7 @@ static enum mcomp_status add_window(struct member *member, uint64_t changed, str
     }
     member->unchanged_windows |= (uint32_t)!changed << member->windows++;
     uint32_t bytes = chunk_window_bytes(k, address);
-    pace_take(&member->pace, bytes, clock_mono_ns());
+    pace_take(&member->pace, task->differential ? (uint64_t)__builtin_popcountll(changed) * SNAPSHOT_PAGE_BYTES : bytes, clock_mono_ns());
     part->position += bytes;
     give_way(member);
     return MCOMP_OK;

@@ -441,7 +441,7 @@ void runner_start(struct runner *runner, const char *user, uint64_t now_ns)
         return;
     }
     struct round_effects effects;
-    differ_begin(&runner->differ, runner->file, number, now_ns);
+    differ_begin(&runner->differ, runner->file, number, atomic_load(&runner->snapd->spoiled_base), now_ns);
     now_ns = clock_mono_ns(); /* the time for freezing starts after the file operations */
     round_start(&runner->round, number, nodes, now_ns, &effects);
     carry_out(runner, &effects, now_ns);

@@ -89,6 +89,13 @@ bool snapshot_is_name(const char *name, const char *grid)
     return take_name(name, grid, SNAPSHOT_SUFFIX, &round, &utc_ns);
 }
 
+uint32_t snapshot_round_of_name(const char *name, const char *grid)
+{
+    uint32_t round;
+    uint64_t utc_ns;
+    return take_name(name, grid, SNAPSHOT_SUFFIX, &round, &utc_ns) ? round : 0;
+}
+
 /** Like take_name(), for a complete file of either kind. */
 static bool parse_stored_name(const char *name, const char *grid, uint32_t *round, uint64_t *utc_ns)
 {

@@ -175,6 +175,9 @@ void snapshot_name(char name[SNAPSHOT_NAME_BYTES], const char *grid, uint32_t ro
 /** Is this how a complete snapshot of the grid is called? Then it has no slash in it. */
 bool snapshot_is_name(const char *name, const char *grid);
 
+/** Returns the round in the name of a snapshot of the grid, or 0 for any other name. */
+uint32_t snapshot_round_of_name(const char *name, const char *grid);
+
 /** Replaces SNAPSHOT_SUFFIX at the end of a name or path with SNAPSHOT_DIFFERENTIAL_SUFFIX. Returns false if it has another ending. */
 bool snapshot_to_differential_name(char *name);
 

@@ -3,6 +3,7 @@
 """Periodic snapshots with full_interval, compared byte for byte with a model while the grid and its files are
 disturbed. MCOMP_TEST_SEED changes the writes and the order of the disturbances."""
 
+import fcntl
 import os
 import shutil
 import subprocess
@@ -15,8 +16,8 @@ from lib.durable import DurableGrid
 from lib.grid import SHARED_MEMORY, Grid
 from lib.journaled import Journaled
 from lib.memory_loss import lose_memory
-from lib.replicated import HOME, ReplicatedGrid
-from lib.snapshots import CHUNK, HEADER_BYTES, PAGE, Exchange, directory, status, take
+from lib.replicated import HOME
+from lib.snapshots import CHUNK, COMMIT, HEADER_BYTES, PAGE, Exchange, directory, status, take
 from lib.waiting import wait_until
 
 SEED = int(os.environ.get("MCOMP_TEST_SEED", "1"))
@@ -147,12 +148,15 @@ class Rounds(ModelTest):
         for _ in range(2):
             idle = next_snapshot(self.grid)
             self.assertEqual(idle["base"], base)
-            self.assertLess(idle["bytes"], HEADER_BYTES + 256)
+            self.assertLess(idle["differential_bytes"], HEADER_BYTES + 256)
         self.model.write(K + 1, b"x")
-        self.assertAlmostEqual(self.model.check_next()["bytes"], idle["bytes"] + PAGE, delta=128)
+        self.assertAlmostEqual(
+            self.model.check_next()["differential_bytes"], idle["differential_bytes"] + PAGE, delta=128
+        )
         with Exchange(self.grid) as exchange:
             estimate = exchange.call("round_query", newest=True)["round_status"]["newest_bytes"]
         self.assertAlmostEqual(estimate, (self.directory / base).stat().st_size, delta=PAGE)
+        self.assertAlmostEqual(idle["bytes"], estimate, delta=PAGE)
         self.assertNotIn("base", self.find_entry(self.take_full()))
 
     def test_doctor_suggests_the_setting(self):
@@ -167,6 +171,21 @@ class Rounds(ModelTest):
         self.take_full()
         self.assertNotIn("base", self.model.check_next(differential=False))
         self.assertIn("changed without a write", " ".join(self.doctor().split()))
+
+    def test_base_that_is_deleted_before_the_commit_leaves_no_orphan(self):
+        self.start()
+        base = self.take_full()
+        lock = os.open(self.directory, os.O_RDONLY)
+        try:
+            fcntl.flock(lock, fcntl.LOCK_SH)  # as another process's retention does
+            published = set(self.directory.glob("*.mcdiff"))
+            wait_until(lambda: status(self.grid)["phase"] == COMMIT, what="a commit")
+            (self.directory / base).unlink()
+        finally:
+            os.close(lock)
+        self.assertGreater(self.model.check_next()["base"], base)
+        orphans = {Path(entry["file"]).stem for entry in list_snapshots(self.grid) if not entry["sound"]}
+        self.assertLessEqual(orphans, {path.stem for path in published})
 
     def test_fetch_outlasts_retention(self):
         self.start(snapshot=SETTINGS.replace("keep = 100", "keep = 1"))
@@ -204,8 +223,7 @@ class Rounds(ModelTest):
 
         for _ in range(2):
             self.take_full()
-            for window in range(K, 2 * K, CHUNK):  # so that the differential takes long, too
-                self.model.write(window + PAGE, b"x")
+            self.model.write(K + PAGE, self.model.rng.randbytes(K // 2))  # so that the differential takes long, too
             before = self.model.check_next()
             for _ in ("a differential", "the full file after it"):
                 wait_until(is_capturing, what="a capture")
@@ -228,6 +246,36 @@ class Damage(ModelTest):
         self.assertIn("are lost", self.find_entry(before["file"])["problem"])
         self.assertIn("damaged", self.doctor())
         self.assertGreater(self.model.check_next()["base"], base)
+
+    def test_differential_that_lacks_a_change_is_refused_and_ends_its_base(self):
+        self.start()
+        self.take_full()
+        self.change_memory_directly(1)
+        self.model.write(K + PAGE, b"in the same window")
+        entry = next_snapshot(self.grid, differential=True)
+        with Exchange(self.grid) as exchange:
+            answer = exchange.call("pull_file", name=entry["file"], address=K)
+        self.assertIn("differ from what was in memory", answer["message"])
+        next_snapshot(self.grid)  # this round may have begun before the read
+        self.assert_new_base(entry)
+
+    def test_stale_differential_does_not_outrank_recovered_data(self):
+        self.start()
+        base = self.take_full()
+        saved = self.model.data[:]
+        self.model.write(0, b"only on the disk that is away")
+        self.model.check_next()
+        lose_memory(self.grid, 0, 1)
+        away = shutil.move(self.directory, self.grid.path("away"))
+        self.directory.mkdir()
+        shutil.copy(f"{away}/{base}", self.directory)
+        self.restart_all()
+        self.model.data = saved
+        self.change_and_check()
+        lose_memory(self.grid, 0, 1)
+        shutil.copytree(away, self.directory, dirs_exist_ok=True)
+        self.restart_all()
+        self.model.check_grid()
 
     def test_recovery_reports_a_fallback(self):
         self.start()
@@ -258,21 +306,34 @@ class Machines(ModelTest):
 
         return wait_until(find_copies, what="a copy")[0]
 
-    def test_copies_and_failover(self):
-        self.start(ReplicatedGrid, nodes=3, own_disks=True)
-        self.grid.mcomp("snapshot", "now")
+    def test_copies(self):
+        self.start()
+        self.grid.kill_snapd(1)
+        machine = Path(self.grid.path("machine1"))
+        machine.mkdir()
+        self.grid.config = shutil.copy(self.grid.config, machine)  # the snapshot directory is next to this file
+        self.grid.start_snapd(1)
+        self.grid.kill_snapd(0)  # it has learned that both nodes share a directory
+        self.grid.config = self.grid.path("mcomp.cfg")
+        self.grid.start_snapd(0)
+        self.take_full()
         self.model.write(5, b"copied")
         entry = self.wait_for_copy(self.model.check_next())
 
         # A node that loses the base gets it again with the next differential.
-        copy = Path(self.grid.disk(1, "snapshots")) / entry["base"]
+        copy = machine / "snapshots" / entry["base"]
         copy.unlink()
         wait_until(copy.exists, what="another copy of the base")
         self.assertTrue(list(copy.parent.glob("*.mcdiff")))
 
-        flip_byte(Path(self.grid.disk(0, "snapshots")) / entry["base"], IN_FIRST_CHUNK)
+        flip_byte(self.directory / entry["base"], IN_FIRST_CHUNK)
         self.model.assert_equals(self.grid.mcomp("snapshot", "read", entry["file"], 0, "all").stdout, "the copy")
-        self.fail_over(2)
+
+        # A damaged copy of the base is left alone, and the node gets a new base.
+        self.take_full()
+        entry = self.wait_for_copy(self.model.check_next())
+        flip_byte(copy.with_name(entry["base"]), 0)
+        self.assertGreater(self.wait_for_copy(next_snapshot(self.grid))["base"], entry["base"])
 
     def fail_over(self, node):
         before = self.change_and_check()
@@ -287,6 +348,7 @@ class Machines(ModelTest):
     def test_production_grid(self):
         self.start(DurableGrid, nodes=3, tls=True)
         self.fail_over(0)
+        self.fail_over(2)
         before = self.change_and_check()
         self.model.change()
         self.grid.cut_power(0, 1, 2)
@@ -322,13 +384,30 @@ class Release(ModelTest):
         ]
         self.model.assert_equals(subprocess.run(read, check=True, capture_output=True).stdout, "its read")
 
-        # Its server reports no token, so every snapshot is a full file.
-        old_config = Path(shutil.copy(self.grid.config, self.grid.path("old.cfg")))
-        old_config.write_text(old_config.read_text().replace('full_interval = "1h"', ""))
+        # Neither its snapshot process nor its server reports a token, so every snapshot is a full file.
+        Path(self.grid.path("old.cfg")).write_bytes(self.grid.mcomp("config", "check", "--for", "0.4").stdout)
+        self.grid.kill_snapd(1)
+        self.grid.snapds[1] = self.start_old(self.grid.launch_snapd, releases.snapshot_process, 1)
+        self.assert_full_rounds()
+        self.grid.kill_snapd(1)
+        self.grid.start_snapd(1)
         self.grid.kill(1)
-        command = f"exec {releases.server('d98959e8')} --config {old_config} --node 1"
-        self.grid.servers[1] = self.grid.launch(1, launcher=["sh", "-c", command])
-        self.grid.servers[1].wait_notice("READY=1")
+        self.grid.servers[1] = self.start_old(self.grid.launch, releases.server, 1)
+        self.assert_full_rounds()
+
+        # After a downgrade, it recovers from the last full file, although the directory has differentials.
+        lose_memory(self.grid, 0, 1)
+        for node in (0, 1):
+            self.grid.servers[node] = self.start_old(self.grid.launch, releases.server, node)
+        self.model.check_grid()
+
+    def start_old(self, launch, build, node):
+        command = f"exec {build('d98959e8')} --config {self.grid.path('old.cfg')} --node {node}"
+        daemon = launch(node, launcher=["sh", "-c", command])
+        daemon.wait_notice("READY=1")
+        return daemon
+
+    def assert_full_rounds(self):
         for _ in range(2):
             self.model.change()
             self.assertNotIn("base", self.model.check_next(differential=False))
