@@ -11,7 +11,7 @@
 #define FILE_FETCH_NEWEST "newest"
 
 /** The sizes of a snapshot of which only the header was fetched. All zero if a node could not report them, in which
- * case all data was fetched. */
+ *  case all data was fetched. */
 struct file_summary {
     uint64_t pages, chunks, bytes;
 };

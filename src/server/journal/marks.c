@@ -137,7 +137,7 @@ bool writer_attach_marks(struct journal_writer *writer, uint64_t end)
         else
             journal_add_mark(journal, mark);
         writer->shared_mark = *mark;
-        writer->shared_mark.position = journal_writer_lsn_at(writer, mark->position);
+        writer->shared_mark.position += writer->lsn_offset;
         atomic_store(&writer->shared_mark_ns, mark->last_ns);
         writer->mark_written_ns = clock_mono_ns();
         if (!is_deferred_locked(writer, mark))

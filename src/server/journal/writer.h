@@ -84,11 +84,11 @@ static inline bool journal_writer_refuses_changes(const struct journal_writer *w
 }
 
 /** Records a mark, a point in time that all nodes' journals share (snapd/past/marker.h). `time_ns` is by the leader's
- *  steady clock. Writes must be frozen on all nodes. shift_ns and measured are as for timeline_observe(). Set
- *  `idle` if no node has changed since an earlier common mark; writing may then be deferred. Returns false, and records
- * nothing, unless the time is later than that of all earlier marks. With two copies, the mark is written only once the
- * backup has confirmed it, so a deposed primary never shows data that was not acknowledged. Thread-safe, like the next
- * four functions. */
+ *  steady clock. Writes must be frozen on all nodes. shift_ns and measured are as for timeline_observe(). Set `idle` if
+ *  no node has changed since an earlier common mark; writing may then be deferred. Returns false, and records nothing,
+ *  unless the time is later than that of all earlier marks. With two copies, the mark is written only once the backup
+ *  has confirmed it, so a deposed primary never shows data that was not acknowledged. Thread-safe, like the next four
+ *  functions. */
 MUST_CHECK bool journal_writer_add_mark(struct journal_writer *writer, uint64_t time_ns, uint64_t shift_ns,
                                         bool measured, bool idle);
 

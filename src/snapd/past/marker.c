@@ -129,7 +129,7 @@ static void start_mark(struct marker *marker, uint64_t now_ns)
 }
 
 /** Returns true if the newest mark can be this process's last one, as a restarted server has extended it. The clock
- * then continues, so that the restart does not use up a span of each journal's timeline. */
+ *  then continues, so that the restart does not use up a span of each journal's timeline. */
 static bool extends_own_mark(const struct marker *marker)
 {
     struct steady_clock clock = marker->clock;

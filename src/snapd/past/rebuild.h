@@ -16,8 +16,8 @@ struct rebuild;
 struct snapd;
 
 /** Starts rebuilding the windows that overlap `ranges`, which is copied. `snapd` and `index` (block_keys.h) are
- *  borrowed. The thread calls `ended` when it has finished. Errors: RESOURCE_EXHAUSTED, and those of pthread_create(3).
- */
+ *  borrowed. The thread calls `ended` when it has finished. Errors: RESOURCE_EXHAUSTED, and those of
+ *  pthread_create(3). */
 MUST_CHECK enum mcomp_status rebuild_start(struct rebuild **rebuild, struct snapd *snapd, struct journal_index *index,
                                            struct timeline_query query, const struct snapshot_ranges *ranges,
                                            void (*ended)(void *arg), void *arg, struct err *err);

@@ -29,8 +29,8 @@ MUST_CHECK enum mcomp_status window_store_check(const struct window_store *store
 /** Returns the memory of a window, or NULL if it was never written or was not requested. */
 const uint8_t *window_store_find(const struct window_store *store, uint64_t index);
 
-/** Returns the number of stored pages that are not all zero, and sets *windows to the number of windows that have any.
- */
+/** Returns the number of stored pages that are not all zero, and sets *windows to the number of windows that have
+ *  any. */
 uint64_t window_store_count_pages(const struct window_store *store, uint64_t *windows);
 
 #endif

@@ -113,7 +113,7 @@ void journal_checkpoint_resume(struct journal *journal, const struct journal_blo
 struct journal_stamp journal_block_stamp(const struct journal_block_header *block);
 
 /** Replaces *last with a mark that follows it in the journal, unless that is unused or only repeats part of it, as
- * after a rollback. */
+ *  after a rollback. */
 static inline void journal_mark_advance(struct journal_mark *last, const struct journal_mark *mark)
 {
     if (mark->first_ns && (mark->first_ns < last->first_ns || mark->last_ns >= last->last_ns))
@@ -134,7 +134,7 @@ void journal_index_add(struct journal *journal, const struct journal_location *l
                        const struct journal_block_header *block);
 
 /** Finds the longest run of blocks from `location` on that the reader does not need. A run never enters or leaves a
- * gap. Returns false if there is none. */
+ *  gap. Returns false if there is none. */
 bool journal_index_skip(struct journal *journal, const struct journal_location *location, bool in_gap,
                         struct journal_run *run);
 

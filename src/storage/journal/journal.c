@@ -470,6 +470,15 @@ struct journal_location journal_location_after(const struct journal_location *lo
                                      .previous_checksum = block->checksum};
 }
 
+struct journal_stamp journal_block_stamp(const struct journal_block_header *block)
+{
+    struct journal_stamp stamp = {0};
+    size_t bytes = block->stamp_bytes < sizeof stamp ? block->stamp_bytes : sizeof stamp;
+    if (block->length - sizeof *block - block->bytes >= bytes)
+        memcpy(&stamp, (const uint8_t *)(block + 1) + block->bytes, bytes);
+    return stamp;
+}
+
 /** Returns the length of a block with `bytes` of records. */
 static size_t block_length(size_t bytes, const struct journal_stamp *stamp)
 {

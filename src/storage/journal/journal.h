@@ -239,7 +239,7 @@ bool journal_has_later_block(const struct journal *journal);
 
 /** Like journal_open_at_time(), but stops at the last mark at or before `until_ns`, and returns it in *found, with
  *  last_ns clamped to `until_ns`. *is_final is false if a closer mark may not have reached the file yet. The search
- * uses `index` (index.h), which may be NULL. Errors: also OUT_OF_RANGE if there is no such mark. */
+ *  uses `index` (index.h), which may be NULL. Errors: also OUT_OF_RANGE if there is no such mark. */
 MUST_CHECK enum mcomp_status journal_open_at_last_mark(struct journal **journal, const char *directory,
                                                        const char *name, struct journal_index *index, uint64_t until_ns,
                                                        struct journal_mark *found, bool *is_final, struct err *err);
@@ -322,8 +322,8 @@ void journal_add_mark(struct journal *journal, const struct journal_mark *mark);
 void journal_add_idle_mark(struct journal *journal, const struct journal_mark *mark);
 
 /** If the journal was resumed after an idle block, adds that block's mark to the next one, extended towards the
- * present. This replaces the marks that the previous server had only in memory. Call it only if no other process can
- * have changed the node's data since that block. */
+ *  present. This replaces the marks that the previous server had only in memory. Call it only if no other process can
+ *  have changed the node's data since that block. */
 void journal_extend_idle_mark(struct journal *journal);
 
 /** Makes all appended blocks durable. After an error here or in journal_append(), the kernel may have dropped the

@@ -90,15 +90,6 @@ static enum mcomp_status load_block(struct journal *journal, uint64_t offset, co
     return code;
 }
 
-struct journal_stamp journal_block_stamp(const struct journal_block_header *block)
-{
-    struct journal_stamp stamp = {0};
-    size_t bytes = block->stamp_bytes < sizeof stamp ? block->stamp_bytes : sizeof stamp;
-    if (block->length - sizeof *block - block->bytes >= bytes)
-        memcpy(&stamp, (const uint8_t *)(block + 1) + block->bytes, bytes);
-    return stamp;
-}
-
 /* ---- the chain ---- */
 
 enum mcomp_status journal_load_block(struct journal *journal, const struct journal_location *location,
@@ -228,7 +219,7 @@ static enum mcomp_status find_gap_end(struct journal *journal, struct journal_lo
 }
 
 /** Moves the cursor past the blocks that the index rules out, and describes them in *out. Returns false if there are
- * none. */
+ *  none. */
 static bool skip_blocks(struct journal *journal, struct journal_block *out)
 {
     struct journal_cursor *cursor = &journal->cursor;
