@@ -432,8 +432,8 @@ static void check_memory(struct doctor *doctor, const struct patient *patients, 
                     "node %" PRIu32 " lost its own, and went back to %s with all nodes, by their journals: what was written later "
                  "is gone", i, clock_format_utc(recovery->returned_moment_ns, when));
         else if (has_returned(recovery))
-            find_at(doctor, i, GRADE_HINT, "memory", "node %" PRIu32 " lost its own, and got its part of a snapshot at %s: what was written to it after that "
-                 "snapshot is gone", i, clock_format_utc(recovery->returned_ns, when));
+            find_at(doctor, i, GRADE_HINT, "memory", "node %" PRIu32 " lost its own, and at %s got its part of an earlier snapshot: what was written to it "
+                 "after that snapshot is gone", i, clock_format_utc(recovery->returned_ns, when));
         if (recovery->zeros_ns)
             find_at(doctor, i, GRADE_BAD, "memory",
                     "node %" PRIu32 " began with zeros at %s, though older snapshots on other nodes have data of it: restore one "
@@ -752,7 +752,7 @@ static void check_snapshots(struct doctor *doctor, const struct patient *patient
             find_at(doctor, i, GRADE_BAD, "snapshots", "%s: start mcomp-snapd there; without it, every snapshot fails", patients[i].snapshot_problem);
         const Mcomp__Snapshot__V1__RoundStatus *status = patients[i].round ? patients[i].round->round_status : NULL;
         if (status && status->node == i)
-            snapshot_check_files(&doctor->findings, status);
+            snapshot_check_files(&doctor->findings, status, patients[i].has_recovery && has_returned(&patients[i].recovery));
         if (status && status->newest && (!newest || status->newest->round > newest->round))
             newest = status->newest;
         if (status && status->leader == i)

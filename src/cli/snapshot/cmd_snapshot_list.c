@@ -111,7 +111,10 @@ static enum cli_exit print_table(const struct cli *cli, const struct listed *fil
     if (!cli_print_table(cli, &table, filled))
         return CLI_FAILED;
     for (size_t i = 0; i < count; i++) {
-        if (files[i].problem[0])
+        bool is_repeated = false; /* differentials share the problem of their base */
+        for (size_t older = i + 1; files[i].problem[0] && files[i].base[0] && older < count && !is_repeated; older++)
+            is_repeated = strcmp(files[i].problem, files[older].problem) == 0;
+        if (files[i].problem[0] && !is_repeated)
             printf("%s: %s\n", OUTPUT_ESCAPED(files[i].name), OUTPUT_ESCAPED(files[i].problem));
         has_differentials |= files[i].base[0] != 0;
     }

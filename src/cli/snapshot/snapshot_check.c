@@ -14,10 +14,16 @@
 #define SHORT_ROUND_NS UINT64_C(2000000000) /* shorter rounds say more about the machine's load than about the grid */
 #define BUSY_PERCENT 25u
 
-void snapshot_check_files(struct findings *findings, const Mcomp__Snapshot__V1__RoundStatus *status)
+void snapshot_check_files(struct findings *findings, const Mcomp__Snapshot__V1__RoundStatus *status, bool has_recovered)
 {
     char when[CLOCK_TEXT_BYTES];
-    if (snapshot_is_name(status->damaged_file, findings->config->grid))
+    if (has_recovered && status->damaged_files)
+        findings_addf(findings, status->node, GRADE_BAD, CHECK,
+                      "the recovery may have fallen back to older data, because node %" PRIu32
+                      " has damaged snapshots: see 'mcomp snapshot list'. Before you delete them, try 'mcomp snapshot "
+                      "fetch NAME', which combines the intact parts of all copies",
+                      status->node);
+    else if (snapshot_is_name(status->damaged_file, findings->config->grid))
         findings_addf(findings, status->node, GRADE_BAD, CHECK,
                       "its newest one, %s, is damaged or unreadable: 'mcomp snapshot list' says why; take another with "
                       "'mcomp snapshot now'",

@@ -510,7 +510,7 @@ class OtherNodesUnchanged(MemoryLossTestCase):
             self.assertIn("what was written here after it is gone", grid.servers[1].log())
             self.assertRegex(
                 grid.mcomp("doctor", check=False).stdout.decode(),
-                r"(?m)^hint +memory +node (1 lost its own, and got its part of a snapshot at |0 lost its own, .*likewise for nodes? 1)",
+                r"(?m)^hint +memory +node (1 lost its own, and at .* got its part of an earlier snapshot|0 lost its own, .*likewise for nodes? 1)",
             )
             self.assertNotIn(b"no node is waiting for a recovery", grid.mcomp("doctor", check=False).stdout)
             grid.mcomp("write", 0, "--text", "later")

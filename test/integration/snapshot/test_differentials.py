@@ -294,6 +294,7 @@ class Damage(ModelTest):
         self.assertIn(f"a newer snapshot cannot be used: {newest['base']} is damaged", logs)
         self.assertFalse(self.find_entry(newest["base"])["sound"])
         self.assert_new_base(newest)
+        self.assertIn("fallen back to older data", " ".join(self.doctor().split()))
 
 
 class Machines(ModelTest):
@@ -370,6 +371,8 @@ class Machines(ModelTest):
 class Release(ModelTest):
     @case.only_in_full_runs
     def test_version_0_4(self):
+        for build in (releases.command_line, releases.server, releases.snapshot_process):
+            build("d98959e8")  # this takes longer than snapshots are kept
         self.start()
         entry = self.change_and_check()
         read = [
