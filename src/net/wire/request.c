@@ -170,6 +170,8 @@ static bool decode_fast(struct wire_request *request, const uint8_t *body, size_
     enum wire_op op = op_of_tag(low);
     if (op != WIRE_OP_NONE)
         return cursor_bytes(&in, &inner) && in.at == in.end && decode_operation(request, op, inner);
+    if (low == TAG_MULTI)
+        return cursor_bytes(&in, &inner) && in.at == in.end && txn_decode_multi(request, inner, arena);
     uint8_t high = *in.at++;
     op = high == TAG_TXN_HIGH ? txn_op_of_tag(low) : WIRE_OP_NONE;
     if (!cursor_bytes(&in, &inner) || in.at != in.end)

@@ -411,6 +411,25 @@ bool txn_decode(struct wire_request *request, enum wire_op op, struct field_curs
     return true;
 }
 
+bool txn_decode_multi(struct wire_request *request, struct field_cursor in, struct arena *arena)
+{
+    struct field_cursor part;
+    size_t count = count_parts(in, MULTI_RANGES_MAX);
+    struct wire_txn *txn = count == SIZE_MAX ? NULL : make_txn(arena, count, 0);
+    if (!txn)
+        return false;
+    while (in.at < in.end) {
+        bool is_read = *in.at == TAG_BYTES_1 && txn->of_kind[TXN_ITEM_WRITE] == 0; /* the reads must come first */
+        struct txn_item *item = next_item(txn, is_read ? TXN_ITEM_READ : TXN_ITEM_WRITE);
+        if (!next_part(&in, is_read ? TAG_BYTES_1 : TAG_BYTES_2, &part) || !decode_item(part, item))
+            return false;
+        count_item(txn, item);
+    }
+    request->op = WIRE_OP_MULTI;
+    request->txn = txn;
+    return true;
+}
+
 /* ---- the same from generated code ---- */
 
 static void take_id(struct lane_id *to, const Mcomp__V1__TransactionId *id)

@@ -41,6 +41,8 @@ static inline enum wire_op txn_op_of_tag(uint8_t low)
 
 /** Decode the operation's bytes into request->op and ->txn. false: not the plain shape, or no memory. */
 bool txn_decode(struct wire_request *request, enum wire_op op, struct field_cursor in, struct arena *arena);
+/** Like txn_decode(), for a Multi. */
+bool txn_decode_multi(struct wire_request *request, struct field_cursor in, struct arena *arena);
 /** Has the unpacked request one of the four, or a Multi? */
 static inline bool txn_is_one(const Mcomp__V1__Request *full)
 {

@@ -24,6 +24,10 @@
 #include "storage/segment/txn/decide.h"
 #include "storage/segment/txn/step_redo.h"
 
+#define PREFETCH_RANGES_MIN 32u
+#define PREFETCH_STEP_BYTES 64u
+#define PREFETCH_RANGE_BYTES 512u /* beyond this, the CPU's own prefetcher takes over */
+
 /* A transaction's items, looked at once. */
 struct plan {
     struct segment *segment;
@@ -121,6 +125,16 @@ static void plan_step(struct plan *plan, const struct segment_step *step)
     plan_sort(plan);
 }
 
+/* Prefetches the stripes and bytes of many scattered ranges, so that their cache misses overlap. */
+static ALWAYS_INLINE void plan_prefetch(const struct plan *plan)
+{
+    for (const struct range_item *range = plan->ranges; range < plan->ranges + plan->count; range++) {
+        __builtin_prefetch(&plan->segment->stripes[range->offset >> STRIPE_SHIFT], 1);
+        for (uint64_t at = range->offset; at < range->end && at < range->offset + PREFETCH_RANGE_BYTES; at += PREFETCH_STEP_BYTES)
+            __builtin_prefetch(plan->segment->bytes + at);
+    }
+}
+
 /* All ranges that have bytes, checked, and in ascending order if they are not all in one stripe. */
 static void plan_make(struct plan *plan, struct segment *segment, uint32_t writer, struct segment_items *items)
 {
@@ -148,10 +162,13 @@ static void plan_make(struct plan *plan, struct segment *segment, uint32_t write
         end = offset + item->length > end ? offset + item->length : end;
     }
     MC_ASSERT(plan->write_bytes <= segment->redo_bytes);
-    if (plan->count > 0 && first >> STRIPE_SHIFT == (end - 1) >> STRIPE_SHIFT)
+    if (plan->count > 0 && first >> STRIPE_SHIFT == (end - 1) >> STRIPE_SHIFT) {
         plan->only = &segment->stripes[first >> STRIPE_SHIFT];
-    else
-        plan_sort(plan);
+        return;
+    }
+    if (plan->count >= PREFETCH_RANGES_MIN)
+        plan_prefetch(plan);
+    plan_sort(plan);
 }
 
 /* ---- stripes; most transactions are in one ---- */

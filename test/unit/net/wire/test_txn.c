@@ -523,6 +523,20 @@ static void beginning_of_anything_else_tells_its_id(void **state)
     assert_false(wire_request_peek(body, bytes, &beginning));
 }
 
+/* Goal: both decoders agree on a Multi with padded addresses, whichever byte is changed. */
+static void damaged_multis_are_judged_alike(void **state)
+{
+    (void)state;
+    uint8_t body[] = {0x08, 1, 0x6a, 25, 0x0a, 5, 0x08, 0x85, 0, 0x10, 2, 0x0a, 0, 0x12, 7, 0x08, 0x89, 0, 0x12, 2, 'a', 'b', 0x12, 0, 0x12, 3, 0x12, 1, 'c'};
+    for (size_t at = 0; at < sizeof body; at++) {
+        wire_compare_request(body, at, &arena);
+        for (unsigned i = 0; i < 256; i++, body[at]++) {
+            wire_compare_request(body, sizeof body, &arena);
+            arena_reset(&arena);
+        }
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -530,6 +544,7 @@ int main(void)
         cmocka_unit_test(data_at_the_end_may_be_left_out),
         cmocka_unit_test(results_are_canonical),
         cmocka_unit_test(damaged_messages_are_judged_alike),
+        cmocka_unit_test(damaged_multis_are_judged_alike),
         cmocka_unit_test(odd_shapes_are_left_to_generated_code),
         cmocka_unit_test(numbers_of_items_are_bounded),
         cmocka_unit_test(beginning_of_a_prepare_tells_its_transaction),
