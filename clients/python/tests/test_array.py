@@ -219,7 +219,9 @@ class Arrays(unittest.TestCase):
                     exec(text, {"a": there, "np": np})
                 exec(text, {"a": here, "np": np})
                 self.assertEqual(there.read().tolist(), here.tolist(), text)
-        self.assertFalse(np.einsum("ij->ji", there).flags.writeable)
+        self.assertFalse(np.einsum("ij->ji", there).flags.writeable or there.view(np.recarray).flags.writeable)
+        self.grid.write(K, there.ravel())
+        self.assertEqual((self.grid.read(K, there.nbytes), f"{there[0, 1, ...]:.2f}"), (here.tobytes(), "2.00"))
         with self.assertWarnsRegex(RuntimeWarning, "no masks"):
             there[0] = np.ma.masked_equal([1, 2, 3, 4], 2)
 

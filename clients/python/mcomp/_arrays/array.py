@@ -132,6 +132,9 @@ class GridArray(ArrayBase):
             raise TypeError("only an array with one element can be converted to a number")
         return self._read()
 
+    def __format__(self, spec: str) -> str:
+        return format(self._read_single(), spec) if spec else str(self)
+
     def __int__(self) -> int:
         return int(self._read_single())
 

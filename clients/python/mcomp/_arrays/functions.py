@@ -84,6 +84,8 @@ def _find_outputs(function: Any, arguments: tuple[Any, ...], named: dict[str, An
 def _call_for_view(name: str, function: Any, array: Any, arguments: tuple[Any, ...], named: dict[str, Any]) -> Any:
     """Calls one of VIEW_FUNCTIONS or VIEW_METHODS. Reads the array only if NumPy would copy it."""
     view = derive_view(array, lambda stand_in: function(stand_in, *arguments, **named), name)
+    if view is None and name == "view":  # as a subclass of ndarray
+        return _call_on_copies(function, (array, *arguments), named, ())
     return function(_read_for_order(array, arguments, named), *arguments, **named) if view is None else view
 
 

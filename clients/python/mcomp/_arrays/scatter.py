@@ -26,17 +26,19 @@ class Scatter:
 
     def __init__(self, config: Config, runs: Runs, write: bool) -> None:
         self.runs, self.write = runs, write
-        self.groups: list[tuple[int, Array]] = []  # a node, and the numbers of the runs that are entirely on it
+        self.groups: list[tuple[int, range]] = []  # a node, and the positions in `order` of the runs entirely on it
         self.spanning: list[int] = []  # numbers of the runs that cross the end of a node
         self.extents: list[tuple[int, int]] = []  # ranges that cover all runs, and touch no other nodes
-        order = runs.addresses.argsort()
+        self.order = order = runs.addresses.argsort()  # the numbers of the runs, in address order
+        self.rows = runs.data.view(f"V{runs.length}")[:, 0]  # NumPy copies single elements faster than rows of bytes
         addresses, first = runs.addresses[order], 0
+        self.fields = _pack(addresses, order, self.rows, write)
         while first < len(order):
             start = int(addresses[first])
             node = start // config.segment_size
             limit = (node + 1) * config.segment_size
             inside, end = addresses.searchsorted((max(start, limit - runs.length + 1), limit)).tolist()
-            self.groups.append((node, order[first:inside]))
+            self.groups.append((node, range(first, inside)))
             self.spanning += order[inside:end].tolist()
             self.extents.append((start, int(addresses[end - 1]) + runs.length - start))
             first = end
@@ -57,16 +59,17 @@ class Scatter:
 class _Parts(Sequence[Structure]):
     """The runs of one request. Its elements are only created after an error, or if the request has to be split."""
 
-    def __init__(self, scatter: Scatter, numbers: Array) -> None:
-        self.scatter, self.numbers = scatter, numbers
+    def __init__(self, scatter: Scatter, positions: range) -> None:
+        self.scatter, self.positions = scatter, positions  # in the scatter's `order` and `fields`
+        self.key = slice(positions.start, positions.stop)
 
     def __len__(self) -> int:
-        return len(self.numbers)
+        return len(self.positions)
 
     def __getitem__(self, index: Any) -> Any:
         if isinstance(index, slice):
-            return _Parts(self.scatter, self.numbers[index])
-        number, runs = int(self.numbers[index]), self.scatter.runs
+            return _Parts(self.scatter, self.positions[index])
+        number, runs = int(self.scatter.order[self.positions[index]]), self.scatter.runs
         address, view = runs[number]
         return Structure(self.scatter.write, address, view, number * runs.length)
 
@@ -78,9 +81,9 @@ class _ScatterOp(MultiOp):
         super().__init__(engine, timeout, (), epochs)
         self.scatter, length = scatter, scatter.runs.length
         step = max(1, min(wire.MULTI_RANGES_MAX, engine.config.max_message // length))
-        for node, numbers in scatter.groups:
-            for first in range(0, len(numbers), step):
-                parts = _Parts(scatter, numbers[first : first + step])
+        for node, positions in scatter.groups:
+            for first in range(0, len(positions), step):
+                parts = _Parts(scatter, positions[first : first + step])
                 self.add_piece(node, wire.MULTI, length=len(parts) * length).parts = parts
         for number in scatter.spanning:
             address, view = scatter.runs[number]
@@ -92,19 +95,22 @@ class _ScatterOp(MultiOp):
     def encode(self, piece: Piece, timeout_ms: int) -> list[wire.Buffer]:
         if not isinstance(piece.parts, _Parts):
             return super().encode(piece, timeout_ms)
-        body = _pack(self.scatter.runs, piece.parts.numbers, self.scatter.write)
+        body = self.scatter.fields[piece.parts.key].data.cast("B")
         epoch = self.epochs.get(piece.conn.node, 0)
         return [wire.ask_request(piece.id, timeout_ms, wire.MULTI, b"", epoch, len(body)), body]
 
     def take(self, piece: Piece, answer: wire.Answer) -> bool:
-        runs, fields = self.scatter.runs, answer.data
+        rows, fields = self.scatter.rows, answer.data
         if self.scatter.write:
             return answer.kind == wire.MULTI and not fields
         if not (isinstance(piece.parts, _Parts) and isinstance(fields, wire.UniformFields)):
             return super().take(piece, answer)
-        if (len(fields), fields.length) != (len(piece.parts), runs.length):
+        numbers = self.scatter.order[piece.parts.key]
+        if (len(fields), fields.length) != (len(numbers), rows.itemsize):
             return False
-        runs.data[piece.parts.numbers] = np.frombuffer(fields.packed, "u1").reshape(len(fields), -1)[:, -runs.length :]
+        rows[numbers] = np.ndarray(
+            numbers.shape, rows.dtype, fields.packed, fields.stride - fields.length, (fields.stride,)
+        )
         return True
 
     def finish(self) -> None:
@@ -113,19 +119,22 @@ class _ScatterOp(MultiOp):
         super().finish()
 
 
-def _pack(runs: Runs, numbers: Array, write: bool) -> memoryview:
-    """Returns a Multi message for the runs with these numbers, which are in address order. All addresses are padded to
-    the longest varint, so that the message is a matrix with one row for each run."""
-    addresses = runs.addresses[numbers]
-    width = max(1, -(-int(addresses[-1]).bit_length() // 7))
-    data_bytes = runs.length if write else 0
-    fields = b"\x08" + b"\x80" * (width - 1) + b"\0" + (b"\x12" if write else b"\x10") + wire.varint(runs.length)
-    header = (b"\x12" if write else b"\x0a") + wire.varint(len(fields) + data_bytes) + fields
-    at = len(header) - len(fields) + 1
-    headers = np.frombuffer(header, "u1")[:, None].repeat(len(numbers), 1)
-    headers[at : at + width] |= (addresses >> np.arange(0, 7 * width, 7)[:, None]).astype("u1")
-    message = np.empty((len(numbers), len(header) + data_bytes), "u1")
-    message[:, : len(header)] = headers.T
-    if write:
-        message[:, len(header) :] = runs.data.take(numbers, 0)
-    return message.reshape(-1).data
+def _pack(addresses: Array, order: Array, rows: Array, write: bool) -> Array:
+    """Returns a byte matrix whose row i is the field of a Multi for ``rows[order[i]]`` at ``addresses[i]``. The addresses
+    must ascend. Their varints are padded to equal length."""
+    count, width = len(addresses), max(1, -(-int(addresses[-1]).bit_length() // 7))
+    data_bytes = rows.itemsize if write else 0
+    inner = b"\x08" + b"\x80" * (width - 1) + b"\0" + (b"\x12" if write else b"\x10") + wire.varint(rows.itemsize)
+    header = (b"\x12" if write else b"\x0a") + wire.varint(len(inner) + data_bytes) + inner
+    headers: Array = np.ndarray((count, len(header)), "u1", bytearray(header) * count)
+    digits = (addresses >> np.arange(0, 7 * width, 7)[:, None]).astype("u1")
+    digits[:-1] |= 0x80
+    for at, column in enumerate(digits, len(header) - len(inner) + 1):
+        headers[:, at] = column
+    if not write:
+        return headers
+    fields, positions = np.empty((count, len(header) + data_bytes), "u1"), np.empty_like(order)
+    positions[order] = np.arange(count)
+    np.ndarray(count, rows.dtype, fields, len(header), fields.strides[:1])[positions] = rows
+    fields[:, : len(header)] = headers
+    return fields

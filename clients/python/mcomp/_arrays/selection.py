@@ -96,6 +96,9 @@ def _offsets(layout: Strided, axis: int, index: Array) -> Any:
 def select_rows(layout: Strided, key: Any) -> Selection:
     """Returns what ``layout[key]`` selects, for any key. Raises IndexError, TypeError or ValueError."""
     items = [_to_index(item) for item in as_tuple(key) if not isinstance(item, str)]
+    if isinstance(key, (list, np.ndarray)) and items[0].ndim == 1 <= layout.ndim:  # shortcut for a list of rows
+        rows = layout._with_offsets(_offsets(layout, 0, items[0]))
+        return Selection(rows, rows.shape[:1], 0)
     unused = layout.ndim - sum(map(_axes_used, items))
     if unused < 0:
         raise IndexError(f"{layout.ndim - unused} indices for an array of {layout.ndim} dimensions")

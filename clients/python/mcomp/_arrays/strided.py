@@ -273,6 +273,9 @@ class Strided:
         run, outer = self._run_length()
         count = self.nbytes // run
         for first in range(0, count, RUNS_MAX):
+            if outer == 1 and self._offsets is not None:
+                yield self._offsets[first : first + RUNS_MAX] + self.address, run
+                continue
             numbers = np.arange(first, min(first + RUNS_MAX, count), dtype=np.int64)
             index = np.unravel_index(numbers, self.shape[:outer]) if outer > 1 else (numbers,)
             addresses = np.full(len(numbers), self.address, np.int64)

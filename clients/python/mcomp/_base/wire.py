@@ -349,7 +349,7 @@ class UniformFields(Sequence[memoryview]):
     """The elements of a MultiResult that all have `length` bytes. In `packed`, each takes `stride` bytes with its header."""
 
     def __init__(self, packed: memoryview, stride: int, length: int) -> None:
-        self.packed, self.length = packed, length
+        self.packed, self.stride, self.length = packed, stride, length
         self._ends = range(stride, len(packed) + 1, stride)
 
     def __len__(self) -> int:
@@ -360,14 +360,15 @@ class UniformFields(Sequence[memoryview]):
         return self.packed[end - self.length:end]
 
 
-def _uniform_fields(packed: memoryview) -> UniformFields | None:
+def _uniform_fields(data: Buffer, at: int, end: int) -> UniformFields | None:
     """Parses a MultiResult with many elements of one length, without a loop over them. Returns None for any other."""
+    packed = memoryview(data)[at:end]
     length, header = take_varint(packed, 1, len(packed))
     if header < 0 or packed[0] != _DATA:
         return None
     stride = header + length
     count, excess = divmod(len(packed), stride)
-    if excess or count < 8 or any(bytes(packed[at::stride]).count(packed[at]) != count for at in range(header)):
+    if excess or count < 8 or any(bytes(data[i:end:stride]).count(data[i]) != count for i in range(at, at + header)):
         return None
     return UniformFields(packed, stride, length)
 
@@ -386,7 +387,7 @@ def decode(data: Buffer, at: int, end: int) -> Answer:
     view = memoryview(data)
     head = _peek(view, at, end)
     if head is not None and head[1] in (READ, WRITE, MULTI) and head[2] + head[3] == end:
-        fields = (_uniform_fields(view[head[2]:end]) if head[1] == MULTI else None) or _data_fields(view, head[2], end)
+        fields = (_uniform_fields(data, head[2], end) if head[1] == MULTI else None) or _data_fields(view, head[2], end)
         if fields is not None and (head[1] == MULTI or len(fields) == (head[1] == READ)):
             return Answer(head[0], Status.OK, head[1], fields, None)
     if end - at > _BATCH_HEAD_BYTES and view[at + _BATCH_HEAD_BYTES - 2] == _OK[DICT_GET_MANY][2]:

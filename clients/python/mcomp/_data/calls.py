@@ -68,6 +68,11 @@ def view_of(data: Data, writable: bool = False) -> memoryview:
     """Its bytes, where they lie. Raises TypeError."""
     try:
         view = memoryview(data)
+    except TypeError:
+        read_copy = getattr(data, "__array__", None)  # a view of the grid has no buffer
+        if writable or read_copy is None:
+            raise
+        return view_of(read_copy())
     except ValueError:  # there is no format for times of numpy
         array: Any = data
         if not hasattr(array, "flags"):
