@@ -34,6 +34,7 @@ export default typescript.config(
                 localStorage: "readonly",
                 fetch: "readonly",
                 URLSearchParams: "readonly",
+                TextDecoder: "readonly",
                 performance: "readonly",
                 requestAnimationFrame: "readonly",
                 ResizeObserver: "readonly",

@@ -24,7 +24,8 @@ from mcomp._arrays.base import ArrayBase
 
 SEGMENT_BYTES, WINDOW_BYTES = 1 << 16, 8192
 TYPES = ("<f8", ">f4", "<i2", "u1", "<c16", "?", "<m8[s]", "S3", [("x", "<i2"), ("y", "<f4", (2,)), ("z", "u1")])
-REDUCTIONS = "sum prod min max any all mean var std argmin argmax ptp count_nonzero nansum nanmin nanmax nanmean nanstd median linalg.norm add.reduce maximum.reduce subtract.reduce".split()
+REDUCTIONS = """sum prod min max any all mean var std argmin argmax ptp count_nonzero nansum nanmin nanmax
+nanmean nanstd median linalg.norm add.reduce maximum.reduce subtract.reduce""".split()
 # `a` is the array, `b` its first view, and `x` the result. `value` fits a[key], and `full` fits `a`.
 INDEXING = """
 x = a[key]

@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from unittest import mock
 
 import support
+from lib import case
 from lib import grid as real
 from lib.waiting import PATIENCE_S, wait_until
 
@@ -30,7 +31,7 @@ import sys, mcomp
 with mcomp.Grid(sys.argv[1], timeout=float(sys.argv[2])) as grid:
     table = grid.region("table").array()
     for line in sys.stdin:
-        for _ in range(100):
+        for _ in range(int(line)):
             table.add_at([7], 1.0)
 """
 
@@ -104,21 +105,21 @@ class Tables(unittest.TestCase):
         self.assertLess(tracemalloc.get_traced_memory()[1], self.table.nbytes / 2)
 
     def test_adds_arrive_once_while_the_server_is_killed(self) -> None:
-        self.table[7] = 0
+        self.table[7], count = 0, case.scale(100)  # adds of each process for each of five kills
         command = [sys.executable, "-c", ADDER, self.real.config, str(PATIENCE_S)]
         with contextlib.ExitStack() as stack:
             adders = [
                 stack.enter_context(subprocess.Popen(command, cwd=support.PACKAGE, stdin=subprocess.PIPE, bufsize=0))
                 for _ in range(4)
             ]
-            for done in range(0, 2000, 400):
+            for done in range(0, 20 * count, 4 * count):
                 for adder in adders:
-                    adder.stdin.write(b"\n")
+                    adder.stdin.write(b"%d\n" % count)
                 wait_until(lambda done=done: self.table[7, 0] > done, what="more adds")
                 self.real.kill(0)
                 self.real.start(0)
         self.assertEqual([adder.returncode for adder in adders], [0] * 4)
-        self.assertEqual(self.table[7].tolist(), [2000] * SHAPE[1])
+        self.assertEqual(self.table[7].tolist(), [20 * count] * SHAPE[1])
 
     def test_a_failed_add_reports_the_updated_rows(self) -> None:
         rows, execute = [0, 40_000, 79_999], atomic._Update._execute
@@ -164,6 +165,7 @@ class Tables(unittest.TestCase):
             lazy, labelled = dask.array.from_array(self.table), xarray.DataArray(self.table, dims=("row", "column"))
             repr((lazy + 1, labelled.T, labelled.chunk(1000), labelled.to_dataset(name="table")))
         with self.transfers_at_most(10 * values.nbytes):
+            lazy = dask.array.from_array(self.table[:1000], chunks=values.shape)  # dask reads entire chunks
             np.testing.assert_array_equal(pickle.loads(pickle.dumps(lazy[:10] * 2)).compute(), values * 2)
             np.testing.assert_array_equal(labelled.isel(row=[5, 2]).values, values[[5, 2]])
             np.testing.assert_allclose(labelled[:10].mean("row").values, values.mean(0))

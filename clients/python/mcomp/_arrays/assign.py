@@ -18,7 +18,7 @@ from .views import derive_view
 
 
 def _warn_of_mask(value: Any) -> None:
-    if isinstance(value, np.ndarray) and hasattr(value, "_mask") and b"\1" in np.ma.getmaskarray(value).tobytes():
+    if isinstance(value, np.ndarray) and hasattr(value, "_mask") and b"\1" in value._mask.tobytes():
         text = "the grid stores no masks, so masked elements become ordinary ones: write value.filled(...) instead"
         warnings.warn(text, RuntimeWarning, stacklevel=6)
 
@@ -141,7 +141,7 @@ async def assign_rows(array: ArrayBase, selection: Selection, value: Any) -> Non
 async def assign_ufunc(target: ArrayBase, ufunc: Any, inputs: Sequence[Any], options: dict[str, Any]) -> None:
     """Does ``ufunc(*inputs, out=target, **options)`` for an element-wise function with one result."""
     target._check_writable()
-    operands = [
+    operands: list[Any] = [
         item if isinstance(item, ArrayBase) or np.isscalar(item) else np.asarray(item)
         for item in (*inputs, options.get("where", True))
     ]

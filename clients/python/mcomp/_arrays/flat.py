@@ -45,6 +45,13 @@ class Flat(np.lib.mixins.NDArrayOperatorsMixin):
     def __array__(self, dtype: Any = None, copy: bool | None = None) -> Array:
         return np.ravel(self.base.__array__(dtype, copy))
 
+    def __array_ufunc__(self, ufunc: Any, method: Any, *inputs: Any, **named: Any) -> Any:
+        if any(isinstance(item, Flat) for item in (inputs[:1] if method == "at" else named.get("out", ()))):
+            return NotImplemented  # as in NumPy, an iterator cannot be an output
+        return getattr(ufunc, method)(
+            *(np.asarray(item) if isinstance(item, Flat) else item for item in inputs), **named
+        )
+
     def _start(self) -> Any:
         if self._iterator is None:
             self._iterator = np.asarray(self.base).flat

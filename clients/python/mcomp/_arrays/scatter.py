@@ -48,8 +48,9 @@ class Scatter:
 
     def call(self, epochs: Epochs = NO_EPOCHS) -> Call[None]:
         """Returns the call that transfers the runs, to all nodes in parallel."""
+        changed: Any = self if self.write else ()
         call: Call[None] = Call(
-            self if self.write else (),
+            changed,
             lambda engine, timeout: _ScatterOp(engine, timeout, self, epochs).begin(),
             result,
         )

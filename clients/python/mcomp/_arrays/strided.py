@@ -198,7 +198,7 @@ class Strided:
         spans = [(length - 1) * stride for length, stride in zip(self.shape, self.strides)]
         low, high = (0, 0) if self._offsets is None else (int(self._offsets.min()), int(self._offsets.max()))
         start = self.address + low + sum(span for span in spans if span < 0)
-        return start, start + high - low + sum(map(abs, spans)) + self.itemsize
+        return start, start + high - low + sum(abs(span) for span in spans) + self.itemsize
 
     def _blocks(self, size: int) -> Iterator[Block]:
         """Divides the array into blocks of at most `size` elements, which are as contiguous as possible."""

@@ -411,8 +411,9 @@ class DirectoryGuard:
         return address < self.config.size and address + length > self.begin
 
     def write(self, reaches: bool, data: memoryview) -> Steps[bool]:
-        """Checks a write of `data`; `reaches` says whether it overlaps the directory's space. Returns true when the array first claims the directory's space, which the nodes
-        must then be told. Raises FailedPrecondition if the write would overwrite region entries."""
+        """Checks a write of `data`; `reaches` says whether it overlaps the directory's space. Returns true when the
+        array first claims that space, which the nodes must then be told. Raises FailedPrecondition if the write would
+        overwrite region entries."""
         if (self.is_claimed or self.is_checked) and not reaches:
             return False
         try:
