@@ -170,7 +170,7 @@ class Tables(unittest.TestCase):
             np.testing.assert_array_equal(labelled.isel(row=[5, 2]).values, values[[5, 2]])
             np.testing.assert_allclose(labelled[:10].mean("row").values, values.mean(0))
             labelled[:10].copy()[:] = 0
-            dask.array.store(lazy[:10].rechunk(5) + 1, self.table[10:20])
+            dask.array.store(lazy[:10].rechunk((5, -1)) + 1, self.table[10:20])
             np.testing.assert_array_equal(self.table[10:20].read(), values + 1)
 
 
