@@ -36,7 +36,7 @@ static void print_round(const Mcomp__Snapshot__V1__Header *header)
     printf(" collected after %s (%s/s)\n", units_format_duration(header->collect_ns, a), units_format_bytes(snapshot_rate(header), b));
 }
 
-static void print_header(const Mcomp__Snapshot__V1__Header *header, uint64_t file_bytes, uint64_t chunks)
+static void print_header(const Mcomp__Snapshot__V1__Header *header, bool has_counts, uint64_t file_bytes, uint64_t chunks)
 {
     char a[UNITS_TEXT_BYTES], b[UNITS_TEXT_BYTES], when[SNAPSHOT_TIME_BYTES];
     uint64_t bytes = header->segment_size * header->nodes, pages = bytes / SNAPSHOT_PAGE_BYTES;
@@ -48,6 +48,10 @@ static void print_header(const Mcomp__Snapshot__V1__Header *header, uint64_t fil
         print_round(header);
     else
         printf("time            %s, from the journal\n", snapshot_format_time(header->cut_utc_ns, when));
+    if (!has_counts) {
+        puts("pages           not counted; --json rebuilds all data to count them");
+        return;
+    }
     printf("pages           %" PRIu64 " stored, %" PRIu64 " zero, %" PRIu64 " preserved for the cut\n", header->pages_stored,
            pages - header->pages_stored, header->pages_preserved);
     printf("file            %s in %" PRIu64 " chunk%s, format %" PRIu32 "\n", units_format_bytes(file_bytes, a), chunks, chunks == 1 ? "" : "s",
@@ -83,7 +87,7 @@ static enum cli_exit show(const struct cli *cli, const struct snapshot_argument 
         return snapshot_argument_fail(cli, argument, &err);
     if (cli->json)
         return cli_json_done(cli, output_json(show_json(argument->name, &header, summary.bytes, summary.chunks)));
-    print_header(&header, summary.bytes, summary.chunks);
+    print_header(&header, argument->fd < 0 || header.round != 0, summary.bytes, summary.chunks);
     return CLI_DONE;
 }
 
@@ -92,7 +96,8 @@ static enum cli_exit run_show(const struct cli *cli, const void *opaque)
     const struct file_settings *settings = opaque;
     struct snapshot_argument argument;
     struct snapshot_reader *reader;
-    enum cli_exit code = snapshot_argument_open_reader(cli, settings->file, &(struct snapshot_part){.summary_only = true}, &argument, &reader);
+    const struct snapshot_part part = {.summary_only = true, .without_counts = !cli->json};
+    enum cli_exit code = snapshot_argument_open_reader(cli, settings->file, &part, &argument, &reader);
     if (code == CLI_DONE) {
         code = show(cli, &argument, reader);
         snapshot_reader_close(reader);

@@ -437,10 +437,15 @@ enum mcomp_status file_fetch(const struct cli *cli, const struct config *config,
                                          .arg = cli,
                                          .is_time = name[0] == '@',
                                          .wants_summary = part && part->summary_only};
-    if (fetcher.download.wants_summary)
-        part = NULL; /* a summary describes all addresses */
     *file = (struct fetched_file){.fd = -1};
-    snapshot_ranges_add(&file->ranges, 0, UINT64_MAX);
+    if (fetcher.download.is_time && part && part->without_counts) {
+        for (uint32_t i = 0; i < config_node_count(config); i++) /* each node must still have the moment */
+            snapshot_ranges_add(&file->ranges, config->segment_size * i, config->segment_size * i + 1);
+    } else {
+        snapshot_ranges_add(&file->ranges, 0, UINT64_MAX);
+    }
+    if (fetcher.download.wants_summary)
+        part = NULL;
     fetcher.other = calloc(config_node_count(config), sizeof *fetcher.other);
     if (!fetcher.other)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");

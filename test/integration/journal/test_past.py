@@ -247,7 +247,7 @@ class Past(unittest.TestCase):
             self.assertIn(
                 b"0x0000000000000064  0x0000000000000068  5 B", past("diff", first, second, check=False).stdout
             )
-            self.assertIn(b"1 stored", past("show", first).stdout)
+            self.assertEqual(json.loads(past("show", first, "--json").stdout)["pages_stored"], 1)
             past("fetch", first, grid.path("first.mcsnap"))
             self.assertIn(b"sound", past("verify", grid.path("first.mcsnap")).stdout)
             past("restore", "--yes", second)
@@ -281,6 +281,7 @@ class Past(unittest.TestCase):
             self.assertEqual(take(grid)["status"], "OK")
             for name, at, limit in ((moment, 0, 1.5), (moment, size // 2, 0.3), ("newest", 0, 0.1)):
                 self.assertEqual(ask(limit, "read", name, f"table+{at}", 8, "--raw"), data[at : at + 8])
+            self.assertIn(b"from the journal", ask(0.3, "show", moment))
             for name, limit in (("newest", 0.01), (moment, 1.5)):
                 shown = json.loads(ask(limit, "show", name, "--json"))
                 grid.mcomp("snapshot", "fetch", name, path)
