@@ -82,21 +82,30 @@ struct files {
     struct past_cache *past_cache; /* owned */
 };
 
+/* ---- open_files.c ---- */
+
 /** Opens a snapshot file, or reuses the open one. *file is borrowed until the next call. Errors: NOT_FOUND, and those
  *  of snapshot_reader_open(). */
 MUST_CHECK enum mcomp_status files_open_snapshot(struct files *files, const char *name, struct open_file **file,
                                                  struct err *err);
 
+void files_close_snapshot(struct open_file *file);
+
+/** Closes the files that have been idle for a minute. Returns when to call it again, or UINT64_MAX. */
+uint64_t files_close_idle(struct files *files, uint64_t now_ns);
+
 /** Returns DIRECTORY/NAME, which the caller must free, or NULL if out of memory. */
 char *files_path(const struct files *files, const char *name);
+
+/* ---- files.c ---- */
 
 /** Sends a request to another node. Returns its newly assigned id, or 0 if out of memory. */
 uint64_t files_send_request(struct files *files, uint32_t node, Mcomp__Snapshot__V1__Request *request);
 
+/* ---- verify.c ---- */
+
 /** Makes the next round that this process leads write a full file, if its base is the one with this name. */
 void files_spoil_base(struct files *files, const char *name);
-
-/* ---- verify.c ---- */
 
 void verify_init(struct files *files, uint64_t now_ns);
 void verify_on_timer(struct files *files, uint64_t now_ns);

@@ -12,79 +12,10 @@
 #include "base/log.h"
 #include "snapd/files/copying.h"
 
-#define IDLE_NS 60000000000ull /* idle time after which an open file is closed */
 #define NICE 10
 #define BEST_EFFORT_LAST (2 << 13 | 7) /* for ioprio_set(2): best-effort class, lowest priority */
 
-/* ---- files ---- */
-
-char *files_path(const struct files *files, const char *name)
-{
-    char *path;
-    return asprintf(&path, "%s/%s", files->config->snapshot.directory, name) < 0 ? NULL : path;
-}
-
-static void close_file(struct open_file *file)
-{
-    snapshot_reader_close(file->reader);
-    *file = (struct open_file){0};
-}
-
-/** Closes the files that are not being transferred, since they may be deleted ones that hold disk space. Returns a free
- *  slot, if necessary the least recently used one. */
-static struct open_file *free_slot(struct files *files)
-{
-    struct open_file *oldest = files->open_file;
-    for (struct open_file *file = files->open_file; file < files->open_file + OPEN_FILES_MAX; file++) {
-        if (!file->is_in_transfer)
-            close_file(file);
-        if (file->used_ns < oldest->used_ns)
-            oldest = file;
-    }
-    close_file(oldest);
-    return oldest;
-}
-
-enum mcomp_status files_open_snapshot(struct files *files, const char *name, struct open_file **out, struct err *err)
-{
-    struct open_file *file = files->open_file, *end = file + OPEN_FILES_MAX;
-    while (file < end && !(file->reader && strcmp(file->name, name) == 0))
-        file++;
-    if (file == end) {
-        char *path = files_path(files, name);
-        if (!path)
-            return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-        file = free_slot(files);
-        enum mcomp_status code = snapshot_reader_open(&file->reader, path, err);
-        free(path);
-        if (code != MCOMP_OK)
-            return code;
-        snprintf(file->name, sizeof file->name, "%s", name);
-    }
-    file->used_ns = clock_mono_ns();
-    *out = file;
-    return MCOMP_OK;
-}
-
-/** Closes the files that have been idle for IDLE_NS. Returns when the next one will have, or UINT64_MAX. */
-static uint64_t close_idle_files(struct files *files, uint64_t now_ns)
-{
-    uint64_t next_ns = UINT64_MAX;
-    for (struct open_file *file = files->open_file; file < files->open_file + OPEN_FILES_MAX; file++) {
-        if (now_ns >= file->used_ns + IDLE_NS)
-            close_file(file);
-        else if (file->reader && file->used_ns + IDLE_NS < next_ns)
-            next_ns = file->used_ns + IDLE_NS;
-    }
-    return next_ns;
-}
-
-void files_spoil_base(struct files *files, const char *name)
-{
-    uint32_t round = snapshot_round_of_name(name, files->config->grid);
-    if (round > atomic_load(&files->snapd->spoiled_base))
-        atomic_store(&files->snapd->spoiled_base, round);
-}
+/* ---- retention ---- */
 
 struct retention files_retention_policy(const struct config *config)
 {
@@ -181,7 +112,7 @@ static void handle_pull(struct files *files, struct task *task)
     file->is_in_transfer = !pull.complete;
     if (code != MCOMP_OK) {
         verify_report_failure(files, file->reader, &err);
-        close_file(file); /* a damaged file may be replaced by an intact copy before the next request */
+        files_close_snapshot(file); /* a damaged file may be replaced by an intact copy before the next request */
         free(reply);
         task_answer(task, code, err.text);
         return;
@@ -275,7 +206,7 @@ static void timer_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
     past_cache_on_timer(files->past_cache, now_ns);
     uint64_t next_ns =
         min_ns(min_ns(offer_next_ns(files, now_ns), fetch_next_ns(files)), past_cache_next_ns(files->past_cache));
-    next_ns = min_ns(next_ns, min_ns(files->verifier.due_ns, close_idle_files(files, now_ns)));
+    next_ns = min_ns(next_ns, min_ns(files->verifier.due_ns, files_close_idle(files, now_ns)));
     ev_now_update(loop);
     watcher->repeat = next_ns > now_ns ? (double)(next_ns - now_ns) / 1e9 : 1e-3;
     ev_timer_again(loop, watcher);
@@ -336,7 +267,7 @@ static void destroy_files(struct files *files)
 {
     past_cache_free(files->past_cache);
     fetch_reset(&files->fetch);
-    (void)close_idle_files(files, UINT64_MAX);
+    (void)files_close_idle(files, UINT64_MAX);
     snapshot_reader_close(files->verifier.reader);
     dialler_close(&files->dialler);
     inbox_close(&files->inbox);

@@ -25,6 +25,13 @@ void verify_init(struct files *files, uint64_t now_ns)
     files->verifier.due_ns = now_ns + (get_period_ns(files) < FIRST_CHECK_NS ? get_period_ns(files) : FIRST_CHECK_NS);
 }
 
+void files_spoil_base(struct files *files, const char *name)
+{
+    uint32_t round = snapshot_round_of_name(name, files->config->grid);
+    if (round > atomic_load(&files->snapd->spoiled_base))
+        atomic_store(&files->snapd->spoiled_base, round);
+}
+
 void verify_report_failure(struct files *files, const struct snapshot_reader *reader, const struct err *err)
 {
     struct err failure;

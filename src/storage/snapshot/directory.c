@@ -21,9 +21,6 @@
 #define ROUND_DIGITS 8u
 #define TIME_FORMAT "%Y%m%dT%H%M%SZ"
 #define TIME_BYTES 16u
-#define SUFFIX_BYTES (sizeof SNAPSHOT_SUFFIX - 1)
-#define LOCK_TRIES 1000
-#define LOCK_PAUSE_US 10000u
 
 _Static_assert(sizeof SNAPSHOT_SUFFIX == sizeof SNAPSHOT_DIFFERENTIAL_SUFFIX, "one replaces the other in place");
 _Static_assert(SNAPSHOT_NAME_BYTES > GRID_NAME_BYTES_MAX + ROUND_DIGITS + TIME_BYTES + 32, "names fit");
@@ -100,15 +97,6 @@ uint32_t snapshot_round_of_name(const char *name, const char *grid)
 static bool parse_stored_name(const char *name, const char *grid, uint32_t *round, uint64_t *utc_ns)
 {
     return take_name(name, grid, SNAPSHOT_SUFFIX, round, utc_ns) || take_name(name, grid, SNAPSHOT_DIFFERENTIAL_SUFFIX, round, utc_ns);
-}
-
-bool snapshot_to_differential_name(char *name)
-{
-    size_t bytes = strlen(name);
-    if (bytes < SUFFIX_BYTES || strcmp(name + bytes - SUFFIX_BYTES, SNAPSHOT_SUFFIX) != 0)
-        return false;
-    memcpy(name + bytes - SUFFIX_BYTES, SNAPSHOT_DIFFERENTIAL_SUFFIX, SUFFIX_BYTES);
-    return true;
 }
 
 bool snapshot_stat(const char *path, struct stat *st)
@@ -312,14 +300,6 @@ static bool exists(DIR *directory, const char *name)
     return fstatat(dirfd(directory), name, &st, AT_SYMLINK_NOFOLLOW) == 0 || errno != ENOENT;
 }
 
-const struct snapshot_entry *snapshot_find_entry(const struct snapshot_entry *entries, size_t count, const char *name)
-{
-    for (size_t i = 0; i < count; i++)
-        if (strcmp(entries[i].name, name) == 0)
-            return &entries[i];
-    return NULL;
-}
-
 enum mcomp_status snapshot_list(const char *directory, const char *grid, struct snapshot_entry **entries, size_t *count, struct err *err)
 {
     DIR *folder;
@@ -333,7 +313,7 @@ enum mcomp_status snapshot_list(const char *directory, const char *grid, struct 
         struct snapshot_entry entry = {0};
         if (!parse_stored_name(name, grid, &entry.round, &entry.cut_utc_ns))
             continue;
-        snprintf(entry.name, sizeof entry.name, "%.*s" SNAPSHOT_SUFFIX, (int)(strlen(name) - SUFFIX_BYTES), name);
+        snprintf(entry.name, sizeof entry.name, "%.*s" SNAPSHOT_SUFFIX, (int)(strlen(name) - FORMAT_SUFFIX_BYTES), name);
         if (strcmp(name, entry.name) != 0 && exists(folder, entry.name))
             continue; /* the merged snapshot was fetched into this directory */
         status = look_into(directory, grid, &entry, err);
@@ -358,13 +338,10 @@ enum mcomp_status format_lock_directory(const char *directory, int operation, in
     *fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (*fd < 0)
         return err_path(err, errno, directory, "cannot open directory %s", directory);
-    for (int i = 0; i < LOCK_TRIES; i++) {
-        if (flock(*fd, operation | LOCK_NB) == 0 || errno != EWOULDBLOCK)
-            return MCOMP_OK;
-        usleep(LOCK_PAUSE_US);
-    }
+    if (flock(*fd, operation | LOCK_NB) == 0 || errno != EWOULDBLOCK)
+        return MCOMP_OK;
     close(*fd);
-    return err_set(err, MCOMP_ABORTED, "another process keeps the directory %s locked (flock)", directory);
+    return err_set(err, MCOMP_ABORTED, "another process has locked the directory %s (flock), for example to delete old snapshots", directory);
 }
 
 /** Removes a snapshot under both of its possible names. Returns false and sets errno on failure. */

@@ -8,6 +8,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <string.h>
 #include <sys/stat.h>
 
 #include "base/err.h"
@@ -235,7 +236,13 @@ static inline bool snapshot_entry_is_intact(const struct snapshot_entry *entry)
 }
 
 /** Returns the entry with this name, or NULL. */
-const struct snapshot_entry *snapshot_find_entry(const struct snapshot_entry *entries, size_t count, const char *name);
+static inline const struct snapshot_entry *snapshot_find_entry(const struct snapshot_entry *entries, size_t count, const char *name)
+{
+    for (size_t i = 0; i < count; i++)
+        if (strcmp(entries[i].name, name) == 0)
+            return &entries[i];
+    return NULL;
+}
 
 /** Files of the grid, newest round first; what is not named like one is passed over. *entries is malloc'ed, the caller frees it; NULL when there is
  *  none. A missing directory is an empty one. Errors: those of opendir(3); RESOURCE_EXHAUSTED. */

@@ -63,7 +63,9 @@ void reader_end(struct snapshot_reader *reader)
     mcomp__snapshot__v1__header__free_unpacked(reader->header, NULL);
     mcomp__snapshot__v1__record__free_unpacked(reader->index, NULL);
     chunk_opener_close(&reader->opener);
-    snapshot_reader_close(reader->base);
+    if (reader->base)
+        reader_end(reader->base);
+    free(reader->base);
     chunk_builder_close(&reader->packer);
     free(reader->merged);
     free(reader->raw);
@@ -159,8 +161,8 @@ static bool window_ok(uint64_t address, uint64_t segment_size, uint32_t nodes)
 static bool index_ok(const struct snapshot_reader *reader, const Index *index)
 {
     size_t count = index->n_offset;
-    if (reader->header && (index->differential ? !reader->is_differential || !snapshot_is_name(index->differential->base_name, reader->header->grid)
-                                               : reader->is_differential))
+    const char *base = index->differential ? index->differential->base_name : NULL;
+    if ((reader->header && reader->is_differential != (base != NULL)) || (base && (!base[0] || strchr(base, '/'))))
         return false;
     if (index->n_first_address != count || index->n_last_address != count || index->n_crc32c != count)
         return false;

@@ -17,6 +17,15 @@ bool format_shape_ok(uint64_t segment_size, uint64_t nodes)
            segment_size <= (uint64_t)INT64_MAX / nodes;
 }
 
+bool snapshot_to_differential_name(char *name)
+{
+    size_t bytes = strlen(name);
+    if (bytes < FORMAT_SUFFIX_BYTES || strcmp(name + bytes - FORMAT_SUFFIX_BYTES, SNAPSHOT_SUFFIX) != 0)
+        return false;
+    memcpy(name + bytes - FORMAT_SUFFIX_BYTES, SNAPSHOT_DIFFERENTIAL_SUFFIX, FORMAT_SUFFIX_BYTES);
+    return true;
+}
+
 /* ---- the trailer ---- */
 
 enum { /* offsets in the trailer; what is not named is zero */

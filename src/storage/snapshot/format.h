@@ -18,6 +18,7 @@ typedef Mcomp__Snapshot__V1__Record Record;
 #define FORMAT_MAGIC "MCSNAP1\n"
 #define FORMAT_DIFFERENTIAL_MAGIC "MCDIFF1\n"
 #define FORMAT_TRAILER_MAGIC "MCSEND1\n"
+#define FORMAT_SUFFIX_BYTES (sizeof SNAPSHOT_SUFFIX - 1)
 #define FORMAT_MAGIC_BYTES 8u
 #define FORMAT_WRITTEN_BY_BYTES_MAX 255u
 
@@ -77,7 +78,7 @@ bool format_shape_ok(uint64_t segment_size, uint64_t nodes);
 bool format_grid_name_ok(const char *name);
 
 /** Opens a snapshot directory and locks it with flock(2), if its file system can. Retention holds LOCK_SH, and the publishing of a differential LOCK_EX. The
- *  caller closes *fd. Errors: those of open(2); ABORTED if the lock stays taken for ten seconds. */
+ *  caller closes *fd. Errors: those of open(2); ABORTED if the lock is taken, since a stopped process could keep it for ever. */
 MUST_CHECK enum mcomp_status format_lock_directory(const char *directory, int operation, int *fd, struct err *err);
 
 /** pread until all is there. *got < bytes: the file ends. Errors: of pread, with path. */

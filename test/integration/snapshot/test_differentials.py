@@ -17,7 +17,7 @@ from lib.grid import SHARED_MEMORY, Grid
 from lib.journaled import Journaled
 from lib.memory_loss import lose_memory
 from lib.replicated import HOME
-from lib.snapshots import CHUNK, COMMIT, HEADER_BYTES, PAGE, Exchange, directory, status, take
+from lib.snapshots import CHUNK, HEADER_BYTES, PAGE, Exchange, directory, status, take
 from lib.waiting import wait_until
 
 SEED = int(os.environ.get("MCOMP_TEST_SEED", "1"))
@@ -172,14 +172,14 @@ class Rounds(ModelTest):
         self.assertNotIn("base", self.model.check_next(differential=False))
         self.assertIn("changed without a write", " ".join(self.doctor().split()))
 
-    def test_base_that_is_deleted_before_the_commit_leaves_no_orphan(self):
+    def test_concurrent_retention_leaves_no_orphan(self):
         self.start()
         base = self.take_full()
         lock = os.open(self.directory, os.O_RDONLY)
         try:
             fcntl.flock(lock, fcntl.LOCK_SH)  # as another process's retention does
             published = set(self.directory.glob("*.mcdiff"))
-            wait_until(lambda: status(self.grid)["phase"] == COMMIT, what="a commit")
+            wait_until(lambda: "flock" in status(self.grid)["last_error"], what="a refused commit")
             (self.directory / base).unlink()
         finally:
             os.close(lock)
