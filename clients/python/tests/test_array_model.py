@@ -74,8 +74,8 @@ a.sort()
 a.flat[indices] = 1, 2
 a.flat = 1, 2, 3
 a.real = 1
-if a.size: np.put(a, indices, [4, 5], mode='wrap')  # NumPy 1.24 hangs on an empty array
-np.putmask(a, mask, 1)
+if a.size and not a.dtype.names: np.put(a, indices, [4, 5], mode='wrap')  # NumPy 1.24 hangs on an empty array
+if not a.dtype.names: np.putmask(a, mask, 1)  # NumPy also overwrites fields outside the view
 np.copyto(a, full, where=mask)
 np.copyto(a, 0.5)
 np.fill_diagonal(a, 7)

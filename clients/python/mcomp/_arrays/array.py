@@ -229,7 +229,7 @@ class GridArray(ArrayBase):
             found = run_blocking(self._fetch_rows(select_rows(self, key)))
             return found if found.ndim or any(item is ... for item in as_tuple(key)) else found[()]
         part = self._view(key)
-        if self.views and (part.ndim or ... in as_tuple(key)):
+        if self.views and (part.ndim or ... in as_tuple(key) or isinstance(key, list)):
             _swap.newest = weakref.ref(part)
             return part
         found = part._read()

@@ -105,8 +105,9 @@ class ArrayBase(np.lib.mixins.NDArrayOperatorsMixin, Strided):
         return await found if self._is_async else found  # type: ignore[no-any-return]
 
     def _transfer_steps(self, buffers: Buffers, write: bool) -> Steps[None]:
-        is_scattered = len(buffers) >= RUNS_MIN and isinstance(buffers, Runs) and buffers.length <= RUN_BYTES_MAX
-        scatter = Scatter(self.grid.config, buffers, write) if is_scattered else None  # type: ignore[arg-type]
+        scatter = None
+        if len(buffers) >= RUNS_MIN and isinstance(buffers, Runs) and buffers.length <= RUN_BYTES_MAX:
+            scatter = Scatter(self.grid.config, buffers, write, is_slice=self._offsets is None)
         if self.region is not None:
             yield from transfer(self.region, buffers, write, scatter)
         else:

@@ -85,10 +85,10 @@ def _apply_mode(indices: Any, length: int, mode: str) -> Any:
 
 def take(array: Any, indices: Any, axis: int | None = None, out: Any = None, mode: str = "raise") -> Any:
     """Like ``numpy.take()``."""
+    np.empty((0,) * max(1, array.ndim)).swapaxes(axis or 0, 0)  # raises AxisError
     if axis is None or not array.ndim:
         found = Flat(array)[_apply_mode(indices, array.size, mode)]
     else:
-        np.empty((0,) * array.ndim).swapaxes(axis, axis)  # raises AxisError
         found = array[(slice(None),) * (axis % array.ndim) + (_apply_mode(indices, array.shape[axis], mode),)]
     if out is None:
         return found

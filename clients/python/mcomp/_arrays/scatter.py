@@ -19,13 +19,16 @@ if TYPE_CHECKING:
 
 RUNS_MIN = 12  # for fewer ranges, a loop is faster
 RUN_BYTES_MAX = 32 << 10  # longer ranges are better sent without a copy
+INLINE_BYTES = 64 << 10  # by default, a node executes requests up to this size without waking a worker thread
 
 
 class Scatter:
     """A batch of runs, grouped by node. Iterating gives the (address, length) of each run."""
 
-    def __init__(self, config: Config, runs: Runs, write: bool) -> None:
+    def __init__(self, config: Config, runs: Runs, write: bool, is_slice: bool) -> None:
         self.runs, self.write = runs, write
+        # a slice is atomic as far as one request allows, while rows that indices select are independent
+        self.request_bytes = config.max_message if is_slice else min(config.max_message, INLINE_BYTES)
         self.groups: list[tuple[int, range]] = []  # a node, and the positions in `order` of the runs entirely on it
         self.spanning: list[int] = []  # numbers of the runs that cross the end of a node
         self.extents: list[tuple[int, int]] = []  # ranges that cover all runs, and touch no other nodes
@@ -81,7 +84,7 @@ class _ScatterOp(MultiOp):
     def __init__(self, engine: Engine, timeout: float, scatter: Scatter, epochs: Epochs) -> None:
         super().__init__(engine, timeout, (), epochs)
         self.scatter, length = scatter, scatter.runs.length
-        step = max(1, min(wire.MULTI_RANGES_MAX, engine.config.max_message // length))
+        step = max(1, min(wire.MULTI_RANGES_MAX, scatter.request_bytes // length))
         for node, positions in scatter.groups:
             for first in range(0, len(positions), step):
                 parts = _Parts(scatter, positions[first : first + step])
