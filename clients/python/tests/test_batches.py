@@ -83,6 +83,14 @@ class Batches(unittest.TestCase):
         self.calls = Calls()
         self.grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S, hooks=[self.calls]))
 
+    def test_timeout_covers_all_round_trips(self):
+        entries, items = self.grid.dict("timed"), {f"key {number}": number for number in range(1100)}
+        for method in entries.put_many, entries.get_many, entries.delete_many:
+            with mock.patch.object(self.grid, "_run", wraps=self.grid._run) as run:
+                method(items, timeout=2 * PATIENCE_S)
+            self.assertEqual(run.call_args_list[0].args[1], 2 * PATIENCE_S)
+            self.assertLess(run.call_args.args[1], 2 * PATIENCE_S)
+
     def test_all_nodes_are_asked_at_once(self):
         entries, items = self.grid.dict("spread", nodes=2), {f"key {number}": number for number in range(100)}
         entries.put_many(items)

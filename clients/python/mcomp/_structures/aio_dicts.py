@@ -67,18 +67,21 @@ class AsyncDictionary:
                     return value
                 await asyncio.sleep(change.retry_pause())
 
-    async def get_many(self, keys: Iterable[Any]) -> dict[Any, Any]:
+    async def get_many(self, keys: Iterable[Any], *, timeout: Duration | None = None) -> dict[Any, Any]:
         """Like :meth:`mcomp.Dictionary.get_many`."""
-        found: dict[Any, Any] = await self._grid._steps(batches.get_many(self._entries, keys), None)
+        run = self._grid._steps if timeout is None else self._grid._steps_within
+        found: dict[Any, Any] = await run(batches.get_many(self._entries, keys), timeout)
         return found
 
-    async def put_many(self, items: Pairs, *, expire: Duration | None = None) -> None:
+    async def put_many(self, items: Pairs, *, expire: Duration | None = None, timeout: Duration | None = None) -> None:
         """Like :meth:`mcomp.Dictionary.put_many`."""
-        await self._grid._steps(batches.put_many(self._entries, items, expire), None)
+        run = self._grid._steps if timeout is None else self._grid._steps_within
+        await run(batches.put_many(self._entries, items, expire), timeout)
 
-    async def delete_many(self, keys: Iterable[Any]) -> int:
+    async def delete_many(self, keys: Iterable[Any], *, timeout: Duration | None = None) -> int:
         """Like :meth:`mcomp.Dictionary.delete_many`."""
-        found: int = await self._grid._steps(batches.remove_many(self._entries, keys), None)
+        run = self._grid._steps if timeout is None else self._grid._steps_within
+        found: int = await run(batches.remove_many(self._entries, keys), timeout)
         return found
 
     async def add(self, key: Any, delta: float = 1, *, expire: Duration | None = None, if_present: bool = False) -> Any:

@@ -175,24 +175,28 @@ class Dictionary(MutableMapping[Any, Any]):
                     return value
                 back_off(change.retry_pause())
 
-    def get_many(self, keys: Iterable[Any]) -> dict[Any, Any]:
+    def get_many(self, keys: Iterable[Any], *, timeout: Duration | None = None) -> dict[Any, Any]:
         """Return a dict of those keys that exist, with their values. Takes one round trip for up to 1024 keys of each
-        part. Not atomic as a whole."""
-        found: dict[Any, Any] = self._grid._steps(batches.get_many(self._entries, keys), None)
+        part. Not atomic as a whole. In all batches, `timeout` limits the whole call. Without it, the grid's timeout
+        applies to each round trip."""
+        run = self._grid._steps if timeout is None else self._grid._steps_within
+        found: dict[Any, Any] = run(batches.get_many(self._entries, keys), timeout)
         return found
 
-    def put_many(self, items: Pairs, *, expire: Duration | None = None) -> None:
+    def put_many(self, items: Pairs, *, expire: Duration | None = None, timeout: Duration | None = None) -> None:
         """Store a mapping, or (key, value) pairs, in batches. Nothing is sent if any of them is invalid, but after
         another error some may be stored.
 
         Like :meth:`Grid.write`, it raises :class:`Unavailable` if a connection is lost before the response, unless the
         grid has ``retry_writes``.
         """
-        self._grid._steps(batches.put_many(self._entries, items, expire), None)
+        run = self._grid._steps if timeout is None else self._grid._steps_within
+        run(batches.put_many(self._entries, items, expire), timeout)
 
-    def delete_many(self, keys: Iterable[Any]) -> int:
+    def delete_many(self, keys: Iterable[Any], *, timeout: Duration | None = None) -> int:
         """Remove the keys in batches, and return how many existed. Errors are as for :meth:`put_many`."""
-        found: int = self._grid._steps(batches.remove_many(self._entries, keys), None)
+        run = self._grid._steps if timeout is None else self._grid._steps_within
+        found: int = run(batches.remove_many(self._entries, keys), timeout)
         return found
 
     def add(self, key: Any, delta: float = 1, *, expire: Duration | None = None, if_present: bool = False) -> Any:
