@@ -23,6 +23,7 @@
 
 #define POLL_INTERVAL_MS 200
 #define COUNCIL_WAIT_MS 60000u /* Time for the nodes to get their roles from a recovered council. */
+#define MISSING_WAIT_MS 10000u /* Time for all processes to contact it. */
 #define LIST_BYTES 96u
 
 struct recover_settings {
@@ -395,8 +396,9 @@ static json_t *state_json(const struct grid_state *state)
                                        output_json_number(state->nodes[state->snapshot_node].recovery.saved_cut_ns),
                                        "changed_pages", output_json_number(state->changed_pages))
                            : json_null();
-    return json_pack("{s:o, s:o, s:o, s:b}", "nodes", nodes, "snapshot", snapshot, "council_problem",
-                     output_json_text(state->council.problem), "council_lost", state->council.can_recover);
+    return json_pack("{s:o, s:o, s:o, s:b, s:o}", "nodes", nodes, "snapshot", snapshot, "council_problem",
+                     output_json_text(state->council.problem), "council_lost", state->council.can_recover,
+                     "council_missing", output_json_text(state->council.missing));
 }
 
 /* ---- choosing ---- */
@@ -519,7 +521,7 @@ static enum cli_exit run_recovery(struct grid_state *state, unsigned choice)
 static bool has_settled(struct grid_state *state)
 {
     council_query(state->grid, cli_timeout_ms(state->cli), &state->council);
-    if (state->council.problem[0])
+    if (state->council.problem[0] || state->council.missing[0])
         return false;
     query_nodes(state);
     for (uint32_t i = 0; i < state->count; i++) {
@@ -540,7 +542,8 @@ static enum cli_exit recover_council(struct grid_state *state, bool is_confirmed
         printf("most members of the council have lost their directories, so it cannot decide which processes serve\n\n"
                "  council   the council continues with the log of node %" PRIu32
                ", and each node with its newest copy.\n"
-               "            If that member was down before the loss, writes since then may be missing.\n"
+               "            If that member was down before the loss, or a node's remaining copy\n"
+               "            was out of sync, writes since then may be missing.\n"
                "            The machines that were replaced must stay off\n\n",
                state->council.survivor);
     fflush(stdout);
@@ -556,7 +559,8 @@ static enum cli_exit recover_council(struct grid_state *state, bool is_confirmed
         return cli_fail_err(cli, &err);
     uint32_t wait_ms = cli_timeout_ms(cli) > COUNCIL_WAIT_MS ? cli_timeout_ms(cli) : COUNCIL_WAIT_MS;
     uint64_t end_ns = clock_mono_ns() + wait_ms * UINT64_C(1000000);
-    while (!has_settled(state) && clock_mono_ns() < end_ns)
+    uint64_t grace_end_ns = clock_mono_ns() + MISSING_WAIT_MS * UINT64_C(1000000);
+    while (!has_settled(state) && clock_mono_ns() < (state->council.missing[0] ? grace_end_ns : end_ns))
         (void)poll(NULL, 0, POLL_INTERVAL_MS);
     if (state->council.problem[0])
         return cli_quit(cli, CLI_FAILED, "the council has no leader yet: %s", state->council.problem);
@@ -569,14 +573,17 @@ static enum cli_exit recover_council(struct grid_state *state, bool is_confirmed
 /** Reports the state of a grid in which no node's data is to be replaced. */
 static enum cli_exit report_state(const struct grid_state *state)
 {
-    enum cli_exit code = state->council.problem[0] && state->unreachable ? CLI_FAILED : CLI_DONE;
+    enum cli_exit code =
+        (state->council.problem[0] || state->council.missing[0]) && state->unreachable ? CLI_FAILED : CLI_DONE;
     if (state->cli->json)
         return cli_json_done(state->cli, output_json(state_json(state))) == CLI_DONE ? code : CLI_FAILED;
     if (state->unreachable || state->lost)
         explain_state(state);
     if (state->council.problem[0])
         printf("the council has no leader: %s\n", state->council.problem);
-    if (state->lost)
+    if (state->council.missing[0])
+        printf(COUNCIL_MISSING_FORMAT "\n", state->council.missing);
+    else if (state->lost)
         printf("run 'mcomp recover' to choose how the lost nodes continue\n");
     else if (state->council.problem[0] && state->unreachable)
         printf("start or replace the missing members, and run this command again\n");

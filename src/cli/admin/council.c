@@ -73,10 +73,21 @@ static Response *send_command(const struct mcomp *grid, uint32_t node, Mcomp__Co
     return NULL;
 }
 
+static void query_missing(const struct mcomp *grid, uint32_t leader, uint32_t timeout_ms, char text[ERR_TEXT_BYTES])
+{
+    struct err ignored;
+    Response *response =
+        send_command(grid, leader, MCOMP__COPIES__V1__ASK__COMMAND__COMMAND_QUERY, timeout_ms, &ignored);
+    if (response)
+        text_show(text, ERR_TEXT_BYTES, response->ask->missing, strlen(response->ask->missing));
+    mcomp__copies__v1__response__free_unpacked(response, NULL);
+}
+
 void council_query(const struct mcomp *grid, uint32_t timeout_ms, struct council_report *report)
 {
     const struct config *config = &grid->config;
     bool is_done = config->node[0].second_address.port == 0;
+    uint32_t leader_plus_one = 0;
     *report = (struct council_report){0};
     for (uint32_t node = 0; !is_done && node < config->nodes && node < MEMBERS_MAX; node++) {
         struct err ignored; /* the other members name those that are missing */
@@ -86,12 +97,15 @@ void council_query(const struct mcomp *grid, uint32_t timeout_ms, struct council
             continue;
         const Mcomp__Copies__V1__AskResult *result = response->ask;
         is_done = result->leader || result->can_recover;
+        leader_plus_one = result->leader;
         if (is_done || !report->problem[0])
             text_show(report->problem, sizeof report->problem, result->waits, strlen(result->waits));
         report->can_recover = result->can_recover;
         report->survivor = node;
         mcomp__copies__v1__response__free_unpacked(response, NULL);
     }
+    if (leader_plus_one && leader_plus_one <= config->nodes)
+        query_missing(grid, leader_plus_one - 1, timeout_ms, report->missing);
 }
 
 enum mcomp_status council_recover(const struct mcomp *grid, uint32_t survivor, uint32_t timeout_ms, struct err *err)

@@ -8,10 +8,16 @@
 #include "base/err.h"
 #include "mcomp.h"
 
+/* Explains council_report.missing. */
+#define COUNCIL_MISSING_FORMAT                                                                                     \
+    "the recovered council waits for %s, which may have newer data: start each missing process, on a new machine " \
+    "if its own is gone"
+
 struct council_report {
     bool can_recover;  /* A majority of the members have lost their directories, and all members are running. */
     uint32_t survivor; /* With `can_recover`: the node of the member with the newest log. */
     char problem[ERR_TEXT_BYTES]; /* Why there is no leader. Empty if there is one, or if no member has answered. */
+    char missing[ERR_TEXT_BYTES]; /* The processes that a recovered council waits for, or empty. */
 };
 
 /** Queries the members. `timeout_ms` applies to each. */

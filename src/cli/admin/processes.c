@@ -8,6 +8,7 @@
 #include "base/clock.h"
 #include "base/parallel.h"
 #include "base/text.h"
+#include "cli/admin/council.h"
 #include "cli/inspect/copies.h"
 #include "cli/output/output.h"
 #include "client/call.h"
@@ -63,6 +64,7 @@ static bool handle_status(const struct query *query, const Mcomp__V1__Response *
         .council_members = status->council_members,
     };
     text_show(result->state.council_problem, ERR_TEXT_BYTES, status->council_problem, strlen(status->council_problem));
+    text_show(result->state.role_text, ERR_TEXT_BYTES, status->copy_text, strlen(status->copy_text));
     text_show(result->state.old_disk_marker, ERR_TEXT_BYTES, status->old_disk_marker, strlen(status->old_disk_marker));
     return true;
 }
@@ -108,7 +110,7 @@ bool process_survey_run(struct process_survey *survey, const struct cli *cli, st
 {
     const struct mcomp_options options = {.max_sessions = GRID_NODES_MAX};
     struct node_task tasks[GRID_NODES_MAX];
-    *survey = (struct process_survey){.config = config, .state = calloc(nodes, sizeof *survey->state)};
+    *survey = (struct process_survey){.config = config, .grid = grid, .state = calloc(nodes, sizeof *survey->state)};
     if (!survey->state)
         return false;
     survey->nodes = nodes;
@@ -128,7 +130,37 @@ void process_survey_free(struct process_survey *survey)
     free(survey->state);
 }
 
+bool process_survey_explain_outage(const struct process_survey *survey, uint32_t node, struct findings *findings)
+{
+    char name[PROCESS_NAME_BYTES];
+    if (node >= survey->nodes || survey->state[node][0].has_responded == survey->state[node][1].has_responded)
+        return false;
+    bool second = survey->state[node][1].has_responded;
+    const struct process_state *running = &survey->state[node][second];
+    const char *reason = running->role == MCOMP_COPY_ROLE_PRIMARY
+                             ? "it needs its backup, or the council's consent to serve alone"
+                             : running->role_text;
+    findings_addf(findings, node, GRADE_BAD, "servers",
+                  "%s is running, but does not serve: %s. Start the %s process: %s",
+                  process_format_name(node, second, false, name), reason, second ? "home" : "second",
+                  survey->state[node][!second].error.text);
+    return true;
+}
+
 /* ---- the council ---- */
+
+/** Reports the processes that a recovered council waits for. */
+static void check_missing(const struct process_survey *survey, struct findings *findings)
+{
+    struct council_report report = {0};
+    bool have_all_responded = true;
+    for (uint32_t i = 0; i < 2 * survey->nodes; i++)
+        have_all_responded &= survey->state[i / 2][i % 2].has_responded;
+    if (!have_all_responded)
+        council_query(survey->grid, DOWN_TIMEOUT_MS, &report);
+    if (report.missing[0])
+        findings_addf(findings, MCOMP_NO_NODE, GRADE_BAD, "council", COUNCIL_MISSING_FORMAT, report.missing);
+}
 
 /** Reports the members that are missing from a council that has a leader. */
 static void check_members(const struct process_survey *survey, uint32_t members, struct findings *findings)
@@ -179,6 +211,7 @@ void process_survey_check_council(const struct process_survey *survey, struct fi
                       first->council_problem, first->council_members - 1);
     if (!has_leader)
         return;
+    check_missing(survey, findings);
     check_members(survey, first->council_members, findings);
     for (uint32_t i = 0; i < 2 * survey->nodes; i++) {
         const struct process_state *state = &survey->state[i / 2][i % 2];

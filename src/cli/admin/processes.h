@@ -19,11 +19,13 @@ struct process_state {
     uint64_t certificate_end_s, ca_end_s; /* 0 if unknown. */
     uint32_t council_members;             /* 0 if there is no council, or the server is older than 0.5. */
     char council_problem[ERR_TEXT_BYTES];
+    char role_text[ERR_TEXT_BYTES];       /* StatusResult.copy_text */
     char old_disk_marker[ERR_TEXT_BYTES]; /* As in StatusResult. */
 };
 
 struct process_survey {
     const struct config *config;      /* Borrowed. */
+    const struct mcomp *grid;         /* Borrowed. */
     struct mcomp *handle[2];          /* Owned. For the home and the second processes; NULL with one copy. */
     struct process_state (*state)[2]; /* Owned. By node: its home and its second process. */
     uint32_t nodes;
@@ -35,6 +37,10 @@ void processes_add_nodes(struct mcomp *handle, const struct config *config);
 
 /** Formats "node 1" for a home process that serves its node, and otherwise a name like "node 1's second process". */
 const char *process_format_name(uint32_t node, bool second, bool is_serving, char name[PROCESS_NAME_BYTES]);
+
+/** Explains why a node is not served, if exactly one of its processes responds. Returns false, and reports nothing, in
+ *  other cases. */
+bool process_survey_explain_outage(const struct process_survey *survey, uint32_t node, struct findings *findings);
 
 /** Queries the processes of the first `nodes` nodes in parallel. `served` has the nodes that have just responded
  * through `grid`. A process that is probably down gets a short timeout. Returns false if out of memory. The caller

@@ -254,7 +254,7 @@ static uint32_t check_answers(struct doctor *doctor, const struct patient *patie
         else if (patients[i].status != MCOMP_OK && strstr(patients[i].error.text, "is served by its")) /* only the backup answers */
             find_at(doctor, i, GRADE_BAD, "servers", "%s. The other process has not taken over: check both machines for disks that hang, and run "
                     "'mcomp copies', which shows failed journals", patients[i].error.text);
-        else if (patients[i].status != MCOMP_OK)
+        else if (patients[i].status != MCOMP_OK && !(is_down(&patients[i]) && process_survey_explain_outage(&doctor->survey, i, &doctor->findings)))
             find_at(doctor, i, GRADE_BAD, "servers", "%s", patients[i].error.text);
     }
     if (well + denied == count)

@@ -142,6 +142,13 @@ bool council_leader_is_waiting_for(const struct council_leader *leader, uint32_t
            state->process[side].last_token < state->process[other_side(side)].required_token;
 }
 
+bool council_leader_is_missing(const struct council_leader *leader, uint32_t node, enum council_side side)
+{
+    const struct process_state *process = &leader->state[node].process[side];
+    bool is_loading = process->loading && process->wait_ticks > 0;
+    return leader->state[node].is_unverified && is_unresponsive(leader, process) && !is_loading;
+}
+
 void council_leader_tick(struct council_leader *leader)
 {
     for (struct node_state *state = leader->state; state < leader->state + leader->nodes; state++) {
@@ -205,6 +212,9 @@ enum council_obstacle council_leader_get_obstacle(const struct council_leader *l
     const struct node_state *state = &leader->state[node];
     if (row->has_backup && state->process[COUNCIL_HOME].stopping && state->process[COUNCIL_SECOND].stopping)
         return COUNCIL_BOTH_STOPPING;
+    if (council_leader_is_missing(leader, node, COUNCIL_HOME) ||
+        council_leader_is_missing(leader, node, COUNCIL_SECOND))
+        return COUNCIL_PARTNER_MISSING;
     return has_unrelated_copies(state, row) ? COUNCIL_UNRELATED_COPIES : COUNCIL_NO_OBSTACLE;
 }
 
@@ -307,24 +317,28 @@ static enum council_kind choose_first_primary(const struct council_leader *leade
     return state->process[*side].last_token >= state->newer_since ? COUNCIL_FOUND : COUNCIL_NOTHING;
 }
 
-/** Chooses the next entry that leaves the newer copy alone with the node, unless both processes already act on the row.
- *  Clears `is_unverified` once none is needed. */
+/** Chooses the next entry that leaves the newer or only copy alone with the node, unless both processes already act on
+ * the row. Clears `is_unverified` once none is needed. */
 static void verify_row(const struct council_leader *leader, struct node_state *state, const struct council_row *row,
                        struct council_entry *entry)
 {
     const struct process_state *home = &state->process[COUNCIL_HOME], *second = &state->process[COUNCIL_SECOND];
-    bool is_current = true, has_two_copies = true;
+    bool is_current = true, is_comparable = home->generation != second->generation;
     for (const struct process_state *process = home; process <= second; process++) {
         if (process->last_token == 0 || is_unresponsive(leader, process))
             return;
         is_current &= process->proposal != COUNCIL_START && process->seen_entry == row->entry;
-        has_two_copies &= process->generation > COUNCIL_GENERATION_NONE;
+        is_comparable &= process->generation != 0;
     }
     enum council_side newer = second->generation > home->generation ? COUNCIL_SECOND : COUNCIL_HOME;
     /* A running process reports the history that it had at its start. */
     if (home->proposal == COUNCIL_START && second->proposal == COUNCIL_START)
         newer = find_newer_copy(home, second);
-    if (row->primary_epoch == 0 || !has_two_copies || home->generation == second->generation ||
+    /* If the only copy's process confirms that it is out of sync, the node's data is lost, and an operator chooses. */
+    const struct process_state *holder = &state->process[newer];
+    bool is_outdated = state->process[other_side(newer)].generation == COUNCIL_GENERATION_NONE && !row->has_backup &&
+                       holder->proposal != COUNCIL_START && holder->seen_entry <= row->entry;
+    if (row->primary_epoch == 0 || !is_comparable || is_outdated ||
         (row->side == newer && (is_current || !row->has_backup))) {
         state->is_unverified = false;
         return;

@@ -44,7 +44,8 @@ enum council_obstacle {
     COUNCIL_NO_OBSTACLE = 0,
     /* Either process could get the node, but their histories cannot be ordered. An operator must reset one. */
     COUNCIL_UNRELATED_COPIES = 1,
-    COUNCIL_BOTH_STOPPING = 2 /* Both processes are shutting down, and stay in sync. */
+    COUNCIL_BOTH_STOPPING = 2,  /* Both processes are shutting down, and stay in sync. */
+    COUNCIL_PARTNER_MISSING = 3 /* See council_leader_is_missing(). */
 };
 
 struct council_leader;
@@ -63,6 +64,9 @@ void council_leader_add_nodes(struct council_leader *leader, uint32_t count);
 /** Tells the leader that its table may lack the latest entries, because the council has lost a majority of its logs.
  *  Before it decides anything else for a node, it then hears both processes, and gives the node to the newer copy. */
 void council_leader_distrust_table(struct council_leader *leader);
+
+/** Returns true if a distrusted row cannot be verified because this process is unresponsive. */
+bool council_leader_is_missing(const struct council_leader *leader, uint32_t node, enum council_side side);
 
 /** Returns a new, unique token for the next reply. */
 uint64_t council_leader_next_token(struct council_leader *leader);

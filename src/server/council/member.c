@@ -29,6 +29,10 @@
     "the node's two processes have unrelated data, perhaps because one of them runs on an old disk: stop the process whose data is to be given up, run " \
     "'mcompd --reset' for it, and start it again"
 
+#define MISSING_TEXT                                                                                                \
+    "the council was recovered, and waits for the node's other process, which may have newer data: start it, on a " \
+    "new machine if its own is gone"
+
 #define OLD_DISK_TEXT \
     "this process has started with an old disk, so writes that its machine acknowledged alone may be missing"
 
@@ -138,13 +142,22 @@ static void record_row(struct council_member *member, const struct council_row *
     member->has_started = member->has_started || has_own_start_locked(member);
 }
 
+/** Returns the cause and remedy of an obstacle that needs an operator, or NULL. */
+static const char *describe_obstacle(enum council_obstacle obstacle)
+{
+    return obstacle == COUNCIL_UNRELATED_COPIES  ? UNRELATED_TEXT
+           : obstacle == COUNCIL_PARTNER_MISSING ? MISSING_TEXT
+                                                 : NULL;
+}
+
 static void on_leader_row(void *arg, const struct council_row *row, enum council_obstacle obstacle)
 {
     struct council_member *member = arg;
     record_row(member, row, true);
     LOCK_GUARD(&member->lock);
-    if (obstacle == COUNCIL_UNRELATED_COPIES && member->obstacle != obstacle)
-        log_line(LOG_ERROR, "copies", "council", "", UNRELATED_TEXT);
+    const char *text = describe_obstacle(obstacle);
+    if (text && member->obstacle != obstacle)
+        log_line(LOG_ERROR, "copies", "council", "", "%s", text);
     member->obstacle = obstacle;
 }
 
@@ -324,8 +337,9 @@ static void update_status(struct council_member *member)
     else
         snprintf(waits, sizeof waits, "the council cannot say which process serves this node: %.400s", reason);
     pthread_mutex_lock(&member->lock);
-    if (has_leader && member->obstacle == COUNCIL_UNRELATED_COPIES)
-        snprintf(waits, sizeof waits, UNRELATED_TEXT);
+    const char *obstacle = describe_obstacle(member->obstacle);
+    if (has_leader && obstacle)
+        snprintf(waits, sizeof waits, "%s", obstacle);
     bool changed = strcmp(member->wait_reason, waits) != 0;
     memcpy(member->wait_reason, waits, sizeof waits);
     pthread_mutex_unlock(&member->lock);

@@ -2,6 +2,7 @@
 #include "server/council/internal.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -125,6 +126,18 @@ static void reject_poller(struct council_poller *poller, uint64_t id, const stru
     send_and_close(poller, &response);
 }
 
+/** Lists the first few processes that a recovered council waits for. The text is empty unless this member leads. */
+static void list_missing(const struct council_service *service, char text[ERR_TEXT_BYTES])
+{
+    const struct council_leader *leader = council_voter_leader(service->voter);
+    size_t used = 0;
+    text[0] = '\0';
+    for (uint32_t i = 0; leader && i < 2 * config_node_count(service->config) && used < ERR_TEXT_BYTES / 4; i++)
+        if (council_leader_is_missing(leader, i / 2, (enum council_side)(i % 2)))
+            used += (size_t)snprintf(text + used, ERR_TEXT_BYTES - used, "%snode %" PRIu32 "'s %s process",
+                                     used ? ", " : "", i / 2, i % 2 == COUNCIL_SECOND ? "second" : "home");
+}
+
 /** Handles a request of `mcomp recover`. It comes here rather than to the server, because a primary sends nothing while
  *  it has neither its backup nor a council. */
 static void handle_command(struct council_poller *poller, const Request *request)
@@ -134,7 +147,7 @@ static void handle_command(struct council_poller *poller, const Request *request
     const Mcomp__Copies__V1__Ask *ask = request->ask;
     Response response = MCOMP__COPIES__V1__RESPONSE__INIT;
     Mcomp__Copies__V1__AskResult result = MCOMP__COPIES__V1__ASK_RESULT__INIT;
-    char waits[ERR_TEXT_BYTES] = "";
+    char waits[ERR_TEXT_BYTES] = "", missing[ERR_TEXT_BYTES];
     struct err err = {.code = MCOMP_OK};
     bool starts = ask->command == MCOMP__COPIES__V1__ASK__COMMAND__COMMAND_RECOVER;
     if (identity && identity->role != IDENTITY_ADMIN && identity->role != IDENTITY_NODE)
@@ -149,6 +162,8 @@ static void handle_command(struct council_poller *poller, const Request *request
         council_voter_explain_no_leader(service->voter, waits);
     result.leader = service->leader + 1;
     result.waits = waits;
+    list_missing(service, missing);
+    result.missing = missing;
     result.can_recover = council_voter_recover(service->voter, starts);
     response.id = request->id;
     response.status = wire_status_put(MCOMP_OK);

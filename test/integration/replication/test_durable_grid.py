@@ -187,6 +187,30 @@ class CouncilFaults(unittest.TestCase):
             self.assertEqual(grid.mcomp("read", 0, 4, "--raw").stdout, bytes(4))
 
     @case.only_in_full_runs
+    def test_recovered_council_names_a_missing_process(self) -> None:
+        def wait_for_output(text: bytes, *command: str) -> None:
+            def is_printed() -> bool:
+                done = grid.mcomp(*command, "--timeout", "1s", check=False)
+                return text in done.stdout + done.stderr
+
+            wait_until(is_printed, what=text.decode())
+
+        with DurableGrid() as grid:
+            grid.mcomp("write", 0, "--text", "kept")
+            grid.wait_for_two_copies()
+            grid.cut_power(1, 2)
+            wait_for_output(b"node 0's home process is running, but does not serve", "doctor")
+            for machine in (1, 2):
+                grid.lose_disk(machine)
+            grid.start_machines(1, 2)
+            grid.kill_process(0, SECOND)
+            wait_for_output(b"waits for node 0's second process, which", "recover", "--yes", "council")
+            wait_for_output(b"waits for node 0's second process, which", "doctor")
+            self.assertIn("waits for the node's other process", grid.processes[0, HOME].log())
+            grid.start_processes((0, SECOND))
+            self.assertEqual(grid.mcomp("read", 0, 4, "--raw").stdout, b"kept")
+
+    @case.only_in_full_runs
     def test_old_disk_of_a_lone_primary_is_reported(self) -> None:
         """Machine 3 has no voter, so only its journal shows the rollback."""
         with DurableGrid(nodes=4) as grid:

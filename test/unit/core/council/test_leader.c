@@ -643,6 +643,73 @@ static void distrusted_table_yields_to_the_newer_copy(void **state)
     close_council(&council);
 }
 
+/** Returns a recovered council whose table says that the home process is alone. */
+static struct council create_distrusted(void)
+{
+    struct council council = create_paired();
+    report_start(&council, COUNCIL_SECOND, false);
+    assert_next(&council, COUNCIL_START, COUNCIL_SECOND);
+    start_leader(&council);
+    council_leader_distrust_table(council.council_leader);
+    return council;
+}
+
+/** Delivers the poll of a process that has restarted, or else has seen `lost_entries` that the table lacks. */
+static void report_data(struct council *council, enum council_side side, uint64_t generation, bool has_restarted,
+                        uint64_t lost_entries)
+{
+    council->start[side] = has_restarted ? ++council->numbers : council->start[side];
+    struct council_poll_request message = build_message(council, side, has_restarted ? COUNCIL_START : COUNCIL_NOTHING);
+    message.seen_entry = has_restarted ? 0 : message.seen_entry + lost_entries;
+    message.generation = generation;
+    message.has_copy = generation != COUNCIL_GENERATION_NONE;
+    assert_true(council_leader_record_poll(council->council_leader, &council->table, &message));
+}
+
+static void distrusted_table_yields_to_the_only_copy(void **state)
+{
+    static const struct {
+        uint64_t home, second, lost_entries;
+        bool second_has_restarted;
+        enum council_side primary;
+    } cases[] = {
+        {COUNCIL_GENERATION_NONE, 8, 0, true, COUNCIL_SECOND},
+        {COUNCIL_GENERATION_NONE, 8, 1, false, COUNCIL_SECOND},
+        {COUNCIL_GENERATION_NONE, 8, 0, false, COUNCIL_HOME}, /* known to be out of sync */
+        {8, COUNCIL_GENERATION_NONE, 0, true, COUNCIL_HOME},
+        {COUNCIL_GENERATION_NONE, COUNCIL_GENERATION_NONE, 0, true, COUNCIL_HOME},
+        {0, 8, 0, true, COUNCIL_HOME}, /* an unknown generation may be the higher one */
+    };
+    (void)state;
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct council council = create_distrusted();
+        report_data(&council, COUNCIL_HOME, cases[i].home, true, 0);
+        report_data(&council, COUNCIL_SECOND, cases[i].second, cases[i].second_has_restarted, cases[i].lost_entries);
+        for (int entries = 0; apply_next(&council).kind != COUNCIL_NOTHING; entries++)
+            assert_true(entries < 4);
+        assert_int_equal(council.table.row[1].side, cases[i].primary);
+        assert_false(council.table.row[1].has_backup);
+        close_council(&council);
+    }
+}
+
+static void distrusted_table_reports_a_missing_process(void **state)
+{
+    struct council council = create_distrusted();
+    const struct council_row *row = &council.table.row[1];
+    (void)state;
+    tick(&council, TIMEOUT_TICKS - 1);
+    report_data(&council, COUNCIL_HOME, 8, true, 0);
+    tick(&council, 1);
+    assert_nothing(&council);
+    assert_int_equal(council_leader_get_obstacle(council.council_leader, 1, row), COUNCIL_PARTNER_MISSING);
+    report_data(&council, COUNCIL_SECOND, COUNCIL_GENERATION_NONE, true, 0);
+    assert_next(&council, COUNCIL_START, COUNCIL_SECOND);
+    assert_next(&council, COUNCIL_START, COUNCIL_HOME);
+    assert_int_equal(council_leader_get_obstacle(council.council_leader, 1, row), COUNCIL_NO_OBSTACLE);
+    close_council(&council);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -672,6 +739,8 @@ int main(void)
         cmocka_unit_test(unknown_node_is_ignored),
         cmocka_unit_test(unreachable_primary_is_removed),
         cmocka_unit_test(distrusted_table_yields_to_the_newer_copy),
+        cmocka_unit_test(distrusted_table_yields_to_the_only_copy),
+        cmocka_unit_test(distrusted_table_reports_a_missing_process),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
