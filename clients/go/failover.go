@@ -22,6 +22,9 @@ const (
 	drainDelay   = 10 * time.Millisecond  // time to receive responses that the old process sent before the failover
 
 	pausePerRefusal = 8 // the pause after a refusal is up to this multiple of the time that the refusal took
+
+	switchTimeouts = 4                // the head start after a shutdown notice, in connect timeouts
+	parkedTime     = 10 * time.Second // a parked connection is not reused after this time, since its peer may have vanished
 )
 
 // A serverPair holds the addresses of the two server processes of a replicated node. One process serves the node, and the other rejects requests.
@@ -36,6 +39,8 @@ type serverPair struct {
 	resolved    [2][]string // cached "ip:port" resolutions of each address
 	unreachable [2]bool     // the last connection attempt failed
 	last        [2]*Error   // error from the last attempt
+	switchUntil time.Time   // end of the head start after a shutdown notice
+	hasAccepted [2]bool     // the process has accepted a TCP connection since that notice
 }
 
 func newServerPair(home, second string) *serverPair {
@@ -89,11 +94,43 @@ func (p *serverPair) dial(ctx context.Context, at int) (socket net.Conn, err err
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.unreachable[at] = err != nil
+	p.unreachable[at], p.hasAccepted[at] = err != nil, err == nil
 	return socket, err
 }
 
-// pauseIfBusy delays the next attempt after a slow refusal. Each attempt costs the node a handshake; if those are slow, it needs the time to take over.
+// expectSwitch handles a shutdown notice over TLS. All clients now reconnect at once, and the other process is about to serve, so a handshake with the old one
+// would only add to the load.
+func (p *serverPair) expectSwitch(old int, headStart time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.serving.Store(int32(1 - old))
+	p.switchUntil, p.hasAccepted = time.Now().Add(headStart), [2]bool{}
+}
+
+// extraHeadStart returns how much longer a process is tried alone because of expectSwitch. The result may be negative.
+func (p *serverPair) extraHeadStart(at int) time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.hasAccepted[at] {
+		return 0
+	}
+	return time.Until(p.switchUntil)
+}
+
+// awaitHeadStart waits until the attempt to reach the first process has failed or used up its head start.
+func (p *serverPair) awaitHeadStart(ctx context.Context, first int, failed <-chan struct{}) {
+	for left := headStart; left > 0; left = p.extraHeadStart(first) {
+		select {
+		case <-time.After(left):
+		case <-failed:
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// pauseIfBusy delays the next attempt after a slow refusal. That shows that the node is busy, and needs the time to take over.
 func (p *serverPair) pauseIfBusy(ctx context.Context) {
 	if busy := minDuration(time.Duration(p.refusalTime.Swap(0))*pausePerRefusal, backoffLast) - probePause; busy > 0 {
 		pause(ctx, 1, busy, busy)
@@ -122,6 +159,49 @@ func (p *serverPair) describeErrors() string {
 		}
 	}
 	return text
+}
+
+// A parkedConn is a TLS connection that has carried only Hello. The zero value means that there is none.
+type parkedConn struct {
+	conn  *conn
+	since time.Time
+}
+
+func (p *parkedConn) close() {
+	if p.conn != nil {
+		p.conn.socket.Close()
+		p.conn = nil
+	}
+}
+
+// park keeps a TLS connection for the next attempt to reach its process, which then needs no handshake. It closes other connections.
+func (n *node) park(c *conn) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.closed || c.tls == nil {
+		c.socket.Close()
+		return
+	}
+	n.parked[c.at].close()
+	n.parked[c.at] = parkedConn{c, time.Now()}
+}
+
+// unpark removes and returns the parked connection to a process, or nil if there is no usable one.
+func (n *node) unpark(at int) (c *conn) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	p := &n.parked[at]
+	if p.conn != nil && time.Since(p.since) < parkedTime && !hasEnded(p.conn.socket) {
+		c, p.conn = p.conn, nil
+	}
+	p.close()
+	return c
+}
+
+// closeParked closes the parked connections. The caller must hold n.mu.
+func (n *node) closeParked() {
+	n.parked[0].close()
+	n.parked[1].close()
 }
 
 // connectServing connects to whichever process is serving. It tries both, starting with the one that served last. While one attempt hangs, it keeps retrying
@@ -167,13 +247,7 @@ func (n *node) connectServing(ctx context.Context, failures int) (*conn, *Error)
 	}
 	go seek(first)
 	go func() {
-		late := time.NewTimer(headStart)
-		defer late.Stop()
-		select {
-		case <-failed[first]:
-		case <-late.C:
-		case <-ctx.Done():
-		}
+		p.awaitHeadStart(ctx, first, failed[first])
 		seek(1 - first)
 	}()
 	var found result
@@ -297,7 +371,7 @@ func (g *watchdog) probe() {
 		began := time.Now()
 		other, _ := n.reach(n.grid.life, 1-c.at, minDuration(n.grid.connectTimeout(), time.Duration(tries)*probeTimeout), tries-1)
 		if other != nil {
-			other.socket.Close()
+			n.park(other)
 			time.Sleep(drainDelay)
 			g.moved.Store(true)
 			c.socket.Close()

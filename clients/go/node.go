@@ -28,7 +28,7 @@ const (
 	backoffFirst    = 10 * time.Millisecond // a restarted server is there again soon
 	backoffLast     = time.Second           // thousands of clients of a dead node must not be a load
 
-	handshakeTimeoutsMax = 4 // each failed attempt allows the TLS handshake one more connect timeout, up to this many
+	handshakeTimeoutsMax = 5 // each failed attempt allows the TLS handshake one more connect timeout, up to this many
 )
 
 // A node is a machine of the grid as its client sees it.
@@ -42,11 +42,12 @@ type node struct {
 	migrates atomic.Bool // its server migrates structures that run out of space, as of the last Hello
 
 	mu       sync.Mutex
-	attempt  *attempt // the latest; nil before the first
-	failures int      // attempts in a row that were of no use
-	last     *Error   // why the latest of them ended
-	closed   bool     // with the grid
-	lanes    []*lane  // free ones, those used last at the end
+	attempt  *attempt      // the latest; nil before the first
+	failures int           // attempts in a row that were of no use
+	last     *Error        // why the latest of them ended
+	closed   bool          // with the grid
+	lanes    []*lane       // free ones, those used last at the end
+	parked   [2]parkedConn // for each process of a pair, a TLS connection on which the next attempt repeats Hello
 	watchers []*watcher
 	owner    *lockOwner // nil before the first lock
 
@@ -132,6 +133,7 @@ func (n *node) try(a *attempt, failures int) {
 	}
 	n.notifyHooks(nil)
 	n.mu.Lock()
+	n.closeParked()
 	a.conn = c
 	close(a.made)
 	if n.closed {
@@ -139,6 +141,9 @@ func (n *node) try(a *attempt, failures int) {
 	}
 	n.mu.Unlock()
 	fail = c.run()
+	if c.farewell && c.tls != nil && n.pair != nil {
+		n.pair.expectSwitch(c.at, switchTimeouts*n.grid.connectTimeout())
+	}
 	n.ended(a, fail, c.useful)
 	if n.isClosed() {
 		fail = failf(Cancelled, "the grid was closed")
@@ -178,19 +183,24 @@ func (n *node) reach(parent context.Context, at int, timeout time.Duration, fail
 		socket, err = dialer.DialContext(ctx, "tcp", n.address)
 	} else {
 		defer func() { n.pair.recordError(at, fail) }()
-		socket, err = n.pair.dial(ctx, at)
+		if c = n.unpark(at); c == nil {
+			socket, err = n.pair.dial(ctx, at)
+		}
 	}
 	if err != nil {
 		return nil, n.explainEnd(err)
 	}
-	c = newConn(n, socket.(*net.TCPConn))
-	c.at = at
+	if c == nil {
+		c = newConn(n, socket.(*net.TCPConn))
+		c.at = at
+	}
 	if n.grid.identity != nil {
-		// Abandoning a handshake wastes the node's work, and the next one would wait at the end of its backlog.
-		timeout = minDuration(time.Duration(failures+1)*n.grid.connectTimeout(), handshakeTimeoutsMax*n.grid.connectTimeout())
+		timeout = n.handshakeTimeout(failures)
 		handshake, cancel := context.WithTimeout(parent, timeout)
 		defer cancel()
-		fail = c.startTLS(handshake)
+		if c.tls == nil {
+			fail = c.startTLS(handshake)
+		}
 		ctx, cancel = context.WithTimeout(parent, timeout)
 		defer cancel()
 	}
@@ -200,9 +210,11 @@ func (n *node) reach(parent context.Context, at int, timeout time.Duration, fail
 		stop()
 	}
 	if fail != nil {
-		socket.Close()
 		if n.pair != nil && n.grid.identity != nil && fail.owner != nil {
 			n.pair.refusalTime.Store(int64(time.Since(began)))
+			n.park(c)
+		} else {
+			c.socket.Close()
 		}
 		return nil, fail
 	}
@@ -213,6 +225,15 @@ func (n *node) reach(parent context.Context, at int, timeout time.Duration, fail
 		n.pair.serving.Store(int32(at))
 	}
 	return c, nil
+}
+
+// handshakeTimeout limits a TLS handshake, and the Hello after it. An abandoned handshake loses its place in the node's backlog. With two processes, a short
+// timeout gains nothing, because the other process is tried concurrently.
+func (n *node) handshakeTimeout(failures int) time.Duration {
+	if n.pair != nil || failures >= handshakeTimeoutsMax {
+		return handshakeTimeoutsMax * n.grid.connectTimeout()
+	}
+	return time.Duration(failures+1) * n.grid.connectTimeout()
 }
 
 // hello finds out whether both sides mean the same grid. unixKey: as the node has told it over TCP; 0: this is TCP.
@@ -292,6 +313,7 @@ func (n *node) close() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.closed = true
+	n.closeParked()
 	for _, w := range n.watchers {
 		if w.node != n {
 			w.node.close()

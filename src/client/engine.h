@@ -301,8 +301,15 @@ struct connecting {
     uint8_t process;       /* enum process: the one that is, or was last, tried */
     bool moving;           /* HELLO: on the node's Unix socket */
     bool impersonating;    /* HELLO: Hello has been answered, and Impersonate is in flight */
+    bool expects_switch;   /* the other process has just closed a TLS connection with a shutdown notice; see failover_probe.h */
     bool reached;          /* in this attempt, a process has answered, if only that it does not serve the node */
     struct err last_error; /* of the last attempt; code OK: none yet */
+};
+
+/** A TLS connection whose Hello was redirected. The next attempt repeats Hello on it, which saves a handshake. */
+struct parked_socket {
+    struct channel socket; /* owned; not polled, and closed if there is none */
+    uint64_t expires_ns;
 };
 
 /** Where the node has two processes; see failover_probe.h. */
@@ -311,6 +318,7 @@ struct probe {
     uint64_t check_ns;   /* then; NEVER: there is nothing to look at */
     uint64_t asked_ns;  /* when the node was last asked whether it is there */
     struct conn *other; /* the queue's other connection to the node, the scout; NULL: it was never needed */
+    struct parked_socket parked[2]; /* by enum process; the probe connection uses those of its main connection */
 };
 
 struct sessions {

@@ -21,6 +21,22 @@
 
 /* ---- connections ---- */
 
+/** Consumes the input of an idle connection that is about to be closed, and returns true if it is a shutdown notice. Uses none of the queue's buffers, which
+ *  another connection may be reading. */
+static bool read_shutdown_notice(struct conn *conn)
+{
+    uint8_t bytes[ERR_TEXT_BYTES];
+    size_t header = 0;
+    uint64_t body = 0;
+    ssize_t count = channel_recv(&conn->socket, bytes, sizeof bytes);
+    if (count <= 0 || wire_frame_peek(bytes, (size_t)count, sizeof bytes, &header, &body) != WIRE_FRAME_WHOLE)
+        return false;
+    Mcomp__V1__Response *response = mcomp__v1__response__unpack(NULL, body, bytes + header);
+    bool is_notice = response && response->id == 0 && response->status == wire_status_put(MCOMP_UNAVAILABLE);
+    mcomp__v1__response__free_unpacked(response, NULL);
+    return is_notice;
+}
+
 /** A node may close a connection that is idle, and one that was restarted has closed it. Better to see that now than to send a write
  *  there and not know what became of it. */
 static void probe_idle(struct conn *conn)
@@ -32,6 +48,7 @@ static void probe_idle(struct conn *conn)
         err_set(&why, MCOMP_UNAVAILABLE, "the node closed the idle connection");
     else
         err_sys(&why, errno, "idle connection lost");
+    conn->farewell = conn->socket.tls && read_shutdown_notice(conn);
     conn_lost(conn, &why, false); /* nothing is under way: nothing calls back */
 }
 
@@ -44,7 +61,8 @@ static void flush(struct conn *conn)
     if (idle && waits) {
         if (now > conn->touched_ns + PROBE_AFTER_NS)
             probe_idle(conn);
-        conn->touched_ns = now;
+        if (conn->state == CONN_READY)
+            conn->touched_ns = now;
     }
     if (conn->state == CONN_DOWN && waits) {
         conn_schedule_connect(conn);

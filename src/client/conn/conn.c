@@ -16,7 +16,7 @@ struct conn *conn_open_to_node(struct mcomp_queue *queue, uint32_t node, uint32_
         return NULL;
     conn->queue = queue;
     conn->node = node;
-    conn->socket.fd = -1;
+    conn->socket.fd = conn->probe.parked[PROCESS_HOME].socket.fd = conn->probe.parked[PROCESS_SECOND].socket.fd = -1;
     conn->timer_ns = conn->probe.check_ns = NEVER;
     TAILQ_INIT(&conn->line);
     queue->conns[place] = conn;
@@ -93,6 +93,7 @@ void conn_disconnect(struct conn *conn)
     conn->epoch++;
     conn->state = CONN_DOWN;
     conn->connecting.moving = conn->connecting.impersonating = conn->blocked = conn->broken = conn->alone = conn->farewell = false;
+    conn->connecting.expects_switch = false;
     conn->refusals = 0;
     conn->connecting.unix_offer = 0;
     conn->resume_ns = 0;
@@ -104,8 +105,15 @@ void conn_disconnect(struct conn *conn)
     conn->receiving = (struct receiving){.held = conn->receiving.held};
 }
 
+static void close_parked_sockets(struct conn *conn)
+{
+    channel_close(&conn->probe.parked[PROCESS_HOME].socket);
+    channel_close(&conn->probe.parked[PROCESS_SECOND].socket);
+}
+
 void conn_end_probe(struct conn *conn)
 {
+    close_parked_sockets(conn);
     conn->probe.check_ns = NEVER;
     conn->probe.unguarded = conn->queue->grid->address_cache && !conn->main;
     if (conn->probe.other)
@@ -117,6 +125,7 @@ void conn_close(struct conn *conn)
     if (!conn)
         return;
     conn_disconnect(conn);
+    close_parked_sockets(conn);
     free(conn->receiving.held);
     free(conn);
 }

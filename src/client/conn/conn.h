@@ -51,6 +51,18 @@ static inline void conn_schedule_probe(struct conn *conn, uint64_t at_ns)
         conn->queue->conn_timer_ns = at_ns;
 }
 
+/** Returns the main connection of a probe, or the probe of a main connection, which may be NULL. */
+static inline const struct conn *conn_sibling(const struct conn *conn)
+{
+    return conn->main ? conn->main : conn->probe.other;
+}
+
+/** Returns the slot for a parked socket to the connection's current process. */
+static inline struct parked_socket *conn_parked_slot(struct conn *conn)
+{
+    return &(conn->main ? conn->main : conn)->probe.parked[conn->connecting.process];
+}
+
 /** Sets the epoll events for the socket (0 removes it). Does nothing for a pooled queue. Returns false and sets errno
  *  if out of memory. */
 bool conn_watch(struct conn *conn, uint32_t events);
@@ -58,7 +70,8 @@ bool conn_watch(struct conn *conn, uint32_t events);
 /** Closes the socket and resets its state, leaving the queued and in-flight requests untouched. */
 void conn_disconnect(struct conn *conn);
 
-/** Call once connected: rearms the check for an unresponsive peer, and closes the probe connection. */
+/** Call once connected: rearms the check for an unresponsive peer, and closes the probe connection and parked sockets.
+ */
 void conn_end_probe(struct conn *conn);
 
 /** Records in conn->fault that the node sent an invalid response. The format must be a string literal. Evaluates to

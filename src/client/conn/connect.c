@@ -18,8 +18,9 @@
 #define REFUSED_USER_ATTEMPTS 4u     /* limits the pause after a refused Impersonate to 80 ms, since the next call waits that long for its error */
 #define SCOUT_ATTEMPT_NS 500000000u  /* a scout's patience grows by so much with each attempt: one that is lost on the way must not cost seconds */
 
-#define HANDSHAKE_TIMEOUTS_MAX 4u /* each attempt allows a step of the TLS handshake one more connect timeout, up to this many */
+#define HANDSHAKE_TIMEOUTS_MAX 5u /* each attempt allows a step of the TLS handshake one more connect timeout, up to this many */
 #define PAUSE_PER_REFUSAL 8u      /* the pause after a refusal is up to this multiple of the time that the refusal took */
+#define PARKED_NS UINT64_C(10000000000) /* a parked socket is not reused after this time, since its peer may have vanished */
 
 /* ---- pauses ---- */
 
@@ -32,12 +33,19 @@ uint64_t conn_backoff_ns(struct conn *conn, uint32_t failures)
     return full / 2 + queue_random(conn->queue) % (full / 2);
 }
 
+/** Returns true if the last attempt reached no process, while the main or probe connection next to this one is in a TLS handshake. */
+static bool waits_for_sibling(const struct conn *conn)
+{
+    const struct conn *sibling = conn_sibling(conn);
+    return sibling && sibling->socket.tls && sibling->state != CONN_READY && !conn->connecting.refusal_ns;
+}
+
 static uint64_t pause_ns(struct conn *conn)
 {
     uint64_t pause = conn_backoff_ns(conn, conn->connecting.attempts);
-    if (conn->queue->grid->address_cache && conn->connecting.attempts <= TAKEOVER_ATTEMPTS && pause > TAKEOVER_PAUSE_NS)
+    if (conn->queue->grid->address_cache && conn->connecting.attempts <= TAKEOVER_ATTEMPTS && pause > TAKEOVER_PAUSE_NS && !waits_for_sibling(conn))
         pause = TAKEOVER_PAUSE_NS / 2 + queue_random(conn->queue) % (TAKEOVER_PAUSE_NS / 2);
-    /* Each attempt costs the node a handshake. If those are slow, the node is busy with them, and needs the time to take over. */
+    /* A slow refusal shows that the node is busy, and needs the time to take over. */
     uint64_t busy = earlier(conn->connecting.refusal_ns * PAUSE_PER_REFUSAL, BACKOFF_LAST_NS);
     return busy / 2 > pause ? busy / 2 + queue_random(conn->queue) % (busy / 2) : pause;
 }
@@ -64,25 +72,70 @@ static uint64_t attempt_ns(const struct conn *conn)
     return conn->main ? earlier(most, (uint64_t)conn->connecting.attempts * SCOUT_ATTEMPT_NS) : most;
 }
 
+/** Returns the timeout for one step of a TLS handshake, or for the Hello after it. An abandoned handshake loses its place in the node's backlog. With two
+ *  processes, a short timeout gains nothing, because the other process is tried concurrently. */
+static uint64_t handshake_step_ns(const struct conn *conn)
+{
+    const struct mcomp *grid = conn->queue->grid;
+    uint64_t timeouts = grid->address_cache ? HANDSHAKE_TIMEOUTS_MAX : earlier(conn->connecting.attempts, HANDSHAKE_TIMEOUTS_MAX);
+    return (timeouts ? timeouts : 1) * grid->connect_timeout_ms * 1000000u;
+}
+
+/** Moves the connection's socket aside, for the next attempt to reach the same process. */
+static void park_socket(struct conn *conn)
+{
+    struct parked_socket *parked = conn_parked_slot(conn);
+    conn_watch(conn, 0);
+    channel_close(&parked->socket);
+    *parked = (struct parked_socket){.socket = conn->socket, .expires_ns = conn->queue->now_ns + PARKED_NS};
+    conn->socket = channel_plain(-1);
+}
+
+/** Gives the connection the parked socket of its current process. Returns false if there is no usable one. */
+static bool unpark_socket(struct conn *conn)
+{
+    struct parked_socket *parked = conn_parked_slot(conn);
+    if (parked->socket.fd < 0 || conn->queue->now_ns > parked->expires_ns || !socket_is_idle(&parked->socket)) {
+        channel_close(&parked->socket);
+        return false;
+    }
+    conn->socket = parked->socket;
+    parked->socket = channel_plain(-1);
+    return true;
+}
+
+/** Returns true if the failover probe is setting up a TLS connection to the process at the current address. */
+static bool is_probed(const struct conn *conn)
+{
+    const struct conn *probe = conn->main ? NULL : conn_sibling(conn);
+    return probe && probe->state != CONN_DOWN && conn->queue->grid->security && probe->connecting.process == route_process(&conn->connecting.route);
+}
+
+static void greet(struct conn *conn);
+
 /** Begin to connect to the current address. false: it failed at once, and last_error says why. */
 static bool try_address(struct conn *conn)
 {
     const struct route *route = &conn->connecting.route;
     const char *step;
     conn->connecting.process = (uint8_t)route_process(route);
-    enum socket_progress progress = socket_connect(&conn->socket, (const struct sockaddr *)&route->address[route->at], route->bytes[route->at], &step);
+    bool is_reused = unpark_socket(conn);
+    enum socket_progress progress =
+        is_reused ? SOCKET_CONNECTED : socket_connect(&conn->socket, (const struct sockaddr *)&route->address[route->at], route->bytes[route->at], &step);
     if (progress == SOCKET_FAILED)
         goto failed;
     step = "epoll_ctl";
-    if (!conn_watch(conn, EPOLLOUT))
+    if (!conn_watch(conn, is_reused ? EPOLLIN : EPOLLOUT))
         goto failed;
     conn->state = CONN_CONNECTING;
     conn->connecting.started_ns = conn->queue->now_ns;
-    conn_set_timer(conn, conn->queue->now_ns + attempt_ns(conn));
+    conn_set_timer(conn, conn->queue->now_ns + (is_reused ? handshake_step_ns(conn) : attempt_ns(conn)));
     if (conn->queue->grid->address_cache && !conn->main)
         conn_schedule_probe(conn, conn->queue->now_ns + HEAD_START_NS);
     if (progress == SOCKET_CONNECTED && !conn->queue->grid->security) /* a handshake may end in a refusal, which calls back: that is for runs */
         conn_connected(conn);
+    else if (is_reused)
+        greet(conn);
     return true;
 failed:
     err_sys(&conn->connecting.last_error, errno, "%s", step);
@@ -94,7 +147,9 @@ failed:
 static void try_addresses(struct conn *conn)
 {
     for (; conn->connecting.route.at < conn->connecting.route.count; conn->connecting.route.at++) {
-        if (try_address(conn))
+        if (is_probed(conn))
+            conn->connecting.reached |= conn_sibling(conn)->state != CONN_CONNECTING;
+        else if (try_address(conn))
             return;
     }
     if (!conn->main)
@@ -160,6 +215,17 @@ uint64_t conn_last_activity_ns(const struct conn *conn)
     return route_last_activity_ns(conn->queue->grid, conn->node, (enum process)conn->connecting.process);
 }
 
+bool conn_expects_switch(const struct conn *conn)
+{
+    return conn->connecting.expects_switch && (conn->state == CONN_SHAKING || conn->state == CONN_HELLO);
+}
+
+void conn_end_backoff(struct conn *conn)
+{
+    conn->connecting.retry_ns = 0;
+    conn_set_timer(conn, 0);
+}
+
 bool conn_is_unreachable(const struct conn *conn)
 {
     return conn->state != CONN_READY && conn->connecting.attempts >= 2;
@@ -209,9 +275,7 @@ void conn_advance_handshake(struct conn *conn)
         conn_attempt_failed(conn, &why);
         return;
     }
-    /* Abandoning a handshake wastes the node's work, and the next one would wait at the end of its backlog. */
-    uint64_t timeouts = conn->connecting.attempts ? earlier(conn->connecting.attempts, HANDSHAKE_TIMEOUTS_MAX) : 1;
-    conn_set_timer(conn, clock_mono_ns() + timeouts * conn->queue->grid->connect_timeout_ms * 1000000u);
+    conn_set_timer(conn, clock_mono_ns() + handshake_step_ns(conn));
     if (step != CHANNEL_READY)
         return;
     greet(conn);
@@ -303,6 +367,8 @@ bool conn_handle_hello(struct conn *conn, const struct wire_response *response)
         conn->connecting.reached = true;
         if (grid->security)
             conn->connecting.refusal_ns = clock_mono_ns() - conn->connecting.started_ns;
+        if (grid->security && grid->address_cache && response->full && response->full->result_case == MCOMP__V1__RESPONSE__RESULT_WRONG_NODE)
+            park_socket(conn);
         return false;
     default:
         return false;
@@ -394,6 +460,9 @@ void conn_lost(struct conn *conn, const struct err *why, bool faulty)
     bool farewell = conn->farewell;
     conn_disconnect(conn);
     conn->connecting.last_error = copy;
+    conn->connecting.expects_switch = farewell && queue->grid->security && queue->grid->address_cache;
+    if (conn->connecting.expects_switch)
+        route_record_success(queue->grid, conn->node, (enum process)!conn->connecting.process);
     plan_retry(conn);
     conn_mark_dirty(conn);
     if (queue->alarm)

@@ -41,6 +41,12 @@ void conn_replace_socket(struct conn *conn, struct conn *from);
 /** Returns "host:port" of the process that is being tried, or was tried last. */
 const char *conn_address(const struct conn *conn);
 
+/** Returns true during the first TLS handshake and Hello after a shutdown notice from the node's other process. */
+bool conn_expects_switch(const struct conn *conn);
+
+/** Lets a connection that is down make its next attempt at once. */
+void conn_end_backoff(struct conn *conn);
+
 /** Returns true if an attempt to connect has failed, and none has succeeded since. */
 bool conn_is_unreachable(const struct conn *conn);
 

@@ -8,6 +8,7 @@
 #include "client/conn/send.h"
 
 #define PING_AFTER_NS 400000000u
+#define SWITCH_TIMEOUTS 4u /* head start after a shutdown notice, in connect timeouts */
 
 /* ---- pinging the unresponsive process ---- */
 
@@ -66,6 +67,16 @@ static bool is_setup_advancing(const struct conn *conn)
     return (active_ns && conn->queue->now_ns < active_ns + PING_AFTER_NS) || poll(&socket, 1, 0) > 0;
 }
 
+/** Returns the time until which a handshake that follows a shutdown notice runs without a probe, or 0 in other cases.
+ */
+static uint64_t switch_deadline_ns(const struct conn *conn)
+{
+    if (!conn_expects_switch(conn))
+        return 0;
+    /* counted from the old connection's last use, since an idle one may have had the notice for hours */
+    return conn->touched_ns + (uint64_t)conn->queue->grid->connect_timeout_ms * SWITCH_TIMEOUTS * 1000000u;
+}
+
 static void start_probe(struct conn *conn)
 {
     if (!conn->probe.other)
@@ -95,6 +106,8 @@ uint64_t failover_probe_check(struct conn *conn)
         TRACE(conn->queue, "node %u: an answer waits", (unsigned)conn->node);
     else if (conn->state == CONN_READY && !is_ping_unanswered(conn))
         send_ping(conn);
+    else if (now < switch_deadline_ns(conn))
+        next = switch_deadline_ns(conn);
     else if (is_connecting(conn) && is_setup_advancing(conn))
         next = now + HEAD_START_NS;
     else
@@ -128,5 +141,7 @@ void failover_probe_advance(struct conn *probe)
         conn_replace_socket(conn, probe);
     } else if (needs_probe(conn)) {
         conn_start(probe, false);
+    } else if (conn->state == CONN_DOWN && conn->queue->grid->security) {
+        conn_end_backoff(conn); /* it backed off during the probe's handshake */
     }
 }

@@ -12,6 +12,10 @@
  *  and the probe replaces it. If the old process responds first, nothing changes. A probe is also started when
  *  connecting takes 100 ms, unless the process has advanced any TLS handshake in the last 400 ms.
  *
+ *  With TLS, a connection and its probe need only one handshake per process; see struct parked_socket. After a
+ *  shutdown notice, all clients reconnect at once, and the other process is about to serve. So that one is tried first,
+ *  and once it has accepted the connection, the probe waits for up to four connect timeouts.
+ *
  *  None of this is called if each node has one process. */
 #ifndef CLIENT_CONN_FAILOVER_PROBE_H
 #define CLIENT_CONN_FAILOVER_PROBE_H

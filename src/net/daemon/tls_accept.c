@@ -46,6 +46,8 @@ struct handshake {
     struct accepted_socket peer;
     ev_io io;
     uint64_t deadline_ns; /* deadline at which the connection is closed */
+    bool is_queued;       /* the peer has sent its first TLS message, which waits for start_next_cb() */
+    bool has_priority;    /* the peer claims to be another process of the grid */
     bool lingering; /* the peer was rejected or answered; further input is discarded, so that it can read our reply */
 };
 
@@ -63,6 +65,7 @@ struct tls_accept {
     ev_async wake;       /* wakes the acceptor thread */
     ev_async completion; /* wakes the main loop */
     ev_timer tick;       /* runs while there are handshakes, or a flood */
+    ev_idle start_next;  /* runs once per loop iteration while handshakes are queued */
 
     pthread_mutex_t lock;                                    /* guards the fields from `incoming` to `stop` */
     struct accepted_socket incoming[TLS_ACCEPT_PENDING_MAX]; /* ring buffer of new sockets, which it owns */
@@ -77,6 +80,7 @@ struct tls_accept {
     uint64_t ticked_ns; /* time of the last tick */
     uint32_t arrivals;  /* new connections since the last tick */
     bool is_flooded;    /* the loop runs at low priority */
+    bool has_skipped;   /* the last handshake was started ahead of older ones */
     struct log_limit log_limit;
 };
 
@@ -237,8 +241,8 @@ static bool has_peer_closed(const struct handshake *handshake)
     return poll(&probe, 1, 0) > 0;
 }
 
-/** Peeks at the first byte, and starts TLS if the peer speaks it. Returns false if no data has arrived, or if the peer
- *  was answered, rejected or closed. */
+/** Peeks at the first byte, and returns true if the peer speaks TLS. Returns false if no data has arrived, or if the
+ * peer was answered, rejected or closed. */
 static bool detect_tls(struct handshake *handshake)
 {
     struct err reason;
@@ -271,6 +275,13 @@ static bool detect_tls(struct handshake *handshake)
         reject_peer(handshake, &reason);
         return false;
     }
+    return true;
+}
+
+/** Creates the TLS session. Returns false if the connection was closed instead. */
+static bool start_tls(struct handshake *handshake)
+{
+    struct err reason;
     if (has_peer_closed(handshake)) {
         close_handshake(handshake);
         return false;
@@ -286,6 +297,14 @@ static bool detect_tls(struct handshake *handshake)
     return false;
 }
 
+static void queue_handshake(struct handshake *handshake)
+{
+    handshake->is_queued = true;
+    handshake->has_priority = channel_requests_priority(&handshake->channel);
+    ev_io_stop(handshake->acceptor->loop, &handshake->io);
+    ev_idle_start(handshake->acceptor->loop, &handshake->acceptor->start_next);
+}
+
 /** Advances the handshake when its socket is ready. May free it. */
 static void advance_handshake(struct handshake *handshake)
 {
@@ -294,8 +313,11 @@ static void advance_handshake(struct handshake *handshake)
         discard_input(handshake);
         return;
     }
-    if (!handshake->channel.tls && !detect_tls(handshake))
+    if (!handshake->channel.tls) {
+        if (detect_tls(handshake))
+            queue_handshake(handshake);
         return;
+    }
     switch (channel_handshake(&handshake->channel, &reason)) {
     case CHANNEL_READY:
         if (handshake->acceptor->callbacks.admit(handshake->acceptor->callbacks.arg, channel_peer(&handshake->channel),
@@ -318,6 +340,35 @@ static void advance_handshake(struct handshake *handshake)
         close_handshake(handshake);
         break;
     }
+}
+
+/** Returns the queued handshake to start next, or NULL. The grid's own processes go first, since a new primary cannot
+ *  respond until it has reached its backup. Anyone can claim that priority, so every second start is the oldest. */
+static struct handshake *pick_next(struct tls_accept *acceptor)
+{
+    struct handshake *oldest = acceptor->handshakes.first;
+    while (oldest && !oldest->is_queued)
+        oldest = oldest->next;
+    struct handshake *urgent = acceptor->has_skipped ? NULL : oldest;
+    while (urgent && !(urgent->is_queued && urgent->has_priority))
+        urgent = urgent->next;
+    acceptor->has_skipped = urgent && urgent != oldest;
+    return urgent ? urgent : oldest;
+}
+
+/** Starts a queued handshake. Only one starts per loop iteration, so that those in progress finish first.
+ *  Otherwise their last step would wait for the whole backlog, and their clients would give up on work already done. */
+static void start_next_cb(struct ev_loop *loop, ev_idle *watcher, int events UNUSED)
+{
+    struct handshake *handshake = pick_next(watcher->data);
+    if (!handshake) {
+        ev_idle_stop(loop, watcher);
+        return;
+    }
+    handshake->is_queued = false;
+    ev_io_start(loop, &handshake->io);
+    if (start_tls(handshake))
+        advance_handshake(handshake);
 }
 
 static void drain_incoming(struct tls_accept *acceptor);
@@ -387,6 +438,8 @@ static void tick_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
     for (struct handshake *handshake = acceptor->handshakes.first, *next; handshake; handshake = next) {
         next = handshake->next;
         handshake->deadline_ns += late_ns; /* do not count the time in which this thread got no CPU */
+        if (handshake->is_queued)          /* nor the time in which the peer waits for us */
+            handshake->deadline_ns += tick_ns;
         if (now_ns < handshake->deadline_ns)
             continue;
         if (!handshake->lingering) {
@@ -527,7 +580,9 @@ enum mcomp_status tls_accept_open(struct tls_accept **out, struct tls_context *c
     ev_async_init(&acceptor->wake, wake_cb);
     ev_async_init(&acceptor->completion, completion_cb);
     ev_timer_init(&acceptor->tick, tick_cb, 0., TICK_S);
-    acceptor->wake.data = acceptor->completion.data = acceptor->tick.data = acceptor;
+    ev_idle_init(&acceptor->start_next, start_next_cb);
+    ev_set_priority(&acceptor->start_next, EV_MAXPRI); /* or it would run only while no socket is ready */
+    acceptor->start_next.data = acceptor->wake.data = acceptor->completion.data = acceptor->tick.data = acceptor;
     ev_async_start(acceptor->loop, &acceptor->wake);
     ev_async_start(loop, &acceptor->completion);
     int rc = pthread_create(&acceptor->thread, NULL, tls_accept_main, acceptor);

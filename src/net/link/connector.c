@@ -44,6 +44,7 @@ enum channel_step connector_step(struct channel *channel, struct tls_context *co
             err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for a handshake");
             return CHANNEL_FAILED;
         }
+        channel_request_priority(channel);
     }
     enum channel_step step = channel_handshake(channel, err);
     return step == CHANNEL_REFUSED ? CHANNEL_FAILED : step;

@@ -62,7 +62,8 @@ static inline bool stream_is_open(const struct stream *stream)
 /** Deliver this first: somebody else received it, before the stream had the connection. false: out of memory. */
 MUST_CHECK bool stream_put_back(struct stream *stream, const uint8_t *bytes, size_t count);
 
-/** Give the connection away, from `frame` or `divert` only: the stream is closed, but what it has received stays where it is until stream_close(). */
+/** Give the connection away, from `frame`, `divert` or outside its callbacks: the stream is closed, but what it has received stays where it is until
+ *  stream_close(). */
 void stream_release(struct stream *stream, struct channel *channel);
 
 /** Close at once; what was not sent is dropped. `ended` is not called. Safe on a closed one. */

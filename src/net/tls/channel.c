@@ -295,6 +295,22 @@ bool channel_accept(struct channel *channel, struct tls_context *context)
     return start_tls(channel, context, true, CERTIFICATE_ANY_PEER);
 }
 
+/* An ALPN entry, with its length. No server selects it. */
+static const unsigned char priority_protocol[] = "\012mcomp-peer";
+
+void channel_request_priority(struct channel *channel)
+{
+    /* if out of memory, the handshake merely has no priority */
+    (void)SSL_set_alpn_protos(channel->tls->session, priority_protocol, sizeof priority_protocol - 1);
+}
+
+bool channel_requests_priority(const struct channel *channel)
+{
+    uint8_t input[2048];
+    ssize_t bytes = recv(channel->fd, input, sizeof input, MSG_PEEK | MSG_DONTWAIT);
+    return bytes > 0 && memmem(input, (size_t)bytes, priority_protocol, sizeof priority_protocol - 1);
+}
+
 void channel_offer_http2(struct channel *channel)
 {
     channel->tls->offers_http2 = true;

@@ -73,6 +73,14 @@ static inline struct channel channel_plain(int fd)
 /** Starts TLS as the server on a connected socket. Returns false, leaving the channel unchanged, if out of memory. */
 MUST_CHECK bool channel_accept(struct channel *channel, struct tls_context *context);
 
+/** Asks the server to start this handshake ahead of its clients' backlog. Call it between channel_connect() and the
+ *  handshake. */
+void channel_request_priority(struct channel *channel);
+
+/** Returns true if the unread ClientHello has that request, which is not authenticated. Call it before
+ * channel_accept(). */
+bool channel_requests_priority(const struct channel *channel);
+
 /** Lets the client choose HTTP/2 by ALPN. Call it between channel_accept() and the handshake. */
 void channel_offer_http2(struct channel *channel);
 

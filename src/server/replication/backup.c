@@ -42,6 +42,7 @@ struct backup_conn {
     struct backup *backup; /* borrowed */
     uint64_t number;       /* Unique ID of the connection. */
     bool is_excess;        /* Over max_connections: a client is disconnected after one reply. */
+    bool awaits_takeover;  /* The last request was a Hello, which the client may repeat. */
     struct stream stream;
 };
 
@@ -422,6 +423,7 @@ static struct outgoing *handle_client(struct backup_conn *conn, const uint8_t *b
     Mcomp__V1__Request *request = mcomp__v1__request__unpack(NULL, bytes, body);
     if (!request)
         return build_error(0, MCOMP_INVALID_ARGUMENT, "the frame is not a valid Request");
+    conn->awaits_takeover = request->op_case == MCOMP__V1__REQUEST__OP_HELLO;
     *later = request->op_case == MCOMP__V1__REQUEST__OP_RECOVER && may_query_snapshots(conn);
     if (*later)
         out = start_query(conn, request);
@@ -608,13 +610,36 @@ bool backup_is_complete(const struct backup *backup)
     return backup->segment && !segment_is_resyncing(backup->segment);
 }
 
+/** Returns true if a TLS client is waiting for this process to serve, and its connection is between two requests. */
+static bool can_hand_over(const struct backup_conn *conn)
+{
+    const struct stream *stream = &conn->stream;
+    return conn->awaits_takeover && conn != conn->backup->partner && stream->channel.tls && !stream->finishing &&
+           !stream->out && !stream_has_part(stream);
+}
+
 void backup_stop_following(struct backup *backup)
 {
     for (struct backup_conn *conn = LIST_FIRST(&backup->callers), *next; conn; conn = next) {
         next = LIST_NEXT(conn, link);
-        free_conn(conn);
+        if (!can_hand_over(conn))
+            free_conn(conn);
     }
     close_memory(backup);
+}
+
+void backup_hand_over_clients(struct backup *backup, struct server *server)
+{
+    for (struct backup_conn *conn = LIST_FIRST(&backup->callers), *next; conn; conn = next) {
+        next = LIST_NEXT(conn, link);
+        if (can_hand_over(conn)) {
+            struct channel channel;
+            stream_release(&conn->stream, &channel);
+            if (server_serve(server, &channel))
+                channel_close(&channel);
+        }
+        free_conn(conn);
+    }
 }
 
 void backup_open(struct backup *backup)
@@ -637,7 +662,11 @@ void backup_open(struct backup *backup)
 
 void backup_close(struct backup *backup)
 {
-    backup_stop_following(backup);
+    for (struct backup_conn *conn = LIST_FIRST(&backup->callers), *next; conn; conn = next) {
+        next = LIST_NEXT(conn, link);
+        free_conn(conn);
+    }
+    close_memory(backup);
     collect_queries(backup, true);
     ev_async_stop(backup->loop, &backup->answered);
     ev_async_stop(backup->loop, &backup->journal_changed);

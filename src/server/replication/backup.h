@@ -20,6 +20,8 @@
 
 #define BACKUP_QUERIES_MAX 8u
 
+struct server;
+
 /** A Recover request in progress. Each runs on its own thread, because reading the snapshot directory may be slow and
  *  the main loop must keep applying records. */
 struct backup_query {
@@ -75,9 +77,13 @@ void backup_set_reason(struct backup *backup, const char *reason);
 MUST_CHECK enum mcomp_status backup_follow(struct backup *backup, const struct council_row *row, bool is_equal,
                                            struct err *err);
 
-/** Stops following, before the process serves or exits. Closes all connections and the segment, so that nothing more is
- *  confirmed. Blocks until the journal has all records. */
+/** Stops following, before the process serves or rejoins. Closes the segment, so that nothing more is confirmed, and
+ *  all connections except those for backup_hand_over_clients(). Blocks until the journal has all records. */
 void backup_stop_following(struct backup *backup);
+
+/** Gives the new server the TLS connections whose Hello was redirected, so that their clients need no new handshake.
+ *  Closes all others. */
+void backup_hand_over_clients(struct backup *backup, struct server *server);
 
 /** Returns true if the copy is complete, and not in the middle of a resync. */
 bool backup_is_complete(const struct backup *backup);

@@ -141,6 +141,7 @@ static enum mcomp_status start_serving(struct failover *failover, struct err *er
     atomic_store(&server->exposed, failover->exposed);
     failover->server = failover->process.server = server;
     failover->served_epoch = row->primary_epoch;
+    backup_hand_over_clients(&failover->backup, server);
     metrics_set_server(failover->listeners.metrics, server);
     metrics_set_standby_journal(failover->listeners.metrics, NULL, false);
     snprintf(keys, sizeof keys, "entry=%" PRIu64 " reign=%016" PRIx64 " took_us=%" PRIu64, row->entry,

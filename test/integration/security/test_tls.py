@@ -7,6 +7,7 @@ import http.client
 import json
 import os
 import re
+import select
 import signal
 import socket
 import socketserver
@@ -503,6 +504,25 @@ class PendingHandshakes(unittest.TestCase):
                     )
             for stranger in crowd:
                 stranger.close()
+
+    def test_backlog_is_served_in_order_but_servers_go_first(self) -> None:
+        def build_client_hello(protocol: str) -> bytes:
+            context, output = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), ssl.MemoryBIO()
+            context.set_alpn_protocols([protocol])
+            with contextlib.suppress(ssl.SSLWantReadError):
+                context.wrap_bio(ssl.MemoryBIO(), output, server_hostname="node").do_handshake()
+            return output.read()
+
+        with Grid(nodes=1, tls=True) as grid:
+            clients = [self.enterContext(socket.create_connection(("127.0.0.1", grid.port()))) for _ in range(20)]
+            Connection(grid.port(), tls=True).close()  # the server has now accepted the others
+            grid.servers[0].kill(signal.SIGSTOP)
+            os.waitid(os.P_PID, grid.servers[0].pid, os.WSTOPPED)
+            for client in clients:
+                client.sendall(build_client_hello("mcomp-peer" if client is clients[-1] else "other"))
+            grid.servers[0].kill(signal.SIGCONT)
+            select.select([clients[10]], [], [], PATIENCE_S)
+            self.assertEqual(len(select.select([clients[0], clients[-1]], [], [], 0)[0]), 2)
 
     def test_handshakes_have_low_priority_only_during_a_flood(self) -> None:
         def has_low_priority() -> bool:

@@ -26,7 +26,8 @@ const STALLED = 60000;     // ms: the node's machine has not taken a byte for th
 const WINDOW_BYTES = 16 << 20; // under way at once, both directions; more waits. One piece is always allowed
 const WINDOW_PIECES = 20480; // a node lets 16384 wait for locks, and a release must get past them
 const RECEIVE_BYTES = 256 * 1024;
-const HANDSHAKE_TIMEOUTS_MAX = 4; // each attempt allows a step of the TLS handshake one more connect timeout, up to this many
+const HANDSHAKE_TIMEOUTS_MAX = 5; // each attempt allows a step of the TLS handshake one more connect timeout, up to this many
+const SWITCH_TIMEOUTS = 4; // the other process's head start after a shutdown notice, in connect timeouts
 const PROBE_AFTER = 1;     // ms: a connection idle for this long is looked at before something is written that may not be repeated
 const CLOSE_TIME = 1000;   // ms: that a node has for what it has been sent, before the connection is cut
 const SETTLED = Promise.resolve();
@@ -64,6 +65,7 @@ export class Connection implements FrameSink, MonitoredConnection {
     private lastError: Why | undefined;
     private startedAt = 0;            // when the last attempt to connect started
     private retryAt = 0;
+    private switchUntil = 0;          // when the head start ends that was set by expectSwitch()
     private refusals = 0;             // "nothing was done, try again later", one after the other
     private refusal: Why | undefined;
     private resumeAt = 0;
@@ -184,9 +186,10 @@ export class Connection implements FrameSink, MonitoredConnection {
                 socket.prependListener(event, () => this.epoch === epoch && this.extendHandshake());
     }
 
-    /** Restarts the timeout. Abandoning a TLS handshake wastes the node's work, and the next one would wait at the end of its backlog. */
+    /** Restarts the timeout. An abandoned TLS handshake loses its place in the node's backlog. With two processes, a short timeout gains nothing, because the
+     *  other process is tried concurrently. */
     private extendHandshake(): void {
-        const timeouts = Math.min(this.attempts || 1, HANDSHAKE_TIMEOUTS_MAX);
+        const timeouts = this.isPair ? HANDSHAKE_TIMEOUTS_MAX : Math.min(this.attempts || 1, HANDSHAKE_TIMEOUTS_MAX);
         this.setTimer(now() + timeouts * this.context.connectTimeoutMs, () => this.onConnectTimeout());
     }
 
@@ -227,7 +230,7 @@ export class Connection implements FrameSink, MonitoredConnection {
 
     private sendHello(unixKey = 0n): void {
         this.state = "hello";
-        this.outbox = new Outbox(this.socket!, () => this.onRoom());
+        this.outbox ??= new Outbox(this.socket!, () => this.onRoom());
         this.outbox.put(encodeHello(this.context, this.node, unixKey));
         this.flush();
     }
@@ -289,6 +292,24 @@ export class Connection implements FrameSink, MonitoredConnection {
             this.scout?.startProbing();
     }
 
+    /** Handles a redirect on a TLS connection. Keeps the socket for the next attempt, which then needs no handshake. */
+    private repeatHelloLater(why: Why): void {
+        this.places.recordAttempt(this.place, true);
+        this.planRetry();
+        this.setTimer(this.retryAt + Math.random() * Math.min(now() - this.startedAt, BACKOFF_LAST), () => {
+            if (!this.waiting.first) {
+                this.disconnect();
+                return;
+            }
+            this.attempts++;
+            this.startedAt = now();
+            this.extendHandshake();
+            this.sendHello();
+        });
+        this.scout?.startProbing();
+        this.blame(why);
+    }
+
     private blame(why: Why): void {
         this.lastError = why;
         this.tell(why);
@@ -328,7 +349,9 @@ export class Connection implements FrameSink, MonitoredConnection {
             const why = explain(response);
             if (!this.context.isKnown && why.owner)
                 this.learnPair(why.owner);
-            if (isBusy(why.status))
+            if (isBusy(why.status) && why.owner && this.context.identity && this.context.isKnown && this.isPair)
+                this.repeatHelloLater(why);
+            else if (isBusy(why.status))
                 this.attemptFailed(why);
             else
                 this.refused(why);
@@ -712,7 +735,7 @@ export class Connection implements FrameSink, MonitoredConnection {
 
     /** The node's other process serves it, so this one has nothing to say any more, except what it said before that: let the event loop look at the socket. */
     switchOver(): void {
-        const {epoch} = this;
+        const {epoch, place} = this;
         setImmediate(() => setImmediate(() => {
             if (this.closed)
                 return;
@@ -726,11 +749,23 @@ export class Connection implements FrameSink, MonitoredConnection {
             else if (this.state === "ready")
                 return; // it was made again meanwhile
             this.disconnect();
-            this.place = 1 - this.place;
+            this.place = 1 - place;
             this.retryAt = 0;
             this.scout!.stop();
             this.plan();
         }));
+    }
+
+    /** Handles a shutdown notice over TLS. All clients now reconnect at once, and the other process is about to serve, so a handshake with the old one would
+     *  only add to the load. */
+    private expectSwitch(): void {
+        this.scout!.stop();
+        this.place = 1 - this.place;
+        this.switchUntil = now() + SWITCH_TIMEOUTS * this.context.connectTimeoutMs;
+    }
+
+    get headStartUntil(): number {
+        return this.socket && !this.socket.connecting && !this.isReady ? this.switchUntil : 0;
     }
 
     /** Why it cannot be used. */
@@ -756,6 +791,8 @@ export class Connection implements FrameSink, MonitoredConnection {
         this.disconnect();
         this.blame(why);
         this.planRetry();
+        if (farewell && this.scout && this.isPair && this.context.identity)
+            this.expectSwitch();
         for (const piece of lost) {
             const ghost = piece.state === "ghost", notBegun = farewell || piece === partly; // the node cannot have obeyed half a frame
             piece.state = "idle";

@@ -26,6 +26,8 @@ export interface MonitoredConnection {
     readonly isRefused: boolean;
     /** When data was last received, on the now() clock. */
     readonly touchedAt: number;
+    /** The time before which the handshake in progress needs no probe, on the now() clock. */
+    readonly headStartUntil: number;
     sendPing(): void;
     /** Reconnects, because the other process is now the primary, or because the only process responds on a new
      *  connection. */
@@ -92,6 +94,7 @@ export class FailoverProbe implements PieceOwner {
     private onTimer(): void {
         const {main} = this;
         if (this.state === "probing") this.continueProbing();
+        else if (now() < main.headStartUntil) this.enterState("monitoring", main.headStartUntil);
         else if (!main.isReady && main.hasQueuedRequests && main.isPair) this.startProbing();
         else if (!main.hasRequestsInFlight) this.stop();
         else this.continueMonitoring();

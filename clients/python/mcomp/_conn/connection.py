@@ -40,7 +40,8 @@ BUFFERS_MAX = 1024  # that the system takes in one call
 BATCH_BYTES = 1 << 20  # no more in one send: what the socket does not take is encoded again
 PROBE_AFTER_S = 0.001  # a connection idle for this long is looked at before it is used: the node may have closed it
 OVERLOAD_PAUSE_MAX_S = 1.0
-HANDSHAKE_TIMEOUTS_MAX = 4  # each attempt allows a step of the TLS handshake one more connect timeout, up to this many
+HANDSHAKE_TIMEOUTS_MAX = 5  # each attempt allows a step of the TLS handshake one more connect timeout, up to this many
+PARKED_S = 10.0  # a parked socket is not reused after this time, since its peer may have vanished
 TRY_AGAIN = (Status.RESOURCE_EXHAUSTED, Status.UNAVAILABLE)
 NOT_WANTED = (Status.UNAUTHENTICATED, Status.PERMISSION_DENIED)  # another connection would end in the same way
 NOTHING_WAS_DONE = frozenset((  # says the protocol of these
@@ -90,6 +91,7 @@ class Connection(Receiver):
         self.whereabouts = engine.places_of(node)
         self.place = self.whereabouts.serving  # where it is made, or was last
         self.probe: FailoverProbe | None = None  # where the node has another process
+        self.parked: tuple[SecureSocket, float] | None = None  # a TLS socket to `place` on which the next attempt repeats Hello, and when it expires
         self.patience = math.inf  # seconds without an answer until that matters
         self.addresses: Sequence[tuple[Any, ...]] = ()
         self.address_at = 0
@@ -151,11 +153,39 @@ class Connection(Receiver):
         self.state = RESOLVING
         if self.probe is not None:
             self.probe.monitor_connect()
+        if self._unpark_socket():
+            return
         known = self.whereabouts.cached_lookup(self.place)
         if known:
             self.resolved(known)
         else:
             self.look_up()
+
+    def _park_socket(self) -> None:
+        """Moves a TLS socket aside, so that the next attempt needs no handshake."""
+        if self.secure is not None:
+            self.engine.watcher.forget(self, self.secure)
+            self.parked = self.secure, self.engine.now + PARKED_S
+            self.sock = self.secure = None
+            self.addresses = ()  # the others lead to the same process
+
+    def _unpark_socket(self) -> bool:
+        """Repeats Hello on the parked socket. Returns false if there is no usable one."""
+        if self.parked is None or self.engine.now > self.parked[1]:
+            self.close_parked_socket()
+            return False
+        self.sock = self.secure = self.parked[0]
+        self.parked, self.handshake_at = None, self.engine.now
+        self.engine.watcher.watch(self, self.sock, False)
+        self._start_handshake_timer()
+        self._greet()
+        return True
+
+    def close_parked_socket(self) -> None:
+        """Closes the parked socket, if there is one."""
+        if self.parked is not None:
+            self.parked[0].close()
+            self.parked = None
 
     def look_up(self) -> None:
         """Its name."""
@@ -274,10 +304,15 @@ class Connection(Receiver):
             self._lost(system_error(error, "connection lost during the TLS handshake"), False)
             return
         self.engine.watcher.watch(self, self.secure, self.secure.has_unsent)
-        # Abandoning a handshake wastes the node's work, and the next one would wait at the end of its backlog.
-        self.engine.set_due(self, self.engine.now + self.engine.connect_timeout * min(self.attempts or 1, HANDSHAKE_TIMEOUTS_MAX))
+        self._start_handshake_timer()
         if done:
             self._greet()
+
+    def _start_handshake_timer(self) -> None:
+        """Limits one step of a TLS handshake, or the Hello after it. An abandoned handshake loses its place in the node's backlog. With two processes, a
+        short timeout gains nothing, because the other process is tried concurrently."""
+        timeouts = HANDSHAKE_TIMEOUTS_MAX if len(self.whereabouts.all) > 1 else min(self.attempts or 1, HANDSHAKE_TIMEOUTS_MAX)
+        self.engine.set_due(self, self.engine.now + self.engine.connect_timeout * timeouts)
 
     def _greet(self, unix_key: int = 0) -> None:
         """Say Hello."""
@@ -302,6 +337,8 @@ class Connection(Receiver):
         if answer.status in TRY_AGAIN:
             if not self.engine.config.segment_size and full.wrong_node.second_address:
                 self.engine.learn_pair(self, full.wrong_node)
+            elif full.HasField("wrong_node") and len(self.whereabouts.all) > 1:
+                self._park_socket()
             self.fault = Why(Status.of(answer.status), wire.explain(full))
             return False
         why = Why(Status.of(answer.status), wire.explain(full)) if answer.status != Status.OK else self._differs(full.hello) or self._lost_memory(full.hello)
@@ -405,6 +442,8 @@ class Connection(Receiver):
         self._disconnect()
         self.last_error = why
         self._plan_retry()
+        if farewell and self.probe is not None and self.engine.identity is not None:
+            self.probe.expect_switch()
         self.under_way = {}
         self.under_way_bytes = 0
         self.mark_dirty()
@@ -433,13 +472,15 @@ class Connection(Receiver):
     def move(self) -> None:
         """The node's other process serves it now, so this one has nothing to say any more, except what it said before that."""
         assert self.probe is not None
+        old = self.place
         if self.state == READY:
             self.receive()
         if self.state == READY:
             self._lost(Why(Status.UNAVAILABLE, "the node's other server has taken over"), False)
         elif self.state != DOWN:
             self._disconnect()
-        self.place, self.probe.place = self.probe.place, self.place
+        if self.place is old:  # a shutdown notice may just have swapped them
+            self.probe.swap_processes()
         self.retry_at = 0.0
         self.probe.stop_probing()
         self.mark_dirty()
@@ -462,6 +503,7 @@ class Connection(Receiver):
             self.secure.send_close_notify()
         if self.probe is not None:
             self.probe.stop_probing()
+        self.close_parked_socket()
         self._disconnect()
 
     # ---- sending ----
@@ -489,7 +531,10 @@ class Connection(Receiver):
             self._lost(system_error(error, "idle connection lost"), False)
             return
         if data:  # unasked: its last words
+            idle_s = self.engine.now - self.touched
             self.receive()
+            if self.probe is not None:  # a shutdown notice may be that old
+                self.probe.switch_until -= idle_s
         else:
             self._lost(Why(Status.UNAVAILABLE, "the node closed the idle connection"), False)
 

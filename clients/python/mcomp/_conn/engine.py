@@ -212,5 +212,6 @@ class Engine:
         self.closed = True
         for conn in self.all_connections():
             conn.drop_socket()
+            conn.close_parked_socket()
         self.timers = []
         self.dirty = []

@@ -7,13 +7,14 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING, Any
 
-from .connection import DOWN, READY, Connection
+from .connection import DOWN, HELLO, READY, SECURING, Connection
 
 if TYPE_CHECKING:
     from .endpoints import ServerAddress
 
 PING_AFTER_S = 0.4  # ping the node after this long without a response; after as long again, try the other process
 HEAD_START_S = 0.1  # when connecting, the last known primary gets this much time before the other process is tried
+SWITCH_TIMEOUTS = 4  # the head start after a shutdown notice, in connect timeouts
 # pause between probes; the longer one applies after BACK_OFF_AFTER_S, to limit the load from many clients
 RETRY_S, SLOW_RETRY_S = 0.1, 1.0
 BACK_OFF_AFTER_S = 10.0
@@ -34,6 +35,7 @@ class FailoverProbe(Connection):
         self.step = IDLE
         self.since = 0.0  # when the current step began
         self.tries = 0
+        self.switch_until = 0.0  # until then, a slow handshake of the main connection starts no probe
 
     def _enter(self, step: int, when: float) -> None:
         self.step, self.since = step, self.engine.now
@@ -56,6 +58,20 @@ class FailoverProbe(Connection):
             self.tries = 0
             self._enter(PROBING, self.engine.now)
 
+    def swap_processes(self) -> None:
+        """Points the main connection at the probe's process, and the probe at the other one."""
+        main = self.main
+        main.place, self.place = self.place, main.place
+        main.parked, self.parked = self.parked, main.parked
+
+    def expect_switch(self) -> None:
+        """Handles a shutdown notice over TLS. All clients now reconnect at once, and the other process is about to
+        serve, so a handshake with the old one would only add to the load."""
+        if self.state == DOWN:
+            self.swap_processes()
+            self.stop_probing()
+            self.switch_until = self.engine.now + SWITCH_TIMEOUTS * self.engine.connect_timeout
+
     def connect_timeout(self) -> float:
         return min(super().connect_timeout(), CONNECT_STEP_S * self.tries)
 
@@ -68,6 +84,7 @@ class FailoverProbe(Connection):
         """Closes the probe's connection and stops monitoring."""
         if self.state != DOWN:
             self._disconnect()
+        self.close_parked_socket()
         self._enter(IDLE, math.inf)
 
     def on_time(self) -> None:
@@ -75,6 +92,8 @@ class FailoverProbe(Connection):
             super().on_time()
         elif self.step == PROBING:
             self._probe()
+        elif self.main.state in (SECURING, HELLO) and self.engine.now < self.switch_until:
+            self._enter(MONITORING, self.switch_until)
         elif self.main.state != READY:
             self.start_probing()
         elif not self.main.under_way:
@@ -113,6 +132,7 @@ class FailoverProbe(Connection):
         )
 
     def _greeted(self, _hello: Any) -> bool:
+        self._park_socket()  # for the main connection
         self._disconnect()
         self.main.move()
         return False
