@@ -7,6 +7,7 @@
  *
  *   broken   syncs fail with EIO
  *   full     writes fail with ENOSPC, as on a copy-on-write file system
+ *   fatal    the process exits instead of writing a block; it can still write the header
  *   stuck    syncs block
  *   slow     syncs take SLOW_MS longer
  *   shared   these faults also hit the syncs of all other files, such as the council's log and the state file
@@ -24,6 +25,7 @@
 
 #define EXPORTED __attribute__((visibility("default")))
 #define SUFFIX ".mcjournal"
+#define BLOCK_MAGIC "MCJBLK1\n"
 #define SLOW_MS 150
 
 static int undo_log = -1;
@@ -86,6 +88,9 @@ EXPORTED ssize_t pwritev(int fd, const struct iovec *parts, int count, off_t off
         errno = ENOSPC;
         return -1;
     }
+    if (journal && count > 0 && parts[0].iov_len >= strlen(BLOCK_MAGIC) &&
+        memcmp(parts[0].iov_base, BLOCK_MAGIC, strlen(BLOCK_MAGIC)) == 0 && has_fault("fatal"))
+        _exit(EXIT_FAILURE);
     if (journal)
         save_old_bytes(fd, (uint64_t)offset, length);
     return syscall(SYS_pwritev, fd, parts, count, offset, 0);

@@ -17,7 +17,8 @@
 static uint32_t flags_of(const struct journal_info *info)
 {
     return (info->replicated ? JOURNAL_FLAG_REPLICATED : 0u) | (info->stale ? JOURNAL_FLAG_STALE : 0u) |
-           (info->grown ? JOURNAL_FLAG_GROWN : 0u) | (info->fork.history ? JOURNAL_FLAG_FORKED : 0u);
+           (info->grown ? JOURNAL_FLAG_GROWN : 0u) | (info->fork.history ? JOURNAL_FLAG_FORKED : 0u) |
+           (info->salvaged ? JOURNAL_FLAG_SALVAGED : 0u);
 }
 
 void writer_init_flags(struct journal_writer *writer)
@@ -36,6 +37,7 @@ void writer_store_flags(struct journal_writer *writer)
     struct err err;
     info.replicated = flags & JOURNAL_FLAG_REPLICATED;
     info.stale = flags & JOURNAL_FLAG_STALE;
+    info.salvaged = flags & JOURNAL_FLAG_SALVAGED;
     info.grown = flags & JOURNAL_FLAG_GROWN;
     if (!(flags & JOURNAL_FLAG_FORKED))
         info.fork = (struct journal_fork){0};
@@ -45,8 +47,11 @@ void writer_store_flags(struct journal_writer *writer)
 
 void writer_clear_old_flags(struct journal_writer *writer)
 {
-    writer_clear_lag_flag(writer);
-    (void)journal_writer_set_flag(writer, JOURNAL_FLAG_STALE, false);
+    if (writer->options.follows || !writer->options.async) {
+        writer_clear_lag_flag(writer);
+        (void)journal_writer_set_flag(writer, JOURNAL_FLAG_STALE, false);
+    }
+    (void)journal_writer_set_flag(writer, JOURNAL_FLAG_SALVAGED, false);
     writer_store_flags(writer);
 }
 

@@ -588,7 +588,6 @@ enum mcomp_status node_journal_open(struct node_journal *self, const struct conf
     info.replicated = config->copies > 1 && !self->is_only_copy;
     info.generation = self->follows ? 0 : segment_generation(segment);
     info.grown |= config_node_count(config) > config->nodes;
-    info.salvaged = false;
     info.may_lag |= options.async; /* this flag must be durable before the first reply is sent */
     bool knows_start =
         info.checkpoints[0].base.offset == info.base.offset && info.checkpoints[0].base.position == info.base.position;

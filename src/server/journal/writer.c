@@ -185,7 +185,7 @@ static bool write_pending(struct journal_writer *writer)
     if (end != taken)
         atomic_store(&writer->ends_idle, false);
     release_records(writer, end);
-    if (job == JOURNAL_JOB_GAP && writer->job != job && !writer->options.async)
+    if (job == JOURNAL_JOB_GAP && writer->job != job)
         writer_clear_old_flags(writer);
     /* a replay must not stop before the missing changes are all recorded */
     if (writer->job != JOURNAL_JOB_GAP || DEFECT(REPLY_INSIDE_GAP)) {

@@ -16,6 +16,7 @@ import subprocess
 import unittest
 import urllib.request
 import zlib
+from pathlib import Path
 
 from lib import case
 from lib.grid import Grid, Port
@@ -28,6 +29,7 @@ from lib.wire import Connection
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or 1)
 ROUNDS = case.scale(40, least=10)
 SECTOR = 512
+SALVAGED_AT = 92  # offset of journal_header.salvaged
 PREFIX_BYTES = 1 << 20  # the part of a journal that these tests write to
 
 
@@ -175,6 +177,23 @@ class Journals(unittest.TestCase):
             grid.start()
             self.assertEqual(count(grid), 7)
             self.assertIn(b"its journal was salvaged", grid.mcomp("doctor", check=False).stdout)
+
+    def test_journal_counts_as_salvaged_until_it_is_continued(self) -> None:
+        """Without the flag, the next server would extend an idle mark across the lost changes."""
+        for mode in ("always", "1s"):
+            with self.subTest(mode), Journaled(root=f'journal = "{mode}"') as grid:
+                grid.mcomp("write", 1000, "--text", "FIRST LOST CHANGE")
+                reboot(grid)
+                os.truncate(grid.journal(), read_prefix(grid.journal()).index(b"FIRST LOST"))
+                self.salvage(grid)
+                fault = Path(grid.disk, "fatal")
+                fault.touch()
+                self.assertEqual(grid.launch().wait(), 1)
+                self.assertEqual(read_prefix(grid.journal())[SALVAGED_AT], 1)
+                fault.unlink()
+                grid.start()
+                count(grid, 1)  # the reply waits until the journal is continued
+                self.assertEqual(read_prefix(grid.journal())[SALVAGED_AT], 0)
 
     def test_disk_that_is_older_than_a_snapshot_is_reported(self):
         with Journaled(nodes=2, snapd=True, snapshot="interval = 0") as grid:
