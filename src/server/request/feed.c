@@ -162,7 +162,8 @@ uint64_t feed_position(const struct feed *feed)
 /** Returns true if replies may currently run ahead of this receiver. */
 static bool is_async(const struct receiver *receiver)
 {
-    uint64_t until_ns = atomic_load_explicit(&receiver->async_until_ns, memory_order_relaxed);
+    /* Sequentially consistent: the journal expires the deadline and then checks for records; callers do the reverse. */
+    uint64_t until_ns = atomic_load(&receiver->async_until_ns);
     return until_ns != 0 && clock_coarse_ns() < until_ns;
 }
 
