@@ -19,10 +19,10 @@
 #include "storage/snapshot/chunk.h"
 
 #define LAG_NS UINT64_C(1000000000) /* with journal = "1s", acknowledged changes reach the disk within this time */
-#define MARK_LAG_NS                                                                                              \
-    (JOURNAL_MARK_NS + LAG_NS)            /* marks, which multi-node grids need, reach the disk within this time \
-                                           */
-#define MARK_POLL_NS UINT64_C(1250000000) /* interval for checking whether a mark has reached the disk */
+/* marks, which multi-node grids need, reach the disk within this time */
+#define MARK_LAG_NS (JOURNAL_MARK_NS + LAG_NS)
+#define MARK_POLL_NS UINT64_C(1250000000)    /* interval for checking whether a mark has reached the disk */
+#define NEW_MARK_POLL_NS UINT64_C(250000000) /* interval for checking whether a wait for marks can stop early */
 
 _Static_assert(PAST_SEGMENT_PART_BYTES == SNAPSHOT_CHUNK_BYTES, "a chunk for each part");
 
@@ -172,6 +172,37 @@ static enum mcomp_status open_at_time(struct rebuild *rebuild, struct journal **
     return code;
 }
 
+/** Returns true if the journal has reached both the mark at `mark_ns` and the queried time. */
+static bool has_caught_up(struct rebuild *rebuild, uint64_t mark_ns)
+{
+    struct journal *journal;
+    struct journal_mark found;
+    struct err ignored;
+    bool is_final;
+    if (journal_open_at_last_mark(&journal, rebuild->source.directory, rebuild->source.name, rebuild->index, mark_ns,
+                                  &found, &is_final, &ignored) != MCOMP_OK)
+        return false;
+    journal_close(journal);
+    if (!is_final || open_at_time(rebuild, &journal, &is_final, &ignored) != MCOMP_OK)
+        return false;
+    journal_close(journal);
+    return is_final;
+}
+
+/** Like sleep_unless_stopped(), but returns early once the journal covers the queried time, and has a mark that began
+ *  after this call. An older mark would not report a recent step of the leader's clock. */
+static bool sleep_until_marked(struct rebuild *rebuild, uint64_t duration_ns)
+{
+    uint64_t start_ns = clock_mono_ns(), mark_ns = 0;
+    while (clock_mono_ns() - start_ns < duration_ns && !(mark_ns && has_caught_up(rebuild, mark_ns))) {
+        if (!sleep_unless_stopped(rebuild, NEW_MARK_POLL_NS))
+            return false;
+        if (!mark_ns && atomic_load(&rebuild->snapd->mark_began_ns) > start_ns)
+            mark_ns = atomic_load(&rebuild->snapd->mark_time_ns);
+    }
+    return true;
+}
+
 /** Sleeps so that the journal can catch up. Fails if the wall clock is stepped meanwhile, which would change the
  *  meaning of a relative time. */
 static enum mcomp_status wait_for_journal(struct rebuild *rebuild, uint64_t duration_ns, struct err *err)
@@ -179,7 +210,7 @@ static enum mcomp_status wait_for_journal(struct rebuild *rebuild, uint64_t dura
     struct steady_clock clock;
     (void)steady_clock_start(&clock, 0, 0);
     atomic_store(&rebuild->snapd->awaits_marks, duration_ns > 0);
-    if (!sleep_unless_stopped(rebuild, duration_ns))
+    if (!(rebuild->by_marks ? sleep_until_marked(rebuild, duration_ns) : sleep_unless_stopped(rebuild, duration_ns)))
         return err_set(err, MCOMP_CANCELLED, "the snapshot process is stopping");
     (void)steady_clock_read(&clock, 0);
     if (rebuild->query.relative && clock.shift_ns != 0)

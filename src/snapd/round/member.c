@@ -51,6 +51,7 @@ struct member {
     uint64_t rest_end_ns;    /* no window is captured before */
     struct part part;
     uint64_t cut_ns;         /* when the part's segment was cut, monotonic */
+    uint64_t hold_ns;        /* when writers were last paused for a mark, monotonic */
     struct board_part figures; /* of the part, as they were posted last */
     struct task *pull;       /* owned: under way, its reply begun */
     uint64_t pull_end;       /* where it ends at the latest, bytes of the segment */
@@ -249,6 +250,12 @@ static void run_mark(struct member *member, struct task *task)
     if (code != MCOMP_OK) {
         answer_err(member, task, &err);
         return;
+    }
+    if (done && command.kind == SEGMENT_COMMAND_HOLD)
+        member->hold_ns = clock_mono_ns();
+    if (done && command.kind == SEGMENT_COMMAND_MARK) {
+        atomic_store(&member->snapd->mark_time_ns, task->time_ns);
+        atomic_store(&member->snapd->mark_began_ns, member->hold_ns);
     }
     Mcomp__Snapshot__V1__Response response = MCOMP__SNAPSHOT__V1__RESPONSE__INIT;
     result.done = done;
