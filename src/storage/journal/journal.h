@@ -64,7 +64,7 @@ struct journal_mark {
 #define JOURNAL_HOLE_NS UINT64_C(3000000000)  /* a mark stands for the time after it for at most this long */
 #define JOURNAL_IDLE_NS UINT64_C(30000000000) /* interval at which an idle grid writes its marks */
 /* Limit for journal_extend_idle_mark(). A running server would have written another block by then, so an old copy of
- * the file cannot cover a long period that it knows nothing about. */
+ * the file cannot be extended far across changes that it lacks. */
 #define JOURNAL_EXTENSION_NS (JOURNAL_IDLE_NS + JOURNAL_MARK_NS)
 
 /** Identifies the state that a replay gives, so that the two copies of a node can be compared. All zero with one

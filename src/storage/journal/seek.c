@@ -330,6 +330,10 @@ static enum mcomp_status read_marks(struct journal *journal, struct mark_ring *r
             served_ns += block.time_ns - previous.time_ns;
         if (block.bytes > 0 && !block.in_gap && !block.paused)
             *changed_ns = served_ns;
+        /* Ignore the idle mark that was extended during a rollback. It may cover another node's mark whose changes were
+         * undone, and a second rollback would bring them back. */
+        if (block.in_gap && block.paused)
+            continue;
         for (uint32_t i = 0; i < JOURNAL_MARKS; i++)
             if (block.mark[i].first_ns && block.mark[i].position >= journal->info.base_end)
                 add_mark(ring, &block.mark[i], served_ns);

@@ -361,7 +361,8 @@ static void disabled_journal_rejects_later_times(void **state)
 
 static void only_an_intact_idle_block_is_extended(void **state)
 {
-    enum { IDLE, PLAIN_MARK, CHANGED, SALVAGED, STALE, CASES };
+    enum { IDLE, PLAIN_MARK, CHANGED, SALVAGED, STALE, ROLLBACK, CASES };
+    struct journal_mark_entry listed[JOURNAL_LISTED_MARKS];
     struct fixture *fixture = *state;
     struct journal_mark found;
     struct journal *past;
@@ -380,6 +381,7 @@ static void only_an_intact_idle_block_is_extended(void **state)
         fixture_close(fixture);
         fixture_open(fixture);
         assert_ok(journal_resume(fixture->journal, last, &err), err);
+        journal_set_paused(fixture->journal, i == ROLLBACK);
         journal_extend_idle_mark(fixture->journal);
         fixture_append(fixture, JOURNAL_GAP_BEGIN | JOURNAL_GAP_END, i, 8);
         assert_ok(journal_open_at_last_mark(&past, fixture->directory, FIXTURE_NAME, NULL, UINT64_MAX, &found,
@@ -387,7 +389,11 @@ static void only_an_intact_idle_block_is_extended(void **state)
                   err);
         journal_close(past);
         assert_int_equal(found.position, mark.position);
-        assert_int_equal(found.last_ns > time_ns, i == IDLE);
+        assert_int_equal(found.last_ns > time_ns, i == IDLE || i == ROLLBACK);
+        /* a rollback must not add marks that a second rollback could choose */
+        assert_ok(journal_get_marks(fixture->directory, FIXTURE_NAME, listed, &(uint32_t){0}, &(uint64_t){0}, &err),
+                  err);
+        assert_int_equal(listed[0].mark.last_ns > time_ns, i == IDLE);
     }
 }
 
