@@ -10,6 +10,7 @@ import pathlib
 import random
 import unittest
 from typing import Any
+from unittest import mock
 
 import support  # noqa: F401
 from lib import case
@@ -20,6 +21,7 @@ import numpy as np
 
 import mcomp
 import mcomp.aio
+from mcomp._data import record_types
 
 PERSON = np.dtype([("größe", "u1"), ("it's \"]", "U2"), (("title", "at"), [("x", ">f8")], (2,))], align=True)
 
@@ -51,6 +53,8 @@ class Types(unittest.TestCase):
 
         for _ in range(2):
             self.grid.create_region("a", shape=3, dtype=PERSON, exist_ok=True).array()["größe"].add_at(1, 4)
+        self.assertEqual(repr(self.grid.region("a").array().dtype), repr(PERSON))  # includes align=True
+        self.assertEqual(self.load(self.real.mcomp("save", "--npy", "a", "-").stdout).stderr, b"")
         self.assertEqual(asyncio.run(read()), [8])
         with self.assertRaisesRegex(mcomp.AlreadyExists, "other fields"):
             self.grid.create_region("a", shape=3, dtype=[("b", "u1", PERSON.itemsize)], exist_ok=True)
@@ -60,9 +64,24 @@ class Types(unittest.TestCase):
         with mcomp.Snapshot(self.real.path("fetched")) as snapshot:
             self.assertEqual(snapshot.array("a")[[1, 0]]["größe"].tolist(), [8, 0])
 
+    def test_a_losing_creator_leaves_the_fields(self) -> None:
+        store = record_types._store_fields
+
+        def lose(*arguments: Any) -> Any:
+            self.load(to_npy(np.zeros(3, "i4,f4")))
+            return store(*arguments)
+
+        with mock.patch.object(record_types, "_store_fields", lose):
+            self.assertRaises(mcomp.AlreadyExists, self.grid.create_region, "a", shape=3, dtype="f4,i4", exist_ok=True)
+        self.assertEqual(self.grid.region("a").array().dtype, "i4,f4")
+
     def test_stale_damaged_and_missing_fields(self) -> None:
         self.grid.create_region("a.dtype", shape=(), dtype=">S14").write(0, b"[('b', '<f8')]")
-        self.assertEqual(self.grid.create_region("a", shape=3, dtype="i4,f4").array().dtype.names, ("f0", "f1"))
+        for dtype in "i4,f4", [("c", "f8")]:
+            with self.assertRaisesRegex(mcomp.AlreadyExists, "a.dtype .* drop that region"):
+                self.grid.create_region("a", shape=3, dtype=dtype)
+            self.assertIn(b"drop that region", self.load(to_npy(np.zeros(3, dtype))).stderr)
+        self.assertEqual(self.grid.create_region("a", shape=3, dtype=[("b", "f8")]).array().dtype.names, ("b",))
         self.grid.region("a.dtype").write(0, b"?")
         self.assertRaises(mcomp.DataLoss, self.grid.region("a").array)
         self.assertIn(b"damaged", self.real.mcomp("save", "--npy", "a", "-", check=False).stderr)

@@ -6,9 +6,11 @@
 #include <string.h>
 
 #include "core/regions/format.h"
+#include "mcomp_txn.h"
 
 #define FIELDS_SUFFIX ".dtype"
 #define FIELDS_TYPE_PREFIX ">S"
+#define ALIGNED_SUFFIX " # aligned" /* may follow the fields; a .npy file has no such flag */
 #define FIELDS_NAME_BYTES (MCOMP_REGION_NAME_BYTES + sizeof FIELDS_SUFFIX)
 
 /** Opens the region that would list the fields of array `name`. On OK, the caller closes *region. */
@@ -25,6 +27,13 @@ static bool is_field_list(const struct mcomp_region_info *info)
 {
     return strncmp(info->type, FIELDS_TYPE_PREFIX, 2) == 0 && info->dimensions == 0 &&
            info->bytes <= NPY_FIELDS_BYTES_MAX;
+}
+
+static void strip_aligned_suffix(char *fields)
+{
+    char *bracket = strrchr(fields, ']');
+    if (bracket && strcmp(bracket + 1, ALIGNED_SUFFIX) == 0)
+        bracket[1] = 0;
 }
 
 enum cli_exit array_region_describe(const struct cli *cli, struct mcomp *grid, const struct mcomp_region_info *info,
@@ -50,6 +59,7 @@ enum cli_exit array_region_describe(const struct cli *cli, struct mcomp *grid, c
     }
     if (status != MCOMP_OK && status != MCOMP_NOT_FOUND)
         return cli_fail(cli, &error, false);
+    strip_aligned_suffix(array->fields);
     if (npy_record_bytes(array->fields) != region_type_bytes(info->type))
         return cli_quit(cli, CLI_FAILED,
                         "region %s" FIELDS_SUFFIX
@@ -62,6 +72,10 @@ enum cli_exit array_region_drop_fields(const struct cli *cli, struct mcomp *grid
 {
     struct mcomp_region *region;
     struct mcomp_error error;
+    if (mcomp_region_open(grid, name, &region, cli_timeout_ms(cli), &error) == MCOMP_OK) {
+        mcomp_region_close(region);
+        return CLI_DONE;
+    }
     if (open_fields(cli, grid, name, &region, &error) != MCOMP_OK)
         return CLI_DONE;
     const struct mcomp_region_info *info = mcomp_region_info(region);
@@ -71,23 +85,55 @@ enum cli_exit array_region_drop_fields(const struct cli *cli, struct mcomp *grid
     return status == MCOMP_OK || status == MCOMP_NOT_FOUND ? CLI_DONE : cli_fail(cli, &error, false);
 }
 
-/** Stores the fields of an array that does not exist yet, replacing any that a dropped array has left. */
+/** Writes the fields to their region if it is still empty. Returns ALREADY_EXISTS, without setting *error, if it has
+ *  other fields. */
+static enum mcomp_status write_fields_once(struct mcomp_region *region, const char *fields, uint32_t timeout_ms,
+                                           struct mcomp_error *error)
+{
+    static char stored[NPY_FIELDS_BYTES_MAX];
+    struct mcomp_txn *txn;
+    struct mcomp_txn_result result = {0};
+    size_t length = strlen(fields);
+    enum mcomp_status status = mcomp_region_txn_begin(region, &txn, error);
+    if (status != MCOMP_OK)
+        return status;
+    status = mcomp_txn_compare(txn, 0, "", 1, error);
+    if (status == MCOMP_OK)
+        status = mcomp_txn_write(txn, 0, fields, length, error);
+    if (status == MCOMP_OK)
+        status = mcomp_txn_commit(txn, timeout_ms, &result, error);
+    mcomp_txn_end(txn);
+    if (result.outcome != MCOMP_TXN_COMPARE_FAILED)
+        return status;
+    status = mcomp_region_read(region, 0, stored, length, timeout_ms, error);
+    return status == MCOMP_OK && memcmp(stored, fields, length) != 0 ? MCOMP_ALREADY_EXISTS : status;
+}
+
+/** Stores the fields of an array. Fails if others are stored, so the first of several creators wins. */
 static enum cli_exit store_fields(const struct cli *cli, struct mcomp *grid, const char *name, const char *fields)
 {
     char fields_name[FIELDS_NAME_BYTES], type[MCOMP_REGION_TYPE_BYTES];
     struct mcomp_region *region;
     struct mcomp_error error;
-    if (array_region_drop_fields(cli, grid, name) != CLI_DONE)
-        return CLI_FAILED;
     snprintf(fields_name, sizeof fields_name, "%s" FIELDS_SUFFIX, name);
     snprintf(type, sizeof type, FIELDS_TYPE_PREFIX "%zu", strlen(fields));
     const struct mcomp_region_options options = {.type = type, .shape = (const uint64_t[]){0}};
     enum mcomp_status status =
         mcomp_region_create(grid, fields_name, 0, &options, &region, cli_timeout_ms(cli), &error);
+    if (status == MCOMP_ALREADY_EXISTS)
+        status = open_fields(cli, grid, name, &region, &error);
     if (status == MCOMP_OK) {
-        status = mcomp_region_write(region, 0, fields, strlen(fields), cli_timeout_ms(cli), &error);
+        const struct mcomp_region_info *info = mcomp_region_info(region);
+        status = is_field_list(info) && info->bytes == strlen(fields)
+                     ? write_fields_once(region, fields, cli_timeout_ms(cli), &error)
+                     : MCOMP_ALREADY_EXISTS;
         mcomp_region_close(region);
     }
+    if (status == MCOMP_ALREADY_EXISTS)
+        return cli_quit(cli, CLI_FAILED,
+                        "region %s exists already, with other fields: choose another name, or drop that region if no "
+                        "other client has created or is creating %s",
+                        fields_name, name);
     return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
 }
 
@@ -125,5 +171,8 @@ enum cli_exit array_region_prepare(const struct cli *cli, struct mcomp *grid, co
     status = mcomp_region_create(grid, name, 0, &options, NULL, cli_timeout_ms(cli), &error);
     if (status == MCOMP_RESOURCE_EXHAUSTED && array->fields[0])
         (void)array_region_drop_fields(cli, grid, name);
-    return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
+    if (status != MCOMP_OK)
+        return cli_fail(cli, &error, false);
+    /* A creator that failed may have dropped the fields meanwhile. */
+    return array->fields[0] ? store_fields(cli, grid, name, array->fields) : CLI_DONE;
 }

@@ -16,7 +16,7 @@ MUST_CHECK enum cli_exit array_region_describe(const struct cli *cli, struct mco
 MUST_CHECK enum cli_exit array_region_prepare(const struct cli *cli, struct mcomp *grid, const char *name,
                                               const struct npy_array *array);
 
-/** Drops the list of fields of the array with this name, if there is one. */
+/** Drops the list of fields for this name, if there is one, unless the array exists. */
 enum cli_exit array_region_drop_fields(const struct cli *cli, struct mcomp *grid, const char *name);
 
 #endif

@@ -65,5 +65,6 @@ test("fields of records are flattened, unless they are damaged", () => {
         {name: "it's)", type: "|u1", offset: 0, count: 1},
         {name: "at.x", type: "<f4", offset: 4, count: 2},
     ]);
+    assert.deepEqual(parseFields(`${text} # aligned`, 12), parseFields(text, 12));
     for (let end = 0; end < text.length; end++) assert.equal(parseFields(text.slice(0, end), 12), null);
 });

@@ -10,8 +10,18 @@ import importlib
 import warnings
 from typing import TYPE_CHECKING, Any
 
-from ..errors import AlreadyExists, DataLoss, InvalidArgument, NotFound, PermissionDenied, ResourceExhausted
+from .._txn.plan import COMPARE, WRITE, Item, Plan
+from ..errors import (
+    AlreadyExists,
+    CompareFailed,
+    DataLoss,
+    InvalidArgument,
+    NotFound,
+    PermissionDenied,
+    ResourceExhausted,
+)
 from . import epochs, region_requests, regions
+from .calls import result, run_plan
 from .regions import RegionBase, RegionInfo, Steps
 
 if TYPE_CHECKING:
@@ -20,6 +30,23 @@ if TYPE_CHECKING:
 BFLOAT16, RECORD_PREFIX = "<V2", ">V"  # as types in a directory entry
 SUFFIX = ".dtype"  # appended to an array's name, it names the region that lists the fields
 FIELDS_BYTES_MAX = 65536
+ALIGNED_SUFFIX = " # aligned"  # follows the fields of a type with ``align=True``
+
+
+def _align(dtype: Any) -> Any:
+    """Returns the same layout with ``align=True``, also in nested records, as far as the offsets allow."""
+    import numpy as np
+
+    if dtype.subdtype:
+        return np.dtype((_align(dtype.base), dtype.shape))
+    if dtype.names:
+        formats, offsets, titles = zip(*((*dtype.fields[name], None)[:3] for name in dtype.names))
+        layout: Any = {"names": dtype.names, "offsets": offsets, "titles": titles, "itemsize": dtype.itemsize}
+        for candidate in tuple(map(_align, formats)), formats:
+            layout["formats"] = candidate
+            with contextlib.suppress(ValueError):
+                return np.dtype(layout, align=True)
+    return dtype
 
 
 def _parse(text: str) -> Any:
@@ -34,7 +61,8 @@ def _parse(text: str) -> Any:
             text = text.replace(repr(BFLOAT16), "'bfloat16'")
         except ImportError:
             warnings.warn("bfloat16 elements appear as raw bytes: pip install ml_dtypes", RuntimeWarning, stacklevel=4)
-    return np.lib.format.descr_to_dtype(ast.literal_eval(text))  # type: ignore[no-untyped-call]
+    found = np.lib.format.descr_to_dtype(ast.literal_eval(text))  # type: ignore[no-untyped-call]
+    return _align(found) if text.endswith(ALIGNED_SUFFIX) else found
 
 
 def split_type(dtype: Any) -> tuple[Any, str | None]:
@@ -47,7 +75,7 @@ def split_type(dtype: Any) -> tuple[Any, str | None]:
     if not found.names:
         return BFLOAT16 if found.name == "bfloat16" and found.str == BFLOAT16 else dtype, None
     with contextlib.suppress(ValueError, TypeError):
-        fields = repr(found.descr)
+        fields = repr(found.descr) + (ALIGNED_SUFFIX if found.isalignedstruct else "")
         if not found.hasobject and len(fields.encode()) <= FIELDS_BYTES_MAX and _parse(fields) == found:
             return f"{RECORD_PREFIX}{found.itemsize}", fields
     raise InvalidArgument(
@@ -103,15 +131,21 @@ def load_fields(grid: Any, opening: Steps[RegionInfo]) -> Steps[RegionInfo]:
     return info
 
 
-def _store_fields(grid: Any, name: str, fields: bytes, stored: RegionInfo | None) -> Steps[None]:
-    """Stores the fields of an array that does not exist yet. `stored` is from a dropped array or a concurrent creator."""
-    if stored is not None:
-        found = yield from epochs.fetch(_open(grid, stored), stored.address, stored.length)
-        if found not in (fields, bytes(len(fields))):
-            yield from region_requests.drop(grid._options, stored.name)
+def _store_fields(grid: Any, name: str, fields: bytes) -> Steps[None]:
+    """Stores the fields of an array. Raises AlreadyExists if others are stored, so the first of several creators wins."""
     spec = regions.region_spec(grid.config, name + SUFFIX, None, f">S{len(fields)}", (), None, None, None)
-    stored = yield from region_requests.create(grid._options, spec, None, True)
-    yield from epochs.transfer(_open(grid, stored), [(stored.address, memoryview(fields))], True)
+    with contextlib.suppress(AlreadyExists):
+        stored = yield from region_requests.create(grid._options, spec, None, True)
+        region, extent = _open(grid, stored), (stored.address, stored.length)
+        items = [Item(COMPARE, stored.address, 1, b"\0"), Item(WRITE, *extent, fields)]
+        with contextlib.suppress(CompareFailed):
+            yield from epochs.execute(region, [extent], lambda: run_plan(Plan(grid.config, items), result))
+        if (yield from epochs.fetch(region, *extent)) == fields:
+            return
+    raise AlreadyExists(
+        f"region {spec.name} exists already, with other fields: choose another name, or drop that region if no "
+        f"other client has created or is creating {name}"
+    )
 
 
 def create(grid: Any, spec: RegionInfo, fields: str | None, node: int | None, exist_ok: bool) -> Steps[RegionInfo]:
@@ -125,13 +159,16 @@ def create(grid: Any, spec: RegionInfo, fields: str | None, node: int | None, ex
         infos = yield from regions.list_regions(grid.config)
         is_new, stored = regions.find_existing(infos, spec, exist_ok) is None, find_fields(infos, spec.name)
         if is_new or stored is None:
-            yield from _store_fields(grid, spec.name, fields.encode(), stored)
+            yield from _store_fields(grid, spec.name, fields.encode())
     try:
         info = yield from load_fields(grid, region_requests.create_or_warn(grid._options, spec, node, exist_ok))
     except (InvalidArgument, ResourceExhausted):
         if is_new:
             yield from _drop_fields(grid, spec.name)
         raise
+    if fields is not None and info._fields is None:  # a creator that failed has dropped them meanwhile
+        yield from _store_fields(grid, spec.name, fields.encode())
+        info = with_fields(info, fields.encode())
     if fields is not None and element_type(info) != _parse(fields):
         raise AlreadyExists(f"region {info.name} exists already, with other fields: {info._fields}")
     return info

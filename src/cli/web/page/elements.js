@@ -45,7 +45,7 @@ export function parseFields(text, size) {
         /^['"]/.test(token) ? JSON.stringify(token.slice(1, -1)) : token === "(" ? "[" : "]",
     );
     try {
-        add(JSON.parse(json), "");
+        add(JSON.parse(json.replace(/ # aligned$/, "")), "");
     } catch {
         return null;
     }
