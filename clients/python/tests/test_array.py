@@ -211,7 +211,7 @@ class Arrays(unittest.TestCase):
             there[...] = here
             self.assertRaisesRegex(ValueError, "its shape", setattr, there, "shape", (40,))
             for text in ("np.array_split(a, 2)[1][:] = 0", "np.reshape(a, -1)[5] = 0", "np.transpose(a)[0] += 1", "np.add.at(np.ravel(a), [0], 1)"):
-                exec(text, {"a": there, "np": np})
+                exec(text, {"a": there.live() if views else there, "np": np})
                 exec(text, {"a": here if views else here.copy(), "np": np})
                 self.assertEqual(there.read().tolist(), here.tolist(), text)
             for text in ("np.random.default_rng(1).shuffle(a)", "np.random.RandomState(1).shuffle(a)", "np.copyto(src=3, dst=a)", "a.flat = 1, 2"):
@@ -224,6 +224,52 @@ class Arrays(unittest.TestCase):
         self.assertEqual((self.grid.read(K, there.nbytes), f"{there[0, 1, ...]:.2f}"), (here.tobytes(), "2.00"))
         with self.assertWarnsRegex(RuntimeWarning, "no masks"):
             there[0] = np.ma.masked_equal([1, 2, 3, 4], 2)
+
+    def test_functions_return_local_arrays_unless_live(self):
+        there, here = self.grid.array(0, (3, 4), "f8", views=True), np.arange(12.0).reshape(3, 4)
+        frozen = there[...]
+        frozen.setflags(write=False)
+        for text in ("np.ravel(a)", "np.reshape(a, -1)", "np.transpose(a)", "np.atleast_2d(a, a)[1]", "np.array_split(a, 2)[1]", "np.real(a)", "a.ravel()",
+                     "a.reshape(2, 6)", "a.view()", "np.einsum('ij->ji', a)", "np.ravel(a.real)"):
+            for array in there, frozen:
+                there[...] = here
+                found = eval(text, {"a": array, "np": np})
+                there += 1
+                self.assertEqual((type(found), found.flags.writeable), (np.ndarray, array is frozen), text)
+                self.assertEqual(found.tolist(), eval(text, {"a": here, "np": np}).tolist(), text)
+        self.assertTrue(np.ravel(there.T).flags.writeable)  # NumPy copies, too
+        for found in there.T.view("u1"), there.T.ravel("K"), np.copy(there.T), there.T.take(range(3), 1):
+            self.assertEqual(b"".join([found]), bytes(there.T))
+        self.assertRaisesRegex(ValueError, r"a\.live\(\)", there.real.fill, 0)
+
+    def test_only_shuffles_save_an_overwritten_row(self):
+        there = self.grid.array(0, (9, 1), "u1", views=True)
+        there[:, 0] = range(9)
+        random.Random(1).shuffle(there)
+        self.assertCountEqual(there[:, 0], range(9))
+        there[0], there[1] = there[1], there[0]
+        self.assertEqual(there[0, 0], there[1, 0])  # as in NumPy
+
+    def test_writes_to_single_records_are_not_lost(self):
+        there, here = self.grid.array(0, (2, 2), "i4,f4", views=True), np.zeros((2, 2), "i4,f4")
+        there[...] = here
+        for text in ("for i, v in enumerate(a.T.flat): v['f0'] = i", "a.flat[-1]['f1'] = 7", "v = a[0, 1]; a['f0'] = 8; v['f0'] += 1",
+                     "a.take(0)['f0'] = 5"):
+            for array in there, here:
+                exec(text, {"a": array})
+            self.assertEqual((bytes(there), bytes(there[0, 1])), (bytes(here), bytes(here[0, 1])), text)
+
+    def test_a_small_array_is_indexed_in_one_request(self):
+        there, here = self.grid.array(0, 6000, "i4", views=True), np.zeros(6000, "i4")
+        there[...] = here
+        names = {"np": np, "odd": np.arange(1, 6000, 2), "mask": np.arange(6000) % 3 == 0}
+        for text in ("np.put(a, odd, odd)", "a.put(odd, [1, 2])", "np.take(a, odd)", "a.take(odd, 0)", "np.copyto(a, 7, where=mask)", "a.flat[::2]",
+                     "np.put_along_axis(a, odd, 3, 0)", "np.take_along_axis(a, odd, 0)"):
+            before = self.grid.status(0)
+            np.testing.assert_array_equal(eval(text, names, {"a": there}), eval(text, names, {"a": here}))
+            after = self.grid.status(0)
+            self.assertLessEqual(after.write.count + after.multi.count, before.write.count + before.multi.count + 1, text)
+            np.testing.assert_array_equal(there.read(), here)
 
     def test_read_into_an_array(self):
         there = self.grid.array(5, (4, 3), "<i2", views=True)
@@ -248,6 +294,10 @@ class Arrays(unittest.TestCase):
                 self.assertEqual((await there[3, 4].read(), (await there[:, 2].read(out=np.empty(6))).tolist()), (7, here[:, 2].tolist()))
                 for text in ("a[3] = 1", "a == 0", "a + 1", "np.sum(a)", "np.asarray(a)", "if a: pass", "0 in a", "a[3] += 1"):
                     self.assertRaisesRegex(TypeError, "await a", exec, text, {"a": there, "np": np})
+                for text in ("a.sort()", "a += 1", "a[[0]] += 1", "np.add.at(a, 0, 1)", "np.copyto(a, 1)", "np.copyto(src=1, dst=a)", "a[[0]].fill(1)"):
+                    self.assertRaisesRegex((TypeError, AttributeError), "write.*add_at", exec, text, {"a": there, "np": np})
+                await there.fill(2)
+                self.assertEqual((await there[0, 0], await there[[0, 1]].sum(), await there[[0], 0]), (2, 20, [2]))
                 self.assertRaisesRegex(AttributeError, "await a", getattr, there, "cumsum")
                 for duplicate in (copy.copy, copy.deepcopy):
                     with self.assertWarnsRegex(RuntimeWarning, "await a"):

@@ -20,6 +20,7 @@ import numpy as np
 from hypothesis import strategies as st
 
 import mcomp
+from mcomp._arrays import reductions
 from mcomp._arrays.base import ArrayBase
 
 SEGMENT_BYTES, WINDOW_BYTES = 1 << 16, 8192
@@ -73,6 +74,9 @@ a.fill(3)
 a.sort()
 a.flat[indices] = 1, 2
 a.flat = 1, 2, 3
+a.flat[::-2] = 1, 2
+a[mask] = full[mask]
+x = a[mask]
 a.real = 1
 if a.size and not a.dtype.names: np.put(a, indices, [4, 5], mode='wrap')  # NumPy 1.24 hangs on an empty array
 if not a.dtype.names: np.putmask(a, mask, 1)  # NumPy also overwrites fields outside the view
@@ -92,7 +96,7 @@ x = a[...]; a[...] = full
 x = a.take(indices, axis)
 x = np.take(a, indices, axis, mode='clip')
 x = np.take_along_axis(a, np.zeros_like(a, int), -1)
-x = a.flat[::-2]
+x = a.flat[::-2,]
 x = repr(a.item(1))
 x = a.sum(axis, where=mask, initial=1)
 x = a.mean(axis, where=mask)
@@ -173,6 +177,7 @@ class Model(unittest.TestCase):
     def setUpClass(cls) -> None:
         servers = cls.enterClassContext(real.Grid(nodes=3, segment_size="64KiB"))
         cls.grid = cls.enterClassContext(mcomp.Grid(servers.config, timeout=PATIENCE_S))
+        cls.enterClassContext(mock.patch.object(reductions, "AT_ONCE_BYTES", 0))
 
     def assert_same(self, found: Any, expected: Any) -> None:
         self.assertEqual(np.isscalar(found), np.isscalar(expected))
@@ -196,10 +201,11 @@ class Model(unittest.TestCase):
         st.lists(st.sampled_from((4, 5, 6, 3, 2, 1, 0)), max_size=3).map(tuple),
         st.sampled_from(TYPES).map(np.dtype),
         st.sampled_from((1000, 20, 3)),
+        st.booleans(),
         st.lists(st.tuples(STATEMENTS, st.integers(0, 1 << 16)), min_size=4, max_size=10),
     )
     def test_no_difference(
-        self, shape: tuple[int, ...], dtype: np.dtype[Any], block_size: int, steps: list[tuple[str, int]]
+        self, shape: tuple[int, ...], dtype: np.dtype[Any], block_size: int, is_live: bool, steps: list[tuple[str, int]]
     ) -> None:
         memory, start = bytearray(b"\1" * WINDOW_BYTES), SEGMENT_BYTES - WINDOW_BYTES // 2
         offset = WINDOW_BYTES // 2 - math.prod(shape) * dtype.itemsize // 3
@@ -207,10 +213,12 @@ class Model(unittest.TestCase):
             np.ndarray(shape, dtype, memory, offset),
             self.grid.array(start + offset, shape, dtype, views=True),
         )
+        shared = shared.live() if is_live else shared
         local[...] = random_values(np.random.default_rng(steps[0][1]), shape, dtype)
         self.grid.write(start, memory)
         expected, found = ({"np": np, "copy": copy, "a": array, "b": array} for array in (local, shared))
         for statement, seed in steps:
+            statement = statement if is_live else statement.replace("'K'", "'C'")
             operands, before = random_operands(np.random.default_rng(seed), expected["a"]), bytes(memory)
             hypothesis.note(f"{statement}, with a={found['a']!r}, key={operands['key']}, axis={operands['axis']}")
             for names in expected, found:
@@ -234,8 +242,14 @@ class Model(unittest.TestCase):
             for name in "ax":
                 self.assert_same(found[name], expected[name])
             if not isinstance(found["a"], mcomp.GridArray):
-                self.assertFalse(np.shares_memory(expected["a"], local) and not np.isscalar(found["a"]))
+                if np.shares_memory(expected["a"], local) and not np.isscalar(found["a"]):
+                    self.assertFalse(is_live or (found["a"].flags.writeable and expected["a"].flags.writeable))
                 expected["a"], found["a"] = local, shared
+            elif not is_live and statement.startswith("a = "):
+                self.assertTrue(error or "(" not in statement, "a call has returned a view of the grid")
+                if statement in ("a = a.real", "a = a.imag"):
+                    expected["a"] = expected["a"].view()
+                    expected["a"].flags.writeable = False
 
 
 if __name__ == "__main__":

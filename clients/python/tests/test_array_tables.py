@@ -10,6 +10,7 @@ import subprocess
 import sys
 import tracemalloc
 import unittest
+import warnings
 from collections.abc import Iterator
 from unittest import mock
 
@@ -63,7 +64,9 @@ class Tables(unittest.TestCase):
         with self.transfers_at_most(0):
             for name in set(dir(np.ndarray)) - {"data", "ctypes"}:
                 hasattr(self.table, name)
-            self.assertEqual(np.array_split(np.reshape(self.table, -1), 4)[1].view("u1").nbytes, self.table.nbytes // 4)
+            self.assertEqual(
+                np.array_split(np.reshape(self.table.live(), -1), 4)[1].view("u1").nbytes, self.table.nbytes // 4
+            )
 
     def test_only_selected_rows_are_transferred(self) -> None:
         mask = np.isin(np.arange(SHAPE[0]), self.rows)
@@ -104,6 +107,32 @@ class Tables(unittest.TestCase):
         self.assertEqual((self.table.sum(), self.table.argmin()), (self.table.size + 256, 256))
         self.assertLess(tracemalloc.get_traced_memory()[1], self.table.nbytes / 2)
 
+    def test_masks_and_flat_slices_take_bounded_memory(self) -> None:
+        array, mask = self.table[:2000].live().view("u1"), np.ones((2000, 512), bool)
+        tracemalloc.start()
+        self.addCleanup(tracemalloc.stop)
+        array[mask] = 1
+        array.flat[1:] = 0
+        self.assertLess(tracemalloc.get_traced_memory()[1], 8 * mask.size)
+        self.assertEqual(array.sum(), 1)
+
+    def test_a_late_error_changes_nothing(self) -> None:
+        array = self.table[:10_000].live().view("i4")
+        array[:], values = 0, np.ones(array.shape, "f4")
+        values[-1] = np.nan
+        with warnings.catch_warnings(action="error"):
+            self.assertRaises(RuntimeWarning, array.__setitem__, ..., values)
+            self.assertRaises(RuntimeWarning, np.add, array, values, out=array, casting="unsafe")
+        self.assertFalse(array.any())
+
+    def test_overlap_without_a_temporary_directory_and_exact_sums(self) -> None:
+        array = self.table[:10_000]
+        array[:] = values = np.random.default_rng(1).random(array.shape, "f4")
+        np.testing.assert_array_equal(array.sum(0), values.sum(0))
+        with mock.patch("tempfile.tempdir", self.real.path("missing")):
+            array[:] = array[::-1]
+        np.testing.assert_array_equal(array.read(), values[::-1])
+
     def test_adds_arrive_once_while_the_server_is_killed(self) -> None:
         self.table[7], count = 0, case.scale(100)  # adds of each process for each of five kills
         command = [sys.executable, "-c", ADDER, self.real.config, str(PATIENCE_S)]
@@ -136,7 +165,7 @@ class Tables(unittest.TestCase):
             )
 
     def test_adds_to_rows_that_exceed_a_transaction(self) -> None:
-        for view in self.table.reshape(40, -1)[:2], self.table[:1500, :2].T:
+        for view in self.table.live().reshape(40, -1)[:2], self.table[:1500, :2].T:
             view[...] = 1
             np.add.at(view, [1, 1], np.arange(view.shape[1], dtype="f4"))
             np.testing.assert_array_equal(view.read(), 1 + np.outer([0, 2], np.arange(view.shape[1])))
@@ -145,6 +174,13 @@ class Tables(unittest.TestCase):
         async def use() -> None:
             async with mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S) as grid:
                 table, rows = (await grid.region("table")).array(), self.rows[-60:]
+                buffer = np.ones((10_000, 128), "f4")
+                asyncio.get_running_loop().call_soon(buffer.fill, 0)
+                await table[:10_000].write(buffer)
+                self.assertTrue(await table[:10_000].all())
+                mask, numbers = np.ones((600, 128), bool), np.arange(600 * 128)
+                await table[:600][mask].write(numbers)
+                np.testing.assert_array_equal(await table[:600][mask], numbers)
                 await table.write(0)
                 await table[rows].write(1)
                 await asyncio.gather(*(table.add_at(np.tile(rows, 2), np.full(128, 0.5)) for _ in range(3)))
@@ -172,6 +208,16 @@ class Tables(unittest.TestCase):
             labelled[:10].copy()[:] = 0
             dask.array.store(lazy[:10].rechunk((5, -1)) + 1, self.table[10:20])
             np.testing.assert_array_equal(self.table[10:20].read(), values + 1)
+        for local in (
+            dask.array.from_array(self.table[:10]).compute(),
+            labelled[:10].load().data,
+            labelled[:10].chunk().compute().data,
+            labelled[:10].to_dataset(name="table").compute()["table"].data,
+        ):
+            self.assertIs(type(local), np.ndarray)
+            local += 100
+        labelled[0] = 5
+        self.assertEqual(self.table[:10].max(), 5)
 
 
 if __name__ == "__main__":

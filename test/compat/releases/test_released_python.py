@@ -49,7 +49,6 @@ RENAMED = {
 
 # Assertions that demand an error for an array operation that now works. The rest of their tests still runs.
 NOW_ACCEPTED = {
-    'self.assertRaisesRegex(ValueError, "read-only", exec, "a.reshape(-1)[3] = 1", {"a": there})': "",
     'self.assertRaisesRegex(TypeError, "add.at", np.add.at, nothing, 0, 1)': "",
     'getattr, there, "sum"': 'getattr, there, "cumsum"',
     '(True, [1, 2], np.array([1]), "a", 1.5)': '("a", 1.5)',

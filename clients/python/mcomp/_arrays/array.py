@@ -8,6 +8,7 @@ import sys
 import threading
 import weakref
 from collections.abc import Iterator, Sequence
+from types import FrameType
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
@@ -16,9 +17,11 @@ from ..errors import FailedPrecondition
 from .assign import assign, assign_rows
 from .atomic import update_at
 from .base import ArrayBase, run_blocking
-from .chained_assignment import is_chained_assignment
+from .chained_assignment import is_calling, is_chained_assignment
 from .flat import Flat
 from .functions import call_function, call_method, call_ufunc
+from .libraries import HiddenFromLoad, is_in
+from .masks import assign_masked, fetch_masked, is_large_mask
 from .record import Record
 from .selection import is_advanced, select_rows
 from .strided import as_tuple
@@ -33,16 +36,16 @@ SHOWN_MAX = 1000  # elements: print() shows more in short, but would have to rea
 
 
 class _Swap(threading.local):
-    """Makes ``a[i], a[j] = a[j], a[i]`` swap two rows, which is how shuffle() treats all but NumPy's own arrays. The right side has views, so the first
-    assignment would lose row i, and the second would do nothing."""
+    """Keeps shuffle() from losing rows. It swaps them with ``a[i], a[j] = a[j], a[i]``, where the right side has views, so the first assignment would
+    overwrite row i before it is read. NumPy's shuffle() has no frame of its own, so this applies to all compiled callers."""
 
     newest: Any = None  # weak reference to the view that the thread has created last
     saved: Any = None  # directly after the first assignment: the views of rows i and j, and the old contents of row i
 
-    def resolve(self, target: GridArray, key: Any, value: Any) -> Any:
+    def resolve(self, target: GridArray, key: Any, value: Any, caller: FrameType) -> Any:
         """Returns what to assign to `target` in place of `value`."""
         saved, self.saved = self.saved, None
-        if isinstance(value, GridArray) and isinstance(key, (int, np.integer)):
+        if isinstance(value, GridArray) and isinstance(key, (int, np.integer)) and (is_calling(caller) or is_in(caller, "random", "shuffle")):
             if saved and value is saved[0]() and target.is_same(saved[1]):
                 return saved[2]
             newest = self.newest and self.newest()
@@ -61,8 +64,9 @@ class GridArray(ArrayBase):
     ``a["age"]`` is a field of all, and ``a[3, "age"]`` that of one. Assignments and reductions work in bounded memory; most other functions read the
     entire array. :meth:`read`, ``numpy.asarray(a)`` and ``copy.copy(a)`` return independent NumPy arrays.
 
-    With ``views=True``, whatever is a view in NumPy, such as ``a[3]`` or ``numpy.reshape(a, -1)``, is a view of the grid: creating it reads nothing, and
-    writing to it writes to the grid. Such an array also has NumPy's methods. A single record is read at once, and ``a[3]["age"] = 41`` writes that field.
+    With ``views=True``, slices and ``a.T`` are views of the grid: creating them reads nothing, and writing to them writes to the grid. Such an array also has
+    NumPy's methods. ``reshape()``, ``ravel()`` and the like return local arrays, which are read-only where NumPy would return a view; see :meth:`live`.
+    A single record is read at once, and ``a[3]["age"] = 41`` writes that field.
 
     With ``views=False``, all results are copies. ``a[3][5] = 1`` is refused: write ``a[3, 5] = 1``.
 
@@ -106,6 +110,13 @@ class GridArray(ArrayBase):
     def _read(self, out: np.ndarray[Any, Any] | None = None) -> np.ndarray[Any, Any]:
         return run_blocking(self._fetch(out))
 
+    def live(self) -> GridArray:
+        """Return a view for which everything that is a view in NumPy is a view of the grid. So ``a.live().reshape(-1)`` and
+        ``numpy.array_split(a.live(), 4)`` read nothing, show later changes, and write to the grid."""
+        view = self._view(...)
+        view.views = view._is_live = True
+        return view
+
     def add_at(self, key: Any, values: Any) -> None:
         """Add ``values`` to ``self[key]``, like ``numpy.add.at(self, key, values)``: a repeated index is added to repeatedly. Each row is updated atomically
         and exactly once, so concurrent adds are never lost. The spans of an :class:`Error` say which rows were updated."""
@@ -118,10 +129,8 @@ class GridArray(ArrayBase):
         return os.urandom(16).hex()  # the contents may have changed, so dask must not reuse earlier results
 
     def _copy(self, order: str = "C") -> Any:
-        """Implements the method copy(). dask.array.from_array() calls it on whatever has one, and has no option or protocol to prevent that. So dask
-        gets an array whose slices are copies."""
-        caller = sys._getframe(1)
-        if caller.f_code.co_name == "from_array" and caller.f_globals.get("__name__", "").startswith("dask"):
+        """Implements copy(). dask.array.from_array() copies its input, which would read all elements, so it gets an unread view instead."""
+        if is_in(sys._getframe(1), "dask", "from_array"):
             lazy = self._view(...)
             lazy.views = False
             return lazy
@@ -143,6 +152,9 @@ class GridArray(ArrayBase):
 
     def __complex__(self) -> complex:
         return complex(self._read_single())
+
+    def __bytes__(self) -> bytes:
+        return self._read().tobytes()
 
     def __copy__(self) -> np.ndarray[Any, Any]:
         return self._read()
@@ -185,7 +197,7 @@ class GridArray(ArrayBase):
 
         def __setattr__(self, name: str, value: Any) -> None:
             if name in ("flat", "real", "imag"):
-                self._attribute(name)[...] = value
+                self.live()._attribute(name)[...] = value
             elif name == "shape" and name in vars(self):
                 self._refuse_new_shape()
             else:
@@ -199,7 +211,7 @@ class GridArray(ArrayBase):
         if name in VIEW_ATTRIBUTES:
             if name == "imag" and self.dtype.kind != "c":
                 return np.broadcast_to(np.zeros((), self.dtype), self.shape)
-            return derive_view(self, lambda stand_in: getattr(stand_in, name))
+            return derive_view(self if name == "T" else self._guarded(), lambda stand_in: getattr(stand_in, name))
         if name in ("data", "ctypes"):
             found = self._read()
             found.flags.writeable = False
@@ -218,18 +230,41 @@ class GridArray(ArrayBase):
         _swap.saved = None
         return call_ufunc(ufunc, method, inputs, more)
 
+    @HiddenFromLoad
     def __array_function__(self, function: Any, _types: Any, given: tuple[Any, ...], more: dict[str, Any]) -> Any:
         return call_function(function, given, more)
+
+    def _read_selected(self, key: Any) -> Any:
+        if is_large_mask(self, key):
+            return run_blocking(fetch_masked(self, key))
+        selection = select_rows(self, key)
+        if self._is_indivisible and self._needs_several_requests(selection.rows):
+            return self._read()[key]
+        return run_blocking(self._fetch_rows(selection))
+
+    def _write_selected(self, key: Any, value: Any) -> None:
+        if is_large_mask(self, key):
+            run_blocking(assign_masked(self, key, value))
+            return
+        selection = select_rows(self, key)
+        if self._is_indivisible and self._needs_several_requests(selection.rows):
+            contents = self._read()
+            contents[key] = value
+            self[...] = contents
+        else:
+            run_blocking(assign_rows(self, selection, value))
 
     def __getitem__(self, key: Any) -> Any:
         if not self.views and is_chained_assignment(sys._getframe(1)):
             raise TypeError("this would change a copy of what a[...] reads, and not the grid: write a[i, j] = value in place of a[i][j] = value, or make the "
                             "array with views=True")
         if is_advanced(key):
-            found = run_blocking(self._fetch_rows(select_rows(self, key)))
+            found = self._read_selected(key)
             return found if found.ndim or any(item is ... for item in as_tuple(key)) else found[()]
         part = self._view(key)
         if self.views and (part.ndim or ... in as_tuple(key) or isinstance(key, list)):
+            if is_in(sys._getframe(1), "dask", "getter"):  # a chunk may become the result of compute()
+                return part._read()
             _swap.newest = weakref.ref(part)
             return part
         found = part._read()
@@ -240,9 +275,9 @@ class GridArray(ArrayBase):
     def __setitem__(self, key: Any, value: Any) -> None:
         if is_advanced(key):
             _swap.saved = None
-            run_blocking(assign_rows(self, select_rows(self, key), value))
+            self._write_selected(key, value)
             return
         part = self._view(key)
-        value = _swap.resolve(part, key, value)
+        value = _swap.resolve(part, key, value, sys._getframe(1))
         if not (isinstance(value, GridArray) and self._is_writable and value.grid is self.grid and value.is_same(part)):
             run_blocking(assign(part, value))  # else it is there already: a[3] += 1 ends like that

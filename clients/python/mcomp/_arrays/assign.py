@@ -3,6 +3,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import functools
 import mmap
 import tempfile
 import warnings
@@ -28,7 +30,7 @@ def _rearrange(source: Any, operation: Callable[[Array], Array]) -> Any:
     return derive_view(source, operation) if isinstance(source, ArrayBase) else operation(source)
 
 
-def _broadcast(value: Array, shape: tuple[int, ...]) -> Array:
+def broadcast(value: Array, shape: tuple[int, ...]) -> Array:
     """Broadcasts as an assignment does, which also drops leading axes of length 1."""
     while value.ndim > len(shape) and len(value) == 1:
         value = value[0, ...]
@@ -45,7 +47,7 @@ async def _open_source(target: ArrayBase, value: Any, shape: tuple[int, ...]) ->
         value = np.asarray(value, None if isinstance(value, np.ndarray) else target.dtype)
     elif value.size <= value._block_size:
         value = await value._fetch()
-    return _rearrange(value, lambda array: _broadcast(array, shape))
+    return _rearrange(value, lambda array: broadcast(array, shape))
 
 
 async def _read_block(source: Any, key: tuple[Any, ...]) -> Any:
@@ -64,10 +66,31 @@ def _may_alias(target: ArrayBase, source: Any) -> bool:
     return isinstance(source, (mmap.mmap, memoryview))  # it may come from memory()
 
 
+def _copy(source: Array) -> Array:
+    """Returns a read-only copy. Broadcast axes take no memory."""
+    key: Any = (*(slice(None if stride else 1) for stride in source.strides), ...)
+    return np.broadcast_to(source[key].copy(), source.shape)
+
+
+def to_local(target: ArrayBase, value: Any, dtype: Any) -> Array:
+    """Returns the value as a NumPy array that neither writes to the target nor other asyncio tasks can change."""
+    _warn_of_mask(value)
+    found = np.asarray(value, dtype)
+    return _copy(found) if target._is_async or _may_alias(target, found) else found
+
+
+def _float_errors_raise() -> bool:
+    """Returns true if an overflow or an invalid value may raise an exception."""
+    filters = getattr(warnings, "_get_filters", lambda: warnings.filters)()  # since 3.14, a context may have its own
+    return bool({"raise", "call"} & set(np.geterr().values())) or any(
+        action == "error" and issubclass(RuntimeWarning, category) for action, _, category, *_ in filters
+    )
+
+
 def _needs_staging(target: ArrayBase, source: Any) -> bool:
     """Returns true if the source overlaps the target, or if its conversion may fail for some values only."""
     may_fail = source.dtype != target.dtype and (
-        source.dtype.kind in "OSU" or source.dtype.names or "raise" in np.geterr().values()
+        source.dtype.kind in "OSU" or source.dtype.names or _float_errors_raise()
     )
     return bool(may_fail) or _may_alias(target, source)
 
@@ -75,7 +98,7 @@ def _needs_staging(target: ArrayBase, source: Any) -> bool:
 def _convert(target: ArrayBase, value: Any) -> Array:
     """Returns the value as a C-order array with the target's shape and type. Padding in records is zero."""
     is_ready = value.__class__ is np.ndarray and (value.shape, value.dtype) == (target.shape, target.dtype)
-    # with asyncio, another task could change the value while it is being sent
+    # A value that may change while it is being sent is copied. With asyncio, any other task could change it.
     if (
         is_ready
         and value.flags.c_contiguous
@@ -93,20 +116,44 @@ async def _write(target: ArrayBase, data: Array, reaches_directory: bool) -> Non
     await target._store(data)
 
 
+class _Spool(contextlib.ExitStack):
+    """Holds blocks in a temporary file, or in memory if that cannot be created or is full."""
+
+    _file: Any = None
+
+    def save(self, data: Array) -> Callable[[], Array]:
+        """Stores a C-order array, and returns a function that loads it. Save all blocks before loading any."""
+        with contextlib.suppress(OSError):
+            self._file = self._file or self.enter_context(tempfile.TemporaryFile(buffering=0))
+            offset = self._file.tell()
+            if self._file.write(data.reshape(-1).view("u1").data) == data.nbytes:
+                return functools.partial(self._load, offset, data.nbytes, data.shape, data.dtype)
+        return lambda: data
+
+    def _load(self, offset: int, length: int, shape: tuple[int, ...], dtype: np.dtype[Any]) -> Array:
+        self._file.seek(offset)
+        return np.ndarray(shape, dtype, self._file.read(length))
+
+
 async def _write_blocks(target: ArrayBase, compute: Callable[[Block], Awaitable[Any]], is_staged: bool) -> None:
-    """Writes compute(key) to each block. With `is_staged`, all blocks are first computed into a temporary file."""
+    """Writes compute(key) to each block. With `is_staged`, all blocks are computed before any is written."""
     reaches = target._reaches_directory()
     blocks = [(key, target._part(target._block(key))) for key in target._blocks(target._block_size)]
     if not is_staged or len(blocks) < 2:
         for key, block in blocks:
             await _write(block, _convert(block, await compute(key)), reaches)
         return
-    with tempfile.TemporaryFile() as file:
-        for key, block in blocks:
-            file.write(_convert(block, await compute(key)).reshape(-1).view("u1").data)
-        file.seek(0)
-        for _, block in blocks:
-            await _write(block, np.ndarray(block.shape, block.dtype, file.read(block.nbytes)), reaches)
+    with _Spool() as spool:
+        saved = [(block, spool.save(_convert(block, await compute(key)))) for key, block in blocks]
+        for block, load in saved:
+            await _write(block, load(), reaches)
+
+
+async def _copy_blocks(target: ArrayBase, source: Any, locate: Callable[[Block], Block]) -> None:
+    """Writes ``source[locate(key)]`` to each block."""
+    if target._is_async and isinstance(source, np.ndarray):
+        source = _copy(source)  # another task may reuse the buffer between two blocks
+    await _write_blocks(target, lambda key: _read_block(source, locate(key)), _needs_staging(target, source))
 
 
 async def assign(target: ArrayBase, value: Any) -> None:
@@ -116,8 +163,7 @@ async def assign(target: ArrayBase, value: Any) -> None:
         _warn_of_mask(value)
         await _write(target, _convert(target, value), target._reaches_directory())
         return
-    source = await _open_source(target, value, target.shape)
-    await _write_blocks(target, lambda key: _read_block(source, key), _needs_staging(target, source))
+    await _copy_blocks(target, await _open_source(target, value, target.shape), lambda key: key)
 
 
 async def assign_rows(array: ArrayBase, selection: Selection, value: Any) -> None:
@@ -131,11 +177,7 @@ async def assign_rows(array: ArrayBase, selection: Selection, value: Any) -> Non
         return
     distinct, from_end = np.unique(offsets[::-1], return_index=True)
     target, numbers = array._part(target._with_offsets(distinct)), len(offsets) - 1 - from_end
-    await _write_blocks(
-        target,
-        lambda key: _read_block(source, selection.locate(numbers[key[0]]) + key[1:]),
-        _needs_staging(target, source),
-    )
+    await _copy_blocks(target, source, lambda key: selection.locate(numbers[key[0]]) + key[1:])
 
 
 async def assign_ufunc(target: ArrayBase, ufunc: Any, inputs: Sequence[Any], options: dict[str, Any]) -> None:
@@ -159,5 +201,5 @@ async def assign_ufunc(target: ArrayBase, ufunc: Any, inputs: Sequence[Any], opt
         out = np.empty(block.shape, block.dtype) if where is True else await block._fetch()
         return ufunc(*arguments, out=out, **{**options, "where": where})
 
-    may_fail = "raise" in np.geterr().values() or (ufunc is np.power and np.ndim(operands[1]) > 0)
+    may_fail = _float_errors_raise() or (ufunc is np.power and np.ndim(operands[1]) > 0)
     await _write_blocks(target, compute, may_fail or any(_may_alias(target, item) for item in operands))

@@ -12,14 +12,16 @@ from typing import Any, TypeVar
 
 import numpy as np
 
+from .._base.wire import MULTI_RANGES_MAX
 from .._data.epochs import transfer, transfer_call
 from .._data.regions import Steps
-from .scatter import RUN_BYTES_MAX, RUNS_MIN, Scatter
+from .scatter import INLINE_BYTES, RUN_BYTES_MAX, RUNS_MIN, Scatter
 from .selection import Selection, is_field_list
 from .strided import Array, Buffers, Runs, Strided
 from .views import Flags, derive_view
 
 BLOCK_BYTES = 4 << 20  # assignments and reductions process this much at a time, or max_message if that is more
+INDICES_MAX = 1 << 16  # masks and flat slices are converted to this many addresses at a time
 T = TypeVar("T")
 SelfT = TypeVar("SelfT", bound="ArrayBase")
 
@@ -53,6 +55,9 @@ class ArrayBase(np.lib.mixins.NDArrayOperatorsMixin, Strided):
     views = True  #: true if slices are views, not copies
     _is_async = False
     _is_writable = True
+    _is_live = False  # true if NumPy's functions and methods also return views of the grid
+    _is_guarded = False  # true if this view is read-only where NumPy's would be writable
+    _is_indivisible = False  # true if all elements are transferred when the selected ones need several requests
 
     __hash__ = object.__hash__
 
@@ -88,14 +93,49 @@ class ArrayBase(np.lib.mixins.NDArrayOperatorsMixin, Strided):
 
     def _check_writable(self) -> None:
         if not self._is_writable:
+            hint = ": to write to the grid, start from a.live()" if self._is_guarded else ""
             raise ValueError(
-                "assignment destination is read-only" + (": it lies in a snapshot" if self.grid is None else "")
+                "assignment destination is read-only" + (": it lies in a snapshot" if self.grid is None else hint)
             )
 
     @property
     def _block_size(self) -> int:
         """The number of elements to process at a time. What fits into one request is not split, so it stays atomic."""
         return max(1, max(BLOCK_BYTES, 0 if self.grid is None else int(self.grid.config.max_message)) // self.itemsize)
+
+    @property
+    def _index_block_size(self) -> int:
+        """The number of indices to convert to addresses at a time."""
+        return min(self._block_size, INDICES_MAX)
+
+    def _splits_indices(self, count: int) -> bool:
+        """Returns true if this many indices are processed in blocks. A write that reaches the region directory is
+        not, since it must be refused before any of it is done."""
+        return count > self._index_block_size and not self._is_indivisible and not self._reaches_directory()
+
+    def _indivisible(self: SelfT) -> SelfT:
+        """Returns a view whose indexing is atomic if the array fits into one request."""
+        view = self._view(...)
+        view._is_indivisible = self.grid is not None and self.nbytes <= self.grid.config.max_message
+        return view
+
+    def _needs_several_requests(self, rows: Strided) -> bool:
+        """Returns true if the selected rows exceed one request."""
+        run = rows._in_address_order()._run_length()[0]
+        return bool(rows.nbytes > min(self.grid.config.max_message, INLINE_BYTES, MULTI_RANGES_MAX * run))
+
+    @property
+    def _expects_writes(self) -> bool:
+        """True if a caller may expect that writes to what NumPy derives from the array reach the grid."""
+        return self.views and (self._is_writable or self._is_guarded)
+
+    def _guarded(self: SelfT) -> SelfT:
+        """Returns a read-only view, or the array itself if it is live."""
+        if self._is_live:
+            return self
+        view = self._view(...)
+        view._is_writable, view._is_guarded = False, self._expects_writes
+        return view
 
     # ---- I/O ----
 

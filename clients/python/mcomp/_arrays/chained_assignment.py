@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Detects chained assignment. In NumPy, ``a[3][5] = 1`` changes ``a``, because ``a[3]`` is a view. With ``views=False`` it
 would only change a temporary copy. The caller's bytecode after ``a[3]`` distinguishes this from ``row = a[3]``, which
-is legitimate."""
+is legitimate. The bytecode also identifies augmented assignments, and indexing by compiled code."""
 
 from __future__ import annotations
 
@@ -35,6 +35,27 @@ def _cache_by_site(function: Callable[..., bool]) -> Callable[..., bool]:
 def is_chained_assignment(caller: FrameType) -> bool:
     """Returns true if the caller is about to modify the value that it is reading, without storing it."""
     return _is_chained_at(caller.f_code, caller.f_lasti)
+
+
+def is_calling(caller: FrameType) -> bool:
+    """Returns true if the caller of an operator's method is in a function call, so compiled code applied the operator."""
+    return _is_call_at(caller.f_code, caller.f_lasti)
+
+
+def is_augmented_assignment(caller: FrameType) -> bool:
+    """Returns true if the caller is reading the old value for a statement such as ``a[key] += 1``."""
+    return _is_augmented_at(caller.f_code, caller.f_lasti)
+
+
+@_cache_by_site
+def _is_call_at(code: CodeType, at: int) -> bool:
+    return "CALL" in [one for one in dis.get_instructions(code) if one.offset <= at][-1].opname
+
+
+@_cache_by_site
+def _is_augmented_at(code: CodeType, at: int) -> bool:
+    *_, previous, current = (one for one in dis.get_instructions(code) if one.offset <= at)
+    return _is_subscript(current) and (previous.opname, previous.arg) in (("DUP_TOP_TWO", None), ("COPY", 2))
 
 
 def _is_subscript(one: dis.Instruction) -> bool:

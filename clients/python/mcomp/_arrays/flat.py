@@ -8,6 +8,8 @@ from typing import Any
 
 import numpy as np
 
+from .assign import to_local
+from .record import Record
 from .selection import select_rows
 from .strided import Array, Strided
 
@@ -21,8 +23,8 @@ class Flat(np.lib.mixins.NDArrayOperatorsMixin):
 
     def _locate(self, key: Any) -> tuple[Any, ...]:
         """Converts a flat key to index arrays for `base`."""
-        if key is ... or isinstance(key, slice):
-            numbers = np.arange(*(slice(None) if key is ... else key).indices(len(self)))
+        if isinstance(key, slice):
+            numbers = np.arange(*key.indices(len(self)))
         else:
             selection = select_rows(Strided._create(0, (len(self),), (1,), np.dtype("u1")), (key,))
             numbers = selection.rows._offsets.reshape(selection.shape)
@@ -31,16 +33,33 @@ class Flat(np.lib.mixins.NDArrayOperatorsMixin):
     def __len__(self) -> int:
         return int(self.base.size)
 
+    def _split(self, array: Any, key: Any) -> Iterator[tuple[int, tuple[Any, ...]]]:
+        """Yields the index arrays for each block of a flat key, after the number of elements in earlier blocks."""
+        key = key[0] if isinstance(key, tuple) and len(key) == 1 else key
+        key = slice(None) if key is ... else key
+        numbers = range(len(self))[key] if isinstance(key, slice) else range(0)
+        if not array._splits_indices(len(numbers)):
+            yield 0, self._locate(key)
+            return
+        for first in range(0, len(numbers), array._index_block_size):
+            block = numbers[first : first + array._index_block_size]
+            yield first, np.unravel_index(np.arange(block.start, block.stop, block.step), array.shape)
+
     def __getitem__(self, key: Any) -> Any:
-        return self.base[self._locate(key)]
+        if isinstance(key, (int, np.integer)) and self.base.dtype.names:
+            return self.base[tuple(map(int, self._locate(key)))]  # a Record
+        array = self.base._indivisible()
+        blocks = [array[index] for _, index in self._split(array, key)]
+        return blocks[0] if len(blocks) == 1 else np.concatenate(blocks, dtype=array.dtype)
 
     def __setitem__(self, key: Any, value: Any) -> None:
-        values = np.asarray(value, self.base.dtype)
+        values = to_local(self.base, value, self.base.dtype).reshape(-1)
         if values.size == 1 and (key is ... or (isinstance(key, slice) and key == slice(None))):
             self.base[...] = values.reshape(())
         elif values.size:
-            index = self._locate(key)
-            self.base[index] = np.resize(values, index[0].shape)
+            for first, index in self._split(self.base, key):
+                positions = np.arange(first, first + index[0].size) % values.size
+                self.base[index] = values[positions].reshape(index[0].shape)
 
     def __array__(self, dtype: Any = None, copy: bool | None = None) -> Array:
         return np.ravel(self.base.__array__(dtype, copy))
@@ -58,10 +77,14 @@ class Flat(np.lib.mixins.NDArrayOperatorsMixin):
         return self._iterator
 
     def __iter__(self) -> Iterator[Any]:
-        return iter(self._start())
+        return self if self.base.dtype.names else iter(self._start())
 
     def __next__(self) -> Any:
-        return next(self._start())
+        iterator = self._start()
+        if not self.base.dtype.names or iterator.index >= len(self):
+            return next(iterator)
+        view = self.base._view(iterator.coords)
+        return next(Record.attach(np.array(next(iterator)), view))
 
     def __getattr__(self, name: str) -> Any:
         if name not in ("coords", "copy", "index"):
@@ -89,7 +112,9 @@ def take(array: Any, indices: Any, axis: int | None = None, out: Any = None, mod
     if axis is None or not array.ndim:
         found = Flat(array)[_apply_mode(indices, array.size, mode)]
     else:
-        found = array[(slice(None),) * (axis % array.ndim) + (_apply_mode(indices, array.shape[axis], mode),)]
+        key = (slice(None),) * (axis % array.ndim) + (_apply_mode(indices, array.shape[axis], mode),)
+        found = array._indivisible()[key]
+        found = np.ascontiguousarray(found) if found.ndim else found
     if out is None:
         return found
     if out.shape != found.shape:
@@ -100,4 +125,4 @@ def take(array: Any, indices: Any, axis: int | None = None, out: Any = None, mod
 
 def put(array: Any, indices: Any, values: Any, mode: str = "raise") -> None:
     """Like ``numpy.ndarray.put()``."""
-    Flat(array)[_apply_mode(indices, array.size, mode)] = values
+    Flat(array._indivisible())[_apply_mode(indices, array.size, mode)] = values

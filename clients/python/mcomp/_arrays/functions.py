@@ -12,6 +12,7 @@ from .assign import assign_ufunc
 from .atomic import update_at
 from .base import ArrayBase, run_blocking
 from .flat import Flat, put, take
+from .libraries import is_called_by_xarray
 from .reductions import ASSOCIATIVE, REDUCTIONS, bind_options, reduce
 from .strided import Array, Strided, as_tuple
 from .views import VIEW_FUNCTIONS, VIEW_METHODS, create_stand_in, derive_view
@@ -38,7 +39,7 @@ class _Copies:
         """Replaces grid arrays with their copies, also in lists and tuples."""
         if isinstance(value, ArrayBase) and not value._is_async:
             if id(value) not in self.pairs:
-                order: Any = "F" if value.ndim > 1 and value.strides[0] < value.strides[-1] and value.flags.fnc else "C"
+                order: Any = "F" if value._is_live and value.ndim > 1 and value.flags.fnc else "C"
                 self.pairs[id(value)] = value, run_blocking(value._fetch(np.empty(value.shape, value.dtype, order)))
             return self.pairs[id(value)][1]
         return type(value)(map(self.substitute, value)) if type(value) in (list, tuple) else value
@@ -51,7 +52,7 @@ class _Copies:
         for array, copy in self.pairs.values() if isinstance(result, np.ndarray) else ():
             if result is copy and any(array is item for item in changed):
                 return array
-            if array.views and np.may_share_memory(result, copy):
+            if array._expects_writes and np.may_share_memory(result, copy):
                 result.flags.writeable = False
         return result
 
@@ -68,7 +69,7 @@ def _call_on_copies(function: Any, arguments: tuple[Any, ...], named: dict[str, 
     return copies.restore(result, changed)
 
 
-def _find_outputs(function: Any, arguments: tuple[Any, ...], named: dict[str, Any]) -> Any:
+def find_outputs(function: Any, arguments: tuple[Any, ...], named: dict[str, Any]) -> Any:
     """Returns the argument, or the tuple of arguments, that a NumPy function writes to."""
     name, bound = function.__name__, dict(named)
     try:
@@ -77,21 +78,38 @@ def _find_outputs(function: Any, arguments: tuple[Any, ...], named: dict[str, An
         if name in ("concatenate", "dot") and len(arguments) > 2:
             return arguments[2]
     if name in MUTATING_FUNCTIONS or (name == "nan_to_num" and not bound.get("copy", True)):
-        return arguments[0]
+        return arguments[:1] or tuple(named.get(key) for key in FIRST_NAMES)
     return bound.get("out")
 
 
+def _gives_view(array: ArrayBase, operation: Any) -> bool:
+    try:
+        return derive_view(array, operation) is not None
+    except ValueError:  # the operation demands a view, which only the contiguous copy allows
+        return True
+
+
 def _call_for_view(name: str, function: Any, array: Any, arguments: tuple[Any, ...], named: dict[str, Any]) -> Any:
-    """Calls one of VIEW_FUNCTIONS or VIEW_METHODS. Reads the array only if NumPy would copy it."""
-    view = derive_view(array, lambda stand_in: function(stand_in, *arguments, **named), name)
+    """Calls one of VIEW_FUNCTIONS or VIEW_METHODS. For a live array, and for xarray, reads only if NumPy would copy."""
+
+    def operation(source: Array) -> Any:
+        return function(source, *arguments, **named)
+
+    if not array._is_live and not is_called_by_xarray():
+        found = operation(array._read())
+        if array._expects_writes and (name == "view" or _gives_view(array, operation)):
+            for item in found if isinstance(found, (list, tuple)) else (found,):
+                item.setflags(write=False)  # a write would be lost
+        return found
+    view = derive_view(array._guarded(), operation, name)
     if view is None and name == "view":  # as a subclass of ndarray
         return _call_on_copies(function, (array, *arguments), named, ())
     return function(_read_for_order(array, arguments, named), *arguments, **named) if view is None else view
 
 
 def _read_for_order(array: Any, arguments: tuple[Any, ...], named: dict[str, Any]) -> Any:
-    """Returns a copy for which the orders "A" and "K" among the arguments mean what they do for the array."""
-    if any(isinstance(item, str) and item.upper() == "K" for item in (*arguments, *named.values())):
+    """Returns a copy. That of a live array keeps its layout, as far as the orders "A" and "K" depend on it."""
+    if array._is_live and any(isinstance(item, str) and item.upper() == "K" for item in (*arguments, *named.values())):
         start, end = array._extent()
         memory = np.empty(end - start + 1, "u1")
         return array.read(out=np.ndarray(array.shape, array.dtype, memory, array.address - start, array.strides))
@@ -106,7 +124,7 @@ def _copy_to(dst: Any, src: Any, casting: Any = "same_kind", where: Any = True) 
         dst[...] = src
     else:
         mask = np.broadcast_to(np.asarray(where, bool), dst.shape)
-        dst[mask] = np.broadcast_to(src, dst.shape)[mask]
+        dst._indivisible()[mask] = np.broadcast_to(src, dst.shape)[mask]
 
 
 def _storage(array: Any) -> Any:
@@ -151,8 +169,8 @@ def call_function(function: Any, arguments: tuple[Any, ...], named: dict[str, An
                 return type(function(0, 0))(map(function, arguments))
             return _call_for_view(name, function, array, others, named)
         if name in INDEXING_FUNCTIONS and array.views and not any(item is None for item in (*others, *named.values())):
-            return np.empty(0).__array_function__(function, (np.ndarray,), arguments, named)
-    return _call_on_copies(function, arguments, named, _find_outputs(function, arguments, named))
+            return np.empty(0).__array_function__(function, (np.ndarray,), (array._indivisible(), *others), named)
+    return _call_on_copies(function, arguments, named, find_outputs(function, arguments, named))
 
 
 def call_ufunc(ufunc: Any, method: str, inputs: tuple[Any, ...], named: dict[str, Any]) -> Any:

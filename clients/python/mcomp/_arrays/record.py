@@ -3,17 +3,21 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
+
+from .chained_assignment import is_augmented_assignment
 
 if TYPE_CHECKING:
     from .array import GridArray
 
 
 class Record(np.void):
-    """A numpy record that has been read from the grid. Assigning to a field also writes that field to the grid."""
+    """A numpy record that has been read from the grid. Assigning to a field also writes that field to the grid.
+    ``record["x"] += 1`` first reads the field again."""
 
     # the array and the record's index in it; None in copies that numpy makes
     _source: tuple[GridArray, tuple[int, ...]] | None = None
@@ -32,12 +36,12 @@ class Record(np.void):
         found = np.void.__getitem__(self, key)
         if (
             self._source is None
-            or not isinstance(found, (np.ndarray, np.void))
+            or not (isinstance(found, (np.ndarray, np.void)) or is_augmented_assignment(sys._getframe(1)))
             or not isinstance(key, (str, int, np.integer))
         ):
             return found
         view, index = self._source
-        return view[(*index, self._field_name(key))]  # a nested array or record, which the caller may assign to
+        return view[(*index, self._field_name(key))]  # the caller may write to this, or write it back
 
     def __setitem__(self, key: Any, value: Any) -> None:
         np.void.__setitem__(self, key, value)

@@ -27,6 +27,7 @@ COMBINERS: dict[str, Any] = {
 ASSOCIATIVE = {*COMBINERS.values(), np.bitwise_and, np.bitwise_or, np.bitwise_xor, np.logical_xor}
 MOMENTS = ("mean", "var", "std", "nanmean", "nanvar", "nanstd")
 REDUCTIONS = frozenset((*COMBINERS, *MOMENTS, "argmin", "argmax", "ptp", "norm"))
+AT_ONCE_BYTES = 32 << 20  # arrays up to this size are reduced by one call of NumPy, so they round identically
 BLOCK_SIZE_MAX = 1 << 20  # elements; intermediate results may be much wider than the array's type
 
 
@@ -116,7 +117,8 @@ async def reduce(array: ArrayBase, function: Any, options: dict[str, Any]) -> An
     given = {
         key: value for key, value in options.items() if value is not None and value is not vars(np).get("_NoValue")
     }
-    if array.size <= array._block_size or given.keys() - {"axis", "dtype", "keepdims", "ddof", "initial", "where"}:
+    is_small = array.nbytes <= AT_ONCE_BYTES or array.size <= array._block_size
+    if is_small or given.keys() - {"axis", "dtype", "keepdims", "ddof", "initial", "where"}:
         return function(await array._fetch(), **options)
     where, ddof, keepdims = given.pop("where", True), given.pop("ddof", 0), given.pop("keepdims", False)
     given.pop("axis", None)

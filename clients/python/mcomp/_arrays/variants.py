@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import functools
 import warnings
-from collections.abc import Sequence
+from collections.abc import Generator, Sequence
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
@@ -14,30 +14,66 @@ from .array import GridArray
 from .assign import assign, assign_rows
 from .atomic import update_at
 from .base import ArrayBase, check_out
+from .functions import MUTATING_METHODS, find_outputs
+from .masks import assign_masked, fetch_masked, is_large_mask, masked_shape
 from .reductions import REDUCTIONS, bind_options, reduce
-from .selection import Selection, is_advanced, select_rows
-from .strided import Array
+from .selection import is_advanced, select_rows
+from .strided import Array, as_tuple
 from .views import VIEW_ATTRIBUTES, VIEW_METHODS, derive_view
 
 if TYPE_CHECKING:
     from ..aio import Grid, Region
     from ..snapshot import Snapshot
 
+WRITE_HINT = "use await a[key].write(value), or await a.add_at(key, values) to add"
+
 
 def _refuse(*_: Any, **__: Any) -> Any:
     raise TypeError("with asyncio an array in the grid has to be read first: use what await a.read() gives")
 
 
-class AsyncSelection(np.lib.mixins.NDArrayOperatorsMixin):
-    """The elements of an :class:`AsyncGridArray` that lists of indices or masks select."""
+def _refuse_write(*_: Any) -> Any:
+    raise TypeError(f"with asyncio an array in the grid cannot be changed without await: {WRITE_HINT}")
 
-    def __init__(self, array: AsyncGridArray, selection: Selection) -> None:
-        self._array, self._selection = array, selection
-        self.shape, self.dtype = selection.shape, selection.rows.dtype
+
+def _refuse_outputs(outputs: Any) -> Any:
+    is_write = any(isinstance(item, (AsyncGridArray, AsyncSelection)) for item in as_tuple(outputs))
+    return _refuse_write() if is_write else _refuse()
+
+
+def _refuse_ufunc(_array: Any, _ufunc: Any, method: str, /, *inputs: Any, **named: Any) -> Any:
+    return _refuse_outputs(inputs[:1] if method == "at" else named.get("out"))
+
+
+def _refuse_function(_array: Any, function: Any, _types: Any, arguments: Any, named: Any) -> Any:
+    return _refuse_outputs(find_outputs(function, arguments, named))
+
+
+def _missing_attribute(name: str) -> AttributeError:
+    hint = f": read it first, as in (await a.read()).{name}" if hasattr(np.ndarray, name) else ""
+    if name in MUTATING_METHODS or name in ("fill", "put"):
+        hint = f" with asyncio: {WRITE_HINT}"
+    return AttributeError(f"an array in the grid has no {name}{hint}")
+
+
+class AsyncSelection(np.lib.mixins.NDArrayOperatorsMixin):
+    """The elements of an :class:`AsyncGridArray` that lists of indices or masks select. Awaiting it reads them."""
+
+    def __init__(self, array: AsyncGridArray, key: Any) -> None:
+        if is_large_mask(array, key):
+            mask = key.copy()
+            self.shape, self.dtype = masked_shape(array, mask), array.dtype
+            self._fetch = functools.partial(fetch_masked, array, mask)
+            self._assign = functools.partial(assign_masked, array, mask)
+        else:
+            selection = select_rows(array, key)
+            self.shape, self.dtype = selection.shape, selection.rows.dtype
+            self._fetch = functools.partial(array._fetch_rows, selection)
+            self._assign = functools.partial(assign_rows, array, selection)
 
     async def read(self, *, out: Array | None = None) -> Any:
         """Like :meth:`mcomp.GridArray.read`."""
-        found = await self._array._fetch_rows(self._selection)
+        found = await self._fetch()
         if out is None:
             return found[()]
         check_out(self.shape, self.dtype, out)[...] = found
@@ -45,9 +81,23 @@ class AsyncSelection(np.lib.mixins.NDArrayOperatorsMixin):
 
     async def write(self, value: Any) -> None:
         """Write ``value``, as ``a[key] = value`` would in NumPy."""
-        await assign_rows(self._array, self._selection, value)
+        await self._assign(value)
 
-    __array__ = __array_ufunc__ = __array_function__ = __bool__ = __getitem__ = _refuse
+    def __await__(self) -> Generator[Any, None, Any]:
+        return self.read().__await__()
+
+    async def _reduce(self, name: str, /, *arguments: Any, **named: Any) -> Any:
+        return getattr(await self._fetch(), name)(*arguments, **named)
+
+    def __getattr__(self, name: str) -> Any:
+        if name in REDUCTIONS and hasattr(np.ndarray, name):
+            return functools.partial(self._reduce, name)
+        raise _missing_attribute(name)
+
+    __array__ = __bool__ = __getitem__ = _refuse
+    __array_ufunc__: Any = _refuse_ufunc
+    __array_function__ = _refuse_function
+    __setitem__ = _refuse_write
 
 
 class AsyncGridArray(ArrayBase):
@@ -76,15 +126,22 @@ class AsyncGridArray(ArrayBase):
         """Write ``value``, as ``a[...] = value`` would in NumPy."""
         await assign(self, value)
 
+    async def fill(self, value: Any) -> None:
+        """Set all elements to a scalar."""
+        element = np.zeros((), self.dtype)
+        element.fill(value)
+        await assign(self, element)
+
     async def add_at(self, key: Any, values: Any) -> None:
         """Like :meth:`mcomp.GridArray.add_at`."""
         await update_at(self, np.add, key, values)
 
     def __getitem__(self, key: Any) -> Any:
-        return AsyncSelection(self, select_rows(self, key)) if is_advanced(key) else self._view(key)
-
-    def __setitem__(self, key: Any, value: Any) -> None:
-        raise TypeError("with asyncio an array in the grid is written to with await a[key].write(value)")
+        if is_advanced(key):
+            return AsyncSelection(self, key)
+        view = self._view(key)
+        view.__class__ = _AsyncSlice
+        return view
 
     def __deepcopy__(self, _memo: Any = None) -> AsyncGridArray:
         warnings.warn(
@@ -96,7 +153,10 @@ class AsyncGridArray(ArrayBase):
 
     __copy__ = __deepcopy__
 
-    __array__ = __array_ufunc__ = __array_function__ = __bool__ = __contains__ = _refuse
+    __array__ = __bool__ = __contains__ = _refuse
+    __array_ufunc__: Any = _refuse_ufunc
+    __array_function__ = _refuse_function
+    __setitem__ = _refuse_write
 
     def _call(self, name: str, /, *arguments: Any, **named: Any) -> Any:
         """Calls a method of NumPy's arrays that reduces or returns a view."""
@@ -112,8 +172,15 @@ class AsyncGridArray(ArrayBase):
                 return derive_view(self, lambda stand_in: getattr(stand_in, name))
             if name in VIEW_METHODS | REDUCTIONS and hasattr(np.ndarray, name):
                 return functools.partial(self._call, name)
-            hint = f": read it first, as in (await a.read()).{name}" if hasattr(np.ndarray, name) else ""
-            raise AttributeError(f"an array in the grid has no {name}{hint}")
+            raise _missing_attribute(name)
+
+
+class _AsyncSlice(AsyncGridArray):
+    """The result of ``a[key]``. Awaiting it reads it. The array itself is not awaitable, because frameworks await
+    whatever is."""
+
+    def __await__(self) -> Generator[Any, None, Any]:
+        return self.read().__await__()
 
 
 class SnapshotArray(GridArray):

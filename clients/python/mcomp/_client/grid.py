@@ -379,7 +379,7 @@ class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
         return GridArray(self, address, shape, dtype, views)
 
     def _write_end(self, reaches: bool, data: memoryview) -> None:
-        """An array that reaches into the last bytes of the grid is about to be written to."""
+        """Checks a write to an array that overlaps the space of the region directory. `reaches` is true if the write itself overlaps it."""
         assert self._options.end is not None
         if self._steps(self._options.end.write(reaches, data), None):
             with copy.copy(self) as own:  # on whose connection the node is told
