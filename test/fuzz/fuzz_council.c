@@ -24,7 +24,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count);
 
 static void check_table(const struct council_table *table)
 {
-    uint8_t bytes[2][1024];
+    uint8_t bytes[2][COUNCIL_TABLE_BYTES_MAX];
     struct council_table again;
     size_t count = council_table_bytes(table);
     MC_ASSERT(count <= sizeof bytes[0] && council_table_open(&again, NODES));
