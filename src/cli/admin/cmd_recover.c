@@ -542,8 +542,7 @@ static enum cli_exit recover_council(struct grid_state *state, bool is_confirmed
         printf("most members of the council have lost their directories, so it cannot decide which processes serve\n\n"
                "  council   the council continues with the log of node %" PRIu32
                ", and each node with its newest copy.\n"
-               "            If that member was down before the loss, or a node's remaining copy\n"
-               "            was out of sync, writes since then may be missing.\n"
+               "            If that member was down before the loss, writes since then may be missing.\n"
                "            The machines that were replaced must stay off\n\n",
                state->council.survivor);
     fflush(stdout);

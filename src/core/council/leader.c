@@ -317,8 +317,8 @@ static enum council_kind choose_first_primary(const struct council_leader *leade
     return state->process[*side].last_token >= state->newer_since ? COUNCIL_FOUND : COUNCIL_NOTHING;
 }
 
-/** Chooses the next entry that leaves the newer or only copy alone with the node, unless both processes already act on
- * the row. Clears `is_unverified` once none is needed. */
+/** Chooses the next entry that makes the process with the newer copy the sole primary, unless both processes already
+ *  act on the row. Clears `is_unverified` once no entry is needed. */
 static void verify_row(const struct council_leader *leader, struct node_state *state, const struct council_row *row,
                        struct council_entry *entry)
 {
@@ -334,10 +334,8 @@ static void verify_row(const struct council_leader *leader, struct node_state *s
     /* A running process reports the history that it had at its start. */
     if (home->proposal == COUNCIL_START && second->proposal == COUNCIL_START)
         newer = find_newer_copy(home, second);
-    /* If the only copy's process confirms that it is out of sync, the node's data is lost, and an operator chooses. */
-    const struct process_state *holder = &state->process[newer];
-    bool is_outdated = state->process[other_side(newer)].generation == COUNCIL_GENERATION_NONE && !row->has_backup &&
-                       holder->proposal != COUNCIL_START && holder->seen_entry <= row->entry;
+    /* If the only copy may be out of sync, the node's data counts as lost, and an operator chooses. */
+    bool is_outdated = state->process[other_side(newer)].generation == COUNCIL_GENERATION_NONE && !row->has_backup;
     if (row->primary_epoch == 0 || !is_comparable || is_outdated ||
         (row->side == newer && (is_current || !row->has_backup))) {
         state->is_unverified = false;

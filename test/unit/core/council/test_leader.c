@@ -666,16 +666,17 @@ static void report_data(struct council *council, enum council_side side, uint64_
     assert_true(council_leader_record_poll(council->council_leader, &council->table, &message));
 }
 
-static void distrusted_table_yields_to_the_only_copy(void **state)
+static void distrusted_table_promotes_no_copy_that_may_be_stale(void **state)
 {
     static const struct {
         uint64_t home, second, lost_entries;
         bool second_has_restarted;
         enum council_side primary;
     } cases[] = {
-        {COUNCIL_GENERATION_NONE, 8, 0, true, COUNCIL_SECOND},
-        {COUNCIL_GENERATION_NONE, 8, 1, false, COUNCIL_SECOND},
-        {COUNCIL_GENERATION_NONE, 8, 0, false, COUNCIL_HOME}, /* known to be out of sync */
+        {6, 8, 0, true, COUNCIL_SECOND},
+        {COUNCIL_GENERATION_NONE, 8, 0, true, COUNCIL_HOME},
+        {COUNCIL_GENERATION_NONE, 8, 1, false, COUNCIL_HOME},
+        {COUNCIL_GENERATION_NONE, 8, 0, false, COUNCIL_HOME},
         {8, COUNCIL_GENERATION_NONE, 0, true, COUNCIL_HOME},
         {COUNCIL_GENERATION_NONE, COUNCIL_GENERATION_NONE, 0, true, COUNCIL_HOME},
         {0, 8, 0, true, COUNCIL_HOME}, /* an unknown generation may be the higher one */
@@ -739,7 +740,7 @@ int main(void)
         cmocka_unit_test(unknown_node_is_ignored),
         cmocka_unit_test(unreachable_primary_is_removed),
         cmocka_unit_test(distrusted_table_yields_to_the_newer_copy),
-        cmocka_unit_test(distrusted_table_yields_to_the_only_copy),
+        cmocka_unit_test(distrusted_table_promotes_no_copy_that_may_be_stale),
         cmocka_unit_test(distrusted_table_reports_a_missing_process),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
