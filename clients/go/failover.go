@@ -384,6 +384,11 @@ func (g *watchdog) probe() {
 		pause(n.grid.life, 1, last, last)
 		n.pair.pauseIfBusy(n.grid.life)
 		if idle++; g.finishProbe(began, &idle) {
+			n.mu.Lock()
+			if n.attempt.conn == c { // the process has resumed, so nothing will reuse the probe's connection
+				n.closeParked()
+			}
+			n.mu.Unlock()
 			return
 		}
 	}

@@ -113,8 +113,11 @@ static void on_timer(struct conn *conn)
             conn_mark_dirty(conn);
         return;
     }
-    err_set(&why, MCOMP_UNAVAILABLE, "%s within %" PRIu32 " ms",
-            conn->state == CONN_CONNECTING ? "no connection" : "connected, but no response to Hello", conn->queue->grid->connect_timeout_ms);
+    if (conn->socket.tls) /* each step of a handshake has its own limit */
+        err_set(&why, MCOMP_UNAVAILABLE, "connected, but no %s in time", conn->state == CONN_SHAKING ? "TLS handshake" : "response to Hello");
+    else
+        err_set(&why, MCOMP_UNAVAILABLE, "%s within %" PRIu32 " ms",
+                conn->state == CONN_CONNECTING ? "no connection" : "connected, but no response to Hello", conn->queue->grid->connect_timeout_ms);
     conn_attempt_failed(conn, &why);
 }
 

@@ -21,7 +21,7 @@ SAMPLE_S = 0.02
 # Client messages for a timeout that expired before the node had either answered or refused the connection.
 NO_ANSWER = re.compile(
     r"no answer within|still waiting for an answer|accepted no requests|no connection within"
-    r"|no response to Hello|did not answer in time|timed out"
+    r"|no response to Hello|no TLS handshake|did not answer in time|timed out"
 )
 
 

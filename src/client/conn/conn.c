@@ -105,7 +105,7 @@ void conn_disconnect(struct conn *conn)
     conn->receiving = (struct receiving){.held = conn->receiving.held};
 }
 
-static void close_parked_sockets(struct conn *conn)
+void conn_close_parked(struct conn *conn)
 {
     channel_close(&conn->probe.parked[PROCESS_HOME].socket);
     channel_close(&conn->probe.parked[PROCESS_SECOND].socket);
@@ -113,7 +113,7 @@ static void close_parked_sockets(struct conn *conn)
 
 void conn_end_probe(struct conn *conn)
 {
-    close_parked_sockets(conn);
+    conn_close_parked(conn);
     conn->probe.check_ns = NEVER;
     conn->probe.unguarded = conn->queue->grid->address_cache && !conn->main;
     if (conn->probe.other)
@@ -125,7 +125,7 @@ void conn_close(struct conn *conn)
     if (!conn)
         return;
     conn_disconnect(conn);
-    close_parked_sockets(conn);
+    conn_close_parked(conn);
     free(conn->receiving.held);
     free(conn);
 }

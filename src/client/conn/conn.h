@@ -70,8 +70,9 @@ bool conn_watch(struct conn *conn, uint32_t events);
 /** Closes the socket and resets its state, leaving the queued and in-flight requests untouched. */
 void conn_disconnect(struct conn *conn);
 
-/** Call once connected: rearms the check for an unresponsive peer, and closes the probe connection and parked sockets.
- */
+void conn_close_parked(struct conn *conn);
+
+/** Call once connected: rearms the check for an unresponsive peer, and closes the probe and parked sockets. */
 void conn_end_probe(struct conn *conn);
 
 /** Records in conn->fault that the node sent an invalid response. The format must be a string literal. Evaluates to

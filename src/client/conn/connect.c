@@ -220,7 +220,7 @@ bool conn_expects_switch(const struct conn *conn)
     return conn->connecting.expects_switch && (conn->state == CONN_SHAKING || conn->state == CONN_HELLO);
 }
 
-void conn_end_backoff(struct conn *conn)
+void conn_cancel_backoff(struct conn *conn)
 {
     conn->connecting.retry_ns = 0;
     conn_set_timer(conn, 0);

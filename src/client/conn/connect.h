@@ -45,7 +45,7 @@ const char *conn_address(const struct conn *conn);
 bool conn_expects_switch(const struct conn *conn);
 
 /** Lets a connection that is down make its next attempt at once. */
-void conn_end_backoff(struct conn *conn);
+void conn_cancel_backoff(struct conn *conn);
 
 /** Returns true if an attempt to connect has failed, and none has succeeded since. */
 bool conn_is_unreachable(const struct conn *conn);

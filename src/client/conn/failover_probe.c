@@ -67,8 +67,7 @@ static bool is_setup_advancing(const struct conn *conn)
     return (active_ns && conn->queue->now_ns < active_ns + PING_AFTER_NS) || poll(&socket, 1, 0) > 0;
 }
 
-/** Returns the time until which a handshake that follows a shutdown notice runs without a probe, or 0 in other cases.
- */
+/** Returns the time until which a handshake that follows a shutdown notice runs without a probe, or else 0. */
 static uint64_t switch_deadline_ns(const struct conn *conn)
 {
     if (!conn_expects_switch(conn))
@@ -141,7 +140,9 @@ void failover_probe_advance(struct conn *probe)
         conn_replace_socket(conn, probe);
     } else if (needs_probe(conn)) {
         conn_start(probe, false);
+    } else if (conn->state == CONN_READY) {
+        conn_close_parked(conn); /* the process has resumed */
     } else if (conn->state == CONN_DOWN && conn->queue->grid->security) {
-        conn_end_backoff(conn); /* it backed off during the probe's handshake */
+        conn_cancel_backoff(conn); /* it backed off during the probe's handshake */
     }
 }

@@ -438,7 +438,7 @@ static void tick_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
     for (struct handshake *handshake = acceptor->handshakes.first, *next; handshake; handshake = next) {
         next = handshake->next;
         handshake->deadline_ns += late_ns; /* do not count the time in which this thread got no CPU */
-        if (handshake->is_queued)          /* nor the time in which the peer waits for us */
+        if (handshake->is_queued)          /* time in the queue is not the peer's delay */
             handshake->deadline_ns += tick_ns;
         if (now_ns < handshake->deadline_ns)
             continue;

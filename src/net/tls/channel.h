@@ -77,8 +77,8 @@ MUST_CHECK bool channel_accept(struct channel *channel, struct tls_context *cont
  *  handshake. */
 void channel_request_priority(struct channel *channel);
 
-/** Returns true if the unread ClientHello has that request, which is not authenticated. Call it before
- * channel_accept(). */
+/** Returns true if the unread ClientHello asks for priority, which is not authenticated. Call it before
+ *  channel_accept(). */
 bool channel_requests_priority(const struct channel *channel);
 
 /** Lets the client choose HTTP/2 by ALPN. Call it between channel_accept() and the handshake. */

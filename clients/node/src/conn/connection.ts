@@ -265,7 +265,7 @@ export class Connection implements FrameSink, MonitoredConnection {
     }
 
     private onConnectTimeout(): void {
-        const limit = `within ${this.connectTimeoutMs} ms`;
+        const limit = this.context.identity ? "in time" : `within ${this.connectTimeoutMs} ms`;
         const connected = this.socket && !this.socket.connecting ? "connected, but no TLS handshake" : "no connection";
         this.attemptFailed({status: "UNAVAILABLE", text: `${this.state === "hello" ? "connected, but no response to Hello" : connected} ${limit}`});
     }
@@ -429,6 +429,8 @@ export class Connection implements FrameSink, MonitoredConnection {
                 this.start();
             return;
         }
+        if (this.state !== "ready" && this.isPair && this.waiting.first)
+            this.scout?.startMonitoring(); // the probe stops when no request waits, while a hung handshake continues
         const outbox = this.outbox;
         if (!outbox || this.probe(time))
             return;

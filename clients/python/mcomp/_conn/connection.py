@@ -546,6 +546,8 @@ class Connection(Receiver):
             if self.state == READY:
                 self._send()
                 return
+        if self.state != DOWN and self.probe is not None and self.head() is not None:
+            self.probe.monitor_connect()  # the probe stops when no request waits, while a hung handshake continues
         if self.state == HELLO:
             self._send()
         elif self.state == DOWN and self.head() is not None:
@@ -702,7 +704,7 @@ class Connection(Receiver):
 
     def on_time(self) -> None:
         """A time-out, the end of a pause, or a socket that broke while sending."""
-        within = f"within {self.connect_timeout():.6g} s"
+        within = "in time" if self.secure is not None else f"within {self.connect_timeout():.6g} s"
         if self.broken:
             self.receive()
         elif self.state == CONNECTING:
