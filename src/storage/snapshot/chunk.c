@@ -252,6 +252,8 @@ enum mcomp_status chunk_open(struct chunk_opener *opener, const Chunk *chunk, ui
             return status;
         *pages = opener->unpacked;
     }
+    if (opener->skips_checksum)
+        return MCOMP_OK;
     uint32_t crc = chunk_checksum(chunk->address, chunk->pages, *pages);
     return check_sum(chunk, "pages", chunk->is_delta ? checksum_delta(crc, chunk->window_pages, chunk->window_crc32c) : crc, chunk->crc32c, err);
 }

@@ -76,6 +76,7 @@ static inline size_t chunk_page_offset(uint64_t pages, uint32_t index)
 struct chunk_opener {
     void *zstd;        /* owned; made when first needed */
     uint8_t *unpacked; /* owned, SNAPSHOT_CHUNK_BYTES; made when first needed */
+    bool skips_checksum; /* the caller checks the pages that it uses */
 };
 
 void chunk_opener_close(struct chunk_opener *opener);

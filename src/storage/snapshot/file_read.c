@@ -179,7 +179,7 @@ enum mcomp_status reader_load_chunk(struct snapshot_reader *reader, const struct
 static enum mcomp_status load_entry(struct snapshot_reader *reader, const struct reader_entry *entry, struct err *err)
 {
     Chunk chunk;
-    return reader_load_merged(reader, entry, reader->merged, &chunk, err);
+    return reader_load_merged(reader, entry, &chunk, err);
 }
 
 /** Copy bytes [from, from+bytes) of the window that is unpacked. */
@@ -274,18 +274,18 @@ enum mcomp_status snapshot_reader_pages(struct snapshot_reader *reader, uint64_t
     enum mcomp_status status = reader_find_merged(reader, window, &entry, &found, err);
     if (status != MCOMP_OK || !found || entry.address != window)
         return status;
-    /* A chunk that needs no merging is read directly into the caller's buffer. */
-    struct snapshot_reader *file = entry.is_in_base ? reader->base : reader;
+    /* The full file's chunk is read directly into the caller's buffer, and any delta is applied there. */
+    struct snapshot_reader *file = reader->base ? reader->base : reader;
     uint8_t *own = file->raw;
     Chunk chunk;
-    file->raw = file->base ? own : room;
-    status = reader_load_merged(reader, &entry, room, &chunk, err);
+    file->raw = room;
+    status = reader_load_merged(reader, &entry, &chunk, err);
     file->raw = own;
     reader->window = UINT64_MAX; /* its data is the caller's */
     if (status != MCOMP_OK)
         return status;
     *pages = reader->window_pages;
-    if (reader->window_data == file->opener.unpacked)
+    if ((uintptr_t)reader->window_data - (uintptr_t)room >= SNAPSHOT_ROOM_BYTES)
         memcpy(room, reader->window_data, (size_t)__builtin_popcountll(*pages) * SNAPSHOT_PAGE_BYTES);
     else
         *data = reader->window_data;

@@ -369,16 +369,15 @@ static void check_counts(struct verify *verify)
         snprintf(text, sizeof text, "the index counts %" PRIu64 " chunks, and the file has %" PRIu64, reader_index(reader)->chunks, verify->chunks);
         problem(verify, reader->trailer.index_offset, reader->trailer.index_bytes, 0, 0, text);
     }
-    check_pages(verify, reader->is_differential ? snapshot_reader_differential(reader)->pages : reader->header->pages_stored);
+    check_pages(verify, reader->header->pages_stored);
 }
 
-/** Checks each window that an intact differential gives together with its base, and counts those chunks instead of the deltas. */
+/** Checks each window that a differential with an intact index gives together with its base. That reads all of the differential. */
 static enum mcomp_status check_merged(struct verify *verify, struct err *err)
 {
     struct snapshot_reader *reader = &verify->reader;
     uint64_t address = 0, size = snapshot_reader_grid_bytes(reader);
     enum mcomp_status status = reader_open_base(reader, err);
-    verify->chunks = verify->pages = 0;
     while (status == MCOMP_OK) {
         struct reader_entry entry;
         Chunk chunk;
@@ -387,7 +386,7 @@ static enum mcomp_status check_merged(struct verify *verify, struct err *err)
         if (status != MCOMP_OK || !found)
             break;
         address = window_end(verify, entry.address);
-        if (reader_load_merged(reader, &entry, reader->merged, &chunk, err) == MCOMP_OK)
+        if (reader_load_merged(reader, &entry, &chunk, err) == MCOMP_OK)
             note_sound(verify, &(struct found){.address = entry.address});
         else if (err->code == MCOMP_RESOURCE_EXHAUSTED)
             return err->code;
@@ -419,6 +418,8 @@ static enum mcomp_status verify_file(struct verify *verify, struct err *err)
         index = reader_read_index(reader, &index_err);
     if (index == MCOMP_RESOURCE_EXHAUSTED)
         return err_set(err, index, "%s", index_err.text);
+    if (reader->is_differential && reader->header && reader->index)
+        return check_merged(verify, err);
     verify->end = trailer == MCOMP_OK ? reader->trailer.index_offset : reader->file_bytes;
     if (header != MCOMP_OK)
         problem(verify, 0, reader->file_bytes < SNAPSHOT_HEADER_BYTES ? reader->file_bytes : SNAPSHOT_HEADER_BYTES, 0, 0, header_err.text);
@@ -433,7 +434,7 @@ static enum mcomp_status verify_file(struct verify *verify, struct err *err)
     else
         check_counts(verify);
     tell_progress(verify, reader->file_bytes);
-    return reader->is_differential && verify->problems == 0 ? check_merged(verify, err) : MCOMP_OK;
+    return MCOMP_OK;
 }
 
 enum mcomp_status snapshot_verify(const char *path, void (*report)(void *arg, const struct snapshot_problem *problem),

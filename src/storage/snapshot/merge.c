@@ -129,55 +129,69 @@ static enum mcomp_status load_base_window(struct snapshot_reader *reader, uint64
     return record_base_status(reader, status);
 }
 
-/** Combines the loaded delta with the base's pages in `buffer`, and checks the result against the checksum from memory.
- *  Marks the delta as compressed if the base's chunk is. */
-static enum mcomp_status apply_delta(struct snapshot_reader *reader, Chunk *delta, uint8_t *buffer, struct err *err)
+/** Returns the pages of the merged window. Usually they replace the base's loaded chunk in place. */
+static const uint8_t *combine_pages(struct snapshot_reader *reader, const Chunk *delta, uint64_t base_pages)
 {
-    uint64_t unchanged = delta->window_pages & ~delta->pages;
-    Chunk base = MCOMP__SNAPSHOT__V1__CHUNK__INIT;
-    if (unchanged && load_base_window(reader, delta->address, &base, err) != MCOMP_OK)
-        return err->code;
-    bool is_complete = !(unchanged & ~base.pages);
-    for (uint32_t i = 0; i < SNAPSHOT_CHUNK_PAGES && is_complete; i++) {
-        uint8_t *to = buffer + chunk_page_offset(delta->window_pages, i);
-        uint64_t base_pages = DEFECT(MERGE_MISPLACES_PAGES) ? unchanged : base.pages;
+    bool is_in_place = base_pages == delta->window_pages;
+    uint8_t *merged = is_in_place ? (uint8_t *)reader->base->window_data : reader->merged;
+    for (uint32_t i = 0; i < SNAPSHOT_CHUNK_PAGES; i++) {
+        uint8_t *to = merged + chunk_page_offset(DEFECT(MERGE_MISPLACES_PAGES) ? base_pages : delta->window_pages, i);
         if (delta->pages >> i & 1)
             memcpy(to, reader->window_data + chunk_page_offset(delta->pages, i), SNAPSHOT_PAGE_BYTES);
-        else if (unchanged >> i & 1)
+        else if (!is_in_place && (delta->window_pages & base_pages) >> i & 1)
             memcpy(to, reader->base->window_data + chunk_page_offset(base_pages, i), SNAPSHOT_PAGE_BYTES);
     }
+    return merged;
+}
+
+/** Turns the loaded delta into the merged window, and checks that against the checksum from memory. Marks the delta as
+ *  compressed if the base's chunk is. */
+static enum mcomp_status apply_delta(struct snapshot_reader *reader, Chunk *delta, struct err *err)
+{
+    uint64_t unchanged = delta->window_pages & ~delta->pages;
+    Chunk base;
+    if (!unchanged)
+        return MCOMP_OK;
+    reader->base->opener.skips_checksum = true;
+    enum mcomp_status status = load_base_window(reader, delta->address, &base, err);
+    reader->base->opener.skips_checksum = false;
+    if (status != MCOMP_OK)
+        return status;
     if (base.compression == MCOMP__SNAPSHOT__V1__COMPRESSION__COMPRESSION_ZSTD)
         delta->compression = base.compression;
-    if (!delta->window_pages ||
-        (is_complete && chunk_checksum(delta->address, delta->window_pages, buffer) == delta->window_crc32c))
+    reader->window_data = combine_pages(reader, delta, base.pages);
+    if (!(unchanged & ~base.pages) &&
+        chunk_checksum(delta->address, delta->window_pages, reader->window_data) == delta->window_crc32c)
         return MCOMP_OK;
+    if (load_base_window(reader, delta->address, &base, err) != MCOMP_OK) /* its own checksum shows if it is at fault */
+        return err->code;
     return err_set(err, MCOMP_DATA_LOSS,
                    "%s and its base together differ from what was in memory (addresses 0x%" PRIx64 " to 0x%" PRIx64
                    " are lost)",
                    reader->path, delta->address, window_end(reader, delta->address) - 1);
 }
 
-enum mcomp_status reader_load_merged(struct snapshot_reader *reader, const struct reader_entry *entry, uint8_t *buffer,
-                                     Chunk *stored, struct err *err)
+enum mcomp_status reader_load_merged(struct snapshot_reader *reader, const struct reader_entry *entry, Chunk *stored,
+                                     struct err *err)
 {
     struct snapshot_reader *file = entry->is_in_base ? reader->base : reader;
     enum mcomp_status status = reader_load_chunk(file, entry, stored, err);
     reader->has_base_failed = status != MCOMP_OK && entry->is_in_base;
     reader->window = UINT64_MAX;
     if (status == MCOMP_OK && stored->is_delta)
-        status = apply_delta(reader, stored, buffer, err);
+        status = apply_delta(reader, stored, err);
     if (status != MCOMP_OK)
         return status;
     reader->window = entry->address;
     reader->window_pages = stored->is_delta ? stored->window_pages : stored->pages;
-    reader->window_data = stored->is_delta ? buffer : file->window_data;
+    reader->window_data = file->window_data;
     return MCOMP_OK;
 }
 
 enum mcomp_status reader_pack_merged(struct snapshot_reader *reader, const struct reader_entry *entry, Chunk *chunk,
                                      struct err *err)
 {
-    enum mcomp_status status = reader_load_merged(reader, entry, reader->merged, chunk, err);
+    enum mcomp_status status = reader_load_merged(reader, entry, chunk, err);
     if (status != MCOMP_OK || !chunk->is_delta)
         return status;
     /* The choice depends only on the two files, so that all copies give the same bytes. */
@@ -185,10 +199,11 @@ enum mcomp_status reader_pack_merged(struct snapshot_reader *reader, const struc
     struct chunk_builder plain = {0}, *builder = compress ? &reader->packer : &plain;
     if (compress && !builder->zstd && chunk_builder_init(builder, true, err) != MCOMP_OK)
         return err->code;
-    chunk_begin(builder, entry->address, compress ? reader->raw : reader->merged);
+    chunk_begin(builder, entry->address, compress ? reader->raw : (uint8_t *)reader->window_data);
     if (compress)
-        memcpy(chunk_page(builder), reader->merged,
+        memcpy(chunk_page(builder), reader->window_data,
                (size_t)__builtin_popcountll(reader->window_pages) * SNAPSHOT_PAGE_BYTES);
+    reader->window = UINT64_MAX; /* the output may overwrite it */
     builder->pages = reader->window_pages;
     (void)chunk_end(builder, chunk);
     return MCOMP_OK;
@@ -217,9 +232,10 @@ enum mcomp_status snapshot_reader_scrub(struct snapshot_reader *reader, uint64_t
         return status;
     }
     *address = window_end(reader, entry.address);
-    status = reader_load_merged(reader, &entry, reader->merged, &chunk, err);
-    /* The merge has not needed the base's chunk, but the base is a snapshot of its own. */
-    if (status == MCOMP_OK && chunk.is_delta && chunk.pages == chunk.window_pages)
+    status = reader_load_merged(reader, &entry, &chunk, err);
+    /* The merge has not checked the base's replaced pages, but the base is a snapshot of its own. */
+    reader->window = UINT64_MAX;
+    if (status == MCOMP_OK && chunk.is_delta)
         status = load_base_window(reader, entry.address, &chunk, err);
     return status;
 }

@@ -18,10 +18,10 @@ MUST_CHECK enum mcomp_status reader_open_base(struct snapshot_reader *reader, st
 MUST_CHECK enum mcomp_status reader_find_merged(struct snapshot_reader *reader, uint64_t window,
                                                 struct reader_entry *entry, bool *found, struct err *err);
 
-/** Makes an entry from reader_find_merged() the reader's window. A delta is merged into `buffer`, which has
- *  SNAPSHOT_CHUNK_BYTES. *stored receives the chunk or delta that was read. Errors: those of reader_load_chunk(). */
+/** Makes an entry from reader_find_merged() the reader's window. *stored receives the chunk or delta that was read.
+ * Errors: those of reader_load_chunk(). */
 MUST_CHECK enum mcomp_status reader_load_merged(struct snapshot_reader *reader, const struct reader_entry *entry,
-                                                uint8_t *buffer, Chunk *stored, struct err *err);
+                                                Chunk *stored, struct err *err);
 
 /** Sets *chunk to the entry's chunk in the merged file. Its data is borrowed until the reader's next use. */
 MUST_CHECK enum mcomp_status reader_pack_merged(struct snapshot_reader *reader, const struct reader_entry *entry,
