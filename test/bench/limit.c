@@ -270,7 +270,7 @@ static in_port_t start_node(const struct load *load)
     struct memory memory = allocate_memory(load);
     close(ready[1]);
     static struct worker workers[THREADS_MAX];
-    int *fds = calloc(load->connections, sizeof *fds);
+    int *fds = calloc(load->connections + 1, sizeof *fds);
     if (!fds)
         fail("calloc");
     for (unsigned i = 0; i < load->connections; i++)

@@ -8,7 +8,8 @@
 
 /** Reports a node's damaged files, or else its last verification. `status` must include the newest file. Set
  *  `has_recovered` if the node has recently replaced lost memory. */
-void snapshot_check_files(struct findings *findings, const Mcomp__Snapshot__V1__RoundStatus *status, bool has_recovered);
+void snapshot_check_files(struct findings *findings, const Mcomp__Snapshot__V1__RoundStatus *status,
+                          bool has_recovered);
 
 /** Reports if the leader's periodic snapshots write too much or take too long, or if differentials are in trouble. */
 void snapshot_check_schedule(struct findings *findings, const Mcomp__Snapshot__V1__RoundStatus *leader);
