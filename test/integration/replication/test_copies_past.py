@@ -70,6 +70,7 @@ class Past(unittest.TestCase):
         with DurableGrid(snapd=True) as grid:
             moments = {"first": write_as_home_process(grid, "first")}
             grid.kill_process(0, HOME)
+            idle(3)  # its last mark stands for this long (JOURNAL_HOLE_NS), and a takeover can be faster
             moments["other"] = write_and_wait_for_mark(grid, "other")
             self.assertEqual(
                 read_at(grid, moments["first"], MIB - 5, 10)[0],
