@@ -117,6 +117,8 @@ static enum mcomp_status start_serving(const struct node *node, uint32_t writer,
     if (code != MCOMP_OK)
         return code;
     if (lost) {
+        /* A rollback learned from another process must not abandon future snapshots. */
+        raise_round(node, (uint32_t)node_state_rollback(&node->lost->state).round);
         raise_round(node, round_number_behind_gap(segment_max_round(node->segment)));
         node->lost->recovered_mark_ns = restore.file == SEGMENT_RESTORE_JOURNAL && node->journal
                                             ? journal_writer_mark_utc(node->journal, restore.id)

@@ -855,6 +855,11 @@ void recovery_find_snapshot(struct recovery *recovery, struct recovery_source *s
         source->has_other_copy = other_process_has_journal(recovery->options.config);
         return;
     }
+    if (report.back_round > rollback.round) { /* only the primary of that time has recorded it */
+        recovery->options.merge_rollback(recovery->options.arg,
+                                         &(struct rollback){report.back_file, report.back_round});
+        find_local_snapshot(recovery, source);
+    }
     source->has_other_copy = report.has_other_copy;
     source->can_use_other_copy = report.has_other_copy && report.has_journal && is_closed(recovery);
     source->other_copy_ns = report.other_copy_ns;

@@ -264,10 +264,14 @@ bool survey_query_node(struct survey *survey, uint32_t node)
 
 void survey_query_all(struct survey *survey, bool scan, const _Atomic bool *stop)
 {
-    memset(survey->nodes, 0, survey->count * sizeof *survey->nodes);
-    for (uint32_t i = 0; i < survey->count && !atomic_load(stop); i++)
-        if (!query_node(survey, i, scan))
-            return;
+    uint64_t known_round;
+    do { /* nodes that were asked before a rollback came to light may have offered abandoned snapshots */
+        known_round = survey->rollback.round;
+        memset(survey->nodes, 0, survey->count * sizeof *survey->nodes);
+        for (uint32_t i = 0; i < survey->count && !atomic_load(stop); i++)
+            if (!query_node(survey, i, scan))
+                return;
+    } while (scan && survey->rollback.round != known_round);
 }
 
 void survey_query_after_total_loss(struct survey *survey, const struct config *config, const _Atomic bool *stop)

@@ -18,7 +18,7 @@ import unittest
 from lib import case
 from lib.clock import SteppingClocks
 from lib.grid import program
-from lib.replicated import ReplicatedGrid
+from lib.replicated import HOME, SECOND, ReplicatedGrid
 from lib.snapshots import File
 from lib.waiting import PATIENCE, idle, wait_until
 
@@ -157,6 +157,30 @@ class PowerCuts(unittest.TestCase):
                 grid.wait_for_two_copies()
                 grid.assert_copies_are_equal()
                 grid.start_snapshot_processes(*grid.all_processes())
+
+    def test_restore_is_remembered_when_all_roles_change(self) -> None:
+        with ReplicatedGrid(snapd=True, own_disks=True, segment_size=K) as grid:
+            disks = Disks(grid)
+            older = self.snapshot(grid, disks)
+            expected = self.read_image(grid)
+            self.snapshot(grid, disks)
+            grid.mcomp("snapshot", "restore", "--yes", older)
+            grid.wait_for_two_copies()
+            grid.cut_power(*MACHINES)
+
+            # A primary that returns first, without its memory, hands the node over to its backup.
+            homes = [(node, HOME) for node in range(grid.nodes)]
+            grid.start_processes(*homes)
+            wait_until(lambda: all(os.path.exists(grid.memory(*process)) for process in homes))
+            grid.start_processes(*[(node, SECOND) for node in range(grid.nodes)])
+            self.assertTrue(self.read_image(grid) == expected, "the abandoned snapshot came back")
+
+            grid.start_snapshot_processes(*grid.all_processes())
+            self.snapshot(grid, disks)
+            expected = self.read_image(grid)
+            grid.cut_power(*MACHINES)
+            self.start(grid, *MACHINES)
+            self.assertTrue(self.read_image(grid) == expected, "a later snapshot counts as abandoned")
 
     def test_a_machine_that_never_returns_is_replaced(self) -> None:
         with SteppingClocks(len(MACHINES), SEED) as clocks, Machines(clocks) as grid:
