@@ -90,7 +90,7 @@ EXPORTED ssize_t pwritev(int fd, const struct iovec *parts, int count, off_t off
     }
     if (journal && count > 0 && parts[0].iov_len >= strlen(BLOCK_MAGIC) &&
         memcmp(parts[0].iov_base, BLOCK_MAGIC, strlen(BLOCK_MAGIC)) == 0 && has_fault("fatal"))
-        _exit(EXIT_FAILURE);
+        syscall(SYS_exit_group, EXIT_FAILURE); /* ThreadSanitizer takes _exit() for an orderly end */
     if (journal)
         save_old_bytes(fd, (uint64_t)offset, length);
     return syscall(SYS_pwritev, fd, parts, count, offset, 0);
