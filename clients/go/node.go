@@ -43,7 +43,7 @@ type node struct {
 
 	mu       sync.Mutex
 	attempt  *attempt      // the latest; nil before the first
-	failures int           // attempts in a row that were of no use
+	failures int           // consecutive failed attempts
 	last     *Error        // why the latest of them ended
 	closed   bool          // with the grid
 	lanes    []*lane       // free ones, those used last at the end

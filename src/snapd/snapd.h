@@ -32,7 +32,7 @@ struct snapd {
     _Atomic uint64_t leader_offset_ns; /* the leader's wall clock minus this machine's at the last mark, modulo 2^64 */
     _Atomic bool awaits_marks;   /* a read of the past is waiting, so even an idle grid must write its marks to disk */
     _Atomic uint64_t mark_time_ns; /* time of the last mark that the server accepted, by the leader's steady clock */
-    _Atomic uint64_t mark_began_ns; /* a monotonic time before the leader chose mark_time_ns; stored after it */
+    _Atomic uint64_t mark_began_ns; /* lower bound, on our monotonic clock, of when that mark began; write mark_time_ns first */
     _Atomic uint32_t spoiled_base; /* round of the newest base on which differentials have proved useless, here or in a copy; 0: none */
     _Atomic bool hurries;        /* this node's capture has to: see yield.h */
     _Atomic bool director_ended; /* the main loop may end; set before the last inbox_wake */

@@ -109,7 +109,7 @@ static enum mcomp_status write_fields_once(struct mcomp_region *region, const ch
     return status == MCOMP_OK && memcmp(stored, fields, length) != 0 ? MCOMP_ALREADY_EXISTS : status;
 }
 
-/** Stores the fields of an array. Fails if others are stored, so the first of several creators wins. */
+/** Stores a record array's field list. Fails if a different list exists, so the first of several creators wins. */
 static enum cli_exit store_fields(const struct cli *cli, struct mcomp *grid, const char *name, const char *fields)
 {
     char fields_name[FIELDS_NAME_BYTES], type[MCOMP_REGION_TYPE_BYTES];

@@ -14,7 +14,7 @@
 
 /** The type and shape of an array. */
 struct npy_array {
-    char type[MCOMP_REGION_TYPE_BYTES];    /* as in a directory entry */
+    char type[MCOMP_REGION_TYPE_BYTES];    /* element type, as the region directory stores it */
     char fields[NPY_FIELDS_BYTES_MAX + 1]; /* for records, their fields as a Python list in UTF-8; otherwise "" */
     uint64_t shape[MCOMP_REGION_DIMENSIONS_MAX];
     uint32_t dimensions;

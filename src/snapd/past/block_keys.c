@@ -36,7 +36,7 @@ static uint8_t *add_window_cb(void *arg, uint64_t window)
 void block_keys_find(const struct journal_info *info, const uint8_t *records, size_t bytes, struct journal_keys *keys)
 {
     struct key_search search = {.keys = keys};
-    struct err ignored; /* the rebuild gets the same error */
+    struct err ignored; /* an invalid block gets all keys, so the rebuild reads it and reports the error */
     enum mcomp_status code = past_segment_init(&search.past, info->segment, &ignored);
     search.past.get_part = add_window_cb;
     search.past.arg = &search;

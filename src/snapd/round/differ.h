@@ -34,7 +34,7 @@ struct differ {
     enum round_kind kind;
     struct snapshot_reader *reader; /* owned; the base's file, or NULL if the round has no valid base */
     uint64_t pages;                 /* pages of the snapshot; for a differential, after merging */
-    bool has_changes;               /* a window has a stamp since the base */
+    bool has_changes;               /* some window was written since the base */
     uint64_t unstamped_change;      /* address of a window that differs from the base without one, or UINT64_MAX */
 };
 
@@ -62,7 +62,7 @@ MUST_CHECK enum mcomp_status differ_add_pull(struct differ *differ, uint32_t nod
 /** Ends a round whose file is on disk and stores `file_pages`. Returns true if a full round must follow at once. */
 bool differ_commit(struct differ *differ, uint64_t file_pages);
 
-/** Ends a failed round. The base stays valid, because stamps are never cleared. */
+/** Ends a failed round. The base stays valid, because a round does not reset the record of changed pages. */
 void differ_abort(struct differ *differ);
 
 #endif

@@ -54,8 +54,8 @@ struct member {
     uint64_t hold_ns;        /* when writers were last paused for a mark, monotonic */
     struct board_part figures; /* of the part, as they were posted last */
     struct task *pull;       /* owned: under way, its reply begun */
-    uint64_t pull_end;       /* where it ends at the latest, bytes of the segment */
-    uint32_t windows;        /* captured for it so far */
+    uint64_t pull_end;       /* segment offset at which the current Pull must end */
+    uint32_t windows;        /* windows captured for the current Pull */
     uint32_t unchanged_windows; /* as in PullResult */
 };
 
@@ -445,7 +445,7 @@ static enum mcomp_status add_window(struct member *member, uint64_t changed, str
     return MCOMP_OK;
 }
 
-/** Capture the next window of the Pull under way. */
+/** Captures the next window of the current Pull. */
 static void step_pull(struct member *member)
 {
     struct task *task = member->pull;

@@ -11,7 +11,7 @@
 
 #define JOURNAL_KEYS 4096u
 
-/** A set of numbers below JOURNAL_KEYS. */
+/** A bitmap of keys. A key stands for a part of the data, so that a reader can skip blocks that do not change it. */
 struct journal_keys {
     uint64_t bits[JOURNAL_KEYS / 64];
 };

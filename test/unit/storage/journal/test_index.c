@@ -20,7 +20,7 @@ struct history {
 
 struct result {
     enum mcomp_status code;
-    uint64_t digest; /* of the blocks with the key */
+    uint64_t digest; /* hash of the blocks that have the key */
     uint64_t blocks; /* number of blocks whose records were returned */
     struct journal_mark mark;
     bool is_final;
