@@ -2637,7 +2637,7 @@ type pbCreateRegion struct {
 	Shape         []uint64     `protobuf:"varint,8,rep,packed,name=shape,proto3" json:"shape,omitempty"`                                  // at most 8 dimensions
 	CreatedNs     uint64       `protobuf:"varint,9,opt,name=created_ns,json=createdNs,proto3" json:"created_ns,omitempty"`                // creation time since 1970; not 0. It identifies a repeated request, so the digits below the clock's resolution must be random
 	Structure     bool         `protobuf:"varint,10,opt,name=structure,proto3" json:"structure,omitempty"`                                // the region is a part of a dictionary, queue or log: the node chooses node and alignment
-	MayStartSmall bool         `protobuf:"varint,11,opt,name=may_start_small,json=mayStartSmall,proto3" json:"may_start_small,omitempty"` // with `structure` and length 0: the structure can grow by migration, so it is not a cache or log
+	MayStartSmall bool         `protobuf:"varint,11,opt,name=may_start_small,json=mayStartSmall,proto3" json:"may_start_small,omitempty"` // with `structure` and length 0: a dictionary or queue, and no cache. For a log, the node decides
 	FirstPart     *pbRegionKey `protobuf:"bytes,12,opt,name=first_part,json=firstPart,proto3" json:"first_part,omitempty"`                // for a further part of a dictionary: part 0. ABORTED if that no longer exists
 	Parts         uint32       `protobuf:"varint,13,opt,name=parts,proto3" json:"parts,omitempty"`                                        // for part 0 of a dictionary: how many parts of this length it will have, at most 256; 0 = 1. The quotas must allow them all
 }
@@ -8074,12 +8074,13 @@ type pbOpenPart struct {
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	Part          *pbPart        `protobuf:"bytes,1,opt,name=part,proto3" json:"part,omitempty"`    // without id, except for the later parts of a dictionary, which get the id of its first one
-	Dict          *pbDictOptions `protobuf:"bytes,2,opt,name=dict,proto3" json:"dict,omitempty"`    // make a dictionary if the head of the region is all zero; absent: NOT_FOUND if there is none
-	Count         bool           `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"` // fill the counts in the result, which reads all jobs of a queue, and all entries of a dictionary in which some may expire
-	Jobs          *pbJobOptions  `protobuf:"bytes,4,opt,name=jobs,proto3" json:"jobs,omitempty"`
-	Log           *pbLogOptions  `protobuf:"bytes,5,opt,name=log,proto3" json:"log,omitempty"`                                           // the same for a queue of jobs, or a log. Only one of the three
-	ExpectedBytes uint64         `protobuf:"varint,6,opt,name=expected_bytes,json=expectedBytes,proto3" json:"expected_bytes,omitempty"` // a new dictionary or queue gets the slot table of a region of this length, as far as 1 MiB remains for entries
+	Part  *pbPart        `protobuf:"bytes,1,opt,name=part,proto3" json:"part,omitempty"`    // without id, except for the later parts of a dictionary, which get the id of its first one
+	Dict  *pbDictOptions `protobuf:"bytes,2,opt,name=dict,proto3" json:"dict,omitempty"`    // make a dictionary if the head of the region is all zero; absent: NOT_FOUND if there is none
+	Count bool           `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"` // fill the counts in the result, which reads all jobs of a queue, and all entries of a dictionary in which some may expire
+	Jobs  *pbJobOptions  `protobuf:"bytes,4,opt,name=jobs,proto3" json:"jobs,omitempty"`
+	Log   *pbLogOptions  `protobuf:"bytes,5,opt,name=log,proto3" json:"log,omitempty"` // the same for a queue of jobs, or a log. Only one of the three
+	// A new dictionary or queue gets the slot table of a region of this length, as far as 1 MiB remains for entries. A log that starts small grows to this length.
+	ExpectedBytes uint64 `protobuf:"varint,6,opt,name=expected_bytes,json=expectedBytes,proto3" json:"expected_bytes,omitempty"`
 	// If above part.length: the node extends or migrates the part until it has this length, and then answers NOT_FOUND. FAILED_PRECONDITION says why it cannot.
 	// Takes the right to write. A node that does not migrate ignores it.
 	MinBytes    uint64         `protobuf:"varint,7,opt,name=min_bytes,json=minBytes,proto3" json:"min_bytes,omitempty"`

@@ -158,6 +158,7 @@ type StatusResult = pbStatusResult
 //	Failed      uint64 // migrations that ended before their cutover
 //	SealedNsMax uint64 // the longest time for which a seal blocked the writers of a part
 //	Problem     string // why the last part that needed space got none, with the remedy; empty again once one has grown
+//	GrowsLogs   bool // a log on this node may start small. False before 0.5, and if the node does not migrate
 type MigrationStatus = pbMigrationStatus
 
 // A ConnectedUser is a user of a secured grid, and where it connects from. Its fields:

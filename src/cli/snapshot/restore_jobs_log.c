@@ -24,6 +24,7 @@
 #include "client/structures/open.h"
 #include "core/regions/entry_copy.h"
 #include "core/regions/format.h"
+#include "core/structures/log_capacity.h"
 #include "mcomp_jobs.h"
 #include "mcomp_log.h"
 #include "mcomp_txn.h"
@@ -427,6 +428,20 @@ static enum cli_exit fill_staging(struct restore *restore, const struct dict *he
                             : code;
 }
 
+/** Gives a successor log its capacity now, so that appends do not make it migrate while its entries are copied. If this
+ *  fails and the log does migrate, store_progress() notices. */
+static enum cli_exit grow_successor_log(struct restore *restore, const struct dict *header, struct live_region *live)
+{
+    struct mcomp *grid = restore->part->grid;
+    struct mcomp_error ignored;
+    uint64_t capacity;
+    if (mcomp_read(grid, live->info.address + LOG_CAPACITY_AT, &capacity, sizeof capacity, timeout_ms(restore),
+                   &ignored) == MCOMP_OK &&
+        capacity > live->info.bytes)
+        (void)!mcomp_region_grow(grid, live->info.name, capacity, timeout_ms(restore), &ignored);
+    return check_successor(restore, header, live);
+}
+
 /** Installs the restored region under its original name (steps 1 and 2). On failure, the grid is unchanged. */
 static enum cli_exit install_region(struct restore *restore, const struct dict *header)
 {
@@ -441,6 +456,8 @@ static enum cli_exit install_region(struct restore *restore, const struct dict *
     code = fill_staging(restore, header, address);
     if (code == CLI_DONE)
         code = check_successor(restore, header, &live);
+    if (code == CLI_DONE && live.header_status == MCOMP_OK && restore->is_log)
+        code = grow_successor_log(restore, header, &live);
     if (code == CLI_DONE && live.header_status == MCOMP_OK) /* An earlier run may have failed while catching up. */
         code = check_status(restore, store_progress(restore, &live.info, 0));
     if (code == CLI_DONE && live.header_status == MCOMP_OK && restore->is_log)

@@ -13,6 +13,7 @@
 #include "core/structures/dict_clock.h"
 #include "core/structures/dict_layout.h"
 #include "core/structures/event_log.h"
+#include "core/structures/log_capacity.h"
 
 /* Block headers per request. The node blocks writers to their stripes during the request. */
 #define BLOCKS_PER_REQUEST 256u
@@ -136,7 +137,8 @@ static enum mcomp_status inspect_region(struct mcomp *grid, const struct mcomp_r
                                  : STRUCTURE_DICTIONARY;
     info->parts = dict.parts ? dict.parts : 1;
     info->is_part = dict.parts > 1 || hash_range_is_set(dict.range);
-    info->room_bytes = (uint64_t)dict.blocks * DICT_BLOCK_BYTES;
+    info->room_bytes = dict.is_log ? log_room_bytes(&dict, le64_get(header + LOG_CAPACITY_AT))
+                                   : (uint64_t)dict.blocks * DICT_BLOCK_BYTES;
     status = (dict.is_log ? count_log : count_blocks)(grid, region->address, &dict, info, timeout_ms, error);
     memcpy(&clock, header + DICT_CLOCK_AT, sizeof clock);
     bool may_expire = !dict.is_log && !dict.attempts && !dict_clock_is_unused(&clock);

@@ -19,6 +19,17 @@ enum mcomp_status region_query_migration_support(const struct region_call *call,
     return node_status_query(call->grid, node, take_migration_support, is_supported, call->timeout_ms, call->error);
 }
 
+static bool take_log_growth(const struct query *query, const Mcomp__V1__Response *response)
+{
+    *(bool *)query->arg = response->node_status->migration && response->node_status->migration->grows_logs;
+    return true;
+}
+
+enum mcomp_status region_query_log_growth(const struct region_call *call, uint32_t node, bool *is_supported)
+{
+    return node_status_query(call->grid, node, take_log_growth, is_supported, call->timeout_ms, call->error);
+}
+
 enum mcomp_status region_request_length(const struct region_call *call, const struct mcomp_region_info *info,
                                         uint64_t bytes)
 {

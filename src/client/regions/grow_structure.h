@@ -13,6 +13,9 @@ bool region_node_migrates(const struct mcomp *grid, uint32_t node);
 MUST_CHECK enum mcomp_status region_query_migration_support(const struct region_call *call, uint32_t node,
                                                             bool *is_supported);
 
+/** Asks a node whether it grows logs that start small. */
+MUST_CHECK enum mcomp_status region_query_log_growth(const struct region_call *call, uint32_t node, bool *is_supported);
+
 /** Asks the node of a structure's region to give it `bytes`, there or elsewhere, and waits. OK means that the caller
  *  must look the region up again. Errors: RESOURCE_EXHAUSTED if the node finds no space. If it does not migrate,
  *  returns RESOURCE_EXHAUSTED and leaves call->error as it is. */

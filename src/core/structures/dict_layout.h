@@ -19,9 +19,9 @@
 uint64_t dict_default_length(uint64_t free_bytes);
 
 /** Returns an upper bound on the length that a part could reach in place if it had got its default length instead of
- *  starting small. Up to this length, it may migrate to nodes that have data outside regions. Returns 0 for caches and
- *  logs, which never start small. */
-uint64_t dict_default_reach(const struct dict *dict, uint64_t segment_bytes);
+ *  starting small. Up to this length, it may migrate to nodes that have data outside regions. `bytes` is its length.
+ *  Returns 0 for caches, and for logs that have their capacity. */
+uint64_t dict_default_reach(const struct dict *dict, uint64_t bytes, uint64_t segment_bytes);
 
 /** Returns the length of a new dictionary or queue that starts small, with the slot table of a region of
  *  `expected_bytes`. All clients use this formula. */

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "core/structures/reader.h"
 
+#include "core/structures/log_capacity.h"
+
 enum structure_status structure_count_block(struct structure_source source, const struct dict *dict, uint32_t block,
                                             const struct structure_count_time *time, uint8_t buffer[DICT_BLOCK_BYTES],
                                             struct structure_usage *usage)
@@ -53,14 +55,16 @@ enum structure_status structure_count_log(struct structure_source source, const 
         return STRUCTURE_UNREADABLE;
     if (!events_parse_header(bytes, &oldest))
         return STRUCTURE_DAMAGED;
-    *usage = (struct structure_usage){.first = oldest.first,
-                                      .next = newest->first + newest->entries,
-                                      .dropped = oldest.first - 1,
-                                      .room_bytes = (uint64_t)dict->blocks * DICT_BLOCK_BYTES};
+    *usage = (struct structure_usage){
+        .first = oldest.first, .next = newest->first + newest->entries, .dropped = oldest.first - 1};
     usage->entries = usage->next - usage->first;
     if (usage->entries > 0) {
         usage->first_ms = events_first_entry_ms(bytes);
         usage->used_bytes = (uint64_t)(dict->used - 1) * DICT_BLOCK_BYTES + newest->end;
     }
+    bytes = source.read(source.self, LOG_CAPACITY_AT, sizeof(uint64_t), buffer);
+    if (!bytes)
+        return STRUCTURE_UNREADABLE;
+    usage->room_bytes = log_room_bytes(dict, le64_get(bytes));
     return STRUCTURE_OK;
 }

@@ -295,10 +295,10 @@ static enum mcomp_status grow_or_split(struct growth *growth, bool is_full)
 static enum mcomp_status move_beside_raw_data(struct growth *growth, const struct space_demand *demand)
 {
     uint64_t bytes = growth->part->entry.info.bytes,
-             reach = dict_default_reach(&growth->part->dict, growth->context->node->size);
-    uint64_t new_bytes = demand->need == SPACE_REQUESTED ? demand->min_bytes
-                         : longer_by(bytes, 1) < reach   ? longer_by(bytes, 1)
-                                                         : reach;
+             reach = dict_default_reach(&growth->part->dict, bytes, growth->context->node->size);
+    uint64_t new_bytes = demand->min_bytes             ? demand->min_bytes
+                         : longer_by(bytes, 1) < reach ? longer_by(bytes, 1)
+                                                       : reach;
     growth->tolerates_raw_data = true;
     return bytes < new_bytes && new_bytes <= reach ? move(growth, new_bytes) : MCOMP_RESOURCE_EXHAUSTED;
 }
@@ -355,6 +355,11 @@ static enum mcomp_status report_no_space(struct growth *growth)
     if (growth->obstacle.status != MCOMP_OK)
         return migration_fail(context, growth->obstacle.status, "%s", growth->obstacle.text);
     (void)units_format_bytes(info->bytes, size);
+    if (growth->part->dict.is_log && !context->has_other_rights)
+        return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED,
+                              "the grid has no space for more than its %s, beyond which it overwrites its oldest "
+                              "entries: add a node, or drop a region",
+                              size);
     if (may_split(growth) && split_has_long_name(&context->directory, growth->part))
         return migration_fail(
             context, MCOMP_RESOURCE_EXHAUSTED,
@@ -411,7 +416,7 @@ static enum mcomp_status meet_demand(struct growth *growth, const struct space_d
     const struct dict *dict = &growth->part->dict;
     uint64_t bytes = growth->part->entry.info.bytes,
              unused_bytes = (uint64_t)(dict->blocks - dict->used) * DICT_BLOCK_BYTES;
-    if (demand->need == SPACE_REQUESTED)
+    if (demand->min_bytes)
         return extend_or_move(growth, demand->min_bytes, demand->min_bytes);
     bool is_full = demand->need == SPACE_FULL;
     if (dict_is_short_of_space(dict) || (is_full && unused_bytes < STEP_BYTES_MAX))

@@ -346,6 +346,7 @@ Mcomp__V1__MigrationStatus *migration_get_status(struct migration_shared *shared
         pthread_mutex_unlock(&shared->lock);
     }
     status->message.mode = migration_mode_to_wire(config->migration);
+    status->message.grows_logs = config->migration != CONFIG_MIGRATION_OFF;
     status->message.region = status->region;
     status->message.problem = status->problem;
     return &status->message;

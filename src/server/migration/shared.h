@@ -30,7 +30,7 @@ enum space_need {
 struct space_demand {
     uint64_t id, offset, length; /* the part, as the client knows it */
     enum space_need need;
-    uint64_t min_bytes;  /* SPACE_REQUESTED: the length */
+    uint64_t min_bytes;  /* SPACE_REQUESTED, and any need of a log: the length */
     bool ignores_quotas; /* SPACE_REQUESTED: the client is an administrator */
 };
 

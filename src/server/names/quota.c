@@ -5,6 +5,10 @@
 
 #include "base/units.h"
 #include "config/patterns.h"
+#include "core/structures/dict.h"
+
+#define QUOTA_DIVISOR 16u /* a structure's default length is at most this fraction of its quota, ... */
+#define DEFAULT_BYTES_MIN (4u * DICT_BLOCK_BYTES) /* ... but large enough to be used */
 
 #define PAGE_MASK (~(uint64_t)(REGION_PAGE_BYTES - 1))
 
@@ -19,6 +23,13 @@ struct quota_usage quota_count_new_regions(uint64_t length, uint32_t count)
     if (__builtin_mul_overflow(quota_round_up(length), count, &usage.bytes))
         usage.bytes = PAGE_MASK;
     return usage;
+}
+
+uint64_t quota_limit_default_length(const struct config_user *user, uint64_t bytes)
+{
+    uint64_t limit = user->quota / QUOTA_DIVISOR / DICT_BLOCK_BYTES * DICT_BLOCK_BYTES;
+    limit = limit < DEFAULT_BYTES_MIN ? DEFAULT_BYTES_MIN : limit;
+    return bytes < limit ? bytes : limit;
 }
 
 struct quota_usage quota_get_usage(const struct config_user *user, const struct region_directory *directory)

@@ -21,6 +21,9 @@ uint64_t quota_round_up(uint64_t length);
 /** Returns what `count` regions of this length count as. The bytes saturate instead of overflowing. */
 struct quota_usage quota_count_new_regions(uint64_t length, uint32_t count);
 
+/** Returns `bytes`, or less if the user's quota gives a new structure less by default. */
+uint64_t quota_limit_default_length(const struct config_user *user, uint64_t bytes);
+
 struct quota_usage quota_get_usage(const struct config_user *user, const struct region_directory *directory);
 
 /** Returns how many more bytes regions of this name may take, in whole pages, or UINT64_MAX if no quota limits them. */

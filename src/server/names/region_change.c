@@ -9,10 +9,9 @@
 #include "client/regions/grow_structure.h"
 #include "config/patterns.h"
 #include "core/structures/dict_layout.h"
+#include "core/structures/log_capacity.h"
 #include "server/names/quota.h"
 
-#define QUOTA_DIVISOR 16u /* a structure's default length is at most this fraction of its quota, ... */
-#define DEFAULT_BYTES_MIN (4u * DICT_BLOCK_BYTES) /* ... but large enough to be used */
 #define PROBE_TIMEOUT_DIVISOR 16u /* the query for a node's version may take this fraction of a request's timeout */
 
 /** What a change that failed with RESOURCE_EXHAUSTED lacks. */
@@ -197,10 +196,10 @@ static uint64_t default_length_max(const struct change *change)
     uint64_t most = UINT64_MAX;
     for (size_t i = 0; i < change->config->users; i++) {
         const struct config_user *user = &change->config->user[i];
-        if (user->quota / QUOTA_DIVISOR < most && patterns_match(&user->names, change->grant.name))
-            most = user->quota / QUOTA_DIVISOR;
+        if (patterns_match(&user->names, change->grant.name))
+            most = quota_limit_default_length(user, most);
     }
-    return most < DEFAULT_BYTES_MIN ? DEFAULT_BYTES_MIN : most / DICT_BLOCK_BYTES * DICT_BLOCK_BYTES;
+    return most;
 }
 
 /** Chooses the length of a new part on a node, and sets result->expected_bytes if it starts small. */
@@ -211,17 +210,21 @@ static enum mcomp_status choose_default_length(struct change *change, const stru
     uint64_t free_bytes = region_rules_count_free_bytes(directory, node, &change->excluded),
              most = default_length_max(change);
     uint64_t expected = dict_default_length(free_bytes) < most ? dict_default_length(free_bytes) : most;
-    uint64_t small = dict_small_length(
-        expected, strncmp(change->grant.name, REGION_JOBS_PREFIX, sizeof REGION_JOBS_PREFIX - 1) == 0);
+    bool is_log = strncmp(change->grant.name, REGION_LOG_PREFIX, sizeof REGION_LOG_PREFIX - 1) == 0;
+    uint64_t small = is_log ? LOG_SMALL_BYTES
+                            : dict_small_length(expected, strncmp(change->grant.name, REGION_JOBS_PREFIX,
+                                                                  sizeof REGION_JOBS_PREFIX - 1) == 0);
     bool is_supported;
     *bytes = expected;
     change->result->expected_bytes = 0;
-    if (!change->request->may_start_small || small > most || small > free_bytes)
+    bool may_start_small = is_log ? expected > 2 * small : change->request->may_start_small;
+    if (!may_start_small || small > most || small > free_bytes)
         return MCOMP_OK;
     enum mcomp_status status = region_check_progress(&change->call, node * directory->segment_bytes, 1);
     if (status == MCOMP_OK) /* connects, after which the client knows whether that node migrates */
-        status = region_query_migration_support(&change->call, node, &is_supported);
-    if (status == MCOMP_OK && region_node_migrates(change->call.grid, node)) {
+        status =
+            (is_log ? region_query_log_growth : region_query_migration_support)(&change->call, node, &is_supported);
+    if (status == MCOMP_OK && is_supported && region_node_migrates(change->call.grid, node)) {
         change->result->expected_bytes = expected;
         *bytes = small;
     }

@@ -7,6 +7,7 @@
 
 #include "base/le.h"
 #include "core/structures/dict_layout.h"
+#include "core/structures/log_capacity.h"
 #include "core/structures/stored_length.h"
 #include "server/structures/dict_lookup.h"
 #include "server/structures/step.h"
@@ -57,25 +58,25 @@ enum segment_outcome dictionary_create(const struct executor *executor, const st
         dict_expect_length(header, structure->length, expected_bytes);
     static const struct dict_clock_saved clock = {.system.boot_id = DICT_CLOCK_UNUSED};
     const struct stored_length length = {address, structure->length};
-    const struct txn_item list[] = {
-        {.address = address, .length = sizeof header, .data = zeros, .kind = TXN_ITEM_COMPARE},
-        {.address = address, .length = sizeof header, .data = header, .kind = TXN_ITEM_WRITE},
-        {.address = address + STORED_LENGTH_AT,
-         .length = sizeof length,
-         .data = (const uint8_t *)&length,
-         .kind = TXN_ITEM_WRITE},
-        {.address = address + DICT_CLOCK_SAVED_AT,
-         .length = sizeof clock,
-         .data = (const uint8_t *)&clock,
-         .kind = TXN_ITEM_WRITE}};
+    struct txn_item list[] = {{.address = address, .length = sizeof header, .data = zeros, .kind = TXN_ITEM_COMPARE},
+                              {.address = address, .length = sizeof header, .data = header, .kind = TXN_ITEM_WRITE},
+                              {.address = address + STORED_LENGTH_AT,
+                               .length = sizeof length,
+                               .data = (const uint8_t *)&length,
+                               .kind = TXN_ITEM_WRITE},
+                              {.address = address + DICT_CLOCK_SAVED_AT,
+                               .length = sizeof clock,
+                               .data = (const uint8_t *)&clock,
+                               .kind = TXN_ITEM_WRITE}};
     struct dict dict;
     if (dict_parse_header(header, structure->length, &dict, err) != MCOMP_OK)
         return SEGMENT_UNDONE;
-    struct segment_items items = {.items = list,
-                                  .count = !dict.is_log                ? 4
-                                           : stored_length_fits(&dict) ? 3
-                                                                       : 2,
-                                  .base = node->base};
+    if (dict.is_log) /* A log has no clock. */
+        list[3] = (struct txn_item){.address = address + LOG_CAPACITY_AT,
+                                    .length = sizeof expected_bytes,
+                                    .data = (const uint8_t *)&expected_bytes,
+                                    .kind = TXN_ITEM_WRITE};
+    struct segment_items items = {.items = list, .count = stored_length_fits(&dict) ? 4 : 2, .base = node->base};
     return segment_execute(node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
 }
 

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/system_time.h"
+#include "core/structures/log_capacity.h"
 #include "server/structures/dict_lookup.h"
 #include "server/migration/bounds.h"
 #include "server/structures/structure_table.h"
@@ -142,16 +143,46 @@ static enum step_result run_advance(struct segment_step *step, const uint8_t *by
     return STEP_DONE;
 }
 
+/** Asks for a longer region if the log is below its capacity, and is about to enter the last quarter of its blocks or
+ *  to leave the last. Returns DONE if it may advance. It overwrites entries only once space has been refused. */
+static enum segment_outcome grow_towards_capacity(const struct dict_lookup *lookup)
+{
+    const struct executor *executor = lookup->executor;
+    const struct structure_ref *structure = lookup->structure;
+    const struct dict *log = &lookup->dict;
+    uint32_t blocks_left = log->blocks - 1 - log->current;
+    uint64_t capacity;
+    if (blocks_left != 0 && blocks_left != log->blocks / 4 + 1)
+        return SEGMENT_DONE;
+    enum segment_outcome outcome = segment_read(executor->node->segment, structure->offset + LOG_CAPACITY_AT,
+                                                sizeof capacity, &capacity, executor->may_sleep);
+    if (outcome != SEGMENT_DONE || log_room_bytes(log, capacity) == (uint64_t)log->blocks * DICT_BLOCK_BYTES)
+        return outcome;
+    const struct space_demand demand = {.id = log->id,
+                                        .offset = structure->offset,
+                                        .length = structure->length,
+                                        .need = blocks_left ? SPACE_SHORT : SPACE_FULL,
+                                        .min_bytes = log_next_length(structure->length, capacity)};
+    enum space_verdict verdict =
+        migration_demand_space_cached(executor->node->migration, &demand, executor->received_ns);
+    if (blocks_left || verdict == SPACE_REFUSED)
+        return SEGMENT_DONE;
+    return verdict == SPACE_PENDING ? SEGMENT_MIGRATING : report_grown(lookup);
+}
+
 /** If any region has changed, a client must look up this region's length again before entries are overwritten. */
 enum segment_outcome event_log_advance(struct dict_lookup *lookup)
 {
     const struct executor *executor = lookup->executor;
     struct advance_context advance = {.lookup = lookup, .ring = events_next_block(&lookup->dict)};
+    enum segment_outcome outcome = grow_towards_capacity(lookup);
+    if (outcome != SEGMENT_DONE)
+        return outcome;
     if (advance.ring.used == lookup->dict.used &&
         !structure_table_is_confirmed(executor->node->structures, lookup->dict.id, lookup->structure->offset,
                                       segment_region_epoch(executor->node->segment)))
         return report_grown(lookup);
-    enum segment_outcome outcome = advance.ring.used > lookup->dict.used ? bounds_admit_block(lookup) : SEGMENT_DONE;
+    outcome = advance.ring.used > lookup->dict.used ? bounds_admit_block(lookup) : SEGMENT_DONE;
     if (outcome != SEGMENT_DONE)
         return outcome;
     struct segment_step step = {.span = {{lookup->structure->offset, DICT_HEADER_BYTES, true},

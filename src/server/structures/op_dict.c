@@ -8,12 +8,14 @@
 #include "base/test_defects.h"
 #include "core/regions/format.h"
 #include "core/structures/dict_layout.h"
+#include "core/structures/log_capacity.h"
 #include "net/daemon/rights.h"
 #include "server/journal/writer.h"
 #include "server/migration/pin.h"
 #include "server/migration/scrub.h"
 #include "server/migration/seal.h"
 #include "server/migration/shared.h"
+#include "server/names/quota.h"
 #include "server/structures/dict_message.h"
 #include "server/structures/dictionary.h"
 #include "server/structures/event_log.h"
@@ -149,16 +151,29 @@ static enum segment_outcome refuse_to_create(const struct executor *executor, co
     return outcome == SEGMENT_DONE ? SEGMENT_UNDONE : outcome;
 }
 
+/** Returns the length to which a new log grows, or 0. Only the client that has created the region knows the default
+ *  length of that time, so for others this is its upper bound. `rights` is NULL without TLS. */
+static uint64_t choose_log_capacity(const struct node *node, const Mcomp__V1__OpenPart *open,
+                                    const struct rights *rights)
+{
+    if (!log_is_growing_length(open->part->length))
+        return 0;
+    if (open->expected_bytes)
+        return open->expected_bytes;
+    uint64_t bytes = dict_default_length(node->size);
+    return rights && rights->user ? quota_limit_default_length(rights->user, bytes) : bytes;
+}
+
 /** Reads the header, first creating the structure if the request asks for that. Only creation needs the right to
  *  write. */
 static enum segment_outcome open_or_create(const struct executor *executor, const struct structure_ref *structure,
-                                           const Mcomp__V1__OpenPart *open, bool may_create, struct dict *dict,
-                                           struct err *err)
+                                           const Mcomp__V1__OpenPart *open, const struct caller *caller,
+                                           struct dict *dict, struct err *err)
 {
     enum segment_outcome outcome = dictionary_read_header(executor, structure, dict, err);
     if (outcome != SEGMENT_UNDONE || err->code != MCOMP_NOT_FOUND || !(open->dict || open->jobs || open->log))
         return outcome;
-    if (!may_create)
+    if (!caller->may_create)
         return refuse_to_create(executor, structure, err);
     uint32_t attempts = open->jobs && open->jobs->attempts ? open->jobs->attempts : JOBS_ATTEMPTS;
     struct dict_options options = {0};
@@ -166,7 +181,9 @@ static enum segment_outcome open_or_create(const struct executor *executor, cons
         options = (struct dict_options){.cache = open->dict->cache,
                                         .parts = open->dict->parts,
                                         .range = {open->dict->hash_first, open->dict->hash_last}};
-    outcome = dictionary_create(executor, structure, &options, open->jobs ? attempts : 0, open->expected_bytes, err);
+    uint64_t expected_bytes =
+        open->log ? choose_log_capacity(executor->node, open, caller->held_rights) : open->expected_bytes;
+    outcome = dictionary_create(executor, structure, &options, open->jobs ? attempts : 0, expected_bytes, err);
     return outcome == SEGMENT_DONE ? dictionary_read_header(executor, structure, dict, err) : outcome;
 }
 
@@ -266,7 +283,7 @@ enum execute_result run_open_part(const struct executor *executor, const struct 
                      : open->jobs ? DICTIONARY_QUEUE
                      : open->log  ? DICTIONARY_LOG
                                   : DICTIONARY_ANY;
-    enum segment_outcome outcome = open_or_create(executor, &structure, open, reply->caller->may_create, &dict, &err);
+    enum segment_outcome outcome = open_or_create(executor, &structure, open, reply->caller, &dict, &err);
     /* A legacy client gets this error also if the id differs: after NOT_FOUND, it would advise dropping the region. */
     if (hash_range_is_set(dict.range) && !reply->caller->supports_growth && !DEFECT(LEGACY_OPENS_SPLIT_PART))
         return reply_fail(executor->node, request, reply, MCOMP_FAILED_PRECONDITION, REGION_NEEDS_NEWER_TEXT);
