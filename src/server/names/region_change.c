@@ -217,7 +217,7 @@ static enum mcomp_status choose_default_length(struct change *change, const stru
     bool is_supported;
     *bytes = expected;
     change->result->expected_bytes = 0;
-    bool may_start_small = is_log ? expected > 2 * small : change->request->may_start_small;
+    bool may_start_small = is_log ? expected > 4 * small : change->request->may_start_small;
     if (!may_start_small || small > most || small > free_bytes)
         return MCOMP_OK;
     enum mcomp_status status = region_check_progress(&change->call, node * directory->segment_bytes, 1);

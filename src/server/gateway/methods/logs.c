@@ -5,7 +5,7 @@
  *  it whenever its wait ends, is interrupted, or loses the log's node. The caller's next call then reports a node that
  *  is still down.
  *
- *  A reader never creates a log: a mistyped name would take a sixteenth of a node, and readers would bring back a log
+ *  A reader never creates a log: a mistyped name would take a directory entry, and readers would bring back a log
  *  that was dropped. It looks the name up again at intervals instead.
  *
  *  A read token has the number and the time of the reader's last entry. The node compares that time, and so notices if
