@@ -2,7 +2,7 @@
 /** libmcomp: the memory of N machines as one flat array of bytes.
  *
  *  Every function is safe in every thread unless its text says otherwise. Nothing here installs signal handlers, forks or, but for
- *  locks, jobs and queued calls on structures, starts threads; sockets are opened close-on-exec, and writing to a broken one raises no SIGPIPE.
+ *  locks, jobs, queued calls on structures and unreachable nodes, starts threads; sockets are opened close-on-exec, and raise no SIGPIPE.
  *
  *  Atomicity. The grid is N segments of k bytes; node i owns the addresses [i·k, (i+1)·k). What goes to one node in one request is atomic:
  *  it happens at one instant, and nobody ever sees a part of it. The library sends one request where the range lies on one node and is at
@@ -122,8 +122,8 @@ struct mcomp_options {
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_open(mcomp_t **grid, const char *config_path, const struct mcomp_options *options,
                                                         struct mcomp_error *error);
 
-/** The same without a file, by the addresses of nodes: "10.0.0.1:7100". The node tells name and size of the grid, and where its mcomp.cfg has the others. If
- *  they have other addresses from here, give those of all nodes in their order, with commas between them. Addresses of some nodes are asked together, and the
+/** The same without a file, by an address that leads to any node: "10.0.0.1:7100". The node tells name and size of the grid, and where all nodes are. If
+ *  this machine cannot reach them there, as through a tunnel, give the addresses of all nodes, with commas between them. Several are asked together, and the
  *  first answer counts. A secured grid needs $MCOMP_CA, the authority's certificate, besides $MCOMP_CERT and $MCOMP_KEY. A connection string may stand in
  *  place of the addresses; what options leave out, it may say. Blocks for up to twice options->timeout_ms.
  *  Errors: INVALID_ARGUMENT, UNAVAILABLE, DEADLINE_EXCEEDED, UNAUTHENTICATED; and those of the files of certificates. */

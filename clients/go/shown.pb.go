@@ -44,6 +44,13 @@ const (
 	RestoreStateLost        RestoreState = 4 // the node's memory is gone, and no restore is under way; the state outlives the server
 )
 
+// A NodeLocation . Its fields:
+//
+//	Addresses     *AddedNode // of the requested node, initial or added; absent if the process does not know it
+//	OwnAddress    string // host:port of the process that responds
+//	AddressesHash uint32 // changes when any server of the grid is added or moves; never 0
+type NodeLocation = pbNodeLocation
+
 // A AddedNode . Its fields:
 //
 //	Address               string
@@ -136,6 +143,7 @@ type OperationCount = pbOperationCount
 //	SecondSnapshotAddresses    []string // only on request: host:port of the snapshot process next to each node's second process, or empty
 //	NodeCount                  uint32 // as in HelloResult
 //	AddedNodes                 []*AddedNode // only on request: the nodes from `nodes` to node_count-1
+//	Location                   *NodeLocation // only on request
 //	Joining                    bool // the process belongs to an added node that has not joined yet, and has no data
 //	JoinText                   string // why this node, or the next added one, has not joined yet; human-readable; empty if no node is trying to
 //	JoinedNs                   uint64 // when this added node joined, nanoseconds since 1970; 0 for an initial node, or if unknown

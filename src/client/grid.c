@@ -11,8 +11,10 @@
 #include "client/direct/direct_read.h"
 #include "client/end_use.h"
 #include "client/impersonation.h"
+#include "client/in_server.h"
 #include "client/locks/lock_session.h"
 #include "client/queue.h"
+#include "config/addresses.h"
 #include "net/tls/files.h"
 
 #define TIMEOUT_MS_DEFAULT 10000u
@@ -121,6 +123,7 @@ enum mcomp_status grid_open_as(struct mcomp **grid, const struct config *config,
         status = error_memory(error);
     if (status == MCOMP_OK) {
         made->security = security;
+        made->follows_server = true;
         status = complete_handle(made, options, error);
     }
     if (status == MCOMP_OK)
@@ -147,6 +150,12 @@ void mcomp_close(struct mcomp *grid)
     config_free(&grid->config);
     free(grid->segment_ids);
     free(grid);
+}
+
+void grid_follow_server(struct mcomp *grid, const struct config *server)
+{
+    config_follow_addresses(&grid->config, server);
+    grid->follows_server = true;
 }
 
 void grid_select_process(const struct mcomp *grid, struct config_node *node)
@@ -188,5 +197,5 @@ const char *mcomp_name(const struct mcomp *grid)
 
 const char *mcomp_node_address(const struct mcomp *grid, uint32_t node)
 {
-    return node < config_listed_nodes(&grid->config) ? grid->config.node[node].address.text : NULL;
+    return node < config_listed_nodes(&grid->config) ? config_addresses(&grid->config, node)->address.text : NULL;
 }

@@ -46,8 +46,10 @@ struct mcomp {
     struct tls_context *security; /* NULL if the grid does not use TLS; owned, unless the handle has an impersonation */
     struct impersonation *impersonation; /* owned; NULL unless opened by grid_open_as() */
     uint64_t tick_ns;                    /* maximum lag of the coarse clock */
-    /* owned; address cache for failover (route.h). NULL if nodes have one process */
-    struct address_cache *address_cache;
+    /* owned; address cache for failover (route.h). NULL until a node has two processes */
+    struct address_cache *_Atomic address_cache;
+    struct locator *locator; /* owned; finds nodes that have moved (locator.h) */
+    bool follows_server;     /* the handle is a server's, whose reloads update its addresses */
     /* opened by mcomp_open_processes(): skips Hello, which only a node's serving process accepts */
     bool targets_processes;
     bool targets_second; /* with targets_processes: connects to the second processes */

@@ -6,6 +6,7 @@
 
 #include "base/text.h"
 #include "base/units.h"
+#include "config/addresses.h"
 #include "config/endpoint.h"
 #include "config/internal.h"
 
@@ -21,16 +22,20 @@ struct given {
 /** The addresses that a node may have. */
 static const struct {
     const char *name;
-    size_t offset; /* in struct config_node */
+    size_t offset; /* in struct node_settings */
 } addresses[] = {{"address", offsetof(struct config_node, address)},
                  {"snapshot_address", offsetof(struct config_node, snapshot_address)},
                  {"second_address", offsetof(struct config_node, second_address)},
-                 {"second_snapshot_address", offsetof(struct config_node, second_snapshot_address)}};
+                 {"second_snapshot_address", offsetof(struct config_node, second_snapshot_address)},
+                 {"outside_address", offsetof(struct node_settings, outside.address)},
+                 {"outside_snapshot_address", offsetof(struct node_settings, outside.snapshot_address)},
+                 {"outside_second_address", offsetof(struct node_settings, outside.second_address)},
+                 {"outside_second_snapshot_address", offsetof(struct node_settings, outside.second_snapshot_address)}};
 #define ADDRESSES (sizeof addresses / sizeof *addresses)
 #define SECOND_ADDRESS 2u /* from here on, only servers need them */
 
 struct map_node {
-    struct config_node node;
+    struct node_settings node;
     uint32_t section;                 /* index into reading->sections */
     uint32_t line;                    /* of that; 0: the file has no such node */
     bool is_added;                    /* the section is an added_node */
@@ -686,6 +691,25 @@ static void check_two_copies(struct check *check)
                          (unsigned)(node - check->map));
 }
 
+/** Requires an outside address of every server if any process has one, since a client that uses them must reach all nodes. */
+static void check_outside_addresses(struct check *check)
+{
+    const struct map_node *end = check->map + GRID_NODES_MAX;
+    bool has_any = false;
+    for (const struct map_node *node = check->map; node < end; node++)
+        for (size_t i = CONFIG_PROCESSES; i < ADDRESSES; i++)
+            has_any |= node->address_line[i] != 0;
+    for (const struct map_node *node = check->map; has_any && node < end; node++) {
+        for (enum config_process process = 0; node->line && process < CONFIG_PROCESSES; process++) {
+            const char *name = addresses[CONFIG_PROCESSES + process].name;
+            bool is_server = process == CONFIG_HOME || (process == CONFIG_SECOND && check->config->copies > 1);
+            if (is_server && !node->address_line[CONFIG_PROCESSES + process])
+                problems_add(check->problems, node->line, "node %u has no %s, but outside clients must reach every server: add %s = \"HOST:PORT\"",
+                             (unsigned)(node - check->map), name, name);
+        }
+    }
+}
+
 /** Refuses unsafe combinations, and a journal that is too small. */
 static void check_journal(struct check *check)
 {
@@ -736,13 +760,14 @@ static void check_sums(struct check *check)
                      (unsigned long long)least);
 }
 
-/** Allocates config->node and config->growth. Returns false if out of memory. */
+/** Allocates config->node, config->growth and config->address_table. Returns false if out of memory. */
 static bool allocate_nodes(struct config *config, uint32_t listed)
 {
     /* The array never moves, so readers need no lock. Its unused pages are never touched. */
     config->node = calloc(GRID_NODES_MAX, sizeof *config->node);
     config->growth = calloc(1, sizeof *config->growth);
-    if (!config->node || !config->growth)
+    config->address_table = config_address_table_create();
+    if (!config->node || !config->growth || !config->address_table)
         return false;
     atomic_init(&config->growth->listed, listed);
     atomic_init(&config->growth->joined, config->nodes);
@@ -754,7 +779,10 @@ enum mcomp_status check_settings(struct config *config, const struct reading *re
     struct check *check = calloc(1, sizeof *check);
     if (!check)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-    *check = (struct check){.config = config, .reading = reading, .problems = problems, .reader = reader};
+    check->config = config; /* field by field, which leaves the unused pages of the map untouched */
+    check->reading = reading;
+    check->problems = problems;
+    check->reader = reader;
     enum mcomp_status status = reader == CHECK_FOR_CLIENT ? MCOMP_OK : users_read(&check->users, reading, problems, err);
     check_items(check);
     set_initial(check);
@@ -765,6 +793,7 @@ enum mcomp_status check_settings(struct config *config, const struct reading *re
     check_sums(check);
     if (reader != CHECK_FOR_CLIENT) {
         check_journal(check);
+        check_outside_addresses(check);
         if (check->config->copies > 1)
             check_two_copies(check);
     }
@@ -772,8 +801,12 @@ enum mcomp_status check_settings(struct config *config, const struct reading *re
     if (status == MCOMP_OK && problems->count == 0) {
         if (!allocate_nodes(config, count_listed_nodes(check)))
             status = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-        for (uint32_t i = 0; status == MCOMP_OK && i < config_listed_nodes(config); i++)
-            config->node[i] = check->map[i].node;
+        for (uint32_t i = 0; status == MCOMP_OK && i < config_listed_nodes(config); i++) {
+            const struct node_settings *node = &check->map[i].node;
+            config->node[i] = node->inside;
+            if (node->outside.address.port && !config_set_addresses(config, i, true, &node->outside))
+                status = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+        }
     }
     users_free(&check->users);
     free(check);

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/file_permissions.h"
+#include "config/addresses.h"
 #include "config/file_status.h"
 #include "config/first_nodes.h"
 #include "config/internal.h"
@@ -23,6 +24,7 @@ void config_free(struct config *config)
     free(config->user);
     free(config->node);
     free(config->growth);
+    config_address_table_release(config->address_table);
     memset(config, 0, sizeof *config);
 }
 

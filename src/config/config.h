@@ -112,6 +112,8 @@ struct config {
     uint32_t nodes;        /* the initial node count, without added nodes; 1 … GRID_NODES_MAX */
     struct config_node *node; /* owned; config_listed_nodes() elements, whose segments together fit 63 bits */
     struct config_growth *growth; /* owned, and shared by shallow copies. NULL in a struct that was not parsed: it has no added nodes */
+    struct config_address_table *address_table; /* one reference, shared by shallow copies; see addresses.h. NULL in a struct that was not parsed */
+    uint32_t outside_port_offset; /* from a process's port to its outside port; 0 = that is the port of its outside address (default) */
     char state[CONFIG_PATH_BYTES];      /* folder for what a node must remember across a reboot; absolute; need not exist. Default: config_parse() */
     enum config_on_loss on_loss; /* default ask */
     enum config_migration migration; /* default compatible */
@@ -167,7 +169,7 @@ struct config {
     uint64_t literal_paths;
     /* CRC-32C of all settings: the same where they are, whatever folder the file is in. Paths count as they are written. */
     uint32_t hash;
-    uint32_t hash_start; /* like `hash`, without the settings that a running server reloads: security, users and added nodes */
+    uint32_t hash_start; /* like `hash`, without the settings that a running server reloads: security, users, addresses and added nodes */
     uint32_t hash_0_1; /* the same as version 0.1 takes it, which counts the file's folder */
 };
 
@@ -217,7 +219,7 @@ MUST_CHECK enum mcomp_status config_parse(struct config *config, const char *nam
                                           struct err *err);
 MUST_CHECK enum mcomp_status config_parse_client(struct config *config, const char *name, const char *text, size_t bytes, struct err *err);
 
-/** Makes an independent copy for a client in the same process: it has the nodes that have joined, and no users. Thread-safe.
+/** Makes a copy for a client in the same process: it has the nodes that have joined, follows their moves, and has no users. Thread-safe.
  *  Owns: the caller calls config_free() in either case. Returns false if out of memory. */
 MUST_CHECK bool config_copy_for_client(struct config *to, const struct config *from);
 

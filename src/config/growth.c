@@ -5,6 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "config/addresses.h"
+
 void config_set_added_node(const struct config *config, uint32_t node, const struct config_node *addresses)
 {
     MC_ASSERT(node >= config_node_count(config) && node <= config_listed_nodes(config) && node < GRID_NODES_MAX);
@@ -37,6 +39,8 @@ bool config_copy_for_client(struct config *to, const struct config *from)
     *to = *from;
     to->user = NULL;
     to->users = 0;
+    to->address_table = NULL;
+    config_follow_addresses(to, from);
     to->node = calloc(GRID_NODES_MAX, sizeof *to->node);
     to->growth = calloc(1, sizeof *to->growth);
     if (!to->node || !to->growth)

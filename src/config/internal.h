@@ -59,6 +59,11 @@ enum schema_section {
 enum schema_kind { KIND_GRID, KIND_COUNT, KIND_BYTES, KIND_TIME, KIND_FLAG, KIND_CHOICE, KIND_PATH, KIND_ENDPOINT, KIND_RANGES, KIND_SERIAL, KIND_SERIALS,
                    KIND_PATTERNS, KIND_QUOTA };
 
+/** The values of a node's section. */
+struct node_settings {
+    struct config_node inside, outside;
+};
+
 struct schema_key {
     enum schema_section section;
     const char *name;
@@ -67,8 +72,9 @@ struct schema_key {
     bool client;              /* clients need it, too */
     bool of_two;              /* means nothing without copies = 2, and is not printed then */
     bool of_journal;          /* the same without a journal */
+    bool of_outside;          /* the same without outside addresses */
     uint32_t since;           /* version 0.N that was the first to know it; 0: 0.1 */
-    size_t offset;            /* of the field in struct config; in struct config_node for SECTION_NODE, in struct config_user for SECTION_USER */
+    size_t offset;            /* of the field in struct config; in struct node_settings for SECTION_NODE, in struct config_user for SECTION_USER */
     uint64_t least, most;     /* COUNT, BYTES, TIME: bounds of the value, both included */
     const char *zero_means;   /* not NULL: 0 is allowed too, and means this */
     const char *note;         /* COUNT: what is counted; may be NULL */
@@ -78,7 +84,7 @@ struct schema_key {
     const char *example;      /* a right value, as written in a file */
 };
 
-#define SCHEMA_KEYS 52u
+#define SCHEMA_KEYS 57u
 extern const struct schema_key schema_keys[SCHEMA_KEYS];
 _Static_assert(SCHEMA_KEYS <= 64, "config->literal_paths has a bit for each key");
 

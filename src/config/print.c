@@ -4,6 +4,7 @@
 
 #include "base/crc32c.h"
 #include "base/units.h"
+#include "config/addresses.h"
 #include "config/internal.h"
 #include "config/patterns.h"
 
@@ -79,7 +80,7 @@ static void print_value(const struct config *config, const struct schema_key *ke
 static bool is_shown(const struct config *config, const struct schema_key *key)
 {
     return !schema_has_title(key->section) && (key->section != SECTION_SECURITY || config->security.on) && (!key->of_two || config->copies > 1) &&
-           (!key->of_journal || config->journal.mode != CONFIG_JOURNAL_OFF);
+           (!key->of_journal || config->journal.mode != CONFIG_JOURNAL_OFF) && (!key->of_outside || config_outside_addresses(config, 0));
 }
 
 bool config_value(const struct config *config, size_t index, struct config_value *value)
@@ -139,6 +140,18 @@ static void print_nodes(const struct config *config, FILE *out)
         fprintf(out, "%4u  %-*s  %-*s  0x%-16llx  0x%-16llx  /mcomp.%s.%u%s\n", i, address_bytes, node->address.text, snapshot_bytes,
                 node->snapshot_address.text[0] ? node->snapshot_address.text : "-", (unsigned long long)first,
                 (unsigned long long)(first + config->segment_size - 1), config->grid, i, i < config->nodes ? "" : "  (added)");
+    }
+}
+
+static void print_outside_addresses(const struct config *config, FILE *out)
+{
+    fprintf(out, "\nnode  for outside clients\n");
+    for (uint32_t i = 0; i < config_listed_nodes(config) && config_outside_addresses(config, i); i++) {
+        for (enum config_process process = 0; process < CONFIG_PROCESSES; process++) {
+            const struct config_endpoint *endpoint = config_endpoint_of(config_outside_addresses(config, i), process);
+            if (endpoint->port)
+                fprintf(out, "%4u  outside_%-23s  %s\n", i, config_address_keys[process], endpoint->text);
+        }
     }
 }
 
@@ -206,6 +219,8 @@ static void print(const struct config *config, const struct reading *reading, FI
     print_nodes(config, out);
     if (config->copies > 1 && (!reading || reading_find(reading, schema_find_key(SECTION_ROOT, "copies"))))
         print_seconds(config, out);
+    if (config_outside_addresses(config, 0))
+        print_outside_addresses(config, out);
     print_users(config, out);
 }
 
@@ -255,6 +270,13 @@ void print_hashes(struct config *config, const struct reading *reading)
     other->security.on = false;
     other->users = 0;
     other->growth = NULL;
-    config->hash_start = hash(other, reading);
+    other->address_table = NULL;
+    other->node = calloc(config->nodes, sizeof *other->node);
+    for (uint32_t i = 0; other->node && i < config->nodes; i++) /* only which processes and ports exist */
+        for (enum config_process process = 0; process < CONFIG_PROCESSES; process++)
+            if (config_endpoint_of(&config->node[i], process)->port)
+                config_endpoint_of(&other->node[i], process)->text[0] = config_outside_addresses(config, i) ? '2' : '1';
+    config->hash_start = other->node ? hash(other, reading) + config->outside_port_offset : 0;
+    free(other->node);
     free(other);
 }

@@ -15,7 +15,8 @@
 
 #define INITIAL_BY_SUMS 0 /* check_sums() knows it */
 #define FIELD(name) offsetof(struct config, name)
-#define NODE_FIELD(name) offsetof(struct config_node, name)
+#define NODE_FIELD(name) offsetof(struct node_settings, inside.name)
+#define OUTSIDE_FIELD(name) offsetof(struct node_settings, outside.name)
 #define USER_FIELD(name) offsetof(struct config_user, name)
 
 static const char *const compressions[] = {[CONFIG_COMPRESSION_NONE] = "none", [CONFIG_COMPRESSION_ZSTD] = "zstd", NULL};
@@ -47,6 +48,8 @@ const struct schema_key schema_keys[SCHEMA_KEYS] = {
      .least = MIB, .most = INT64_MAX, .initial = INITIAL_BY_SUMS, .example = "\"8GiB\""},
     {.section = SECTION_ROOT, .name = "migration", .kind = KIND_CHOICE, .since = 4, .offset = FIELD(migration), .choices = migrations,
      .initial = CONFIG_MIGRATION_COMPATIBLE, .example = "\"full\""},
+    {.section = SECTION_ROOT, .name = "outside_port_offset", .kind = KIND_COUNT, .since = 5, .of_outside = true, .offset = FIELD(outside_port_offset),
+     .least = 1, .most = UINT16_MAX - 1, .zero_means = "none", .example = "1000"},
 
     {.section = SECTION_NODE, .name = "address", .kind = KIND_ENDPOINT, .required = true, .client = true, .offset = NODE_FIELD(address),
      .example = "\"192.0.2.1:7100\""},
@@ -56,6 +59,14 @@ const struct schema_key schema_keys[SCHEMA_KEYS] = {
      .example = "\"192.0.2.2:7110\""},
     {.section = SECTION_NODE, .name = "second_snapshot_address", .kind = KIND_ENDPOINT, .since = 2, .of_two = true,
      .offset = NODE_FIELD(second_snapshot_address), .example = "\"192.0.2.2:7210\""},
+    {.section = SECTION_NODE, .name = "outside_address", .kind = KIND_ENDPOINT, .since = 5,
+     .offset = OUTSIDE_FIELD(address), .example = "\"203.0.113.1:8100\""},
+    {.section = SECTION_NODE, .name = "outside_snapshot_address", .kind = KIND_ENDPOINT, .since = 5,
+     .offset = OUTSIDE_FIELD(snapshot_address), .example = "\"203.0.113.1:8200\""},
+    {.section = SECTION_NODE, .name = "outside_second_address", .kind = KIND_ENDPOINT, .since = 5,
+     .offset = OUTSIDE_FIELD(second_address), .example = "\"203.0.113.2:8110\""},
+    {.section = SECTION_NODE, .name = "outside_second_snapshot_address", .kind = KIND_ENDPOINT, .since = 5,
+     .offset = OUTSIDE_FIELD(second_snapshot_address), .example = "\"203.0.113.2:8210\""},
 
     {.section = SECTION_SERVER, .name = "io_threads", .kind = KIND_COUNT, .offset = FIELD(server.io_threads),
      .least = 1, .most = 64, .initial = 1, .example = "1"},

@@ -168,7 +168,7 @@ enum mcomp_status standalone_run(const struct standalone_options *options, struc
                               .err = err};
     if (!self.loop)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot create the event loop");
-    enum mcomp_status code = listeners_bind(&self.listeners, options->listen_at, options->metrics_port, err);
+    enum mcomp_status code = listeners_bind(&self.listeners, false, options->listen_at, options->metrics_port, err);
     if (code != MCOMP_OK)
         return code;
     daemon_block_signals();

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/parallel.h"
+#include "config/addresses.h"
 
 struct query_job {
     struct node_query *target;
@@ -92,7 +93,7 @@ uint64_t query_history_start(struct node_query *listed, const struct config *con
     if (!other)
         return 0;
     for (uint32_t i = 0; i < count; i++)
-        if (listed[i].response && node_query_pin_other(&listed[i], &other[i], &config->node[i]))
+        if (listed[i].response && node_query_pin_other(&listed[i], &other[i], config_addresses(config, i)))
             requests[i] = &request;
     query_each_node(other, config, NULL, requests, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, timeout_ns);
     for (uint32_t i = 0; i < count; i++) {

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "config/addresses.h"
 #include "core/snapshot/advice.h"
 #include "net/tls/files.h"
 #include "net/wire/wire.h"
@@ -27,7 +28,7 @@ uint64_t exchange_deadline(uint64_t timeout_ns)
 /** Put "node 1 at HOST:PORT: " before the text. */
 static enum mcomp_status wrap(const struct exchange *exchange, struct err *err)
 {
-    const struct config_node *node = &exchange->config->node[exchange->node];
+    const struct config_node *node = config_addresses(exchange->config, exchange->node);
     return err_wrap(err, err->code, "snapshot process of node %" PRIu32 " at %s", exchange->node,
                     exchange->second ? node->second_snapshot_address.text : node->snapshot_address.text);
 }
@@ -86,7 +87,7 @@ static enum mcomp_status open_one(struct exchange *exchange, struct tls_context 
     struct sockaddr_storage address[ADDRESSES_MAX];
     socklen_t length[ADDRESSES_MAX];
     size_t count = 0;
-    const struct config_node *node = &exchange->config->node[exchange->node];
+    const struct config_node *node = config_addresses(exchange->config, exchange->node);
     const struct config_endpoint *at = exchange->second ? &node->second_snapshot_address : &node->snapshot_address;
     enum mcomp_status status = config_resolve(at, false, address, length, ADDRESSES_MAX, &count, err);
     count = status == MCOMP_OK ? count : 0;

@@ -106,7 +106,7 @@ static enum mcomp_status serve(const struct config *config, uint32_t node, bool 
     struct listener_calls calls = {.serve = conns_serve, .admit = conns_admit, .refuse = conns_refuse, .arg = &running.conns};
     if (!running.loop)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot make the event loop");
-    enum mcomp_status code = listener_bind(&running.listener, running.listen_at, err);
+    enum mcomp_status code = daemon_bind(&running.listener, second ? CONFIG_SECOND_SNAPSHOT : CONFIG_HOME_SNAPSHOT, running.listen_at, err);
     if (code != MCOMP_OK)
         return code;
     daemon_block_signals();

@@ -8,6 +8,7 @@
 #include "base/log.h"
 #include "base/priority.h"
 #include "base/text.h"
+#include "config/addresses.h"
 #include "net/daemon/oplog_line.h"
 #include "snapd/conn.h"
 #include "snapd/exchange.h"
@@ -225,7 +226,7 @@ static bool is_of_node(const Request *request)
 static void send_away(struct conn *conn, uint64_t id)
 {
     const struct snapd *snapd = conn->conns->snapd;
-    const struct config_node *node = &snapd->config->node[snapd->node];
+    const struct config_node *node = config_addresses(snapd->config, snapd->node);
     const char *other = snapd->second ? node->snapshot_address.text : node->second_snapshot_address.text;
     char text[EXCHANGE_TEXT_BYTES_MAX];
     int used = snprintf(text, sizeof text, "the server beside this snapshot process does not serve node %" PRIu32 " now; ", snapd->node);

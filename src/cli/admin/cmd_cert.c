@@ -14,6 +14,7 @@
 #include "cli/commands.h"
 #include "cli/inspect/findings.h"
 #include "cli/output/output.h"
+#include "config/addresses.h"
 
 #define NS_PER_S 1000000000u
 #define DATE_BYTES 10 /* Length of a date such as 2027-12-21. */
@@ -172,12 +173,8 @@ static enum mcomp_status issue_and_write(struct cert_context *context, const str
     struct cert_paths paths;
     char hosts[HOSTS_BYTES] = "";
     bool node = identity->role == IDENTITY_NODE;
-    if (node) {
-        const struct config_node *own = &context->config.node[identity->node];
-        append_hosts(hosts, own->address.host);
-        if (own->second_address.host[0] && strcmp(own->second_address.host, own->address.host) != 0)
-            append_hosts(hosts, own->second_address.host);
-    }
+    if (node)
+        config_list_hosts(&context->config, identity->node, hosts, sizeof hosts);
     if (context->settings->names)
         append_hosts(hosts, context->settings->names);
     const struct certificate_spec spec = {

@@ -8,6 +8,7 @@
 #include "base/text.h"
 #include "cli/commands.h"
 #include "cli/output/output.h"
+#include "config/addresses.h"
 #include "config/config.h"
 #include "config/patterns.h"
 
@@ -36,6 +37,13 @@ static json_t *nodes_json(const struct config *config, uint32_t first, uint32_t 
             json_object_set_new(object, "second_address", output_json_text(node->second_address.text));
             json_object_set_new(object, "second_snapshot_address",
                                 node->second_snapshot_address.host[0] ? output_json_text(node->second_snapshot_address.text) : json_null());
+        }
+        const struct config_node *outside = config_outside_addresses(config, i);
+        for (enum config_process process = 0; outside && process < CONFIG_PROCESSES; process++) {
+            char key[64];
+            snprintf(key, sizeof key, "outside_%s", config_address_keys[process]);
+            if (config_endpoint_of(outside, process)->port)
+                json_object_set_new(object, key, output_json_text(config_endpoint_of(outside, process)->text));
         }
         json_array_append_new(nodes, object);
     }

@@ -5,6 +5,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "config/addresses.h"
 #include "config/file_status.h"
 
 /** Loads the file into *fresh, and checks that it lists at least `count` nodes of the running grid. The caller frees
@@ -52,6 +53,8 @@ enum mcomp_status added_nodes_load(const struct config *config, uint32_t self, u
     for (uint32_t node = config_node_count(config); code == MCOMP_OK && node < count; node++)
         if (node != self)
             config_set_added_node(config, node, &fresh.node[node]);
+    if (code == MCOMP_OK && !config_reload_addresses(config, &fresh))
+        code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the nodes' addresses");
     config_free(&fresh);
     return code;
 }

@@ -19,6 +19,7 @@
 #include "base/units.h"
 #include "config/compare.h"
 #include "config/endpoint.h"
+#include "net/daemon/outside_port.h"
 #include "net/tls/files.h"
 
 /* ---- options ---- */
@@ -236,7 +237,7 @@ static enum mcomp_status tell_client(struct err *err)
 /** Of the whole process, like its context. */
 static struct {
     const struct config *config; /* borrowed: as the process began */
-    uint32_t node;
+    struct config_self self;
 } secured;
 
 enum mcomp_status daemon_secure(const struct config *config, uint32_t node)
@@ -250,7 +251,7 @@ enum mcomp_status daemon_secure(const struct config *config, uint32_t node)
     }
     tls_context_set_default(context);
     secured.config = config;
-    secured.node = node;
+    secured.self.node = node;
     if (!context)
         return MCOMP_OK;
     log_certificate("start");
@@ -269,7 +270,7 @@ static enum mcomp_status find_files(struct tls_context_files *files, struct err 
     if (config_load(&config, secured.config->path, NULL, NULL) != MCOMP_OK)
         return code;
     if (config.security.on && strcmp(config.grid, secured.config->grid) == 0)
-        code = tls_files_locate_node(files, &config, secured.node, err);
+        code = tls_files_locate_node(files, &config, secured.self.node, err);
     config_free(&config);
     return code;
 }
@@ -291,6 +292,22 @@ static void reload_certificate(void)
 const struct config_endpoint *daemon_listen_at(const struct daemon_options *options, const struct config_endpoint *own)
 {
     return options->listen.host[0] ? &options->listen : own;
+}
+
+enum mcomp_status daemon_bind(struct listener *listener, enum config_process process, const struct config_endpoint *listen_at, struct err *err)
+{
+    const struct config_node *outside = config_outside_addresses(secured.config, secured.self.node);
+    secured.self.process = process;
+    if (outside)
+        secured.self.outside = *config_endpoint_of(outside, process);
+    enum mcomp_status code = listener_bind(listener, listen_at, err);
+    if (code != MCOMP_OK || !secured.self.outside.port)
+        return code;
+    code = outside_port_bind(listener, secured.config, listen_at, &secured.self.outside, err);
+    if (code == MCOMP_OK)
+        return code;
+    listener_close(listener);
+    return err_wrap(err, code, "outside_%s = %s", config_address_keys[process], secured.self.outside.text);
 }
 
 void daemon_need_descriptors(uint32_t wanted, const char *remedy)
@@ -332,7 +349,7 @@ static void report_ignored_settings(void)
         log_line(LOG_WARN, "main", "config", "", "%s. The settings stay as they were, and a restart would fail", err.text);
         return;
     }
-    if (config_list_changes(secured.config, &fresh, list))
+    if (config_list_changes(secured.config, &fresh, &secured.self, list))
         log_line(LOG_WARN, "main", "config", "", "these changed settings take effect only when the servers and snapshot processes are restarted: %s", list);
     config_free(&fresh);
 }

@@ -9,7 +9,7 @@
 #include <stdint.h>
 
 #include "base/log.h"
-#include "config/config.h"
+#include "config/addresses.h"
 
 enum { DAEMON_EXIT_OK = 0, DAEMON_EXIT_FAILED = 1, DAEMON_EXIT_USAGE = 2 };
 
@@ -57,6 +57,11 @@ MUST_CHECK enum mcomp_status daemon_configure(const struct daemon_program *progr
 /** If the grid has a section security: read the node's certificate, so that all connections of the process use it from now on, those of the client library in
  *  it included. Before there are other threads. The config is borrowed for as long as the process lives. A failure is logged already. */
 MUST_CHECK enum mcomp_status daemon_secure(const struct config *config, uint32_t node);
+
+struct listener;
+
+/** Like listener_bind(), and also binds this process's outside port, if it has one. Call it once, after daemon_secure(). */
+MUST_CHECK enum mcomp_status daemon_bind(struct listener *listener, enum config_process process, const struct config_endpoint *listen_at, struct err *err);
 
 /** Where to listen: what the command line says, else own, the address that mcomp.cfg gives the node. Borrowed from either. */
 const struct config_endpoint *daemon_listen_at(const struct daemon_options *options, const struct config_endpoint *own);

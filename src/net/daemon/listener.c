@@ -156,6 +156,15 @@ enum mcomp_status listener_bind(struct listener *listener, const struct config_e
     int handed = notify_listen_fds();
     if (handed)
         return take_handed(listener, handed, err);
+    enum mcomp_status code = listener_bind_more(listener, endpoint, err);
+    if (code != MCOMP_OK)
+        listener_close(listener);
+    return code;
+}
+
+enum mcomp_status listener_bind_more(struct listener *listener, const struct config_endpoint *endpoint, struct err *err)
+{
+    unsigned before = listener->count;
     struct sockaddr_storage address[LISTENER_SOCKETS_MAX];
     socklen_t bytes[LISTENER_SOCKETS_MAX];
     size_t count;
@@ -170,15 +179,14 @@ enum mcomp_status listener_bind(struct listener *listener, const struct config_e
         } else if (failed == EADDRNOTAVAIL || failed == EAFNOSUPPORT) { /* localhost is ::1, too, where IPv6 is off */
             missing = missing == EADDRNOTAVAIL ? missing : failed;
         } else {
-            listener_close(listener);
             return refuse_address(failed, endpoint->text, err);
         }
     }
-    if (listener->count == 0)
+    if (listener->count == before)
         return refuse_address(missing, endpoint->text, err);
     if (missing)
         log_line(LOG_INFO, "listener", "bind", "", "%s has %zu addresses, of which this machine has %u: listening there", endpoint->text, count,
-                 listener->count);
+                 listener->count - before);
     return MCOMP_OK;
 }
 

@@ -61,7 +61,7 @@ struct listener {
     struct listener_calls calls;
     struct ev_loop *loop; /* borrowed */
     char text[sizeof((struct config_endpoint *)0)->text]; /* where, for messages */
-    struct listener_socket socket[LISTENER_SOCKETS_MAX + 2];
+    struct listener_socket socket[3 * LISTENER_SOCKETS_MAX + 2];
     unsigned count;
     /** Takes ownership of a connection that speaks HTTP/2, whose input has not been read. NULL if that is not served. Set it after listener_bind(). */
     void (*serve_http2)(struct channel channel);
@@ -79,6 +79,9 @@ MUST_CHECK int listener_bind_exclusive(int fd, const struct sockaddr *address, s
  *  refused by the kernel until listener_start().
  *  Errors: ALREADY_EXISTS port in use, UNAVAILABLE the name does not resolve, …; the text names the address. */
 MUST_CHECK enum mcomp_status listener_bind(struct listener *listener, const struct config_endpoint *endpoint, struct err *err);
+
+/** Binds a further endpoint. Call it at most twice, after listener_bind(). The listener stays open on failure. Errors: as there. */
+MUST_CHECK enum mcomp_status listener_bind_more(struct listener *listener, const struct config_endpoint *endpoint, struct err *err);
 
 /** Besides, listen at this socket, which is bound already. At most twice, after listener_bind(). It stays the caller's: listener_close() turns clients
  *  away there, and leaves its name taken. */

@@ -12,6 +12,7 @@
 #include "base/clock.h"
 #include "base/lock_guard.h"
 #include "base/log.h"
+#include "config/addresses.h"
 #include "config/file_status.h"
 #include "config/patterns.h"
 #include "mcomp_region.h"
@@ -270,12 +271,19 @@ bool rights_admit_monitor(void *unused UNUSED, const struct identity *identity, 
 
 /* ---- reloading ---- */
 
-/** Rereads the file of a process without TLS, for its hash. Logs a warning if it has gained a `security` section. */
+static void reload_addresses(const struct config *fresh)
+{
+    if (!config_reload_addresses(rules.started, fresh))
+        log_line(LOG_ERROR, "main", "config", "", "out of memory for the nodes' new addresses: reload again");
+}
+
+/** Rereads the addresses and the hash of a process without TLS. Warns if the file has gained a `security` section. */
 static void reload_without_security(void)
 {
     struct config config;
     if (!rules.started || config_load(&config, rules.started->path, NULL, NULL) != MCOMP_OK)
         return;
+    reload_addresses(&config);
     if (config.security.on)
         log_line(LOG_WARN, "rights", "reload", "",
                  "%s has a section security now: restart this process to switch TLS on", config.path);
@@ -344,6 +352,7 @@ bool rights_reload(void)
     if (code == MCOMP_OK)
         code = check_fixed_settings(&reloaded->config, &err);
     if (code == MCOMP_OK) {
+        reload_addresses(&reloaded->config);
         unused = rules.config;
         rules.config = &reloaded->config;
         rules.hash = rules.config->hash;

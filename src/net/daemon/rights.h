@@ -46,8 +46,8 @@ struct rights {
 /** Initializes the module. Call before starting other threads. `config` is borrowed for the life of the process. */
 void rights_init(const struct config *config);
 
-/** Reloads the `user` sections. If the file has errors, logs them and keeps the old rights. Blocks on file I/O. Returns
- *  true if it was reloaded. */
+/** Reloads the `user` sections and the nodes' addresses. If the file has errors, logs them and keeps the old ones.
+ *  Blocks on file I/O. Returns true if the rights were reloaded. */
 bool rights_reload(void);
 
 /** Calls rights_reload() if the file has changed since it was last read, at the cost of one stat(2). This lets a

@@ -19,6 +19,7 @@
 /* maximum backoff for a node with two processes, since failover is quick */
 #define BACKOFF_MAX_FAILOVER_NS 200000000ull
 #define FAILOVER_ATTEMPTS 25u /* after this many failures, it is an outage or overload rather than a failover */
+#define LOOKUP_ATTEMPTS 16u   /* while only a backup responds, failures between lookups: its primary may have moved */
 #define BACKOFF_MAX_OUTAGE_NS 1000000000ull
 
 /* ---- failures ---- */
@@ -54,8 +55,9 @@ static void report_lost(struct dialler_conn *dial, const struct err *err)
                                                            : BACKOFF_MAX_OUTAGE_NS;
     disconnect(dial);
     dialler_discard_queued(dialler, dial->node);
+    bool awaits_takeover = dial->got_not_serving && (dial->failures + 1) % LOOKUP_ATTEMPTS != 0;
     dial->reuse_addresses =
-        dial->resolved.twofold && dial->resolved.count > 0 && (dial->state == DIAL_OPEN || dial->got_not_serving);
+        dial->resolved.twofold && dial->resolved.count > 0 && (dial->state == DIAL_OPEN || awaits_takeover);
     dial->state = DIAL_CLOSED;
     dial->failures++;
     dial->backoff_until_ns = clock_mono_ns() + dial->backoff_ns;

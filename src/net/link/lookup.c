@@ -4,6 +4,8 @@
 #include <pthread.h>
 #include <stdlib.h>
 
+#include "config/addresses.h"
+
 enum state { STATE_NONE, STATE_ASKED, STATE_WORKS, STATE_READY };
 
 struct lookup {
@@ -90,7 +92,7 @@ static void *lookup_main(void *arg)
         }
         lookup->state[node] = STATE_WORKS;
         pthread_mutex_unlock(&lookup->lock);
-        look_up(lookup->of, &lookup->config->node[node], &lookup->resolved[node]);
+        look_up(lookup->of, config_addresses(lookup->config, node), &lookup->resolved[node]);
         pthread_mutex_lock(&lookup->lock);
         lookup->state[node] = STATE_READY;
         ev_async_send(lookup->loop, &lookup->wake);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Lifecycle of a connection: opening, event handling, timeouts and closing. */
+#include "net/daemon/outside_port.h"
 #include "server/conn/conn.h"
 
 #include <errno.h>
@@ -150,6 +151,7 @@ void conn_open(struct io_thread *io, struct conn *conn)
     conn->caller.conn = conn;
     conn->caller.claim = &conn->claim;
     oplog_client_set(&conn->caller.client, fd);
+    conn->caller.is_outside = outside_port_has_accepted(fd);
     conn->unproven = conn->caller.client.family == AF_UNIX;
     conn->is_fresh = !conn->unproven && gateway_is_started();
     if (conn->unproven)

@@ -249,7 +249,7 @@ void conn_answer_error(struct conn *conn, const struct wire_request *request, en
 {
     uint8_t *out = conn_reserve(conn, REPLY_SMALL_BYTES);
     if (out)
-        conn_commit(conn, reply_put_error(&conn->io->server->node, out, request, status, text));
+        conn_commit(conn, reply_put_error_for(&conn->io->server->node, &conn->caller, out, request, status, text));
     conn_count(conn, request, status, 0);
 }
 

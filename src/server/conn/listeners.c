@@ -7,6 +7,7 @@
 
 #include "base/log.h"
 #include "base/unix_socket.h"
+#include "net/daemon/daemon.h"
 #include "net/tls/context.h"
 #include "server/gateway/gateway.h"
 
@@ -50,11 +51,11 @@ static void serve_http2(struct channel channel)
     gateway_adopt(channel, NULL, 0);
 }
 
-enum mcomp_status listeners_bind(struct listeners *listeners, const struct config_endpoint *listen_at,
+enum mcomp_status listeners_bind(struct listeners *listeners, bool is_second, const struct config_endpoint *listen_at,
                                  uint32_t metrics_port, struct err *err)
 {
     *listeners = (struct listeners){.unix_fd = -1, .padded_unix_fd = -1};
-    enum mcomp_status code = listener_bind(&listeners->listener, listen_at, err);
+    enum mcomp_status code = daemon_bind(&listeners->listener, is_second ? CONFIG_SECOND : CONFIG_HOME, listen_at, err);
     if (code != MCOMP_OK)
         return code;
     listeners->listener.serve_http2 = gateway_is_started() ? serve_http2 : NULL;

@@ -24,8 +24,9 @@ struct listeners {
 
 /** Binds all sockets. Call it before touching memory, so that a port conflict is reported first. On success, the caller
  *  must call listeners_close(). */
-MUST_CHECK enum mcomp_status listeners_bind(struct listeners *listeners, const struct config_endpoint *listen_at,
-                                            uint32_t metrics_port, struct err *err);
+MUST_CHECK enum mcomp_status listeners_bind(struct listeners *listeners, bool is_second,
+                                            const struct config_endpoint *listen_at, uint32_t metrics_port,
+                                            struct err *err);
 
 /** Returns true, and logs a warning, if the node is reachable from other hosts without authentication. */
 bool listeners_are_exposed(const struct listeners *listeners, const struct config *config);

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "config/addresses.h"
 #include "server/council/internal.h"
 
 #include <stdio.h>
@@ -199,7 +200,7 @@ static void lost_cb(void *arg, uint32_t node, const struct err *err)
         poll->leader = UINT32_MAX;
     if (poll->leader == UINT32_MAX)
         snprintf(poll->wait_reason, sizeof poll->wait_reason, "node %u cannot be reached at %s: %.200s", node,
-                 poll->config->node[node].address.text, err->text);
+                 config_addresses(poll->config, node)->address.text, err->text);
 }
 
 /* ---- startup and shutdown ---- */

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "config/addresses.h"
 #include "net/link/connector.h"
 #include "net/link/lookup.h"
 
@@ -55,7 +56,7 @@ static bool is_closed(const struct config_endpoint *endpoint, int stop_fd)
 static void probe_target(struct port_probe *probe, uint32_t node, enum council_side side)
 {
     struct target *target = &probe->target[node][side];
-    const struct config_node *addresses = &probe->config->node[node];
+    const struct config_node *addresses = config_addresses(probe->config, node);
     if (!atomic_exchange(&target->is_requested, false) || clock_mono_ns() < target->due_ns) {
         target->failures = 0;
     } else if (is_closed(side == COUNCIL_SECOND ? &addresses->second_address : &addresses->address, probe->stop_fd)) {

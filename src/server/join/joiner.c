@@ -14,6 +14,7 @@
 #include "base/log.h"
 #include "base/signals.h"
 #include "base/test_defects.h"
+#include "config/addresses.h"
 #include "server/join/membership.h"
 #include "server/join/responder.h"
 #include "storage/snapshot/file.h"
@@ -98,7 +99,7 @@ static void ask_nodes(struct tally *tally, Mcomp__Copies__V1__JoinNode__Step ste
     for (uint32_t node = first; node < end; node++)
         for (uint32_t side = 0; side < self->config->copies && wait_ms(0); side++)
             if (node != self->node || (side != 0) != self->second)
-                ask_process(tally, &join, &(struct join_target){&self->config->node[node], node, side != 0});
+                ask_process(tally, &join, &(struct join_target){config_addresses(self->config, node), node, side != 0});
     if (!wait_ms(0)) { /* the processes that were skipped have not agreed */
         tally->failures++;
         tally->silent_homes++;

@@ -7,6 +7,7 @@
 #include "base/lock_guard.h"
 #include "base/log.h"
 #include "base/signals.h"
+#include "config/addresses.h"
 #include "net/daemon/added_nodes.h"
 #include "net/wire/wire.h"
 #include "server/join/membership.h"
@@ -66,7 +67,7 @@ static enum mcomp_status check_snapshots(const struct config_node *addresses, ui
     const struct member *self = membership_self();
     enum segment_capturer capturer =
         segment_find_capturer(self->config->grid, self->node | (self->second ? SEGMENT_SECOND : 0));
-    const struct config_node *own = &self->config->node[self->node];
+    const struct config_node *own = config_addresses(self->config, self->node);
     const struct config_endpoint *own_snapd = self->second ? &own->second_snapshot_address : &own->snapshot_address;
     struct err ignored;
     /* A snapshot process that started before its server attaches only for the first snapshot. */

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "config/addresses.h"
 #include "server/recovery/survey.h"
 
 #define CONTACT_TIMEOUT_MS 1000u
@@ -14,7 +15,7 @@
 
 void other_process_describe(const struct other_process *other, char *text, size_t bytes)
 {
-    const struct config_node *node = &other->config->node[other->self];
+    const struct config_node *node = config_addresses(other->config, other->self);
     snprintf(text, bytes, "the %s process at %s", other->second ? "home" : "second",
              other->second ? node->address.text : node->second_address.text);
 }

@@ -11,6 +11,8 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "client/in_server.h"
+#include "config/addresses.h"
 #include "mcomp_look.h"
 
 #define REPLY_TIMEOUT_MS 1000u
@@ -48,15 +50,16 @@ static void put_config(FILE *out, const struct config *config, uint32_t self, bo
     uint32_t count = config_node_count(config);
     bool taken = false; /* the configuration gives our local address to another process */
     for (uint32_t i = 0; i < count; i++)
-        taken = taken || ((i != self || second) && is_local_endpoint(&config->node[i].address, listen_at)) ||
-                ((i != self || !second) && is_local_endpoint(&config->node[i].second_address, listen_at));
+        taken = taken ||
+                ((i != self || second) && is_local_endpoint(&config_addresses(config, i)->address, listen_at)) ||
+                ((i != self || !second) && is_local_endpoint(&config_addresses(config, i)->second_address, listen_at));
     fprintf(out,
             "grid = \"%s\"\nsegment_size = %" PRIu64 "\nnodes = %" PRIu32 "\nserver { max_message = %" PRIu64 " }\n",
             config->grid, config->segment_size, config->nodes, config->server.max_message);
     if (config->security.on)
         fputs("security { }\n", out); /* the credential files come from the environment */
     for (uint32_t i = 0; i < count; i++) {
-        const struct config_node *node = &config->node[i];
+        const struct config_node *node = config_addresses(config, i);
         bool is_self = i == self && !taken, home = is_self && !second;
         fprintf(out, "%s %" PRIu32 " {", i < config->nodes ? "node" : "added_node", i);
         put_endpoint(out, "address", home ? local_host(listen_at) : node->address.host,
@@ -106,6 +109,8 @@ static enum mcomp_status connect_to(struct mcomp **grid, int side, uint32_t atte
     enum mcomp_status status =
         side < 0 ? mcomp_open(grid, path, &options, error) : mcomp_open_processes(grid, path, side, &options, error);
     fclose(out);
+    if (status == MCOMP_OK && side < 0)
+        grid_follow_server(*grid, config);
     return status;
 }
 
@@ -132,7 +137,7 @@ enum mcomp_status survey_connect_side(struct mcomp **grid, int side, const struc
 enum mcomp_status survey_connect_other(struct mcomp **grid, const struct config *config, uint32_t self, bool second,
                                        struct mcomp_error *error)
 {
-    const struct config_node *node = &config->node[self];
+    const struct config_node *node = config_addresses(config, self);
     return connect_to(grid, !second, REPLY_TIMEOUT_MS, config, self, second,
                       second ? &node->second_address : &node->address, error);
 }

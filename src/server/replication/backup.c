@@ -10,8 +10,10 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/varint.h"
+#include "config/addresses.h"
 #include "copies.pb-c.h"
 #include "mcomp.pb-c.h"
+#include "net/daemon/outside_port.h"
 #include "net/daemon/rights.h"
 #include "net/wire/wire.h"
 #include "server/council/member.h"
@@ -23,6 +25,7 @@
 #include "server/monitor/op_diagnose.h"
 #include "server/monitor/process_status.h"
 #include "server/recovery/lost_memory.h"
+#include "server/request/advertise.h"
 #include "server/request/reply.h"
 #include "server/server.h"
 #include "storage/segment/changes/changes.h"
@@ -236,7 +239,7 @@ static void start_spinning(struct backup *backup)
  *  long the primary is down. */
 static void describe_role(const struct backup *backup, char text[REPLY_TEXT_BYTES])
 {
-    const struct config_node *node = &backup->config->node[backup->node];
+    const struct config_node *node = config_addresses(backup->config, backup->node);
     bool second = backup->row.side == COUNCIL_SECOND, is_alone = backup->sweeps_without_primary >= PRIMARY_DOWN_SWEEPS;
     bool primary_is_down = is_alone && !backup->row.has_backup;
     uint64_t total = backup->replay ? atomic_load(&backup->replay->total) : 0;
@@ -257,15 +260,15 @@ static void describe_role(const struct backup *backup, char text[REPLY_TEXT_BYTE
                                     : "");
 }
 
-static struct outgoing *build_redirect(const struct backup *backup, uint64_t id)
+static struct outgoing *build_redirect(const struct backup *backup, uint64_t id, bool is_outside)
 {
-    const struct config_node *node = &backup->config->node[backup->node];
+    const Mcomp__V1__AddedNode own = advertise_node(backup->config, backup->node, is_outside);
     char text[REPLY_TEXT_BYTES];
     Mcomp__V1__WrongNode where = MCOMP__V1__WRONG_NODE__INIT;
     describe_role(backup, text);
     where.node = backup->node;
-    where.address = (char *)node->address.text;
-    where.second_address = (char *)node->second_address.text;
+    where.address = own.address;
+    where.second_address = own.second_address;
     return build_response(id, MCOMP_UNAVAILABLE, text, MCOMP__V1__RESPONSE__RESULT_WRONG_NODE, &where);
 }
 
@@ -288,7 +291,7 @@ static void fill_copies(const struct backup *backup, Mcomp__V1__StatusResult *st
 }
 
 /** Builds a status reply. It has no activity counters, so any user may see it. */
-static struct outgoing *build_status(const struct backup *backup, uint64_t id)
+static struct outgoing *build_status(const struct backup *backup, const Mcomp__V1__Request *request, bool is_outside)
 {
     char text[REPLY_TEXT_BYTES], join_text[JOIN_TEXT_BYTES];
     Mcomp__V1__OperationCount none = MCOMP__V1__OPERATION_COUNT__INIT;
@@ -311,7 +314,9 @@ static struct outgoing *build_status(const struct backup *backup, uint64_t id)
     fill_copies(backup, &status, text);
     server_fill_journal(backup->config, &backup->journal.node, &status);
     membership_fill_status(&status, join_text);
-    return build_response(id, MCOMP_OK, "", MCOMP__V1__RESPONSE__RESULT_NODE_STATUS, &status);
+    struct advertised_location location;
+    advertise_location(backup->config, request->status, is_outside, &location, &status);
+    return build_response(request->id, MCOMP_OK, "", MCOMP__V1__RESPONSE__RESULT_NODE_STATUS, &status);
 }
 
 static struct outgoing *build_diagnosis(const struct backup_conn *conn, uint64_t id)
@@ -429,8 +434,10 @@ static struct outgoing *handle_client(struct backup_conn *conn, const uint8_t *b
         out = start_query(conn, request);
     else if (request->op_case == MCOMP__V1__REQUEST__OP_DIAGNOSE)
         out = build_diagnosis(conn, request->id);
+    else if (request->op_case == MCOMP__V1__REQUEST__OP_STATUS)
+        out = build_status(backup, request, outside_port_has_accepted(conn->stream.channel.fd));
     else
-        out = (request->op_case == MCOMP__V1__REQUEST__OP_STATUS ? build_status : build_redirect)(backup, request->id);
+        out = build_redirect(backup, request->id, outside_port_has_accepted(conn->stream.channel.fd));
     mcomp__v1__request__free_unpacked(request, NULL);
     return out;
 }

@@ -672,7 +672,8 @@ enum mcomp_status failover_run(const struct failover_options *options, struct er
                                 .err = err};
     if (!failover.loop)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot create the event loop");
-    enum mcomp_status code = listeners_bind(&failover.listeners, options->listen_at, options->metrics_port, err);
+    enum mcomp_status code = listeners_bind(&failover.listeners, options->side == COUNCIL_SECOND, options->listen_at,
+                                            options->metrics_port, err);
     if (code != MCOMP_OK)
         return code;
     daemon_block_signals();

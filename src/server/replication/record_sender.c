@@ -6,6 +6,7 @@
 #include "base/le.h"
 #include "base/test_defects.h"
 #include "base/varint.h"
+#include "config/addresses.h"
 #include "copies.pb-c.h"
 #include "server/journal/replicated.h"
 #include "storage/segment/changes/changes.h"
@@ -274,7 +275,7 @@ bool record_sender_connect(struct record_sender *sender, const struct council_ro
 
 const char *record_sender_partner_address(const struct record_sender *sender)
 {
-    const struct config_node *node = &sender->config->node[sender->node];
+    const struct config_node *node = config_addresses(sender->config, sender->node);
     return sender->side == COUNCIL_HOME ? node->second_address.text : node->address.text;
 }
 

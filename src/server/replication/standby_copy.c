@@ -6,6 +6,7 @@
 
 #include "base/clock.h"
 #include "base/test_defects.h"
+#include "config/addresses.h"
 #include "server/journal/follower.h"
 #include "server/replication/backup.h"
 
@@ -38,7 +39,7 @@ enum mcomp_status standby_copy_accept(struct backup *backup, struct err *err)
 
 void standby_copy_explain_wait(const struct backup *backup, char *text, size_t bytes)
 {
-    const struct config_node *node = &backup->config->node[backup->node];
+    const struct config_node *node = config_addresses(backup->config, backup->node);
     const struct standby_copy copy = standby_copy_describe(backup);
     bool second = backup->row.side == COUNCIL_SECOND;
     char when[CLOCK_TEXT_BYTES];

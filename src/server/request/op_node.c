@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Hello, StatusQuery and EndCopies: requests about the node. */
+#include "config/addresses.h"
+#include "server/request/advertise.h"
 #include "server/request/execute.h"
 
 #include <inttypes.h>
@@ -65,13 +67,17 @@ enum execute_result run_hello(const struct executor *executor, const struct wire
     if (may_read_directly(node, reply->caller->rights) && !(node->oplog && node->config->oplog.reads))
         result.local_reads = segment_reading(node->segment);
     result.migration = migration_mode_to_wire(node->config->migration);
-    result.unix_socket = node->unix_socket;
-    result.unix_key = node->unix_key;
-    result.client_port = node->unix_socket ? reply->caller->client.port : 0;
+    if (node->unix_socket && !reply->caller->is_outside) { /* the Unix socket reports the inside addresses */
+        result.unix_socket = node->unix_socket;
+        result.unix_key = node->unix_key;
+        result.client_port = reply->caller->client.port;
+    }
+    const Mcomp__V1__AddedNode own = advertise_node(node->config, node->number, reply->caller->is_outside);
+    result.address = own.address;
+    result.addresses_hash = advertise_hash(node->config, reply->caller->is_outside);
     if (node->config->copies > 1) {
         result.local_reads = 0; /* the partner's memory may be on this machine too, and be stale */
-        result.address = node->config->node[node->number].address.text;
-        result.second_address = node->config->node[node->number].second_address.text;
+        result.second_address = own.second_address;
     }
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_HELLO, &result);
 }
@@ -85,6 +91,7 @@ uint64_t status_reply_size(const struct wire_request *request)
                           : query->snapshot_addresses ? 2u
                                                       : 0u) *
                          GRID_NODES_MAX * STATUS_ADDRESS_BYTES;
+    addresses += query->locate_plus_one ? (CONFIG_PROCESSES + 1u) * STATUS_ADDRESS_BYTES : 0;
     uint64_t texts = JOIN_TEXT_BYTES + 2 * ERR_TEXT_BYTES + sizeof(struct migration_status);
     return small_reply_size(request) + texts + (tls_context_get_default() ? STATUS_USERS_MAX * STATUS_USER_BYTES : 0) +
            addresses;
@@ -123,13 +130,15 @@ static void redact_status(const struct node *node, Mcomp__V1__StatusResult *resu
     result->secure = all.secure;
     result->certificate_end_s = all.certificate_end_s;
     result->ca_end_s = all.ca_end_s;
+    result->second_process = all.second_process;
     result->partial = true;
     static _Thread_local struct migration_status mode_only; /* must live until this thread has encoded the result */
     result->migration = migration_get_status(NULL, node->config, &mode_only);
 }
 
 /** Lists the added nodes among the first result->node_count. Returns false if out of memory. */
-static bool list_added_nodes(const struct config *config, struct arena *arena, Mcomp__V1__StatusResult *result)
+static bool list_added_nodes(const struct config *config, bool is_outside, struct arena *arena,
+                             Mcomp__V1__StatusResult *result)
 {
     size_t count = result->node_count - config->nodes;
     if (count == 0)
@@ -138,12 +147,8 @@ static bool list_added_nodes(const struct config *config, struct arena *arena, M
     result->added_nodes = arena_alloc(arena, count * sizeof(Mcomp__V1__AddedNode *));
     if (!added || !result->added_nodes)
         return false;
-    for (struct config_node *node = &config->node[config->nodes]; result->n_added_nodes < count; node++, added++) {
-        *added = (Mcomp__V1__AddedNode)MCOMP__V1__ADDED_NODE__INIT;
-        added->address = node->address.text;
-        added->second_address = node->second_address.text;
-        added->snapshot_address = node->snapshot_address.text;
-        added->second_snapshot_address = node->second_snapshot_address.text;
+    for (uint32_t node = config->nodes; node < result->node_count; node++, added++) {
+        *added = advertise_node(config, node, is_outside);
         result->added_nodes[result->n_added_nodes++] = added;
     }
     return true;
@@ -164,11 +169,15 @@ enum execute_result run_status(const struct executor *executor, const struct wir
     result.node_count = config_node_count(node->config);
     membership_fill_status(&result, join_text);
     for (uint32_t i = 0; request->full->status->snapshot_addresses && i < node->config->nodes; i++) {
-        addresses[result.n_snapshot_addresses++] = node->config->node[i].snapshot_address.text;
-        second_addresses[result.n_second_snapshot_addresses++] = node->config->node[i].second_snapshot_address.text;
+        const Mcomp__V1__AddedNode other = advertise_node(node->config, i, reply->caller->is_outside);
+        addresses[result.n_snapshot_addresses++] = other.snapshot_address;
+        second_addresses[result.n_second_snapshot_addresses++] = other.second_snapshot_address;
     }
-    if (request->full->status->added_nodes && !list_added_nodes(node->config, executor->arena, &result))
+    if (request->full->status->added_nodes &&
+        !list_added_nodes(node->config, reply->caller->is_outside, executor->arena, &result))
         return reply_fail_memory(node, request, reply);
+    struct advertised_location location;
+    advertise_location(node->config, request->full->status, reply->caller->is_outside, &location, &result);
     result.snapshot_addresses = addresses;
     result.second_snapshot_addresses = second_addresses;
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_NODE_STATUS, &result);
@@ -186,7 +195,7 @@ static void fail_back(const struct node *node, char text[REPLY_TEXT_BYTES])
     }
     snprintf(text, REPLY_TEXT_BYTES,
              "the home process does not have all bytes yet: check that 'mcompd --node %" PRIu32 "' runs at %s",
-             node->number, node->config->node[node->number].address.text);
+             node->number, config_addresses(node->config, node->number)->address.text);
 }
 
 enum execute_result run_end_copies(const struct executor *executor, const struct wire_request *request,

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/request/reply.h"
 
+#include "server/request/advertise.h"
 #include "server/request/operations.h"
+#include "server/request/request.h"
 
 /** Returns the node that owns the first byte of the range that is outside this node, or UINT32_MAX if there is none. */
 static uint32_t foreign_node(const struct node *node, uint64_t address, uint64_t length)
@@ -26,8 +28,8 @@ static uint32_t foreign_node_of(const struct node *node, const struct wire_reque
     return found;
 }
 
-uint8_t *reply_put_error(const struct node *node, uint8_t *out, const struct wire_request *request,
-                         enum mcomp_status status, const char *text)
+uint8_t *reply_put_error_for(const struct node *node, const struct caller *caller, uint8_t *out,
+                             const struct wire_request *request, enum mcomp_status status, const char *text)
 {
     Mcomp__V1__Response response = MCOMP__V1__RESPONSE__INIT;
     Mcomp__V1__WrongNode wrong_node = MCOMP__V1__WRONG_NODE__INIT;
@@ -38,8 +40,9 @@ uint8_t *reply_put_error(const struct node *node, uint8_t *out, const struct wir
     if (status == MCOMP_WRONG_NODE) {
         wrong_node.node = foreign_node_of(node, request);
         MC_ASSERT(wrong_node.node < config_node_count(node->config));
-        wrong_node.address = node->config->node[wrong_node.node].address.text;
-        wrong_node.second_address = node->config->node[wrong_node.node].second_address.text;
+        const Mcomp__V1__AddedNode owner = advertise_node(node->config, wrong_node.node, caller && caller->is_outside);
+        wrong_node.address = owner.address;
+        wrong_node.second_address = owner.second_address;
         response.result_case = MCOMP__V1__RESPONSE__RESULT_WRONG_NODE;
         response.wrong_node = &wrong_node;
     } else if (status == MCOMP_ABORTED) {
@@ -54,7 +57,7 @@ enum execute_result reply_fail(const struct node *node, const struct wire_reques
                                enum mcomp_status status, const char *text)
 {
     reply->status = status;
-    return reply_end(reply, reply_put_error(node, reply->at, request, status, text));
+    return reply_end(reply, reply_put_error_for(node, reply->caller, reply->at, request, status, text));
 }
 
 enum execute_result reply_fail_memory(const struct node *node, const struct wire_request *request, struct reply *reply)

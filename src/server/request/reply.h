@@ -76,8 +76,15 @@ enum execute_result reply_put_long(const struct wire_request *request, struct re
                                    Mcomp__V1__Response__ResultCase which, void *result);
 
 /** Writes an error reply to `out`, which must hold REPLY_SMALL_BYTES, and returns its end. A WRONG_NODE reply names the
- *  correct node. */
-uint8_t *reply_put_error(const struct node *node, uint8_t *out, const struct wire_request *request,
-                         enum mcomp_status status, const char *text);
+ *  correct node, by its address in the caller's network. */
+uint8_t *reply_put_error_for(const struct node *node, const struct caller *caller, uint8_t *out,
+                             const struct wire_request *request, enum mcomp_status status, const char *text);
+
+/** Like reply_put_error_for(), for a status other than WRONG_NODE. */
+static inline uint8_t *reply_put_error(const struct node *node, uint8_t *out, const struct wire_request *request,
+                                       enum mcomp_status status, const char *text)
+{
+    return reply_put_error_for(node, NULL, out, request, status, text);
+}
 
 #endif

@@ -47,6 +47,7 @@ struct caller {
     bool has_patterns;      /* Has rights by name, which are checked inside the restore gate before each attempt. */
     bool hello_done;        /* The connection's Hello has been answered. */
     bool supports_growth;   /* The client set Hello.supports_growth. */
+    bool is_outside;        /* Connected to the outside port. */
     bool has_typed_sums;    /* The client reads the sum of a DictAdd as the delta's type. */
     bool may_monitor;       /* May see the activity of other users. */
     bool may_create;        /* Set only in a retained OpenPart: the client may write the region. */

@@ -8,6 +8,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "config/addresses.h"
 #include "net/wire/wire.h"
 #include "server/request/feed.h"
 #include "server/request/node.h"
@@ -21,7 +22,7 @@ static void lost_cb(void *arg, uint32_t node, const struct err *err)
     struct txn_peers *peers = arg;
     struct peer *peer = &peers->peer[node];
     if (dialler_should_log(&peers->dialler, node, err)) {
-        const struct config_node *at = &peers->config->node[node];
+        const struct config_node *at = config_addresses(peers->config, node);
         bool replicated = at->second_address.port != 0;
         char keys[32];
         snprintf(keys, sizeof keys, "node=%u", node);

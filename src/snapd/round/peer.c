@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "config/addresses.h"
 #include "net/wire/wire.h"
 #include "snapd/round/member.h"
 
@@ -12,7 +13,7 @@ typedef Mcomp__Snapshot__V1__Request Request;
 
 const char *peers_place(const struct config *config, uint32_t node, char text[PEER_PLACE_BYTES])
 {
-    const struct config_node *at = &config->node[node];
+    const struct config_node *at = config_addresses(config, node);
     bool twofold = at->second_snapshot_address.port != 0;
     snprintf(text, PEER_PLACE_BYTES, "%s%s%s", at->snapshot_address.text, twofold ? " or " : "", twofold ? at->second_snapshot_address.text : "");
     return text;

@@ -8,6 +8,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "config/addresses.h"
 #include "copies.pb-c.h"
 #include "net/wire/wire.h"
 #include "server/council/raft/message.h"
@@ -210,7 +211,7 @@ static void lost_cb(void *arg, uint32_t node, const struct err *err)
     snprintf(keys, sizeof keys, "node=%" PRIu32, node);
     if (dialler_should_log(&transport->dialler, node, err))
         log_line(LOG_WARN, "council", "connect", keys, "cannot reach the voter at %s: %s",
-                 transport->config->node[node].address.text, err->text);
+                 config_addresses(transport->config, node)->address.text, err->text);
 }
 
 void transport_send(struct transport *transport, uint32_t node, struct outgoing *out)

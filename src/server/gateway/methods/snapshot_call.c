@@ -39,6 +39,7 @@ static void copy_nodes(struct config *copy, const struct config *config)
     copy->segment_size = config->segment_size;
     copy->nodes = config_node_count(config);
     copy->node = config->node;
+    copy->address_table = config->address_table;
 }
 
 static void act_as_caller(struct exchange_proxy *proxy, const struct mcomp *grid)

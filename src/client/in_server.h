@@ -1,0 +1,13 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** For handles with which a server reaches the other nodes. */
+#ifndef CLIENT_IN_SERVER_H
+#define CLIENT_IN_SERVER_H
+
+#include "config/config.h"
+
+struct mcomp;
+
+/** Makes a new handle use the addresses that the server reloads, instead of searching for moved nodes itself. */
+void grid_follow_server(struct mcomp *grid, const struct config *server);
+
+#endif
