@@ -36,4 +36,4 @@ data:
     # }
 
     server   { metrics_port = 7300  second_metrics_port = 7310 } # also what the liveness probes ask
-    snapshot { interval = "10min"  full_interval = "6h"  directory = "/var/lib/mcomp/snapshots"  keep = 5  compression = "zstd" }
+    snapshot { interval = "10min"  directory = "/var/lib/mcomp/snapshots"  keep = 5  compression = "zstd" }

@@ -24,7 +24,7 @@ data:
     # added_node 3 { address = "mcomp-3.mcomp:7100"  snapshot_address = "mcomp-3.mcomp:7200" }    # with replicas: 4
 
     server   { metrics_port = 7300 } # also what the liveness probe asks
-    snapshot { interval = "10min"  full_interval = "6h"  directory = "/var/lib/mcomp/snapshots"  keep = 5  compression = "zstd" }
+    snapshot { interval = "10min"  directory = "/var/lib/mcomp/snapshots"  keep = 5  compression = "zstd" }
 ---
 # Gives each pod its name. Nodes are found before they are ready: health checks and the other nodes look for them.
 apiVersion: v1
