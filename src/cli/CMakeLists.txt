@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-mcomp_part(cli . admin bench data dev inspect output snapshot snapshot/serve structures web EXCEPT main.c
+mcomp_part(cli . admin bench data dev inspect output run snapshot snapshot/serve structures web EXCEPT main.c
   LINK mcomp_restore mcomp_client mcomp_snapclient mcomp_snapshot mcomp_journal mcomp_segment mcomp_link mcomp_daemon
        PkgConfig::JANSSON PkgConfig::CURSES PkgConfig::PNG PkgConfig::MICROHTTPD m)
 set(page ${CMAKE_CURRENT_SOURCE_DIR}/web/page)
@@ -10,6 +10,7 @@ add_executable(mcomp_command main.c)
 set_target_properties(mcomp_command PROPERTIES OUTPUT_NAME mcomp)
 target_link_libraries(mcomp_command PRIVATE mcomp_cli mcomp_flags)
 install(TARGETS mcomp_command RUNTIME)
+install(PROGRAMS run/mcomp-setup TYPE BIN)
 
 # Completion comes from the program's own tables.
 foreach(shell bash zsh)

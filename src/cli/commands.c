@@ -3,6 +3,7 @@
 
 const struct command *const cli_commands[] = {
     &command_dev,
+    &command_run_service,
     &command_status,
     &command_doctor,
     &command_recover,

@@ -19,6 +19,6 @@ extern const struct command command_status, command_read, command_write, command
     command_dict_entry, command_dict_ttl, command_dict_renew, command_dict_persist, command_dict_clear,
     command_limiter_allow, command_limiter_peek, command_limiter_reset,
     command_jobs_schedule, command_jobs_work, command_jobs_get, command_jobs_cancel, command_jobs_failed, command_jobs_remove,
-    command_log_append, command_log_read, command_log_list, command_log_status, command_web, command_dev;
+    command_log_append, command_log_read, command_log_list, command_log_status, command_web, command_dev, command_run_service;
 
 #endif

@@ -13,6 +13,7 @@
 #include "base/text.h"
 #include "base/units.h"
 #include "config/config.h"
+#include "config/own_address.h"
 
 #define ADDRESSES_MAX 16u
 
@@ -180,4 +181,20 @@ enum mcomp_status config_self(const struct config *config, uint32_t *node, struc
                        text_quote(text, quoted), config->path, config_listed_nodes(config) - 1);
     *node = (uint32_t)number;
     return MCOMP_OK;
+}
+
+bool config_check_own_address(const struct config_endpoint *endpoint, bool *is_local)
+{
+    struct sockaddr_storage addresses[ADDRESSES_MAX];
+    socklen_t lengths[ADDRESSES_MAX];
+    struct ifaddrs *interfaces;
+    struct err ignored;
+    size_t count = 0;
+    if (config_resolve(endpoint, true, addresses, lengths, ADDRESSES_MAX, &count, &ignored) != MCOMP_OK || getifaddrs(&interfaces) != 0)
+        return false;
+    *is_local = false;
+    for (size_t i = 0; i < count; i++)
+        *is_local |= is_own((const struct sockaddr *)&addresses[i], interfaces);
+    freeifaddrs(interfaces);
+    return true;
 }

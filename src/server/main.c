@@ -8,6 +8,7 @@
 #include "base/signals.h"
 #include "base/units.h"
 #include "net/daemon/daemon.h"
+#include "net/daemon/notify.h"
 #include "net/daemon/rights.h"
 #include "net/daemon/tls_accept.h"
 #include "net/tls/context.h"
@@ -60,10 +61,16 @@ static const char *host_of(const struct config *config, uint32_t node, bool seco
     return second ? config->node[node].second_address.host : config->node[node].address.host;
 }
 
-/** Returns true if the process belongs to an added node, and an earlier node has a process of the same kind on its host. */
+/** Returns true under `mcomp run`, whose servers share one network namespace and get no --metrics-port. */
+static bool is_supervised(void)
+{
+    return getenv(NOTIFY_FD_VARIABLE) != NULL;
+}
+
+/** Returns true if the process is supervised or belongs to an added node, and an earlier node has a process of the same kind on its host. */
 static bool needs_spare_port(const struct config *config, uint32_t node, bool second)
 {
-    for (uint32_t earlier = 0; node >= config->nodes && earlier < node; earlier++)
+    for (uint32_t earlier = 0; (node >= config->nodes || is_supervised()) && earlier < node; earlier++)
         if (strcmp(host_of(config, earlier, second), host_of(config, node, second)) == 0)
             return true;
     return false;
@@ -82,7 +89,7 @@ static uint32_t find_spare_port(const struct config *config, uint32_t node, bool
 static uint32_t pick_metrics_port(const struct own_options *own, const struct daemon_options *given, const struct config *config, uint32_t node)
 {
     uint64_t port = own->second ? config->server.second_metrics_port : config->server.metrics_port;
-    bool is_forwarded = given->listen.host[0] != 0; /* as in a container, which has ports of its own */
+    bool is_forwarded = given->listen.host[0] != 0 && !is_supervised(); /* as in a container, which has ports of its own */
     if (port && !is_forwarded && needs_spare_port(config, node, own->second))
         port = find_spare_port(config, node, own->second);
     struct err ignored;

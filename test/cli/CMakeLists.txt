@@ -11,7 +11,7 @@ endfunction()
 
 set(names transfer bench watch lock map top dict dict_files jobs log structures)
 if(NOT MCOMP_SANITIZE STREQUAL thread) # these commands have one thread, and test/integration stresses the servers more
-  list(APPEND names dev usage url unreachable output snapshot stats doctor dump json config init cert terminal dict_round_trip growth named_regions)
+  list(APPEND names dev run usage url unreachable output snapshot stats doctor dump json config init cert terminal dict_round_trip growth named_regions)
 endif()
 if(NOT MCOMP_SANITIZE STREQUAL thread) # ThreadSanitizer defers signals, whose order this test relies on
   list(APPEND names jobs_work)
@@ -29,5 +29,5 @@ if(TEST cli-examples)
 endif()
 mcomp_expect_all_tests(cli)
 mcomp_test_costs(cli-dev:110 cli-completion:30 cli-snapshot:30)
-mcomp_long_under(address cli dev jobs usage growth map init json cert structures doctor output bench unreachable)
+mcomp_long_under(address cli dev run jobs usage growth map init json cert structures doctor output bench unreachable)
 mcomp_long_under(thread cli transfer bench map dict dict_files jobs structures)

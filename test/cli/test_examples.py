@@ -37,9 +37,7 @@ SCREENS = r"\bless\b|mcomp (dump|top(?!.* -n| .*\|)|map --live)"  # full-screen 
 INTERRUPTED = (0, 130, -signal.SIGINT)
 MAY_FIND_NOTHING = r"mcomp clients end"  # exits with 1 if there is no such client
 # may run until Ctrl-C
-ENDLESS = (
-    r"mcomp (--json |--timeout \S+ )?(dev|watch|web|top(?!.* -n)|log .*--follow|jobs schedule|jobs work(?!.* --wait))"
-)
+ENDLESS = r"mcomp (--json |--timeout \S+ )?(dev|run$|watch|web|top(?!.* -n)|log .*--follow|jobs schedule|jobs work(?!.* --wait))"
 
 
 def help_examples(command: str) -> list[str]:

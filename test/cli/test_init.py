@@ -2,20 +2,22 @@
 # SPDX-License-Identifier: Apache-2.0
 """mcomp init: the files that it writes, and grids started with the commands that it prints."""
 
+import contextlib
 import glob
 import json
 import os
 import pathlib
 import re
-import shlex
+import shutil
+import signal
 import subprocess
 import tempfile
 import unittest
 
-from cli import TOP, environment, run
+from cli import environment, run
 from lib import case, network
 from lib.grid import program, random_digits
-from lib.waiting import PATIENCE, wait_for_end, wait_until
+from lib.waiting import PATIENCE, PATIENCE_S, wait_for_end, wait_until
 
 NO_NETWORK = network.enter()  # the generated files have fixed ports
 MACHINES = ("10.74.0.1", "10.74.0.2", "10.74.0.3")
@@ -27,7 +29,7 @@ class InitCase(unittest.TestCase):
         self.directory = self.enterContext(tempfile.TemporaryDirectory(prefix="mcomp-test-", dir="/var/tmp"))
 
     def mcomp(self, *arguments, **env):
-        return run(*arguments, cwd=self.directory, env=env)
+        return run(*arguments, cwd=self.directory, env={"XDG_CONFIG_HOME": self.directory, **env})
 
     def init(self, *arguments):
         done = self.mcomp("init", *arguments)
@@ -141,6 +143,11 @@ class Files(InitCase):
             (["two-copies", "a", "b", "c"], "--durability two-copies"),
             (["a", "snapshots"], "snapshots:7100"),
             (["-c", "new.cfg", "a"], "--output"),
+            (["--production", "lab"], "name the hosts"),
+            (["--production", "", *"abc"], "name of a directory"),
+            (["--production", "lab", "a"], "three machines"),
+            (["--production", "lab", "-o", "x", *"abc"], "omit --output"),
+            (["--production", "lab", "--name", "main", *"abc"], "another name"),
             (["a"] * 257, "too many"),
         ):
             done = self.mcomp("init", *arguments)
@@ -178,21 +185,57 @@ class Files(InitCase):
         self.assertIn("127.0.0.2: TCP ports 7101, 7201;", self.init("127.0.0.1", "127.0.0.2").stdout)
         self.assertIn("|two-copies-journal\n", self.init("--help").stdout)
 
-    def test_steps_name_the_reset_ports_and_shared_memory(self):
+    def test_steps_name_the_service_ports_and_shared_memory(self):
         steps = self.init("--size", "16GiB", "--durability", "two-copies", "a", "b", "c:7000").stdout
-        self.assertIn("sudo -u mcomp mcompd --config /etc/mcomp/mcomp.cfg --reset\n", steps)
+        self.assertIn("sudo mcomp-setup\n", steps)
         ports, mib = re.search(r"^ +a: TCP ports (.*); up to (\d+) MiB in /dev/shm$", steps, re.M).groups()
         self.assertEqual(ports, "7100, 7200, 7010, 7110")
         # two segments, and half as much for preserved pages
         self.assertTrue(2 * 1.5 < int(mib) / (16 << 10) < 2 * 1.6, mib)
 
 
-def read_unit_command(unit, config):
-    """Returns the command that systemd runs for a unit such as mcompd@0."""
-    template, node = unit.split("@")
-    with open(os.path.join(TOP, "docs", f"{template}@.service"), encoding="utf-8") as file:
-        (line,) = re.findall(r"^ExecStart=/usr/local/bin/(.*)$", file.read(), re.M)
-    return line.replace("%i", node).replace("/etc/mcomp/mcomp.cfg", shlex.quote(config))
+class Production(InitCase):
+    def read_files(self, pattern: str) -> dict[str, bytes]:
+        top = pathlib.Path(self.directory, "lab")
+        return {str(path.relative_to(top)): path.read_bytes() for path in top.glob(pattern)}
+
+    def assert_keys(self, users: list[str], **machines: str) -> None:
+        expected = {f"machines/{host}/tls/node-{node}.key" for host, nodes in machines.items() for node in nodes}
+        expected |= {f"users/{user}/user.key" for user in users}
+        self.assertEqual({name for name, data in self.read_files("*/*/**/*.*").items() if b"PRIVATE" in data}, expected)
+        self.assertEqual({path.stat().st_mode & 0o777 for path in pathlib.Path(self.directory).rglob("*.key")}, {0o600})
+
+    def test_each_directory_has_only_its_own_keys(self) -> None:
+        self.assertRegex(self.init("--production", "lab", *"abc").stdout, r"GiB of memory.* GiB of disk space")
+        self.assert_keys(["app"], a="02", b="01", c="12")
+        originals = self.read_files("tls/*")
+        self.assertIn("omit the hosts", self.mcomp("init", "--production", "lab", *"abc").stderr)
+        self.assertIn("edit it", self.mcomp("init", "--production", "lab", "--size", "1GiB").stderr)
+        self.init("--production", "lab", "--force", *"bca")
+        with open(f"{self.directory}/lab/mcomp.cfg", "a", encoding="utf-8") as file:
+            file.write('user "bo" { read = "all" }\nadded_node 3 { address = "d:1" snapshot_address = "d:2"\n')
+            file.write('second_address = "a:1" second_snapshot_address = "a:2" }\n')
+        self.init("--production", "lab")
+        self.assert_keys(["app", "bo"], b="02", c="01", a="123", d="3")
+        self.assertLess(originals.items(), self.read_files("tls/*").items())
+        self.assertEqual(len(set(self.read_files("**/mcomp.cfg").values())), 1)
+
+    def test_no_ca_or_own_certificate_is_replaced(self) -> None:
+        self.assertNotIn("admin-root", self.init("--production", "lab", *"abc").stdout)
+        self.assertIn("MCOMP_CERT=other/tls/admin-root.crt", self.init("--production", "other", *"abc").stdout)
+        os.unlink(f"{self.directory}/lab/tls/ca.key")
+        self.init("--production", "lab")
+        shutil.rmtree(f"{self.directory}/lab/tls")
+        self.assertIn("put it back", self.mcomp("init", "--production", "lab").stderr)
+
+
+def find_children(parent: int) -> list[int]:
+    """Returns the servers and snapshot processes of an `mcomp run`."""
+    found = []
+    for path in glob.glob("/proc/[0-9]*/stat"):
+        with contextlib.suppress(OSError):  # the process has exited
+            found += re.findall(rb"^(\d+) \(mcomp(?:d|-snapd)\) . %d " % parent, pathlib.Path(path).read_bytes())
+    return sorted(map(int, found))
 
 
 @unittest.skipIf(NO_NETWORK, NO_NETWORK)
@@ -211,7 +254,8 @@ class NextSteps(InitCase):
     def cut_power(self):
         for daemon in self.daemons:
             daemon.kill()
-            wait_for_end(daemon)
+            daemon.communicate(timeout=PATIENCE_S)  # its children have the pipe too
+        self.daemons = []
         for path in glob.glob(f"/dev/shm/mcomp.{self.name}.*"):
             os.unlink(path)
 
@@ -219,15 +263,19 @@ class NextSteps(InitCase):
         path = os.pathsep.join(
             [*(os.path.dirname(program(name)) for name in ("mcomp", "mcompd", "mcomp-snapd")), os.environ["PATH"]]
         )
-        return subprocess.Popen(["sh", "-c", f"exec {line}"], cwd=self.directory, env=environment(PATH=path), **options)
+        return subprocess.Popen(
+            ["sh", "-c", f"exec {line}"],
+            cwd=self.directory,
+            env=environment(PATH=path, XDG_CONFIG_HOME=self.directory),
+            **options,
+        )
 
-    def follow_steps(self, steps, config="mcomp.cfg"):
-        """Runs the printed commands, with those of the unit files in place of systemctl. Returns a function that runs
+    def follow_steps(self, steps):
+        """Runs the printed commands, with `mcomp run` in place of each machine's service. Returns a function that runs
         mcomp as a client."""
         commands = re.findall(r"^ +(mcomp.*) &$", steps, re.M)
-        for units in re.findall(r"systemctl enable --now (.*)", steps):
-            commands += [read_unit_command(unit, config) for unit in units.split()]
-        self.daemons += [self.shell(command) for command in commands]
+        commands = commands or [f"mcomp run --host {host}" for host in re.findall(r"(\S+): TCP ports", steps)]
+        self.daemons += [self.shell(command, stdout=subprocess.PIPE) for command in commands]
         (doctor,) = re.findall(r"^ +(mcomp .* doctor)$", steps, re.M)
         wait_until(lambda: wait_for_end(self.shell(doctor, stdout=subprocess.DEVNULL)) == 0, what="a healthy grid")
         (url,) = re.findall(r"export MCOMP_URL='(.*)'", steps)
@@ -237,7 +285,7 @@ class NextSteps(InitCase):
         steps = self.init(
             "--name", self.name, "--size", "1MiB", "--durability", durability, "--output", config, *hosts
         ).stdout
-        client = self.follow_steps(steps, config)
+        client = self.follow_steps(steps)
         self.assertEqual(client("add", "0x100", 7).returncode, 0)
         self.assertEqual(client("add", "0x100", 0).stdout, "7\n")
         return steps, client
@@ -255,17 +303,38 @@ class NextSteps(InitCase):
 
     def test_two_copies_on_one_machine(self):
         self.start_grid("two-copies", ["127.0.0.1"] * 3)
-        self.assertEqual(len(self.daemons), 12)
+        self.assertEqual(len(self.mcomp("run", "--list").stdout.splitlines()), 12)
 
-    def test_two_copies_survive_a_dead_machine(self):
-        steps, client = self.start_grid("two-copies", MACHINES)
-        self.assertRegex(
-            steps, r"On 10\.74\.0\.1:\n.* mcompd@0 mcomp-snapd@0\n.* mcompd-second@2 mcomp-snapd-second@2\n\n"
-        )
-        wait_until(lambda: [node["copies"] for node in json.loads(client("--json", "status").stdout)] == [2, 2, 2])
-        for daemon in self.daemons[:4]:
-            daemon.kill()
-        self.assertEqual(client("read", "0x100", 1).stdout, "\x07")
+    def test_production_takes_eight_commands_and_survives_kills(self) -> None:
+        steps = self.init("--production", "lab", "--name", self.name, "--size", "1MiB", *MACHINES).stdout
+        commands = re.findall(r"^ +((?:scp|ssh|mcomp) .*)$", steps, re.M)
+        self.assertEqual(len(["init", *commands]), 8)
+        services = [f"mcomp -c lab/machines/{host}/mcomp.cfg run --host {host}" for host in MACHINES]
+        for config in pathlib.Path(self.directory).glob("lab/machines/*/mcomp.cfg"):
+            config.write_text(config.read_text().replace("/var/lib/mcomp", "data"))
+        self.daemons += [self.shell(service, stdout=subprocess.PIPE) for service in services]
+        self.assertEqual(wait_for_end(self.shell(commands[-1])), 0)
+
+        def is_ready(service: str) -> bool:
+            return self.mcomp(*service.split()[1:], "--check", "ready").returncode == 0
+
+        def count() -> int:
+            exports = "\n".join(re.findall(r"export .*", steps))
+            script = f'{exports}\nexec "$0" --timeout {PATIENCE} dict add visits all 1'
+            directory = f"{self.directory}/lab/users/app"
+            return int(subprocess.check_output(["sh", "-c", script, program("mcomp")], cwd=directory))
+
+        first = count()
+        children = find_children(self.daemons[0].pid)[: case.scale(4)]
+        for number, pid in enumerate(children, 1):
+            wait_until(lambda: all(map(is_ready, services)), what="readiness")
+            os.kill(pid, signal.SIGKILL)
+            wait_until(lambda pid=pid: not os.path.exists(f"/proc/{pid}"), what="the child's exit")
+            self.assertEqual(count(), first + number)
+        wait_until(lambda: all(map(is_ready, services)), what="readiness")
+        self.daemons[0].kill()
+        wait_until(lambda: not is_ready(services[1]), what="a partner that is not ready")
+        self.assertEqual(count(), first + len(children) + 1)
 
 
 if __name__ == "__main__":

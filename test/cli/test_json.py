@@ -148,6 +148,7 @@ class Json(unittest.TestCase):
             ("recover",),
             ("copies", 1),
             ("init", "-o", self.grid.path("generated.cfg"), "127.0.0.1"),
+            ("run", "--list"),
             ("cert init",),
             ("cert node",),
             ("cert user", "ana"),

@@ -19,6 +19,7 @@ PAGES = {"mcomp.1": ("--help",), "mcomp-status.1": ("status", "--help"), "mcomp-
          "mcomp-stats.1": ("stats", "--help"), "mcomp-clients.1": ("clients", "--help"), "mcomp-top.1": ("top", "--help"),
          "mcomp-dump.1": ("dump", "--help"), "mcomp-completion.1": ("completion", "--help"), "mcomp-init.1": ("init", "--help"),
          "mcomp-doctor.1": ("doctor", "--help"), "mcomp-recover.1": ("recover", "--help"), "mcomp-copies.1": ("copies", "--help"),
+         "mcomp-run.1": ("run", "--help"),
          "mcomp-web.1": ("web", "--help"), "mcomp-dev.1": ("dev", "--help"), "mcomp-config.1": ("config", "check", "--help")}
 GROUPS = {"mcomp-cert.1": ("cert", ("init", "node", "user", "admin", "renew", "list", "show")),
           "mcomp-dict.1": ("dict", ("create", "get", "put", "add", "remove", "entry", "ttl", "renew", "persist", "list", "clear",
@@ -28,7 +29,7 @@ GROUPS = {"mcomp-cert.1": ("cert", ("init", "node", "user", "admin", "renew", "l
           "mcomp-log.1": ("log", ("append", "read", "list", "status")),
           "mcomp-region.1": ("region", ("list", "show", "create", "grow", "drop", "trust", "repair", "scrub", "unpin")),
           "mcomp-snapshot.1": ("snapshot", ("now", "status", "list", "fetch", "show", "verify", "read", "diff", "restore"))}  # one page for several commands
-OTHERS = ("mcompd.8", "mcomp-snapd.8", "mcomp.cfg.5", "libmcomp.3", "nbdkit-mcomp-plugin.1")
+OTHERS = ("mcompd.8", "mcomp-setup.8", "mcomp-snapd.8", "mcomp.cfg.5", "libmcomp.3", "nbdkit-mcomp-plugin.1")
 
 
 def page(name):

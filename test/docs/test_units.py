@@ -11,7 +11,7 @@ import tempfile
 import unittest
 
 FOLDER = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "docs")
-UNITS = ("mcompd@", "mcomp-snapd@")
+UNITS = ("mcomp", "mcompd@", "mcomp-snapd@")
 
 
 def text_of(unit):
@@ -33,7 +33,7 @@ class Units(unittest.TestCase):
         """The formula is that of docs/run/install.md, for the default max_connections, TLS, and 256 nodes with two
         copies."""
         gateway = 4096 + 104 + 8 * (4 + 5 * 256)
-        for unit in ("mcompd@", "mcompd-second@"):
+        for unit in ("mcomp", "mcompd@", "mcompd-second@"):
             limit = re.search(r"^LimitNOFILE=(\d+)$", text_of(unit), re.M).group(1)
             self.assertGreaterEqual(int(limit), 4096 + 136 + 1024 + 2 * 256 + 8 + gateway, unit)
 
@@ -42,13 +42,15 @@ class Units(unittest.TestCase):
         with tempfile.TemporaryDirectory(prefix="mcomp-units-") as folder:
             for unit in UNITS:
                 with open(os.path.join(folder, f"{unit}.service"), "w", encoding="utf-8") as file:
-                    file.write(text_of(unit).replace(f"ExecStart=/usr/local/bin/{unit[:-1]}", "ExecStart=/bin/true"))
+                    file.write(
+                        text_of(unit).replace(f"ExecStart=/usr/local/bin/{unit.rstrip('@')}", "ExecStart=/bin/true")
+                    )
             done = subprocess.run(
                 [
                     "systemd-analyze",
                     "verify",
                     "--man=no",
-                    *(os.path.join(folder, f"{unit}0.service") for unit in UNITS),
+                    *(os.path.join(folder, unit.replace("@", "@0") + ".service") for unit in UNITS),
                 ],
                 capture_output=True,
                 text=True,

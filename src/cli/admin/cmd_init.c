@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/units.h"
+#include "cli/admin/init_export.h"
 #include "cli/admin/init_plan.h"
 #include "cli/commands.h"
 #include "cli/data/local_file.h"
@@ -18,21 +19,27 @@
 #define CONFIG_MODE 0644
 #define PACKAGE_GRID "main" /* the one-node grid that the Debian package starts */
 #define MIB (UINT64_C(1) << 20)
+#define DURABILITY_NOT_GIVEN UINT_MAX
 #define URL_ADDRESSES_MAX 3u
 #define URL_BYTES 4096u /* enough for these addresses, percent-encoded, and the grid's name */
 
 struct init_settings {
     struct arg_list hosts;
-    const char *name, *output;
+    const char *name, *output, *production;
     uint64_t size;
     unsigned durability;
     bool force;
 };
 
 static const struct init_settings defaults = {
-    .name = "default", .output = "mcomp.cfg", .size = UINT64_C(256) << 20, .durability = INIT_SNAPSHOTS};
+    .name = "default", .output = "mcomp.cfg", .size = UINT64_C(256) << 20, .durability = DURABILITY_NOT_GIVEN};
 
 static const struct arg_spec options[] = {
+    {.name = "production",
+     .kind = ARG_FOLDER,
+     .value = "DIR",
+     .offset = offsetof(struct init_settings, production),
+     .help = "prepare a grid with two copies, a journal and TLS\nin DIR; without hosts, update DIR after an edit"},
     {.name = "durability",
      .kind = ARG_CHOICE,
      .value = INIT_DURABILITY_NAMES,
@@ -63,6 +70,7 @@ static const struct arg_spec options[] = {
 static const struct arg_spec operands[] = {
     {.name = "HOST...",
      .kind = ARG_LIST,
+     .optional = true,
      .offset = offsetof(struct init_settings, hosts),
      .help = "a name or IP address for each node, with optional :PORT"},
 };
@@ -90,6 +98,9 @@ static enum mcomp_status check_settings(const struct init_settings *settings, st
         return err_set(err, MCOMP_INVALID_ARGUMENT,
                        "--size must be a positive multiple of %u bytes: use a binary unit, as in 512MiB or 16GiB",
                        (unsigned)PAGE_BYTES);
+    if (settings->production && strcmp(settings->name, PACKAGE_GRID) == 0)
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "--name: the Debian package's one-node grid is named \"" PACKAGE_GRID "\": choose another name");
     if (!settings->output[0] || !is_printable(settings->output))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "--output: %s cannot appear in a command: choose another name",
                        text_quote(settings->output, quoted));
@@ -190,101 +201,18 @@ static enum mcomp_status back_up_file(const struct cli *cli, const char *path, s
 
 /* ---- next steps ---- */
 
-/** Returns an upper bound of one server's use of /dev/shm, in MiB. The terms are those under "Memory" in
- *  docs/run/install.md. */
-static uint64_t estimate_shared_memory_mib(const struct config *config)
+/** Prints `before`, and then a word, quoted for a shell if necessary. */
+static void print_word(const char *before, const char *word)
 {
-    uint64_t threads = config->server.io_threads + config->server.workers, long_transactions = 64 * MIB;
-    uint64_t metadata = config->segment_size / 128 + 35 * MIB + threads * config->server.max_message;
-    return (config->segment_size + metadata + config->snapshot.preserve_limit + long_transactions + MIB - 1) / MIB;
-}
-
-/** Prints the ports of the processes at one host name, and the size of /dev/shm that they need. */
-static void print_machine_needs(const struct init_plan *plan, const struct config *config,
-                                const struct config_endpoint *machine)
-{
-    uint64_t servers = 0;
-    printf("     %s: TCP ports", machine->host);
-    for (const struct config_node *node = plan->node; node < plan->node + plan->nodes; node++) {
-        if (strcmp(node->address.host, machine->host) == 0)
-            printf("%s %u, %u", servers++ ? "," : "", node->address.port, node->snapshot_address.port);
-        if (strcmp(node->second_address.host, machine->host) == 0)
-            printf("%s %u, %u", servers++ ? "," : "", node->second_address.port, node->second_snapshot_address.port);
-    }
-    printf("; up to %" PRIu64 " MiB in /dev/shm\n", servers * estimate_shared_memory_mib(config));
-}
-
-static void print_needs(const struct init_plan *plan, const struct config *config)
-{
-    for (uint32_t i = 0; i < plan->nodes; i++) {
-        uint32_t first = 0;
-        while (strcmp(plan->node[first].address.host, plan->node[i].address.host) != 0)
-            first++;
-        if (first == i)
-            print_machine_needs(plan, config, &plan->node[i].address);
-    }
-}
-
-/** Prints a command and its --config option, with the path quoted for a shell if necessary. */
-static void print_command(const char *program, const char *path)
-{
-    bool is_plain = path[strspn(path, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-+./")] == 0;
-    printf("     %s --config %s", program, is_plain ? "" : "'");
-    for (; *path; path++) {
-        if (*path == '\'')
+    bool is_plain = word[strspn(word, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-+./")] == 0;
+    printf("%s%s", before, is_plain ? "" : "'");
+    for (; *word; word++) {
+        if (*word == '\'')
             fputs("'\\''", stdout);
         else
-            putchar(*path);
+            putchar(*word);
     }
     fputs(is_plain ? "" : "'", stdout);
-}
-
-static void print_local_start(const struct init_plan *plan, const char *path)
-{
-    static const char *const programs[] = {"mcompd", "mcomp-snapd"};
-    puts("1. Start the servers and snapshot processes:\n");
-    for (size_t program = 0; program < sizeof programs / sizeof *programs; program++) {
-        for (uint32_t i = 0; i < plan->nodes; i++) {
-            print_command(programs[program], path);
-            printf(" --node %u &\n", i);
-        }
-        for (uint32_t i = 0; init_plan_has_two_copies(plan) && i < plan->nodes; i++) {
-            print_command(programs[program], path);
-            printf(" --node %u --second &\n", i);
-        }
-    }
-}
-
-static void print_machine_start(const struct init_plan *plan, const struct config_endpoint *machine)
-{
-    printf("\n   On %s:\n", machine->host);
-    for (uint32_t i = 0; i < plan->nodes; i++) {
-        if (init_is_same_machine(&plan->node[i].address, machine))
-            printf("     sudo systemctl enable --now mcompd@%u mcomp-snapd@%u\n", i, i);
-    }
-    for (uint32_t i = 0; i < plan->nodes; i++) {
-        if (init_is_same_machine(&plan->node[i].second_address, machine))
-            printf("     sudo systemctl enable --now mcompd-second@%u mcomp-snapd-second@%u\n", i, i);
-    }
-}
-
-static void print_remote_start(const struct init_plan *plan, const struct config *config)
-{
-    puts("1. On every new machine, install the mcomp package. It starts a one-node grid,\n"
-         "   so stop that and delete its data:\n\n"
-         "     sudo systemctl disable --now mcompd mcomp-snapd\n"
-         "     sudo -u mcomp mcompd --config /etc/mcomp/mcomp.cfg --reset\n\n"
-         "2. Copy the file to /etc/mcomp/mcomp.cfg on every machine. Open its ports to\n"
-         "   the other machines and to clients only: anyone who can connect has full\n"
-         "   access until you set up TLS (see 'mcomp help cert init'). If /dev/shm is\n"
-         "   too small, run 'sudo mount -o remount,size=SIZE /dev/shm', and add that size\n"
-         "   to /etc/fstab.\n");
-    print_needs(plan, config);
-    puts("\n3. Start the servers and snapshot processes.");
-    for (uint32_t i = 0; i < plan->nodes; i++) {
-        if (init_is_first_on_machine(plan, i))
-            print_machine_start(plan, &plan->node[i].address);
-    }
 }
 
 /** Formats a connection string with the first few nodes. A client learns the other addresses from these. */
@@ -304,32 +232,61 @@ static void format_url(const struct config *config, char url[URL_BYTES])
     snprintf(end, URL_BYTES - (size_t)(end - url), "/%s", config->grid);
 }
 
-static void print_next_steps(const struct init_plan *plan, const struct config *config, const char *path,
-                             const char *url)
+static void print_summary(const struct init_plan *plan, const struct config *config)
 {
     char size[UNITS_TEXT_BYTES];
-    bool is_local = init_is_loopback(&plan->node[0].address);
-    printf("Wrote %s: grid \"%s\", %u node%s of %s.\n%s\n", path, config->grid, config->nodes,
-           config->nodes == 1 ? "" : "s", units_format_bytes(config->segment_size, size),
+    printf("Wrote %s: grid \"%s\", %u node%s of %s.\n%s\n\nThe grid needs:\n\n", config->path, config->grid,
+           config->nodes, config->nodes == 1 ? "" : "s", units_format_bytes(config->segment_size, size),
            init_plan_describe_durability(plan));
-    if (config->journal.mode != CONFIG_JOURNAL_OFF)
-        printf("Each %s journal needs %s of disk space.\n", config->copies > 1 ? "server's" : "node's",
-               units_format_bytes(config->journal.bytes, size));
-    if (!is_local && plan->durability != INIT_TWO_COPIES_JOURNAL)
-        puts("For production, use --durability two-copies-journal, with at least three machines.");
-    if (is_local) {
-        puts("\nThe grid needs:\n");
-        print_needs(plan, config);
-    }
+    init_print_needs(config);
     puts("\nNext steps:\n");
-    if (is_local)
-        print_local_start(plan, path);
-    else
-        print_remote_start(plan, config);
-    printf("\n%d. When all have started, check the grid:\n\n", is_local ? 2 : 4);
-    print_command("mcomp", path);
-    printf(" doctor\n\n%d. Give clients the file, or this connection string:\n\n     export MCOMP_URL='%s'\n",
-           is_local ? 3 : 5, url);
+}
+
+static void print_next_steps(const struct config *config, const char *url)
+{
+    if (init_is_loopback(&config->node[0].address)) {
+        print_word("1. Start the grid:\n\n     mcomp --config ", config->path);
+        puts(" run &");
+    } else {
+        puts("1. On every machine, install the mcomp package, and copy the file to\n"
+             "   /etc/mcomp/mcomp.cfg. If /dev/shm is too small, enlarge it. Anyone who can\n"
+             "   reach the ports has full access: for TLS, use 'mcomp init --production'.\n"
+             "   Then start the service:\n\n"
+             "     sudo mcomp-setup");
+    }
+    print_word("\n2. When it has started, check the grid:\n\n     mcomp --config ", config->path);
+    printf(" doctor\n\n3. Give clients the file, or this connection string:\n\n     export MCOMP_URL='%s'\n", url);
+}
+
+static void print_production_steps(const struct config *config, const char *directory, const char *url,
+                                   bool has_own_certificate)
+{
+    const char *host;
+    puts("1. Install the mcomp package on each machine, open its ports, and run:\n");
+    for (uint32_t cursor = 0; (host = init_next_host(config, &cursor));) {
+        char target[CONFIG_HOST_BYTES + 2];
+        snprintf(target, sizeof target, strchr(host, ':') ? "[%s]" : "%s", host);
+        print_word("     scp -r ", directory);
+        print_word("/machines/", host);
+        print_word(" ", target);
+        print_word(":\n     ssh -t ", host);
+        print_word(" sudo mcomp-setup ", host);
+        putchar('\n');
+    }
+    fputs("\n2. Wait for the grid:\n\n     ", stdout);
+    if (!has_own_certificate) {
+        print_word("MCOMP_CERT=", directory);
+        print_word("/tls/admin-" INIT_ADMIN ".crt MCOMP_KEY=", directory);
+        fputs("/tls/admin-" INIT_ADMIN ".key ", stdout);
+    }
+    print_word("mcomp --config ", config->path);
+    printf(" %s\n\n3. Give your application %s/users/app, and from that directory:\n\n"
+           "     export MCOMP_CA=$PWD/ca.crt MCOMP_CERT=$PWD/user.crt MCOMP_KEY=$PWD/user.key\n"
+           "     export MCOMP_URL='%s'\n\n"
+           "Keep %s/tls secret, and back it up: it has the key that signs certificates.\n",
+           config->copies > 1 ? "copies --wait 1h" : "status --timeout 1h", directory, url, directory);
+    if (has_own_certificate)
+        puts("Your own certificate, an administrator's, is in ~/.config/mcomp.");
 }
 
 /* ---- the command ---- */
@@ -341,10 +298,15 @@ static enum cli_exit save_config(const struct cli *cli, const struct init_settin
     char advice[ERR_TEXT_BYTES], url[URL_BYTES];
     struct err err;
     bool to_stdout = strcmp(settings->output, "-") == 0;
+    if (settings->production && mkdir(settings->production, 0700) != 0 && errno != EEXIST)
+        return cli_quit(cli, CLI_FAILED, "cannot create %s: %s", settings->production, strerror(errno));
     if (!to_stdout && settings->force && back_up_file(cli, settings->output, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
     if (!to_stdout && (settings->force ? replace_file : create_file)(settings->output, text, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
+    if (settings->production && init_export(settings->production, config, &err) != MCOMP_OK)
+        return cli_fail_err(cli, &err);
+    bool has_own_certificate = settings->production && init_export_own_certificate(settings->production, config);
     for (size_t i = 0; config_advice(config, i, advice); i++)
         cli_message(cli, "warning: %s", advice);
     if (strcmp(config->grid, PACKAGE_GRID) == 0)
@@ -355,10 +317,15 @@ static enum cli_exit save_config(const struct cli *cli, const struct init_settin
     if (cli->json)
         return cli_json_done(cli, output_json(json_pack("{s:s?, s:s, s:s}", "file", to_stdout ? NULL : settings->output,
                                                         "url", url, "text", text)));
-    if (to_stdout)
+    if (to_stdout) {
         fputs(text, stdout);
+        return CLI_DONE;
+    }
+    print_summary(plan, config);
+    if (settings->production)
+        print_production_steps(config, settings->production, url, has_own_certificate);
     else
-        print_next_steps(plan, config, settings->output, url);
+        print_next_steps(config, url);
     return CLI_DONE;
 }
 
@@ -368,7 +335,10 @@ static enum cli_exit create_config(const struct cli *cli, const struct init_sett
     struct err err;
     plan->grid = settings->name;
     plan->segment_size = settings->size;
-    plan->durability = (enum init_durability)settings->durability;
+    plan->is_production = settings->production != NULL;
+    plan->durability = settings->durability != DURABILITY_NOT_GIVEN ? (enum init_durability)settings->durability
+                       : plan->is_production                        ? INIT_TWO_COPIES_JOURNAL
+                                                                    : INIT_SNAPSHOTS;
     if (check_settings(settings, &err) != MCOMP_OK ||
         init_plan_assign_nodes(plan, settings->hosts.items, settings->hosts.count, &err) != MCOMP_OK)
         return cli_quit(cli, CLI_USAGE, "%s", err.text);
@@ -385,14 +355,65 @@ static enum cli_exit create_config(const struct cli *cli, const struct init_sett
     return code;
 }
 
-static enum cli_exit run(const struct cli *cli, const void *settings)
+/** Updates a production directory from its mcomp.cfg. */
+static enum cli_exit update_directory(const struct cli *cli, const struct init_settings *settings)
 {
+    char url[URL_BYTES];
+    struct config config;
+    struct err err;
+    enum cli_exit code = CLI_DONE;
+    if (config_load(&config, settings->output, NULL, &err) != MCOMP_OK ||
+        init_export(settings->production, &config, &err) != MCOMP_OK) {
+        code = cli_fail_err(cli, &err);
+    } else if (cli->json) {
+        format_url(&config, url);
+        code = cli_json_done(cli, output_json(json_pack("{s:s, s:s}", "file", settings->output, "url", url)));
+    } else {
+        printf("Updated the directories of all machines and users from %s.\nThe grid needs:\n\n", settings->output);
+        init_print_needs(&config);
+    }
+    config_free(&config);
+    return code;
+}
+
+/** Checks the options that go with --production, and makes settings->output point to `path`, its mcomp.cfg. */
+static enum cli_exit locate_production(const struct cli *cli, struct init_settings *settings, char path[PATH_MAX])
+{
+    if (settings->output != defaults.output)
+        return cli_quit(cli, CLI_USAGE, "--production writes DIR/mcomp.cfg: omit --output");
+    if (!settings->production[0] || settings->production[0] == '-' || !is_printable(settings->production) ||
+        snprintf(path, PATH_MAX, "%s/mcomp.cfg", settings->production) >= PATH_MAX)
+        return cli_quit(cli, CLI_USAGE, "--production needs the name of a directory, as in --production lab");
+    settings->output = path;
+    bool exists = access(path, F_OK) == 0 || errno == EACCES;
+    if (settings->hosts.count && exists && !settings->force)
+        return cli_quit(cli, CLI_FAILED, "%s already exists: omit the hosts to use it, or replace it with --force",
+                        path);
+    if (!settings->hosts.count && !exists)
+        return cli_quit(cli, CLI_USAGE, "%s does not exist: name the hosts of a new grid", path);
+    if (!settings->hosts.count && (settings->name != defaults.name || settings->size != defaults.size ||
+                                   settings->durability != defaults.durability || settings->force))
+        return cli_quit(cli, CLI_USAGE, "without hosts, all settings come from %s: edit it, and omit the other options",
+                        path);
+    return CLI_DONE;
+}
+
+static enum cli_exit run(const struct cli *cli, const void *opaque)
+{
+    struct init_settings settings = *(const struct init_settings *)opaque;
+    char path[PATH_MAX];
     if (cli->config_path && !cli->connect)
         return cli_quit(cli, CLI_USAGE, "--config names a file to read: name the file to write with --output");
+    enum cli_exit code = settings.production ? locate_production(cli, &settings, path) : CLI_DONE;
+    if (code != CLI_DONE)
+        return code;
+    if (!settings.hosts.count)
+        return settings.production ? update_directory(cli, &settings)
+                                   : cli_quit(cli, CLI_USAGE, "HOST... is missing: name a host for each node");
     struct init_plan *plan = calloc(1, sizeof *plan);
     if (!plan)
         return cli_quit(cli, CLI_FAILED, "out of memory");
-    enum cli_exit code = create_config(cli, settings, plan);
+    code = create_config(cli, &settings, plan);
     free(plan);
     return code;
 }
@@ -410,10 +431,10 @@ const struct command command_init = {
                    "  journal-always  a power cut loses nothing; each write waits for the disk\n"
                    "  two-copies      the grid survives the loss of a machine; needs three machines\n"
                    "  two-copies-journal\n"
-                   "                  both of the last two; recommended for production",
+                   "                  both of the last two; the default with --production",
     .examples = "  mcomp init --output trial.cfg localhost localhost localhost\n"
                 "  mcomp init -o shop.cfg --durability journal-1s --size 16GiB db1 db2\n"
-                "  mcomp init -o - --durability two-copies-journal 10.0.0.1 10.0.0.2 10.0.0.3",
+                "  mcomp init --production lab --name lab 10.0.0.1 10.0.0.2 10.0.0.3",
     .options = ARG_TABLE(options),
     .operands = ARG_TABLE(operands),
     .defaults = &defaults,

@@ -6,6 +6,7 @@
 
 #include "config/endpoint.h"
 
+#define DATA_DIRECTORY "/var/lib/mcomp"
 #define FIRST_PORT 7100u
 #define SECOND_PORT_OFFSET 10u
 #define SNAPSHOT_PORT_OFFSET 100u
@@ -245,7 +246,7 @@ static void print_snapshot_section(const struct init_plan *plan, FILE *out)
         fputs("  preserve_limit = ", out);
         print_size(plan->segment_size, out);
     }
-    fputs(" }\n", out);
+    fputs(plan->is_production ? "\n           directory = \"" DATA_DIRECTORY "/snapshots\" }\n" : " }\n", out);
 }
 
 void init_plan_print(const struct init_plan *plan, FILE *out)
@@ -283,4 +284,11 @@ void init_plan_print(const struct init_plan *plan, FILE *out)
         fputs(" }\n", out);
     }
     print_snapshot_section(plan, out);
+    if (plan->is_production)
+        fputs("state             = \"" DATA_DIRECTORY "\"\n"
+              "journal_directory = \"" DATA_DIRECTORY "/journal\"\n\n"
+              "security { }\n"
+              "# To keep several applications apart, give each its own user, names and quota.\n"
+              "user \"app\" { names = \"*\"  quota = \"all\"  max_names = 1000 }\n",
+              out);
 }

@@ -3,12 +3,9 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <inttypes.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -19,41 +16,13 @@
 #define LOG_PATH_BYTES (PATH_MAX + CHILD_NAME_BYTES + 8)
 #define LOG_TAIL_BYTES 4096
 
-/* ---- finding the programs ---- */
-
-/** Stores the absolute path of DIRECTORY/NAME in `path`. Returns false if that is not an executable. */
-static bool find_in_directory(const char *directory, size_t directory_bytes, const char *name, char path[PATH_MAX])
-{
-    char candidate[PATH_MAX];
-    return snprintf(candidate, sizeof candidate, "%.*s/%s", (int)directory_bytes, directory, name) <
-               (int)sizeof candidate &&
-           access(candidate, X_OK) == 0 && realpath(candidate, path);
-}
-
-static enum mcomp_status find_program(const char *name, const char *path_in_build, char path[PATH_MAX], struct err *err)
-{
-    char self[PATH_MAX];
-    if (realpath("/proc/self/exe", self)) {
-        size_t bytes = (size_t)(strrchr(self, '/') - self);
-        if (find_in_directory(self, bytes, name, path) || find_in_directory(self, bytes, path_in_build, path))
-            return MCOMP_OK;
-    }
-    for (const char *entry = getenv("PATH"); entry && *entry; entry += strspn(entry, ":")) {
-        size_t bytes = strcspn(entry, ":");
-        if (bytes > 0 && find_in_directory(entry, bytes, name, path))
-            return MCOMP_OK;
-        entry += bytes;
-    }
-    return err_set(err, MCOMP_NOT_FOUND, "%s is neither next to mcomp nor in PATH: install or build it", name);
-}
-
-enum mcomp_status child_find_programs(struct local_grid *grid, struct err *err)
-{
-    enum mcomp_status code = find_program("mcompd", "../server/mcompd", grid->server_path, err);
-    return code == MCOMP_OK ? find_program("mcomp-snapd", "../snapd/mcomp-snapd", grid->snapd_path, err) : code;
-}
-
 /* ---- names and logs ---- */
+
+static struct daemon_id get_daemon(struct plan_process process)
+{
+    return (struct daemon_id){
+        .node = process.node, .is_second = process.second, .is_snapd = process.program == PLAN_SNAPD};
+}
 
 const char *child_format_name(const struct plan *plan, uint32_t index, char name[CHILD_NAME_BYTES])
 {
@@ -61,8 +30,7 @@ const char *child_format_name(const struct plan *plan, uint32_t index, char name
     if (index == CHILD_PROBE || process.program == PLAN_WEB)
         snprintf(name, CHILD_NAME_BYTES, "%s", index == CHILD_PROBE ? "readiness-probe" : "web");
     else
-        snprintf(name, CHILD_NAME_BYTES, "%s-%" PRIu32 "%s", process.program == PLAN_SERVER ? "mcompd" : "mcomp-snapd",
-                 process.node, process.second ? "-second" : "");
+        process_format_daemon(get_daemon(process), name);
     return name;
 }
 
@@ -111,11 +79,8 @@ void child_describe_exit(const struct local_grid *grid, uint32_t index, int stat
 {
     char name[CHILD_NAME_BYTES], tail[LOG_TAIL_BYTES];
     child_format_name(&grid->plan, index, name);
-    if (WIFSIGNALED(status))
-        err_set(err, MCOMP_ABORTED, "%s was killed by signal %d (%s)", name, WTERMSIG(status),
-                strsignal(WTERMSIG(status)));
-    else if (WEXITSTATUS(status) == 0)
-        err_set(err, MCOMP_ABORTED, "%s has exited", name);
+    if (WIFSIGNALED(status) || WEXITSTATUS(status) == 0)
+        process_describe_exit(name, status, err);
     else
         err_set(err, MCOMP_ABORTED, "%s failed: %s", name, read_message(grid, index, NULL, tail));
 }
@@ -138,14 +103,9 @@ static _Noreturn void exit_with_errno(const char *subject)
     _exit(CLI_FAILED);
 }
 
-/** Detaches the child from the user's terminal, signal mask and settings for other grids. */
-static void isolate_child(const struct local_grid *grid, int log_fd, pid_t supervisor)
+/** Detaches the child from the user's terminal, and moves it into the workspace. */
+static void isolate_child(const struct local_grid *grid, int log_fd)
 {
-    static const char *const variables[] = {"MCOMP_URL", "MCOMP_CONFIG",  "MCOMP_CA",     "MCOMP_CERT",
-                                            "MCOMP_KEY", "NOTIFY_SOCKET", "WATCHDOG_USEC"};
-    sigset_t none;
-    if (prctl(PR_SET_PDEATHSIG, (long)SIGKILL, 0L, 0L, 0L) != 0 || getppid() != supervisor)
-        _exit(CLI_FAILED);
     int null_fd = open("/dev/null", O_RDWR | O_CLOEXEC);
     if (dup2(log_fd, STDERR_FILENO) < 0 || dup2(null_fd, STDIN_FILENO) < 0 || dup2(null_fd, STDOUT_FILENO) < 0)
         exit_with_errno("/dev/null");
@@ -155,24 +115,17 @@ static void isolate_child(const struct local_grid *grid, int log_fd, pid_t super
     if (fcntl(grid->workspace.grid_lock_fd, F_DUPFD, NOTIFY_LISTEN_FD + 1) < 0 ||
         (grid->data.lock_fd >= 0 && fcntl(grid->data.lock_fd, F_DUPFD, NOTIFY_LISTEN_FD + 1) < 0))
         exit_with_errno("cannot keep the locks");
-    for (size_t i = 0; i < sizeof variables / sizeof *variables; i++)
-        unsetenv(variables[i]);
-    sigemptyset(&none);
-    sigprocmask(SIG_SETMASK, &none, NULL);
 }
 
 /** Executes a server or a snapshot process, and passes its socket as systemd would. */
 static _Noreturn void exec_daemon(const struct local_grid *grid, struct plan_process process, int socket_fd)
 {
-    const char *program = process.program == PLAN_SERVER ? grid->server_path : grid->snapd_path;
-    char node[16], pid[16];
-    snprintf(node, sizeof node, "%" PRIu32, process.node);
+    char pid[16];
     snprintf(pid, sizeof pid, "%d", (int)getpid());
     if (dup2(socket_fd, NOTIFY_LISTEN_FD) >= 0 && fcntl(NOTIFY_LISTEN_FD, F_SETFD, 0) == 0 &&
         setenv("LISTEN_FDS", "1", 1) == 0 && setenv("LISTEN_PID", pid, 1) == 0)
-        execl(program, program, "--config", grid->config_path, "--node", node, process.second ? "--second" : NULL,
-              NULL);
-    exit_with_errno(program);
+        process_exec_daemon(&grid->programs, grid->config_path, get_daemon(process), NULL);
+    exit_with_errno("cannot pass the socket");
 }
 
 static _Noreturn void serve_web(const struct local_grid *grid, int socket_fd)
@@ -213,13 +166,12 @@ static _Noreturn void run_child(struct local_grid *grid, uint32_t index)
 enum mcomp_status child_start(struct local_grid *grid, uint32_t index, pid_t *pid, struct err *err)
 {
     char path[LOG_PATH_BYTES];
-    pid_t supervisor = getpid();
     int log_fd = open(format_log_path(grid, index, path), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
     if (log_fd < 0)
         return err_sys(err, errno, "cannot open %s", path);
-    pid_t child = fork();
+    pid_t child = process_fork();
     if (child == 0) {
-        isolate_child(grid, log_fd, supervisor);
+        isolate_child(grid, log_fd);
         run_child(grid, index);
     }
     enum mcomp_status code = child > 0 ? MCOMP_OK : err_sys(err, errno, "cannot start a process");

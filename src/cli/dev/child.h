@@ -8,12 +8,9 @@
 
 #include "cli/dev/local_grid.h"
 
-#define CHILD_NAME_BYTES 40u
+#define CHILD_NAME_BYTES DAEMON_NAME_BYTES
 #define CHILD_PROBE UINT32_MAX /* index of the child that exits with 0 when the grid is ready */
 #define CHILD_EXIT_RECOVERY 3  /* exit code of that child if the user must be told to run mcomp recover */
-
-/** Finds mcompd and mcomp-snapd: next to this executable, in its build tree, or in $PATH. Errors: NOT_FOUND. */
-MUST_CHECK enum mcomp_status child_find_programs(struct local_grid *grid, struct err *err);
 
 /** Formats a child's name, such as "mcompd-0" or "mcomp-snapd-2-second". `index` is as for plan_get_process(), or
  *  CHILD_PROBE. Returns `name`. */

@@ -6,7 +6,6 @@
 
 #include "base/durable_file.h"
 #include "cli/commands.h"
-#include "cli/dev/child.h"
 #include "cli/dev/journals.h"
 #include "cli/dev/remedy.h"
 #include "cli/dev/supervisor.h"
@@ -178,7 +177,7 @@ static enum cli_exit run_dev(const struct cli *cli, const void *opaque)
         return code;
     workspace_remove_abandoned(cli);
     web_generate_token(grid.web_token);
-    if (child_find_programs(&grid, &err) != MCOMP_OK || complete_plan(&grid, settings, &err) != MCOMP_OK ||
+    if (process_find_programs(&grid.programs, &err) != MCOMP_OK || complete_plan(&grid, settings, &err) != MCOMP_OK ||
         ports_open(&grid.ports, &ports, &grid.plan, &err) != MCOMP_OK || create_files(&grid, &err) != MCOMP_OK)
         (void)cli_fail_err(cli, &err);
     else if (report_missing_nodes(&grid))

@@ -8,6 +8,7 @@
 #include "cli/dev/plan.h"
 #include "cli/dev/ports.h"
 #include "cli/dev/workspace.h"
+#include "cli/run/process.h"
 #include "cli/web/web.h"
 
 struct local_grid {
@@ -17,7 +18,7 @@ struct local_grid {
     struct workspace workspace;
     struct data_dir data;
     char config_path[PATH_MAX + 16];
-    char server_path[PATH_MAX], snapd_path[PATH_MAX]; /* the executables */
+    struct daemon_programs programs;
     char web_token[WEB_TOKEN_TEXT_BYTES];
     bool has_requested_recovery; /* the user has been told to run mcomp recover */
     /* if the default size did not fit into /dev/shm: the size of one into which it would; else 0 */

@@ -6,37 +6,13 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "mcomp.h"
-#include "mcomp_look.h"
+#include "cli/run/health.h"
 #include "mcomp_recover.h"
 #include "snapclient/exchange.h"
 
 #define READY_WAIT_NS UINT64_C(600000000000) /* allows time to replay large journals */
 #define CALL_TIMEOUT_MS 2000u
 #define RETRY_MS 10
-
-static enum mcomp_status check_server(struct mcomp *grid, const struct config *config, uint32_t node, struct err *err)
-{
-    struct mcomp_error error = {0};
-    struct mcomp_copy_state copy = {.copies = 1};
-    struct mcomp_journal journal = {.state = MCOMP_JOURNAL_STATE_WHOLE};
-    struct mcomp_node_status status;
-    enum mcomp_status code = mcomp_node_status(grid, node, &status, CALL_TIMEOUT_MS, &error);
-    if (code == MCOMP_OK && config->copies > 1)
-        code = mcomp_node_copy(grid, node, &copy, CALL_TIMEOUT_MS, &error);
-    if (code == MCOMP_OK && config->journal.mode != CONFIG_JOURNAL_OFF)
-        code = mcomp_node_journal(grid, node, &journal, CALL_TIMEOUT_MS, &error);
-    if (code != MCOMP_OK)
-        return err_set(err, code, "%s", error.text);
-    if (status.restore_state != MCOMP_RESTORE_STATE_NONE)
-        return err_set(err, MCOMP_UNAVAILABLE, "node %" PRIu32 " waits for its data to be restored: see 'mcomp doctor'",
-                       node);
-    if (copy.copies < config->copies)
-        return err_set(err, MCOMP_UNAVAILABLE, "node %" PRIu32 " has one copy: %s", node, copy.text);
-    if (journal.state != MCOMP_JOURNAL_STATE_WHOLE)
-        return err_set(err, MCOMP_UNAVAILABLE, "the journal of node %" PRIu32 " is incomplete: %s", node, journal.text);
-    return MCOMP_OK;
-}
 
 static enum mcomp_status check_snapd(const struct config *config, uint32_t node, struct err *err)
 {
@@ -66,7 +42,8 @@ static enum mcomp_status wait_for_nodes(struct mcomp *grid, const struct config 
 {
     uint64_t deadline_ns = clock_mono_ns() + READY_WAIT_NS;
     for (uint32_t node = 0; node < config->nodes;) {
-        if (check_server(grid, config, node, err) == MCOMP_OK && check_snapd(config, node, err) == MCOMP_OK)
+        if (health_check_server(grid, config, node, CALL_TIMEOUT_MS, err) == MCOMP_OK &&
+            check_snapd(config, node, err) == MCOMP_OK)
             node++;
         else if (stop_for_recovery && awaits_user(grid, node))
             return err_set(err, MCOMP_DATA_LOSS, "node %" PRIu32 " waits for 'mcomp recover'", node);

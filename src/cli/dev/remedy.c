@@ -25,7 +25,7 @@ static void print_word(const char *word)
 void remedy_print_server_command(const struct local_grid *grid, uint32_t node, const char *option)
 {
     fputs("  ", stderr);
-    print_word(grid->server_path);
+    print_word(grid->programs.server);
     fputs(" --config ", stderr);
     print_word(grid->config_path);
     fprintf(stderr, " --node %" PRIu32 " %s\n", node, option);

@@ -25,7 +25,7 @@
 
 struct web_settings {
     const char *listen, *url, *certificate, *key;
-    bool write;
+    bool write, plain_http;
 };
 
 static const struct web_settings web_defaults = {.listen = "127.0.0.1:7180"};
@@ -52,6 +52,10 @@ static const struct arg_spec web_option_list[] = {
      .value = "FILE",
      .offset = offsetof(struct web_settings, key),
      .help = "the certificate's private key"},
+    {.name = "plain-http",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct web_settings, plain_http),
+     .help = "allow any address without a certificate, as in a\ncontainer whose port is published on 127.0.0.1"},
     {.name = "write",
      .letter = 'w',
      .kind = ARG_FLAG,
@@ -157,7 +161,7 @@ enum cli_exit web_serve_until_stopped(const struct cli *cli, struct web_options 
 static enum cli_exit run_web(const struct cli *cli, struct mcomp *grid, const void *opaque)
 {
     const struct web_settings *settings = opaque;
-    struct web_options options = {.write = settings->write, .url = settings->url};
+    struct web_options options = {.write = settings->write, .plain_http = settings->plain_http, .url = settings->url};
     struct err err;
     char *certificate = NULL, *key = NULL;
     if (endpoint_parse_listen(&options.listen, settings->listen, &err) != MCOMP_OK)

@@ -539,7 +539,7 @@ static bool is_wildcard_address(const struct sockaddr *address)
            IN6_IS_ADDR_UNSPECIFIED(&((const struct sockaddr_in6 *)(const void *)address)->sin6_addr);
 }
 
-/** Creates the listening socket. Refuses a non-loopback address without TLS. */
+/** Creates the listening socket. Refuses a non-loopback address without TLS, unless that is allowed. */
 static enum mcomp_status open_listener(struct web *web, int *fd, struct err *err)
 {
     const struct config_endpoint *at = &web->options.listen;
@@ -553,11 +553,11 @@ static enum mcomp_status open_listener(struct web *web, int *fd, struct err *err
         return code;
     web->is_loopback = is_loopback(any);
     web->is_wildcard = is_wildcard_address(any);
-    if (!web->is_loopback && !web->options.certificate)
+    if (!web->is_loopback && !web->options.certificate && !web->options.plain_http)
         return err_set(
             err, MCOMP_FAILED_PRECONDITION,
             "%s can be reached from other machines, and that needs TLS: give a certificate with --cert and --key, or listen at 127.0.0.1 and use "
-            "'ssh -L %u:127.0.0.1:%u' from there",
+            "'ssh -L %u:127.0.0.1:%u' from there. In a container whose port is published on 127.0.0.1, add --plain-http",
             at->text, at->port, at->port);
     *fd = socket(address.ss_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (*fd >= 0 && setsockopt(*fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) == 0 && bind(*fd, any, bytes) == 0 &&

@@ -33,6 +33,7 @@ struct web_options {
     const char *url;               /* public URL behind a reverse proxy, or NULL */
     web_find_journal_start *find_journal_start;
     const void *journal_arg; /* for find_journal_start; borrowed */
+    bool plain_http;         /* allow an address other than loopback without TLS */
     bool write;              /* allow requests that modify the grid */
 };
 

@@ -11,6 +11,11 @@
 
 static void send_state(const char *state, int flags)
 {
+    const char *connected = getenv(NOTIFY_FD_VARIABLE);
+    if (connected) {
+        (void)!send((int)strtol(connected, NULL, 10), state, strlen(state), MSG_NOSIGNAL | flags);
+        return;
+    }
     const char *path = getenv("NOTIFY_SOCKET");
     struct sockaddr_un address = {.sun_family = AF_UNIX};
     if (!path || (path[0] != '/' && path[0] != '@') || strlen(path) >= sizeof address.sun_path)

@@ -5,6 +5,9 @@
 
 #include <stdbool.h>
 
+/** Set by `mcomp run` for its children: the number of a connected socket, which takes the place of $NOTIFY_SOCKET. */
+#define NOTIFY_FD_VARIABLE "MCOMP_NOTIFY_FD"
+
 /** Sends "READY=1" to $NOTIFY_SOCKET, if that is set. Only the first call has an effect. Blocks while the service manager is too busy to receive it. */
 void notify_ready(void);
 

@@ -156,6 +156,8 @@ class AccessControl(unittest.TestCase):
             done = grid.mcomp("web", "--listen", "0.0.0.0:7180", check=False)
             self.assertEqual(done.returncode, 1)
             self.assertIn(b"needs TLS: give a certificate with --cert and --key, or listen at 127.0.0.1", done.stderr)
+            with Web(grid, "--plain-http", host="0.0.0.0") as web:
+                self.assertRegex(web.address, "^http://localhost:.*#token=")
             node = Authority(directory, "web").node(0)
             with Web(grid, "--cert", node.cert, "--key", node.key, host="0.0.0.0") as web:
                 self.assertRegex(web.address, "^https://localhost:")

@@ -1,0 +1,298 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/admin/init_export.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/file_permissions.h"
+#include "cli/admin/cert_files.h"
+#include "cli/run/process.h"
+#include "config/addresses.h"
+
+#define MIB (UINT64_C(1) << 20)
+#define PROCESSES_MIB 512u /* private memory of a server and its snapshot process */
+#define NO_OWNER UINT32_MAX
+#define NAME_BYTES (CONFIG_HOST_BYTES + 64) /* of a path relative to the directory */
+
+/* ---- machines ---- */
+
+static bool is_on_host(const struct config *config, uint32_t daemon, const char *host)
+{
+    const struct config_endpoint *address = process_get_address(config, process_get_daemon(daemon));
+    return address && strcmp(address->host, host) == 0;
+}
+
+const char *init_next_host(const struct config *config, uint32_t *cursor)
+{
+    while (*cursor < DAEMONS_MAX) {
+        uint32_t daemon = (*cursor)++, first = 0;
+        const struct config_endpoint *address = process_get_address(config, process_get_daemon(daemon));
+        while (address && !is_on_host(config, first, address->host))
+            first++;
+        if (address && first == daemon)
+            return address->host;
+    }
+    return NULL;
+}
+
+struct machine_needs init_estimate_needs(const struct config *config, const char *host)
+{
+    uint64_t servers = 0, threads = config->server.io_threads + config->server.workers, long_transactions = 64 * MIB;
+    for (uint32_t i = 0; i < DAEMONS_MAX; i++)
+        servers += is_on_host(config, i, host) && !process_get_daemon(i).is_snapd;
+    uint64_t metadata = config->segment_size / 128 + 35 * MIB + threads * config->server.max_message;
+    uint64_t shm =
+        (config->segment_size + metadata + config->snapshot.preserve_limit + long_transactions + MIB - 1) / MIB;
+    uint64_t journal = config->journal.mode == CONFIG_JOURNAL_OFF ? 0 : (config->journal.bytes + MIB - 1) / MIB;
+    uint64_t snapshots = config->snapshot.keep + config->snapshot.keep_hourly + config->snapshot.keep_daily + 3;
+    uint64_t grid = (config->segment_size * config_listed_nodes(config) + MIB - 1) / MIB;
+    return (struct machine_needs){.shm_mib = servers * shm,
+                                  .memory_mib = servers * (shm + PROCESSES_MIB),
+                                  .disk_mib = servers * journal + snapshots * grid};
+}
+
+void init_print_needs(const struct config *config)
+{
+    const char *host;
+    for (uint32_t cursor = 0; (host = init_next_host(config, &cursor));) {
+        struct machine_needs needs = init_estimate_needs(config, host);
+        printf("     %s: TCP ports", host);
+        for (uint32_t i = 0, count = 0; i < DAEMONS_MAX; i++)
+            if (is_on_host(config, i, host))
+                printf("%s %u", count++ ? "," : "", process_get_address(config, process_get_daemon(i))->port);
+        printf("; up to %" PRIu64 " MiB in /dev/shm\n       (%.1f GiB of memory in all, and %.1f GiB of disk space)\n",
+               needs.shm_mib, (double)needs.memory_mib / 1024, (double)needs.disk_mib / 1024);
+    }
+}
+
+/* ---- files ---- */
+
+/** Returns DIRECTORY/NAME.crt and DIRECTORY/NAME.key, where `format` gives the name. */
+static struct cert_paths PRINTF_LIKE(2, 3) locate_pair(const char *directory, const char *format, ...)
+{
+    struct cert_paths paths;
+    char name[NAME_BYTES];
+    va_list args;
+    va_start(args, format);
+    vsnprintf(name, sizeof name, format, args);
+    va_end(args);
+    snprintf(paths.cert, sizeof paths.cert, "%s/%s.crt", directory, name);
+    snprintf(paths.key, sizeof paths.key, "%s/%s.key", directory, name);
+    return paths;
+}
+
+static bool is_missing(const char *path)
+{
+    struct stat info;
+    return lstat(path, &info) != 0 && errno == ENOENT;
+}
+
+/** Reads a text file into a zeroed buffer, which the caller frees in any case. */
+static enum mcomp_status read_file(const char *path, struct pem_buffer *content, struct err *err)
+{
+    size_t capacity = 0;
+    FILE *file = fopen(path, "re");
+    if (!file)
+        return err_path(err, errno, path, "cannot read %s", path);
+    ssize_t bytes = getdelim(&content->text, &capacity, '\0', file);
+    int reason = ferror(file) ? errno : ENODATA;
+    fclose(file);
+    content->bytes = bytes > 0 ? (size_t)bytes : 0;
+    return bytes > 0 ? MCOMP_OK : err_sys(err, reason, "cannot read %s", path);
+}
+
+/** Atomically replaces the public file to->cert, and with `has_key` also the private one. */
+static enum mcomp_status copy_pair(const struct cert_paths *from, const struct cert_paths *to, bool has_key,
+                                   struct err *err)
+{
+    struct pem_buffer cert = {0}, key = {0};
+    enum mcomp_status code = read_file(from->cert, &cert, err);
+    if (code == MCOMP_OK && has_key)
+        code = read_file(from->key, &key, err);
+    if (code == MCOMP_OK)
+        code = cert_files_write(to, &cert, has_key ? &key : NULL, true, NO_OWNER, err);
+    pem_buffer_free(&cert);
+    pem_buffer_free(&key);
+    return code;
+}
+
+/* ---- the originals ---- */
+
+/** Checks that the certificates have their default paths, which stay valid wherever a machine's directory is copied. */
+static enum mcomp_status check_paths(const struct config *config, struct err *err)
+{
+    static const char text[] =
+        "grid = \"g\" segment_size = \"1MiB\" nodes = 1 node 0 { address = \"a:1\" } security { }\n";
+    struct config plain;
+    enum mcomp_status code = config_parse(&plain, config->path, text, strlen(text), NULL, err);
+    if (code == MCOMP_OK && (strcmp(plain.security.ca, config->security.ca) != 0 ||
+                             strcmp(plain.security.cert, config->security.cert) != 0 ||
+                             strcmp(plain.security.key, config->security.key) != 0))
+        code = err_set(
+            err, MCOMP_INVALID_ARGUMENT,
+            "%s has its own paths for certificates: remove ca, cert and key from its security section, or use 'mcomp cert'",
+            config->path);
+    config_free(&plain);
+    return code;
+}
+
+/** Creates the CA, unless any certificate shows that the grid has one. */
+static enum mcomp_status create_ca(const char *directory, const struct config *config, struct err *err)
+{
+    const struct cert_paths ca = locate_pair(directory, "tls/ca");
+    const struct cert_paths copy = locate_pair(directory, "machines/%s/tls/ca", config->node[0].address.host);
+    const struct cert_paths node = locate_pair(directory, "tls/node-0");
+    struct pem_buffer cert = {0}, key = {0};
+    if (!is_missing(ca.cert))
+        return MCOMP_OK;
+    if (!is_missing(copy.cert) || !is_missing(node.cert))
+        return err_set(
+            err, MCOMP_FAILED_PRECONDITION,
+            "%s is missing, but the grid already has certificates: put it back, or start over in a new directory",
+            ca.cert);
+    enum mcomp_status code = issue_ca_certificate(config->grid, ISSUE_AUTHORITY_DAYS, &cert, &key, err);
+    if (code == MCOMP_OK)
+        code = cert_files_write(&ca, &cert, &key, false, NO_OWNER, err);
+    pem_buffer_free(&cert);
+    pem_buffer_free(&key);
+    return code;
+}
+
+/** Checks an existing node certificate, so that no machine gets one that its peers refuse. */
+static enum mcomp_status check_node(const struct config *config, const char *path, uint32_t node, struct err *err)
+{
+    struct certificate_info info;
+    enum mcomp_status code = certificate_inspect(path, config->security.ca, config->grid, &info, err);
+    if (code == MCOMP_OK && info.problem[0])
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "%s is unusable (%s): run 'mcomp cert node %" PRIu32 " --replace'", path, info.problem, node);
+    return code;
+}
+
+/** Issues a certificate unless it exists. Only then is the CA's key needed. */
+static enum mcomp_status issue_if_missing(const char *directory, const struct config *config, struct identity identity,
+                                          struct err *err)
+{
+    const struct cert_paths ca = locate_pair(directory, "tls/ca");
+    struct pem_buffer cert = {0}, key = {0};
+    struct issuer *issuer = NULL;
+    struct cert_paths paths;
+    char hosts[ISSUE_NAMES_BYTES + CONFIG_HOST_BYTES] = "";
+    memcpy(identity.grid, config->grid, sizeof identity.grid);
+    enum mcomp_status code = cert_files_identity_paths(config, &identity, &paths, err);
+    if (code != MCOMP_OK)
+        return code;
+    if (!is_missing(paths.cert))
+        return identity.role == IDENTITY_NODE ? check_node(config, paths.cert, identity.node, err) : MCOMP_OK;
+    if (identity.role == IDENTITY_NODE)
+        config_list_hosts(config, identity.node, hosts, sizeof hosts);
+    const struct certificate_spec spec = {.identity = identity, .hosts = hosts[0] ? hosts : NULL, .days = ISSUE_DAYS};
+    code = issuer_open(&issuer, ca.cert, ca.key, err);
+    if (code == MCOMP_OK)
+        code = issue_certificate(issuer, &spec, &cert, &key, err);
+    if (code == MCOMP_OK)
+        code = cert_files_write(&paths, &cert, &key, false, NO_OWNER, err);
+    issuer_close(issuer);
+    pem_buffer_free(&cert);
+    pem_buffer_free(&key);
+    return code;
+}
+
+static enum mcomp_status issue_certificates(const char *directory, const struct config *config, struct err *err)
+{
+    enum mcomp_status code = check_paths(config, err);
+    if (code == MCOMP_OK)
+        code = create_ca(directory, config, err);
+    for (uint32_t i = 0; code == MCOMP_OK && i < config_listed_nodes(config); i++)
+        code = issue_if_missing(directory, config, (struct identity){.role = IDENTITY_NODE, .node = i}, err);
+    for (size_t i = 0; code == MCOMP_OK && i < config->users; i++) {
+        struct identity user = {.role = IDENTITY_USER};
+        snprintf(user.name, sizeof user.name, "%s", config->user[i].name);
+        code = issue_if_missing(directory, config, user, err);
+    }
+    return code != MCOMP_OK ? code
+                            : issue_if_missing(directory, config,
+                                               (struct identity){.role = IDENTITY_ADMIN, .name = INIT_ADMIN}, err);
+}
+
+/* ---- the copies ---- */
+
+/** Gives a machine the certificates of its nodes, and removes the copies for nodes that have moved away. */
+static enum mcomp_status export_node_keys(const char *directory, const struct config *config, const char *host,
+                                          struct err *err)
+{
+    struct cert_paths from = locate_pair(directory, "tls/ca"), to = locate_pair(directory, "machines/%s/tls/ca", host);
+    enum mcomp_status code = copy_pair(&from, &to, false, err);
+    for (uint32_t node = 0; code == MCOMP_OK && node < GRID_NODES_MAX; node++) {
+        bool is_hosted = false;
+        for (uint32_t i = 0; i < DAEMONS_PER_NODE; i++)
+            is_hosted |= is_on_host(config, node * DAEMONS_PER_NODE + i, host);
+        from = locate_pair(directory, "tls/node-%" PRIu32, node);
+        to = locate_pair(directory, "machines/%s/tls/node-%" PRIu32, host, node);
+        if (is_hosted)
+            code = copy_pair(&from, &to, true, err);
+        else if ((unlink(to.key) != 0 || unlink(to.cert) != 0) && errno != ENOENT)
+            code = err_sys(err, errno, "cannot remove %s", to.key);
+    }
+    return code;
+}
+
+static enum mcomp_status export_machine(const char *directory, const struct config *config, const char *host,
+                                        struct err *err)
+{
+    struct cert_paths from = {0}, to = {0};
+    char size[32];
+    enum mcomp_status code = config->security.on ? export_node_keys(directory, config, host, err) : MCOMP_OK;
+    snprintf(size, sizeof size, "%" PRIu64 "\n", init_estimate_needs(config, host).shm_mib);
+    snprintf(to.cert, sizeof to.cert, "%s/machines/%s/shm-mib", directory, host); /* for mcomp-setup */
+    if (code == MCOMP_OK)
+        code = cert_files_write(&to, &(struct pem_buffer){size, strlen(size)}, NULL, true, NO_OWNER, err);
+    /* The configuration comes last, because a container that mounts this directory starts added nodes at once. */
+    snprintf(from.cert, sizeof from.cert, "%s", config->path);
+    snprintf(to.cert, sizeof to.cert, "%s/machines/%s/mcomp.cfg", directory, host);
+    return code == MCOMP_OK ? copy_pair(&from, &to, false, err) : code;
+}
+
+/** The user may already have the only copy of its key. */
+static enum mcomp_status export_user(const char *directory, const char *name, struct err *err)
+{
+    struct cert_paths from = locate_pair(directory, "tls/ca"), to = locate_pair(directory, "users/%s/ca", name);
+    enum mcomp_status code = copy_pair(&from, &to, false, err);
+    from = locate_pair(directory, "tls/user-%s", name);
+    to = locate_pair(directory, "users/%s/user", name);
+    return code == MCOMP_OK ? copy_pair(&from, &to, !is_missing(from.key), err) : code;
+}
+
+enum mcomp_status init_export(const char *directory, const struct config *config, struct err *err)
+{
+    const char *host;
+    if (strlen(directory) + NAME_BYTES + sizeof "/.crt" > CONFIG_PATH_BYTES)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the directory's path is too long: choose a shorter one");
+    for (uint32_t cursor = 0; (host = init_next_host(config, &cursor));)
+        if (strchr(host, '/'))
+            return err_set(err, MCOMP_INVALID_ARGUMENT, "%s cannot name a directory: use a host name or an IP address",
+                           host);
+    enum mcomp_status code = config->security.on ? issue_certificates(directory, config, err) : MCOMP_OK;
+    for (uint32_t cursor = 0; code == MCOMP_OK && (host = init_next_host(config, &cursor));)
+        code = export_machine(directory, config, host, err);
+    for (size_t i = 0; code == MCOMP_OK && config->security.on && i < config->users; i++)
+        code = export_user(directory, config->user[i].name, err);
+    return code;
+}
+
+bool init_export_own_certificate(const char *directory, const struct config *config)
+{
+    struct cert_paths admin = locate_pair(directory, "tls/admin-" INIT_ADMIN), own;
+    struct certificate_info info;
+    struct err ignored; /* the caller can name the original instead */
+    if (cert_files_default_paths(config->grid, &own, &ignored) != MCOMP_OK)
+        return false;
+    if (is_missing(own.cert) && is_missing(own.key))
+        return copy_pair(&admin, &own, true, &ignored) == MCOMP_OK;
+    return certificate_inspect(own.cert, config->security.ca, config->grid, &info, &ignored) == MCOMP_OK &&
+           !info.problem[0];
+}

@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Prepares the files that `mcomp init --production DIR` hands out:
+ *
+ *      DIR/mcomp.cfg, DIR/tls    the originals, including the keys of the CA and of an administrator
+ *      DIR/machines/HOST         /etc/mcomp of one machine, with the keys of the nodes that run there
+ *      DIR/users/NAME            ca.crt, user.crt and user.key of one user */
+#ifndef CLI_ADMIN_INIT_EXPORT_H
+#define CLI_ADMIN_INIT_EXPORT_H
+
+#include "config/config.h"
+
+#define INIT_ADMIN "root"
+
+/** Issues the certificates that are missing, and updates the directories of all machines and users. Replaces no
+ *  original. `config` is that of `directory`/mcomp.cfg; without a security section, only that file is copied.
+ *  Errors: INVALID_ARGUMENT if the section has its own paths; those of the files. */
+MUST_CHECK enum mcomp_status init_export(const char *directory, const struct config *config, struct err *err);
+
+/** Copies the administrator's certificate to where the current user's programs look for one, unless one is there.
+ *  Returns true if the grid accepts the one that is there afterwards. */
+bool init_export_own_certificate(const char *directory, const struct config *config);
+
+/** Returns the grid's distinct hosts one by one, and then NULL. *cursor must start at 0. */
+const char *init_next_host(const struct config *config, uint32_t *cursor);
+
+/** Upper bounds for one machine, in MiB, by the terms in docs/run/install.md. */
+struct machine_needs {
+    uint64_t shm_mib, memory_mib, disk_mib; /* memory includes /dev/shm */
+};
+
+struct machine_needs init_estimate_needs(const struct config *config, const char *host);
+
+/** Prints each machine's ports, memory and disk space. */
+void init_print_needs(const struct config *config);
+
+#endif

@@ -1,0 +1,162 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/run/health.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <poll.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#include "base/crc32c.h"
+#include "cli/run/placement.h"
+#include "mcomp_look.h"
+#include "net/tls/files.h"
+
+#define BACKLOG 64
+
+/* ---- liveness ---- */
+
+/** Returns the length of the address. Only the file's directory is resolved, since Kubernetes updates a file by
+ *  redirecting a symbolic link. */
+static socklen_t format_address(const struct run_instance *instance, struct sockaddr_un *address)
+{
+    char directory[PATH_MAX], resolved[PATH_MAX];
+    const char *path = instance->config_path, *slash = strrchr(path, '/'), *file = slash ? slash + 1 : path;
+    snprintf(directory, sizeof directory, "%.*s.", (int)(file - path), path);
+    const char *parts[] = {realpath(directory, resolved) ? resolved : directory, file,
+                           instance->host ? instance->host : ""};
+    uint32_t hash = 0;
+    for (size_t i = 0; i < sizeof parts / sizeof *parts; i++)
+        hash = crc32c(hash, parts[i], strlen(parts[i]) + 1);
+    *address = (struct sockaddr_un){.sun_family = AF_UNIX};
+    int bytes = snprintf(address->sun_path + 1, sizeof address->sun_path - 1, "mcomp-run.%08" PRIx32, hash);
+    return (socklen_t)(offsetof(struct sockaddr_un, sun_path) + 1 + (size_t)bytes);
+}
+
+enum mcomp_status health_listen(const struct run_instance *instance, int *fd, struct err *err)
+{
+    struct sockaddr_un address;
+    socklen_t bytes = format_address(instance, &address);
+    *fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    if (*fd < 0)
+        return err_sys(err, errno, "cannot create a socket");
+    if (bind(*fd, (struct sockaddr *)&address, bytes) == 0 && listen(*fd, BACKLOG) == 0)
+        return MCOMP_OK;
+    enum mcomp_status code =
+        errno == EADDRINUSE ? err_set(err, MCOMP_ALREADY_EXISTS,
+                                      "another 'mcomp run' already runs %s here: stop it first", instance->config_path)
+                            : err_sys(err, errno, "cannot listen for health checks");
+    close(*fd);
+    return code;
+}
+
+void health_respond(int listen_fd, const struct health_report *report)
+{
+    int fd = accept4(listen_fd, NULL, NULL, SOCK_CLOEXEC);
+    if (fd < 0)
+        return;
+    (void)!send(fd, report, sizeof *report, MSG_DONTWAIT | MSG_NOSIGNAL);
+    close(fd);
+}
+
+enum mcomp_status health_fetch(const struct run_instance *instance, uint32_t timeout_ms, struct health_report *report,
+                               struct err *err)
+{
+    struct sockaddr_un address;
+    socklen_t bytes = format_address(instance, &address);
+    enum mcomp_status code = MCOMP_OK;
+    int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    if (fd < 0)
+        return err_sys(err, errno, "cannot create a socket");
+    if (connect(fd, (struct sockaddr *)&address, bytes) != 0 && errno != EAGAIN)
+        code = err_set(err, MCOMP_UNAVAILABLE,
+                       "no 'mcomp run' runs %s here: start it, or give the same --config and --host as it has",
+                       instance->config_path);
+    else if (poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, timeout_ms > INT_MAX ? -1 : (int)timeout_ms) != 1 ||
+             recv(fd, report, sizeof *report, 0) != (ssize_t)sizeof *report)
+        code = err_set(err, MCOMP_UNAVAILABLE, "'mcomp run' does not respond: restart it");
+    close(fd);
+    return code;
+}
+
+/* ---- readiness ---- */
+
+enum mcomp_status health_check_server(struct mcomp *grid, const struct config *config, uint32_t node,
+                                      uint32_t timeout_ms, struct err *err)
+{
+    struct mcomp_error error = {0};
+    struct mcomp_copy_state copy = {.copies = 1};
+    struct mcomp_journal journal = {.state = MCOMP_JOURNAL_STATE_WHOLE};
+    struct mcomp_node_status status;
+    enum mcomp_status code = mcomp_node_status(grid, node, &status, timeout_ms, &error);
+    if (code == MCOMP_OK && config->copies > 1)
+        code = mcomp_node_copy(grid, node, &copy, timeout_ms, &error);
+    if (code == MCOMP_OK && config->journal.mode != CONFIG_JOURNAL_OFF)
+        code = mcomp_node_journal(grid, node, &journal, timeout_ms, &error);
+    if (code != MCOMP_OK)
+        return err_set(err, code, "%s", error.text);
+    if (status.restore_state != MCOMP_RESTORE_STATE_NONE)
+        return err_set(err, MCOMP_UNAVAILABLE, "node %" PRIu32 " waits for its data to be restored: see 'mcomp doctor'",
+                       node);
+    if (copy.role != MCOMP_COPY_ROLE_BACKUP && copy.copies < config->copies)
+        return err_set(err, MCOMP_UNAVAILABLE, "node %" PRIu32 " has one copy: %s", node, copy.text);
+    if (journal.state != MCOMP_JOURNAL_STATE_WHOLE)
+        return err_set(err, MCOMP_UNAVAILABLE, "the journal of node %" PRIu32 " is incomplete: %s", node, journal.text);
+    return MCOMP_OK;
+}
+
+/** Makes the next handle use a node's certificate, if the grid has TLS. */
+static enum mcomp_status select_certificate(const struct config *config, uint32_t node, struct err *err)
+{
+    struct tls_context_files files;
+    if (!config->security.on)
+        return MCOMP_OK;
+    enum mcomp_status code = tls_files_locate_node(&files, config, node, err);
+    if (code == MCOMP_OK && (setenv("MCOMP_CERT", files.cert, 1) != 0 || setenv("MCOMP_KEY", files.key, 1) != 0))
+        return err_sys(err, errno, "cannot select %s", files.cert);
+    return code;
+}
+
+static enum mcomp_status check_daemon(const struct config *config, struct daemon_id daemon, enum health_state state,
+                                      uint32_t timeout_ms, struct err *err)
+{
+    const struct mcomp_options options = {.client_name = "mcomp run", .remote_only = 1};
+    struct mcomp_error error = {0};
+    struct mcomp *grid;
+    if (state != HEALTH_STARTED)
+        return err_set(err, MCOMP_UNAVAILABLE, "it is %s: see the log",
+                       state == HEALTH_STARTING ? "starting" : "not running");
+    if (daemon.is_snapd)
+        return MCOMP_OK;
+    enum mcomp_status code = select_certificate(config, daemon.node, err);
+    if (code != MCOMP_OK)
+        return code;
+    code = config->copies > 1 ? mcomp_open_processes(&grid, config->path, daemon.is_second, &options, &error)
+                              : mcomp_open(&grid, config->path, &options, &error);
+    if (code != MCOMP_OK)
+        return err_set(err, code, "%s", error.text);
+    code = health_check_server(grid, config, daemon.node, timeout_ms, err);
+    mcomp_close(grid);
+    return code;
+}
+
+enum mcomp_status health_check_ready(const struct run_instance *instance, const struct health_report *report,
+                                     uint32_t timeout_ms, struct err *err)
+{
+    char name[DAEMON_NAME_BYTES];
+    struct config config;
+    bool has_daemons = false;
+    enum mcomp_status code = config_load(&config, instance->config_path, NULL, err);
+    for (uint32_t i = 0; code == MCOMP_OK && i < DAEMONS_MAX; i++) {
+        if (report->state[i] == HEALTH_ELSEWHERE)
+            continue;
+        has_daemons = true;
+        code = check_daemon(&config, process_get_daemon(i), (enum health_state)report->state[i], timeout_ms, err);
+        if (code != MCOMP_OK)
+            (void)err_wrap(err, code, "%s is not ready", process_format_daemon(process_get_daemon(i), name));
+    }
+    config_free(&config);
+    return code != MCOMP_OK || has_daemons ? code : placement_explain_empty(instance->config_path, instance->host, err);
+}

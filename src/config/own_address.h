@@ -1,0 +1,12 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Recognizes the addresses of this machine. */
+#ifndef CONFIG_OWN_ADDRESS_H
+#define CONFIG_OWN_ADDRESS_H
+
+#include "config/config.h"
+
+/** Sets *is_local if the endpoint's host resolves to a loopback address or to that of a local interface. Returns false
+ *  if the lookup fails. Blocks on DNS; thread-safe. */
+MUST_CHECK bool config_check_own_address(const struct config_endpoint *endpoint, bool *is_local);
+
+#endif
