@@ -17,6 +17,7 @@ PLACES = [
     ("docker/Dockerfile", r"^ARG VERSION=(\S+)"),
     ("docker/k8s/copies-pods.yaml", r"image: mcomp:(\S+)"),
     ("docker/k8s/mcomp.yaml", r"image: mcomp:(\S+)"),
+    ("docker/kubernetes/mcomp.yaml", r"image: mcomp:(\S+)"),
     ("include/mcomp.h", r'Version of the library, "([^"]+)"'),
     ("package.json", r'^  "version": "([^"]+)"'),
 ]

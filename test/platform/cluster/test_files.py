@@ -118,6 +118,22 @@ class Kubernetes(unittest.TestCase):
             for done in self.validate(file.name):
                 self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
 
+    def test_one_container_per_pod_is_valid(self):
+        if not shutil.which("kubectl"):
+            self.skipTest("kubectl is missing, which puts the files together")
+        folder = self.enterContext(tempfile.TemporaryDirectory(prefix="mcomp-k8s-"))
+        shutil.copytree(os.path.join(TOP, "docker", "kubernetes"), folder, dirs_exist_ok=True)
+        mcomp = ("run", "--rm", "--network=none", f"--user={os.getuid()}", f"--volume={folder}:/etc/mcomp", containers.ENGINE.image, "mcomp")
+        docker(*mcomp, "init", "--production", "/etc/mcomp")
+        self.assertRegex(docker(*mcomp, "run", "--host", "mcomp-0", "--list"), "mcompd-2-second +mcomp-0.mcomp.grid.svc:7110")
+        run("kubectl", "kustomize", "--output", f"{folder}/all.yaml", folder)
+        new, old = text_of(folder, "all.yaml"), run("kubectl", "kustomize", os.path.join(TOP, "docker", "k8s-production")).stdout
+        self.assertNotIn("ca.key", new)
+        immutable = r"^  (?:podManagementPolicy|selector|serviceName|volumeClaimTemplates):.*\n(?:  [ -].*\n)*"
+        self.assertEqual(re.findall(immutable, new, re.M), re.findall(immutable, old, re.M))  # so a conversion can apply it
+        for done in self.validate(f"{folder}/all.yaml"):
+            self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
+
     def test_the_validator_sees_a_mistake(self):
         with tempfile.NamedTemporaryFile("w", suffix=".yaml", encoding="utf-8") as file:
             file.write(text_of("docker", "k8s", "mcomp.yaml").replace("containerPort: 7100", "containerPort: seven"))
