@@ -144,6 +144,7 @@ const struct operation operations[OP_COUNT] = {
     [WIRE_OP_END_COPIES] = QUERY("end_copies", END_COPIES),
     [WIRE_OP_NEW_REGION_EPOCH] = QUERY("new_region_epoch", NEW_REGION_EPOCH),
 
+    [WIRE_OP_LOOK_UP] = QUERY("look_up", LOOK_UP),
     [WIRE_OP_CREATE_REGION] = ALLOCATION("create_region", CREATE_REGION),
     [WIRE_OP_GROW_REGION] = ALLOCATION("grow_region", GROW_REGION),
     [WIRE_OP_DROP_REGION] = QUERY("drop_region", DROP_REGION),

@@ -60,6 +60,9 @@ void run_promote_step(struct op *op);
 /** Runs the queue until a callback sets *done. Blocks forever unless the operation has a deadline. */
 void queue_run_until(struct mcomp_queue *queue, const bool *done);
 
+/** Like queue_run_until(), but also returns at a time of clock_mono_ns(). */
+void queue_run_until_time(struct mcomp_queue *queue, const bool *done, uint64_t until_ns);
+
 /** Like queue_run_until(), but cancels the queue's operations soon after another thread sets *cancel. */
 void queue_run_until_cancelled(struct mcomp_queue *queue, const bool *done, const _Atomic bool *cancel);
 

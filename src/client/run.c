@@ -391,6 +391,19 @@ void queue_run_until(struct mcomp_queue *queue, const bool *done)
     queue->running = false;
 }
 
+void queue_run_until_time(struct mcomp_queue *queue, const bool *done, uint64_t until_ns)
+{
+    queue->running = true;
+    turn(queue);
+    while (!*done && clock_mono_ns() < until_ns) {
+        queue->deadline_ns = earlier(queue->deadline_ns, until_ns);
+        wait_poll(queue);
+        run_timers(queue);
+        flush_dirty(queue);
+    }
+    queue->running = false;
+}
+
 void queue_run_until_cancelled(struct mcomp_queue *queue, const bool *done, const _Atomic bool *cancel)
 {
     const uint64_t poll_ns = 50000000;

@@ -387,7 +387,7 @@ static enum mcomp_status open_names(struct server *server, struct err *err)
 {
     const struct name_fetcher_options options = {.node = &server->node, .is_second = server->side == COUNCIL_SECOND, .listen_at = server->listen_at,
                                                  .on_finished = names_fetched_cb, .revoke_locks = revoke_locks_cb, .arg = server};
-    if (server->config.security.on && !(server->node.names = name_fetcher_open(&options)))
+    if (!(server->node.names = name_fetcher_open(&options)))
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the name table");
     return MCOMP_OK;
 }
@@ -431,7 +431,7 @@ enum mcomp_status server_start(struct server *server, struct err *err)
         code = open_names(server, err);
     if (code == MCOMP_OK)
         code = start_threads(server, err);
-    if (code == MCOMP_OK && server->node.names)
+    if (code == MCOMP_OK)
         code = name_fetcher_start(server->node.names, err);
     if (code == MCOMP_OK)
         code = name_saver_start(&server->name_saver, &server->node, err);

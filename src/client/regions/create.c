@@ -323,8 +323,8 @@ static enum mcomp_status create_remotely(struct create_context *context, const s
     for (unsigned attempts = context->or_open ? OPEN_ATTEMPTS : 1; status == MCOMP_ALREADY_EXISTS && attempts > 0;
          attempts--) {
         struct region_entry existing;
-        status =
-            context->or_open ? region_read_entry(&context->call, context->entry.info.name, &existing) : MCOMP_NOT_FOUND;
+        status = context->or_open ? region_read_entry_anywhere(&context->call, context->entry.info.name, &existing)
+                                  : MCOMP_NOT_FOUND;
         if (status != MCOMP_NOT_FOUND)
             return status == MCOMP_OK ? open_existing(context, &existing, region) : status;
         status = region_remote_create(&context->call, options, &context->entry);

@@ -41,8 +41,15 @@ MUST_CHECK enum mcomp_status region_load_directory(const struct region_call *cal
 MUST_CHECK enum mcomp_status region_read_entry(const struct region_call *call, const char *name,
                                                struct region_entry *entry);
 
+/** Like region_read_entry(), but other nodes may answer while the directory's is down. Not for locks. */
+MUST_CHECK enum mcomp_status region_read_entry_anywhere(const struct region_call *call, const char *name,
+                                                        struct region_entry *entry);
+
+/** Like region_remote_confirm_missing(), and suggests a similar name. */
+MUST_CHECK enum mcomp_status region_explain_missing(const struct region_call *call, const char *name);
+
 /** Like mcomp_region_open(), for a caller that goes on to create a missing region: returns NOT_FOUND also if the user
- *  may not see it. */
+ *  may not see it. Asks only the directory's node. */
 MUST_CHECK enum mcomp_status region_open_visible(const struct region_call *call, const char *name,
                                                  struct mcomp_region **region);
 

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "client/regions/epochs.h"
+#include "client/regions/look_up.h"
 #include "client/regions/policy.h"
 #include "client/regions/remote.h"
 #include "mcomp_txn.h"
@@ -164,7 +165,7 @@ static enum mcomp_status finish_drop(const struct region_call *call, const struc
     return status;
 }
 
-/** Tries once to drop the region under a policy. Sets *raced if the directory changed concurrently. */
+/** Tries once to drop the region. Sets *raced if the directory changed concurrently. */
 static enum mcomp_status try_drop(const struct region_call *call, struct region_directory *directory, const char *name,
                                   bool *raced)
 {
@@ -221,21 +222,28 @@ enum mcomp_status region_drop_for_user(const struct region_call *call, const str
     return status;
 }
 
-/** Has the directory's node drop the selected entries. Errors: UNIMPLEMENTED as in remote.h. */
-static enum mcomp_status drop_remotely(const struct region_call *call, const char *name,
-                                       const struct region_entry *const *selected, size_t count)
+/** Has the directory's node drop the region. Errors: NOT_FOUND; UNIMPLEMENTED as in remote.h. */
+static enum mcomp_status drop_remotely(const struct region_call *call, const char *name)
 {
-    const struct region_entry *named = NULL;
+    const struct region_entry *selected[REGION_DICT_PARTS_MAX], *named = NULL;
+    struct region_matches matches;
+    size_t count = 0;
     uint64_t bytes = 0;
+    struct err err;
+    if (!region_remote_is_used(call->grid) || region_check_name(name, &err) != MCOMP_OK)
+        return MCOMP_UNIMPLEMENTED;
+    enum mcomp_status status = region_look_up(call, name, MCOMP_NO_NODE, &matches);
+    if (status == MCOMP_OK && select_entries(&matches.directory, name, selected, &count, &err) != MCOMP_OK)
+        status = region_set_error(call, &err);
     for (size_t i = 0; i < count; i++) {
         named = region_names_are_equal(selected[i]->info.name, name) ? selected[i] : named;
         bytes += selected[i]->info.bytes;
     }
     if (named)
-        return region_remote_drop(call, &named->info, bytes);
-    enum mcomp_status status = MCOMP_OK;
-    for (size_t i = 0; i < count && status == MCOMP_OK; i++) /* parts that have lost their part 0 */
+        status = region_remote_drop(call, &named->info, bytes);
+    for (size_t i = 0; !named && i < count && status == MCOMP_OK; i++) /* parts that have lost their part 0 */
         status = region_remote_drop(call, &selected[i]->info, selected[i]->info.bytes);
+    region_directory_free(&matches.directory);
     return status;
 }
 
@@ -244,27 +252,15 @@ enum mcomp_status mcomp_region_drop(struct mcomp *grid, const char *name, uint32
 {
     struct mcomp_error local_error;
     struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
-    for (;;) {
+    enum mcomp_status status = drop_remotely(&call, name);
+    for (bool again = status == MCOMP_UNIMPLEMENTED; again;) {
         struct region_directory directory;
-        const struct region_entry *dropped[REGION_DICT_PARTS_MAX];
-        size_t count = 0;
-        struct err err;
-        bool raced = false;
-        enum mcomp_status status = region_load_directory(&call, &directory);
-        if (status == MCOMP_OK && select_entries(&directory, name, dropped, &count, &err) != MCOMP_OK) {
+        again = false;
+        status = region_load_directory(&call, &directory);
+        if (status == MCOMP_OK) {
+            status = try_drop(&call, &directory, name, &again);
             region_directory_free(&directory);
-            status = region_set_error(&call, &err);
         }
-        if (status != MCOMP_OK)
-            return status == MCOMP_NOT_FOUND ? region_remote_confirm_missing(&call, name) : status;
-        status = drop_remotely(&call, name, dropped, count);
-        if (status == MCOMP_UNIMPLEMENTED) {
-            status = region_store_entries(&call, &directory, dropped, count, &raced);
-            if (status == MCOMP_OK && !raced)
-                status = finish_drop(&call, &directory, dropped, count);
-        }
-        region_directory_free(&directory);
-        if (status != MCOMP_OK || !raced)
-            return status;
     }
+    return status == MCOMP_NOT_FOUND ? region_explain_missing(&call, name) : status;
 }

@@ -7,6 +7,7 @@
 
 #include "base/limits.h"
 #include "client/regions/handle.h"
+#include "client/regions/look_up.h"
 #include "client/regions/policy.h"
 #include "client/regions/range.h"
 #include "client/regions/remote.h"
@@ -19,7 +20,7 @@ enum mcomp_status region_renew_epochs(const struct region_call *call, uint64_t a
     uint64_t segment = mcomp_segment_size(call->grid);
     enum mcomp_status status = region_check_progress(call, address, bytes);
     for (uint64_t node = address / segment; status == MCOMP_OK && node <= (address + bytes - 1) / segment; node++)
-        status = region_io_fetch_epoch(call->grid, (uint32_t)node, true, call->timeout_ms, call->error);
+        status = region_io_renew_epoch(call->grid, (uint32_t)node, address, bytes, call->timeout_ms, call->error);
     return status;
 }
 
@@ -39,44 +40,40 @@ static void shrink_known_size(struct mcomp_region *region, uint64_t bytes)
     }
 }
 
-/** Checks that the region's entry is still in its slot. If not, sets *exists to false; the caller can read the whole
- *  directory for details. */
-static enum mcomp_status check_entry(struct mcomp_region *region, const struct region_call *call, bool *exists)
+static enum mcomp_status report_dropped(const struct region_call *call, const char *name, bool is_reused)
 {
-    uint8_t header[REGION_HEADER_BYTES], bytes[REGION_ENTRY_BYTES];
-    uint64_t size = mcomp_size(call->grid), segment = mcomp_segment_size(call->grid),
-             entry_address = region_entry_address(size, region->slot);
-    struct mcomp_range ranges[] = {{MCOMP_RANGE_READ, region_header_address(size), sizeof header, header},
-                                   {MCOMP_RANGE_READ, entry_address, sizeof bytes, bytes}};
-    struct region_header found;
-    struct region_entry entry;
     struct err err;
-    enum mcomp_status status =
-        mcomp_multi(call->grid, ranges, sizeof ranges / sizeof *ranges, call->timeout_ms, call->error);
-    *exists = status == MCOMP_OK && region_header_decode(header, segment, &found, &err) == MCOMP_OK &&
-              region->slot < found.used && region_entry_decode(bytes, entry_address, &entry, &err) == MCOMP_OK &&
-              entry.state == REGION_IN_USE && region_is_same(&entry.info, &region->info);
-    if (*exists)
-        shrink_known_size(region, entry.info.bytes);
-    return status;
+    (void)err_set(&err, MCOMP_NOT_FOUND, "region %s was dropped, or an older snapshot was restored%s", name,
+                  is_reused ? "; there is another region of that name: open it" : "");
+    (void)region_set_error(call, &err);
+    return is_reused ? MCOMP_NOT_FOUND : region_remote_confirm_missing(call, name);
 }
 
-static enum mcomp_status report_dropped(const struct region_call *call, const struct mcomp_region_info *info)
+/** Checks that the region still exists. While the directory's node is down, each of the nodes from `node` to `last`
+ *  can vouch for its own memory. Only the directory can say that the region is gone or shorter. */
+static enum mcomp_status check_entry(struct mcomp_region *region, const struct region_call *call, uint32_t node,
+                                     uint32_t last)
 {
-    struct region_directory directory;
-    struct err err;
-    bool name_reused = false;
-    enum mcomp_status status = region_load_directory(call, &directory);
-    if (status != MCOMP_OK && status != MCOMP_NOT_FOUND)
-        return status;
-    if (status == MCOMP_OK) {
-        name_reused = region_find(&directory, info->name);
-        region_directory_free(&directory);
+    for (;;) {
+        struct region_matches matches;
+        enum mcomp_status status = region_look_up(call, region->info.name, node, &matches);
+        if (status != MCOMP_OK && status != MCOMP_NOT_FOUND)
+            return status;
+        const struct region_entry *entry = region_find(&matches.directory, region->info.name);
+        uint64_t bytes = entry && region_is_same(&entry->info, &region->info) ? entry->info.bytes : 0;
+        bool has_name = entry;
+        region_directory_free(&matches.directory);
+        if (!matches.is_cached && bytes == 0)
+            return report_dropped(call, region->info.name, has_name);
+        if (!matches.is_cached) {
+            shrink_known_size(region, bytes);
+            return MCOMP_OK;
+        }
+        if (bytes < atomic_load(&region->bytes))
+            node = MCOMP_NO_NODE;
+        else if (node++ == last)
+            return MCOMP_OK;
     }
-    (void)err_set(&err, MCOMP_NOT_FOUND, "region %s was dropped, or an older snapshot was restored%s", info->name,
-                  name_reused ? "; there is another region of that name: open it" : "");
-    (void)region_set_error(call, &err);
-    return name_reused ? MCOMP_NOT_FOUND : region_remote_confirm_missing(call, info->name);
 }
 
 /** Fetches the epochs of nodes `first` to `last`, then verifies that the region still exists. */
@@ -84,22 +81,18 @@ static enum mcomp_status verify_region(struct mcomp_region *region, const struct
                                        uint32_t last)
 {
     struct region_epoch known[GRID_NODES_MAX];
-    bool exists = false;
     for (uint32_t node = first; node <= last; node++) {
         region_io_get_epoch(call->grid, node, &known[node]);
-        enum mcomp_status status = known[node].remote
-                                       ? MCOMP_OK
-                                       : region_io_fetch_epoch(call->grid, node, false, call->timeout_ms, call->error);
+        enum mcomp_status status =
+            known[node].remote ? MCOMP_OK : region_io_fetch_epoch(call->grid, node, call->timeout_ms, call->error);
         if (status != MCOMP_OK)
             return status;
         region_io_get_epoch(call->grid, node, &known[node]);
     }
     enum mcomp_status status =
-        region->range ? region_range_check(region->range, call, &region->info) : check_entry(region, call, &exists);
+        region->range ? region_range_check(region->range, call, &region->info) : check_entry(region, call, first, last);
     if (status != MCOMP_OK)
         return status;
-    if (!exists && !region->range)
-        return report_dropped(call, &region->info);
     for (uint32_t node = first; node <= last; node++) {
         atomic_store(&region->epochs[node].remote, known[node].remote);
         atomic_store(&region->epochs[node].local, known[node].local);
@@ -143,6 +136,14 @@ enum mcomp_status region_open_verified(struct mcomp *grid, const char *name, str
     for (uint32_t node = 0; node < nodes; node++) /* epochs count only if they were known before the entry is read */
         region_io_get_epoch(grid, node, &known[node]);
     enum mcomp_status status = mcomp_region_open(grid, name, region, timeout_ms, error);
+    if (status == MCOMP_OK && (*region)->is_cached) {
+        status = mcomp_region_check(*region, timeout_ms, error);
+        if (status != MCOMP_OK) {
+            mcomp_region_close(*region);
+            *region = NULL;
+        }
+        return status;
+    }
     for (uint32_t node = 0; status == MCOMP_OK && node < nodes; node++) {
         atomic_store(&(*region)->epochs[node].remote, known[node].remote);
         atomic_store(&(*region)->epochs[node].local, known[node].local);
@@ -189,7 +190,7 @@ static enum mcomp_status transfer(struct mcomp_region *region, const struct tran
                                   uint8_t *data, uint64_t length)
 {
     uint32_t first = node_of(region, address), last = node_of(region, address + length - 1);
-    bool current = true;
+    bool current = params->write || !region_io_has_lost_direct_reads(region->grid, first, &region->epochs[first]);
     for (uint32_t node = first; node <= last; node++)
         current &= region_io_is_current(region->grid, node, &region->epochs[node]);
     if (!current) {
@@ -251,6 +252,10 @@ enum mcomp_status mcomp_queue_region_read(struct mcomp_queue *queue, struct mcom
         return status;
     /* after a direct read, submit an empty one just to run the callback */
     length = try_direct_read(region, address, buffer, length) ? 0 : length;
+    uint32_t node = node_of(region, address);
+    /* The node refuses an unknown epoch, so the caller checks the region, and direct reads resume. */
+    if (length > 0 && region_io_has_lost_direct_reads(region->grid, node, &region->epochs[node]))
+        atomic_store(&region->epochs[node].remote, 0);
     return region_io_transfer_async(queue, false, address, buffer, length, region->epochs, timeout_ms, callback, arg,
                                     error);
 }

@@ -198,13 +198,19 @@ enum mcomp_status region_grow_for_user(const struct region_call *call, const str
 }
 
 /** Like try_grow(), but has the directory's node do it if possible. */
-static enum mcomp_status try_grow_anywhere(const struct region_call *call, struct region_directory *directory,
-                                           const char *name, uint64_t bytes, uint64_t deadline_ns, bool *again)
+static enum mcomp_status try_grow_anywhere(const struct region_call *call, const struct mcomp_region_info *info,
+                                           uint64_t bytes, uint64_t deadline_ns, bool *again)
 {
-    const struct region_entry *entry = region_find(directory, name);
-    enum mcomp_status status = entry ? region_remote_grow(call, &entry->info, bytes) : MCOMP_UNIMPLEMENTED;
-    if (status == MCOMP_UNIMPLEMENTED)
-        return try_grow(call, directory, name, bytes, again);
+    enum mcomp_status status = region_remote_grow(call, info, bytes);
+    if (status == MCOMP_UNIMPLEMENTED) {
+        struct region_directory directory;
+        status = region_load_directory(call, &directory);
+        if (status == MCOMP_OK) {
+            status = try_grow(call, &directory, info->name, bytes, again);
+            region_directory_free(&directory);
+        }
+        return status;
+    }
     *again = status == MCOMP_NOT_FOUND && clock_mono_ns() < deadline_ns; /* another region may have the name by now */
     return *again ? MCOMP_OK : status;
 }
@@ -214,7 +220,7 @@ static enum mcomp_status try_grow_anywhere(const struct region_call *call, struc
 static enum mcomp_status migrate_structure(const struct region_call *call, const struct region_entry *entry,
                                            uint64_t bytes, uint64_t deadline_ns, bool *again)
 {
-    if (!entry || !holds_structure(call, &entry->info) || clock_mono_ns() >= deadline_ns)
+    if (!holds_structure(call, &entry->info) || clock_mono_ns() >= deadline_ns)
         return MCOMP_RESOURCE_EXHAUSTED;
     enum mcomp_status status = region_request_length(call, &entry->info, bytes);
     *again = status == MCOMP_OK;
@@ -230,20 +236,16 @@ enum mcomp_status mcomp_region_grow(struct mcomp *grid, const char *name, uint64
     enum mcomp_status status = MCOMP_OK;
     bool has_migrated = false;
     for (bool again = true; again && status == MCOMP_OK;) {
-        struct region_directory directory;
+        struct region_entry entry;
         again = false;
-        status = region_load_directory(&call, &directory);
-        if (status == MCOMP_OK) {
-            const struct region_entry *entry = region_find(&directory, name);
-            status = has_migrated && entry && entry->info.bytes >= bytes
-                         ? MCOMP_OK
-                         : try_grow_anywhere(&call, &directory, name, bytes, deadline_ns, &again);
-            if (status == MCOMP_RESOURCE_EXHAUSTED) {
-                status = migrate_structure(&call, entry, bytes, deadline_ns, &again);
-                has_migrated = true;
-            }
-            region_directory_free(&directory);
+        status = region_read_entry(&call, name, &entry);
+        if (status != MCOMP_OK || (has_migrated && entry.info.bytes >= bytes))
+            break;
+        status = try_grow_anywhere(&call, &entry.info, bytes, deadline_ns, &again);
+        if (status == MCOMP_RESOURCE_EXHAUSTED) {
+            status = migrate_structure(&call, &entry, bytes, deadline_ns, &again);
+            has_migrated = true;
         }
     }
-    return status == MCOMP_NOT_FOUND ? region_remote_confirm_missing(&call, name) : status;
+    return status == MCOMP_NOT_FOUND ? region_explain_missing(&call, name) : status;
 }

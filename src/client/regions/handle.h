@@ -13,6 +13,7 @@ struct mcomp_region {
     struct mcomp_region_info info;
     _Atomic uint64_t bytes;          /* current size; less than info.bytes if an older snapshot was restored */
     struct hash_range range_of_keys; /* for a part of a split dictionary: its hash range at the time of opening */
+    bool is_cached;                  /* mcomp_region_open() got the entry from another node than the directory's */
     uint32_t slot;                   /* index of its directory slot */
     /* encoded directory entry at the time of opening; transactions compare against it by pointer, so it must not
      * change */

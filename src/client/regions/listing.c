@@ -53,6 +53,7 @@ static bool handle_page(const struct query *query, const Mcomp__V1__Response *re
         return true;
     }
     listing->version = result->version;
+    listing->has_parts = result->with_parts;
     listing->is_unchanged = result->unchanged;
     listing->directory_slots = result->directory_slots;
     fetch->next_slot = result->next_slot;
@@ -73,6 +74,7 @@ enum mcomp_status region_listing_fetch(struct mcomp *grid, const struct region_l
         Mcomp__V1__ListRegions request = MCOMP__V1__LIST_REGIONS__INIT;
         request.node = query->node;
         request.known_version = query->known_version;
+        request.with_parts = query->with_parts;
         request.cached = query->cached;
         request.first_slot = fetch.next_slot;
         struct query page = query_create(WIRE_OP_LIST_REGIONS, &request, handle_page, &fetch);
@@ -87,6 +89,13 @@ enum mcomp_status region_listing_fetch(struct mcomp *grid, const struct region_l
     if (status != MCOMP_OK)
         region_listing_free(listing);
     return status;
+}
+
+void region_listing_refresh(struct mcomp *grid, uint32_t node, uint32_t timeout_ms)
+{
+    Mcomp__V1__ListRegions request = MCOMP__V1__LIST_REGIONS__INIT;
+    request.refresh = true;
+    (void)!call_node(grid, WIRE_OP_LIST_REGIONS, node, &request, NULL, NULL, timeout_ms, NULL);
 }
 
 void region_listing_free(struct region_listing *listing)

@@ -16,6 +16,7 @@ struct listed_region {
 struct region_listing {
     uint64_t version;             /* never 0 */
     bool is_unchanged;            /* `version` is the one that the caller knew, and `region` is empty */
+    bool has_parts;               /* it also has the other parts of the node's dictionaries */
     uint32_t directory_slots;     /* 0 if there is no directory */
     struct listed_region *region; /* owned */
     size_t count;
@@ -25,6 +26,7 @@ struct region_listing_query {
     uint32_t node;              /* whose entries are wanted */
     uint64_t known_version;     /* or 0 */
     const _Atomic bool *cancel; /* another thread may set this to make the fetch fail with CANCELLED; or NULL */
+    bool with_parts;            /* as in ListRegions */
     bool cached; /* ask that node for its own name table, instead of the directory's node for the current entries */
 };
 
@@ -35,5 +37,8 @@ MUST_CHECK enum mcomp_status region_listing_fetch(struct mcomp *grid, const stru
                                                   struct region_listing *listing, uint32_t timeout_ms,
                                                   struct mcomp_error *error);
 void region_listing_free(struct region_listing *listing);
+
+/** Waits until a node has fetched its name table again. Ignores errors. */
+void region_listing_refresh(struct mcomp *grid, uint32_t node, uint32_t timeout_ms);
 
 #endif

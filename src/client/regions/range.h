@@ -23,7 +23,7 @@ MUST_CHECK enum mcomp_status region_check_part(struct mcomp_region *region, uint
 
 /** Like mcomp_region_open(), and the handle can be used on a queue at once, for those nodes that have been contacted
  *  before. The others refuse the first request with ABORTED; open the region again then. Unlike mcomp_region_check(),
- *  this contacts only the directory's node. */
+ *  this contacts only the directory's node, unless that is down. */
 MUST_CHECK enum mcomp_status region_open_verified(struct mcomp *grid, const char *name, struct mcomp_region **region,
                                                   uint32_t timeout_ms, struct mcomp_error *error);
 

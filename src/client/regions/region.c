@@ -6,6 +6,7 @@
 #include "base/limits.h"
 #include "client/regions/epochs.h"
 #include "client/regions/handle.h"
+#include "client/regions/look_up.h"
 #include "client/regions/remote.h"
 
 /** Fills in the context for transactions on the region, including the nodes that it spans. */
@@ -46,23 +47,47 @@ enum mcomp_status region_new_handle(const struct region_call *call, const struct
     return MCOMP_OK;
 }
 
-enum mcomp_status region_read_entry(const struct region_call *call, const char *name, struct region_entry *entry)
+/** Looks `query` up, and finds the entry of `name` in the result. `is_cached` may be NULL. */
+static enum mcomp_status find_entry(const struct region_call *call, const char *query, uint32_t fallback,
+                                    const char *name, struct region_entry *entry, bool *is_cached)
 {
     char canonical[MCOMP_REGION_NAME_BYTES];
-    struct region_directory directory;
+    struct region_matches matches;
     const struct region_entry *found;
     struct err err;
     if (region_parse_name(name, canonical, &err) != MCOMP_OK)
         return region_set_error(call, &err);
-    enum mcomp_status status = region_load_directory(call, &directory);
+    enum mcomp_status status = region_look_up(call, query, fallback, &matches);
     if (status != MCOMP_OK)
         return status;
-    if (region_lookup(&directory, canonical, &found, &err) == MCOMP_OK)
+    if (region_lookup(&matches.directory, canonical, &found, &err) == MCOMP_OK)
         *entry = *found;
     else
         status = region_set_error(call, &err);
-    region_directory_free(&directory);
+    if (is_cached)
+        *is_cached = matches.is_cached;
+    region_directory_free(&matches.directory);
     return status;
+}
+
+enum mcomp_status region_read_entry(const struct region_call *call, const char *name, struct region_entry *entry)
+{
+    return find_entry(call, name, MCOMP_NO_NODE, name, entry, NULL);
+}
+
+enum mcomp_status region_read_entry_anywhere(const struct region_call *call, const char *name,
+                                             struct region_entry *entry)
+{
+    return find_entry(call, name, REGION_ANY_NODE, name, entry, NULL);
+}
+
+enum mcomp_status region_explain_missing(const struct region_call *call, const char *name)
+{
+    const struct mcomp_error missing = *call->error;
+    struct region_entry ignored;
+    if (find_entry(call, "", MCOMP_NO_NODE, name, &ignored, NULL) != MCOMP_NOT_FOUND)
+        *call->error = missing;
+    return region_remote_confirm_missing(call, name);
 }
 
 enum mcomp_status region_open_visible(const struct region_call *call, const char *name, struct mcomp_region **region)
@@ -77,8 +102,14 @@ enum mcomp_status mcomp_region_open(struct mcomp *grid, const char *name, struct
 {
     struct mcomp_error local_error;
     struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
-    enum mcomp_status status = region_open_visible(&call, name, region);
-    return status == MCOMP_NOT_FOUND ? region_remote_confirm_missing(&call, name) : status;
+    struct region_entry entry = {0};
+    bool is_cached = false;
+    enum mcomp_status status = find_entry(&call, name, REGION_ANY_NODE, name, &entry, &is_cached);
+    if (status == MCOMP_OK)
+        status = region_new_handle(&call, &entry, region);
+    if (status == MCOMP_OK && region)
+        (*region)->is_cached = is_cached;
+    return status == MCOMP_NOT_FOUND ? region_explain_missing(&call, name) : status;
 }
 
 void mcomp_region_close(struct mcomp_region *region)
@@ -98,9 +129,10 @@ enum mcomp_status mcomp_region_list(struct mcomp *grid, struct mcomp_region_info
 {
     struct mcomp_error local_error;
     struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
-    struct region_directory directory;
+    struct region_matches matches;
     *total = 0;
-    enum mcomp_status status = region_load_directory(&call, &directory);
+    enum mcomp_status status = region_look_up(&call, "", MCOMP_NO_NODE, &matches);
+    struct region_directory directory = matches.directory;
     if (status != MCOMP_OK)
         return status == MCOMP_NOT_FOUND ? MCOMP_OK : status;
     for (size_t i = 0; i < directory.count; i++) {
@@ -118,8 +150,9 @@ enum mcomp_status mcomp_region_refresh(struct mcomp_region *region, uint32_t tim
 {
     struct mcomp_error local_error;
     struct region_call call = {.grid = region->grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
-    struct region_directory directory;
-    enum mcomp_status status = region_load_directory(&call, &directory);
+    struct region_matches matches;
+    enum mcomp_status status = region_look_up(&call, region->info.name, MCOMP_NO_NODE, &matches);
+    struct region_directory directory = matches.directory;
     if (status != MCOMP_OK)
         return status;
     const struct region_entry *entry = region_find(&directory, region->info.name);

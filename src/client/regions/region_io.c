@@ -29,18 +29,30 @@ bool region_io_is_current(const struct mcomp *grid, uint32_t node, const struct 
     return known != 0 && known == atomic_load(&grid->region_epochs[node]);
 }
 
+bool region_io_has_lost_direct_reads(const struct mcomp *grid, uint32_t node, const struct region_epoch *epoch)
+{
+    uint64_t verified = atomic_load_explicit(&epoch->local, memory_order_relaxed);
+    return verified != 0 && verified != local_epoch(grid, node);
+}
+
 static bool handle_new_epoch(const struct query *query, const Mcomp__V1__Response *response)
 {
     atomic_store((_Atomic uint64_t *)query->arg, response->new_region_epoch->region_epoch);
     return true;
 }
 
-enum mcomp_status region_io_fetch_epoch(struct mcomp *grid, uint32_t node, bool renew, uint32_t timeout_ms,
+enum mcomp_status region_io_fetch_epoch(struct mcomp *grid, uint32_t node, uint32_t timeout_ms,
                                         struct mcomp_error *error)
 {
+    return node_status_query(grid, node, NULL, NULL, timeout_ms, error); /* the Hello response carries the epoch */
+}
+
+enum mcomp_status region_io_renew_epoch(struct mcomp *grid, uint32_t node, uint64_t address, uint64_t bytes,
+                                        uint32_t timeout_ms, struct mcomp_error *error)
+{
     Mcomp__V1__NewRegionEpoch request = MCOMP__V1__NEW_REGION_EPOCH__INIT;
-    if (!renew) /* a plain query is enough, since the Hello response carries the epoch */
-        return node_status_query(grid, node, NULL, NULL, timeout_ms, error);
+    request.address = address;
+    request.length = bytes;
     enum mcomp_status status = call_node(grid, WIRE_OP_NEW_REGION_EPOCH, node, &request, handle_new_epoch,
                                          &grid->region_epochs[node], timeout_ms, error);
     /* Older nodes have no epochs. A per-user client also gets UNIMPLEMENTED from a node that has them, but does not
@@ -51,7 +63,7 @@ enum mcomp_status region_io_fetch_epoch(struct mcomp *grid, uint32_t node, bool 
 enum mcomp_status mcomp_region_doubt(struct mcomp *grid, uint32_t node, uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct mcomp_error local_error;
-    return region_io_fetch_epoch(grid, node, true, timeout_ms, error ? error : &local_error);
+    return region_io_renew_epoch(grid, node, 0, 0, timeout_ms, error ? error : &local_error);
 }
 
 /* ---- deadlines ---- */

@@ -44,10 +44,18 @@ bool region_io_is_current(const struct mcomp *grid, uint32_t node, const struct 
 /** Returns the value of Request.region_epoch for a region that was verified in `epoch`. */
 uint64_t region_io_request_epoch(const struct region_epoch *epoch);
 
-/** Fetches a node's epoch. If `renew` is set, makes the node start a new one. Errors: those of mcomp_node_status();
- *  PERMISSION_DENIED. */
-MUST_CHECK enum mcomp_status region_io_fetch_epoch(struct mcomp *grid, uint32_t node, bool renew, uint32_t timeout_ms,
+/** Returns true if a new epoch, even one for other pages, keeps the region from being read directly until it is
+ *  verified again. */
+bool region_io_has_lost_direct_reads(const struct mcomp *grid, uint32_t node, const struct region_epoch *epoch);
+
+/** Fetches a node's epoch. Errors: those of mcomp_node_status(). */
+MUST_CHECK enum mcomp_status region_io_fetch_epoch(struct mcomp *grid, uint32_t node, uint32_t timeout_ms,
                                                    struct mcomp_error *error);
+
+/** Makes a node start a new epoch for its share of a range, or for all its memory if `bytes` is 0. Errors:
+ *  PERMISSION_DENIED; those of the connection. */
+MUST_CHECK enum mcomp_status region_io_renew_epoch(struct mcomp *grid, uint32_t node, uint64_t address, uint64_t bytes,
+                                                   uint32_t timeout_ms, struct mcomp_error *error);
 
 /** Tries a direct read. `epoch` is that of the node with the first byte. Returns false if a request is needed. */
 bool region_io_read_direct(struct mcomp *grid, uint64_t address, void *buffer, uint64_t length,

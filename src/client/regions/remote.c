@@ -9,18 +9,13 @@
 #include "base/clock.h"
 #include "base/text.h"
 #include "client/call.h"
-#include "net/tls/context.h"
 
 #define BYTES_PER_TIMEOUT (UINT64_C(1) << 30)
 #define RANDOM_NS_MIN 1000u /* at least the last three digits of a creation time are random */
 
 bool region_remote_is_used(const struct mcomp *grid)
 {
-    struct identity self;
-    if (!grid->security)
-        return false;
-    tls_context_get_identity(grid->security, &self);
-    return grid->impersonation || self.role != IDENTITY_NODE;
+    return !grid->is_server;
 }
 
 /** Sends a request to the directory's node, which may have to go through `bytes` of memory. Leaves call->error alone if
@@ -186,7 +181,7 @@ enum mcomp_status region_remote_confirm_missing(const struct region_call *call, 
 {
     Mcomp__V1__CheckName request = MCOMP__V1__CHECK_NAME__INIT;
     struct err ignored;
-    if (region_check_name(name, &ignored) != MCOMP_OK) /* no region can have it */
+    if (!call->grid->security || region_check_name(name, &ignored) != MCOMP_OK) /* it cannot be hidden */
         return MCOMP_NOT_FOUND;
     request.name = (char *)name;
     enum mcomp_status status = call_directory_node(call, WIRE_OP_CHECK_NAME, &request, 0, NULL, NULL);

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Asks the directory's node to create, grow and drop regions. With TLS, only that node knows which names and how much
- *  memory a user may have.
+/** Asks the directory's node to create, grow and drop regions. Only that node knows which names and how much memory a
+ *  user may have.
  *
- *  The functions that change something return UNIMPLEMENTED if the caller must change the directory itself: the grid
- *  has no TLS, the handle belongs to a node, or the server is of an earlier release. Their timeout applies to each GiB,
- *  because the node may have to read or zero all of the memory. */
+ *  The functions that change something return UNIMPLEMENTED if the caller must change the directory itself: the handle
+ *  belongs to a server, or the server is of an earlier release. Their timeout applies to each GiB, because the node may
+ *  have to read or zero all of the memory. */
 #ifndef CLIENT_REGIONS_REMOTE_H
 #define CLIENT_REGIONS_REMOTE_H
 

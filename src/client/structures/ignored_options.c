@@ -25,7 +25,7 @@ void structure_compare_options(struct mcomp_dict *dict, const struct open_part_a
     bool is_fixed = dict->cache || location->kind == LOCATION_LOG;
     if (dict->attempts && dict->attempts != found->found_attempts)
         record_option(dict, "attempts", dict->attempts, found->found_attempts);
-    if (dict->nodes > parts || (dict->nodes && dict->nodes < parts && !atomic_load(&dict->is_ranged)))
+    if (dict->nodes > parts || (dict->nodes && dict->nodes < parts && !dict->location.first.is_ranged))
         record_option(dict, "nodes", dict->nodes, parts);
     if (dict->bytes >= bytes + parts || (dict->bytes && is_fixed && bytes >= dict->bytes + parts * SIZE_TOLERANCE))
         record_option(dict, "size", dict->bytes, bytes);

@@ -12,6 +12,7 @@
 #include "client/regions/epochs.h"
 #include "client/regions/grow_structure.h"
 #include "client/regions/handle.h"
+#include "client/regions/look_up.h"
 #include "client/regions/region_io.h"
 #include "client/regions/remote.h"
 #include "client/structures/ranged.h"
@@ -50,6 +51,7 @@ static uint64_t growth_alignment(const struct mcomp_dict *dict, uint64_t bytes)
 /** Result of looking up one part. */
 struct part_lookup {
     uint32_t number;
+    const struct region_entry *entry; /* borrowed; NULL if the region has yet to be looked up */
     struct mcomp_region_info region;
     bool is_ranged; /* the entry has a hash range */
     struct wire_part part;
@@ -182,7 +184,8 @@ static enum mcomp_status find_region(const struct mcomp_dict *dict, const struct
         return set_error(error, &err);
     const struct region_call call = {
         .grid = dict->grid, .timeout_ms = region_io_remaining_ms(deadline_ns), .error = error};
-    enum mcomp_status status = region_open_visible(&call, name, &region);
+    enum mcomp_status status =
+        found->entry ? region_new_handle(&call, found->entry, &region) : region_open_visible(&call, name, &region);
     if (status == MCOMP_NOT_FOUND)
         status = first || !dict->must_exist ? create_region(dict, name, first, found, &region, deadline_ns, error)
                                             : region_remote_confirm_missing(&call, name);
@@ -214,10 +217,11 @@ static enum mcomp_status adopt_surviving_parts(const struct mcomp_dict *dict, st
 {
     const struct region_call call = {
         .grid = dict->grid, .timeout_ms = region_io_remaining_ms(deadline_ns), .error = error};
-    struct region_directory directory;
+    struct region_matches matches;
     char base_name[MCOMP_REGION_NAME_BYTES];
     uint32_t parts = 1;
-    enum mcomp_status status = region_load_directory(&call, &directory);
+    enum mcomp_status status = region_look_up(&call, dict->region, MCOMP_NO_NODE, &matches);
+    struct region_directory directory = matches.directory;
     if (status != MCOMP_OK)
         return status;
     const struct region_entry *now = region_find(&directory, dict->region);
@@ -270,7 +274,11 @@ static enum mcomp_status open_part(const struct mcomp_dict *dict, bool may_creat
     if (status == MCOMP_NOT_FOUND && may_create) {
         args->create = true;
         found->part.id = id;
-        status = dict_open_part(dict->grid, &found->part, args, region_io_remaining_ms(deadline_ns), error);
+        const struct region_call call = {
+            .grid = dict->grid, .timeout_ms = region_io_remaining_ms(deadline_ns), .error = error};
+        status = region_confirm_in_directory(&call, &found->region);
+        if (status == MCOMP_OK)
+            status = dict_open_part(dict->grid, &found->part, args, region_io_remaining_ms(deadline_ns), error);
     }
     if (status == MCOMP_UNIMPLEMENTED)
         return report_old_server(dict->grid, error, found->part.address / mcomp_segment_size(dict->grid));
@@ -304,14 +312,27 @@ static enum mcomp_status diagnose_foreign_part(const struct mcomp_dict *dict, co
         later->region.name, strchr(dict->region, '/') + 1, dict->region);
 }
 
-/** Looks up parts 1 and up of a multi-node dictionary. Creates missing ones, since their creator may not have finished.
- *  Errors: ABORTED if regions changed concurrently. */
-static enum mcomp_status find_other_parts(const struct mcomp_dict *dict, const struct part_lookup *first,
-                                          struct open_part_args *all, struct part_location *later, uint64_t deadline_ns,
-                                          struct mcomp_error *error)
+static struct part_location locate_equal_part(const struct mcomp_region_info *info, uint64_t id, uint32_t number,
+                                              uint32_t parts)
+{
+    return (struct part_location){
+        .part = {info->address, info->bytes, id}, .range = hash_range_of_equal_part(number, parts), .number = number};
+}
+
+/** Locates parts 1 and up of a multi-node dictionary. Opens `known` ones only if necessary, since their nodes may be
+ *  down. Creates missing ones, since their creator may not have finished. Errors: ABORTED if regions changed
+ *  concurrently. */
+static enum mcomp_status find_other_parts(struct mcomp_dict *dict, const struct region_parts *known,
+                                          const struct part_lookup *first, struct open_part_args *all,
+                                          struct part_location *later, uint64_t deadline_ns, struct mcomp_error *error)
 {
     for (uint32_t number = 1; number < all->state.parts; number++) {
-        struct part_lookup found = {.number = number};
+        struct part_lookup found = {.number = number, .entry = number < known->count ? known->entry[number] : NULL};
+        if (found.entry && known->count >= all->state.parts && !all->count && !all->create &&
+            !location_has_failed_part(&dict->location, hash_range_of_equal_part(number, all->state.parts))) {
+            later[number - 1] = locate_equal_part(&found.entry->info, first->part.id, number, all->state.parts);
+            continue;
+        }
         struct open_part_args args = {.count = all->count};
         enum mcomp_status status = find_region(dict, first, &found, deadline_ns, error);
         if (status == MCOMP_OK && found.is_ranged)
@@ -322,8 +343,7 @@ static enum mcomp_status find_other_parts(const struct mcomp_dict *dict, const s
             return diagnose_foreign_part(dict, first, &found, deadline_ns, error);
         if (status != MCOMP_OK)
             return status;
-        later[number - 1] = (struct part_location){
-            .part = found.part, .range = hash_range_of_equal_part(number, all->state.parts), .number = number};
+        later[number - 1] = locate_equal_part(&found.region, found.part.id, number, all->state.parts);
         all->state.entries += args.state.entries;
         all->state.used_bytes += args.state.used_bytes;
         all->state.room_bytes += args.state.room_bytes;
@@ -356,22 +376,44 @@ static enum mcomp_status confirm_missing(const struct mcomp_dict *dict, const st
                : FAIL(error, MCOMP_ABORTED, "the region %s has changed while it was opened", dict->region);
 }
 
-static enum mcomp_status find_first_part(struct mcomp_dict *dict, struct part_lookup *first,
-                                         struct open_part_args *args, uint64_t deadline_ns, struct mcomp_error *error)
+/** If the node of part 0 is down, takes the dictionary's id and options from another part. Only part 0 has the number
+ * of parts, so that needs a directory with as many as there can be. Returns false if part 0 must be opened. */
+static bool open_without_first_part(struct mcomp_dict *dict, const struct region_parts *known,
+                                    struct part_lookup *first, struct open_part_args *args, uint64_t deadline_ns)
+{
+    struct mcomp_error ignored;
+    const struct region_call call = {
+        .grid = dict->grid, .timeout_ms = region_io_remaining_ms(deadline_ns), .error = &ignored};
+    if (args->count || known->count < mcomp_nodes(dict->grid) ||
+        location_has_failed_part(&dict->location, (struct hash_range){0, 1}))
+        return false;
+    struct part_lookup other = {.number = region_find_serving_part(&call, known)};
+    other.entry = known->entry[other.number];
+    if (other.number == 0 || find_region(dict, NULL, &other, deadline_ns, &ignored) != MCOMP_OK ||
+        open_part(dict, false, &other, args, deadline_ns, &ignored) != MCOMP_OK)
+        return false;
+    first->region = known->entry[0]->info;
+    first->part.id = other.part.id;
+    args->state.parts = known->count;
+    return true;
+}
+
+static enum mcomp_status find_first_part(struct mcomp_dict *dict, const struct region_parts *known,
+                                         struct part_lookup *first, struct open_part_args *args, uint64_t deadline_ns,
+                                         struct mcomp_error *error)
 {
     const char *name = strchr(dict->region, '/') + 1, *kind = kinds[dict->location.kind].name;
     struct err err;
-    enum mcomp_status status = find_region(dict, NULL, first, deadline_ns, error);
-    if (status == MCOMP_OK && !first->is_ranged) {
+    bool is_open = open_without_first_part(dict, known, first, args, deadline_ns);
+    enum mcomp_status status = is_open ? MCOMP_OK : find_region(dict, NULL, first, deadline_ns, error);
+    if (status == MCOMP_OK && !is_open && !first->is_ranged) {
         status = open_part(dict, !dict->must_exist, first, args, deadline_ns, error);
         if (status == MCOMP_NOT_FOUND)
             status = confirm_missing(dict, first, deadline_ns, error);
     }
     if (status == MCOMP_OK && dict->location.kind == LOCATION_DICT &&
-        (first->is_ranged || hash_range_is_set(args->found_range))) {
-        atomic_store(&dict->is_ranged, true);
+        (first->is_ranged || hash_range_is_set(args->found_range)))
         return FAIL(error, MCOMP_ABORTED, "%s has been split", name);
-    }
     if (status == MCOMP_NOT_FOUND)
         return FAIL(error, MCOMP_NOT_FOUND, "there is no %s %s", kind, name);
     if (status != MCOMP_OK)
@@ -386,30 +428,55 @@ static enum mcomp_status find_first_part(struct mcomp_dict *dict, struct part_lo
     return MCOMP_OK;
 }
 
-/** Tries once to look up all parts, and caches their locations. Errors: ABORTED if regions changed concurrently. */
-static enum mcomp_status find_all_parts(struct mcomp_dict *dict, struct open_part_args *args, uint64_t deadline_ns,
-                                        struct mcomp_error *error)
+/** Like ranged_locate(), for a structure without hash ranges, which it creates if necessary. */
+static enum mcomp_status locate_unsplit(struct mcomp_dict *dict, struct region_parts *known, uint32_t stale_count,
+                                        struct open_part_args *args, uint64_t deadline_ns, struct mcomp_error *error)
 {
-    uint32_t stale_count = location_stale_count(&dict->location);
-    struct part_lookup first = {0};
+    const struct region_call call = {
+        .grid = dict->grid, .timeout_ms = region_io_remaining_ms(deadline_ns), .error = error};
+    struct part_lookup first = {.entry = known->count ? known->entry[0] : NULL};
     struct err err;
-    *args = (struct open_part_args){.count = args->count};
-    if (atomic_load(&dict->is_ranged))
-        return ranged_locate(dict, args, deadline_ns, error);
-    enum mcomp_status status = find_first_part(dict, &first, args, deadline_ns, error);
+    for (uint32_t i = 1; i < known->count; i++) { /* stop at a gap, or at what an earlier dictionary may have left */
+        const struct region_entry *entry = known->entry[i];
+        if (region_parse_part_name(entry->info.name, NULL) != i || entry->info.id < known->entry[0]->info.id ||
+            region_check_reachable(&call, entry) != MCOMP_OK)
+            known->count = i;
+    }
+    enum mcomp_status status = find_first_part(dict, known, &first, args, deadline_ns, error);
     if (status != MCOMP_OK)
         return status;
     uint32_t others = args->state.parts > 1 ? args->state.parts - 1 : 0;
     struct part_location *later = others ? calloc(others, sizeof *later) : NULL;
     if (others && !later)
         return FAIL(error, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-    status = find_other_parts(dict, &first, args, later, deadline_ns, error);
+    status = find_other_parts(dict, known, &first, args, later, deadline_ns, error);
+    const struct part_location location = locate_equal_part(&first.region, first.part.id, 0, others + 1);
     if (status == MCOMP_OK)
-        location_update(&dict->location,
-                        &(struct part_location){.part = first.part, .range = hash_range_of_equal_part(0, others + 1)},
-                        later, others, stale_count);
+        location_update(&dict->location, &location, later, others, stale_count);
     else
         free(later);
+    return status;
+}
+
+/** Tries once to look up all parts, and caches their locations. Errors: ABORTED if regions changed concurrently. */
+static enum mcomp_status find_all_parts(struct mcomp_dict *dict, struct open_part_args *args, uint64_t deadline_ns,
+                                        struct mcomp_error *error)
+{
+    const struct region_call call = {
+        .grid = dict->grid, .timeout_ms = region_io_remaining_ms(deadline_ns), .error = error};
+    uint32_t stale_count = location_stale_count(&dict->location);
+    struct region_matches matches;
+    struct region_parts parts = {0};
+    struct err err;
+    *args = (struct open_part_args){.count = args->count};
+    enum mcomp_status status = region_look_up(&call, dict->region, REGION_ANY_NODE, &matches);
+    if (status == MCOMP_OK && region_list_parts(&matches.directory, dict->region, &parts, &err) != MCOMP_OK)
+        status = set_error(error, &err);
+    if (status == MCOMP_OK && parts.is_ranged && dict->location.kind == LOCATION_DICT)
+        status = ranged_locate(dict, &parts, stale_count, args, deadline_ns, error);
+    else if (status == MCOMP_OK || status == MCOMP_NOT_FOUND)
+        status = locate_unsplit(dict, &parts, stale_count, args, deadline_ns, error);
+    region_directory_free(&matches.directory);
     return status;
 }
 

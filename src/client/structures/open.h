@@ -15,7 +15,6 @@ struct mcomp_dict {
     uint32_t attempts;                  /* attempts per job for a new job queue; 0 for the node's default */
     bool must_exist;
     uint64_t bytes;                       /* total size of a new structure; 0 to choose it from the free memory */
-    _Atomic bool is_ranged;               /* the last lookup found hash ranges (ranged.h) */
     char region[MCOMP_REGION_NAME_BYTES]; /* region name of part 0 */
     char ignored_options[320];            /* see mcomp_dict_ignored_options(); empty if there are none */
 };

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The directory has each part's address and range, and the ids follow from the seed. So a lookup opens only the parts
- * that failed, or else the first, and does not depend on the nodes of the others. */
+ * that failed, or else any one, and does not depend on the nodes of the others. */
 #include "client/structures/ranged.h"
 
 #include <stdlib.h>
@@ -9,6 +9,7 @@
 #include "client/engine.h"
 #include "client/regions/epochs.h"
 #include "client/regions/handle.h"
+#include "client/regions/look_up.h"
 
 struct ranged_lookup {
     struct mcomp_dict *dict;
@@ -55,6 +56,8 @@ static enum mcomp_status open_part(struct ranged_lookup *lookup, uint32_t index,
                                   .range = entry->range,
                                   .count = lookup->count};
     enum mcomp_status status = fetch_epoch(lookup, entry, &args.region_epoch);
+    if (status == MCOMP_OK && create)
+        status = region_confirm_in_directory(&lookup->call, &entry->info);
     if (status == MCOMP_OK)
         status = dict_open_part(lookup->call.grid, &part, &args, region_io_remaining_ms(lookup->deadline_ns), error);
     if (status != MCOMP_OK)
@@ -118,7 +121,9 @@ static enum mcomp_status open_parts(struct ranged_lookup *lookup)
         if (status == MCOMP_OK && (lookup->count || location_has_failed_part(&lookup->dict->location, entry->range)))
             status = open_or_create_part(lookup, i);
     }
-    return status == MCOMP_OK && !lookup->seed ? open_or_create_part(lookup, 0) : status;
+    return status == MCOMP_OK && !lookup->seed
+               ? open_or_create_part(lookup, region_find_serving_part(&lookup->call, &lookup->parts))
+               : status;
 }
 
 static struct part_location locate_part(const struct ranged_lookup *lookup, uint32_t index)
@@ -144,30 +149,18 @@ static enum mcomp_status store_location(const struct ranged_lookup *lookup, uint
     return MCOMP_OK;
 }
 
-enum mcomp_status ranged_locate(struct mcomp_dict *dict, struct open_part_args *args, uint64_t deadline_ns,
-                                struct mcomp_error *error)
+enum mcomp_status ranged_locate(struct mcomp_dict *dict, const struct region_parts *parts, uint32_t stale_count,
+                                struct open_part_args *args, uint64_t deadline_ns, struct mcomp_error *error)
 {
-    uint32_t stale_count = location_stale_count(&dict->location);
     struct ranged_lookup lookup = {
         .dict = dict,
         .call = {.grid = dict->grid, .timeout_ms = region_io_remaining_ms(deadline_ns), .error = error},
         .deadline_ns = deadline_ns,
+        .parts = *parts,
         .count = args->count};
-    struct region_directory directory = {0};
-    struct err err;
-    enum mcomp_status status = region_load_directory(&lookup.call, &directory);
-    if (status == MCOMP_OK && region_list_parts(&directory, dict->region, &lookup.parts, &err) != MCOMP_OK)
-        status = region_set_error(&lookup.call, &err);
-    if (status == MCOMP_NOT_FOUND || (status == MCOMP_OK && !lookup.parts.is_ranged)) {
-        atomic_store(&dict->is_ranged, false);
-        status = error_set(error, MCOMP_ABORTED, 0, MCOMP_NO_NODE, "%s was dropped, or an older snapshot was restored",
-                           dict_name(&lookup));
-    }
-    if (status == MCOMP_OK)
-        status = open_parts(&lookup);
+    enum mcomp_status status = open_parts(&lookup);
     if (status == MCOMP_OK)
         status = store_location(&lookup, stale_count);
-    region_directory_free(&directory);
     args->state = lookup.state;
     args->state.cache = dict->cache;
     args->state.parts = lookup.parts.count;

@@ -4,12 +4,12 @@
 #define CLIENT_STRUCTURES_RANGED_H
 
 #include "client/structures/open.h"
+#include "core/regions/directory.h"
 
-/** Tries once to look up all parts, and caches their locations. Only `count` of *args is an input, and only `state` an
- *  output.
- *  Errors: ABORTED if regions changed concurrently, or if the dictionary has no hash ranges, which also clears
- *  dict->is_ranged; those of mcomp_dict_open(). */
-MUST_CHECK enum mcomp_status ranged_locate(struct mcomp_dict *dict, struct open_part_args *args, uint64_t deadline_ns,
+/** Opens a split dictionary, and caches the locations of its parts. `stale_count` is from before they were looked up.
+ *  Errors: ABORTED if regions changed concurrently; those of mcomp_dict_open(). */
+MUST_CHECK enum mcomp_status ranged_locate(struct mcomp_dict *dict, const struct region_parts *parts,
+                                           uint32_t stale_count, struct open_part_args *args, uint64_t deadline_ns,
                                            struct mcomp_error *error);
 
 #endif

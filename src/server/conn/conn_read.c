@@ -234,7 +234,7 @@ static ALWAYS_INLINE unsigned run_fast_path(struct conn *conn, const struct deco
     const struct node *node = io->executor.node;
     const struct request *requests = &batch->request[first];
     bool is_structure = requests->has_key || requests->has_job;
-    if ((is_structure ? time_slice_is_over(io) : !is_plain(node, requests)) || conn->unusual ||
+    if ((is_structure ? time_slice_is_over(io) : !is_plain(requests)) || conn->unusual ||
         (conn->rights && rights_are_stale(conn->rights)))
         return 0;
     struct reply reply; /* the fast paths use no other fields */

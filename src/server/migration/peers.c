@@ -31,7 +31,7 @@ enum mcomp_status peers_probe(struct migration_context *context, uint64_t addres
         /* A read from the same machine does not need the server, and a node that has lost its memory still reports its
          * status. */
         enum mcomp_status status =
-            region_io_fetch_epoch(context->call.grid, node, false, PROBE_TIMEOUT_MS, context->call.error);
+            region_io_fetch_epoch(context->call.grid, node, PROBE_TIMEOUT_MS, context->call.error);
         if (status == MCOMP_OK)
             status = mcomp_read(context->call.grid, address, &byte, sizeof byte, PROBE_TIMEOUT_MS, context->call.error);
         /* The work itself reports other errors. */

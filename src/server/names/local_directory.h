@@ -3,6 +3,7 @@
 #ifndef SERVER_NAMES_LOCAL_DIRECTORY_H
 #define SERVER_NAMES_LOCAL_DIRECTORY_H
 
+#include "client/regions/listing.h"
 #include "core/regions/directory.h"
 #include "server/request/reply.h"
 
@@ -16,6 +17,20 @@ static inline bool node_holds_directory(const struct node *node)
  *  Errors: UNAVAILABLE while a transaction is changing it; those of region_directory_read(). */
 MUST_CHECK enum mcomp_status local_directory_read(struct region_directory *directory, const struct node *node,
                                                   struct err *err);
+
+/** Lists the undamaged entries that are not free, sorted by address, given the header as it was just read. Describes
+ *  any damage in *damage. Returns UNDONE if out of memory, and BUSY if the header has changed. Not for I/O threads.
+ *  The caller frees the listing in any case. */
+enum segment_outcome local_directory_list(const struct node *node, const uint8_t header[REGION_HEADER_BYTES],
+                                          struct region_listing *listing, struct err *damage);
+
+/** Returns the journal position that a reply with entries of the directory must wait for. */
+uint64_t local_directory_journal_position(const struct node *node);
+
+#define LISTED_REGION_BYTES (REGION_ENTRY_BYTES + 16u) /* most bytes of an encoded ListedRegion */
+
+/** Builds a ListedRegion without grants_rights. Returns NULL if out of memory. */
+Mcomp__V1__ListedRegion *local_directory_encode_entry(struct arena *arena, const struct region_entry *entry);
 
 /** On any other node, answers with WRONG_NODE and the address of the directory's node. */
 enum execute_result local_directory_redirect(const struct node *node, const struct wire_request *request,

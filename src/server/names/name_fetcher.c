@@ -11,6 +11,7 @@
 #include "base/lock_guard.h"
 #include "base/log.h"
 #include "net/daemon/rights.h"
+#include "server/names/local_directory.h"
 #include "server/recovery/restore_gate.h"
 #include "server/recovery/survey.h"
 #include "server/request/waiting.h"
@@ -21,7 +22,8 @@
 #define CONNECT_TIMEOUT_MS 5000u
 /* average interval between fetches that find no change, when requests keep asking for more */
 #define PACE_NS UINT64_C(10000000)
-#define BURST 16u /* this many such fetches may run without a pause */
+#define BURST 16u                     /* this many such fetches may run without a pause */
+#define OUTAGE_NS UINT64_C(400000000) /* the directory's node counts as down after this long without a response */
 #define REASON_BYTES 240u
 
 struct name_fetcher {
@@ -35,21 +37,32 @@ struct name_fetcher {
 
     /* private to the thread */
     struct mcomp *grid;
-    uint32_t node_count; /* when `grid` was opened */
-    uint64_t poll_ns;    /* monotonic time of the next poll */
+    uint32_t node_count;       /* when `grid` was opened */
+    uint64_t first_epoch;      /* the region epoch at startup; any new region changes it */
+    bool may_have_old_regions; /* the node may have started with data, and no fetch has found the directory missing */
+    uint64_t poll_ns;          /* monotonic time of the next poll */
     uint64_t paced_ns; /* grows by PACE_NS with each fruitless fetch, and may run BURST intervals ahead of the clock */
 
     pthread_mutex_t lock; /* guards the fields below */
     pthread_cond_t changed;
     struct name_table *table; /* owned; only the thread replaces it */
     bool is_discarded;        /* `table` is from before a restore */
-    bool is_active;           /* a table exists or is being fetched */
+    bool is_active;           /* a table for patterns exists or is being fetched */
+    bool is_for_patterns;     /* `table` was fetched while users had patterns, so each reuse of memory updates it */
+    uint64_t table_epoch;     /* the region epoch at the start of the last successful fetch */
+    uint64_t unanswered_ns;   /* monotonic start of the first fetch since the last successful one, or 0 */
     bool is_unreachable;      /* the last fetch found the directory's node unavailable */
     uint64_t memory_id;
     uint64_t started, requested, requested_for_reuse; /* numbers of fetches */
     uint64_t succeeded;                               /* the last fetch that got the current entries */
     uint64_t revoked;                                 /* the last fetch after which no older table granted rights */
     char reason[REASON_BYTES];                        /* why the last fetch failed; empty if it did not */
+};
+
+/** The state of the node at the start of a fetch. */
+struct fetch_start {
+    uint64_t memory_id, region_epoch;
+    bool has_patterns;
 };
 
 /* ---- replacing the table ---- */
@@ -80,39 +93,43 @@ static void end_lost_rights(const struct name_fetcher_options *options, const st
                             const struct name_table *after)
 {
     const struct node *node = options->node;
-    bool has_lost = false;
     for (size_t i = 0; i < before->listing.count; i++) {
         const struct listed_region *region = &before->listing.region[i],
                                    *successor = name_table_find_successor(after, &region->entry);
-        has_lost |= region->grants_rights && !(successor && successor->grants_rights);
+        uint64_t offset, length = node_clip_range(node, region->entry.info.address, region->entry.info.bytes, &offset);
         if (is_vacated(region, after))
             vacate(options, &region->entry.info);
-    }
-    if (has_lost) { /* waiting requests and watches are checked again, and clients verify their handles */
-        restore_gate_renew_region_epoch(node->gate);
-        waiting_notify_change(node->waiting);
+        if (region->grants_rights && !(successor && successor->grants_rights)) {
+            /* waiting requests and watches are checked again, and clients verify their handles */
+            restore_gate_renew_range(node->gate, offset, length);
+            waiting_notify_change(node->waiting);
+        }
     }
 }
 
 /** Publishes a table, which may be NULL or the current one. Returns false if the node was restored since the fetch
  *  began. */
-static bool publish(struct name_fetcher *fetcher, struct name_table *table, uint64_t memory_id)
+static bool publish(struct name_fetcher *fetcher, struct name_table *table, const struct fetch_start *start)
 {
     const struct node *node = fetcher->options.node;
     pthread_mutex_lock(&fetcher->lock);
     struct name_table *old = fetcher->table;
-    bool is_current = memory_id == fetcher->memory_id, was_discarded = fetcher->is_discarded;
+    bool is_current = start->memory_id == fetcher->memory_id, was_discarded = fetcher->is_discarded,
+         was_for_patterns = fetcher->is_for_patterns;
     if (is_current) {
         fetcher->table = table;
         fetcher->is_discarded = false;
-        atomic_store(&fetcher->published, table);
+        fetcher->is_for_patterns = start->has_patterns;
+        fetcher->table_epoch = start->region_epoch;
+        fetcher->unanswered_ns = 0;
+        atomic_store(&fetcher->published, start->has_patterns ? table : NULL);
     }
     pthread_mutex_unlock(&fetcher->lock);
     if (table == old)
         return is_current;
-    if (is_current && old) {
+    if (is_current && old && was_for_patterns) {
         restore_gate_wait_for_requests(node->gate);
-        if (table && !was_discarded) /* otherwise a reload or the restore has ended the rights */
+        if (table && start->has_patterns && !was_discarded) /* otherwise a reload or the restore has ended the rights */
             end_lost_rights(&fetcher->options, old, table);
     }
     name_table_free(is_current ? old : table);
@@ -142,8 +159,10 @@ static enum mcomp_status fetch_listing(struct name_fetcher *fetcher, uint64_t kn
 {
     const struct name_fetcher_options *options = &fetcher->options;
     const struct config *config = options->node->config;
-    const struct region_listing_query query = {
-        .node = options->node->number, .known_version = known_version, .cancel = &fetcher->stopping};
+    const struct region_listing_query query = {.node = options->node->number,
+                                               .known_version = known_version,
+                                               .cancel = &fetcher->stopping,
+                                               .with_parts = !node_holds_directory(options->node)};
     uint32_t node_count = config_node_count(config);
     enum mcomp_status status = MCOMP_OK;
     if (node_count != fetcher->node_count)
@@ -169,6 +188,27 @@ static enum mcomp_status fetch_listing(struct name_fetcher *fetcher, uint64_t kn
     return MCOMP_OK;
 }
 
+/** Like name_table_create(), for a listing that may have parts on other nodes. */
+static struct name_table *build_table(const struct node *node, struct region_listing *listing)
+{
+    struct region_listing local = {.version = listing->version, .directory_slots = listing->directory_slots};
+    if (!listing->has_parts)
+        return name_table_create(listing);
+    local.region = calloc(listing->count + 1, sizeof *local.region);
+    for (size_t i = 0; local.region && i < listing->count; i++) {
+        const struct mcomp_region_info *info = &listing->region[i].entry.info;
+        uint64_t offset;
+        if (node_clip_range(node, info->address, info->bytes, &offset))
+            local.region[local.count++] = listing->region[i];
+    }
+    struct name_table *table = local.region ? name_table_create(&local) : NULL;
+    if (table)
+        table->with_parts = *listing;
+    else
+        region_listing_free(listing);
+    return table;
+}
+
 /** Fetches the entries, and sets *table to a new table, or to the current one if they have not changed. */
 static enum mcomp_status fetch_table(struct name_fetcher *fetcher, bool is_discarded, struct name_table **table,
                                      struct mcomp_error *error)
@@ -178,7 +218,8 @@ static enum mcomp_status fetch_table(struct name_fetcher *fetcher, bool is_disca
         fetch_listing(fetcher, fetcher->table && !is_discarded ? fetcher->table->listing.version : 0, &listing, error);
     if (status != MCOMP_OK)
         return status;
-    *table = listing.is_unchanged ? fetcher->table : name_table_create(&listing);
+    fetcher->may_have_old_regions &= listing.directory_slots > 0 || listing.version == 0;
+    *table = listing.is_unchanged ? fetcher->table : build_table(fetcher->options.node, &listing);
     if (listing.is_unchanged)
         region_listing_free(&listing);
     snprintf(error->text, sizeof error->text, "out of memory");
@@ -198,23 +239,34 @@ static void record_result_locked(struct name_fetcher *fetcher, enum mcomp_status
              status == MCOMP_OK ? "" : error->text);
 }
 
-/** Runs one fetch, or frees the table if no user has patterns any more. Called with the lock held, which it releases
- *  meanwhile. */
+/** Returns true if the node needs a table. One that was fetched for patterns is freed as soon as they are gone, which
+ *  must not depend on the directory's node. */
+static bool needs_table_locked(const struct name_fetcher *fetcher, const struct fetch_start *start)
+{
+    return start->has_patterns || (!fetcher->is_active && !node_holds_directory(fetcher->options.node) &&
+                                   (fetcher->may_have_old_regions || start->region_epoch != fetcher->first_epoch));
+}
+
+/** Runs one fetch, or frees the table if it is not needed. Called with the lock held, which it releases meanwhile. */
 static void run_fetch(struct name_fetcher *fetcher)
 {
-    uint64_t number = ++fetcher->started, memory_id = fetcher->memory_id;
-    bool is_needed = rights_use_patterns(), is_discarded = fetcher->is_discarded,
+    const struct fetch_start start = {fetcher->memory_id, segment_region_epoch(fetcher->options.node->segment),
+                                      rights_use_patterns()};
+    uint64_t number = ++fetcher->started;
+    bool is_needed = needs_table_locked(fetcher, &start), is_discarded = fetcher->is_discarded,
          is_for_reuse = fetcher->requested_for_reuse > fetcher->finished;
     struct name_table *table = NULL;
     struct mcomp_error error;
-    fetcher->is_active |= is_needed;
+    fetcher->is_active |= start.has_patterns;
+    if (!fetcher->unanswered_ns)
+        fetcher->unanswered_ns = clock_mono_ns();
     pthread_mutex_unlock(&fetcher->lock);
 
     if (!is_needed)
         disconnect(fetcher);
     enum mcomp_status status = is_needed ? fetch_table(fetcher, is_discarded, &table, &error) : MCOMP_OK;
     bool is_fruitless = status != MCOMP_OK || table == fetcher->table;
-    bool is_outdated = status == MCOMP_OK && !publish(fetcher, table, memory_id);
+    bool is_outdated = status == MCOMP_OK && !publish(fetcher, table, &start);
     /* A recovery renews epochs while it restores the directory. No entries can be fetched then, so the old ones must
      * stop counting. */
     bool suspends = status == MCOMP_FAILED_PRECONDITION && is_for_reuse;
@@ -228,9 +280,10 @@ static void run_fetch(struct name_fetcher *fetcher)
     pthread_mutex_lock(&fetcher->lock);
     if (is_outdated)
         return;
-    record_result_locked(fetcher, status, &error);
-    fetcher->is_active = is_needed;
-    fetcher->is_unreachable = status == MCOMP_UNAVAILABLE;
+    if (fetcher->is_active)
+        record_result_locked(fetcher, status, &error);
+    fetcher->is_active = start.has_patterns;
+    fetcher->is_unreachable = start.has_patterns && status == MCOMP_UNAVAILABLE;
     fetcher->succeeded = status == MCOMP_OK ? number : fetcher->succeeded;
     fetcher->revoked = status == MCOMP_OK || suspends ? number : fetcher->revoked;
     /* do not make them wait as long again */
@@ -278,7 +331,16 @@ const struct name_table *name_fetcher_get_table(const struct name_fetcher *fetch
 const struct name_table *name_fetcher_lock_table(struct name_fetcher *fetcher)
 {
     pthread_mutex_lock(&fetcher->lock);
-    return fetcher->is_discarded ? NULL : fetcher->table;
+    return fetcher->is_discarded || !fetcher->is_for_patterns ? NULL : fetcher->table;
+}
+
+const struct name_table *name_fetcher_lock_fallback(struct name_fetcher *fetcher, uint64_t *region_epoch)
+{
+    (void)name_fetcher_request(fetcher, NAME_FETCH_FOR_ACCESS);
+    pthread_mutex_lock(&fetcher->lock);
+    bool is_down = fetcher->unanswered_ns && clock_mono_ns() - fetcher->unanswered_ns >= OUTAGE_NS;
+    *region_epoch = fetcher->table_epoch;
+    return is_down && !fetcher->is_discarded ? fetcher->table : NULL;
 }
 
 void name_fetcher_unlock_table(struct name_fetcher *fetcher)
@@ -331,7 +393,7 @@ enum mcomp_status name_fetcher_get_result(struct name_fetcher *fetcher, uint64_t
 enum mcomp_status name_fetcher_check_cut_off(struct name_fetcher *fetcher, struct err *err)
 {
     LOCK_GUARD(&fetcher->lock);
-    return fetcher->is_unreachable && !fetcher->table ? describe_failure_locked(fetcher, err) : MCOMP_OK;
+    return fetcher->is_unreachable && !fetcher->is_for_patterns ? describe_failure_locked(fetcher, err) : MCOMP_OK;
 }
 
 void name_fetcher_discard(struct name_fetcher *fetcher)
@@ -361,6 +423,10 @@ struct name_fetcher *name_fetcher_open(const struct name_fetcher_options *option
     if (!fetcher)
         return NULL;
     fetcher->options = *options;
+    const struct node *node = options->node;
+    const struct segment_info segment = segment_info(node->segment);
+    fetcher->first_epoch = segment_region_epoch(node->segment);
+    fetcher->may_have_old_regions = !segment.created || segment.restoring || node->journal || node->config->copies > 1;
     /* cannot fail after boot */
     MC_ASSERT(getrandom(&fetcher->memory_id, sizeof fetcher->memory_id, 0) == (ssize_t)sizeof fetcher->memory_id);
     pthread_mutex_init(&fetcher->lock, NULL);

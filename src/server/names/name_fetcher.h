@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** The thread that keeps a node's name table current. It polls the directory's node once a second, and fetches at once
- *  when a request waits for that. It does nothing while no user has patterns. See "The name table" in
- *  docs/internals/names.md.
+ *  when a request waits for that. While no user has patterns, the table serves only lookups, and exists only on the
+ *  other nodes, once they may have regions. See "The name table" in docs/internals/names.md.
  *
  *  Requests use the table only inside the restore gate. A fetch counts as finished when the new table is published and
  *  all requests that saw the old one have left the gate. Fetches are numbered from 1, and never overlap. All functions
@@ -40,12 +40,17 @@ void name_fetcher_free(struct name_fetcher *fetcher);
  *  gate. */
 const struct name_table *name_fetcher_get_table(const struct name_fetcher *fetcher);
 
-/** Returns the last table that was fetched, even if it grants no rights at present, or NULL. It is valid until
- *  name_fetcher_unlock_table(), which must follow soon in either case. Needs no restore gate. */
+/** Returns the last table that was fetched for patterns, even if it grants no rights at present, or NULL. It is valid
+ *  until name_fetcher_unlock_table(), which must follow soon in either case. Needs no restore gate. */
 const struct name_table *name_fetcher_lock_table(struct name_fetcher *fetcher);
 void name_fetcher_unlock_table(struct name_fetcher *fetcher);
 
-/** Returns false if no table exists, and any later one will come from a fetch that has not started yet. Accepts
+/** Like name_fetcher_lock_table(), with or without patterns, but returns NULL unless the directory's node has stopped
+ *  responding. Requests a fetch to find that out. Sets *region_epoch to this node's epoch from before the entries were
+ *  last read. */
+const struct name_table *name_fetcher_lock_fallback(struct name_fetcher *fetcher, uint64_t *region_epoch);
+
+/** Returns false if no table grants rights, and any later one will come from a fetch that has not started yet. Accepts
  *  NULL. */
 bool name_fetcher_is_needed(struct name_fetcher *fetcher);
 

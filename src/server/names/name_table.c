@@ -32,8 +32,10 @@ struct name_table *name_table_create(struct region_listing *listing)
 
 void name_table_free(struct name_table *table)
 {
-    if (table)
+    if (table) {
         region_listing_free(&table->listing);
+        region_listing_free(&table->with_parts);
+    }
     free(table);
 }
 

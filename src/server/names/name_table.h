@@ -17,7 +17,8 @@ struct name_grant {
 };
 
 struct name_table {
-    struct region_listing listing; /* owned; its version is 0 if the directory's node is too old to send one */
+    struct region_listing listing;    /* owned; its version is 0 if the directory's node is too old to send one */
+    struct region_listing with_parts; /* owned; also has parts on other nodes. Empty unless `has_parts` is set */
     size_t grant_count;
     struct name_grant grant[]; /* sorted by address, and disjoint */
 };

@@ -1,25 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** ListRegions: sends another node the directory entries from which it derives rights by name. */
+/** ListRegions: sends another node the directory entries for its name table. */
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/crc32.h"
 #include "config/patterns.h"
-#include "core/regions/directory.h"
+#include "server/names/local_directory.h"
 #include "server/names/name_fetcher.h"
 #include "server/request/execute.h"
-#include "storage/segment/changes/journaled.h"
 
-#define LISTED_BYTES (REGION_ENTRY_BYTES + 16u) /* most bytes of an encoded ListedRegion */
+#define DICTIONARY_BUCKETS 8192u /* a collision only adds parts that the caller does not need */
 
 enum mcomp_status check_list_regions(const struct node *node, const struct wire_request *request, struct err *err)
 {
     const Mcomp__V1__ListRegions *list = request->full->list_regions;
-    if (!node->names)
-        return err_set(err, MCOMP_UNIMPLEMENTED, "a grid without a section security has no rights by name");
     if (list->node >= GRID_NODES_MAX || (list->cached && list->node != node->number))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "node %" PRIu32 " has no list of the regions of node %" PRIu32,
                        node->number, list->node);
-    if (!list->cached && node->number != node->config->nodes - 1)
+    if (!list->cached && !list->refresh && node->number != node->config->nodes - 1)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the region directory is on node %" PRIu32 ": ask that node",
                        node->config->nodes - 1);
     return MCOMP_OK;
@@ -31,9 +29,10 @@ enum mcomp_status check_list_regions(const struct node *node, const struct wire_
 static bool build_result(const struct executor *executor, const Mcomp__V1__ListRegions *list,
                          const struct region_listing *listing, Mcomp__V1__ListRegionsResult *result)
 {
-    size_t most = executor->node->max_message / LISTED_BYTES + 1;
+    size_t most = executor->node->max_message / LISTED_REGION_BYTES + 1;
     result->version = listing->version;
     result->unchanged = listing->version == list->known_version;
+    result->with_parts = listing->has_parts;
     result->directory_slots = listing->directory_slots;
     result->regions = arena_alloc(executor->arena, (listing->count + 1) * sizeof(void *));
     for (size_t i = 0; result->regions && !result->unchanged && !result->next_slot && i < listing->count; i++) {
@@ -44,14 +43,10 @@ static bool build_result(const struct executor *executor, const Mcomp__V1__ListR
             result->next_slot = region->entry.slot;
             continue;
         }
-        Mcomp__V1__ListedRegion *sent = arena_alloc(executor->arena, sizeof *sent + REGION_ENTRY_BYTES);
+        Mcomp__V1__ListedRegion *sent = local_directory_encode_entry(executor->arena, &region->entry);
         if (!sent)
             return false;
-        *sent = (Mcomp__V1__ListedRegion)MCOMP__V1__LISTED_REGION__INIT;
-        sent->slot = region->entry.slot;
-        sent->entry = (ProtobufCBinaryData){REGION_ENTRY_BYTES, (uint8_t *)(sent + 1)};
         sent->grants_rights = region->grants_rights;
-        region_entry_encode(&region->entry, sent->entry.data);
         result->regions[result->n_regions++] = sent;
     }
     return result->regions;
@@ -61,7 +56,7 @@ static enum execute_result put_result(const struct node *node, const struct wire
                                       Mcomp__V1__ListRegionsResult *result)
 {
     const char *problem =
-        result->n_regions ? reply->grow(reply, REPLY_SMALL_BYTES + result->n_regions * LISTED_BYTES) : NULL;
+        result->n_regions ? reply->grow(reply, REPLY_SMALL_BYTES + result->n_regions * LISTED_REGION_BYTES) : NULL;
     return problem ? reply_fail(node, request, reply, MCOMP_RESOURCE_EXHAUSTED, problem)
                    : reply_put_long(request, reply, MCOMP__V1__RESPONSE__RESULT_LIST_REGIONS, result);
 }
@@ -109,13 +104,6 @@ static bool matches_any_user(const struct config *config, const char *region_nam
     return false;
 }
 
-static int compare_addresses(const void *a, const void *b)
-{
-    uint64_t left = ((const struct listed_region *)a)->entry.info.address,
-             right = ((const struct listed_region *)b)->entry.info.address;
-    return left < right ? -1 : left > right;
-}
-
 static int compare_slots(const void *a, const void *b)
 {
     uint32_t left = ((const struct listed_region *)a)->entry.slot,
@@ -123,36 +111,33 @@ static int compare_slots(const void *a, const void *b)
     return left < right ? -1 : left > right;
 }
 
-/** Decodes the slots, which are stored last one first. Leaves out the damaged ones, and those that reach into the
- *  directory. */
-static void decode_entries(const struct region_directory *directory, const uint8_t *slots,
-                           struct region_listing *listing)
+/** Returns a hash that all parts of a dictionary share. */
+static uint32_t hash_dictionary(const struct mcomp_region_info *info)
 {
-    struct err ignored;
-    for (uint32_t slot = 0, used = directory->header.used; slot < used; slot++) {
-        struct region_entry *entry = &listing->region[listing->count].entry;
-        entry->slot = slot;
-        listing->count += region_entry_decode(slots + (size_t)(used - 1 - slot) * REGION_ENTRY_BYTES,
-                                              region_directory_start(directory), entry, &ignored) == MCOMP_OK &&
-                          entry->state != REGION_FREE &&
-                          (!entry->is_extended || entry->info.address >= directory->grid_bytes);
-    }
+    char base_name[MCOMP_REGION_NAME_BYTES];
+    const char *name = region_parse_part_name(info->name, base_name) ? base_name : info->name;
+    return crc32_compute(name, strlen(name)) % DICTIONARY_BUCKETS;
 }
 
-/** Keeps the entries with memory in [from, to), and decides which of them grant rights. */
+/** Keeps the entries with memory in [from, to), and decides which of them grant rights. With listing->has_parts, also
+ *  keeps the other parts of their dictionaries. The entries must be sorted by address. */
 static void select_entries(struct region_listing *listing, uint64_t from, uint64_t to)
 {
     const struct config *config = rights_acquire_config();
     uint64_t covered = 0; /* the end of all regions that start earlier */
     size_t count = 0;
-    qsort(listing->region, listing->count, sizeof *listing->region, compare_addresses);
+    bool is_wanted[DICTIONARY_BUCKETS] = {false};
+    for (size_t i = 0; listing->has_parts && i < listing->count; i++) {
+        const struct mcomp_region_info *info = &listing->region[i].entry.info;
+        is_wanted[hash_dictionary(info)] |= from <= info->address && info->address < to;
+    }
     for (size_t i = 0; i < listing->count; i++) {
         const struct region_entry entry = listing->region[i].entry;
         uint64_t end = entry.info.address + entry.info.bytes;
         bool overlaps =
             entry.info.address < covered || (i + 1 < listing->count && listing->region[i + 1].entry.info.address < end);
         covered = end > covered ? end : covered;
-        if (entry.info.address < to && from < end)
+        if ((entry.info.address < to && from < end) || is_wanted[hash_dictionary(&entry.info)])
             listing->region[count++] =
                 (struct listed_region){entry, entry.state == REGION_IN_USE && !entry.is_suspect && !overlaps &&
                                                   matches_any_user(config, entry.info.name)};
@@ -179,22 +164,13 @@ static enum segment_outcome read_listing(const struct node *node, const Mcomp__V
     if (region_header_decode(header, node->size, &directory.header, &ignored) != MCOMP_OK)
         directory.header = (struct region_header){0};
     *listing = (struct region_listing){.version = mix(counters, directory.header.generation) | 1,
+                                       .has_parts = list->with_parts,
                                        .directory_slots = directory.header.slots};
     if (listing->version == list->known_version || directory.header.used == 0)
         return SEGMENT_DONE;
-    size_t slot_bytes = (size_t)directory.header.used * REGION_ENTRY_BYTES;
-    uint8_t *slots = malloc(slot_bytes + sizeof header);
-    listing->region = malloc(directory.header.used * sizeof *listing->region);
-    outcome = slots && listing->region
-                  ? segment_read(node->segment, header_offset - slot_bytes, slot_bytes + sizeof header, slots, true)
-                  : SEGMENT_UNDONE;
-    if (outcome == SEGMENT_DONE && memcmp(slots + slot_bytes, header, sizeof header) != 0)
-        outcome = SEGMENT_BUSY;
-    if (outcome == SEGMENT_DONE) {
-        decode_entries(&directory, slots, listing);
+    outcome = local_directory_list(node, header, listing, &ignored);
+    if (outcome == SEGMENT_DONE)
         select_entries(listing, list->node * node->size, (list->node + 1) * node->size);
-    }
-    free(slots);
     return outcome;
 }
 
@@ -213,9 +189,19 @@ static enum execute_result list_directory(const struct executor *executor, const
     if (outcome != SEGMENT_DONE)
         return outcome == SEGMENT_UNDONE ? reply_fail_memory(node, request, reply) : reply_defer(reply, outcome);
     if (node->journal)
-        reply->position = segment_journal_required_position(node->segment, node->size - directory_bytes_for(node->size),
-                                                            directory_bytes_for(node->size));
+        reply->position = local_directory_journal_position(node);
     return put_result(node, request, reply, &result);
+}
+
+static enum execute_result refresh_own_table(const struct node *node, const struct wire_request *request,
+                                             struct reply *reply)
+{
+    Mcomp__V1__ListRegionsResult result = MCOMP__V1__LIST_REGIONS_RESULT__INIT;
+    if (reply->caller->awaited_fetch)
+        return put_result(node, request, reply, &result);
+    reply->wait.kind = WAIT_NAMES;
+    reply->wait.fetch = name_fetcher_request(node->names, NAME_FETCH_FOR_ACCESS);
+    return EXECUTED_WAIT;
 }
 
 enum execute_result run_list_regions(const struct executor *executor, const struct wire_request *request,
@@ -226,9 +212,12 @@ enum execute_result run_list_regions(const struct executor *executor, const stru
     /* An operator needs to know before a recovery whether this node has a table. Users who may restore are trusted with
      * all names. */
     enum privilege needed = request->full->list_regions->cached ? MAY_RESTORE : MAY_BE_NODE;
-    if (rights_check_privilege(reply->caller->held_rights, needed, "list the regions of a node", &err) != MCOMP_OK)
+    const struct rights *rights = reply->caller->held_rights;
+    if (rights && rights_check_privilege(rights, needed, "list the regions of a node", &err) != MCOMP_OK)
         return reply_fail(node, request, reply, err.code, err.text);
     reply->position = 0;
+    if (request->full->list_regions->refresh)
+        return refresh_own_table(node, request, reply);
     if (request->full->list_regions->cached)
         return list_own_table(executor, request, reply);
     /* Other requests get UNAVAILABLE from a closed gate. This caller must tell a restore from a node that it cannot

@@ -7,12 +7,14 @@
 #include <string.h>
 
 #include "client/regions/grow_structure.h"
+#include "client/regions/listing.h"
 #include "config/patterns.h"
 #include "core/structures/dict_layout.h"
 #include "core/structures/log_capacity.h"
 #include "server/names/quota.h"
 
-#define PROBE_TIMEOUT_DIVISOR 16u /* the query for a node's version may take this fraction of a request's timeout */
+#define PROBE_TIMEOUT_DIVISOR 16u  /* the query for a node's version may take this fraction of a request's timeout */
+#define REFRESH_TIMEOUT_DIVISOR 4u /* the refresh of a name table may take this fraction of a request's timeout */
 
 /** What a change that failed with RESOURCE_EXHAUSTED lacks. */
 enum shortage { LACKS_MEMORY, LACKS_QUOTA, LACKS_SLOT };
@@ -259,8 +261,8 @@ static enum mcomp_status create_part_on(struct change *change, const struct regi
     return region_create_for_user(&change->call, &request->key, bytes, &options, first, &change->result->entry);
 }
 
-/** Tries the nodes in the order that clients use without TLS: first the one that the name and part number select, and
- *  the added nodes last. */
+/** Tries the nodes in the order that clients use with older servers: first the one that the name and part number
+ * select, and the added nodes last. */
 static enum mcomp_status create_part(struct change *change, struct region_directory *directory,
                                      const struct mcomp_region_info *first)
 {
@@ -419,6 +421,19 @@ static enum mcomp_status create_or_grow(struct change *change)
     return status;
 }
 
+/** Lets the nodes of a new or grown region learn of it, so that it can be opened even if this node fails right after
+ *  the reply. Errors are ignored, since nodes also poll. */
+static void refresh_name_tables(const struct change *change)
+{
+    const struct mcomp_region_info *info = &change->result->entry.info;
+    uint64_t segment = change->config->segment_size;
+    for (uint64_t node = info->address / segment; info->id && node * segment < info->address + info->bytes; node++) {
+        if (node != change->config->nodes - 1)
+            region_listing_refresh(change->call.grid, (uint32_t)node,
+                                   1 + change->call.timeout_ms / REFRESH_TIMEOUT_DIVISOR);
+    }
+}
+
 /* ---- entry points ---- */
 
 enum mcomp_status region_change_authorize(struct region_grant *grant, const struct config *node_config,
@@ -460,7 +475,8 @@ enum mcomp_status region_change_run(const struct region_runner *runner, const st
     struct err err;
     enum mcomp_status status;
     init_change(&change, runner, request, result);
-    if (rights_renew(&current, rights, &err) != MCOMP_OK) {
+    const struct identity administrator = {.role = IDENTITY_ADMIN};
+    if ((rights ? rights_renew(&current, rights, &err) : rights_create(&current, &administrator, &err)) != MCOMP_OK) {
         err.code = err.code == MCOMP_UNAUTHENTICATED ? MCOMP_PERMISSION_DENIED : MCOMP_UNAVAILABLE;
         return fail(&change, &err);
     }
@@ -472,6 +488,8 @@ enum mcomp_status region_change_run(const struct region_runner *runner, const st
         result->entry = change.old;
     } else {
         status = create_or_grow(&change);
+        if (status == MCOMP_OK)
+            refresh_name_tables(&change);
     }
     free(change.excluded.item);
     rights_free(current);

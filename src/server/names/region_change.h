@@ -48,8 +48,8 @@ MUST_CHECK enum mcomp_status region_change_authorize(struct region_grant *grant,
                                                      const struct rights *rights, const struct region_request *request,
                                                      struct err *err);
 
-/** Runs the request for the holder of `rights`, under the settings now in effect. `result` starts as zeros. An error
- *  from a node has result->error.node set. */
+/** Runs the request for the holder of `rights`, which are NULL without TLS, under the settings now in effect. `result`
+ *  starts as zeros. An error from a node has result->error.node set. */
 MUST_CHECK enum mcomp_status region_change_run(const struct region_runner *runner, const struct rights *rights,
                                                const struct region_request *request, struct region_result *result);
 

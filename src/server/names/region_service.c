@@ -38,7 +38,7 @@ struct job {
     struct region_service *service;
     struct lane *lane;
     struct retained_request *retained; /* NULL once it is answered. Guarded by the lock */
-    struct rights *rights;             /* holds a reference */
+    struct rights *rights;             /* holds a reference; NULL without TLS */
     struct region_request request;
     uint64_t deadline_ns; /* 0 if there is none */
     pthread_t thread;
@@ -421,7 +421,7 @@ static void free_service(struct region_service *service)
 enum mcomp_status region_service_start(struct region_service **started, const struct node *node, bool is_second,
                                        const struct config_endpoint *listen_at, struct err *err)
 {
-    if (!node->config->security.on || !node_holds_directory(node))
+    if (!node_holds_directory(node))
         return MCOMP_OK;
     struct region_service *service = malloc(sizeof *service);
     if (!service)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Runs the requests that create, grow and drop regions, on the directory's node of a grid with TLS.
+/** Runs the requests that create, grow and drop regions, on the directory's node.
  *
  *  A change waits for other nodes and for this node's workers, so each gets a thread of its own. Concurrent changes
  *  spoil each other's compare of the directory's header, so they normally run one at a time, round-robin by tenant. One
@@ -13,7 +13,7 @@
 struct node;
 struct region_service;
 
-/** Starts the service. Leaves *service alone without TLS, and on other nodes. `node` and `listen_at` are borrowed.
+/** Starts the service. Leaves *service alone on other nodes. `node` and `listen_at` are borrowed.
  *  Errors: RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status region_service_start(struct region_service **service, const struct node *node,
                                                   bool is_second, const struct config_endpoint *listen_at,

@@ -72,7 +72,12 @@ enum execute_result run_new_region_epoch(const struct executor *executor, const 
         name_fetcher_get_result(node->names, reply->caller->awaited_fetch, NAME_FETCH_FOR_REUSE, &err) != MCOMP_OK)
         return reply_fail(node, request, reply, err.code, err.text);
     legacy_guard_stop_direct_reads(node); /* a client renews the epoch just before it creates the placeholder */
-    restore_gate_renew_region_epoch(node->gate);
+    const Mcomp__V1__NewRegionEpoch *range = request->full->new_region_epoch;
+    uint64_t offset, length = node_clip_range(node, range->address, range->length, &offset);
+    if (length)
+        restore_gate_renew_range(node->gate, offset, length);
+    else
+        restore_gate_renew_region_epoch(node->gate);
     result.region_epoch = segment_region_epoch(node->segment);
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_NEW_REGION_EPOCH, &result);
 }

@@ -27,8 +27,9 @@
     "run \"mcomp snapshot restore FILE\" again, or start this node with \"mcompd --restore=FILE\", or delete its bytes (\"mcompd --reset\")"
 
 struct restore_gate {
-    struct segment *segment; /* borrowed */
-    uint64_t pages;          /* segment size in pages */
+    struct segment *segment;    /* borrowed */
+    uint64_t pages;             /* segment size in pages */
+    struct page_epochs *epochs; /* owned */
     struct gate gate;
     _Atomic uint32_t calls;         /* futex, signalled when a request leaves the closed gate */
     pthread_mutex_t lock;           /* protects the fields below, and closing, draining and opening the gate */
@@ -49,12 +50,15 @@ enum mcomp_status restore_gate_open(struct restore_gate **out, struct segment *s
 {
     struct segment_restore last;
     struct restore_gate *gate = calloc(1, sizeof *gate);
-    if (!gate)
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for restores");
+    if (!gate || !(gate->epochs = page_epochs_open(segment))) {
+        free(gate);
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for restores and region epochs");
+    }
     gate->segment = segment;
     gate->pages = segment_size(segment) / PAGE_BYTES;
     enum mcomp_status code = gate_init(&gate->gate, writers, &gate->calls, true, err);
     if (code != MCOMP_OK) {
+        page_epochs_free(gate->epochs);
         free(gate);
         return code;
     }
@@ -74,6 +78,7 @@ void restore_gate_close(struct restore_gate *gate)
     pthread_cond_destroy(&gate->idle);
     pthread_mutex_destroy(&gate->lock);
     gate_free(&gate->gate);
+    page_epochs_free(gate->epochs);
     free(gate->stored);
     free(gate);
 }
@@ -98,9 +103,22 @@ bool restore_gate_is_closed(const struct restore_gate *gate)
 void restore_gate_renew_region_epoch(struct restore_gate *gate)
 {
     pthread_mutex_lock(&gate->lock);
-    segment_renew_region_epoch(gate->segment);
+    page_epochs_renew_all(gate->epochs);
     gate_grace(&gate->gate);
     pthread_mutex_unlock(&gate->lock);
+}
+
+void restore_gate_renew_range(struct restore_gate *gate, uint64_t offset, uint64_t length)
+{
+    pthread_mutex_lock(&gate->lock);
+    page_epochs_renew(gate->epochs, offset, length);
+    gate_grace(&gate->gate);
+    pthread_mutex_unlock(&gate->lock);
+}
+
+struct page_epochs *restore_gate_epochs(const struct restore_gate *gate)
+{
+    return gate->epochs;
 }
 
 void restore_gate_wait_for_requests(struct restore_gate *gate)

@@ -17,6 +17,7 @@
 
 #include "base/err.h"
 #include "mcomp.pb-c.h"
+#include "server/names/page_epochs.h"
 #include "storage/segment/segment.h"
 
 #define RESTORE_ZEROS_MAX (16u << 20) /* zero bytes per RestoreData; bounds the time it occupies a thread */
@@ -43,6 +44,13 @@ const char *restore_gate_format_reason(struct restore_gate *gate, char text[REST
 /** Starts a new region epoch (segment_region_epoch), and waits until all requests that saw an older one have left the
  *  gate. */
 void restore_gate_renew_region_epoch(struct restore_gate *gate);
+
+/** Like restore_gate_renew_region_epoch(), but older epochs stay valid outside the pages of this range of the
+ *  segment. */
+void restore_gate_renew_range(struct restore_gate *gate, uint64_t offset, uint64_t length);
+
+/** Returns the epochs of the segment's pages, which live as long as the gate. */
+struct page_epochs *restore_gate_epochs(const struct restore_gate *gate);
 
 /** Waits until all requests that are inside the gate have left it. Others may enter meanwhile. */
 void restore_gate_wait_for_requests(struct restore_gate *gate);

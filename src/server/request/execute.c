@@ -48,6 +48,8 @@ static __attribute__((noinline, cold)) bool is_probe(const struct node *node, co
 {
     if (request->op == WIRE_OP_READ)
         return status == MCOMP_WRONG_NODE && request->length == 1 && request->address % node->config->segment_size == 0;
+    if (request->op == WIRE_OP_LOOK_UP)
+        return status == MCOMP_FAILED_PRECONDITION;
     return request->op == WIRE_OP_OPEN_PART &&
            (status == MCOMP_NOT_FOUND || (status == MCOMP_INVALID_ARGUMENT && request->length == 0));
 }
@@ -226,6 +228,7 @@ static __attribute__((noinline)) uint64_t journal_position_of(const struct node 
     case WIRE_OP_DICT_PEEK:
     case WIRE_OP_JOB_GET:
     case WIRE_OP_LIST_REGIONS:
+    case WIRE_OP_LOOK_UP:
     case WIRE_OP_LOG_READ:
         return reply->position; /* these operations set reply->position themselves */
     case WIRE_OP_DICT_SCAN:
@@ -290,6 +293,7 @@ static __attribute__((noinline)) bool reveals_unjournaled_data(const struct node
     switch (request->op) {
     case WIRE_OP_READ:
     case WIRE_OP_MAP:
+    case WIRE_OP_LOOK_UP:
     case WIRE_OP_DICT_GET:
     case WIRE_OP_DICT_GET_MANY:
     case WIRE_OP_DICT_PEEK:
@@ -311,6 +315,28 @@ static __attribute__((noinline)) bool reveals_unjournaled_data(const struct node
     return !feed_has_confirmed(node->feed, &ticket);
 }
 
+static bool range_accepts_epoch(const struct node *node, uint64_t region_epoch, uint64_t address, uint64_t length)
+{
+    uint64_t offset;
+    length = node_clip_range(node, address, length, &offset);
+    return page_epochs_accept(restore_gate_epochs(node->gate), region_epoch, offset, length);
+}
+
+bool execute_accepts_old_epoch(const struct node *node, const struct caller *caller, const struct wire_request *request)
+{
+    const struct wire_txn *txn = request->txn;
+    if (request->op == WIRE_OP_READ && caller->needs_exact_epoch)
+        return false;
+    if (!txn)
+        return range_accepts_epoch(node, request->region_epoch, request->address, request->length);
+    /* Steps need no check, since they name their parts by id. */
+    for (uint32_t i = 0; i < txn->item_count; i++) {
+        if (!range_accepts_epoch(node, request->region_epoch, txn->items[i].address, txn->items[i].length))
+            return false;
+    }
+    return txn->item_count > 0;
+}
+
 enum execute_result execute(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
     const struct node *node = executor->node;
@@ -330,7 +356,7 @@ enum execute_result execute(const struct executor *executor, const struct wire_r
         admission_init(&admission, executor, reply->caller);
     else if (!admission_enter(&admission, executor, reply->caller))
         return reject_while_restoring(executor, request, reply);
-    if (has_stale_region_epoch(node, request->region_epoch)) {
+    if (has_stale_region_epoch(node, reply->caller, request)) {
         admission_leave(&admission);
         return reject_request(executor, request, reply, MCOMP_ABORTED, OLD_EPOCH_TEXT);
     }
@@ -438,11 +464,13 @@ unsigned execute_short(const struct executor *executor, const struct request *re
     uint8_t *out = reply->at;
     struct request_totals reads = {0}, writes = {0};
     unsigned done = 0;
-    for (; done < count && is_plain(node, request); done++, request++) {
+    for (; done < count && is_plain(request); done++, request++) {
         const struct wire_request *message = &request->message;
         uint64_t offset = message->address - node->base, length = message->length;
         if (offset >= node->size || length > node->size - offset || length > length_max ||
             (size_t)(reply->limit - out) < WIRE_HEADER_BYTES + length)
+            break;
+        if (!request->id_bytes && has_stale_region_epoch(node, caller, message))
             break;
         bool is_read = message->op == WIRE_OP_READ;
         if (!admission_allows(&admission, is_read ? ACCESS_READ_BYTES : ACCESS_WRITE_BYTES, message->address, length))

@@ -32,20 +32,25 @@ enum execute_result execute(const struct executor *executor, const struct wire_r
 #define OLD_EPOCH_TEXT \
     "the region may have been dropped, or the node was restored, since the client looked it up: look it up again"
 
-/** Returns true if the request's region may have been reallocated since the client looked it up. Call it inside the
- *  restore gate. */
-static inline bool has_stale_region_epoch(const struct node *node, uint64_t region_epoch)
+/** The slow path of has_stale_region_epoch(), for an epoch that is not the current one. */
+bool execute_accepts_old_epoch(const struct node *node, const struct caller *caller,
+                               const struct wire_request *request);
+
+/** Returns true if the memory of a validated request may have been reallocated since the client looked its region up.
+ *  Call it inside the restore gate. */
+static inline bool has_stale_region_epoch(const struct node *node, const struct caller *caller,
+                                          const struct wire_request *request)
 {
-    return __builtin_expect(region_epoch != 0, 0) && region_epoch != segment_region_epoch(node->segment);
+    return __builtin_expect(request->region_epoch != 0, 0) &&
+           request->region_epoch != segment_region_epoch(node->segment) &&
+           !execute_accepts_old_epoch(node, caller, request);
 }
 
-/** Returns true for a read or write whose region epoch, if any, is current. The epoch check is reliable only inside the
- *  restore gate. */
-static inline bool is_plain(const struct node *node, const struct request *request)
+/** Returns true for a read or write. */
+static inline bool is_plain(const struct request *request)
 {
     const struct wire_request *message = &request->message;
-    return request->id_bytes || (request->is_valid && (message->op == WIRE_OP_READ || message->op == WIRE_OP_WRITE) &&
-                                 !has_stale_region_epoch(node, message->region_epoch));
+    return request->id_bytes || (request->is_valid && (message->op == WIRE_OP_READ || message->op == WIRE_OP_WRITE));
 }
 
 /** Fast path of execute() for the short reads and writes at the front of a batch. The first request must satisfy

@@ -45,12 +45,23 @@ struct node {
     struct waiting *waiting;
     struct structure_table *structures;   /* NULL if structures are not tracked. */
     struct migration_shared *migration;   /* NULL if structures never migrate. */
-    struct region_service *regions;       /* NULL without TLS, and on nodes that do not hold the region directory. */
-    struct name_fetcher *names;           /* NULL without TLS. */
+    struct region_service *regions;       /* NULL on nodes that do not hold the region directory. */
+    struct name_fetcher *names;           /* Keeps the name table. */
     struct dict_read_bitmap *cache_reads; /* See cache_reads.h. NULL if reads are not tracked. */
     struct job_block_cache *job_caches;   /* One per stripe; see job_queue.h. NULL if jobs are not indexed. */
     uint64_t unix_socket, unix_key;       /* See listeners.h. 0 without a Unix socket. */
 };
+
+/** Returns how many bytes of an address range are on this node. Sets *offset to the first one's offset in the
+ *  segment. */
+static inline uint64_t node_clip_range(const struct node *node, uint64_t address, uint64_t length, uint64_t *offset)
+{
+    uint64_t skipped = address < node->base ? node->base - address : 0;
+    *offset = address + skipped - node->base;
+    if (*offset >= node->size || length <= skipped)
+        return 0;
+    return length - skipped < node->size - *offset ? length - skipped : node->size - *offset;
+}
 
 /** Checks that an address range is within this node. */
 static inline enum mcomp_status node_check_range(const struct node *node, uint64_t address, uint64_t length,

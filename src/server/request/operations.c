@@ -39,6 +39,8 @@ const struct operation server_operations[WIRE_OP_COUNT] = {
     [WIRE_OP_END_COPIES] = {"end-copies", OTHER, OP_IDEMPOTENT, RIGHT_TO_MANAGE, check_nothing, zero_size,
                             small_reply_size, run_end_copies},
 
+    [WIRE_OP_LOOK_UP] = {"look-up", OTHER, READS | OP_SLOW, RIGHT_TO_CONNECT, check_nothing, zero_size,
+                         small_reply_size, run_look_up},
     [WIRE_OP_CREATE_REGION] = {"create-region", OTHER, REGIONS, RIGHT_TO_CONNECT, check_change_region, zero_size,
                                small_reply_size, run_change_region},
     [WIRE_OP_GROW_REGION] = {"grow-region", OTHER, REGIONS, RIGHT_TO_CONNECT, check_change_region, zero_size,

@@ -146,6 +146,8 @@ operation_run run_stats, run_diagnose, run_recover;
 operation_check check_end_clients;
 operation_size clients_reply_size;
 operation_run run_clients, run_end_clients;
+/* op_look_up.c */
+operation_run run_look_up;
 /* op_region.c */
 operation_check check_change_region, check_check_name;
 operation_run run_change_region, run_check_name;

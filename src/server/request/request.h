@@ -49,6 +49,7 @@ struct caller {
     bool supports_growth;   /* The client set Hello.supports_growth. */
     bool is_outside;        /* Connected to the outside port. */
     bool has_typed_sums;    /* The client reads the sum of a DictAdd as the delta's type. */
+    bool needs_exact_epoch; /* After any new region epoch, only a refused Read restarts its direct reads. */
     bool may_monitor;       /* May see the activity of other users. */
     bool may_create;        /* Set only in a retained OpenPart: the client may write the region. */
     bool is_node;           /* May act on behalf of any session's owner. */

@@ -55,7 +55,7 @@ struct wait_condition {
     uint64_t page_writes;
     /* PAGE, JOB: monotonic time of the final attempt. If 0, the request is rejected at its deadline. */
     uint64_t until_ns;
-    uint64_t region_epoch; /* PAGE: if nonzero, also wake (to be rejected) when the node's region epoch differs. */
+    uint64_t region_epoch; /* PAGE: if nonzero, also wake (for a new check) when the node's region epoch differs. */
     uint64_t fetch;        /* NAMES: the number of the fetch. */
     /* JOB: monotonic time when the next known job becomes available, or 0. MIGRATION, PAGE: when to try again in any
      * case; 0 for a PAGE that has no such time. */

@@ -266,12 +266,17 @@ static bool has_lost_rights(const struct conn *conn, struct watch *watch)
 
 void watch_poll(struct conn *conn, uint64_t now_ns, const char *closed)
 {
+    const struct node *node = &conn->io->server->node;
     for (struct watch **at = &conn->watches, *watch; (watch = *at) != NULL && !time_slice_is_over(conn->io);) {
-        const struct wire_request request = {.op = WIRE_OP_WATCH, .id = watch->id};
+        const struct wire_request request = {.op = WIRE_OP_WATCH,
+                                             .id = watch->id,
+                                             .region_epoch = watch->region_epoch,
+                                             .address = node->base + watch->offset,
+                                             .length = watch->length};
         bool expired = now_ns >= watch->until_ns;
         if (closed) {
             conn_answer_error(conn, &request, MCOMP_UNAVAILABLE, closed);
-        } else if (has_stale_region_epoch(&conn->io->server->node, watch->region_epoch)) {
+        } else if (has_stale_region_epoch(node, &conn->caller, &request)) {
             conn_answer_error(conn, &request, MCOMP_ABORTED, OLD_EPOCH_TEXT);
         } else if (has_lost_rights(conn, watch)) {
             put_reply(conn, watch, NULL, 0, 0); /* the client's next Watch gets the reason */

@@ -34,6 +34,14 @@ static enum segment_outcome report_grown(const struct dict_lookup *lookup)
     return SEGMENT_UNDONE;
 }
 
+/** Returns a number that changes when the log's region may have grown, since that renews the epoch of its first page.
+ */
+static uint64_t get_length_stamp(const struct dict_lookup *lookup)
+{
+    const struct node *node = lookup->executor->node;
+    return node->structures ? page_epochs_get_stamp(restore_gate_epochs(node->gate), lookup->structure->offset, 1) : 0;
+}
+
 /** A log never becomes full, so its clients would never notice that the region has grown. Therefore a request with an
  *  outdated length is refused. */
 enum segment_outcome event_log_find(struct dict_lookup *lookup)
@@ -48,7 +56,7 @@ enum segment_outcome event_log_find(struct dict_lookup *lookup)
     struct structure_table *table = executor->node->structures;
     if (lookup->structure->id == 0)
         structure_table_confirm_length(table, lookup->dict.id, lookup->structure->offset, lookup->structure->length,
-                                       segment_region_epoch(executor->node->segment));
+                                       get_length_stamp(lookup));
     else if (!structure_table_register(table, lookup->dict.id, lookup->structure->offset, lookup->structure->length))
         return report_grown(lookup);
     lookup->block = lookup->dict.current;
@@ -170,7 +178,7 @@ static enum segment_outcome grow_towards_capacity(const struct dict_lookup *look
     return verdict == SPACE_PENDING ? SEGMENT_MIGRATING : report_grown(lookup);
 }
 
-/** If any region has changed, a client must look up this region's length again before entries are overwritten. */
+/** If the region may have grown, a client must look up this region's length again before entries are overwritten. */
 enum segment_outcome event_log_advance(struct dict_lookup *lookup)
 {
     const struct executor *executor = lookup->executor;
@@ -180,7 +188,7 @@ enum segment_outcome event_log_advance(struct dict_lookup *lookup)
         return outcome;
     if (advance.ring.used == lookup->dict.used &&
         !structure_table_is_confirmed(executor->node->structures, lookup->dict.id, lookup->structure->offset,
-                                      segment_region_epoch(executor->node->segment)))
+                                      get_length_stamp(lookup)))
         return report_grown(lookup);
     outcome = advance.ring.used > lookup->dict.used ? bounds_admit_block(lookup) : SEGMENT_DONE;
     if (outcome != SEGMENT_DONE)

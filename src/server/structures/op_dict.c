@@ -196,7 +196,7 @@ static enum segment_outcome report_tombstone(const struct executor *executor, co
     enum segment_outcome outcome =
         segment_read(executor->node->segment, structure->offset, sizeof header, header, executor->may_sleep);
     if (outcome == SEGMENT_DONE && dict_is_tombstone(header)) {
-        segment_renew_region_epoch(executor->node->segment);
+        page_epochs_renew(restore_gate_epochs(executor->node->gate), structure->offset, sizeof header);
         (void)err_set(err, MCOMP_ABORTED, "the structure has migrated: look its name up again");
     }
     return outcome == SEGMENT_DONE ? SEGMENT_UNDONE : outcome;

@@ -98,6 +98,7 @@ SERVER: dict[str, tuple[dict[str, Any], set[str]]] = {
     "create_region": ({"name": "x", "created_ns": 1, "node_plus_one": 3, "length": 1}, WRITERS | {"clerk"}),
     "grow_region": ({"region": {"name": "x"}, "length": 1}, WRITERS | {"clerk"}),
     "drop_region": ({"region": {"name": "x"}}, WRITERS | {"clerk"}),
+    "look_up": ({"name": "x"}, READERS | {"clerk"}),
     "check_name": ({"name": "x"}, READERS | {"clerk"}),
     "quotas": ({"user": "eve"}, MONITORS),
     "list_regions": ({"cached": True}, RESTORERS),

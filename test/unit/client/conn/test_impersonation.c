@@ -164,7 +164,7 @@ static void an_old_node_gets_no_other_request(void **state)
     assert_contains(record.error.text, "node 1 runs an older version: upgrade the servers first");
     assert_int_equal(record.error.spans[0].outcome, MCOMP_NOT_DONE);
     /* Such a node does have region epochs, so dropping a region must not go on without it. */
-    assert_int_equal(region_io_fetch_epoch(grid, 1, true, 0, &fixture.error), MCOMP_UNIMPLEMENTED);
+    assert_int_equal(region_io_renew_epoch(grid, 1, 0, 0, 0, &fixture.error), MCOMP_UNIMPLEMENTED);
     assert_received(home(1), "II");
 }
 

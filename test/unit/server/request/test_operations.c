@@ -46,6 +46,7 @@ static const struct expected {
     {"end_copies", "end-copies", "other", false, true},
     {"new_region_epoch", "new-region-epoch", "other", false, true},
     /* these three write their own lines to the operation log */
+    {"look_up", "look-up", "other", false, true},
     {"create_region", "create-region", "other", false, true},
     {"grow_region", "grow-region", "other", false, true},
     {"drop_region", "drop-region", "other", false, true},
