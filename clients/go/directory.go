@@ -146,6 +146,7 @@ type directory struct {
 	generation, nextID uint64
 	header             []byte        // raw header as read from the grid
 	entries            []regionEntry // entries that are not free, sorted by address
+	isCached           bool          // the entries come from the name table of another node than the directory's
 }
 
 // typeBytes returns the element size of a type, or 0 if the type is invalid.

@@ -118,16 +118,10 @@ func (r *Region) revalidate(ctx context.Context, first, last uint64) error {
 		}
 		fresh[i] = g.epochs[n.number].Load()
 	}
-	d := &directory{size: g.Size(), segment: g.config.SegmentSize}
-	header, data := make([]byte, dirHeader), make([]byte, dirEntry)
-	if err := g.Multi(ctx, Read(d.headerAddress(), header), Read(d.entryAddress(r.entry.slot), data)); err != nil {
+	length, err := r.currentLength(ctx, int(first), int(last))
+	if err != nil {
 		return err
 	}
-	d, fail := decodeDirectory(g.Size(), g.config.SegmentSize, header)
-	if fail != nil || r.entry.slot >= d.used {
-		return r.droppedError(ctx)
-	}
-	length := r.currentLength(d, data)
 	if length == 0 {
 		return r.droppedError(ctx)
 	}
@@ -138,15 +132,6 @@ func (r *Region) revalidate(ctx context.Context, first, last uint64) error {
 		r.epochs[first+uint64(i)].Store(epoch)
 	}
 	return nil
-}
-
-// currentLength returns the length recorded in a directory entry, or 0 if the entry is not this region's. After a restore, another region may have the same id.
-func (r *Region) currentLength(d *directory, data []byte) uint64 {
-	e, valid := d.decodeEntry(data)
-	if valid && e.state == regionInUse && e.ID == r.ID && e.Name == r.Name && e.Address == r.Address && e.Created.Equal(r.Created) {
-		return e.Length
-	}
-	return 0
 }
 
 func (r *Region) droppedError(ctx context.Context) error {

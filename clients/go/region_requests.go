@@ -12,10 +12,10 @@ import (
 	"time"
 )
 
-// With TLS, the node that stores the region directory changes it for the client, since a user with rights by name may not write it. The functions in this
-// file return errNoRegionService if the client must change the directory itself.
+// The node that stores the region directory changes it for the client. The functions in this file return errNoRegionService if that node is of an earlier
+// release, and the client must change the directory itself.
 
-var errNoRegionService = errors.New("the grid has no TLS, or its server does not create regions")
+var errNoRegionService = errors.New("the server does not create regions")
 
 const (
 	createAttempts  = 3       // limits how often a client tries to create a name that is taken, but that it then cannot find
@@ -25,9 +25,6 @@ const (
 // askDirectoryNode sends a request to the node that stores the directory. It repeats the request after a lost response or a takeover. Hooks see the
 // call as `call`, and errors name `op`.
 func (g *Grid) askDirectoryNode(ctx context.Context, op, call string, request *pbRequest, accept func(*pbResponse) bool) (*pbResponse, error) {
-	if g.identity == nil {
-		return nil, errNoRegionService
-	}
 	response, err := g.askNode(ctx, call, len(g.nodes)-1, request, accept)
 	if errors.Is(err, Unimplemented) {
 		return nil, errNoRegionService
@@ -79,12 +76,8 @@ func (e *regionEntry) key() *pbRegionKey {
 	return &pbRegionKey{Name: storedName(e.Name), Id: e.ID, CreatedNs: uint64(e.Created.UnixNano())}
 }
 
-// requestRegion asks the directory's node for a plain region. e is the result of newEntry, and gets the creation time of the request.
+// requestRegion asks the directory's node for a plain region. e is the result of newEntry.
 func (g *Grid) requestRegion(ctx context.Context, spec *NewRegion, e *regionEntry) (*Region, error) {
-	if g.identity == nil {
-		return nil, errNoRegionService
-	}
-	e.Created = uniqueCreationTime()
 	create := &pbCreateRegion{Name: storedName(e.Name), Length: e.Length, Alignment: spec.Alignment, InPlace: e.InPlace, Type: e.Type, Shape: e.Shape,
 		CreatedNs: uint64(e.Created.UnixNano())}
 	if e.InPlace {
@@ -95,7 +88,7 @@ func (g *Grid) requestRegion(ctx context.Context, spec *NewRegion, e *regionEntr
 	}
 	for attempt := 1; ; attempt++ {
 		if spec.OrOpen { // a user who may only read the region can open it too
-			there, err := g.lookUpRegion(ctx, e.Name)
+			there, err := g.lookUpRegion(ctx, e.Name, g.anyNode()...)
 			if err != nil {
 				return nil, err
 			}
@@ -160,17 +153,7 @@ func (g *Grid) sendCreate(ctx context.Context, create *pbCreateRegion) (*Region,
 
 // decodeCreated returns a directory that has only the new entry, or nil if the result is malformed.
 func (g *Grid) decodeCreated(result *pbCreateRegionResult) *directory {
-	d := &directory{size: g.Size(), segment: g.config.SegmentSize, slots: result.GetDirectorySlots()}
-	if len(result.GetEntry()) != dirEntry || result.Slot >= d.slots || uint64(d.slots)*dirEntry+dirPage > d.segment {
-		return nil
-	}
-	e, valid := d.decodeEntry(result.Entry)
-	if !valid || e.state != regionInUse {
-		return nil
-	}
-	e.slot = result.Slot
-	d.entries = []regionEntry{e}
-	return d
+	return g.decodeListed(result.GetDirectorySlots(), []*pbListedRegion{{Slot: result.GetSlot(), Entry: result.GetEntry()}})
 }
 
 // requestGrowth asks the directory's node to extend a region in place. It returns errMoved if the entry no longer exists.
@@ -184,7 +167,7 @@ func (g *Grid) requestGrowth(ctx context.Context, e *regionEntry, length uint64)
 		return nil, err
 	}
 	g.warn(response.GetGrowRegion().Warning)
-	return g.Region(ctx, e.Name)
+	return g.openRegion(ctx, e.Name)
 }
 
 // requestDrop asks the directory's node to drop a region of directory d. A repeated request cannot drop a later region of the same name.
@@ -202,7 +185,7 @@ func (g *Grid) requestDrop(ctx context.Context, d *directory, e *regionEntry) er
 
 // checkName returns PermissionDenied if a region of this name would be hidden from the user.
 func (g *Grid) checkName(ctx context.Context, op, name string) error {
-	if !isRegionName(name) {
+	if g.identity == nil || !isRegionName(name) {
 		return nil
 	}
 	_, err := g.askDirectoryNode(ctx, op, "check_name", &pbRequest{Op: &pbRequest_CheckName{CheckName: &pbCheckName{Name: storedName(name)}}},

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"sync/atomic"
-	"time"
 )
 
 // A Region is a named range of the grid. Accesses beyond its end fail with OutOfRange. If the region is dropped, or an older snapshot without it is restored,
@@ -36,17 +35,25 @@ type NewRegion struct {
 // Region opens the named region. A NotFound error suggests the closest existing name. In a secured grid, a name that the user may not use fails with
 // PermissionDenied, whether or not the region exists.
 func (g *Grid) Region(ctx context.Context, name string) (*Region, error) {
-	_, e, err := g.findEntry(ctx, "region", name)
+	return g.openRegion(ctx, name, g.anyNode()...)
+}
+
+// openRegion is like Region, but asks only the directory's node and the fallback nodes.
+func (g *Grid) openRegion(ctx context.Context, name string, fallback ...int) (*Region, error) {
+	_, e, err := g.findEntry(ctx, "region", name, fallback...)
 	if err != nil {
 		return nil, err
 	}
 	return g.regionOf(e), nil
 }
 
-// findEntry reads the directory, and returns it with the entry of a region. If there is none, the error is PermissionDenied for a name that the user may not
+// findEntry returns the result of search, and the entry of a region. If there is none, the error is PermissionDenied for a name that the user may not
 // see, and otherwise NotFound.
-func (g *Grid) findEntry(ctx context.Context, op, name string) (d *directory, e *regionEntry, err error) {
-	if d, err = g.directory(ctx); err == nil {
+func (g *Grid) findEntry(ctx context.Context, op, name string, fallback ...int) (d *directory, e *regionEntry, err error) {
+	if d, err = g.search(ctx, name, fallback...); err == nil && d.lookUp(name) == nil {
+		d, err = g.search(ctx, "") // for suggesting a similar name
+	}
+	if err == nil {
 		var fail *Error
 		if e, fail = d.find(name); fail != nil {
 			err = fail.of(op, nil, nil)
@@ -61,8 +68,8 @@ func (g *Grid) findEntry(ctx context.Context, op, name string) (d *directory, e 
 }
 
 // lookUpRegion returns the entry of a region, or nil if the user sees none of this name.
-func (g *Grid) lookUpRegion(ctx context.Context, name string) (*regionEntry, error) {
-	d, err := g.directory(ctx)
+func (g *Grid) lookUpRegion(ctx context.Context, name string, fallback ...int) (*regionEntry, error) {
+	d, err := g.search(ctx, name, fallback...)
 	if errors.Is(err, NotFound) {
 		return nil, nil
 	}
@@ -81,7 +88,7 @@ func (g *Grid) regionOf(e *regionEntry) *Region {
 
 // Regions returns all regions that the user may see, sorted by address.
 func (g *Grid) Regions(ctx context.Context) (all []RegionInfo, err error) {
-	d, err := g.directory(ctx)
+	d, err := g.search(ctx, "")
 	if errors.Is(err, NotFound) {
 		return nil, nil
 	}
@@ -119,7 +126,7 @@ func (g *Grid) CreateRegion(ctx context.Context, spec NewRegion) (*Region, error
 
 // openExisting returns the region that has the name of the new entry e, if spec allows that.
 func (g *Grid) openExisting(there *regionEntry, spec *NewRegion, e *regionEntry) (*Region, error) {
-	isOurs := g.identity != nil && there.Created.Equal(e.Created) // a server created it for us, and an older one took over before it responded
+	isOurs := there.Created.Equal(e.Created) // a server created it for us, and an older one took over before it responded
 	if (spec.OrOpen || isOurs) && there.Length == e.Length && there.Type == e.Type && sameShape(there.Shape, e.Shape) {
 		return g.regionOf(there), nil
 	}
@@ -248,7 +255,7 @@ func (g *Grid) prepareEntry(ctx context.Context, d *directory, e *regionEntry) (
 // newEntry validates a region's specification and builds its directory entry.
 func (g *Grid) newEntry(spec *NewRegion) (*regionEntry, *Error) {
 	e := &regionEntry{state: regionInUse, RegionInfo: RegionInfo{Name: shownName(spec.Name), Address: spec.At, Length: spec.Length, Type: spec.Type,
-		Shape: append([]uint64(nil), spec.Shape...), Alignment: spec.Alignment, Created: time.Now(), InPlace: spec.InPlace, OneNode: spec.OnNode}}
+		Shape: append([]uint64(nil), spec.Shape...), Alignment: spec.Alignment, Created: uniqueCreationTime(), InPlace: spec.InPlace, OneNode: spec.OnNode}}
 	if fail := checkRegionName(spec.Name); fail != nil {
 		return nil, fail
 	}
@@ -293,7 +300,7 @@ func (g *Grid) GrowRegion(ctx context.Context, name string, length uint64) (*Reg
 // growInPlace extends a region without moving it.
 func (g *Grid) growInPlace(ctx context.Context, name string, length uint64) (*Region, error) {
 	for {
-		d, there, err := g.findEntry(ctx, "grow region", name)
+		_, there, err := g.findEntry(ctx, "grow region", name)
 		if err != nil {
 			return nil, err
 		}
@@ -315,6 +322,13 @@ func (g *Grid) growInPlace(ctx context.Context, name string, length uint64) (*Re
 			continue
 		} else if !errors.Is(err, errNoRegionService) {
 			return region, err
+		}
+		d, err := g.directory(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if !d.has(&e) {
+			continue
 		}
 		limit, next, err := g.growthLimit(ctx, d, &e, length)
 		if err != nil {
@@ -397,6 +411,9 @@ func (g *Grid) DropRegion(ctx context.Context, name string) error {
 			return err
 		}
 		if err = g.requestDrop(ctx, d, found); !errors.Is(err, errNoRegionService) {
+			return err
+		}
+		if d, err = g.directory(ctx); err != nil {
 			return err
 		}
 		all, fail := d.markDropped(found.Name)

@@ -16,7 +16,7 @@ var errMoved = errors.New("the region is another one now")
 type opener struct {
 	*structure
 	count         bool     // ask the nodes to count the entries
-	suspects      []uint32 // hashes whose parts must be opened even if the dictionary is split, since they may be missing
+	suspects      []uint32 // hashes whose parts must be opened in any case, since they may be missing
 	directory     *directory
 	first         *regionEntry
 	expectedBytes map[string]uint64 // OpenPart.expected_bytes for the regions that this attempt has created
@@ -54,7 +54,7 @@ func (s *structure) open(ctx context.Context, count bool) (*pbOpenPartResult, er
 }
 
 func (o *opener) openAll(ctx context.Context) (all []*partRegion, found *pbOpenPartResult, err error) {
-	if o.directory, err = o.grid.directory(ctx); errors.Is(err, NotFound) { // the grid has no regions yet
+	if o.directory, err = o.grid.search(ctx, o.region, o.grid.anyNode()...); errors.Is(err, NotFound) { // the grid has no regions yet
 		o.directory, err = new(directory), nil
 	}
 	if err == nil {
@@ -69,8 +69,43 @@ func (o *opener) openAll(ctx context.Context) (all []*partRegion, found *pbOpenP
 	return o.openUnsplit(ctx)
 }
 
+// unsplitParts returns the parts in order, up to a gap or one that an earlier dictionary may have left.
+func (o *opener) unsplitParts() []*regionEntry {
+	parts := []*regionEntry{o.first}
+	for o.dict != nil {
+		e := o.directory.lookUp(partName(o.region, len(parts)))
+		if e == nil || e.partOf() == "" || e.hashes.isSet() || e.ID < o.first.ID {
+			break
+		}
+		parts = append(parts, e)
+	}
+	return parts
+}
+
+// openAny is like openFirst, but uses another part if that node is down. Only the first has the number of parts, so that needs a directory with as many as
+// there can be.
+func (o *opener) openAny(ctx context.Context, known []*regionEntry) (found *pbOpenPartResult, err error) {
+	e := o.first
+	if len(known) >= len(o.grid.nodes) && !o.mustOpen(equalRange(0, len(known))) {
+		e, err = o.grid.findServingPart(ctx, known)
+	}
+	if err == nil && e != o.first {
+		found, err = o.send(ctx, e, 0, nil)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if found.GetDict().GetOptions() == nil {
+		return o.openFirst(ctx)
+	}
+	found.Dict.Options.Parts = uint32(len(known))
+	return found, o.checkKind(found)
+}
+
+// openUnsplit opens as few parts as possible, since their nodes may be down. All have the same id.
 func (o *opener) openUnsplit(ctx context.Context) ([]*partRegion, *pbOpenPartResult, error) {
-	found, err := o.openFirst(ctx)
+	known := o.unsplitParts()
+	found, err := o.openAny(ctx, known)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -82,11 +117,10 @@ func (o *opener) openUnsplit(ctx context.Context) ([]*partRegion, *pbOpenPartRes
 	for number := 1; number < parts; number++ {
 		var later *pbOpenPartResult
 		e, err := o.findRegion(ctx, number)
-		if err == nil {
-			later, err = o.send(ctx, e, found.Id, nil)
-		}
-		if err == nil && later == nil {
-			later, err = o.createLater(ctx, e, found)
+		if err == nil && (len(known) < parts || o.mustOpen(equalRange(number, parts))) {
+			if later, err = o.send(ctx, e, found.Id, nil); err == nil && later == nil {
+				later, err = o.createLater(ctx, e, found)
+			}
 		}
 		if err != nil {
 			return nil, nil, err
@@ -103,9 +137,15 @@ func (o *opener) openSplit(ctx context.Context) (all []*partRegion, total *pbOpe
 	if fail != nil {
 		return nil, nil, fail.of("open_part", nil, nil)
 	}
+	var serving *regionEntry
+	if !o.mustOpen(allHashes) {
+		if serving, err = o.grid.findServingPart(ctx, entries); err != nil {
+			return nil, nil, err
+		}
+	}
 	ids, seed := map[*regionEntry]uint64{}, uint64(0)
 	for _, e := range entries {
-		if !o.mustOpen(e.hashes) {
+		if e != serving && !o.mustOpen(e.hashes) {
 			continue
 		}
 		found, err := o.openSplitPart(ctx, e)
@@ -134,7 +174,7 @@ func (o *opener) mustOpen(hashes hashRange) bool {
 			return true
 		}
 	}
-	return o.count || (len(o.suspects) == 0 && hashes.first == 0)
+	return o.count
 }
 
 func (o *opener) openSplitPart(ctx context.Context, e *regionEntry) (*pbOpenPartResult, error) {
@@ -200,7 +240,7 @@ func (o *opener) openFirst(ctx context.Context) (*pbOpenPartResult, error) {
 // planFirst returns the id and options for creating a dictionary's missing first part. If its node lost its memory, the other parts still belong to the
 // dictionary, so it inherits their seed and count.
 func (o *opener) planFirst(ctx context.Context) (id uint64, options *pbDictOptions, err error) {
-	d, err := o.grid.directory(ctx)
+	d, err := o.grid.search(ctx, o.region)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -254,7 +294,7 @@ func (o *opener) send(ctx context.Context, e *regionEntry, id uint64, create *pb
 	} else if !isRegionGone(err) && !errors.Is(err, PermissionDenied) { // rights by name follow a region that moves
 		return found, err
 	}
-	d, problem := o.grid.directory(ctx)
+	d, problem := o.grid.search(ctx, o.region)
 	switch {
 	case errors.Is(problem, NotFound) || (problem == nil && !(d.has(e) && d.has(o.first))):
 		return nil, errMoved

@@ -82,7 +82,7 @@ func (s *structure) create(ctx context.Context, number int, first *regionEntry) 
 		}
 		region, expected, err = s.createOnNode(ctx, name, g.node(node), first)
 		if errors.Is(err, AlreadyExists) {
-			region, err = g.Region(ctx, name)
+			region, err = g.openRegion(ctx, name)
 			return region, 0, err
 		}
 		if !errors.Is(err, ResourceExhausted) {
@@ -161,13 +161,13 @@ func (s *structure) smallLength(expected uint64) uint64 {
 // grow extends the region of a full part by half, unless it has changed meanwhile.
 func (s *structure) grow(ctx context.Context, full *partRegion) error {
 	e := full.entry
-	d, err := s.grid.directory(ctx)
+	d, err := s.grid.search(ctx, e.Name)
 	if err == nil && d.has(e) {
 		_, reason := s.grid.growOrMigrate(ctx, e.Name, roundUpToBlocks(e.Length*3/2), true)
 		if reason == nil {
 			return nil
 		}
-		if d, err = s.grid.directory(ctx); err == nil && d.has(e) {
+		if d, err = s.grid.search(ctx, e.Name); err == nil && d.has(e) {
 			var refused *Error
 			if !errors.Is(reason, ResourceExhausted) || !errors.As(reason, &refused) {
 				return reason
@@ -189,12 +189,12 @@ func (g *Grid) growOrMigrate(ctx context.Context, name string, length uint64, on
 		if !errors.Is(noSpace, ResourceExhausted) {
 			return region, noSpace
 		}
-		before, err := g.Region(ctx, name)
+		before, err := g.openRegion(ctx, name)
 		if err == nil && before.Length < length {
 			err = g.requestMigration(ctx, &before.entry, length)
 		}
 		if err == nil {
-			region, err = g.Region(ctx, name)
+			region, err = g.openRegion(ctx, name)
 		}
 		if err != nil {
 			return nil, err
@@ -222,7 +222,7 @@ func (g *Grid) requestMigration(ctx context.Context, e *regionEntry, length uint
 	} else if isRegionGone(err) {
 		return nil
 	} else if errors.Is(err, PermissionDenied) { // rights by name follow a region that moves
-		if d, problem := g.directory(ctx); problem == nil && !d.has(e) {
+		if d, problem := g.search(ctx, e.Name); problem == nil && !d.has(e) {
 			return nil
 		}
 	}

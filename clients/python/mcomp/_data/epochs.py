@@ -5,6 +5,7 @@ docs/internals/regions.md for the rules and why they suffice."""
 from __future__ import annotations
 
 import bisect
+import contextlib
 import dataclasses
 import functools
 import time
@@ -15,11 +16,11 @@ from .._base.units import Duration
 from .._base.wire import WORD_BYTES
 from .._conn.ops import Epochs
 from .._txn.plan import WAIT_MAX_S
-from ..errors import Aborted, CompareFailed, Error, NotFound, Status, TimedOut, make_error
+from ..errors import Aborted, CompareFailed, NotFound, Status, TimedOut, make_error
 from . import calls
-from .calls import Call, Items, Swap, move, multi, read, read_and_write, status
+from .calls import Call, Items, Swap, move, multi, read, status
 from .region_requests import check_visible
-from .regions import ENTRY_BYTES, HEADER, IN_USE, PAGE_BYTES, Directory, Steps, load
+from .regions import RegionInfo, Steps, look_up, search
 from .retries import NO_RETRIES
 
 if TYPE_CHECKING:
@@ -69,36 +70,38 @@ def confirm(region: RegionBase, extents: Ranges) -> Steps[Epochs]:
     return epochs
 
 
+def _find_entry(config: Config, info: RegionInfo, nodes: set[int]) -> Steps[RegionInfo | None]:
+    """Returns the region that now has this one's name. While the directory's node is down, each of the nodes can vouch
+    for its own memory. Only the directory can say that the region is gone or shorter."""
+    with contextlib.suppress(NotFound):
+        for node in nodes:
+            directory = yield from search(config, info.name, [node])
+            found = directory.find(info.name).info
+            if not directory.is_cached:
+                return found
+            if not found.is_same(info) or found.length < info.length:
+                return (yield from look_up(config, info.name))
+        return info
+    return None
+
+
 def _reload_entry(region: RegionBase, nodes: set[int]) -> Steps[Epochs]:
     config, known, info = region.grid.config, region.grid._options.region_epochs, region.info
     for node in nodes:
         if node not in known:
             yield status(config, node)  # the handshake reports the node's epoch
     current = {node: known[node] for node in nodes}
-    top = config.size - PAGE_BYTES
-    header, data = yield read_and_write(
-        config, [(top, HEADER.size), (top - (info.place + 1) * ENTRY_BYTES, ENTRY_BYTES)], ()
-    )
-    entry = None
-    try:
-        directory = Directory(config.size, config.segment_size, header)
-        entry = directory.decode_entry(info.place, data) if info.place < directory.used else None
-    except Error:
-        pass  # loading the whole directory below reports the error
-    if entry is None or entry.state != IN_USE or not entry.info.is_same(info):
-        try:
-            names = [one.name for one in (yield from load(config)).regions()]
-        except NotFound:
-            names = []
-        if info.name not in names:
+    found = yield from _find_entry(config, info, nodes)
+    if found is None or not found.is_same(info):
+        if found is None:
             # the directory also hides a region once the user's pattern is removed
             yield from check_visible(region.grid._options, info.name)
         raise NotFound(
             f"region {info.name} was dropped, or an older snapshot was restored"
-            + ("; there is another region of that name: open it" if info.name in names else "")
+            + ("; there is another region of that name: open it" if found else "")
         )
-    if entry.info.length < info.length:
-        region.info = dataclasses.replace(info, length=entry.info.length, shape=entry.info.shape)
+    if found.length < info.length:
+        region.info = dataclasses.replace(info, length=found.length, shape=found.shape)
     region.epochs.update(current)
     return current
 

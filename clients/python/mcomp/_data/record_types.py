@@ -121,10 +121,18 @@ def _open(grid: Any, info: RegionInfo) -> RegionBase:
     return region
 
 
+def _look_up_fields(grid: Any, name: str) -> Steps[RegionInfo | None]:
+    if not regions.is_name(name + SUFFIX):
+        return None
+    return find_fields(
+        (yield from regions.list_regions(grid.config, name + SUFFIX, regions.any_node(grid.config))), name
+    )
+
+
 def load_fields(grid: Any, opening: Steps[RegionInfo]) -> Steps[RegionInfo]:
     """Runs the steps that open a region, and adds its fields if it has records."""
     info = yield from opening
-    stored = find_fields((yield from regions.list_regions(grid.config)), info.name) if is_record(info) else None
+    stored = (yield from _look_up_fields(grid, info.name)) if is_record(info) else None
     if stored is not None:
         with contextlib.suppress(NotFound, PermissionDenied):
             return with_fields(info, (yield from epochs.fetch(_open(grid, stored), stored.address, stored.length)))
@@ -152,13 +160,13 @@ def create(grid: Any, spec: RegionInfo, fields: str | None, node: int | None, ex
     """Creates a region. Its fields are stored first, so that no client finds the array without them."""
     is_new = False
     if fields is not None:
-        if not regions.NAME.fullmatch(regions.stored_name(spec.name + SUFFIX)):
+        if not regions.is_name(spec.name + SUFFIX):
             raise InvalidArgument(
                 f"the name {spec.name} is too long: an array of records may have {64 - len(SUFFIX)} characters"
             )
-        infos = yield from regions.list_regions(grid.config)
-        is_new, stored = regions.find_existing(infos, spec, exist_ok) is None, find_fields(infos, spec.name)
-        if is_new or stored is None:
+        infos = yield from regions.list_regions(grid.config, spec.name, regions.any_node(grid.config))
+        is_new = regions.find_existing(infos, spec, exist_ok) is None
+        if is_new or (yield from _look_up_fields(grid, spec.name)) is None:
             yield from _store_fields(grid, spec.name, fields.encode())
     try:
         info = yield from load_fields(grid, region_requests.create_or_warn(grid._options, spec, node, exist_ok))
@@ -177,8 +185,9 @@ def create(grid: Any, spec: RegionInfo, fields: str | None, node: int | None, ex
 def _drop_fields(grid: Any, name: str) -> Steps[None]:
     """Drops the list of fields, unless there is an array for it."""
     with contextlib.suppress(NotFound, PermissionDenied):
-        infos = yield from regions.list_regions(grid.config)
-        if find_fields(infos, name) and all(info.name != name for info in infos):
+        if (yield from _look_up_fields(grid, name)) and all(
+            info.name != name for info in (yield from regions.list_regions(grid.config, name))
+        ):
             yield from region_requests.drop(grid._options, name + SUFFIX)
 
 

@@ -1,12 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """Opens, creates, grows and drops regions as a user of a grid.
 
-With TLS, the directory's node makes each change, because a user with rights by name may not. Without TLS, or if that
-node is of an earlier release, the client changes the directory itself (regions.py).
+The directory's node makes each change. If it is of an earlier release, the client changes the directory itself
+(regions.py).
 """
 
 from __future__ import annotations
 
+import contextlib
 import os
 import time
 from typing import TYPE_CHECKING, Any
@@ -14,17 +15,17 @@ from typing import TYPE_CHECKING, Any
 from .._base import wire
 from .._base.hooks import logger
 from .._conn.ops import NodeOp, Piece
-from ..errors import AlreadyExists, Error, NotFound, ProtocolError, Status
+from ..errors import AlreadyExists, Error, NotFound, Status
 from . import regions
 from .calls import Call, result
-from .growth import refresh_nodes
-from .regions import Directory, RegionInfo, Steps
+from .regions import RegionInfo, Steps
 from .retries import NO_RETRIES
 
 if TYPE_CHECKING:
     from .._client.options import Options
 
 CLOCK_STEP_NS = max(1000, int(time.get_clock_info("time").resolution * 1e9))
+BYTES_PER_TIMEOUT = 1 << 30  # a request gets the timeout once more for each such amount of memory
 
 
 class _RegionOp(NodeOp):
@@ -35,14 +36,14 @@ class _RegionOp(NodeOp):
         return [wire.frame(wire.Request(id=piece.id, timeout_ms=timeout_ms, **{name: self.wanted}))]
 
 
-def _send(options: Options, kind: int, fields: dict[str, Any]) -> Steps[Any]:
-    """Sends a request to the directory's node, and returns its result. Returns None if the client must do the work
-    itself."""
-    if options.identity is None:
-        return None
-    node = options.config.nodes - 1
+def _send(options: Options, kind: int, fields: dict[str, Any], length: int = 0) -> Steps[Any]:
+    """Sends a request for which the directory's node checks or zeroes `length` bytes, and returns its result. Returns
+    None if the client must do the work itself."""
+    node, factor = options.config.nodes - 1, 1 + min(length, options.config.total_size) // BYTES_PER_TIMEOUT
     call: Call[Any] = Call(
-        (), lambda engine, timeout: _RegionOp(engine, timeout, node, kind, fields, lambda _: True).begin(), result
+        (),
+        lambda engine, timeout: _RegionOp(engine, timeout * factor, node, kind, fields, lambda _: True).begin(),
+        result,
     )
     try:
         found = yield call.named(wire.Request.DESCRIPTOR.fields_by_number[kind].name)
@@ -63,17 +64,16 @@ def region_key(info: RegionInfo) -> dict[str, Any]:
 def look_up(options: Options, name: str) -> Steps[RegionInfo]:
     """Returns the region with this name. Raises NotFound, or PermissionDenied if the user could not see such a
     region."""
-    try:
-        return (yield from regions.look_up(options.config, name))
-    except NotFound as error:
-        missing = error
+    with contextlib.suppress(NotFound):
+        return (yield from regions.look_up(options.config, name, regions.any_node(options.config)))
     yield from check_visible(options, name)
-    raise missing
+    return (yield from regions.search(options.config, "")).find(name).info  # the error suggests a similar name
 
 
 def check_visible(options: Options, name: str) -> Steps[None]:
     """Raises PermissionDenied if the directory hides this name from the user."""
-    yield from _send(options, wire.CHECK_NAME, {"name": regions.check_name(name)})
+    if options.identity is not None:
+        yield from _send(options, wire.CHECK_NAME, {"name": regions.check_name(name)})
 
 
 def send_create(options: Options, fields: dict[str, Any]) -> Steps[tuple[RegionInfo, int] | None]:
@@ -84,31 +84,16 @@ def send_create(options: Options, fields: dict[str, Any]) -> Steps[tuple[RegionI
     created_ns = (
         time.time_ns() // CLOCK_STEP_NS * CLOCK_STEP_NS + int.from_bytes(os.urandom(4), "little") % CLOCK_STEP_NS
     )
-    found = yield from _send(options, wire.CREATE_REGION, {**fields, "created_ns": created_ns})
+    found = yield from _send(options, wire.CREATE_REGION, {**fields, "created_ns": created_ns}, fields["length"])
     if found is None:
         return None
-    directory = Directory(
-        config.size,
-        config.segment_size,
-        regions.HEADER.pack(regions.MAGIC, regions.VERSION, found.directory_slots, 1, 1, 0),
-    )
-    is_valid = len(found.entry) == regions.ENTRY_BYTES and found.slot < found.directory_slots
-    entry = directory.decode_entry(found.slot, found.entry) if is_valid else None
-    if entry is None or (
-        entry.info.end > config.total_size and entry.info.end > (yield refresh_nodes()) * config.segment_size
-    ):
-        raise ProtocolError(
-            f"node {config.nodes - 1} returned an invalid entry for the new region {fields['name']}",
-            node=config.nodes - 1,
-        )
-    return entry.info, found.expected_bytes
+    directory = yield from regions.decode_listed(config, found.directory_slots, [found])
+    return directory.entries[0].info, found.expected_bytes
 
 
 def create(options: Options, spec: RegionInfo, node: int | None, exist_ok: bool) -> Steps[RegionInfo]:
     """Creates a region or, with `exist_ok`, returns a matching one."""
     config = options.config
-    if options.identity is None:
-        return (yield from regions.create(config, spec, node, exist_ok))
     yield from regions.check_node(config, node)
     fields = {
         "name": spec.name,
@@ -125,14 +110,17 @@ def create(options: Options, spec: RegionInfo, node: int | None, exist_ok: bool)
     retries = NO_RETRIES
     while True:
         # looking first needs no right to create
-        existing = regions.find_existing((yield from regions.list_regions(config)), spec, True) if exist_ok else None
+        infos = (yield from regions.list_regions(config, spec.name, regions.any_node(config))) if exist_ok else []
+        existing = regions.find_existing(infos, spec, True)
         if existing is not None:
             return existing
         try:
             created = yield from send_create(options, fields)
             return created[0] if created else (yield from regions.create(config, spec, node, exist_ok))
         except AlreadyExists:
-            if not exist_ok or all(info.name != spec.name for info in (yield from regions.list_regions(config))):
+            if not exist_ok or all(
+                info.name != spec.name for info in (yield from regions.list_regions(config, spec.name))
+            ):
                 raise
         retries = yield from retries.pause(regions.DIRECTORY_BUSY)
 
@@ -152,17 +140,25 @@ def create_or_warn(options: Options, spec: RegionInfo, node: int | None, exist_o
 
 def grow(options: Options, name: str, length: int) -> Steps[RegionInfo]:
     """Extends a region in place to `length` bytes."""
-    if options.identity is not None and 0 < length < 1 << 64:
+    if 0 < length < 1 << 64:
         info = yield from look_up(options, name)
-        if (yield from _send(options, wire.GROW_REGION, {"region": region_key(info), "length": length})) is not None:
-            return (yield from look_up(options, name))
+        if (
+            yield from _send(options, wire.GROW_REGION, {"region": region_key(info), "length": length}, length)
+        ) is not None:
+            return (yield from regions.look_up(options.config, name))
     return (yield from regions.grow(options.config, name, length))
 
 
 def drop(options: Options, name: str) -> Steps[None]:
     """Drops a region, or a partitioned dictionary with all its parts."""
-    if options.identity is not None:
-        info = yield from look_up(options, name)
-        if (yield from _send(options, wire.DROP_REGION, {"region": region_key(info)})) is not None:
+    name = regions.shown_name(name)
+    infos = (yield from regions.list_regions(options.config, name)) if regions.is_name(name) else []
+    parts = [info for info in infos if name in (info.name, regions.parent_dictionary(info))]
+    if not parts:
+        yield from check_visible(options, name)
+        parts = [(yield from regions.search(options.config, "")).find(name).info]
+    length = sum(info.length for info in parts)
+    for info in [info for info in parts if info.name == name] or parts:  # the others may have lost their part 0
+        if (yield from _send(options, wire.DROP_REGION, {"region": region_key(info)}, length)) is None:
+            yield from regions.drop(options.config, name)
             return
-    yield from regions.drop(options.config, name)

@@ -21,6 +21,7 @@ from typing import Any, Callable, NamedTuple, TypeVar
 from ..config import NODES_MAX, Config
 from .calls import Call, Items, new_region_epoch, read, write_map
 from .growth import refresh_nodes
+from .lookup_request import send_look_up
 from .retries import NO_RETRIES
 from ..errors import (
     AlreadyExists,
@@ -32,6 +33,7 @@ from ..errors import (
     NotFound,
     OutOfRange,
     PermissionDenied,
+    ProtocolError,
     ResourceExhausted,
     Status,
 )
@@ -144,11 +146,16 @@ def shown_name(name: str) -> str:
     return name.replace(STORED_COLON, ":")
 
 
+def is_name(name: str) -> bool:
+    """Returns true if a region may have this name, in either spelling."""
+    return NAME.fullmatch(stored_name(name)) is not None
+
+
 def check_name(name: str) -> str:
     """Returns the shown spelling of a region's name. Raises InvalidArgument."""
     if not isinstance(name, str):
         raise TypeError(f"a region's name is a str, not {type(name).__name__}")
-    if not NAME.fullmatch(stored_name(name)):
+    if not is_name(name):
         raise InvalidArgument(
             f"{name!r} is not a name for a region: use 1 to 64 letters, digits and characters of '._-/:', beginning with a letter"
             + ("; a colon counts as two" if ":" in name else "")
@@ -171,6 +178,8 @@ def default_directory_pages(segment_size: int) -> int:
 
 class Directory:
     """The parsed directory header and, after decode(), the entries sorted by address."""
+
+    is_cached = False  # the entries come from the name table of another node than the directory's
 
     def __init__(self, size: int, segment_size: int, header: bytes) -> None:
         magic, version, self.places, self.generation, self.next_id, self.used = HEADER.unpack(header)
@@ -385,7 +394,12 @@ def load(config: Config) -> Steps[Directory]:
         raise PermissionDenied(
             f"you may not read the region directory, which has the names: {error}", node=error.node
         ) from error
-    for entry in directory.decode(data).entries:
+    return (yield from _learn_nodes(config, directory.decode(data)))
+
+
+def _learn_nodes(config: Config, directory: Directory) -> Steps[Directory]:
+    """Makes sure that the nodes of all entries are known, and lets the directory place regions on the added nodes."""
+    for entry in directory.entries:
         if entry.info.end > config.total_size and entry.info.end > (yield refresh_nodes()) * config.segment_size:
             raise DataLoss(
                 f"entry {entry.place} of the region directory is damaged: the grid has no node at its address {entry.info.address:#x}"
@@ -916,16 +930,48 @@ class RegionBase:
         self.info = now
 
 
-def look_up(config: Config, name: str) -> Steps[RegionInfo]:
+def decode_listed(config: Config, slots: int, listed: Sequence[Any]) -> Steps[Directory]:
+    """Returns a directory with only the entries of these messages, each of which has `slot` and `entry`."""
+    directory = Directory(
+        config.size, config.segment_size, HEADER.pack(MAGIC if slots else b"", VERSION, slots, 1, 1, 0)
+    )
+    for one in listed:
+        entry = (
+            directory.decode_entry(one.slot, one.entry) if len(one.entry) == ENTRY_BYTES and one.slot < slots else None
+        )
+        if entry is None:
+            raise ProtocolError("a node returned an invalid entry of the region directory")
+        directory.entries.append(entry)
+    return (yield from _learn_nodes(config, directory))
+
+
+def search(config: Config, name: str, fallback: Sequence[int] = ()) -> Steps[Directory]:
+    """Returns at least the entries of a region and of its other parts, or all entries if the name is empty. That is
+    not enough for changing the directory. While its node does not respond, the nodes in `fallback` may answer. Raises
+    NotFound if there is no directory."""
+    _, found = yield from send_look_up(config.nodes - 1, fallback, name=name)
+    if found is None:
+        return (yield from load(config))
+    directory = yield from decode_listed(config, found.directory_slots, found.regions)
+    directory.is_cached = found.cached
+    return directory
+
+
+def any_node(config: Config) -> Sequence[int]:
+    """Returns the `fallback` that lets all known nodes answer. Not for locks."""
+    return range(len(config._listed))
+
+
+def look_up(config: Config, name: str, fallback: Sequence[int] = ()) -> Steps[RegionInfo]:
     """Returns the region with this name. Raises NotFound, also if it is hidden from the user."""
     name = check_name(name)
-    return (yield from load(config)).find(name).info
+    return (yield from search(config, name, fallback)).find(name).info
 
 
-def list_regions(config: Config) -> Steps[list[RegionInfo]]:
-    """Returns all regions, or an empty list if the grid has no directory."""
+def list_regions(config: Config, name: str = "", fallback: Sequence[int] = ()) -> Steps[list[RegionInfo]]:
+    """Returns the regions that search() finds, or an empty list if the grid has no directory."""
     try:
-        return (yield from load(config)).regions()
+        return (yield from search(config, name, fallback)).regions()
     except NotFound:
         return []
 

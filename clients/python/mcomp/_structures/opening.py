@@ -4,9 +4,11 @@ the rules."""
 
 from __future__ import annotations
 
+import contextlib
 from typing import TYPE_CHECKING, Any
 
 from .._data import regions
+from .._data.lookup_request import send_look_up
 from .._data.regions import RegionInfo, Steps
 from ..errors import DataLoss, FailedPrecondition, NotFound, PermissionDenied
 from .layout import Layout, PartLocation, equal_range, list_split_parts, toggle_id
@@ -33,7 +35,7 @@ def _range_options(info: RegionInfo) -> dict[str, int]:
 
 class Opener:
     """One attempt to open a structure. With `count`, the nodes count the contents. `suspects` has hashes whose parts
-    must be opened even if the dictionary is split, since they may be missing."""
+    must be opened in any case, since they may be missing."""
 
     def __init__(self, structure: Structure, count: bool, suspects: set[int]) -> None:
         self.structure, self.grid, self.count, self.suspects = structure, structure.grid, count, suspects
@@ -44,30 +46,69 @@ class Opener:
 
     def open(self) -> Steps[tuple[Layout, Any] | None]:
         """Returns the layout and the state, or None if a region has changed meanwhile."""
-        self.regions = {info.name: info for info in (yield from regions.list_regions(self.grid.config))}
+        config = self.grid.config
+        with contextlib.suppress(NotFound):
+            directory = yield from regions.search(config, self.structure.region, regions.any_node(config))
+            self.regions = {info.name: info for info in directory.regions()}
+            if directory.is_cached:  # each part's own node must vouch for it
+                self.seen = {}
         try:
             first = yield from self._find_region(self.structure.region)
             return (yield from self._open_split() if first._hashes else self._open_unsplit(first))
         except _Moved:
             return None
 
+    def _find_serving_part(self, parts: list[RegionInfo]) -> Steps[RegionInfo]:
+        """Returns a part whose node serves its data, preferably the first."""
+        nodes = [info.address // self.grid.config.segment_size for info in parts]
+        if len(set(nodes)) == 1:
+            return parts[0]
+        node, _ = yield from send_look_up(nodes[0], nodes, probe=True)
+        return parts[nodes.index(node)]
+
+    def _must_open(self, part: PartLocation) -> bool:
+        return self.count or any(part.first <= key_hash <= part.last for key_hash in self.suspects)
+
+    def _list_unsplit_parts(self, first: RegionInfo) -> list[RegionInfo]:
+        """Returns the parts in order, up to a gap or one that an earlier dictionary may have left."""
+        parts = [first]
+        while True:
+            info = self.regions.get(f"dict-{len(parts)}/{self.structure.name}")
+            if info is None or regions.parent_dictionary(info) != first.name or info._hashes or info.id < first.id:
+                return parts
+            parts.append(info)
+
+    def _open_any(self, known: list[RegionInfo]) -> Steps[Any]:
+        """Like _open_first(), but uses another part if that node is down. Only the first has the number of parts, so
+        that needs a directory with as many as there can be."""
+        if len(known) >= self.grid.config.nodes and not self.count and 0 not in self.suspects:
+            info = yield from self._find_serving_part(known)
+            found = None if info is known[0] else (yield from self._send(info, 0))
+            if found is not None:
+                found.dict.options.parts = len(known)
+                return found
+        return (yield from self._open_first())
+
     def _open_unsplit(self, first: RegionInfo) -> Steps[tuple[Layout, Any]]:
-        found = yield from self._open_first()
+        """Opens as few parts as possible, since their nodes may be down. All have the same id."""
+        known = self._list_unsplit_parts(first)
+        found = yield from self._open_any(known)
         state, count = self.structure.check_state(found), max(1, found.dict.options.parts)
         parts = [PartLocation(first, found.id, equal_range(0, count))]
         for number in range(1, count):
             info = yield from self._find_region(f"dict-{number}/{self.structure.name}", number, first)
-            later = (yield from self._send(info, found.id)) or (yield from self._create_later(info, found))
             parts.append(PartLocation(info, found.id, equal_range(number, count)))
-            _add_counts(state, later.dict)
+            if len(known) < count or self._must_open(parts[-1]):
+                later = (yield from self._send(info, found.id)) or (yield from self._create_later(info, found))
+                _add_counts(state, later.dict)
         return Layout(parts), state
 
     def _open_split(self) -> Steps[tuple[Layout, Any]]:
         """Opens as few parts as possible. The ids of all parts can be computed from any one."""
         parts = list_split_parts(self.structure.region, self.regions.values())
-        unopened = Layout([PartLocation(info, 0) for info in parts])
+        needed = [info for info in parts if self._must_open(PartLocation(info, 0))]
         ids, states = {}, []
-        for info in parts if self.count else {unopened.part_at(key_hash).info for key_hash in self.suspects or {0}}:
+        for info in needed or [(yield from self._find_serving_part(parts))]:
             if info.name == self.structure.region:
                 found = yield from self._open_first()
             else:
@@ -115,7 +156,7 @@ class Opener:
         """Returns the id and options for creating a dictionary's missing first part. If its node has lost its memory,
         the later parts still belong to the dictionary, so it gets their seed and count."""
         part_id, options = 0, {**self.structure.options["dict"], **_range_options(first)}
-        now = yield from regions.list_regions(self.grid.config)
+        now = yield from regions.list_regions(self.grid.config, self.structure.region)
         if first not in now:
             raise _Moved
         later = [
@@ -177,6 +218,6 @@ class Opener:
 
     def _check_unchanged(self, info: RegionInfo) -> Steps[None]:
         """Raises _Moved if this region or the first has been dropped, resized, moved or split."""
-        now = yield from regions.list_regions(self.grid.config)
+        now = yield from regions.list_regions(self.grid.config, self.structure.region)
         if info not in now or self.regions[self.structure.region] not in now:
             raise _Moved

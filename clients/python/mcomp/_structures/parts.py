@@ -284,11 +284,11 @@ class Structure:
 
     def _grow(self, part: PartLocation) -> Steps[None]:
         try:
-            if part.info in (yield from regions.list_regions(self.grid.config)):
+            if part.info in (yield from regions.list_regions(self.grid.config, part.info.name)):
                 yield from grow_region(self.grid, part.info.name, round_up(part.length * 3 // 2), once=True)
         except Error as error:
             try:
-                now = yield from regions.list_regions(self.grid.config)
+                now = yield from regions.list_regions(self.grid.config, part.info.name)
             except TimedOut:  # the first error has used up the time, and has the cause
                 now = [part.info]
             if part.info in now:

@@ -167,7 +167,7 @@ def grow_region(grid: Any, name: str, length: int, once: bool = False) -> Steps[
         except REGION_GONE_ERRORS:
             pass
         except PermissionDenied:  # rights by name leave the old address when the region moves
-            if info in (yield from regions.list_regions(grid.config)):
+            if info in (yield from regions.list_regions(grid.config, info.name)):
                 raise
         now = yield from regions.look_up(grid.config, name)
         if now.length >= length or (once and now != info):
