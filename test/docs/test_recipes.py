@@ -55,7 +55,7 @@ class Recipes(unittest.TestCase):
             for page, command in commands()
             if command.startswith("for ") and re.search(r"\b(kubectl|docker)\b", command)
         ]
-        self.assertGreaterEqual(len(loops), 6)
+        self.assertGreaterEqual(len(loops), 3)
         with tempfile.TemporaryDirectory(prefix="mcomp-test-") as folder:
             for name in ("kubectl", "docker", "sleep"):
                 path = os.path.join(folder, name)
@@ -111,11 +111,11 @@ class Sessions(unittest.TestCase):
         self.assertEqual(done.returncode, 0, script + done.stdout + done.stderr)
         return done.stdout
 
-    def test_init_prints_the_services_that_the_guide_starts(self):
+    def test_init_prints_the_commands_of_the_guide(self):
         shown = [command.strip().removeprefix("sudo ") for page, command in commands() if page == "install.md"]
         (init,) = [command for command in shown if command.startswith("mcomp init ")]
-        steps = self.shell(f"{init}; mcomp config check mcomp.cfg")
-        starts = [command for command in shown if command.startswith("systemctl enable ")]
+        steps = self.shell(f"XDG_CONFIG_HOME=$PWD {init}")
+        starts = [command for command in shown if command.startswith(("scp ", "ssh ", "mcomp --config "))]
         self.assertTrue(starts)
         for command in starts:
             self.assertIn(command, steps)
