@@ -156,17 +156,18 @@ type StatusResult = pbStatusResult
 
 // A MigrationStatus . Its fields:
 //
-//	Mode        MigrationMode
-//	Region      string // name of the region that is being migrated; empty = none. The next four fields describe that migration
-//	TargetNode  uint32
-//	CopiedBytes uint64 // of total_bytes; pages that are copied again do not count
-//	TotalBytes  uint64
-//	IsSplit     bool
-//	Completed   uint64 // cutovers
-//	Failed      uint64 // migrations that ended before their cutover
-//	SealedNsMax uint64 // the longest time for which a seal blocked the writers of a part
-//	Problem     string // why the last part that needed space got none, with the remedy; empty again once one has grown
-//	GrowsLogs   bool // a log on this node may start small. False before 0.5, and if the node does not migrate
+//	Mode           MigrationMode
+//	Region         string // name of the region that is being migrated; empty = none. The next four fields describe that migration
+//	TargetNode     uint32
+//	CopiedBytes    uint64 // of total_bytes; pages that are copied again do not count
+//	TotalBytes     uint64
+//	IsSplit        bool
+//	Completed      uint64 // cutovers
+//	Failed         uint64 // migrations that ended before their cutover
+//	SealedNsMax    uint64 // the longest time for which a seal blocked the writers of a part
+//	Problem        string // why the last part that needed space got none, with the remedy; empty again once one has grown
+//	ReclaimedBytes uint64 // memory that dictionaries and queues have returned to the grid
+//	GrowsLogs      bool // a log on this node may start small. False before 0.5, and if the node does not migrate
 type MigrationStatus = pbMigrationStatus
 
 // A ConnectedUser is a user of a secured grid, and where it connects from. Its fields:

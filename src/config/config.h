@@ -130,6 +130,7 @@ struct config {
         uint64_t max_message;       /* MESSAGE_BYTES_MIN … MESSAGE_BYTES_MAX; default 4 MiB; a larger one than segment_size is cut to that */
         uint64_t inline_max;        /* copies up to this run on the I/O thread, longer ones on a worker; 0 … MESSAGE_BYTES_MAX, default 64 KiB */
         uint64_t idle_timeout_ns;   /* close a connection without traffic; 0 = never (default) */
+        uint64_t shrink_after_ns;   /* a part shrinks once it has been sparse for this long; 0 = only on demand; default 1 min */
         uint64_t stall_timeout_ns;  /* close a connection that holds half a frame, or untaken answers while buffers are short; never 0, default 30 s */
         uint64_t max_buffers;       /* bytes of incomplete frames and untaken answers of all connections; at least max_message +
                                        FRAME_OVERHEAD_BYTES, default 256 MiB */

@@ -89,6 +89,8 @@ const struct schema_key schema_keys[SCHEMA_KEYS] = {
     {.section = SECTION_SERVER, .name = "second_metrics_port", .kind = KIND_COUNT, .since = 2, .of_two = true, .offset = FIELD(server.second_metrics_port),
      .least = 1, .most = 65535, .zero_means = "none", .initial = 0, .example = "9711"},
     {.section = SECTION_SERVER, .name = "grpc", .kind = KIND_FLAG, .since = 4, .offset = FIELD(server.grpc), .initial = true, .example = "false"},
+    {.section = SECTION_SERVER, .name = "shrink_after", .kind = KIND_TIME, .since = 5, .offset = FIELD(server.shrink_after_ns),
+     .least = SECOND, .most = YEAR, .zero_means = "only when space runs out", .initial = 60 * SECOND, .example = "\"10min\""},
 
     {.section = SECTION_SNAPSHOT, .name = "interval", .kind = KIND_TIME, .offset = FIELD(snapshot.interval_ns),
      .least = 10 * MS, .most = YEAR, .zero_means = "only on request", .initial = 60 * SECOND, .example = "\"60s\""},

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "core/regions/entry_copy.h"
+#include "core/structures/shrink_record.h"
 #include "core/structures/stored_length.h"
 
 #define FIRST_CAPACITY 16u
@@ -60,6 +61,8 @@ enum mcomp_status part_read(const struct region_source *source, const struct reg
                                          &ignored) == MCOMP_OK &&
                      part->entry.info.address == address &&
                      part_get_base_name(&part->entry, directory->segment_bytes, part->base_name);
+    if (shrink_record_applies(&part->dict))
+        part->shortenings = le64_get(page + SHRINK_RECORD_AT + offsetof(struct shrink_record, shortenings));
     struct stored_length stored = {0};
     if (stored_length_fits(&part->dict))
         status = source->read(source->self, address + STORED_LENGTH_AT, &stored, sizeof stored, err);

@@ -16,6 +16,7 @@ struct part {
     struct hash_range keys; /* the keys that the part owns, even if it has no explicit range; unset if unknown */
     bool has_copy;          /* its first page has an entry copy that names its address */
     bool has_outgrown;      /* it is longer than its last known entry */
+    uint64_t shortenings;   /* as in struct shrink_record */
     uint64_t stored_bytes;  /* its stored length, or 0 */
 };
 

@@ -6,6 +6,7 @@
 
 #include "base/test_defects.h"
 #include "core/regions/entry_copy.h"
+#include "core/structures/shrink_record.h"
 #include "core/structures/stored_length.h"
 #include "restore/parts.h"
 #include "restore/rebuild.h"
@@ -133,10 +134,13 @@ static void fill_part(const struct part *old, const struct region_entry *entry, 
     const struct mcomp_region_info *from = &old->entry.info, *to = &entry->info;
     uint64_t copied = from->bytes < to->bytes ? from->bytes : to->bytes;
     bool has_moved = from->address != to->address, has_new_range = !hash_range_equals(old->dict.range, entry->range);
+    bool is_shorter = to->bytes < from->bytes && shrink_record_applies(&old->dict);
     uint8_t header[DICT_HEADER_BYTES], copy[REGION_ENTRY_BYTES];
     if (has_moved && !DEFECT(NO_COPY))
         overlay_add_copy(overlay, to->address, copied, from->address);
     overlay_add_zeros(overlay, to->address + copied, to->bytes - copied);
+    if (is_shorter && !has_moved)
+        overlay_add_zeros(overlay, to->address + copied, from->bytes - copied);
     if (has_new_range && !DEFECT(NO_RANGE)) {
         memcpy(header, old->header, sizeof header);
         dict_set_range(header, entry->range, !hash_range_equals(old->keys, entry->range));
@@ -145,8 +149,12 @@ static void fill_part(const struct part *old, const struct region_entry *entry, 
     const struct stored_length length = {to->address, to->bytes};
     if (old->stored_bytes && (has_moved || old->stored_bytes > to->bytes))
         overlay_add_data(overlay, to->address + STORED_LENGTH_AT, sizeof length, (const uint8_t *)&length);
+    uint64_t shortenings = old->shortenings + 1;
+    if (is_shorter)
+        overlay_add_data(overlay, to->address + SHRINK_RECORD_AT + offsetof(struct shrink_record, shortenings),
+                         sizeof shortenings, (const uint8_t *)&shortenings);
     /* The next recovery may use the same snapshot, and lose the directory. */
-    if ((has_moved || has_new_range || (old->has_copy && !entry_is_same_region(&old->entry, entry))) &&
+    if ((has_moved || has_new_range || is_shorter || (old->has_copy && !entry_is_same_region(&old->entry, entry))) &&
         old->dict.first >= REGION_ENTRY_COPY_AT + sizeof copy) {
         region_entry_encode(entry, copy);
         overlay_add_data(overlay, to->address + REGION_ENTRY_COPY_AT, sizeof copy, copy);
@@ -193,6 +201,11 @@ static enum mcomp_status restore_region(const struct placement *placement, const
         fill_part(old, entry, overlay);
         return MCOMP_OK;
     }
+    if (fits && is_same_structure && !placement_is_lost(placement, current->grid_bytes - 1))
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "%s has shrunk since the snapshot, whose data no longer fits: use a newer one, choose 'rewind', "
+                       "or drop %s now and restore it by name afterwards",
+                       entry->info.name, base_name);
     if (!old || fits)
         report_unused_data(placement, current, entry, base_name, fits);
     /* Unless it holds an application's own data, the region was created or first opened after the snapshot. */

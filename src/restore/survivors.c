@@ -100,7 +100,8 @@ static void cover_used_blocks(const struct placement *placement, const struct re
 {
     struct mcomp_region_info *info = &part->entry.info;
     uint64_t node = info->address / placement->old.segment_bytes, end = info->address + part_claimed_bytes(part);
-    if (old && old->info.id == info->id && old->info.bytes > info->bytes)
+    /* The snapshot's length may be from before the part shrank. */
+    if (old && old->info.id == info->id && old->info.bytes > info->bytes && !(part->has_copy && part->shortenings))
         info->bytes = old->info.bytes;
     bool is_below_directory = end <= region_directory_start(&placement->old) ||
                               node * placement->old.segment_bytes >= placement->old.grid_bytes;

@@ -199,6 +199,7 @@ class Json(unittest.TestCase):
             ("jobs take", "mails"),
             ("region show", "jobs/mails"),
             ("region scrub", "jobs/mails"),
+            ("region shrink", "jobs/mails"),
             ("region unpin", "jobs/mails"),
             ("region grow", "jobs", "128KiB"),
             ("region show", "jobs"),

@@ -12,6 +12,7 @@
 #include "cli/data/region_output.h"
 #include "cli/data/suspects.h"
 #include "cli/output/output.h"
+#include "cli/structures/maintenance.h"
 #include "client/end_use.h"
 
 #define NOT_GIVEN UINT64_MAX
@@ -314,6 +315,10 @@ static enum cli_exit run_grow(const struct cli *cli, struct mcomp *grid, const v
     struct mcomp_error error;
     if (mcomp_region_grow(grid, settings->name, settings->bytes, cli_timeout_ms(cli), &error) != MCOMP_OK)
         return cli_fail(cli, &error, false);
+    /* This fails if the region holds no structure yet, or its node is older. Neither would shrink. */
+    const struct region_call call = {.grid = grid, .timeout_ms = cli_timeout_ms(cli), .error = &error};
+    if (region_is_structure_name(settings->name))
+        (void)!maintain_keep_length(&call, settings->name, settings->bytes);
     return cli->json ? run_show(cli, grid, &(struct name_settings){settings->name}) : CLI_DONE;
 }
 

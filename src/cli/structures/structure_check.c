@@ -16,11 +16,12 @@
 #include "core/regions/reserve.h"
 #include "core/structures/dict_layout.h"
 #include "core/structures/dict_pin.h"
+#include "core/structures/shrink_record.h"
 
-#define FULL_PERCENT 95u   /* Above this usage, most new keys are rejected. */
-#define TIGHT_PERCENT 80u  /* Above this usage, long keys are rejected. */
-#define SPARSE_PERCENT 25u /* Below this usage, a new dictionary with the same entries takes less memory. */
-#define SPARSE_BYTES_MIN (UINT64_C(4) << 20) /* Smaller structures are not worth replacing. */
+#define FULL_PERCENT 95u                     /* Above this usage, most new keys are rejected. */
+#define TIGHT_PERCENT 80u                    /* Above this usage, long keys are rejected. */
+#define SPARSE_PERCENT 25u                   /* Below this usage, a structure would shrink. */
+#define SPARSE_BYTES_MIN (UINT64_C(4) << 20) /* Smaller structures are not worth a hint. */
 #define SPARSE_SEGMENT_DIVISOR 16u           /* Nor are those below this fraction of a node. */
 #define RESTORE_TEXT \
     "keep a copy with 'mcomp save', drop the region, and get it back with 'mcomp snapshot restore FILE %s'"
@@ -39,8 +40,8 @@ struct shortage {
 
 /** The memory of a dictionary or queue, summed over its parts. */
 struct footprint {
-    uint64_t bytes, used_bytes;
-    bool is_queue;
+    uint64_t floor_bytes, used_bytes; /* It does not shrink below floor_bytes. */
+    bool is_older;                    /* A server before 0.5 has created it, so it does not shrink at all. */
 };
 
 struct checker {
@@ -178,31 +179,42 @@ static void report_shortages(struct checker *checker, const struct region_direct
     }
 }
 
-/** Reports large structures that are mostly empty. They never shrink, so only a user can free their memory. */
-static void report_sparse_structures(struct checker *checker, const struct region_directory *directory)
+static void add_footprint(struct checker *checker, struct footprint *footprint, const struct mcomp_region_info *region,
+                          uint64_t used_bytes)
 {
+    struct shrink_record record;
+    footprint->used_bytes += used_bytes;
+    if (region->in_place || mcomp_read(checker->grid, region->address + SHRINK_RECORD_AT, &record, sizeof record,
+                                       checker->timeout_ms, NULL) != MCOMP_OK)
+        return;
+    footprint->floor_bytes += record.floor_bytes < region->bytes ? record.floor_bytes : region->bytes;
+    footprint->is_older |= record.floor_bytes == SHRINK_FLOOR_UNKNOWN;
+}
+
+/** Reports the structures that do not shrink by themselves: older ones, and if memory is short, those with a large size
+ *  that they do not use. */
+static void report_fixed_sizes(struct checker *checker, const struct region_directory *directory, bool is_short)
+{
+    bool has_older = false;
     for (size_t i = 0; i < directory->count; i++) {
         const struct footprint *footprint = &checker->footprint[i];
         const char *region = directory->entries[i].info.name;
-        char text[2 * ERR_TEXT_BYTES], remedy[ERR_TEXT_BYTES], size[UNITS_TEXT_BYTES], used[UNITS_TEXT_BYTES];
-        if (footprint->bytes < SPARSE_BYTES_MIN ||
-            footprint->bytes < directory->segment_bytes / SPARSE_SEGMENT_DIVISOR ||
-            footprint->used_bytes >= footprint->bytes / 100 * SPARSE_PERCENT)
+        char text[ERR_TEXT_BYTES], size[UNITS_TEXT_BYTES], used[UNITS_TEXT_BYTES];
+        has_older |= footprint->is_older;
+        if (!is_short || footprint->floor_bytes < SPARSE_BYTES_MIN ||
+            footprint->floor_bytes < directory->segment_bytes / SPARSE_SEGMENT_DIVISOR ||
+            footprint->used_bytes >= footprint->floor_bytes / 100 * SPARSE_PERCENT)
             continue;
-        const char *name = strchr(region, '/') + 1;
-        if (footprint->is_queue)
-            snprintf(remedy, sizeof remedy, "run 'mcomp region drop %s' once it has no jobs", region);
-        else
-            snprintf(remedy, sizeof remedy,
-                     "run 'mcomp dict save %s FILE', 'mcomp region drop %s' and 'mcomp dict load %s FILE'", name,
-                     region, name);
-        snprintf(
-            text, sizeof text,
-            "%s uses %s of its %s, and never shrinks: to free the rest, stop the programs that write to it, and %s",
-            region, units_format_bytes(footprint->used_bytes, used), units_format_bytes(footprint->bytes, size),
-            remedy);
+        snprintf(text, sizeof text,
+                 "%s uses %s of the %s that were chosen for it: 'mcomp region shrink %s' frees the rest", region,
+                 units_format_bytes(footprint->used_bytes, used), units_format_bytes(footprint->floor_bytes, size),
+                 region);
         checker->report(checker->arg, STRUCTURE_GRADE_HINT, "capacity", text);
     }
+    if (has_older)
+        checker->report(checker->arg, STRUCTURE_GRADE_HINT, "capacity",
+                        "dictionaries and queues from before version 0.5 keep their memory when they are emptied: once "
+                        "all servers are upgraded, run 'mcomp region shrink'");
 }
 
 /** Reports a dictionary whose parts do not cover each key once. */
@@ -301,12 +313,8 @@ static enum mcomp_status check_region(struct checker *checker, const struct regi
                structure.damaged_at, directory->entries[find_first_region(directory, entry)].info.name);
         return MCOMP_OK;
     }
-    if (structure.kind == STRUCTURE_DICTIONARY || structure.kind == STRUCTURE_QUEUE) {
-        struct footprint *footprint = &checker->footprint[find_first_region(directory, entry)];
-        footprint->bytes += region->bytes;
-        footprint->used_bytes += structure.used_bytes;
-        footprint->is_queue = structure.kind == STRUCTURE_QUEUE;
-    }
+    if (structure.kind == STRUCTURE_DICTIONARY || structure.kind == STRUCTURE_QUEUE)
+        add_footprint(checker, &checker->footprint[find_first_region(directory, entry)], region, structure.used_bytes);
     status = check_capacity(checker, directory, entry, &structure, error);
     return status == MCOMP_OK && category == STRUCTURE_QUEUE && structure.entries > 0
                ? check_jobs(checker, region, error)
@@ -375,8 +383,8 @@ void structure_check(struct mcomp *grid, enum config_migration mode, const char 
         has_any_refused |= refusals[node] != NULL;
     if (!is_unreachable && sees_all_regions && checker.has_growing_structures)
         capacity_check(&checker.capacity, has_any_refused, report_finding, arg);
-    if (!is_unreachable && sees_all_regions && (has_any_refused || capacity_is_short(&checker.capacity)))
-        report_sparse_structures(&checker, &directory);
+    if (!is_unreachable && sees_all_regions && mode != CONFIG_MIGRATION_OFF)
+        report_fixed_sizes(&checker, &directory, has_any_refused || capacity_is_short(&checker.capacity));
     free(checker.shortage);
     free(checker.footprint);
     region_directory_free(&directory);

@@ -100,3 +100,17 @@ const struct region_entry *region_find_overlap(const struct region_directory *di
     }
     return NULL;
 }
+
+uint32_t region_emptiest_node(const struct region_directory *directory, uint32_t nodes, const bool *tried)
+{
+    uint32_t best = MCOMP_NO_NODE;
+    uint64_t best_bytes = 0;
+    for (uint32_t node = 0; node < nodes; node++) {
+        uint64_t bytes = tried[node] ? 0 : region_free_bytes(directory, node);
+        if (bytes > best_bytes) {
+            best = node;
+            best_bytes = bytes;
+        }
+    }
+    return best;
+}

@@ -41,4 +41,7 @@ uint32_t region_preferred_node(const char *part_name, uint32_t nodes);
 const struct region_entry *region_find_overlap(const struct region_directory *directory, uint64_t from, uint64_t to,
                                                const struct region_entry *self);
 
+/** Returns the untried node with the most free bytes, or MCOMP_NO_NODE. */
+uint32_t region_emptiest_node(const struct region_directory *directory, uint32_t nodes, const bool *tried);
+
 #endif

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Limits the growth of a dictionary or queue, so that others can still be created and grow. No I/O.
  *
- *  Structures never shrink, so one that took all memory would keep it even after it was emptied. Each therefore leaves
+ *  One structure that grows without bounds must not stop all other programs. Each therefore leaves
  *  a reserve: a fraction of the memory that it has or could get. A smaller structure may use most of what a larger one
  *  has left. */
 #ifndef CORE_REGIONS_RESERVE_H

@@ -46,7 +46,7 @@ struct dict {
     uint32_t slots;     /* Number of slots, a power of 2. */
     uint32_t doublings; /* How often migrations have doubled the slots (dict_layout.h). */
     uint32_t initial;   /* Number of blocks over which a new dictionary spreads its slots. */
-    uint32_t used;      /* Number of blocks in use. Higher blocks never had entries. */
+    uint32_t used;      /* Number of blocks in use. Higher blocks have no entries. */
     uint32_t blocks;    /* Number of blocks that fit into the region. */
     bool cache;         /* Entries are evicted when the dictionary is full. */
     uint32_t parts;     /* In a dictionary's first region, the number of its regions. Otherwise 1. */
@@ -306,6 +306,8 @@ MUST_CHECK enum dict_status dict_for_each(const struct dict *dict, const uint8_t
 
 /** Size of a block's header. */
 #define DICT_BLOCK_HEADER_BYTES 32u
+#define DICT_EMPTY_BLOCK_BYTES 2112u /* A block is empty if it starts with this many zeros. */
+#define DICT_BLOCK_SPACE_BYTES (DICT_BLOCK_BYTES - DICT_EMPTY_BLOCK_BYTES) /* Space for entries. */
 struct dict_counts {
     uint32_t entries;    /* Number of entries, including expired ones but not pieces. */
     uint32_t used_bytes; /* Space that entries and pieces occupy. */
@@ -533,5 +535,21 @@ MUST_CHECK enum dict_status dict_rewrite_block(const struct dict *dict, const st
  *  to 0 if it has none. Of `full`, it uses only the block and the released ids. */
 MUST_CHECK enum dict_status dict_discard_foreign_keys(const struct dict *dict, const struct dict_full_block *full,
                                                       struct dict_compaction *compaction);
+
+/** Sets *bytes to the space that dict_rewrite_block() would leave in use. Returns false if the block is damaged. */
+MUST_CHECK bool dict_count_live_bytes(const struct dict *dict, const struct dict_full_block *full, uint64_t now_ms,
+                                      struct dict_compaction *scratch, uint32_t *bytes);
+
+struct dict_slot_move {
+    uint32_t slot, end_slot; /* At most DICT_MOVED_SLOTS_MAX apart. `slot` is below dict.slots. */
+    uint32_t fill_percent;   /* How full the receiving block may get. */
+};
+
+/** Moves consecutive slots from move->slot on to the block blocks->to, as far as they are in blocks->from and fit. If
+ *  both are the same block, only makes their words name it. Sets compaction->was_full if it stopped for lack of space.
+ *  The output must be stored atomically. */
+MUST_CHECK enum dict_status dict_move_slots(const struct dict *dict, const struct dict_full_block *blocks,
+                                            const struct dict_slot_move *move, uint64_t now_ms,
+                                            struct dict_compaction *compaction);
 
 #endif

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Frees space in a full block of a dictionary: drops expired entries, evicts those of a cache, or moves some to
- *  another block. */
+ *  another block. Also empties blocks, for a part that shrinks. */
 #include <stdlib.h>
 
 #include "base/le.h"
@@ -254,18 +254,26 @@ static uint64_t evict_until_fits(struct entry_list *list, const struct dict_full
     return swept;
 }
 
+/** Sorts the entries by the distance of their slots from `origin`, which wraps around at the end of the table. Puts
+ * that distance into the upper half of each hash. */
+static void sort_by_slot(const struct dict *dict, struct entry_list *list, uint32_t origin,
+                         uint8_t scratch[DICT_BLOCK_BYTES])
+{
+    for (struct dict_entry_summary *item = list->listed; item < list->listed + list->count; item++) {
+        /* Planned entries come with their hash. */
+        uint64_t hash = item->at ? hash_entry_key(dict, list->block, item->at) : item->hash;
+        item->hash = (uint64_t)((dict_slot(dict, hash) - origin) & (dict->slots - 1)) << 32 | (uint32_t)hash;
+    }
+    sort_entries(list, BY_SLOT, scratch);
+}
+
 /** Sorts the entries by slot, and returns the index from which they should move to the other block to balance the two.
  *  A slot is never split. */
 static uint32_t choose_split(const struct dict *dict, struct entry_list *from, const struct entry_list *to,
                              uint8_t scratch[DICT_BLOCK_BYTES])
 {
     uint32_t kept = from->count, moved = 0, target = from->units > to->units ? (from->units - to->units) / 2 : 0;
-    for (struct dict_entry_summary *item = from->listed; item < from->listed + from->count; item++) {
-        /* Planned entries come with their hash. */
-        uint64_t hash = item->at ? hash_entry_key(dict, from->block, item->at) : item->hash;
-        item->hash = (uint64_t)dict_slot(dict, hash) << 32 | (uint32_t)hash;
-    }
-    sort_entries(from, BY_SLOT, scratch);
+    sort_by_slot(dict, from, 0, scratch);
     while (kept > 0 && moved < target) {
         uint64_t slot = from->listed[kept - 1].hash >> 32;
         uint32_t begin = kept, units = moved;
@@ -372,5 +380,68 @@ enum dict_status dict_discard_foreign_keys(const struct dict *dict, const struct
         return DICT_DAMAGED;
     compaction->from_bytes =
         list.count < list.head.entries ? write_block(compaction->from, &list, list.count, NULL, 0, NULL) : 0;
+    return DICT_DONE;
+}
+
+/* ---- emptying blocks ---- */
+
+_Static_assert(DICT_EMPTY_BLOCK_BYTES == UNITS_BEGIN * UNIT, "format");
+
+bool dict_count_live_bytes(const struct dict *dict, const struct dict_full_block *full, uint64_t now_ms,
+                           struct dict_compaction *scratch, uint32_t *bytes)
+{
+    struct entry_list list;
+    bool is_valid = list_entries(&list, dict, full, full->from_block, scratch->listed[0], now_ms);
+    *bytes = list.units * UNIT;
+    return is_valid;
+}
+
+/** Returns how many of the sorted entries move, and lowers *slots to those that fit into `free_units`. */
+static uint32_t choose_moved(const struct entry_list *from, uint32_t free_units, uint32_t *slots)
+{
+    uint32_t count = 0;
+    for (uint32_t units = 0; count < from->count && from->listed[count].hash >> 32 < *slots; count++) {
+        units += from->listed[count].units;
+        if (units > free_units)
+            *slots = (uint32_t)(from->listed[count].hash >> 32);
+    }
+    while (count > 0 && from->listed[count - 1].hash >> 32 >= *slots)
+        count--;
+    return count;
+}
+
+enum dict_status dict_move_slots(const struct dict *dict, const struct dict_full_block *blocks,
+                                 const struct dict_slot_move *move, uint64_t now_ms, struct dict_compaction *compaction)
+{
+    struct entry_list from, to;
+    uint32_t run = 0, max_units = UNITS_ALL * move->fill_percent / 100;
+    for (uint32_t slot = move->slot; slot < move->end_slot && slot < dict->slots; slot++) {
+        if (dict_block_of_slot(dict, slot, le32_get(blocks->table + (uint64_t)slot * DICT_WORD_BYTES)) != blocks->from)
+            break;
+        compaction->word[run++] = blocks->to + 1;
+    }
+    compaction->slot = move->slot;
+    compaction->words = run;
+    compaction->from_bytes = compaction->to_bytes = 0;
+    compaction->was_full = false;
+    if (run == 0 || blocks->from == blocks->to)
+        return DICT_DONE;
+    if (!list_entries(&from, dict, blocks, blocks->from_block, compaction->listed[0], now_ms) ||
+        !list_entries(&to, dict, blocks, blocks->to_block, compaction->listed[1], now_ms))
+        return DICT_DAMAGED;
+    /* Rewriting both blocks for a few entries is not worth it, unless that empties one. */
+    if (to.units >= max_units - max_units / 8 && to.units + from.units > max_units) {
+        compaction->words = 0;
+        compaction->was_full = true;
+        return DICT_DONE;
+    }
+    sort_by_slot(dict, &from, move->slot, compaction->from);
+    struct entry_list moved = from;
+    moved.count = choose_moved(&from, max_units - to.units, &compaction->words);
+    compaction->was_full = compaction->words < run;
+    if (compaction->words == 0)
+        return DICT_DONE;
+    compaction->to_bytes = write_block(compaction->to, &to, to.count, &moved, 0, NULL);
+    compaction->from_bytes = write_block(compaction->from, &from, 0, &from, moved.count, NULL);
     return DICT_DONE;
 }

@@ -9,6 +9,7 @@
 #define TARGET_MAGIC "mcompnew"
 #define TOMBSTONE_MAGIC "mcompold"
 #define MAGIC_BYTES 8u
+#define INITIAL_AT (DICT_USED_AT - DICT_USED_BYTES) /* Offset of dict.initial in the header. */
 
 #define SLOTS_PER_BLOCK_MIN 16u    /* With fewer, blocks fill unevenly, and a single slot may overflow its block. */
 #define SLOTS_PER_BLOCK_GROWN 128u /* An enlarged table lasts until the region is eight times as long. */
@@ -103,6 +104,49 @@ void dict_set_layout(uint8_t header[DICT_HEADER_BYTES], const struct dict *layou
     le64_put(header + DICT_FIRST_AT, layout->first);
 }
 
+void dict_drop_unmapped_blocks(struct dict *dict, const uint8_t *table)
+{
+    uint32_t highest_word = 0;
+    bool has_zero_word = false;
+    for (uint64_t slot = 0; slot < dict->slots; slot++) {
+        uint32_t word = le32_get(table + slot * DICT_WORD_BYTES);
+        highest_word = word > highest_word ? word : highest_word;
+        has_zero_word |= word == 0;
+    }
+    dict->initial = has_zero_word ? dict->initial : 1;
+    if (highest_word < dict->used)
+        dict->used = highest_word > dict->initial ? highest_word : dict->initial;
+}
+
+void dict_set_block_counts(uint8_t header[DICT_HEADER_BYTES], const struct dict *dict)
+{
+    memcpy(header + INITIAL_AT, &dict->initial, sizeof dict->initial);
+    memcpy(header + DICT_USED_AT, &dict->used, sizeof dict->used);
+}
+
+bool dict_renumber_blocks(const struct dict *dict, uint8_t *front, int64_t added)
+{
+    if (dict->used + added > (dict->attempts ? dict->slots : UINT32_MAX))
+        return false;
+    for (uint32_t slot = 0; slot < dict->slots; slot++) {
+        uint32_t block = dict_block_of_slot(dict, slot, le32_get(front + dict_slot_offset(slot))),
+                 word = (uint32_t)(block + added + 1);
+        if (block >= dict->used || block + added < 0)
+            return false;
+        memcpy(front + dict_slot_offset(slot), &word, sizeof word);
+    }
+    const struct dict renumbered = {.initial = 1, .used = (uint32_t)(dict->used + added)};
+    dict_set_block_counts(front, &renumbered);
+    if (!dict->attempts)
+        return true;
+    uint8_t *due = front + dict_due_offset(dict, 0);
+    size_t shift = (size_t)(added < 0 ? -added : added) * sizeof(uint64_t),
+           kept = (added < 0 ? renumbered.used : dict->used) * sizeof(uint64_t);
+    memmove(added < 0 ? due : due + shift, added < 0 ? due + shift : due, kept);
+    memset(added < 0 ? due + kept : due, 0, shift);
+    return true;
+}
+
 bool dict_exceeds_region(const uint8_t header[DICT_HEADER_BYTES], uint64_t bytes)
 {
     struct dict dict;
@@ -125,7 +169,13 @@ void dict_init_tombstone(uint8_t header[DICT_HEADER_BYTES])
     memcpy(header, TOMBSTONE_MAGIC, MAGIC_BYTES);
 }
 
+void dict_init_tombstone_block(uint8_t block[DICT_EMPTY_BLOCK_BYTES])
+{
+    memset(block, 0, DICT_EMPTY_BLOCK_BYTES);
+    memcpy(block + DICT_BLOCK_HEADER_BYTES, TOMBSTONE_MAGIC, MAGIC_BYTES); /* A block does not use these bytes. */
+}
+
 bool dict_is_tombstone(const uint8_t header[DICT_HEADER_BYTES])
 {
-    return memcmp(header, TOMBSTONE_MAGIC, MAGIC_BYTES) == 0;
+    return memcmp(header + (le64_get(header) ? 0 : DICT_BLOCK_HEADER_BYTES), TOMBSTONE_MAGIC, MAGIC_BYTES) == 0;
 }

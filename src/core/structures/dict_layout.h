@@ -44,6 +44,17 @@ struct dict dict_layout_of_copy(const struct dict *dict, uint64_t bytes);
 /** Stores the result of dict_layout_of_copy() in the structure's header. */
 void dict_set_layout(uint8_t header[DICT_HEADER_BYTES], const struct dict *layout);
 
+/** Lowers dict->used and dict->initial to the blocks that the slot table refers to. */
+void dict_drop_unmapped_blocks(struct dict *dict, const uint8_t *table);
+
+/** Stores dict->initial and dict->used in the header of a dictionary or queue. */
+void dict_set_block_counts(uint8_t header[DICT_HEADER_BYTES], const struct dict *dict);
+
+/** Adjusts the header, slot table and due times in `front`, which is everything before the first block, for `added`
+ *  empty blocks before that one. A negative number removes blocks. Returns false if one of those has slots, or if the
+ *  table is damaged. */
+MUST_CHECK bool dict_renumber_blocks(const struct dict *dict, uint8_t *front, int64_t added);
+
 /** Returns true if the header is valid, but its blocks in use do not fit into a region of `bytes` bytes. */
 bool dict_exceeds_region(const uint8_t header[DICT_HEADER_BYTES], uint64_t bytes);
 
@@ -52,6 +63,8 @@ void dict_init_target_header(uint8_t header[DICT_HEADER_BYTES], uint64_t token, 
 
 /** Builds the header that marks the region from which a part has migrated. */
 void dict_init_tombstone(uint8_t header[DICT_HEADER_BYTES]);
+/** Builds a tombstone that is also an empty block, for a part whose header has moved down. */
+void dict_init_tombstone_block(uint8_t block[DICT_EMPTY_BLOCK_BYTES]);
 bool dict_is_tombstone(const uint8_t header[DICT_HEADER_BYTES]);
 
 #endif

@@ -9,13 +9,14 @@
 
 /* ---- on the threads that execute requests ---- */
 
-static enum space_verdict request_verdict(const struct dict_lookup *lookup)
+static enum space_verdict request_verdict(const struct dict_lookup *lookup, const struct shrink_record *shrink)
 {
     const struct executor *executor = lookup->executor;
     const struct space_demand demand = {.id = lookup->dict.id,
                                         .offset = lookup->structure->offset,
                                         .length = lookup->structure->length,
-                                        .need = SPACE_CLAIMED};
+                                        .need = SPACE_CLAIMED,
+                                        .shortenings = shrink->shortenings};
     uint64_t received_ns = executor->received_ns ? executor->received_ns : clock_mono_ns();
     enum space_verdict verdict = migration_demand_space_cached(executor->node->migration, &demand, received_ns);
     /* The region may have grown to just this length since an earlier refusal. */
@@ -23,19 +24,23 @@ static enum space_verdict request_verdict(const struct dict_lookup *lookup)
                                     : verdict;
 }
 
-/** Stores the request's length, unless the header has changed since the lookup. */
-static enum segment_outcome store_length(const struct dict_lookup *lookup)
+/** Stores the request's length, unless the header has changed since the lookup, or the part has shrunk. */
+static enum segment_outcome store_length(const struct dict_lookup *lookup, const struct shrink_record *shrink)
 {
     const struct executor *executor = lookup->executor;
     const struct node *node = executor->node;
     const struct stored_length stored = {node->base + lookup->structure->offset, lookup->structure->length};
     const struct txn_item list[] = {
         {.address = stored.address, .length = sizeof lookup->header, .data = lookup->header, .kind = TXN_ITEM_COMPARE},
+        {.address = stored.address + SHRINK_RECORD_AT,
+         .length = sizeof *shrink,
+         .data = (const uint8_t *)shrink,
+         .kind = TXN_ITEM_COMPARE},
         {.address = stored.address + STORED_LENGTH_AT,
          .length = sizeof stored,
          .data = (const uint8_t *)&stored,
          .kind = TXN_ITEM_WRITE}};
-    struct segment_items items = {.items = list, .count = 2, .base = node->base};
+    struct segment_items items = {.items = list, .count = 3, .base = node->base};
     struct lane_view view;
     if (dict_is_sealed(lookup->header))
         return SEGMENT_MIGRATING;
@@ -55,7 +60,13 @@ enum segment_outcome bounds_admit_block(const struct dict_lookup *lookup)
     if (outcome != SEGMENT_DONE || DEFECT(TRUSTS_LENGTH) ||
         dict_block_offset(dict, dict->used + 1) <= stored_length_get(&stored, node->base + offset))
         return outcome;
-    enum space_verdict verdict = request_verdict(lookup);
+    struct shrink_record shrink = {0};
+    if (stored_length_fits(dict))
+        outcome =
+            segment_read(node->segment, offset + SHRINK_RECORD_AT, sizeof shrink, &shrink, lookup->executor->may_sleep);
+    if (outcome != SEGMENT_DONE)
+        return outcome;
+    enum space_verdict verdict = request_verdict(lookup, &shrink);
     if (verdict == SPACE_PENDING)
         return SEGMENT_MIGRATING;
     if (verdict == SPACE_REFUSED) {
@@ -63,7 +74,28 @@ enum segment_outcome bounds_admit_block(const struct dict_lookup *lookup)
                       "the region is shorter by now: look its name up, and open it again");
         return SEGMENT_UNDONE;
     }
-    return stored_length_fits(dict) ? store_length(lookup) : SEGMENT_DONE;
+    return stored_length_fits(dict) ? store_length(lookup, &shrink) : SEGMENT_DONE;
+}
+
+bool bounds_has_block(const struct dict_lookup *lookup, const uint8_t *region, uint32_t block)
+{
+    struct stored_length stored;
+    memcpy(&stored, region + STORED_LENGTH_AT, sizeof stored);
+    return DEFECT(TRUSTS_LENGTH) ||
+           dict_block_offset(&lookup->dict, block + 1) <=
+               stored_length_get(&stored, lookup->executor->node->base + lookup->structure->offset);
+}
+
+uint32_t bounds_count_blocks(const struct executor *executor, uint64_t offset, const struct dict *dict)
+{
+    const struct node *node = executor->node;
+    struct stored_length stored;
+    if (!stored_length_fits(dict) || segment_read(node->segment, offset + STORED_LENGTH_AT, sizeof stored, &stored,
+                                                  executor->may_sleep) != SEGMENT_DONE)
+        return dict->used;
+    uint64_t bytes = stored_length_get(&stored, node->base + offset),
+             blocks = bytes > dict->first ? (bytes - dict->first) / DICT_BLOCK_BYTES : 0;
+    return blocks < dict->used ? dict->used : blocks < dict->blocks ? (uint32_t)blocks : dict->blocks;
 }
 
 /* ---- on the migration thread ---- */

@@ -3,24 +3,20 @@
  * is still marked for compaction. */
 #include "server/migration/compact.h"
 
-#include <semaphore.h>
 #include <stdlib.h>
 
 #include "net/daemon/rights.h"
 #include "server/journal/writer.h"
+#include "server/migration/worker_call.h"
 #include "server/recovery/restore_gate.h"
-#include "server/request/workers.h"
 #include "server/structures/long_value/long_value_garbage.h"
 #include "server/structures/structure_clock.h"
 
 #define SLICE_BLOCKS 32u
 
-/** A slice of the work, as a task for a worker. */
+/** A slice of the work, which a worker does. */
 struct slice {
-    struct task task;
-    sem_t done;
     struct compactor *compactor;
-    enum segment_outcome outcome;
     struct structure_ref structure;
     struct dict_lookup lookup;
     struct err err;
@@ -59,13 +55,6 @@ static enum step_result run_clear_flag(struct segment_step *step, const uint8_t 
     return STEP_DONE;
 }
 
-static enum segment_outcome execute_step(const struct executor *executor, struct segment_step *step)
-{
-    struct segment_items items = {.step = step};
-    struct lane_view view;
-    return segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, true);
-}
-
 static enum segment_outcome compact_block(struct slice *slice, const struct executor *executor)
 {
     const struct dict *dict = &slice->lookup.dict;
@@ -79,7 +68,7 @@ static enum segment_outcome compact_block(struct slice *slice, const struct exec
     enum segment_outcome outcome = SEGMENT_DONE;
     if (dict->has_pieces)
         outcome = long_garbage_find(&slice->lookup, slice->compactor->block, slice->compaction.from, &slice->garbage);
-    return outcome == SEGMENT_DONE ? execute_step(executor, &step) : outcome;
+    return outcome == SEGMENT_DONE ? worker_execute_step(executor, &step) : outcome;
 }
 
 /* Blocks that come into use meanwhile need no pass: freeing space copies no foreign key. */
@@ -107,25 +96,16 @@ static enum segment_outcome compact_blocks(struct slice *slice, const struct exe
                                 .store_bytes = DICT_RANGE_FIELDS_BYTES,
                                 .run = run_clear_flag,
                                 .arg = slice};
-    outcome = execute_step(executor, &step);
+    outcome = worker_execute_step(executor, &step);
     compactor->part.id = outcome == SEGMENT_DONE ? 0 : compactor->part.id;
     return outcome;
 }
 
-static void run_slice(struct task *task, const struct executor *executor)
+static enum segment_outcome run_slice(void *arg, const struct executor *executor)
 {
-    struct slice *slice = (struct slice *)task;
-    const struct node *node = executor->node;
-    uint32_t ticket = restore_gate_enter(node->gate, executor->writer);
-    /* A restore brings back keys in the finished blocks. */
-    bool is_same_memory = ticket && migration_restore_id(node) == slice->compactor->restore_id;
+    struct slice *slice = arg;
     /* The epoch is compared inside the gate, where a change of owner waits for the slice. */
-    slice->outcome = !is_same_memory                               ? SEGMENT_UNDONE
-                     : compact_needs_check(node, slice->compactor) ? SEGMENT_DONE
-                                                                   : compact_blocks(slice, executor);
-    if (ticket)
-        restore_gate_leave(node->gate, executor->writer, ticket);
-    sem_post(&slice->done);
+    return compact_needs_check(executor->node, slice->compactor) ? SEGMENT_DONE : compact_blocks(slice, executor);
 }
 
 static bool needs_compaction(const struct node *node, const struct structure_record *record)
@@ -191,14 +171,9 @@ bool compact_slice(struct migration_context *context, struct compactor *compacto
     struct slice *slice = malloc(sizeof *slice);
     if (!slice)
         return false;
-    slice->task = (struct task){.run = run_slice};
     slice->compactor = compactor;
-    sem_init(&slice->done, 0, 0);
-    workers_submit(context->workers, &slice->task);
-    while (sem_wait(&slice->done) != 0) { /* interrupted by a signal */
-    }
-    sem_destroy(&slice->done);
-    enum segment_outcome outcome = slice->outcome;
+    /* A restore brings back keys in the finished blocks. */
+    enum segment_outcome outcome = worker_call(context, compactor->restore_id, run_slice, slice);
     free(slice);
     if (outcome == SEGMENT_UNDONE) /* The part has changed or is damaged. */
         compactor->part.id = 0;

@@ -56,7 +56,7 @@ struct migration {
     uint8_t sealed_page[REGION_ENTRY_COPY_AT];
 };
 
-static uint64_t random_token(void)
+uint64_t migration_random_token(void)
 {
     uint64_t token = 0;
     while (token == 0)
@@ -177,6 +177,19 @@ enum mcomp_status migration_clean_up(struct migration_context *context)
     }
 }
 
+void migration_init_target_entry(const struct migration_context *context, uint64_t bytes, struct region_entry *entry)
+{
+    *entry = (struct region_entry){.state = REGION_IN_USE,
+                                   .slot = region_find_migration_slot(&context->directory),
+                                   .is_protected = true,
+                                   .info = {.id = context->directory.header.next_id,
+                                            .bytes = bytes,
+                                            .alignment = REGION_PART_ALIGNMENT,
+                                            .one_node = 1,
+                                            .created_ns = clock_utc_ns()}};
+    format_target_name(context->node, entry->info.name);
+}
+
 /** Creates the target's region and header in one transaction. */
 static enum mcomp_status create_target(struct migration *migration)
 {
@@ -186,15 +199,7 @@ static enum mcomp_status create_target(struct migration *migration)
     uint8_t header[DICT_HEADER_BYTES];
     uint64_t used = 0;
     struct update update;
-    *entry = (struct region_entry){.state = REGION_IN_USE,
-                                   .slot = region_find_migration_slot(&context->directory),
-                                   .is_protected = true,
-                                   .info = {.id = context->directory.header.next_id,
-                                            .bytes = plan->bytes,
-                                            .alignment = REGION_PART_ALIGNMENT,
-                                            .one_node = 1,
-                                            .created_ns = clock_utc_ns()}};
-    format_target_name(context->node, entry->info.name);
+    migration_init_target_entry(context, plan->bytes, entry);
     context->unused_target_ns = entry->info.created_ns;
     if (region_find(&context->directory, entry->info.name))
         return migration_fail(context, MCOMP_FAILED_PRECONDITION,
@@ -249,19 +254,17 @@ static bool is_quiet(struct segment *segment, uint64_t offset, uint64_t length)
     return !segment_find_lock(segment, offset, length, true, &line);
 }
 
-/** Waits for the writers that saw the header before it was sealed, and for prepared transactions. Returns false if they
- *  take too long. */
-static bool drain_writers(struct migration *migration, uint64_t until_ns)
+bool migration_drain_writers(struct migration_context *context, const struct migration_part *part, uint64_t until_ns)
 {
-    struct segment *segment = migration->context->node->segment;
-    uint64_t end = migration->part->offset + migration->part->entry.info.bytes;
-    for (uint64_t at = migration->part->offset, next; at < end && !DEFECT(NO_DRAIN); at = next) {
+    struct segment *segment = context->node->segment;
+    uint64_t end = part->offset + part->entry.info.bytes;
+    for (uint64_t at = part->offset, next; at < end && !DEFECT(NO_DRAIN); at = next) {
         next =
             (at / DICT_BLOCK_BYTES + 1) * DICT_BLOCK_BYTES < end ? (at / DICT_BLOCK_BYTES + 1) * DICT_BLOCK_BYTES : end;
         while (!is_quiet(segment, at, next - at)) {
             if (clock_mono_ns() > until_ns)
                 return false;
-            migration_pause(migration->context->shared, LOCK_POLL_NS);
+            migration_pause(context->shared, LOCK_POLL_NS);
         }
     }
     return true;
@@ -274,9 +277,8 @@ static void lengthen_seal(struct migration *migration)
 
 /* ---- the cutover ---- */
 
-/** Returns the current entry of a region that is still what and where it was, or NULL. */
-static const struct region_entry *find_unchanged(const struct region_directory *directory,
-                                                 const struct region_entry *before)
+const struct region_entry *migration_find_unchanged(const struct region_directory *directory,
+                                                    const struct region_entry *before)
 {
     const struct region_entry *now = region_find(directory, before->info.name);
     return now && region_is_same(&now->info, &before->info) && now->info.bytes == before->info.bytes &&
@@ -304,8 +306,8 @@ static enum mcomp_status plan_cutover(struct migration *migration)
     enum mcomp_status status = migration_load_directory(context);
     if (status != MCOMP_OK)
         return status;
-    const struct region_entry *source = find_unchanged(&context->directory, &migration->part->entry);
-    const struct region_entry *target = find_unchanged(&context->directory, &migration->target);
+    const struct region_entry *source = migration_find_unchanged(&context->directory, &migration->part->entry);
+    const struct region_entry *target = migration_find_unchanged(&context->directory, &migration->target);
     if (!source || !target)
         return migration_fail(context, MCOMP_ABORTED, "it or its target was dropped or changed during its migration");
     if ((plan->is_split || target->is_extended) && !source->is_extended &&
@@ -313,7 +315,8 @@ static enum mcomp_status plan_cutover(struct migration *migration)
         return migration_fail(context, MCOMP_ABORTED, "an older program opened it during its migration");
     if (!migration_keeps_rights(migration->part, plan->address, plan->bytes))
         return migration_fail(context, MCOMP_ABORTED, "the users' rights changed during its migration");
-    if (migration_check_quota(context, migration->part,
+    if ((plan->is_split || plan->bytes > source->info.bytes) &&
+        migration_check_quota(context, migration->part,
                               migration_get_cost(migration->part, plan->bytes, plan->is_split)) != MCOMP_OK)
         return migration_fail(context, MCOMP_ABORTED, "a quota was used up or lowered during its migration");
     cutover->directory = &context->directory;
@@ -330,6 +333,9 @@ static enum mcomp_status plan_cutover(struct migration *migration)
     memcpy(cutover->target_header, cutover->live_header, DICT_HEADER_BYTES);
     dict_set_layout(cutover->target_header, &migration->copy.layout);
     dict_init_tombstone(cutover->source_header);
+    /* The size that a user has chosen stays with the source. */
+    if (plan->is_split && le64_get(migration->sealed_page + SHRINK_RECORD_AT) != SHRINK_FLOOR_UNKNOWN)
+        le64_put(migration->sealed_page + SHRINK_RECORD_AT, SHRINK_FLOOR_NONE);
     return !plan->amend || plan->amend(cutover, plan->arg, &err) == MCOMP_OK ? MCOMP_OK
                                                                              : region_set_error(&context->call, &err);
 }
@@ -377,7 +383,7 @@ static enum mcomp_status finish_sealed(struct migration *migration)
 {
     uint64_t until_ns = clock_mono_ns() + migration->seal_ns / 2;
     struct copy_pass pass;
-    if (!drain_writers(migration, until_ns))
+    if (!migration_drain_writers(migration->context, migration->part, until_ns))
         return MCOMP_OK;
     enum mcomp_status status = part_copy_pass(&migration->copy, until_ns, &pass);
     if (status != MCOMP_OK || !pass.is_complete ||
@@ -402,7 +408,7 @@ static enum mcomp_status seal_and_cut_over(struct migration *migration)
 {
     struct migration_shared *shared = migration->context->shared;
     for (uint64_t long_open_ns = clock_mono_ns() + SEALING_NS; !migration_is_stopping(shared);) {
-        migration->seal = random_token();
+        migration->seal = migration_random_token();
         migration->sealed_at_ns = clock_mono_ns();
         migration_begin_seal(shared, migration->seal,
                              DEFECT(IGNORES_LOST_SEAL) ? 1 : migration->sealed_at_ns + migration->seal_ns);
@@ -470,7 +476,7 @@ static enum mcomp_status copy_and_cut_over(struct migration *migration)
     if (migration->is_done)
         log_cutover(migration, started_ns);
     /* Also after an error, since the outcome of a cutover may be unknown. The new epoch wakes the readers of a log. */
-    restore_gate_renew_region_epoch(node->gate);
+    restore_gate_renew_range(node->gate, part->offset, part->entry.info.bytes);
     waiting_request_scan(node->waiting);
     if (migration->is_done)
         structure_table_forget(node->structures, part->dict.id, part->offset);
@@ -492,7 +498,7 @@ enum mcomp_status migration_run(struct migration_context *context, const struct 
                                     .plan = plan,
                                     .restore_id = migration_restore_id(context->node),
                                     .seal_ns = SEAL_NS_MIN};
-    status = part_copy_open(&migration->copy, context, part, plan, random_token());
+    status = part_copy_open(&migration->copy, context, part, plan, migration_random_token());
     if (status == MCOMP_OK)
         status = create_target(migration);
     if (status == MCOMP_OK)
@@ -500,4 +506,12 @@ enum mcomp_status migration_run(struct migration_context *context, const struct 
     part_copy_close(&migration->copy);
     free(migration);
     return status;
+}
+
+enum mcomp_status migration_move_down(struct migration_context *context, const struct migration_part *part)
+{
+    struct migration_plan plan = {.avoided = {part->entry.info.address, context->node->base + context->node->size}};
+    enum mcomp_status status =
+        migration_find_target(context, part, context->node->number, part->entry.info.bytes, &plan);
+    return status == MCOMP_OK ? migration_run(context, part, &plan) : status;
 }

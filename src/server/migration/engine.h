@@ -8,7 +8,7 @@
 #define SERVER_MIGRATION_ENGINE_H
 
 #include "client/regions/directory_access.h"
-#include "core/structures/dict.h"
+#include "core/structures/shrink_record.h"
 #include "server/migration/pacing.h"
 #include "server/request/node.h"
 
@@ -53,7 +53,9 @@ struct migration_context {
 struct migration_part {
     struct region_entry entry;
     uint64_t offset; /* start of the region in the segment */
+    uint8_t header[DICT_HEADER_BYTES];
     struct dict dict;
+    struct shrink_record shrink;
     bool is_pinned; /* it must stay within reach of legacy clients (core/structures/dict_pin.h) */
 };
 
@@ -72,9 +74,10 @@ struct migration_cutover {
 
 /** Where a part goes. */
 struct migration_plan {
-    uint64_t address, bytes; /* from migration_find_target(); `bytes` is at least the part's length */
-    bool tolerates_raw_data; /* for migration_find_target(): any gap of zeros will do, as it does for a new region */
-    bool is_split;           /* the source stays in use. Needs `amend` */
+    uint64_t address, bytes;    /* from migration_find_target(); `bytes` is at least the part's length */
+    bool tolerates_raw_data;    /* for migration_find_target(): any gap of zeros will do, as it does for a new region */
+    struct region_span avoided; /* for migration_find_target(): memory that counts as taken */
+    bool is_split;              /* the source stays in use. Needs `amend` */
     /** Changes the cutover, for example to add hash ranges. Called before each attempt. An error ends the migration.
      *  May be NULL. */
     enum mcomp_status (*amend)(struct migration_cutover *cutover, void *arg, struct err *err);
@@ -108,7 +111,33 @@ MUST_CHECK enum mcomp_status migration_find_used(struct migration_context *conte
 /** Returns true if the part would have the same users, with the same rights, in this range. */
 bool migration_keeps_rights(const struct migration_part *part, uint64_t address, uint64_t bytes);
 
-/** Returns a number that changes when this node is restored. */
+/** Checks that all bytes of a node outside regions are zero. Others show a program that uses raw addresses, and that
+ *  may own zeros too. Errors: RESOURCE_EXHAUSTED; ABORTED if the directory has changed. */
+MUST_CHECK enum mcomp_status migration_check_no_raw_data(struct migration_context *context, uint32_t node);
+
+/** Returns true if the part may move to this node as far as its siblings are concerned. Parts without hash ranges share
+ *  one id, so a client's outdated address must never lead to a sibling. */
+bool migration_siblings_allow(const struct migration_context *context, const struct migration_part *part,
+                              uint32_t node);
+
+/** Returns the number of nodes that the part may use. Older clients cannot reach added nodes. */
+uint32_t migration_count_usable_nodes(const struct migration_context *context, const struct migration_part *part);
+
+/** Returns the current entry of a region that is still what and where it was, or NULL. */
+const struct region_entry *migration_find_unchanged(const struct region_directory *directory,
+                                                    const struct region_entry *before);
+
+/** Builds a new entry "migration/I", without an address. If the directory is full, its slot is header.slots. */
+void migration_init_target_entry(const struct migration_context *context, uint64_t bytes, struct region_entry *entry);
+
+/** Returns a random number other than 0. */
+uint64_t migration_random_token(void);
+
+/** Waits for the writers that saw the header before it was sealed, and for prepared transactions. Returns false if they
+ *  take too long. */
+bool migration_drain_writers(struct migration_context *context, const struct migration_part *part, uint64_t until_ns);
+
+/** Returns a number that changes when this node is restored. Never call it inside the restore gate. */
 uint64_t migration_restore_id(const struct node *node);
 
 /** Reads the header of the part in a region. Errors: NOT_FOUND if the region is not a structure on this node;
@@ -134,5 +163,8 @@ MUST_CHECK enum mcomp_status migration_extend(struct migration_context *context,
  *  a server is too old; those of the client. */
 MUST_CHECK enum mcomp_status migration_run(struct migration_context *context, const struct migration_part *part,
                                            const struct migration_plan *plan);
+
+/** Migrates the part to a lower gap of its node. Errors: RESOURCE_EXHAUSTED if there is none; as migration_run(). */
+MUST_CHECK enum mcomp_status migration_move_down(struct migration_context *context, const struct migration_part *part);
 
 #endif

@@ -2,12 +2,13 @@
 #include "server/migration/pin.h"
 
 #include "core/structures/dict_pin.h"
+#include "core/structures/shrink_record.h"
 #include "server/structures/dict_lookup.h"
 
 struct pin_context {
     const struct structure_ref *structure;
     struct err *err;
-    uint32_t pin;
+    struct step_store store;
 };
 
 static enum step_result run_store(struct segment_step *step, const uint8_t *bytes)
@@ -19,9 +20,20 @@ static enum step_result run_store(struct segment_step *step, const uint8_t *byte
         return STEP_NOTHING;
     if (structure_is_sealed(structure, bytes))
         return STEP_SEALED;
-    step->store[step->store_count++] =
-        (struct step_store){structure->offset + DICT_PIN_AT, sizeof context->pin, &context->pin};
+    step->store[step->store_count++] = context->store;
     return STEP_DONE;
+}
+
+static enum segment_outcome store_word(const struct executor *executor, struct pin_context *context)
+{
+    struct segment_step step = {.span = {{context->structure->offset, SHRINK_RECORD_END, true}},
+                                .span_count = 1,
+                                .store_bytes = context->store.length,
+                                .run = run_store,
+                                .arg = context};
+    struct segment_items items = {.step = &step};
+    struct lane_view view;
+    return segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
 }
 
 enum segment_outcome pin_store(const struct executor *executor, const struct structure_ref *structure,
@@ -34,13 +46,20 @@ enum segment_outcome pin_store(const struct executor *executor, const struct str
     enum segment_outcome outcome = segment_read(segment, structure->offset, sizeof start, start, executor->may_sleep);
     if (outcome != SEGMENT_DONE || dict_is_pinned(dict, start) == is_pinned)
         return outcome;
-    struct pin_context context = {structure, err, is_pinned ? DICT_PIN_SET : DICT_PIN_REMOVED};
-    struct segment_step step = {.span = {{structure->offset, DICT_PIN_END, true}},
-                                .span_count = 1,
-                                .store_bytes = sizeof context.pin,
-                                .run = run_store,
-                                .arg = &context};
-    struct segment_items items = {.step = &step};
-    struct lane_view view;
-    return segment_execute(segment, executor->writer, NULL, &items, &view, executor->may_sleep);
+    uint32_t pin = is_pinned ? DICT_PIN_SET : DICT_PIN_REMOVED;
+    return store_word(executor,
+                      &(struct pin_context){structure, err, {structure->offset + DICT_PIN_AT, sizeof pin, &pin}});
+}
+
+enum segment_outcome pin_store_floor(const struct executor *executor, const struct structure_ref *structure,
+                                     const struct dict *dict, uint64_t floor_bytes, bool only_first, struct err *err)
+{
+    uint64_t offset = structure->offset + SHRINK_RECORD_AT, old_bytes;
+    if (!shrink_record_applies(dict))
+        return SEGMENT_DONE;
+    enum segment_outcome outcome =
+        segment_read(executor->node->segment, offset, sizeof old_bytes, &old_bytes, executor->may_sleep);
+    if (outcome != SEGMENT_DONE || (only_first && old_bytes != SHRINK_FLOOR_UNKNOWN))
+        return outcome;
+    return store_word(executor, &(struct pin_context){structure, err, {offset, sizeof floor_bytes, &floor_bytes}});
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Sets and removes the pin of a part (core/structures/dict_pin.h). Any thread that executes requests. */
+/** Stores what restricts a part's migrations: its pin (core/structures/dict_pin.h) and its floor
+ *  (core/structures/shrink_record.h). Any thread that executes requests. */
 #ifndef SERVER_MIGRATION_PIN_H
 #define SERVER_MIGRATION_PIN_H
 
@@ -9,5 +10,10 @@
  *  Errors: as dictionary_read_header(). */
 MUST_CHECK enum segment_outcome pin_store(const struct executor *executor, const struct structure_ref *structure,
                                           const struct dict *dict, bool is_pinned, struct err *err);
+
+/** Like pin_store(), for the floor. With `only_first`, keeps one that is known. Ignores caches and logs. */
+MUST_CHECK enum segment_outcome pin_store_floor(const struct executor *executor, const struct structure_ref *structure,
+                                                const struct dict *dict, uint64_t floor_bytes, bool only_first,
+                                                struct err *err);
 
 #endif

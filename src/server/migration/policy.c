@@ -42,14 +42,6 @@ static bool may_spread(const struct growth *growth)
     return growth->context->node->config->migration == CONFIG_MIGRATION_FULL && !growth->part->is_pinned;
 }
 
-/** Returns the number of nodes that the part may use. Older clients cannot reach added nodes. */
-static uint32_t count_usable_nodes(const struct growth *growth)
-{
-    const struct config *config = growth->context->node->config;
-    bool may_use_added = may_spread(growth) || growth->part->entry.is_extended;
-    return config->nodes + (may_use_added ? growth->context->directory.added_nodes : 0);
-}
-
 /** Returns true if the structure may gain this many bytes. Records a refusal. */
 static bool check_allowance(struct growth *growth, uint64_t more_bytes)
 {
@@ -87,32 +79,17 @@ static enum mcomp_status extend(struct growth *growth, uint64_t min_bytes, uint6
     return status;
 }
 
-/** Returns the untried node with the most free bytes, or MCOMP_NO_NODE. */
-static uint32_t emptiest_node(const struct region_directory *directory, uint32_t nodes, const bool *tried)
-{
-    uint32_t best = MCOMP_NO_NODE;
-    uint64_t best_bytes = 0;
-    for (uint32_t node = 0; node < nodes; node++) {
-        uint64_t bytes = tried[node] ? 0 : region_free_bytes(directory, node);
-        if (bytes > best_bytes) {
-            best = node;
-            best_bytes = bytes;
-        }
-    }
-    return best;
-}
-
 /** Copies the part to a region of this length. A move prefers the part's own node, and a split, if there is one, the
  *  emptiest. */
 static enum mcomp_status copy_part(struct growth *growth, uint64_t bytes, struct split *split)
 {
     struct migration_context *context = growth->context;
     bool tried[GRID_NODES_MAX] = {false};
-    uint32_t nodes = count_usable_nodes(growth);
+    uint32_t nodes = migration_count_usable_nodes(growth->context, growth->part);
     if (!check_allowance(growth, split ? bytes : bytes - growth->part->entry.info.bytes))
         return MCOMP_RESOURCE_EXHAUSTED;
-    uint32_t first = split ? emptiest_node(&context->directory, nodes, tried) : context->node->number;
-    for (uint32_t node = first; node != MCOMP_NO_NODE; node = emptiest_node(&context->directory, nodes, tried)) {
+    uint32_t first = split ? region_emptiest_node(&context->directory, nodes, tried) : context->node->number;
+    for (uint32_t node = first; node != MCOMP_NO_NODE; node = region_emptiest_node(&context->directory, nodes, tried)) {
         struct migration_plan plan = {.tolerates_raw_data = growth->tolerates_raw_data,
                                       .is_split = split != NULL,
                                       .amend = split ? split_amend_cutover : NULL,
@@ -161,9 +138,10 @@ static enum mcomp_status grow(struct growth *growth, bool is_full)
 {
     uint64_t bytes = growth->part->entry.info.bytes;
     bool is_near_quota = bytes > growth->quota_bytes / 2;
-    bool is_scarce = is_near_quota || bytes > region_growth_allowance(&growth->context->directory, &growth->part->entry,
-                                                                      count_usable_nodes(growth)) /
-                                                  2;
+    bool is_scarce =
+        is_near_quota || bytes > region_growth_allowance(&growth->context->directory, &growth->part->entry,
+                                                         migration_count_usable_nodes(growth->context, growth->part)) /
+                                     2;
     if (is_scarce && !is_full && !split_is_well_filled(growth->context, growth->part))
         return migration_fail(growth->context, MCOMP_CANCELLED, "most of its blocks still have space");
     enum mcomp_status status = MCOMP_RESOURCE_EXHAUSTED;
@@ -178,18 +156,6 @@ static enum mcomp_status grow(struct growth *growth, bool is_full)
     for (uint32_t divisor = 2; divisor <= 8 && status == MCOMP_RESOURCE_EXHAUSTED && is_full; divisor *= 2)
         status = move(growth, longer_by(bytes, divisor));
     return status;
-}
-
-/** Moves the part to a lower gap of its own length, so that it can be extended into the memory that it leaves. */
-static enum mcomp_status slide_down(struct growth *growth)
-{
-    struct migration_context *context = growth->context;
-    const struct mcomp_region_info *info = &growth->part->entry.info;
-    struct migration_plan plan = {0};
-    enum mcomp_status status = migration_find_target(context, growth->part, context->node->number, info->bytes, &plan);
-    return status != MCOMP_OK             ? status
-           : plan.address < info->address ? migration_run(context, growth->part, &plan)
-                                          : MCOMP_RESOURCE_EXHAUSTED;
 }
 
 /** Takes one step towards giving this node's parts of the dictionary a length of `bytes`. They are taken in the order
@@ -214,7 +180,7 @@ static enum mcomp_status lengthen_parts(struct growth *growth, uint64_t bytes)
         if (status == MCOMP_RESOURCE_EXHAUSTED)
             status = extend(&step, bytes, bytes);
         if (status == MCOMP_RESOURCE_EXHAUSTED)
-            status = slide_down(&step);
+            status = migration_move_down(context, &part); /* It can then be extended into what it leaves. */
         if (status == MCOMP_OK && part.offset != growth->part->offset)
             return migration_fail(context, MCOMP_ABORTED, "another part had to move first");
         if (status != MCOMP_RESOURCE_EXHAUSTED)
@@ -259,6 +225,8 @@ static enum mcomp_status grow_or_split(struct growth *growth, bool is_full)
     const struct migration_part *part = growth->part;
     uint64_t bytes = part->entry.info.bytes, part_bytes = split_part_bytes(&growth->context->directory);
     enum mcomp_status status = MCOMP_RESOURCE_EXHAUSTED;
+    /* Parts are never merged, so splitting those that have shrunk would use up the directory over time. */
+    bool has_shrunk = hash_range_is_set(part->dict.range) && part->shrink.shortenings > 0 && 8 * bytes < 7 * part_bytes;
     if (!is_full && hash_range_is_set(part->dict.range) && !split_is_well_filled(growth->context, part) &&
         !DEFECT(SPLIT_TRIGGERS_NEXT))
         return migration_fail(growth->context, MCOMP_CANCELLED, "most of its blocks still have space");
@@ -273,7 +241,7 @@ static enum mcomp_status grow_or_split(struct growth *growth, bool is_full)
         status = split_assign_ranges(growth->context, part);
         if (status == MCOMP_OK)
             return migration_fail(growth->context, MCOMP_ABORTED, "its parts have just got their ranges");
-    } else if (status == MCOMP_RESOURCE_EXHAUSTED) {
+    } else if (status == MCOMP_RESOURCE_EXHAUSTED && !has_shrunk) {
         if (!split_would_spread(growth->context, part)) /* One half would be as full as before, and be split again. */
             return is_full
                        ? grow(growth, true)
@@ -378,7 +346,7 @@ static enum mcomp_status report_no_space(struct growth *growth)
     return migration_fail(
         context, MCOMP_RESOURCE_EXHAUSTED,
         "the grid has no space for more than its %s%s: %sadd a node, drop a region, or remove its own "
-        "entries. Nothing stored is lost. 'mcomp doctor' names emptied structures, which keep their memory",
+        "entries. Nothing stored is lost",
         size, growth->has_met_reserve ? ", except a reserve for other structures" : "",
         context->node->config->migration == CONFIG_MIGRATION_FULL ? "" : "set migration = \"full\" and ");
 }
@@ -408,7 +376,8 @@ static uint64_t find_allowance(const struct growth *growth, enum space_need need
                                                    : need == SPACE_FULL && !may_spread(growth);
     return may_use_reserve || DEFECT(NO_RESERVE)
                ? UINT64_MAX
-               : region_growth_allowance(&context->directory, &growth->part->entry, count_usable_nodes(growth));
+               : region_growth_allowance(&context->directory, &growth->part->entry,
+                                         migration_count_usable_nodes(growth->context, growth->part));
 }
 
 static enum mcomp_status meet_demand(struct growth *growth, const struct space_demand *demand)
@@ -427,7 +396,31 @@ static enum mcomp_status meet_demand(struct growth *growth, const struct space_d
     return migration_fail(growth->context, MCOMP_NOT_FOUND, "a longer region would not help");
 }
 
-enum mcomp_status policy_meet_demand(struct migration_context *context, const struct space_demand *demand)
+static void describe_lack(const struct growth *growth, const struct space_demand *demand, struct space_lack *lack)
+{
+    const struct migration_context *context = growth->context;
+    const struct mcomp_region_info *info = &growth->part->entry.info;
+    uint64_t limit = 0;
+    if (demand->min_bytes > context->node->size)
+        return;
+    memcpy(lack->name, info->name, sizeof lack->name);
+    lack->usable_nodes = migration_count_usable_nodes(context, growth->part);
+    lack->min_bytes = demand->min_bytes ? demand->min_bytes - info->bytes : DICT_BLOCK_BYTES;
+    lack->copy_bytes = demand->min_bytes ? demand->min_bytes : longer_by(info->bytes, 8);
+    lack->is_restricted =
+        lack->min_bytes > growth->quota_bytes || context->has_other_rights || growth->obstacle.status != MCOMP_OK;
+    for (uint32_t node = 0; node < lack->usable_nodes; node++)
+        limit += region_free_bytes(&context->directory, node);
+    limit = growth->allowance < limit ? growth->allowance : limit;
+    limit = growth->quota_bytes < limit ? growth->quota_bytes : limit;
+    /* The siblings of a split dictionary's part will need as much. */
+    uint64_t wanted =
+        hash_range_is_set(growth->part->dict.range) || demand->min_bytes ? lack->copy_bytes : longer_by(info->bytes, 2);
+    lack->max_bytes = limit < lack->min_bytes ? 0 : wanted - info->bytes < limit ? wanted - info->bytes : limit;
+}
+
+enum mcomp_status policy_meet_demand(struct migration_context *context, const struct space_demand *demand,
+                                     struct space_lack *lack)
 {
     uint64_t address = context->node->base + demand->offset;
     const struct region_entry *entry = region_find_overlap(&context->directory, address, address + 1, NULL);
@@ -443,6 +436,7 @@ enum mcomp_status policy_meet_demand(struct migration_context *context, const st
     struct growth growth = {.context = context, .part = &part};
     growth.allowance = find_allowance(&growth, demand->need);
     growth.quota_bytes = migration_get_free_quota(context, &part).bytes;
+    lack->is_near_quota = growth.quota_bytes / 3 < part.entry.info.bytes;
     /* Growth ahead of need leaves half of the free quota to the user's other structures. */
     if (demand->need == SPACE_SHORT) {
         growth.quota_bytes /= 2;
@@ -459,6 +453,8 @@ enum mcomp_status policy_meet_demand(struct migration_context *context, const st
     if (status == MCOMP_RESOURCE_EXHAUSTED && growth.has_met_reserve && demand->need == SPACE_SHORT &&
         growth.obstacle.status == MCOMP_OK)
         status = migration_fail(context, MCOMP_CANCELLED, LAST_MEMORY_TEXT);
+    if (status == MCOMP_RESOURCE_EXHAUSTED)
+        describe_lack(&growth, demand, lack);
     if (status == MCOMP_RESOURCE_EXHAUSTED && !report_quota(&growth, demand))
         status = report_no_space(&growth);
     if (status == MCOMP_UNAVAILABLE && demand->need != SPACE_SHORT) /* A step waits for that node. */

@@ -6,10 +6,24 @@
 #include "server/migration/engine.h"
 #include "server/migration/shared.h"
 
-/** Meets a demand for space, using context->directory. Returns OK if the part has changed, now or earlier.
+/** What a part would need that could not grow. */
+struct space_lack {
+    char name[MCOMP_REGION_NAME_BYTES]; /* of its region */
+    /* The free memory after it that would be enough, and that it would take. The latter is 0 if the grid has too
+     * little, however that is arranged. */
+    uint64_t min_bytes, max_bytes;
+    uint64_t copy_bytes; /* the gap that it could move to instead */
+    uint32_t usable_nodes;
+    bool is_near_quota; /* its quota would not let it double twice. Also set if it has grown */
+    bool is_restricted; /* a quota, rights or data outside regions keep it from free memory */
+};
+
+/** Meets a demand for space, using context->directory. Returns OK if the part has changed, now or earlier. Fills in
+ *  *lack if more free memory might help.
  *  Errors: RESOURCE_EXHAUSTED or FAILED_PRECONDITION if it cannot grow, with the reason and the remedy; NOT_FOUND if it
  *  is not a part or needs no space; ABORTED if the directory has changed; CANCELLED if it is better to wait; others if
  *  a node is unavailable. */
-MUST_CHECK enum mcomp_status policy_meet_demand(struct migration_context *context, const struct space_demand *demand);
+MUST_CHECK enum mcomp_status policy_meet_demand(struct migration_context *context, const struct space_demand *demand,
+                                                struct space_lack *lack);
 
 #endif

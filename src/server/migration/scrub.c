@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "core/structures/event_log.h"
+#include "server/migration/bounds.h"
 #include "server/structures/long_value/long_value_garbage.h"
 #include "server/structures/structure_clock.h"
 
@@ -42,6 +43,9 @@ static enum step_result run_scrub(struct segment_step *step, const uint8_t *byte
         return STEP_NOTHING;
     if (structure_is_sealed(lookup->structure, bytes))
         return STEP_SEALED;
+    if (full.from_block[0] == 0 && memcmp(full.from_block, full.from_block + 1, DICT_BLOCK_BYTES - 1) == 0 &&
+        !dict.cache)
+        return STEP_DONE;
     if (dict.is_log ? !rewrite_log_block(full.from_block, clean)
                     : dict_rewrite_block(&dict, &full, lookup->now_us / 1000, &context->compaction) != DICT_DONE) {
         dict_lookup_set_damaged(lookup->executor, offset, lookup->err);
@@ -91,13 +95,15 @@ enum segment_outcome scrub_blocks(const struct executor *executor, const struct 
     enum segment_outcome outcome = dict->is_log ? SEGMENT_DONE : structure_clock_read(executor, structure, &time);
     context->lookup = (struct dict_lookup){
         .executor = executor, .structure = structure, .err = err, .now_us = time.now_us, .dict = *dict};
+    /* Packing leaves the remains of entries in the blocks that it has emptied. */
+    uint32_t end = dict->is_log ? dict->used : bounds_count_blocks(executor, structure->offset, dict);
     uint32_t first = *block, next = first;
-    while (outcome == SEGMENT_DONE && next < dict->used && next - first < SLICE_BLOCKS) {
+    while (outcome == SEGMENT_DONE && next < end && next - first < SLICE_BLOCKS) {
         outcome = scrub_block(context, next);
         next += outcome == SEGMENT_DONE;
     }
     free(context);
-    *block = next < dict->used ? next : 0;
+    *block = next < end ? next : 0;
     /* A request that waits starts over, so report the progress first. */
     return next > first ? SEGMENT_DONE : outcome;
 }

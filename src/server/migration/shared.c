@@ -8,6 +8,7 @@
 
 #include "base/clock.h"
 #include "base/text.h"
+#include "server/recovery/restore_gate.h"
 #include "server/request/waiting.h"
 
 #define DEMANDS_MAX 128u /* If all records are busy, waiting requests repeat their demands later. */
@@ -27,12 +28,16 @@ struct demand_record {
 
 struct migration_shared {
     const struct node *node;
+    _Atomic uint64_t excluded_part; /* 1 + the offset of the part whose readers must wait, or 0 */
+    _Atomic bool has_waiting_reader;
     pthread_mutex_t lock; /* guards the fields below */
     pthread_cond_t changed;
     bool is_stopping;
     struct demand_record *taken;
     uint64_t restored_ns;                     /* verdicts on demands that were taken before this time are void */
     uint64_t seal, sealed_ns, seal_expiry_ns; /* `seal` is 0 if there is none */
+    struct reclaim_request reclaim;
+    uint64_t taken_ticket, finished_ticket;
     struct migration_status status;
     struct demand_record record[DEMANDS_MAX];
 };
@@ -63,7 +68,7 @@ void migration_shared_close(struct migration_shared *shared)
 static bool is_same_demand(const struct space_demand *a, const struct space_demand *b)
 {
     return a->offset == b->offset && a->id == b->id && a->length == b->length && a->need == b->need &&
-           a->min_bytes == b->min_bytes && a->ignores_quotas == b->ignores_quotas;
+           a->min_bytes == b->min_bytes && a->shortenings == b->shortenings && a->ignores_quotas == b->ignores_quotas;
 }
 
 /** Returns the demand's record. If it has none, returns a free one, which may have held the oldest verdict, or NULL. */
@@ -162,6 +167,16 @@ void migration_forget_verdicts(struct migration_shared *shared)
     pthread_mutex_unlock(&shared->lock);
 }
 
+void migration_forget_demands(struct migration_shared *shared, uint64_t id)
+{
+    pthread_mutex_lock(&shared->lock);
+    for (struct demand_record *record = shared->record; record < shared->record + DEMANDS_MAX; record++)
+        if (record->state != RECORD_TAKEN && record->demand.id == id)
+            *record = (struct demand_record){0};
+    pthread_mutex_unlock(&shared->lock);
+    waiting_notify_migration(shared->node->waiting);
+}
+
 /** Returns the record to work on now, or NULL. Lowers *wake_ns to when the next one is due. */
 static struct demand_record *choose_record_locked(struct migration_shared *shared, uint64_t now_ns, uint64_t *wake_ns)
 {
@@ -180,6 +195,11 @@ static struct demand_record *choose_record_locked(struct migration_shared *share
     return best;
 }
 
+static bool can_take_reclaim_locked(const struct migration_shared *shared)
+{
+    return shared->taken_ticket == shared->finished_ticket && shared->taken_ticket < shared->reclaim.ticket;
+}
+
 bool migration_take_demand(struct migration_shared *shared, uint64_t until_ns, struct space_demand *demand)
 {
     struct demand_record *record = NULL;
@@ -187,7 +207,7 @@ bool migration_take_demand(struct migration_shared *shared, uint64_t until_ns, s
     while (!shared->is_stopping) {
         uint64_t now_ns = clock_mono_ns(), wake_ns = until_ns;
         record = choose_record_locked(shared, now_ns, &wake_ns);
-        if (record || now_ns >= until_ns)
+        if (record || now_ns >= until_ns || can_take_reclaim_locked(shared))
             break;
         (void)clock_cond_wait(&shared->changed, &shared->lock, wake_ns);
     }
@@ -224,6 +244,87 @@ void migration_clear_problem(struct migration_shared *shared)
     pthread_mutex_lock(&shared->lock);
     shared->status.problem[0] = '\0';
     pthread_mutex_unlock(&shared->lock);
+}
+
+bool migration_is_awaited(struct migration_shared *shared, uint64_t id, uint64_t offset)
+{
+    bool is_awaited = false;
+    pthread_mutex_lock(&shared->lock);
+    uint64_t now_ns = clock_mono_ns();
+    for (const struct demand_record *record = shared->record; record < shared->record + DEMANDS_MAX; record++) {
+        if (record->state == RECORD_FREE || record->demand.id != id || record->demand.offset != offset ||
+            (record->demand.need != SPACE_FULL && record->demand.need != SPACE_REQUESTED))
+            continue;
+        /* A client that has requested a length needs time to set a floor. */
+        bool is_granted = record->demand.need == SPACE_REQUESTED && record->verdict == SPACE_CHANGED;
+        is_awaited |= record->state != RECORD_ANSWERED || (is_granted && now_ns - record->answered_ns < RETRY_PAUSE_NS);
+    }
+    pthread_mutex_unlock(&shared->lock);
+    return is_awaited;
+}
+
+/* ---- requests to reclaim memory ---- */
+
+uint64_t migration_request_reclaim(struct migration_shared *shared, bool is_tight, uint64_t gap_bytes)
+{
+    pthread_mutex_lock(&shared->lock);
+    uint64_t ticket = ++shared->reclaim.ticket;
+    shared->reclaim.is_tight |= is_tight;
+    shared->reclaim.gap_bytes = gap_bytes > shared->reclaim.gap_bytes ? gap_bytes : shared->reclaim.gap_bytes;
+    pthread_cond_signal(&shared->changed);
+    pthread_mutex_unlock(&shared->lock);
+    return ticket;
+}
+
+bool migration_is_reclaiming(struct migration_shared *shared, uint64_t ticket)
+{
+    pthread_mutex_lock(&shared->lock);
+    bool is_reclaiming = shared->finished_ticket < ticket && ticket <= shared->reclaim.ticket;
+    pthread_mutex_unlock(&shared->lock);
+    return is_reclaiming;
+}
+
+bool migration_take_reclaim(struct migration_shared *shared, struct reclaim_request *request)
+{
+    pthread_mutex_lock(&shared->lock);
+    bool has_request = can_take_reclaim_locked(shared);
+    if (has_request) {
+        *request = shared->reclaim;
+        shared->taken_ticket = request->ticket;
+        shared->reclaim = (struct reclaim_request){.ticket = request->ticket};
+    }
+    pthread_mutex_unlock(&shared->lock);
+    return has_request;
+}
+
+void migration_finish_reclaim(struct migration_shared *shared)
+{
+    pthread_mutex_lock(&shared->lock);
+    shared->finished_ticket = shared->taken_ticket;
+    pthread_mutex_unlock(&shared->lock);
+}
+
+/* ---- excluding readers ---- */
+
+void migration_exclude_readers(struct migration_shared *shared, uint64_t offset)
+{
+    shared->excluded_part = offset + 1;
+    restore_gate_wait_for_requests(shared->node->gate);
+}
+
+bool migration_admit_readers(struct migration_shared *shared)
+{
+    shared->excluded_part = 0;
+    waiting_notify_migration(shared->node->waiting);
+    return atomic_exchange(&shared->has_waiting_reader, false);
+}
+
+bool migration_excludes_reader(struct migration_shared *shared, uint64_t offset)
+{
+    if (!shared || shared->excluded_part != offset + 1)
+        return false;
+    shared->has_waiting_reader = true;
+    return true;
 }
 
 /* ---- the seal ---- */
@@ -290,7 +391,7 @@ static bool is_urgent_locked(const struct migration_shared *shared)
     for (const struct demand_record *record = shared->record; record < shared->record + DEMANDS_MAX; record++)
         if (record->state == RECORD_QUEUED || (record->state == RECORD_TAKEN && record->demand.need == SPACE_FULL))
             return true;
-    return shared->is_stopping;
+    return shared->is_stopping || shared->finished_ticket < shared->reclaim.ticket;
 }
 
 bool migration_pause_unless_urgent(struct migration_shared *shared, uint64_t duration_ns)
@@ -320,6 +421,13 @@ void migration_report_progress(struct migration_shared *shared, uint64_t copied_
     pthread_mutex_lock(&shared->lock);
     shared->status.message.copied_bytes = copied_bytes;
     shared->status.message.total_bytes = total_bytes;
+    pthread_mutex_unlock(&shared->lock);
+}
+
+void migration_report_reclaimed(struct migration_shared *shared, uint64_t bytes)
+{
+    pthread_mutex_lock(&shared->lock);
+    shared->status.message.reclaimed_bytes += bytes;
     pthread_mutex_unlock(&shared->lock);
 }
 

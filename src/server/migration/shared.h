@@ -30,8 +30,9 @@ enum space_need {
 struct space_demand {
     uint64_t id, offset, length; /* the part, as the client knows it */
     enum space_need need;
-    uint64_t min_bytes;  /* SPACE_REQUESTED, and any need of a log: the length */
-    bool ignores_quotas; /* SPACE_REQUESTED: the client is an administrator */
+    uint64_t min_bytes;   /* SPACE_REQUESTED, and any need of a log: the length */
+    uint64_t shortenings; /* SPACE_CLAIMED: as in struct shrink_record. A verdict is void once that has changed */
+    bool ignores_quotas;  /* SPACE_REQUESTED: the client is an administrator */
 };
 
 enum space_verdict {
@@ -62,6 +63,9 @@ bool migration_has_refused(struct migration_shared *shared, const struct space_d
  *  length that a verdict refers to. Accepts NULL. */
 void migration_forget_verdicts(struct migration_shared *shared);
 
+/** Voids the queued demands of the part with this id, and the verdicts on it. Its waiting steps try again. */
+void migration_forget_demands(struct migration_shared *shared, uint64_t id);
+
 /** Waits until `until_ns` for a demand, and takes the most urgent. Returns false if there is none, or if the thread
  *  must stop. */
 bool migration_take_demand(struct migration_shared *shared, uint64_t until_ns, struct space_demand *demand);
@@ -74,6 +78,41 @@ bool migration_answer_demand(struct migration_shared *shared, enum space_verdict
 
 /** Removes the problem from the status. */
 void migration_clear_problem(struct migration_shared *shared);
+
+/** Returns true if a step is waiting for space in this part, or if a client has just had it lengthened. */
+bool migration_is_awaited(struct migration_shared *shared, uint64_t id, uint64_t offset);
+
+/* ---- requests to reclaim memory ---- */
+
+/** The sum of the Reclaim requests that the thread has not started on. */
+struct reclaim_request {
+    uint64_t ticket; /* of the latest */
+    bool is_tight;
+    uint64_t gap_bytes;
+};
+
+/** Queues a request, and returns its ticket. migration_take_demand() then returns early. */
+uint64_t migration_request_reclaim(struct migration_shared *shared, bool is_tight, uint64_t gap_bytes);
+
+/** Returns true if the request is queued or running. */
+bool migration_is_reclaiming(struct migration_shared *shared, uint64_t ticket);
+
+/** Takes the queued requests. Returns false if there are none, or if earlier ones are unfinished. */
+bool migration_take_reclaim(struct migration_shared *shared, struct reclaim_request *request);
+void migration_finish_reclaim(struct migration_shared *shared);
+
+/* ---- excluding readers ---- */
+
+/** Keeps out the requests that read many blocks of a part without locks, and so could miss an entry that moves. Waits
+ *  for those that are running. */
+void migration_exclude_readers(struct migration_shared *shared, uint64_t offset);
+
+/** Lets them in again. Returns true if any has waited. */
+bool migration_admit_readers(struct migration_shared *shared);
+
+/** Returns true if such a request must wait, with the kind WAIT_MIGRATION. Call it inside the restore gate. Accepts
+ *  NULL. */
+bool migration_excludes_reader(struct migration_shared *shared, uint64_t offset);
 
 /* ---- the seal ---- */
 
@@ -102,6 +141,7 @@ bool migration_pause_unless_urgent(struct migration_shared *shared, uint64_t dur
 
 void migration_report_start(struct migration_shared *shared, const char *region, uint32_t target_node, bool is_split);
 void migration_report_progress(struct migration_shared *shared, uint64_t copied_bytes, uint64_t total_bytes);
+void migration_report_reclaimed(struct migration_shared *shared, uint64_t bytes);
 void migration_report_end(struct migration_shared *shared, bool completed);
 
 /** A MigrationStatus with storage for its strings. */

@@ -29,7 +29,7 @@ enum mcomp_status migration_read_part(struct migration_context *context, const s
 {
     const struct node *node = context->node;
     const struct mcomp_region_info *info = &entry->info;
-    uint8_t header[DICT_PIN_END];
+    uint8_t header[SHRINK_RECORD_END];
     struct err err;
     *part = (struct migration_part){.entry = *entry, .offset = info->address - node->base};
     if (entry->state != REGION_IN_USE || !region_is_structure_name(info->name) || info->type[0] ||
@@ -42,6 +42,8 @@ enum mcomp_status migration_read_part(struct migration_context *context, const s
         return migration_fail(context, MCOMP_ABORTED, "a transaction has locked the header of region %s", info->name);
     if (dict_parse_header(header, info->bytes, &part->dict, &err) != MCOMP_OK)
         return migration_fail(context, MCOMP_NOT_FOUND, "region %s: %.300s", info->name, err.text);
+    memcpy(part->header, header, sizeof part->header);
+    memcpy(&part->shrink, header + SHRINK_RECORD_AT, sizeof part->shrink);
     part->is_pinned = !entry->is_extended && dict_is_pinned(&part->dict, header);
     return MCOMP_OK;
 }
@@ -119,9 +121,7 @@ static enum mcomp_status report_raw_data(struct migration_context *context, uint
                           node, address);
 }
 
-/** Checks that all bytes of a node outside regions are zero. Others show a program that uses raw addresses, and that
- *  may own zeros too. */
-static enum mcomp_status check_no_raw_data(struct migration_context *context, uint32_t node)
+enum mcomp_status migration_check_no_raw_data(struct migration_context *context, uint32_t node)
 {
     const struct region_directory *directory = &context->directory;
     const struct region_span area = region_node_area(directory, node);
@@ -174,9 +174,14 @@ bool migration_keeps_rights(const struct migration_part *part, uint64_t address,
     return !find_other_rights(part, address, address + bytes, &difference);
 }
 
-/** Returns true if the part may move to this node as far as its siblings are concerned. Parts without hash ranges share
- *  one id, so a client's outdated address must never lead to a sibling. */
-static bool siblings_allow(const struct migration_context *context, const struct migration_part *part, uint32_t node)
+uint32_t migration_count_usable_nodes(const struct migration_context *context, const struct migration_part *part)
+{
+    const struct config *config = context->node->config;
+    bool may_use_added = (config->migration == CONFIG_MIGRATION_FULL && !part->is_pinned) || part->entry.is_extended;
+    return config->nodes + (may_use_added ? context->directory.added_nodes : 0);
+}
+
+bool migration_siblings_allow(const struct migration_context *context, const struct migration_part *part, uint32_t node)
 {
     char base_name[MCOMP_REGION_NAME_BYTES], other_base[MCOMP_REGION_NAME_BYTES];
     const struct region_directory *directory = &context->directory;
@@ -221,7 +226,7 @@ enum mcomp_status migration_find_target(struct migration_context *context, const
         part->dict.slots % (PAGE_BYTES / DICT_WORD_BYTES))
         return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED, "region %s was placed by hand, and stays where it is",
                               info->name);
-    if (!siblings_allow(context, part, node))
+    if (!migration_siblings_allow(context, part, node))
         return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED,
                               "the parts of a dictionary change nodes only with migration = \"full\"");
     for (uint64_t address = align_up(area.from); address < area.to && bytes <= area.to - address;) {
@@ -230,6 +235,8 @@ enum mcomp_status migration_find_target(struct migration_context *context, const
         struct config_range difference;
         if (other) {
             address = align_up(other->info.address + other->info.bytes);
+        } else if (address < plan->avoided.to && plan->avoided.from < address + bytes) {
+            address = align_up(plan->avoided.to);
         } else if (find_other_rights(part, address, address + bytes, &difference)) {
             context->has_other_rights = true;
             address = difference.to < area.to ? align_up(difference.to) : area.to;
@@ -238,7 +245,7 @@ enum mcomp_status migration_find_target(struct migration_context *context, const
             plan->bytes = bytes;
             enum mcomp_status status = peers_probe(context, address);
             if (status != MCOMP_OK || !plan->tolerates_raw_data)
-                return status == MCOMP_OK ? check_no_raw_data(context, node) : status;
+                return status == MCOMP_OK ? migration_check_no_raw_data(context, node) : status;
             status = skip_raw_data(context, &address, bytes, area.to);
             if (status != MCOMP_OK || address == plan->address)
                 return status;
@@ -283,12 +290,12 @@ enum mcomp_status migration_extend(struct migration_context *context, const stru
     if (migration_check_quota(context, part, migration_get_cost(part, entry.info.bytes, false)) != MCOMP_OK)
         return migration_fail(context, MCOMP_ABORTED, "a quota has just been lowered");
     /* A new epoch makes the client repeat its demand, so an attempt that is bound to fail must not start one. */
-    enum mcomp_status status = check_no_raw_data(context, node->number);
+    enum mcomp_status status = migration_check_no_raw_data(context, node->number);
     if (status != MCOMP_OK)
         return status;
     /* before the final check for zeros, so that no client of a dropped region writes there afterwards */
-    restore_gate_renew_region_epoch(node->gate);
-    status = check_no_raw_data(context, node->number);
+    restore_gate_renew_range(node->gate, part->offset, entry.info.bytes);
+    status = migration_check_no_raw_data(context, node->number);
     if (status != MCOMP_OK)
         return status;
     update_begin(&update, context);
@@ -297,6 +304,6 @@ enum mcomp_status migration_extend(struct migration_context *context, const stru
         update_entry_copy(&update, &entry, 0);
     status = update_commit(&update);
     /* A client that is opening the part looks its length up again, and so do the clients of a log. */
-    restore_gate_renew_region_epoch(node->gate);
+    restore_gate_renew_range(node->gate, part->offset, entry.info.bytes);
     return status;
 }

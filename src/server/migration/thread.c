@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/migration/thread.h"
 
+#include <errno.h>
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,7 +12,7 @@
 #include "server/migration/balance.h"
 #include "server/migration/bounds.h"
 #include "server/migration/compact.h"
-#include "server/migration/policy.h"
+#include "server/migration/reclaim/shortage.h"
 #include "server/recovery/restore_gate.h"
 #include "server/recovery/survey.h"
 
@@ -32,6 +33,8 @@ struct migration_thread {
     uint64_t restore_id;  /* migration_restore_id() at that check */
     uint64_t clean_up_ns; /* no clean-up is retried before this time */
     struct compactor compactor;
+    struct shrinker *shrinker; /* owned */
+    struct shortage_history shortages;
     uint64_t balance_ns;     /* time of the next check of the balance */
     uint32_t balanced_nodes; /* node count at the last check of the balance */
     uint32_t aborted_sends;  /* consecutive balance_send() calls that returned ABORTED */
@@ -117,14 +120,11 @@ static void serve_claim(struct migration_context *context, const struct space_de
 static void serve_demand(struct migration_thread *thread, const struct space_demand *demand)
 {
     struct migration_context *context = &thread->context;
-    enum mcomp_status status = MCOMP_ABORTED;
     context->has_grown = false;
     context->ignores_quotas = demand->ignores_quotas;
-    for (uint32_t i = 0; i < MIGRATION_PLANS_MAX && status == MCOMP_ABORTED; i++) {
-        status = begin_work(context);
-        if (status == MCOMP_OK)
-            status = policy_meet_demand(context, demand);
-    }
+    enum mcomp_status status = ensure_connected(context);
+    if (status == MCOMP_OK)
+        status = shortage_meet_demand(context, thread->shrinker, &thread->shortages, demand);
     context->ignores_quotas = false;
     bool is_transient = status == MCOMP_ABORTED || status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED ||
                         status == MCOMP_CANCELLED;
@@ -189,6 +189,17 @@ static bool compact_if_needed(struct migration_thread *thread)
     return compact_slice(context, &thread->compactor);
 }
 
+/** Does a slice of shrinking. Returns true if there may be more to do. */
+static bool shrink_if_due(struct migration_thread *thread)
+{
+    if (migration_is_stopping(thread->context.shared) || !shrinker_poll(thread->shrinker))
+        return false;
+    if (ensure_connected(&thread->context) != MCOMP_OK)
+        disconnect(&thread->context);
+    shrinker_continue(thread->shrinker);
+    return true;
+}
+
 /** Sends structures to added nodes. Returns true if there may be more to send. */
 static bool balance_if_due(struct migration_thread *thread)
 {
@@ -231,7 +242,8 @@ static void *migration_main(void *arg)
             serve_claim(context, &demand);
         else if (has_demand)
             serve_demand(thread, &demand);
-        is_busy = has_demand || (migrates && (compact_if_needed(thread) || balance_if_due(thread)));
+        bool is_shrinking = migrates && shrink_if_due(thread); /* also between demands, since other nodes may wait */
+        is_busy = has_demand || is_shrinking || (migrates && (compact_if_needed(thread) || balance_if_due(thread)));
         clean_up_if_needed(thread);
         clear_outdated_problem(thread);
         if (!is_busy && !was_busy && !thread->awaits_node)
@@ -246,6 +258,7 @@ static void *migration_main(void *arg)
 static void free_thread(struct migration_thread *thread)
 {
     region_directory_free(&thread->context.directory);
+    shrinker_close(thread->shrinker);
     free(thread->context.zero_writes);
     free(thread);
 }
@@ -269,7 +282,8 @@ enum mcomp_status migration_thread_start(struct migration_thread **started, cons
                                                  .call = {.timeout_ms = REQUEST_TIMEOUT_MS, .error = &thread->error},
                                                  .zero_writes = zero_writes,
                                                  .pacer = {.shared = node->migration, .counter = counter}};
-    int rc = pthread_create(&thread->thread, NULL, migration_main, thread);
+    thread->shrinker = shrinker_open(&thread->context);
+    int rc = thread->shrinker ? pthread_create(&thread->thread, NULL, migration_main, thread) : ENOMEM;
     if (rc != 0) {
         free_thread(thread);
         return err_thread(err, rc, "start the migration thread");

@@ -9,12 +9,17 @@
 #include "client/regions/grow_structure.h"
 #include "client/regions/listing.h"
 #include "config/patterns.h"
+#include "base/clock.h"
+#include "client/regions/reclaim.h"
 #include "core/structures/dict_layout.h"
 #include "core/structures/log_capacity.h"
 #include "server/names/quota.h"
 
 #define PROBE_TIMEOUT_DIVISOR 16u  /* the query for a node's version may take this fraction of a request's timeout */
 #define REFRESH_TIMEOUT_DIVISOR 4u /* the refresh of a name table may take this fraction of a request's timeout */
+
+#define RECLAIM_RETRY_NS UINT64_C(500000000)
+#define RECLAIM_RETRIES_MAX 60u
 
 /** What a change that failed with RESOURCE_EXHAUSTED lacks. */
 enum shortage { LACKS_MEMORY, LACKS_QUOTA, LACKS_SLOT };
@@ -367,6 +372,69 @@ static enum mcomp_status try_change(struct change *change)
                                                 : region_grow_for_user(&change->call, &request->key, request->length);
 }
 
+/** Lets nodes reclaim memory, and tries again. While they are at work, it tries every so often. */
+static enum mcomp_status retry_after_reclaim(struct change *change, struct reclaim *reclaim,
+                                             struct reclaim_options options)
+{
+    reclaim_start(reclaim, options);
+    for (uint32_t i = 1;; i++) {
+        bool is_finished = reclaim_wait(reclaim, clock_mono_ns() + RECLAIM_RETRY_NS);
+        change->generation = 0; /* The nodes' changes of the directory are no conflict with another user. */
+        enum mcomp_status status = try_change(change);
+        if (is_finished || !lacks_room(change, status) || i == RECLAIM_RETRIES_MAX)
+            return status;
+    }
+}
+
+/** Asks the emptiest nodes for a gap that fits a new region. */
+static enum mcomp_status create_in_new_gap(struct change *change, struct reclaim *reclaim)
+{
+    const struct region_request *request = change->request;
+    uint64_t bytes = request->length ? request->length
+                                     : dict_small_length(dict_default_length(change->config->segment_size), true),
+             free_bytes = 0;
+    bool tried[GRID_NODES_MAX] = {false};
+    struct region_directory directory;
+    enum mcomp_status status = region_load_directory(&change->call, &directory);
+    if (status != MCOMP_OK)
+        return status;
+    directory.added_nodes = reclaim->nodes - change->config->nodes;
+    for (uint32_t node = 0; node < reclaim->nodes; node++) {
+        free_bytes += region_free_bytes(&directory, node);
+        tried[node] = request->node_plus_one && node != request->node_plus_one - 1;
+    }
+    status = try_change(change);
+    for (uint32_t i = 0; i < RECLAIM_GAP_NODES_MAX && bytes <= free_bytes && lacks_room(change, status); i++) {
+        uint32_t node = region_emptiest_node(&directory, reclaim->nodes, tried);
+        if (node == MCOMP_NO_NODE)
+            break;
+        tried[node] = true;
+        status = retry_after_reclaim(change, reclaim, (struct reclaim_options){node, false, bytes});
+    }
+    region_directory_free(&directory);
+    return status;
+}
+
+/** Makes structures give up unused memory for a change that lacks room. The remedies are those of
+ *  server/migration/reclaim/shortage.c, which also applies them if a structure cannot grow. */
+static enum mcomp_status reclaim_and_retry(struct change *change)
+{
+    const struct region_request *request = change->request;
+    struct reclaim reclaim = {.grid = change->call.grid, .nodes = config_node_count(change->runner->config)};
+    bool is_placed = request->op == WIRE_OP_CREATE_REGION && !request->in_place;
+    if (change->config->migration == CONFIG_MIGRATION_OFF || change->shortage == LACKS_SLOT ||
+        (!is_placed && (change->shortage != LACKS_QUOTA || region_is_structure_name(request->key.name))))
+        return MCOMP_RESOURCE_EXHAUSTED;
+    enum mcomp_status status = retry_after_reclaim(change, &reclaim, (struct reclaim_options){.node = MCOMP_NO_NODE});
+    if (!lacks_room(change, status) || !is_placed || change->shortage != LACKS_MEMORY ||
+        change->grant.basis == REGION_BY_RANGE || request->length > change->config->segment_size)
+        return status;
+    status = create_in_new_gap(change, &reclaim);
+    if (lacks_room(change, status))
+        status = retry_after_reclaim(change, &reclaim, (struct reclaim_options){MCOMP_NO_NODE, true, 0});
+    return lacks_room(change, status) ? create_in_new_gap(change, &reclaim) : status;
+}
+
 static void warn_of_overflow(struct change *change)
 {
     const struct region_entry *old = change->request->op == WIRE_OP_GROW_REGION ? &change->old : NULL;
@@ -399,6 +467,8 @@ static enum mcomp_status create_or_grow(struct change *change)
     enum mcomp_status status = try_change(change);
     if (lacks_room(change, status) && clear_obstacles(change))
         status = try_change(change);
+    if (lacks_room(change, status))
+        status = reclaim_and_retry(change);
     if (lacks_room(change, status) && change->shortage == LACKS_MEMORY && change->may_overflow) {
         change->overflows = true;
         status = try_change(change);

@@ -36,6 +36,8 @@ const struct operation server_operations[WIRE_OP_COUNT] = {
                          run_recover},
     [WIRE_OP_NEW_REGION_EPOCH] = {"new-region-epoch", OTHER, QUERY | OP_SLOW, RIGHT_TO_NAME, check_nothing, zero_size,
                                   small_reply_size, run_new_region_epoch},
+    [WIRE_OP_RECLAIM] = {"reclaim", OTHER, QUERY, RIGHT_TO_RESTORE, check_nothing, zero_size, small_reply_size,
+                         run_reclaim},
     [WIRE_OP_END_COPIES] = {"end-copies", OTHER, OP_IDEMPOTENT, RIGHT_TO_MANAGE, check_nothing, zero_size,
                             small_reply_size, run_end_copies},
 

@@ -87,7 +87,7 @@ operation_size zero_size, range_payload_size, header_reply_size, small_reply_siz
 operation_run run_read, run_write, run_fetch_add, run_compare_and_swap;
 /* op_node.c */
 operation_size status_reply_size;
-operation_run run_hello, run_status, run_end_copies;
+operation_run run_hello, run_status, run_end_copies, run_reclaim;
 /* op_impersonate.c */
 operation_run run_impersonate;
 /* op_restore.c */

@@ -143,7 +143,8 @@ static enum step_result run_free_space(struct segment_step *step, const uint8_t 
     struct dict_compaction *room = &state->compaction;
     const struct dict *dict = &lookup->dict;
     const uint8_t *region = bytes + lookup->structure->offset, *from = dict_lookup_locked_block(lookup, bytes);
-    if (!from || dict->used != state->dict.used)
+    if (!from || dict->used != state->dict.used ||
+        (state->to == dict->used && !bounds_has_block(lookup, region, state->to)))
         return STEP_NOTHING; /* The lookup is out of date, so the caller retries. */
     if (!DEFECT(COMPACTION_PASSES_SEAL) && structure_is_sealed(lookup->structure, bytes))
         return STEP_SEALED;

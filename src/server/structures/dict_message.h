@@ -80,4 +80,8 @@ bool dict_list_add(struct arena *arena, struct dict_list *list, void *message);
  *  step. */
 MUST_CHECK enum mcomp_status job_step_parse(const Mcomp__V1__Step *from, struct job_step *step, struct err *err);
 
+/** For a request that reads many blocks without locks. Returns true, and sets reply->wait, while entries of the part
+ * are being moved. */
+bool dict_reader_must_wait(const struct node *node, const struct structure_ref *structure, struct reply *reply);
+
 #endif

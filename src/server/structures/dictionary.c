@@ -8,6 +8,7 @@
 #include "base/le.h"
 #include "core/structures/dict_layout.h"
 #include "core/structures/log_capacity.h"
+#include "core/structures/shrink_record.h"
 #include "core/structures/stored_length.h"
 #include "server/structures/dict_lookup.h"
 #include "server/structures/step.h"
@@ -58,6 +59,8 @@ enum segment_outcome dictionary_create(const struct executor *executor, const st
         dict_expect_length(header, structure->length, expected_bytes);
     static const struct dict_clock_saved clock = {.system.boot_id = DICT_CLOCK_UNUSED};
     const struct stored_length length = {address, structure->length};
+    bool starts_small = expected_bytes || structure->length <= DICT_SMALL_BLOCK_BYTES;
+    const struct shrink_record shrink = {.floor_bytes = starts_small ? SHRINK_FLOOR_NONE : structure->length};
     struct txn_item list[] = {{.address = address, .length = sizeof header, .data = zeros, .kind = TXN_ITEM_COMPARE},
                               {.address = address, .length = sizeof header, .data = header, .kind = TXN_ITEM_WRITE},
                               {.address = address + STORED_LENGTH_AT,
@@ -67,6 +70,10 @@ enum segment_outcome dictionary_create(const struct executor *executor, const st
                               {.address = address + DICT_CLOCK_SAVED_AT,
                                .length = sizeof clock,
                                .data = (const uint8_t *)&clock,
+                               .kind = TXN_ITEM_WRITE},
+                              {.address = address + SHRINK_RECORD_AT,
+                               .length = sizeof shrink,
+                               .data = (const uint8_t *)&shrink,
                                .kind = TXN_ITEM_WRITE}};
     struct dict dict;
     if (dict_parse_header(header, structure->length, &dict, err) != MCOMP_OK)
@@ -76,7 +83,11 @@ enum segment_outcome dictionary_create(const struct executor *executor, const st
                                     .length = sizeof expected_bytes,
                                     .data = (const uint8_t *)&expected_bytes,
                                     .kind = TXN_ITEM_WRITE};
-    struct segment_items items = {.items = list, .count = stored_length_fits(&dict) ? 4 : 2, .base = node->base};
+    struct segment_items items = {.items = list,
+                                  .count = shrink_record_applies(&dict) ? 5
+                                           : stored_length_fits(&dict)  ? 4
+                                                                        : 2,
+                                  .base = node->base};
     return segment_execute(node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
 }
 

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/le.h"
+#include "server/migration/shared.h"
 #include "server/structures/dict_lookup.h"
 #include "server/structures/structure_clock.h"
 #include "server/structures/structure_table.h"
@@ -324,6 +325,8 @@ static enum segment_outcome find_earliest(struct job_context *context)
     uint8_t words[DUES_READ_MAX * JOB_DUE_BYTES];
     struct job_wakeup *wakeup = &context->txn->wakeup;
     struct structure_time *time = &context->step->time;
+    if (migration_excludes_reader(executor->node->migration, lookup->structure->offset))
+        return SEGMENT_MIGRATING;
     wakeup->page_writes = segment_page_writes(executor->node->segment, job_queue_header_offset(lookup->structure));
     enum segment_outcome outcome = dictionary_read_header(executor, lookup->structure, &lookup->dict, lookup->err);
     struct earliest_blocks found = {0};

@@ -124,6 +124,17 @@ enum execute_result dict_reply_scan(const struct node *node, const struct wire_r
     return executed;
 }
 
+bool dict_reader_must_wait(const struct node *node, const struct structure_ref *structure, struct reply *reply)
+{
+    uint64_t notifications = waiting_migration_notifications(node->waiting);
+    if (!migration_excludes_reader(node->migration, structure->offset))
+        return false;
+    reply->wait.kind = WAIT_MIGRATION;
+    reply->wait.page_writes = notifications;
+    reply->wait.due_ns = clock_mono_ns() + WAIT_MIGRATION_NS;
+    return true;
+}
+
 /** Checks the id again after blocks were read without their header. If the part was split meanwhile, keys may have been
  *  missing from them. */
 static enum segment_outcome check_still_there(const struct executor *executor, const struct structure_ref *structure,
@@ -249,7 +260,8 @@ static enum segment_outcome maintain_part(const struct executor *executor, const
     structure.kind = DICTIONARY_ANY;
     if (maintenance && !reply->caller->may_create) {
         (void)err_set(err, MCOMP_PERMISSION_DENIED,
-                      "scrubbing or unpinning a structure takes the right to write its region: ask an administrator");
+                      "scrubbing, shrinking or unpinning a structure takes the right to write its region: "
+                      "ask an administrator");
         return SEGMENT_UNDONE;
     }
     if (maintenance && maintenance->unpin)
@@ -257,6 +269,9 @@ static enum segment_outcome maintain_part(const struct executor *executor, const
     else if (!reply->caller->supports_growth && reply->caller->may_create &&
              !journal_writer_refuses_changes(node->journal))
         outcome = pin_store(executor, &structure, dict, true, err);
+    if (outcome == SEGMENT_DONE && maintenance && maintenance->floor_bytes)
+        outcome =
+            pin_store_floor(executor, &structure, dict, maintenance->floor_bytes, maintenance->only_first_floor, err);
     if (outcome == SEGMENT_DONE && maintenance && maintenance->scrub) {
         *next_block = maintenance->block;
         outcome = scrub_blocks(executor, &structure, dict, next_block, err);
@@ -283,6 +298,8 @@ enum execute_result run_open_part(const struct executor *executor, const struct 
                      : open->jobs ? DICTIONARY_QUEUE
                      : open->log  ? DICTIONARY_LOG
                                   : DICTIONARY_ANY;
+    if ((open->count || open->maintenance) && dict_reader_must_wait(executor->node, &structure, reply))
+        return EXECUTED_WAIT;
     enum segment_outcome outcome = open_or_create(executor, &structure, open, reply->caller, &dict, &err);
     /* A legacy client gets this error also if the id differs: after NOT_FOUND, it would advise dropping the region. */
     if (hash_range_is_set(dict.range) && !reply->caller->supports_growth && !DEFECT(LEGACY_OPENS_SPLIT_PART))
@@ -511,6 +528,8 @@ enum execute_result run_dict_scan(const struct executor *executor, const struct 
     struct scan_context context = {.arena = executor->arena, .only_keys = scan->only_keys};
     struct err err;
     uint64_t next = scan->from;
+    if (dict_reader_must_wait(executor->node, &structure, reply))
+        return EXECUTED_WAIT;
     enum segment_outcome outcome = structure_clock_read(executor, &structure, &context.time);
     if (outcome == SEGMENT_DONE)
         outcome =

@@ -221,6 +221,8 @@ enum execute_result run_job_scan(const struct executor *executor, const struct w
                             .request = request->full->job_scan,
                             .err = &err};
     scan.structure.kind = DICTIONARY_QUEUE;
+    if (dict_reader_must_wait(executor->node, &scan.structure, reply))
+        return EXECUTED_WAIT;
     enum segment_outcome outcome = begin_scan(&scan);
     if (outcome == SEGMENT_DONE)
         outcome = list_jobs(&scan);

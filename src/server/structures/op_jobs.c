@@ -226,6 +226,8 @@ enum execute_result run_job_wait(const struct executor *executor, const struct w
     Mcomp__V1__JobWaitResult result = MCOMP__V1__JOB_WAIT_RESULT__INIT;
     struct job_wakeup wakeup;
     struct err err;
+    if (dict_reader_must_wait(executor->node, &structure, reply))
+        return EXECUTED_WAIT;
     enum segment_outcome outcome = job_queue_peek(executor, &structure, &wakeup, &err);
     if (outcome != SEGMENT_DONE)
         return dict_reply_not_executed(executor->node, request, reply, outcome, &err);

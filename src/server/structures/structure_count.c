@@ -5,6 +5,8 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
+#include "core/structures/shrink_record.h"
+#include "server/migration/bounds.h"
 #include "server/structures/dict_lookup.h"
 #include "server/structures/event_log.h"
 #include "server/structures/structure_clock.h"
@@ -26,6 +28,18 @@ static enum segment_outcome count_block(const struct executor *executor, const s
     return SEGMENT_UNDONE;
 }
 
+/** Like structure_finish_count(), for a length that may be from before the part shrank. */
+static void finish_count(const struct executor *executor, const struct structure_ref *structure, struct dict dict,
+                         struct structure_usage *usage)
+{
+    struct shrink_record shrink;
+    if (segment_read(executor->node->segment, structure->offset + SHRINK_RECORD_AT, sizeof shrink, &shrink,
+                     executor->may_sleep) == SEGMENT_DONE &&
+        shrink.shortenings > 0)
+        dict.blocks = bounds_count_blocks(executor, structure->offset, &dict);
+    structure_finish_count(&dict, usage);
+}
+
 enum segment_outcome structure_count(const struct executor *executor, const struct structure_ref *structure,
                                      const struct dict *dict, struct structure_usage *usage, struct err *err)
 {
@@ -39,7 +53,7 @@ enum segment_outcome structure_count(const struct executor *executor, const stru
     enum segment_outcome outcome = structure_clock_read(executor, structure, &time);
     for (uint32_t block = 0; outcome == SEGMENT_DONE && block < dict->used; block++)
         outcome = count_block(executor, structure, dict, block, &time, copy, usage, err);
-    structure_finish_count(dict, usage);
+    finish_count(executor, structure, *dict, usage);
     free(copy);
     return outcome;
 }
@@ -131,6 +145,8 @@ static void count_structure(struct structure_counter *counter, const struct exec
     struct structure_time time;
     if (structure_clock_read(executor, &structure, &time) != SEGMENT_DONE)
         return;
+    if (tally->block >= dict.used) /* The part has shrunk. */
+        tally->block = 0;
     if (tally->block == 0)
         tally->part = (struct structure_counts){
             .address = executor->node->base + structure.offset, .is_queue = dict.attempts != 0, .is_cache = dict.cache};
@@ -140,7 +156,7 @@ static void count_structure(struct structure_counter *counter, const struct exec
     } while (++tally->block < dict.used && clock_mono_ns() < end_ns);
     if (tally->block < dict.used)
         return;
-    structure_finish_count(&dict, &tally->part.usage);
+    finish_count(executor, &structure, dict, &tally->part.usage);
     tally->complete = tally->part;
     tally->is_known = true;
     tally->block = 0;

@@ -1,23 +1,12 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""A large dictionary or queue leaves memory for other structures, and doctor says how to free the memory of one that
-was emptied."""
+"""A large dictionary or queue leaves memory for other structures."""
 
-import json
-import re
 import unittest
 
 from lib import case
 from lib.splitting import MIB, SplittingGrid, find_entry, grow, is_migrating, parts_of
 from lib.waiting import wait_until
-
-
-def capacity_findings(grid):
-    return [
-        finding["text"]
-        for finding in json.loads(grid.mcomp("doctor", "--json", check=False).stdout)
-        if finding["check"] == "capacity"
-    ]
 
 
 class Reserve(unittest.TestCase):
@@ -46,24 +35,6 @@ class Reserve(unittest.TestCase):
                 grid.mcomp("jobs", "put", "backlog", "x" * 120000)
             self.assertLess(find_entry(grid, "jobs/backlog").length, 14 * MIB)
             self.assertEqual(grow(grid, "second", keys=500)["refusal"], "")
-
-    def test_doctor_names_an_emptied_dictionary_and_a_remedy_that_works(self):
-        with SplittingGrid(nodes=1, segment_size=16 * MIB) as grid:
-            keys = grow(grid, "emptied")["entries"]
-            self.assertFalse([text for text in capacity_findings(grid) if "dict/emptied" in text])
-            lines = "".join(
-                json.dumps({"key": f"k{number}", "value": "short", **({"left_ms": 1} if number >= 10 else {})}) + "\n"
-                for number in range(keys)
-            )
-            grid.mcomp("dict", "load", "emptied", "-", stdin=lines.encode())
-            (text,) = wait_until(
-                lambda: [text for text in capacity_findings(grid) if text.startswith("dict/emptied uses")],
-                what="doctor's hint",
-            )
-            for command in re.findall(r"'mcomp (.*?)'", text):
-                grid.mcomp(*command.replace("FILE", grid.path("saved.json")).split())
-            self.assertEqual(grid.mcomp("dict", "get", "emptied", "k7").stdout.strip(), b"short")
-            self.assertEqual(grow(grid, "second", keys=2000)["refusal"], "")
 
 
 if __name__ == "__main__":

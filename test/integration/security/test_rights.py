@@ -90,6 +90,7 @@ SERVER: dict[str, tuple[dict[str, Any], set[str]]] = {
     "stats": ({}, MONITORS),
     "diagnose": ({}, MONITORS),
     "recover": ({"choice": 1, "saved_file": 1}, RESTORERS),
+    "reclaim": ({"ticket": 1}, RESTORERS),
     "end_copies": ({}, {"root"}),
     "clients": ({}, MONITORS),
     "end_clients": ({"user": "user eve"}, {"root"}),

@@ -272,6 +272,7 @@ static void print_says_everything(void **state)
         "server.max_buffers       256 MiB (268435456 bytes)\n"
         "server.metrics_port      0 (none)\n"
         "server.grpc              true\n"
+        "server.shrink_after      1 min\n"
         "snapshot.interval        0 (only on request)\n"
         "snapshot.full_interval   0 (every snapshot is a full file)\n"
         "snapshot.directory       snapshots\n"

@@ -464,6 +464,7 @@ static struct outgoing *dispatch(struct answering *answering)
         [WIRE_OP_WATCH] = refuse_question,
         [WIRE_OP_HOLDERS] = refuse_question,
         [WIRE_OP_STATS] = refuse_question,
+        [WIRE_OP_RECLAIM] = refuse_change,
         [WIRE_OP_END_COPIES] = refuse_question,
         [WIRE_OP_NEW_REGION_EPOCH] = refuse_change,
         [WIRE_OP_DIAGNOSE] = refuse_question,

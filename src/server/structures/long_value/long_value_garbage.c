@@ -54,7 +54,7 @@ static enum segment_outcome remove_owner(const struct dict_lookup *lookup, const
 /** Checks whether no entry refers to the piece's long value. An expired entry is removed first, because the clock may
  *  go back after a reboot. */
 static enum segment_outcome check_garbage(const struct dict_lookup *lookup, const struct dict_piece *piece,
-                                          bool *is_garbage)
+                                          bool is_estimate, bool *is_garbage)
 {
     struct long_block_op block;
     *is_garbage = false;
@@ -67,7 +67,7 @@ static enum segment_outcome check_garbage(const struct dict_lookup *lookup, cons
     *is_garbage = outcome == SEGMENT_DONE && block.status == DICT_REFUSED;
     if (outcome != SEGMENT_DONE || *is_garbage || block.end_ms == 0 || block.end_ms > block.lookup.now_us / 1000)
         return outcome;
-    outcome = remove_owner(lookup, piece);
+    outcome = is_estimate ? SEGMENT_DONE : remove_owner(lookup, piece);
     *is_garbage = outcome == SEGMENT_DONE;
     return outcome;
 }
@@ -101,8 +101,8 @@ static enum segment_outcome check_job_gone(const struct dict_lookup *lookup, uin
     return outcome;
 }
 
-enum segment_outcome long_garbage_find(const struct dict_lookup *lookup, uint32_t block, uint8_t copy[DICT_BLOCK_BYTES],
-                                       struct long_garbage *garbage)
+static enum segment_outcome list_garbage(const struct dict_lookup *lookup, uint32_t block, bool is_estimate,
+                                         uint8_t copy[DICT_BLOCK_BYTES], struct long_garbage *garbage)
 {
     const struct executor *executor = lookup->executor;
     uint64_t offset = lookup->structure->offset + dict_block_offset(&lookup->dict, block), jobs[DICT_BLOCK_PIECES_MAX];
@@ -123,7 +123,7 @@ enum segment_outcome long_garbage_find(const struct dict_lookup *lookup, uint32_
     }
     for (uint32_t i = 0; i < values.count && outcome == SEGMENT_DONE; i++) {
         bool is_garbage;
-        outcome = check_garbage(lookup, &values.piece[i], &is_garbage);
+        outcome = check_garbage(lookup, &values.piece[i], is_estimate, &is_garbage);
         if (is_garbage)
             garbage->id[garbage->count++] = values.piece[i].id;
     }
@@ -135,6 +135,18 @@ enum segment_outcome long_garbage_find(const struct dict_lookup *lookup, uint32_
     }
     qsort(garbage->id, garbage->count, sizeof *garbage->id, compare_ids);
     return outcome;
+}
+
+enum segment_outcome long_garbage_find(const struct dict_lookup *lookup, uint32_t block, uint8_t copy[DICT_BLOCK_BYTES],
+                                       struct long_garbage *garbage)
+{
+    return list_garbage(lookup, block, false, copy, garbage);
+}
+
+enum segment_outcome long_garbage_estimate(const struct dict_lookup *lookup, uint32_t block,
+                                           uint8_t copy[DICT_BLOCK_BYTES], struct long_garbage *garbage)
+{
+    return list_garbage(lookup, block, true, copy, garbage);
 }
 
 enum segment_outcome long_garbage_evict_owners(const struct dict_lookup *lookup, const struct dict_piece *needed,

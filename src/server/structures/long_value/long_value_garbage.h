@@ -17,6 +17,10 @@ struct long_garbage {
 MUST_CHECK enum segment_outcome long_garbage_find(const struct dict_lookup *lookup, uint32_t block,
                                                   uint8_t copy[DICT_BLOCK_BYTES], struct long_garbage *garbage);
 
+/** Like long_garbage_find(), but changes nothing. The result is only good for counting. */
+MUST_CHECK enum segment_outcome long_garbage_estimate(const struct dict_lookup *lookup, uint32_t block,
+                                                      uint8_t copy[DICT_BLOCK_BYTES], struct long_garbage *garbage);
+
 /** Evicts the entries of a cache that refer to these pieces. */
 MUST_CHECK enum segment_outcome long_garbage_evict_owners(const struct dict_lookup *lookup,
                                                           const struct dict_piece *needed, uint32_t count);

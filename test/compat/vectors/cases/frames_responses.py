@@ -78,6 +78,7 @@ def rows():
         {"connection": 1, "user": "user ana", "grpc": True}, {"connection": 2, "user": "user ana", "via": "node 1"}]}}
     yield "impersonate_result", {"id": 27, "status": "STATUS_OK", "impersonate": {}}
     yield from region_rows()
+    yield "reclaim_result", {"id": 27, "status": "STATUS_OK", "reclaim": {"ticket": 7}}
     yield "end_copies_result", {"id": 27, "status": "STATUS_OK", "endCopies": {"done": True, "waits": "the home process is taking over"}}
     yield "watch_result_no_change", {"id": 23, "status": "STATUS_OK", "watch": {"segmentId": 1}}
     yield from lock_rows()

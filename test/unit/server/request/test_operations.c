@@ -43,6 +43,7 @@ static const struct expected {
     {"recover", "recover", "other", false, false},
     {"clients", "clients", "other", false, true},
     {"end_clients", "end-clients", "other", false, false},
+    {"reclaim", "reclaim", "other", false, true},
     {"end_copies", "end-copies", "other", false, true},
     {"new_region_epoch", "new-region-epoch", "other", false, true},
     /* these three write their own lines to the operation log */

@@ -1,0 +1,27 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** What a dictionary or queue records about shrinking, in its first page. Older servers ignore it, and copy it when
+ *  they migrate the part. */
+#ifndef CORE_STRUCTURES_SHRINK_RECORD_H
+#define CORE_STRUCTURES_SHRINK_RECORD_H
+
+#include "core/structures/dict.h"
+
+#define SHRINK_RECORD_AT 120u /* Offset of struct shrink_record in the region. */
+#define SHRINK_RECORD_END 136u
+/* The floor of a part that an older server created. It does not shrink, since a user may have chosen its size. */
+#define SHRINK_FLOOR_UNKNOWN UINT64_C(0)
+#define SHRINK_FLOOR_NONE UINT64_C(1)
+
+struct shrink_record {
+    uint64_t floor_bytes; /* The part keeps at least this length. */
+    uint64_t shortenings; /* How often its region has lost memory. */
+};
+_Static_assert(SHRINK_RECORD_AT + sizeof(struct shrink_record) == SHRINK_RECORD_END, "format");
+
+/** Returns false for caches and logs, whose length is their capacity. */
+static inline bool shrink_record_applies(const struct dict *dict)
+{
+    return !dict->cache && !dict->is_log;
+}
+
+#endif

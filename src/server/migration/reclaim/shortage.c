@@ -1,0 +1,147 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/migration/reclaim/shortage.h"
+
+#include "base/clock.h"
+#include "client/regions/reclaim.h"
+#include "server/migration/reclaim/gaps.h"
+#include "server/migration/peers.h"
+#include "server/migration/policy.h"
+#include "server/migration/update.h"
+
+#define SECOND_NS UINT64_C(1000000000)
+#define POLL_NS (SECOND_NS / 200)
+#define WAIT_NS SECOND_NS /* After this long, a waiting step makes do with what has been freed. */
+#define WAIT_NS_MAX (30 * SECOND_NS)
+#define EARLY_RECLAIM_NS (2 * SECOND_NS)
+#define SCARCE_DIVISOR 4u /* Memory is scarce if less than this fraction of the grid is free. */
+
+/** The search for memory for one demand. */
+struct shortage {
+    struct migration_context *context;
+    struct shrinker *shrinker;
+    const struct space_demand *demand;
+    struct space_lack lack; /* from the last plan */
+    struct reclaim reclaim;
+};
+
+static uint64_t count_free_bytes(const struct migration_context *context)
+{
+    uint64_t bytes = 0;
+    for (uint32_t node = 0; node < context->node->config->nodes + context->directory.added_nodes; node++)
+        bytes += region_free_bytes(&context->directory, node);
+    return bytes;
+}
+
+/** Returns true if sparse parts should give up their memory now, before others are sized to fit into what is left. */
+static bool is_memory_scarce(const struct shortage *shortage)
+{
+    const struct migration_context *context = shortage->context;
+    return shortage->lack.is_near_quota ||
+           count_free_bytes(context) < context->node_count * context->node->size / SCARCE_DIVISOR;
+}
+
+static enum mcomp_status plan(struct shortage *shortage)
+{
+    enum mcomp_status status = MCOMP_ABORTED;
+    shortage->lack = (struct space_lack){0};
+    for (uint32_t i = 0; i < MIGRATION_PLANS_MAX && status == MCOMP_ABORTED; i++) {
+        status = migration_clean_up(shortage->context);
+        if (status == MCOMP_OK)
+            status = policy_meet_demand(shortage->context, shortage->demand, &shortage->lack);
+    }
+    return status;
+}
+
+/** Sends Reclaim and waits, while this node does its own share. Returns false if the nodes have not finished. */
+static bool reclaim_memory(struct shortage *shortage, struct reclaim_options options)
+{
+    struct migration_context *context = shortage->context;
+    uint64_t started_ns = clock_mono_ns(), check_ns = started_ns + WAIT_NS, free_bytes = count_free_bytes(context);
+    reclaim_start(&shortage->reclaim, options);
+    while (!migration_is_stopping(context->shared) && clock_mono_ns() < started_ns + WAIT_NS_MAX) {
+        if (shrinker_poll(shortage->shrinker))
+            shrinker_continue(shortage->shrinker);
+        else if (reclaim_poll(&shortage->reclaim))
+            migration_pause(context->shared, POLL_NS);
+        else
+            return true;
+        if (clock_mono_ns() < check_ns)
+            continue;
+        if (migration_load_directory(context) != MCOMP_OK || count_free_bytes(context) > free_bytes)
+            break;
+        check_ns = clock_mono_ns() + WAIT_NS / 4;
+    }
+    return false;
+}
+
+/** Plans again after a remedy. If that is unfinished, the step must wait instead of being refused. */
+static enum mcomp_status plan_after(struct shortage *shortage, bool is_finished)
+{
+    enum mcomp_status status = plan(shortage);
+    return status == MCOMP_RESOURCE_EXHAUSTED && !is_finished
+               ? migration_fail(shortage->context, MCOMP_CANCELLED, "it waits for other structures to make way")
+               : status;
+}
+
+/** Frees the memory after the part, or else opens a gap to which it can move. */
+static enum mcomp_status close_gaps(struct shortage *shortage)
+{
+    struct migration_context *context = shortage->context;
+    const struct space_lack lack = shortage->lack;
+    bool tried[GRID_NODES_MAX] = {false};
+    enum mcomp_status status = MCOMP_RESOURCE_EXHAUSTED;
+    if (lack.max_bytes == 0)
+        return status;
+    for (uint64_t bytes = lack.max_bytes; status == MCOMP_RESOURCE_EXHAUSTED && bytes >= lack.min_bytes; bytes /= 2)
+        status = gaps_open_after(context, lack.name, bytes);
+    status = plan_after(shortage, status != MCOMP_ABORTED);
+    uint64_t bytes = lack.copy_bytes;
+    for (uint32_t i = 0;
+         i < RECLAIM_GAP_NODES_MAX && status == MCOMP_RESOURCE_EXHAUSTED && bytes <= count_free_bytes(context); i++) {
+        uint32_t node = region_emptiest_node(&context->directory, lack.usable_nodes, tried);
+        if (node == MCOMP_NO_NODE)
+            break;
+        tried[node] = true;
+        status = plan_after(shortage, reclaim_memory(shortage, (struct reclaim_options){node, false, bytes}));
+    }
+    return status;
+}
+
+enum mcomp_status shortage_meet_demand(struct migration_context *context, struct shrinker *shrinker,
+                                       struct shortage_history *history, const struct space_demand *demand)
+{
+    const struct reclaim_options sparse = {.node = MCOMP_NO_NODE}, tight = {.node = MCOMP_NO_NODE, .is_tight = true};
+    struct shortage shortage = {.context = context,
+                                .shrinker = shrinker,
+                                .demand = demand,
+                                .reclaim = {.grid = context->call.grid, .nodes = context->node_count}};
+    enum mcomp_status status = plan(&shortage);
+    bool lacks_memory = status == MCOMP_RESOURCE_EXHAUSTED && shortage.lack.name[0];
+    if (status == MCOMP_OK && context->has_grown && demand->need != SPACE_REQUESTED &&
+        clock_mono_ns() >= history->early_reclaim_ns && is_memory_scarce(&shortage)) {
+        history->early_reclaim_ns = clock_mono_ns() + EARLY_RECLAIM_NS;
+        for (uint32_t node = 0; node < context->node_count; node++)
+            shortage.reclaim.is_skipped[node] = peers_probe(context, node * context->node->size) != MCOMP_OK;
+        reclaim_start(&shortage.reclaim, sparse);
+    }
+    if (lacks_memory && demand->need == SPACE_SHORT && shortage.lack.max_bytes > 0 && !shortage.lack.is_restricted &&
+        shortage.lack.copy_bytes <= context->node->size)
+        return migration_fail(context, MCOMP_CANCELLED, "other structures make way only for a part that is full");
+    if (!lacks_memory || demand->need == SPACE_SHORT)
+        return status;
+    status = plan_after(&shortage, reclaim_memory(&shortage, sparse));
+    /* One user's quota or range is no reason to squeeze or move the structures of others. */
+    if (status != MCOMP_RESOURCE_EXHAUSTED || shortage.lack.is_restricted ||
+        (history->refused_offset == demand->offset && clock_mono_ns() < history->refused_ns + SECOND_NS))
+        return status;
+    status = close_gaps(&shortage);
+    if (status == MCOMP_RESOURCE_EXHAUSTED)
+        status = plan_after(&shortage, reclaim_memory(&shortage, tight));
+    if (status == MCOMP_RESOURCE_EXHAUSTED)
+        status = close_gaps(&shortage);
+    if (status == MCOMP_RESOURCE_EXHAUSTED) {
+        history->refused_ns = clock_mono_ns();
+        history->refused_offset = demand->offset;
+    }
+    return status;
+}

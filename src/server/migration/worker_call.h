@@ -1,0 +1,19 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Lets the migration thread run steps on the segment, which need a worker's executor. */
+#ifndef SERVER_MIGRATION_WORKER_CALL_H
+#define SERVER_MIGRATION_WORKER_CALL_H
+
+#include "server/migration/engine.h"
+#include "server/structures/dictionary.h"
+
+typedef enum segment_outcome worker_function(void *arg, const struct executor *executor);
+
+/** Runs the function on a worker, inside the restore gate, and waits for its result. Returns UNDONE without running it
+ *  if the node takes no changes, or if migration_restore_id() is no longer `restore_id`. */
+enum segment_outcome worker_call(struct migration_context *context, uint64_t restore_id, worker_function *function,
+                                 void *arg);
+
+/** Executes a step as a transaction of its own. */
+enum segment_outcome worker_execute_step(const struct executor *executor, struct segment_step *step);
+
+#endif

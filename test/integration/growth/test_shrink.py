@@ -1,0 +1,327 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Dictionaries and queues return their memory to the grid, and make way for each other, while they are in use."""
+
+import concurrent.futures
+import contextlib
+import json
+import os
+import random
+import threading
+import unittest
+
+from lib import case
+from lib.grid import Grid
+from lib.memory_loss import lose_memory
+from lib.names import NamesGrid
+from lib.python_client import mcomp
+from lib.snapshots import take
+from lib.waiting import PATIENCE_S, wait_until
+
+KIB, MIB = 1 << 10, 1 << 20
+SMALL = MIB + 128 * KIB  # no less than a new dictionary or queue
+SOON, NEVER = 'shrink_after = "1s"', "shrink_after = 0"
+USED_AT, FLOOR_AT = 44, 120
+VALUE = b"v" * 3000
+SEED = int(os.environ.get("MCOMP_TEST_SEED") or "1")
+
+
+def fill(values, mib=1 << 20, **options):
+    """Puts up to so many MiB, and returns the keys of the batches that were accepted."""
+    keys = []
+    with contextlib.suppress(mcomp.ResourceExhausted):
+        while len(keys) * len(VALUE) < mib * MIB:
+            batch = [f"key:{len(keys) + i}" for i in range(50)]
+            values.put_many(dict.fromkeys(batch, VALUE), **options)
+            keys += batch
+    return keys
+
+
+class ShrinkTestCase(unittest.TestCase):
+    def start(self, nodes=1, mib=16, server=NEVER, kind=Grid, **options):
+        self.grid = self.enterContext(
+            kind(nodes=nodes, segment_size=mib * MIB, migration="full", server=server, **options)
+        )
+        self.client = self.connect()
+
+    def connect(self):
+        return self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S))
+
+    def held(self, name):
+        return sum(info.length for info in self.client.regions() if info.name.endswith("/" + name))
+
+    def wait_for_length(self, name, length):
+        wait_until(lambda: self.held(name) <= length, what=f"{name} to shrink")
+
+    def hints(self):
+        findings = json.loads(self.grid.mcomp("doctor", "--json", check=False).stdout)
+        return " ".join(finding["text"] for finding in findings if finding["check"] == "capacity")
+
+    @contextlib.contextmanager
+    def repeating(self, *functions):
+        """Calls each function over and over during the block, on a thread of its own."""
+        is_over = threading.Event()
+
+        def repeat(function):
+            while not is_over.wait(0.001):
+                function()
+            function()
+
+        with concurrent.futures.ThreadPoolExecutor(len(functions)) as pool:
+            futures = [pool.submit(repeat, function) for function in functions]
+            try:
+                yield
+            finally:
+                is_over.set()
+        for future in futures:
+            future.result()
+
+
+class FullGrid(ShrinkTestCase):
+    def check(self, empty, mib=64, percent=6):
+        self.start(nodes=3, mib=mib, server=SOON)
+        first = self.client.dict("first")
+        keys = fill(first)
+        self.assertGreater(self.held("first"), 3 * mib * MIB * 0.85)
+        empty(first)
+        self.wait_for_length("first", 3 * mib * MIB * percent / 100)
+        self.assertEqual(len(first), 0)
+        self.assertGreaterEqual(len(fill(self.client.dict("second"))), 0.9 * len(keys))
+
+    def test_cleared(self):
+        self.check(lambda values: values.clear())
+
+    @case.only_in_full_runs
+    def test_emptied(self):
+        self.check(lambda values: values.delete_many(list(values)))
+
+    @case.only_in_full_runs
+    def test_expired(self):
+        self.check(lambda values: values.put_many(dict.fromkeys(list(values), VALUE), expire=1))
+
+    @unittest.skipUnless(os.environ.get("MCOMP_TEST_LARGE"), "needs 3 GiB")
+    def test_large(self):
+        self.check(lambda values: values.clear(), mib=1024, percent=2)
+
+    @case.only_in_full_runs
+    def test_two_dictionaries_take_turns_without_waiting(self):
+        self.start(nodes=3, mib=64)
+        counts, entries = [], []
+        for name in "ababab":
+            counts.append(len(fill(self.client.dict(name))))
+            self.client.dict(name).clear()
+            entries.append(len(self.client.regions()))
+        self.assertGreaterEqual(min(counts), 0.85 * counts[0], counts)
+        self.assertLessEqual(entries[-1], entries[1] * 1.25, entries)
+
+
+class Rules(ShrinkTestCase):
+    def test_entries_keep_their_values_and_versions_and_the_parts_grow_again(self):
+        self.start(nodes=2)
+        values = self.client.dict("values")
+        keys = fill(values, 8)
+        values["long"] = long_value = random.Random(SEED).randbytes(100_000)
+        values.delete_many([key for i, key in enumerate(keys) if i % 40])
+        before = {key: values.entry(key) for key in values}
+        other = self.connect().dict("values")
+        with self.repeating(
+            lambda: self.assertEqual(len(other), len(before)),
+            lambda: self.assertCountEqual(list(other), before),
+            lambda: self.assertEqual(other["long"], long_value),
+        ):
+            self.grid.mcomp("region", "shrink")
+        self.assertLess(self.held("values"), 3 * MIB)
+        self.assertEqual({key: values.entry(key) for key in values}, before)
+        values["longest"] = b"x" * MIB
+        self.assertEqual(fill(values, 8), keys)
+
+    def test_drained_queue_keeps_its_other_jobs(self):
+        self.start(server=SOON)
+        jobs = self.client.jobs("mail")
+        delayed = jobs.put("later", delay=3600, key="once")
+        for number in range(100):
+            jobs.put(b"%d" % number * 20000)
+        self.assertGreater(self.held("mail"), 4 * MIB)
+        for _ in range(98):
+            jobs.take(wait=0).done()
+        self.wait_for_length("mail", 2 * SMALL)
+        self.assertEqual(jobs.put("again", key="once"), delayed)
+        self.assertEqual([jobs.take(wait=0).data for _ in range(2)], [b"98" * 20000, b"99" * 20000])
+
+    def test_idle_client_does_not_write_beyond_the_new_end(self):
+        self.start()
+        values = self.client.dict("values", size=4 * MIB)
+        values["key"] = 1
+        self.grid.mcomp("region", "shrink", "dict/values")
+        info = self.client.region("dict/values").info
+        neighbour = self.client.create_region("neighbour", 2 * MIB)
+        self.assertEqual(neighbour.info.address, info.address + info.length)
+        self.assertEqual(len(fill(values, 2)) + 1, len(values))
+        self.assertEqual(neighbour.read(0, 2 * MIB), bytes(2 * MIB))
+
+    def test_chosen_sizes_and_older_structures_shrink_only_on_command(self):
+        self.start()
+        self.client.dict("sized", size=6 * MIB)["key"] = 1
+        self.client.dict("older", size=3 * MIB)["key"] = 1
+        self.client.region("dict/older").write(FLOOR_AT, bytes(8))
+        self.client.cache("cache", size=3 * MIB)["key"] = 1
+        self.client.dict("grown")["key"] = 1
+        self.grid.mcomp("region", "grow", "dict/grown", "3MiB")
+        names = "sized", "older", "cache", "grown"
+        with self.assertRaises(mcomp.ResourceExhausted):
+            self.client.create_region("raw", 2 * MIB)
+        self.assertEqual([self.held(name) // MIB for name in names], [6, 3, 3, 3])
+        self.assertRegex(self.hints(), "'mcomp region shrink dict/sized'.*'mcomp region shrink'")
+        self.grid.mcomp("region", "shrink")
+        self.assertEqual([self.held(name) // MIB for name in names], [6, 1, 3, 3])
+        self.assertIn(b"down from 6 MiB", self.grid.mcomp("region", "shrink", "dict/sized").stdout)
+        self.assertNotIn("shrink", self.hints())
+        self.client.create_region("raw", 4 * MIB)
+
+    def test_scrub_reaches_the_blocks_that_were_emptied(self):
+        self.start()
+        values = self.client.dict("values", size=4 * MIB)
+        values.delete_many(fill(values, 1))
+        self.grid.mcomp("region", "shrink", "dict/values")
+        self.grid.mcomp("region", "scrub", "dict/values")
+        self.assertFalse(VALUE[:20] in self.client.read(0, 4 * MIB))
+
+    def test_user_gets_its_quota_back(self):
+        self.start(mib=32, kind=NamesGrid, users={"shop": 'names = "shop:*" quota = "12MiB"'})
+        with self.grid.acting_as("shop"):
+            shop = self.connect()
+        first, second = shop.dict("shop:first"), shop.dict("shop:second")
+        count = len(fill(first))
+        first.clear()
+        first["kept"] = 1
+        self.assertGreater(len(fill(second)), 0.8 * count)
+        self.assertEqual(dict(first), {"kept": 1})
+
+
+class Gaps(ShrinkTestCase):
+    def check_slide(self, prefix=""):
+        """Neither structure fits into a gap, so both slide down for a new region. Then the queue slides up."""
+        client = self.client
+        client.create_region("bottom", 2 * MIB)
+        client.create_region(f"dict/{prefix}values", 5 * MIB, alignment=64 * KIB)
+        client.create_region(f"jobs/{prefix}mail", 5 * MIB, alignment=64 * KIB)
+        with self.grid.acting_as("shop") if prefix else contextlib.nullcontext():
+            user = self.connect()
+        values, jobs = user.dict(prefix + "values"), user.jobs(prefix + "mail")
+        keys = [*fill(values, 1.5), "count", "long"]
+        values["count"], values["long"] = 0, VALUE * 10
+        numbers = list(range(60))
+        for number in numbers:
+            jobs.put([number, "x" * 20000])
+
+        def pass_job():
+            job = jobs.take(wait=0)
+            self.assertEqual(job.data[0], numbers.pop(0))
+            job.done()
+            numbers.append(numbers[-1] + 1)
+            jobs.put([numbers[-1], "x" * 20000])
+            self.assertEqual(values.add("count"), numbers[0])
+
+        with self.repeating(
+            pass_job,
+            lambda: self.assertCountEqual(list(values), keys),
+            lambda: self.assertEqual((len(values), values["long"]), (len(keys), VALUE * 10)),
+        ):
+            client.drop_region("bottom")
+            self.assertGreater(client.create_region("wide", 5 * MIB + MIB // 2).info.address, 10 * MIB)
+            client.drop_region("wide")
+            client.create_region("top", MIB, at=14 * MIB + MIB // 2)
+            self.grid.mcomp("region", "grow", f"dict/{prefix}values", "9MiB")
+        self.assertGreaterEqual(self.grid.servers[0].log().count("has moved to close a gap"), 3)
+        self.assertEqual(self.held(prefix + "mail"), 5 * MIB)
+        self.assertNotIn("outside", self.hints())
+
+    def test_structures_slide_while_they_are_used(self):
+        self.start()
+        self.check_slide()
+
+    def test_structures_slide_with_rights_by_name(self):
+        self.start(kind=NamesGrid, users={"shop": 'names = "shop:*" quota = "15MiB"'})
+        self.check_slide("shop:")
+
+    def test_queue_displaces_the_parts_of_a_dictionary(self):
+        self.start(nodes=3)
+        jobs, values = self.client.jobs("mail"), self.client.dict("values")
+        keys = fill(values, 12)
+        for _ in range(100):
+            jobs.put(b"j" * 110_000)
+        self.assertCountEqual(list(values), keys)
+
+    @case.only_in_full_runs
+    def test_kills_at_random_points(self):
+        self.start(nodes=2, server=SOON)
+        rng = random.Random(SEED)
+        models = {name: {} for name in "abc"}
+
+        def restart_a_server():
+            threading.Event().wait(rng.uniform(0.1, 0.8))
+            self.grid.restart(rng.randrange(2))
+
+        def insist(function, *arguments):
+            """Repeats a change whose outcome a kill has left unknown."""
+            while True:
+                with contextlib.suppress(mcomp.Unavailable):
+                    return function(*arguments)
+
+        for turn in range(12):
+            name = "abc"[turn % 3]
+            values, model = self.client.dict(name), models[name]
+            added = {f"{turn}:{i}": b"%04d" % i * (3000 if i % 9 == 0 else 600) for i in range(4000)}
+            with self.repeating(restart_a_server):
+                for first in range(0, len(added), 100):
+                    insist(values.put_many, dict(list(added.items())[first : first + 100]))
+                insist(values.delete_many, list(added)[20:])
+            model.update(list(added.items())[:20])
+            self.assertEqual({name: dict(self.client.dict(name).items()) for name in models}, models)
+
+
+class Recovery(ShrinkTestCase):
+    """The dictionary is on node 0, and the directory on node 1."""
+
+    def prepare(self, server=NEVER):
+        self.start(nodes=2, server=server, snapd=True)
+        self.region = self.client.create_region("dict/values", 8 * MIB, node=0, alignment=64 * KIB)
+        self.values = self.client.dict("values")
+        self.values["kept"] = 1
+        keys = fill(self.values, 2.5)
+        self.assertEqual(take(self.grid)["status"], "OK")
+        self.values.delete_many(keys)
+
+    def recover(self, node, **options):
+        lose_memory(self.grid, node)
+        self.grid.start(node)
+        self.grid.start_snapd(node)
+        return self.grid.mcomp("recover", "--yes", "snapshot", **options)
+
+    def test_part_keeps_its_length_until_a_snapshot_has_it_packed(self):
+        self.prepare(SOON)
+        self.region.write(FLOOR_AT, (1).to_bytes(8, "little"))
+        wait_until(lambda: self.region.read(USED_AT, 1) == b"\1", what="the part to be packed")
+        self.assertEqual(self.held("values"), 8 * MIB)
+        wait_until(lambda: take(self.grid)["status"] == "OK" and self.held("values") <= SMALL, what="it to shrink")
+        self.recover(0)
+        self.assertEqual(dict(self.values), {"kept": 1})
+        self.assertNotIn("outside", self.hints())
+
+    def test_snapshot_that_does_not_fit_is_refused(self):
+        self.prepare()
+        self.grid.mcomp("region", "shrink", "dict/values")
+        self.assertIn(b"dict/values has shrunk", self.recover(0, check=False).stderr)
+        self.grid.mcomp("recover", "--yes", "rewind")
+        self.assertEqual((self.values["kept"], self.values["key:0"]), (1, VALUE))
+
+    def test_rebuilt_directory_has_the_new_length(self):
+        self.prepare()
+        self.grid.mcomp("region", "shrink", "dict/values")
+        self.recover(1)
+        self.assertLessEqual(self.held("values"), SMALL)
+        self.assertEqual(dict(self.values), {"kept": 1})
+
+
+if __name__ == "__main__":
+    case.main()
