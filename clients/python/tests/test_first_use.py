@@ -79,9 +79,9 @@ class FirstUse(unittest.IsolatedAsyncioTestCase):
         # a thread that arrives just as the first open ends opens again
         self.assertLess(self.counter.take()["open_part"], CALLS)
 
-    async def test_different_structures_are_created_in_turn(self):
+    async def test_different_structures_are_created_with_one_request_each(self):
         await asyncio.gather(*(self.grid.jobs(f"many{number}", MIB).put(0) for number in range(10)))
-        self.assertEqual(self.counter.take()["transaction"], 10)
+        self.assertEqual(self.counter.take()["create_region"], 10)
 
     async def test_reopens_once(self):
         """It has its own node, where the end of the migration may still start new epochs. Each of them repeats a

@@ -11,7 +11,7 @@ from lib import grid as real
 from lib.waiting import PATIENCE_S, wait_until
 
 import mcomp
-from mcomp._data import retries
+from mcomp._data import regions, retries
 from mcomp._structures import parts
 
 
@@ -30,7 +30,9 @@ class Outages(unittest.TestCase):
         hook.call_started = lambda _: self.grid.create_region(f"region{next(names)}", 8)
         self.shorten_retries()
         with mcomp.Grid(self.real.config, timeout=PATIENCE_S, hooks=[hook]) as grid:
-            self.assertRaisesRegex(mcomp.TimedOut, "keep changing the region directory", grid.regions)
+            self.assertEqual(len(grid.regions()), 1)
+            with self.assertRaisesRegex(mcomp.TimedOut, "keep changing the region directory"):
+                grid._steps(regions.load(grid.config), None)  # as with an older server
 
     def test_growth_that_has_no_effect(self) -> None:
         entries = self.grid.dict("full", "1MiB")

@@ -475,7 +475,7 @@ class SmallGrids(unittest.TestCase):
         ) as grid:
             self.assertEqual(grid.mcomp_as("app", "region", "create", "totals", PAGE).stderr, b"")
 
-    def test_without_tls_clients_change_the_directory_themselves(self):
+    def test_without_tls_anyone_may_create_regions(self):
         with Grid(tls=False) as grid, Connection(grid.port(), tls=False) as node:
             self.assertEqual(
                 [
@@ -483,7 +483,7 @@ class SmallGrids(unittest.TestCase):
                     node.call("check_name", name="x")["status"],
                     node.call("quotas")["quotas"]["users"],
                 ],
-                ["UNIMPLEMENTED", "OK", []],
+                ["OK", "OK", []],
             )
 
 

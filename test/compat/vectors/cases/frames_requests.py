@@ -294,9 +294,12 @@ def region_rows():
                                                             "firstPart": key}}, None
     yield "grow_region", {"id": 34, "growRegion": {"region": key, "length": BIG}}, None
     yield "drop_region", {"id": 34, "dropRegion": {"region": key}}, None
+    yield "look_up", {"id": 34, "lookUp": {"name": "dict/shop:cart"}}, None
+    yield "look_up_probe", {"id": 34, "lookUp": {"probe": True}}, None
+    yield "new_region_epoch_range", {"id": 34, "newRegionEpoch": {"address": BIG, "length": 4096}}, None
     yield "check_name", {"id": 34, "checkName": {"name": "jobs/shop:mails"}}, None
     yield "quotas", {"id": 34, "quotas": {"user": "shop", "after": "blog"}}, None
-    yield "list_regions", {"id": 34, "listRegions": {"node": 2, "knownVersion": MAX64, "cached": True, "firstSlot": 7}}, None
+    yield "list_regions", {"id": 34, "listRegions": {"node": 2, "knownVersion": MAX64, "cached": True, "firstSlot": 7, "withParts": True, "refresh": True}}, None
 
 
 def log_rows():

@@ -186,10 +186,11 @@ def region_rows():
     yield "create_region_result", {**ok, "createRegion": {"entry": entry, "slot": 7, "directorySlots": 1008, "expectedBytes": 1 << 24, "warning": "shared"}}
     yield "grow_region_result", {**ok, "growRegion": {"warning": "shared"}}
     yield "drop_region_result", {**ok, "dropRegion": {}}
+    yield "look_up_result", {**ok, "lookUp": {"regions": [{"slot": 7, "entry": entry}], "directorySlots": 1008, "cached": True}}
     yield "check_name_result", {**ok, "checkName": {}}
     yield "quotas_result", {**ok, "quotas": {"more": True, "warnings": ["shared"], "users": [
         {"user": "shop", "names": ["shop:*"], "readNames": ["prices"], "quotaBytes": MAX64, "usedBytes": 4096, "maxNames": 100, "usedNames": 1}]}}
-    yield "list_regions_result", {**ok, "listRegions": {"version": MAX64, "nextSlot": 8, "directorySlots": 1008,
+    yield "list_regions_result", {**ok, "listRegions": {"version": MAX64, "nextSlot": 8, "withParts": True, "directorySlots": 1008,
                                                         "regions": [{"slot": 7, "entry": entry, "grantsRights": True}]}}
     yield "list_regions_unchanged", {**ok, "listRegions": {"version": 1, "unchanged": True}}
 
