@@ -14,6 +14,8 @@ class OldReleaseRelay(Relay):
     def __init__(self, grid: Grid, *unknown: str) -> None:
         super().__init__(grid, self._hide)
         self.unknown = unknown
+        if "open_part" in unknown:  # these came later
+            self.unknown += "look_up", "create_region", "grow_region", "drop_region"
 
     def _hide(self, body: bytes) -> bytes:
         request = wire.decode("Request", body)
