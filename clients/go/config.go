@@ -76,6 +76,7 @@ type Config struct {
 	ConnectTimeout time.Duration // of one attempt to connect; 0: 2 s
 
 	files urlFiles
+	origin configOrigin
 
 	// Of a secured grid: what this client shows, and whose certificates it believes. nil: the files that $MCOMP_CERT and $MCOMP_KEY name, else GRID.crt and
 	// GRID.key in ~/.config/mcomp; and the file that $MCOMP_CA names, else CA. With one of these fields all connections have TLS, too.
@@ -130,6 +131,8 @@ func ReadConfig(path string) (*Config, error) {
 		config.CA, err = besideFile(path, config.CA)
 	}
 	if err == nil {
+		config.origin.path, _ = filepath.Abs(path) // without it, the file is not reread
+		config.origin.addresses = config.listAddresses()
 		return config, nil
 	}
 	var wrong *mistake

@@ -95,7 +95,7 @@ type stream interface {
 
 func newConn(n *node, socket stream) *conn {
 	c := &conn{node: n, socket: socket, since: time.Now()}
-	if n.pair != nil {
+	if n.pair() != nil {
 		c.watchdog = &watchdog{conn: c}
 	}
 	c.in = bufio.NewReaderSize(c.trackActivity(socket), inputBytes)

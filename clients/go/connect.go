@@ -8,9 +8,9 @@ import (
 	"sync"
 )
 
-// Connect creates a client without a configuration file. It needs the "HOST:PORT" address of one node, and discovers the rest of the grid from it. Given
+// Connect creates a client without a configuration file. It needs a "HOST:PORT" address that leads to any node, and discovers the grid from it. Given
 // several addresses, it uses any node that responds. If this machine cannot use the addresses in mcomp.cfg, for example through a tunnel, pass the addresses of
-// all nodes in order. For a secured grid, $MCOMP_CA, $MCOMP_CERT and $MCOMP_KEY name the certificate files. A connection string (see Open) may be passed
+// all nodes. For a secured grid, $MCOMP_CA, $MCOMP_CERT and $MCOMP_KEY name the certificate files. A connection string (see Open) may be passed
 // instead of the addresses.
 func Connect(ctx context.Context, addresses ...string) (*Grid, error) {
 	if len(addresses) == 1 && isURL(addresses[0]) {
@@ -68,26 +68,29 @@ func (c *Config) discoverAddresses(ctx context.Context, first *node, hello *pbHe
 		return first.nonsense("it is node %d of %d", number, count)
 	}
 	nodes := make([]NodeConfig, count)
-	if len(c.Nodes) == count || len(c.Nodes) == initial && number < initial && c.Nodes[number] == first.address { // the caller has listed the nodes in order
-		for i, address := range c.Nodes {
-			nodes[i].Address = address
+	nodes[number] = NodeConfig{Address: hello.Address, SecondAddress: hello.SecondAddress}
+	listsAll := len(c.Nodes) == count || isPair && len(c.Nodes) == 2*count
+	isInOrder := (listsAll || len(c.Nodes) == initial) && number < len(c.Nodes) && first.grid.nodes[number] == first
+	if isInOrder && !isPair || !first.reportsUsableAddresses(ctx, hello, isInOrder) {
+		nodes[number].Address = first.address()
+		for i := 0; (listsAll || isInOrder) && i < len(c.Nodes); i++ {
+			if i < count {
+				nodes[i] = NodeConfig{Address: c.Nodes[i]}
+			} else {
+				nodes[i-count].SecondAddress = c.Nodes[i]
+			}
 		}
-	}
-	if isPair {
-		nodes[number].merge(hello.Address, hello.SecondAddress)
-	} else {
-		nodes[number].merge(first.address, "")
 	}
 	var all sync.WaitGroup
 	fails := make([]*Error, count)
 	for i := range nodes {
-		if i != number && (isPair || nodes[i].Address == "") {
+		if nodes[i].Address == "" {
 			all.Add(1)
 			go func(i int) {
 				defer all.Done()
 				var owner *pbWrongNode
 				if owner, fails[i] = first.queryAddress(ctx, i, hello.SegmentSize); owner != nil {
-					nodes[i].merge(owner.Address, owner.SecondAddress)
+					nodes[i] = NodeConfig{Address: owner.Address, SecondAddress: owner.SecondAddress}
 				}
 			}(i)
 		}
@@ -98,7 +101,7 @@ func (c *Config) discoverAddresses(ctx context.Context, first *node, hello *pbHe
 			return fail
 		}
 	}
-	if c.Nodes = nil; isPair {
+	if c.origin.seeds, c.Nodes = c.Nodes, nil; isPair {
 		c.SecondAddresses = nil
 	}
 	for _, n := range nodes[:initial] {
@@ -110,22 +113,25 @@ func (c *Config) discoverAddresses(ctx context.Context, first *node, hello *pbHe
 	return nil
 }
 
-// merge records the addresses that the grid reports for a node. If the caller gave a different address, that one is kept and the address of the node's second
-// server stays unknown.
-func (n *NodeConfig) merge(address, second string) {
-	if n.Address == "" || n.Address == address || n.Address == second {
-		n.Address, n.SecondAddress = address, second
+// reportsUsableAddresses reports whether the addresses in the responses of this node, which was reached by a given address, are valid in the client's network.
+func (n *node) reportsUsableAddresses(ctx context.Context, hello *pbHelloResult, isInOrder bool) bool {
+	if n.pair() != nil || n.address() == hello.Address || n.address() == hello.SecondAddress {
+		return true
 	}
+	if hello.AddressesHash == 0 {
+		return hello.SecondAddress != "" && !isInOrder
+	}
+	// A load balancer may lead to a dead or starting process this time, which is no sign of a tunnel.
+	status := n.grid.identify(ctx, n.address(), 0)
+	return status.GetLocation() == nil || n.grid.isDirect(ctx, n.address(), status)
 }
 
 // discoverPair records both server addresses of a node during discovery, when the process that we reached is not serving and redirects us.
 func (n *node) discoverPair(reported *pbWrongNode) {
 	home, problem := parseAddress(reported.GetAddress())
 	second, wrongToo := parseAddress(reported.GetSecondAddress())
-	if n.number < 0 && n.pair == nil && problem+wrongToo == "" {
-		n.mu.Lock()
-		n.pair = newServerPair(home, second)
-		n.mu.Unlock()
+	if n.number < 0 && n.pair() == nil && problem+wrongToo == "" {
+		n.addresses.pair.Store(newServerPair(home, second))
 	}
 }
 

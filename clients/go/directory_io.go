@@ -105,7 +105,7 @@ func (g *Grid) checkDirectoryOverlap(ctx context.Context, address uint64, data [
 			return nil
 		}
 		g.end.Store(endOwn)
-		client := newGrid(g.config, g.identity) // the reservation is sent in the handshake
+		client := g.newClient() // the reservation is sent in the handshake
 		client.end.Store(endOwn)
 		defer client.Close()
 		ctx, cancel := g.withTimeout(ctx)

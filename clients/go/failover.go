@@ -59,15 +59,22 @@ func (p *serverPair) resolve(ctx context.Context, at int) []string {
 	if found != nil && !lost {
 		return found
 	}
-	host, port, _ := net.SplitHostPort(p.addresses[at])
-	ips, err := net.DefaultResolver.LookupHost(ctx, host)
-	if err != nil && found != nil {
+	if fresh := p.lookUp(ctx, at); fresh != nil {
+		return fresh
+	}
+	if found != nil {
 		return found
 	}
+	return p.addresses[at : at+1] // dialling will report the error
+}
+
+// lookUp resolves the address of a process, and caches the result. It returns nil on failure.
+func (p *serverPair) lookUp(ctx context.Context, at int) (found []string) {
+	host, port, _ := net.SplitHostPort(p.addresses[at])
+	ips, err := net.DefaultResolver.LookupHost(ctx, host)
 	if err != nil {
-		return p.addresses[at : at+1] // dialling will report the same error
+		return nil
 	}
-	found = nil
 	for _, ip := range ips {
 		found = append(found, net.JoinHostPort(ip, port))
 	}
@@ -213,7 +220,7 @@ func (n *node) connectServing(ctx context.Context, failures int) (*conn, *Error)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	p, first := n.pair, int(n.pair.serving.Load())
+	p, first := n.pair(), int(n.pair().serving.Load())
 	p.first.Do(func() {
 		n.grid.work.Add(1) // Add cannot race with Wait: the connection attempt already holds a count
 		go func() {
@@ -312,7 +319,7 @@ func (g *watchdog) arm() {
 		return
 	}
 	g.armed, g.pinged, g.since = true, false, time.Now()
-	if int(g.conn.node.pair.serving.Load()) != g.conn.at { // another connection has detected a failover
+	if int(g.conn.node.pair().serving.Load()) != g.conn.at { // another connection has detected a failover
 		g.startProbe()
 	} else if g.timer == nil {
 		g.timer = time.AfterFunc(idleTimeout, g.check)
@@ -382,7 +389,7 @@ func (g *watchdog) probe() {
 			last = backoffLast
 		}
 		pause(n.grid.life, 1, last, last)
-		n.pair.pauseIfBusy(n.grid.life)
+		n.pair().pauseIfBusy(n.grid.life)
 		if idle++; g.finishProbe(began, &idle) {
 			n.mu.Lock()
 			if n.attempt.conn == c { // the process has resumed, so nothing will reuse the probe's connection
@@ -409,7 +416,7 @@ func (g *watchdog) finishProbe(since time.Time, idle *int) bool {
 		return false
 	}
 	if works {
-		c.node.pair.serving.Store(int32(c.at))
+		c.node.pair().serving.Store(int32(c.at))
 	}
 	g.probing, g.armed = false, false
 	if waiting && !c.closing {

@@ -25,6 +25,7 @@ type Grid struct {
 	joined    atomic.Int32            // how many of those are known to have joined
 	life      context.Context         // ends with Close
 	stop      context.CancelFunc
+	locator   locator
 	lineLocks lineLocks
 	keyLocks  lineLocks       // serializes Update; its lines are hashes of keys
 	epochs    epochs          // as last told (epochs.go)
@@ -116,9 +117,18 @@ func newGrid(config Config, id *identity) *Grid {
 	return g
 }
 
+// newClient returns a separate client of the same grid, which starts with the current addresses of the initial nodes.
+func (g *Grid) newClient() *Grid {
+	client := newGrid(g.config, g.identity)
+	client.locator.firstHash.Store(g.locator.firstHash.Load())
+	for number, n := range client.nodes {
+		n.addresses.set(g.nodes[number].config())
+	}
+	return client
+}
+
 func (g *Grid) newNode(number int, config NodeConfig) *node {
-	return &node{grid: g, number: number, config: config, address: config.Address, pair: newServerPair(config.Address, config.SecondAddress), closed: g.closed,
-		turns: make(chan struct{}, lanesUsual)}
+	return &node{grid: g, number: number, addresses: newNodeAddresses(config), closed: g.closed, turns: make(chan struct{}, lanesUsual)}
 }
 
 // greet asks one node after the other, from any on, until one answers.
@@ -180,7 +190,11 @@ func (g *Grid) beginBallot() bool {
 func (g *Grid) Size() uint64 { return g.config.SegmentSize * uint64(len(g.nodes)) }
 
 // Config is what the grid was opened with.
-func (g *Grid) Config() Config { return g.config }
+func (g *Grid) Config() Config {
+	config := g.config
+	config.origin = configOrigin{} // equal settings compare as equal
+	return config
+}
 
 // ---- reading and writing ----
 

@@ -90,7 +90,7 @@ func (g *Grid) copyAddedNodes(other *Grid) {
 	count := other.TotalNodes()
 	var added []NodeConfig
 	for _, n := range other.addedNodes() {
-		added = append(added, n.config)
+		added = append(added, n.config())
 	}
 	g.recordGrowth(count, added)
 }

@@ -80,7 +80,7 @@ func (g *Grid) observe(ctx context.Context, op string, node int, items []Item, d
 		call.Node = int(first)
 	}
 	if call.Node >= 0 && call.Node < g.listedNodes() {
-		call.Address = g.node(call.Node).address
+		call.Address = g.node(call.Node).address()
 	}
 	hooks := *g.hooks.Load()
 	for i := len(hooks) - 1; i >= 0; i-- {
@@ -107,10 +107,10 @@ func (n *node) notifyHooks(reason *Error) {
 	}
 	for _, hook := range *hooks {
 		if reason == nil && hook.Connected != nil {
-			hook.Connected(n.number, n.address)
+			hook.Connected(n.number, n.address())
 		}
 		if reason != nil && hook.Disconnected != nil {
-			hook.Disconnected(n.number, n.address, reason)
+			hook.Disconnected(n.number, n.address(), reason)
 		}
 	}
 }

@@ -44,7 +44,7 @@ func (n *node) lockOwner() *lockOwner {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.owner == nil {
-		n.owner = &lockOwner{node: &node{grid: n.grid, number: n.number, address: n.address, pair: n.pair, closed: n.closed}, wake: make(chan struct{}, 1),
+		n.owner = &lockOwner{node: &node{grid: n.grid, number: n.number, addresses: n.addresses, closed: n.closed}, wake: make(chan struct{}, 1),
 			locks: map[*Lock]bool{}, lease: defaultLease}
 		rand.Read(n.owner.id[:])
 	}

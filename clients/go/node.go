@@ -33,11 +33,9 @@ const (
 
 // A node is a machine of the grid as its client sees it.
 type node struct {
-	grid    *Grid
-	number  int // -1: not known yet
-	config  NodeConfig
-	address string
-	pair    *serverPair // where it has two server processes, the first of them at address; nil: it has one
+	grid      *Grid
+	number    int // -1: not known yet
+	addresses *nodeAddresses
 
 	migrates atomic.Bool // its server migrates structures that run out of space, as of the last Hello
 
@@ -113,12 +111,12 @@ func (n *node) latest() (*attempt, *Error) {
 func (n *node) try(a *attempt, failures int) {
 	defer n.grid.work.Done()
 	last := backoffLast
-	if n.pair != nil && failures <= probeRounds {
+	if n.pair() != nil && failures <= probeRounds {
 		last = probePause
 	}
 	pause(n.grid.life, failures, backoffFirst, last)
-	if n.pair != nil && failures > 0 {
-		n.pair.pauseIfBusy(n.grid.life)
+	if n.pair() != nil && failures > 0 {
+		n.pair().pauseIfBusy(n.grid.life)
 	}
 	c, fail := n.dial(failures)
 	if c == nil {
@@ -141,8 +139,8 @@ func (n *node) try(a *attempt, failures int) {
 	}
 	n.mu.Unlock()
 	fail = c.run()
-	if c.farewell && c.tls != nil && n.pair != nil {
-		n.pair.expectSwitch(c.at, switchTimeouts*n.grid.connectTimeout())
+	if c.farewell && c.tls != nil && n.pair() != nil {
+		n.pair().expectSwitch(c.at, switchTimeouts*n.grid.connectTimeout())
 	}
 	n.ended(a, fail, c.useful)
 	if n.isClosed() {
@@ -165,7 +163,7 @@ func (n *node) ended(a *attempt, why *Error, useful bool) {
 
 // dial makes one attempt. Unavailable: another one may go better.
 func (n *node) dial(failures int) (*conn, *Error) {
-	if n.pair != nil {
+	if n.pair() != nil {
 		return n.connectServing(n.grid.life, failures)
 	}
 	return n.reach(n.grid.life, 0, n.grid.connectTimeout(), failures)
@@ -176,15 +174,21 @@ func (n *node) reach(parent context.Context, at int, timeout time.Duration, fail
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(parent, timeout)
 	defer cancel()
+	isMismatch := false
+	defer func() {
+		if fail != nil && parent.Err() == nil && n.recordFailure(isMismatch) {
+			fail.Status = Unavailable
+		}
+	}()
 	var socket net.Conn
 	var err error
-	if n.pair == nil {
+	if n.pair() == nil {
 		dialer := net.Dialer{Control: setOptions}
-		socket, err = dialer.DialContext(ctx, "tcp", n.address)
+		socket, err = dialer.DialContext(ctx, "tcp", n.address())
 	} else {
-		defer func() { n.pair.recordError(at, fail) }()
+		defer func() { n.pair().recordError(at, fail) }()
 		if c = n.unpark(at); c == nil {
-			socket, err = n.pair.dial(ctx, at)
+			socket, err = n.pair().dial(ctx, at)
 		}
 	}
 	if err != nil {
@@ -200,6 +204,7 @@ func (n *node) reach(parent context.Context, at int, timeout time.Duration, fail
 		defer cancel()
 		if c.tls == nil {
 			fail = c.startTLS(handshake)
+			isMismatch = fail != nil && fail.Status == Unauthenticated
 		}
 		ctx, cancel = context.WithTimeout(parent, timeout)
 		defer cancel()
@@ -207,22 +212,27 @@ func (n *node) reach(parent context.Context, at int, timeout time.Duration, fail
 	if fail == nil {
 		stop := c.interrupt(ctx)
 		fail = c.hello(0)
+		isMismatch = fail != nil && fail.Status == FailedPrecondition && c.theirs == nil
 		stop()
 	}
 	if fail != nil {
-		if n.pair != nil && n.grid.identity != nil && fail.owner != nil {
-			n.pair.refusalTime.Store(int64(time.Since(began)))
+		if n.pair() != nil && n.grid.identity != nil && fail.owner != nil {
+			n.pair().refusalTime.Store(int64(time.Since(began)))
 			n.park(c)
 		} else {
 			c.socket.Close()
 		}
 		return nil, fail
 	}
+	if n.recordSuccess(c.theirs); n.pair() != nil && c.watchdog == nil { // the node has gained a second process, so the connection needs a watchdog
+		c.socket.Close()
+		return n.reach(parent, at, timeout, failures)
+	}
 	if near := c.upgradeToUnix(ctx); near != nil {
 		near.at, c = at, near
 	}
-	if n.pair != nil {
-		n.pair.serving.Store(int32(at))
+	if n.pair() != nil {
+		n.pair().serving.Store(int32(at))
 	}
 	return c, nil
 }
@@ -230,7 +240,7 @@ func (n *node) reach(parent context.Context, at int, timeout time.Duration, fail
 // handshakeTimeout limits a TLS handshake, and the Hello after it. An abandoned handshake loses its place in the node's backlog. With two processes, a short
 // timeout gains nothing, because the other process is tried concurrently.
 func (n *node) handshakeTimeout(failures int) time.Duration {
-	if n.pair != nil || failures >= handshakeTimeoutsMax {
+	if n.pair() != nil || failures >= handshakeTimeoutsMax {
 		return handshakeTimeoutsMax * n.grid.connectTimeout()
 	}
 	return time.Duration(failures+1) * n.grid.connectTimeout()
@@ -401,7 +411,7 @@ func (n *node) exchange(ctx context.Context, r *request) {
 
 // failf makes an error that the node is to blame for.
 func (n *node) failf(status Status, err error, format string, args ...any) *Error {
-	return &Error{Status: status, Node: n.number, Text: fmt.Sprintf(format, args...), Err: err, address: n.address}
+	return &Error{Status: status, Node: n.number, Text: fmt.Sprintf(format, args...), Err: err, address: n.address()}
 }
 
 // over is the error of a call that ctx has ended: with a status and a text if its time was over, else with how far it was when it was cancelled.
@@ -422,12 +432,15 @@ func (n *node) unreachable(ctx context.Context) *Error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	last := "still waiting for an answer"
-	if n.pair != nil {
-		last = n.pair.describeErrors()
+	if n.pair() != nil {
+		last = n.pair().describeErrors()
 	} else if n.last != nil {
 		last = n.last.Text
 	}
 	attempts := fmt.Sprintf("attempts: %d, last error: %s", n.failures+1, last)
+	if n.last == nil || n.last.Err != nil { // no process has responded
+		attempts += n.remedy()
+	}
 	return n.over(ctx, Unavailable, "cannot be reached; "+attempts, "; until then the node could not be reached; "+attempts)
 }
 

@@ -94,7 +94,7 @@ func (r *restoreRun) run(ctx context.Context, g *Grid) *Error {
 	if fail = r.moveRegions(g); fail != nil {
 		return fail
 	}
-	own := newGrid(g.config, g.identity) // a separate client: closing its connections reopens the nodes whose data is still unmodified
+	own := g.newClient() // a separate client: closing its connections reopens the nodes whose data is still unmodified
 	own.hooks.Store(g.hooks.Load())
 	defer own.Close()
 	own.copyAddedNodes(g)

@@ -320,7 +320,7 @@ func (g *Grid) discoverSnapd(ctx context.Context, number int, config *NodeConfig
 // openSnapd connects to a node's snapshot process. If the node has two, it picks the active one, or any reachable one if neither becomes active within the
 // timeout.
 func (g *Grid) openSnapd(ctx context.Context, number int, timeout time.Duration) (*snapdConn, *Error) {
-	config := g.node(number).config
+	config := g.node(number).config()
 	if config.SnapshotAddress == "" {
 		if fail := g.discoverSnapd(ctx, number, &config); fail != nil {
 			return nil, fail
@@ -380,11 +380,11 @@ func (g *Grid) connectActive(ctx context.Context, number int, address string) (x
 }
 
 func (g *Grid) connectSnapd(ctx context.Context, number int, address string) (*snapdConn, *Error) {
-	n := &node{grid: g, number: number, address: address}
+	n := &node{grid: g, number: number, addresses: newNodeAddresses(NodeConfig{Address: address})}
 	limited, cancel := context.WithTimeout(ctx, g.connectTimeout())
 	defer cancel()
 	dialer := net.Dialer{Control: setOptions}
-	socket, err := dialer.DialContext(limited, "tcp", n.address)
+	socket, err := dialer.DialContext(limited, "tcp", n.address())
 	if err != nil {
 		return nil, n.explainSnapd(ctx, err)
 	}

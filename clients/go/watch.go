@@ -305,7 +305,7 @@ func (n *node) watch(pages int) *watcher {
 			return w
 		}
 	}
-	w := &watcher{&node{grid: n.grid, number: n.number, address: n.address, pair: n.pair, closed: n.closed}, pages}
+	w := &watcher{&node{grid: n.grid, number: n.number, addresses: n.addresses, closed: n.closed}, pages}
 	n.watchers = append(n.watchers, w)
 	return w
 }

@@ -13,6 +13,7 @@
 #include "base/units.h"
 #include "cli/output/out.h"
 #include "cli/output/output.h"
+#include "client/conn/locator.h"
 #include "config/config.h"
 
 PRINTF_LIKE(2, 0) static void tell(const struct cli *cli, const char *format, va_list args)
@@ -68,6 +69,10 @@ static enum mcomp_status open_grid(const struct cli *cli, uint32_t sessions, boo
     if (cli_connect(cli) != CLI_DONE)
         return MCOMP_UNAVAILABLE;
     enum mcomp_status status = mcomp_open(grid, cli->config_path, &options, &error);
+    if (status == MCOMP_OK && cli->connect && !locator_set_seeds((*grid)->locator, cli->url.addresses)) {
+        mcomp_close(*grid);
+        status = error_memory(&error);
+    }
     if (status != MCOMP_OK)
         (void)cli_fail(cli, &error, false);
     return status;

@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 mcomp_part(client . admin conn direct locks regions structures txn
-  LINK mcomp_base mcomp_config mcomp_tls mcomp_wire mcomp_txn mcomp_regions mcomp_structures Threads::Threads)
+  LINK mcomp_base mcomp_config mcomp_blocking mcomp_txn mcomp_regions mcomp_structures Threads::Threads)
 
 # libmcomp for others. Each holds all parts it consists of; only what mcomp.h declares can be seen from outside, in the archive too:
 # its objects are linked into one, in which every hidden name becomes a local one, so that it cannot clash with a name of the user's.
-set(parts mcomp_client mcomp_regions mcomp_structures mcomp_txn mcomp_wire mcomp_tls mcomp_config mcomp_base mcomp_proto)
+set(parts mcomp_client mcomp_regions mcomp_structures mcomp_txn mcomp_blocking mcomp_wire mcomp_tls mcomp_config mcomp_base mcomp_proto)
 set(objects)
 foreach(part ${parts})
   list(APPEND objects $<TARGET_OBJECTS:${part}>)

@@ -6,6 +6,7 @@
 #include <time.h>
 
 #include "base/text.h"
+#include "client/conn/locator.h"
 #include "client/conn/receive.h"
 #include "client/conn/route.h"
 #include "client/direct/direct_read.h"
@@ -85,7 +86,8 @@ static enum mcomp_status complete_handle(struct mcomp *made, const struct mcomp_
         made->address_cache = address_cache_open(config_listed_nodes(&made->config));
     if (same_memory)
         made->segment_ids = calloc(GRID_NODES_MAX, sizeof *made->segment_ids);
-    return (same_memory && !made->segment_ids) || (twofold && !made->address_cache) ? error_memory(error) : MCOMP_OK;
+    made->locator = locator_open(made);
+    return !made->locator || (same_memory && !made->segment_ids) || (twofold && !made->address_cache) ? error_memory(error) : MCOMP_OK;
 }
 
 enum mcomp_status grid_open(struct mcomp **grid, const struct grid_source *source, const struct mcomp_options *options, struct mcomp_error *error)
@@ -139,6 +141,7 @@ void mcomp_close(struct mcomp *grid)
         return;
     lock_dispatcher_close(atomic_load(&grid->locker));
     pool_close(grid);
+    locator_close(grid->locator);
     receive_buffers_close(grid);
     direct_reads_close(grid->local);
     MC_ASSERT(!grid->turns.first);

@@ -4,15 +4,21 @@
 
 #include "client/conn/default_grid.h"
 #include "client/conn/discover.h"
+#include "client/conn/locator.h"
 
 /** Opens a grid from a discovered configuration, which lists only nodes that have joined. */
 static enum mcomp_status open_discovered(struct mcomp **grid, const char *text, const struct url *url,
                                          const struct mcomp_options *options, struct mcomp_error *error)
 {
     enum mcomp_status status = grid_open(grid, &(struct grid_source){"the grid", text, url}, options, error);
-    if (status == MCOMP_OK)
-        config_raise_node_count(&(*grid)->config, config_listed_nodes(&(*grid)->config));
-    return status;
+    if (status != MCOMP_OK)
+        return status;
+    config_raise_node_count(&(*grid)->config, config_listed_nodes(&(*grid)->config));
+    if (locator_set_seeds((*grid)->locator, url->addresses))
+        return MCOMP_OK;
+    mcomp_close(*grid);
+    *grid = NULL;
+    return error_memory(error);
 }
 
 /** Discovers and opens the grid at the URL's addresses. Values in the URL fill in options that are unset. */

@@ -17,7 +17,7 @@
 
 static enum mcomp_status open_memory(struct mcomp_queue *queue, bool pooled, struct mcomp_error *error)
 {
-    uint32_t places = GRID_NODES_MAX * (queue->grid->address_cache ? 2 : 1); /* number of connection slots */
+    uint32_t places = 2 * GRID_NODES_MAX; /* number of connection slots; any node may gain a second process */
     queue->conns = calloc(places, sizeof(struct conn *));
     queue->used_nodes = calloc(places, sizeof *queue->used_nodes);
     queue->received = queue->own_received = malloc(RECEIVE_BYTES);

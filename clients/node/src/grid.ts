@@ -199,8 +199,8 @@ export class Grid extends EventEmitter {
         return new Grid(typeof config === "object" ? config : await loadConfig(config), options);
     }
 
-    /** A grid without a mcomp.cfg, by the address of one of its nodes, as in "192.0.2.1:7100". The node tells name and size of the grid, and where its
-     *  mcomp.cfg has the others. If they have other addresses from here, give those of all nodes in their order. Addresses of some nodes are asked
+    /** A grid without a mcomp.cfg, by the address of one of its nodes, as in "192.0.2.1:7100". The node tells name and size of the grid, and where all
+     *  nodes are. If this machine cannot reach them there, as through a tunnel, give the addresses of all nodes. Several addresses are asked
      *  together, and the first answer counts. A secured grid needs `ca`, `cert` and `key`, or `$MCOMP_CA`, `$MCOMP_CERT` and `$MCOMP_KEY`. A connection
      *  string may stand in place of the addresses.
      *  Errors: UNAVAILABLE, UNAUTHENTICATED, INVALID_ARGUMENT. */
@@ -620,6 +620,7 @@ export class Grid extends EventEmitter {
         if (!hasSameShape(file, this.config)) // more nodes would not help, so this needs no server
             checkFit(file, this.config, this.totalNodes);
         const own = new Grid(this.config, this.#options, this.#files); // whose connections end with it: that opens nodes which were only closed
+        own.context.nodes.firstHash = this.context.nodes.firstHash; // so that it follows the nodes that have moved since
         const messageBytes = (node: number) => Math.min(this.config.maxMessage, Number(own.context.conn(node).hello!.maxMessage));
         try {
             const count = await own.refreshNodes(options);

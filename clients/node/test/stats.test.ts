@@ -74,13 +74,12 @@ async function testDiscovery(ours: Grid): Promise<void> {
         .listen(0, "127.0.0.1");
     await once(rejecting, "listening");
     const deadAddress = `127.0.0.1:${(rejecting.address() as AddressInfo).port}`;
-    for (const given of [addresses[1]!, addresses, [deadAddress, ...addresses]]) {
+    for (const given of [addresses[1]!, addresses, [...addresses].reverse(), [deadAddress, ...addresses]]) {
         const grid = await Grid.connect(given, options);
         assert.deepEqual({...config, ...grid.config}, config);
         await grid.fetchAdd(64, 1);
         await grid.close();
     }
-    await assert.rejects(Grid.connect([...addresses].reverse(), options), /in their order/);
     await assert.rejects(Grid.connect([]), {status: "INVALID_ARGUMENT"});
     await assert.rejects(Grid.connect("nowhere"), /write HOST:PORT/);
     await assert.rejects(
@@ -88,7 +87,7 @@ async function testDiscovery(ours: Grid): Promise<void> {
         /^McompError: 127\.0\.0\.1:[0-9]+: cannot be reached within 100 ms/,
     );
     rejecting.close();
-    assert.equal(await ours.fetchAdd(64, 0), 3n);
+    assert.equal(await ours.fetchAdd(64, 0), 4n);
 }
 
 async function testTracing(grid: Grid): Promise<void> {

@@ -326,7 +326,8 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncWorkerMixin, AsyncLogMixin):
         files = (ca or os.environ.get("MCOMP_CA"), cert, key)
         options = {**url.options(options), "ca": files[0], "cert": cert, "key": key}
         async with cls(SeedConfig(url.addresses, files, url.grid), **options) as asking:
-            config = await asking._run(discover(), options.get("wait"))
+            found = await asking._run(discover(), options.get("wait"))
+        config = await asyncio.get_running_loop().run_in_executor(None, found.build_config) if found.unverified else found.build_config()
         url.check_name(config.grid)
         return cls(config, **options)
 

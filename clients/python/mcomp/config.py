@@ -142,6 +142,9 @@ class Config:
     Raises ValueError. Not to be changed once made.
     """
 
+    _path: str | None = None  # the file that it was loaded from
+    _seeds: tuple[Endpoint, ...] = ()  # the addresses by which the grid was discovered
+
     def __init__(self, grid: str, segment_size: int | str, addresses: Sequence[str | Endpoint],
                  max_message: int | str = "4MiB", ca: str | None = None, snapshot_addresses: Sequence[str | Endpoint | None] = (),
                  second_addresses: Sequence[str | Endpoint | None] = (), second_snapshot_addresses: Sequence[str | Endpoint | None] = (),
@@ -170,7 +173,7 @@ class Config:
         self.second_snapshot_addresses = _others("second_snapshot_addresses", second_snapshot_addresses, len(addresses))
         self.ca = os.path.join(os.getcwd(), ca) if ca else None  #: path of the authority's certificate; None: the grid has no TLS
         initial = map(NodeConfig, self.addresses, self.snapshot_addresses, self.second_addresses, self.second_snapshot_addresses)
-        # These two only grow, by single operations, so threads need no lock.
+        # These two never shrink, and change by single operations, so threads need no lock.
         self._listed = dict(enumerate([*initial, *(NodeConfig(parse_endpoint(one)) if isinstance(one, str) else one for one in added_nodes)]))
         self._joined = set(range(len(addresses)))
 
@@ -244,7 +247,9 @@ class Config:
             except ValueError:
                 pass
             raise unreadable(name, error.errno, text) from None
-        return cls.parse(data, name)
+        config = cls.parse(data, name)
+        config._path = os.path.abspath(name)
+        return config
 
     @classmethod
     def parse(cls, data: bytes, name: str = DEFAULT_PATH) -> Config:

@@ -82,7 +82,7 @@ class Watches(unittest.TestCase):
 
     def test_connect_by_address(self) -> None:
         addresses = [str(one) for one in self.grid.config.addresses]
-        for given in ([addresses[1]], addresses, ["127.0.0.1:1", addresses[0], addresses[1]]):
+        for given in ([addresses[1]], addresses, addresses[::-1], ["127.0.0.1:1", addresses[0], addresses[1]]):
             with mcomp.Grid.connect(*given, timeout=PATIENCE_S) as grid:
                 self.assertEqual(repr(grid.config), repr(self.grid.config))
                 grid.write(K - 2, b"abcd")
@@ -93,8 +93,6 @@ class Watches(unittest.TestCase):
                 return await grid.read(K - 2, 4)
 
         self.assertEqual(asyncio.run(read()), b"abcd")
-        with self.assertRaisesRegex(mcomp.InvalidArgument, "in their order"):
-            mcomp.Grid.connect(*reversed(addresses), timeout=PATIENCE_S)
         self.assertRaises(mcomp.InvalidArgument, mcomp.Grid.connect)
 
         def fail(timeout: float) -> None:

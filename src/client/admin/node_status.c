@@ -42,7 +42,7 @@ enum mcomp_status node_status_query(struct mcomp *grid, uint32_t node, query_tak
     enum mcomp_status status = call_node(grid, WIRE_OP_STATUS, node, &wanted, take_status, &question, timeout_ms, error);
     if (status == MCOMP_OK && question.is_other)
         return error_set(error, MCOMP_FAILED_PRECONDITION, 0, node, "node %" PRIu32 " (%s): configurations differ: this address belongs to %s", node,
-                         grid->config.node[node].address.text, question.who);
+                         mcomp_node_address(grid, node), question.who);
     return status;
 }
 

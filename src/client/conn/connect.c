@@ -7,6 +7,7 @@
 #include <sys/epoll.h>
 
 #include "client/conn/failover_probe.h"
+#include "client/conn/locator.h"
 #include "client/conn/send.h"
 #include "client/direct/direct_read.h"
 #include "client/regions/region_io.h"
@@ -154,6 +155,7 @@ static void try_addresses(struct conn *conn)
     }
     if (!conn->main)
         route_record_failure(conn->queue->grid, conn->node, conn->connecting.reached);
+    locator_record_failure(conn->queue->grid->locator, conn->node);
     plan_retry(conn);
     if (!TAILQ_EMPTY(&conn->line) || conn->main)
         conn_set_timer(conn, conn->connecting.retry_ns);
@@ -191,10 +193,11 @@ void conn_attempt_failed(struct conn *conn, const struct err *why)
     try_addresses(conn);
 }
 
-/** The handshake has failed. If one of the two sides does not accept the other's certificate, another attempt would not help. */
+/** The handshake has failed. If one of the two sides does not accept the other's certificate, only another address can help. */
 static void refuse_handshake(struct conn *conn, const struct err *why)
 {
-    if (why->code == MCOMP_UNAUTHENTICATED && conn->connecting.route.at + 1 >= conn->connecting.route.count)
+    if (why->code == MCOMP_UNAUTHENTICATED && conn->connecting.route.at + 1 >= conn->connecting.route.count &&
+        !locator_record_mismatch(conn->queue->grid->locator, conn->node))
         conn_refused(conn, why);
     else
         conn_attempt_failed(conn, why);
@@ -242,6 +245,8 @@ void conn_describe_timeout(const struct piece *piece, uint32_t timeout_ms, struc
         err_set(why, MCOMP_UNAVAILABLE, "cannot be reached within %" PRIu32 " ms; attempts: %" PRIu32 ", last error: %s", timeout_ms,
                 conn->connecting.attempts, tried ? last->text : "still waiting for an answer");
         why->sys_errno = tried ? last->sys_errno : 0;
+        if (!conn->connecting.reached)
+            locator_append_remedy(conn->queue->grid->locator, conn->node, why);
     } else if (conn->refusals > 0) {
         err_set(why, conn->refusal.code, "%s (retried for %" PRIu32 " ms)", conn->refusal.text, timeout_ms);
     } else {
@@ -335,6 +340,7 @@ static void take_offers(struct conn *conn, const Mcomp__V1__HelloResult *result)
 {
     struct mcomp *grid = conn->queue->grid;
     route_record_success(grid, conn->node, (enum process)conn->connecting.process);
+    locator_record_success(grid->locator, conn->node, result);
     direct_reads_update_node(grid, conn->node, result->segment_id, result->local_reads);
     atomic_store(&grid->region_epochs[conn->node], result->region_epoch ? result->region_epoch : REGION_EPOCH_NONE);
     atomic_store_explicit(&grid->by_unix[conn->node], conn->connecting.moving, memory_order_relaxed);
@@ -361,13 +367,15 @@ bool conn_handle_hello(struct conn *conn, const struct wire_response *response)
             conn_ready(conn);
         return true;
     case HELLO_REFUSED:
-        conn_refused(conn, &conn->fault);
+        if (response->status != MCOMP_FAILED_PRECONDITION || !locator_record_mismatch(grid->locator, conn->node))
+            conn_refused(conn, &conn->fault);
         return false;
     case HELLO_RETRY_LATER:
         conn->connecting.reached = true;
         if (grid->security)
             conn->connecting.refusal_ns = clock_mono_ns() - conn->connecting.started_ns;
-        if (grid->security && grid->address_cache && response->full && response->full->result_case == MCOMP__V1__RESPONSE__RESULT_WRONG_NODE)
+        if (grid->security && grid->address_cache && !grid->discovery && response->full &&
+            response->full->result_case == MCOMP__V1__RESPONSE__RESULT_WRONG_NODE)
             park_socket(conn);
         return false;
     default:

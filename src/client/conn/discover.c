@@ -8,11 +8,12 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "client/conn/identify.h"
+#include "client/conn/locator.h"
+#include "client/conn/route.h"
 #include "client/submit.h"
 #include "config/endpoint.h"
 #include "net/tls/issue.h"
-
-#define SEPARATORS ", \t\n" /* separators in an address list */
 
 /** A read of another node's memory, sent to provoke a WRONG_NODE reply with that node's address. */
 struct owner_probe {
@@ -35,6 +36,8 @@ struct discovery {
     uint32_t nodes;                                /* node count, or 0 until a node has answered */
     uint32_t initial_nodes;                        /* the setting `nodes` */
     uint32_t first;                                /* index of the address that answered first */
+    uint32_t first_node;                           /* the node that answered there */
+    bool has_locations;                            /* that node supports StatusQuery.locate_plus_one */
     struct config_endpoint node[GRID_NODES_MAX];   /* port 0 if not yet known */
     struct config_endpoint second[GRID_NODES_MAX]; /* addresses of the second processes; port 0 if there is none */
 };
@@ -45,15 +48,14 @@ struct discovery {
 static void parse_address(struct config_endpoint *endpoint, const char *text)
 {
     if (endpoint_parse(endpoint, text, NULL) != MCOMP_OK)
-        endpoint->port = 0;
+        *endpoint = (struct config_endpoint){0};
 }
 
 /** Handles the Hello response from address `number`. Only the first response is used. Errors: FAILED_PRECONDITION,
- *  INVALID_ARGUMENT. */
+ *  UNAVAILABLE. */
 static enum mcomp_status handle_hello(struct discovery *discovery, uint32_t number,
                                       const Mcomp__V1__HelloResult *result, struct err *err)
 {
-    const struct config *given = &discovery->grid->config;
     uint32_t count = result->node_count > result->nodes ? result->node_count : result->nodes;
     if (result->nodes != 0 && result->node_count != 0 && result->node >= count)
         return err_set(err, MCOMP_UNAVAILABLE, "it is node %" PRIu32 ", which has not joined the grid yet",
@@ -67,27 +69,16 @@ static enum mcomp_status handle_hello(struct discovery *discovery, uint32_t numb
                        result->node, result->nodes);
     if (discovery->nodes)
         return MCOMP_OK;
-    bool all = given->nodes == count || (given->nodes == result->nodes && result->node == number);
-    bool has_two_processes = result->second_address[0] != 0;
-    if (all && result->node != number)
-        return err_set(err, MCOMP_INVALID_ARGUMENT,
-                       "it is node %" PRIu32 ": give the addresses of all nodes in their order, or that of one node",
-                       result->node);
     memcpy(discovery->name, result->grid, strlen(result->grid) + 1);
     discovery->segment_size = result->segment_size;
     discovery->max_message = result->max_message;
     discovery->nodes = count;
     discovery->initial_nodes = result->nodes;
     discovery->first = number;
-    /* use the addresses that the node reports for its two processes, whichever of them the user gave */
-    if (has_two_processes) {
-        parse_address(&discovery->node[result->node], result->address);
-        parse_address(&discovery->second[result->node], result->second_address);
-        return MCOMP_OK;
-    }
-    for (uint32_t i = 0; all && i < given->nodes; i++)
-        discovery->node[i] = given->node[i].address;
-    discovery->node[result->node] = given->node[number].address;
+    discovery->first_node = result->node;
+    discovery->has_locations = result->addresses_hash != 0;
+    parse_address(&discovery->node[result->node], result->address);
+    parse_address(&discovery->second[result->node], result->second_address);
     return MCOMP_OK;
 }
 
@@ -100,15 +91,15 @@ static void record_owner(struct discovery *discovery, const Mcomp__V1__WrongNode
     parse_address(&discovery->second[owner->node], owner->second_address);
 }
 
-/** Handles a reply from address `number` that says that its process is not the primary. Replaces that address with that
- *  of the node's other process. */
-static void switch_to_partner(struct discovery *discovery, uint32_t number, const Mcomp__V1__WrongNode *processes)
+/** Handles a reply from address `number` that says that its process is not the primary. From now on, both processes of
+ *  its node are tried instead. */
+static void switch_to_pair(struct discovery *discovery, uint32_t number, const Mcomp__V1__WrongNode *processes)
 {
-    struct config_endpoint *tried = &discovery->grid->config.node[number].address, other;
-    parse_address(&other,
-                  strcmp(tried->text, processes->second_address) == 0 ? processes->address : processes->second_address);
-    if (other.port)
-        *tried = other;
+    struct config_endpoint home, second;
+    parse_address(&home, processes->address);
+    parse_address(&second, processes->second_address);
+    if (home.port && second.port && route_set_address(discovery->grid, number, CONFIG_SECOND, &second))
+        (void)route_set_address(discovery->grid, number, CONFIG_HOME, &home);
 }
 
 static enum mcomp_status handle_response(const struct conn *conn, const struct wire_response *response, struct err *err)
@@ -120,7 +111,7 @@ static enum mcomp_status handle_response(const struct conn *conn, const struct w
     if (full && full->result_case == MCOMP__V1__RESPONSE__RESULT_WRONG_NODE && response->status == MCOMP_WRONG_NODE)
         record_owner(discovery, full->wrong_node);
     else if (full && full->result_case == MCOMP__V1__RESPONSE__RESULT_WRONG_NODE)
-        switch_to_partner(discovery, conn->node, full->wrong_node);
+        switch_to_pair(discovery, conn->node, full->wrong_node);
     return MCOMP_OK;
 }
 
@@ -130,7 +121,7 @@ static enum mcomp_status handle_response(const struct conn *conn, const struct w
  *  the address list. */
 static void record_failure(struct discovery *discovery, const struct mcomp_error *failure)
 {
-    char prefix[CONFIG_HOST_BYTES + 32];
+    char prefix[32];
     if (discovery->status != MCOMP_OK)
         return;
     discovery->status = failure->status;
@@ -142,12 +133,10 @@ static void record_failure(struct discovery *discovery, const struct mcomp_error
                   "and your certificate and key in MCOMP_CERT and MCOMP_KEY");
         return;
     }
-    const char *address =
-        failure->node < discovery->grid->config.nodes ? discovery->grid->config.node[failure->node].address.text : "";
-    size_t bytes = (size_t)snprintf(prefix, sizeof prefix, "node %" PRIu32 " (%s): ", failure->node, address);
-    bool named = strncmp(failure->text, prefix, bytes) == 0;
-    error_set(discovery->error, failure->status, failure->sys_errno, MCOMP_NO_NODE, "%s%s%s", named ? address : "",
-              named ? ": " : "", named ? failure->text + bytes : failure->text);
+    int bytes = snprintf(prefix, sizeof prefix, "node %" PRIu32 " (", failure->node);
+    const char *end = strncmp(failure->text, prefix, (size_t)bytes) == 0 ? strstr(failure->text, "): ") : NULL;
+    error_set(discovery->error, failure->status, failure->sys_errno, MCOMP_NO_NODE, "%.*s%s",
+              end ? (int)(end - failure->text) - bytes : 0, failure->text + bytes, end ? end + 1 : failure->text);
 }
 
 static void on_contacted(void *arg, const struct mcomp_completion *completion)
@@ -186,6 +175,40 @@ static enum mcomp_status check_grid_name(const struct discovery *discovery, cons
                      discovery->name);
 }
 
+/** Returns true if the addresses that the first node reports are valid in the client's network. */
+static bool is_direct(const struct discovery *discovery, const struct config_endpoint *given)
+{
+    const struct config_endpoint *home = &discovery->node[discovery->first_node],
+                                 *second = &discovery->second[discovery->first_node];
+    const struct identify_query query = {.grid = discovery->grid, .cancel_fd = -1};
+    struct identified_process process;
+    if (!discovery->has_locations)
+        return second->port != 0;
+    /* A load balancer may lead to a dead or starting process this time, which is no sign of a tunnel. */
+    return strcmp(given->text, home->text) == 0 || strcmp(given->text, second->text) == 0 ||
+           !identify_process(&query, given, &process) || !process.addresses_hash ||
+           identify_is_direct(&query, given, &process);
+}
+
+/** Decides which of the given addresses stay in use. The nodes without one get the addresses that the grid reports. */
+static void keep_given_addresses(struct discovery *discovery)
+{
+    const struct config *given = &discovery->grid->config;
+    const struct config_endpoint *first = &config_addresses(given, discovery->first)->address;
+    uint32_t count = discovery->nodes, node = discovery->first_node;
+    bool is_pair = discovery->second[node].port != 0;
+    bool lists_all = given->nodes == count || (is_pair && given->nodes == 2 * count);
+    bool is_in_order = discovery->first == node && (lists_all || given->nodes == discovery->initial_nodes);
+    if ((is_pair || !is_in_order) && is_direct(discovery, first))
+        return;
+    discovery->node[node] = *first;
+    if (!lists_all && !is_in_order)
+        return;
+    discovery->second[node].port = 0;
+    for (uint32_t i = 0; i < given->nodes; i++)
+        (i < count ? discovery->node : discovery->second)[i % count] = given->node[i].address;
+}
+
 static void on_probe_done(void *arg, const struct mcomp_completion *completion)
 {
     struct discovery *discovery = arg;
@@ -196,6 +219,7 @@ static void on_probe_done(void *arg, const struct mcomp_completion *completion)
 
 static enum mcomp_status discover_other_nodes(struct discovery *discovery)
 {
+    keep_given_addresses(discovery);
     discovery->probes = calloc(discovery->nodes, sizeof *discovery->probes);
     if (!discovery->probes)
         return error_memory(discovery->error);
@@ -265,8 +289,9 @@ static enum mcomp_status write_address_config(FILE *out, const char *addresses, 
     struct err err;
     char text[sizeof endpoint.text + 1];
     uint32_t count = 0;
-    for (const char *at = addresses + strspn(addresses, SEPARATORS); *at; at += strspn(at, SEPARATORS)) {
-        size_t bytes = strcspn(at, SEPARATORS);
+    for (const char *at = addresses + strspn(addresses, ADDRESS_SEPARATORS); *at;
+         at += strspn(at, ADDRESS_SEPARATORS)) {
+        size_t bytes = strcspn(at, ADDRESS_SEPARATORS);
         snprintf(text, sizeof text, "%.*s", (int)bytes, at);
         if (endpoint_parse(&endpoint, text, &err) != MCOMP_OK)
             return error_from(error, MCOMP_NO_NODE, &err);

@@ -18,9 +18,10 @@ struct address_list {
 struct node_addresses {
     pthread_mutex_t lock; /* guards the fields below; never held while blocking */
     struct address_list process[2];
-    bool known;            /* the cached addresses are valid */
-    enum process serving;  /* the process last known to serve the node */
-    uint64_t active_ns[2]; /* when each process last advanced a TLS handshake; monotonic */
+    const struct config_node *names; /* the record that `process` was resolved from */
+    bool known;                      /* the cached addresses are valid */
+    enum process serving;            /* the process last known to serve the node */
+    uint64_t active_ns[2];           /* when each process last advanced a TLS handshake; monotonic */
 };
 
 struct address_cache {
@@ -50,7 +51,7 @@ void address_cache_close(struct address_cache *cache)
 
 static const struct config_endpoint *process_endpoint(const struct mcomp *grid, uint32_t node, enum process process)
 {
-    const struct config_node *at = &grid->config.node[node];
+    const struct config_node *at = config_addresses(&grid->config, node);
     return process == PROCESS_SECOND ? &at->second_address : &at->address;
 }
 
@@ -72,12 +73,12 @@ static enum mcomp_status resolve(const struct mcomp *grid, const struct config_e
 /** Resolves the names of both processes. Called without the lock, since DNS may be slow and other threads must keep
  *  using the cache.
  *  Errors: that of the last failed name, if neither resolves. */
-static enum mcomp_status resolve_processes(const struct mcomp *grid, uint32_t node, struct address_list found[2],
-                                           bool *is_stale, struct err *err)
+static enum mcomp_status resolve_processes(const struct mcomp *grid, const struct config_node *names,
+                                           struct address_list found[2], bool *is_stale, struct err *err)
 {
     enum mcomp_status status = MCOMP_OK;
     for (enum process process = PROCESS_HOME; process <= PROCESS_SECOND; process++) {
-        const struct config_endpoint *endpoint = process_endpoint(grid, node, process);
+        const struct config_endpoint *endpoint = process == PROCESS_SECOND ? &names->second_address : &names->address;
         found[process].count = 0;
         if (endpoint->port == 0)
             continue;
@@ -92,8 +93,10 @@ static enum mcomp_status resolve_processes(const struct mcomp *grid, uint32_t no
 }
 
 /** Stores newly resolved addresses. A process whose name did not resolve keeps its old ones. */
-static void update_cache_locked(struct node_addresses *entry, const struct address_list found[2])
+static void update_cache_locked(struct node_addresses *entry, const struct config_node *names,
+                                const struct address_list found[2])
 {
+    entry->names = names;
     for (enum process process = PROCESS_HOME; process <= PROCESS_SECOND; process++)
         if (found[process].count > 0)
             entry->process[process] = found[process];
@@ -112,16 +115,18 @@ static enum mcomp_status find_cached_route(const struct mcomp *grid, uint32_t no
 {
     struct node_addresses *entry = &grid->address_cache->entry[node];
     struct address_list found[2];
+    const struct config_node *names = config_addresses(&grid->config, node);
     enum mcomp_status status = MCOMP_OK;
     pthread_mutex_lock(&entry->lock);
     /* A failover probe must not wait for DNS. A per-user client never does, and may have got only one process's
      * addresses so far. */
-    route->cached = !grid->impersonation && (entry->known || (only >= 0 && entry->process[only].count > 0));
+    route->cached = !grid->impersonation && entry->names == names &&
+                    (entry->known || (only >= 0 && entry->process[only].count > 0));
     if (!route->cached) {
         pthread_mutex_unlock(&entry->lock);
-        status = resolve_processes(grid, node, found, &route->cached, err);
+        status = resolve_processes(grid, names, found, &route->cached, err);
         pthread_mutex_lock(&entry->lock);
-        update_cache_locked(entry, found);
+        update_cache_locked(entry, names, found);
     }
     route->first = only < 0 ? entry->serving : (enum process)only;
     append_addresses(route, &entry->process[route->first]);
@@ -149,6 +154,30 @@ enum mcomp_status route_find(const struct mcomp *grid, uint32_t node, int only, 
     route->first = PROCESS_HOME;
     route->split = route->count;
     return status;
+}
+
+bool route_set_address(struct mcomp *grid, uint32_t node, enum config_process process,
+                       const struct config_endpoint *address)
+{
+    LOCK_GUARD(&grid->lock);
+    struct config_node addresses = *config_addresses(&grid->config, node);
+    *config_endpoint_of(&addresses, process) = *address;
+    if (process == CONFIG_SECOND && !grid->address_cache)
+        grid->address_cache = address_cache_open(config_listed_nodes(&grid->config));
+    return (process == CONFIG_HOME || grid->address_cache) &&
+           config_set_addresses(&grid->config, node, false, &addresses);
+}
+
+void route_refresh(const struct mcomp *grid, uint32_t node)
+{
+    const struct config_node *names = config_addresses(&grid->config, node);
+    struct address_list found[2];
+    struct err err;
+    if (!grid->address_cache || resolve_processes(grid, names, found, &(bool){false}, &err) != MCOMP_OK)
+        return;
+    struct node_addresses *entry = &grid->address_cache->entry[node];
+    LOCK_GUARD(&entry->lock);
+    update_cache_locked(entry, names, found);
 }
 
 void route_record_success(const struct mcomp *grid, uint32_t node, enum process process)

@@ -3,7 +3,7 @@
  *
  *  With two copies, a node has two server processes, and either may be serving it. Both names are resolved on first use
  *  and cached in the handle, so that a DNS outage cannot block a failover. They are resolved again when none of the
- *  addresses answers. */
+ *  addresses answers, and in the background while the node is unreachable. */
 #ifndef CLIENT_CONN_ROUTE_H
 #define CLIENT_CONN_ROUTE_H
 
@@ -13,6 +13,7 @@
 
 #include "base/err.h"
 #include "client/handle.h"
+#include "config/addresses.h"
 
 #define ROUTE_ADDRESSES_MAX 8u
 
@@ -40,8 +41,15 @@ static inline enum process route_process(const struct route *route)
  *  Errors: those of config_resolve(); the list is then empty. */
 enum mcomp_status route_find(const struct mcomp *grid, uint32_t node, int only, struct route *route, struct err *err);
 
-/** Returns the configured "host:port" of a process. */
+/** Returns the current "host:port" of a process. */
 const char *route_address_text(const struct mcomp *grid, uint32_t node, enum process process);
+
+/** Changes the address of a node's home or second process for all further attempts. Returns false if out of memory. */
+bool route_set_address(struct mcomp *grid, uint32_t node, enum config_process process,
+                       const struct config_endpoint *address);
+
+/** Resolves a node's cached names again. Blocks. */
+void route_refresh(const struct mcomp *grid, uint32_t node);
 
 /** Records which process serves the node, so that other connections try it first. */
 void route_record_success(const struct mcomp *grid, uint32_t node, enum process process);

@@ -15,6 +15,7 @@ from lib import case
 BUILT = BUILD / "clients" / "node" / "clients" / "node"
 # Private modules and names of 0.3, with which its tests set up a situation.
 MOVED = {"jobs": "queue_store", "portable": "platform", "turns": "line_locks"}
+NOW_ACCEPTED = r"await assert\.rejects.*/in their order/\);"  # demands an error for a call that now works
 RENAMED = {
     r"\bJobs\b": "QueueStore",
     r'\["access"\]\(\)\.ask': '["access"]().request',
@@ -56,7 +57,7 @@ class JavaScript(unittest.TestCase):
         names = excluded("javascript", release)
         sources = [path for path in package.glob("test/*.ts") if path.name not in names]
         for path in sources:
-            source = path.read_text(encoding="utf-8")
+            source = re.sub(NOW_ACCEPTED, "", path.read_text(encoding="utf-8"))
             for name in names:
                 source = re.sub(rf'\b(t\.)?test\((?=\s*["`]{re.escape(name)})', "test.skip(", source)
             path.write_text(with_current_names(source) if release == "0.3" else source, encoding="utf-8")

@@ -47,8 +47,9 @@ RENAMED = {
     "(0, [], True, False)": "(0, [], False, True)",  # programs of 0.4 rely on an empty dictionary being false
 }
 
-# Assertions that demand an error for an array operation that now works. The rest of their tests still runs.
+# Assertions that demand an error for an operation that now works. The rest of their tests still runs.
 NOW_ACCEPTED = {
+    'self.assertRaisesRegex(mcomp.InvalidArgument, "in their order")': "self.subTest()",
     'self.assertRaisesRegex(TypeError, "add.at", np.add.at, nothing, 0, 1)': "",
     'getattr, there, "sum"': 'getattr, there, "cumsum"',
     '(True, [1, 2], np.array([1]), "a", 1.5)': '("a", 1.5)',

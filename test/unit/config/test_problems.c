@@ -500,6 +500,8 @@ static void two_copies(void **unused)
          {{9, "second_metrics_port = 9|another port"}}},
     };
     static const struct wrong for_tests[] = {
+        {"copies = 2\n" HEAD "node 0 { address = a:1 second_address = b:1 outside_address = c:1 }", {{5, "node 0 has no outside_second_address"}}},
+        {HEAD "node 0 { address = a:1 outside_address = a:1 }", {{4, "outside_address = a:1 is already the address of node 0"}}},
         {"copies = 2\n" SOUND, {{5, "node 0 has no second_address"}}},
         {"copies = 2 journal = \"1s\"\n" SOUND, {{1, "and copies = 2 cannot be combined|always"}, {5, "node 0 has no second_address"}}},
         {"copies = 2\n" HEAD "node 0 { address = \"a:1\" second_address = \"a:1\" }", {{5, "second_address = a:1 is already the address of node 0"}}},

@@ -44,6 +44,9 @@ export interface GridConfig {
     readonly ca?: string;
 }
 
+/** Where configurations came from: the absolute path of a file, or the addresses by which the grid was discovered. */
+export const origins = new WeakMap<GridConfig, {readonly path?: string; readonly seeds?: readonly Endpoint[]}>();
+
 export const NODES_MAX = 256;
 const PAGE = 4096n, GRID_MAX = (1n << 63n) - 1n;
 const MESSAGE_MIN = 4096n, MESSAGE_MAX = 1n << 30n, MESSAGE_DEFAULT = 4n << 20n;
@@ -442,5 +445,7 @@ export async function loadConfig(path?: string): Promise<GridConfig> {
     }
     if (bytes.length > FILE_BYTES_MAX)
         throw new McompError({status: "INVALID_ARGUMENT", text: `${path} has more than ${FILE_BYTES_MAX} bytes: is this a mcomp.cfg?`});
-    return parseConfig(bytes, path);
+    const config = parseConfig(bytes, path);
+    origins.set(config, {path: resolve(path)});
+    return config;
 }

@@ -13,6 +13,7 @@ import {type Frame, MessagePiece, type Piece, Queue, ReadPiece} from "./piece.js
 import type {NodeEndpoints} from "./endpoints.js";
 import {FailoverProbe, type MonitoredConnection} from "./failover_probe.js";
 import {encodeHello, findMismatch, hasLostMemory, HELLO_ID} from "./hello.js";
+import {findRemedy, recordFailure, recordMismatch, recordSuccess} from "./locator.js";
 import {explain, isBusy, isUnwanted} from "./refusals.js";
 import {SessionPool} from "./sessions.js";
 import {connectUnix, mayUseUnixSocket} from "./unix_socket.js";
@@ -222,7 +223,9 @@ export class Connection implements FrameSink, MonitoredConnection {
 
     private onConnect(): void {
         const distrust = this.context.identity?.verifyPeer(this.socket as TLSSocket, this.node);
-        if (distrust)
+        if (distrust && recordMismatch(this.context, this.node))
+            this.attemptFailed(distrust);
+        else if (distrust)
             this.refused(distrust);
         else
             this.sendHello();
@@ -285,6 +288,7 @@ export class Connection implements FrameSink, MonitoredConnection {
             this.tryAddress();
             return;
         }
+        recordFailure(this.context, this.node);
         this.planRetry();
         this.retryAt += Math.random() * Math.min(handshakeMs, BACKOFF_LAST); // a slow handshake is a sign of overload, which the next would add to
         this.plan();
@@ -351,7 +355,7 @@ export class Connection implements FrameSink, MonitoredConnection {
                 this.learnPair(why.owner);
             if (isBusy(why.status) && why.owner && this.context.identity && this.context.isKnown && this.isPair)
                 this.repeatHelloLater(why);
-            else if (isBusy(why.status))
+            else if (isBusy(why.status) || (why.status === "FAILED_PRECONDITION" && recordMismatch(this.context, this.node)))
                 this.attemptFailed(why);
             else
                 this.refused(why);
@@ -374,6 +378,7 @@ export class Connection implements FrameSink, MonitoredConnection {
     private becomeReady(result: HelloResult): void {
         this.unix = "no";
         this.hello = result;
+        recordSuccess(this.context, this.node, result);
         this.context.epochs.set(this.node, result.regionEpoch);
         this.context.nodes.recordGrowth(result.nodeCount);
         this.stopTimer();
@@ -817,7 +822,8 @@ export class Connection implements FrameSink, MonitoredConnection {
         if (this.state !== "ready") {
             const own = this.lastError?.text ?? "still waiting for an answer", address = (i: number) => formatEndpoint(this.places.all[i]!);
             const last = this.isPair ? `${address(this.place)}: ${own}; ${address(1 - this.place)}: ${this.scout!.problem}` : own;
-            return {status: "UNAVAILABLE", text: `cannot be reached ${within}; attempts: ${this.attempts}, last error: ${last}`, cause: this.lastError?.cause};
+            const text = `cannot be reached ${within}; attempts: ${this.attempts}, last error: ${last}${findRemedy(this.context, this.node)}`;
+            return {status: "UNAVAILABLE", text, cause: this.lastError?.cause};
         }
         if (this.refusals > 0 && this.refusal)
             return {status: this.refusal.status, text: `${this.refusal.text} (retried for ${Math.round(timeoutMs)} ms)`};

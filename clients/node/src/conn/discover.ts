@@ -2,32 +2,19 @@
 // Discovers a grid's configuration from its nodes. One node's Hello response has everything except the other nodes'
 // addresses. Those come from the WRONG_NODE errors that it returns for reads of their segments.
 import {resolve} from "node:path";
-import {isDeepStrictEqual} from "node:util";
-import {type Endpoint, type GridConfig, type NodeConfig, NODES_MAX, toEndpoint} from "../base/config.js";
+import {type Endpoint, type GridConfig, type NodeConfig, NODES_MAX, origins, toEndpoint} from "../base/config.js";
 import type {Context} from "../base/context.js";
 import {McompError, type Why} from "../base/errors.js";
 import type {ConnectionString} from "../base/url.js";
-import type {StatusResult} from "../gen/mcomp_pb.js";
+import type {HelloResult, StatusResult} from "../gen/mcomp_pb.js";
 import type {Op} from "../wire/frame.js";
 import {type CallOptions, PlainCall} from "./call.js";
+import {isSameEndpoint, parseEndpoint, parseNodeConfig, parseOptional} from "./endpoints.js";
+import {identify, isDirect} from "./identify.js";
 import {MessagePiece, type Piece} from "./piece.js";
 import {withDeadline} from "./retries.js";
 
 const MESSAGE_MAX = 1 << 30;
-
-function parseEndpoint(address: string): Endpoint {
-    const endpoint = toEndpoint(address);
-    if (!endpoint)
-        throw new McompError({
-            status: "INVALID_ARGUMENT",
-            text: `${JSON.stringify(address)} is no address of a node: write HOST:PORT, as in 192.0.2.1:7100`,
-        });
-    return endpoint;
-}
-
-function optional(address: string | undefined): Endpoint | undefined {
-    return address ? parseEndpoint(address) : undefined;
-}
 
 /** Returns a provisional configuration that has only the given node addresses. Errors: McompError INVALID_ARGUMENT. */
 export function provisionalConfig({addresses, grid = "", files}: ConnectionString): GridConfig {
@@ -43,16 +30,6 @@ export function provisionalConfig({addresses, grid = "", files}: ConnectionStrin
         nodes: addresses.map(parseEndpoint),
         maxMessage: MESSAGE_MAX,
         ...(ca && {ca: resolve(ca)}),
-    };
-}
-
-/** Parses the addresses that a server reports for a node. Errors: McompError INVALID_ARGUMENT. */
-export function parseNodeConfig(reported: {address: string} & Partial<Record<keyof NodeConfig, string>>): NodeConfig {
-    return {
-        address: parseEndpoint(reported.address),
-        snapshotAddress: optional(reported.snapshotAddress),
-        secondAddress: optional(reported.secondAddress),
-        secondSnapshotAddress: optional(reported.secondSnapshotAddress),
     };
 }
 
@@ -100,9 +77,34 @@ async function queryNode(context: Context, options: CallOptions, number: number)
 /** Returns the addresses of a node's snapshot processes. Servers before 0.4 report none. */
 function findSnapshotAddresses(status: StatusResult, node: number): Partial<NodeConfig> {
     const added = status.addedNodes[node - status.nodes];
-    const snapshotAddress = optional(added?.snapshotAddress ?? status.snapshotAddresses[node]);
-    const secondSnapshotAddress = optional(added?.secondSnapshotAddress ?? status.secondSnapshotAddresses[node]);
+    const snapshotAddress = parseOptional(added?.snapshotAddress ?? status.snapshotAddresses[node]);
+    const secondSnapshotAddress = parseOptional(added?.secondSnapshotAddress ?? status.secondSnapshotAddresses[node]);
     return snapshotAddress ? {snapshotAddress, secondSnapshotAddress} : {};
+}
+
+/** Returns true if the addresses that a server reports are valid in this network. It was reached at `given`. */
+async function reportsUsableAddresses(context: Context, given: Endpoint, hello: HelloResult, isInOrder: boolean) {
+    if ([hello.address, hello.secondAddress].some((own) => isSameEndpoint(toEndpoint(own), given))) return true;
+    if (!hello.addressesHash) return hello.secondAddress !== "" && !isInOrder;
+    // A load balancer may lead to a dead or starting process this time, which is no sign of a tunnel.
+    const status = await identify(context, given);
+    return !status?.location || isDirect(context, given, status);
+}
+
+/** Returns the addresses that need no further query, by node. `hello` is the response from given address `number`. */
+async function chooseAddresses(context: Context, number: number, hello: HelloResult, count: number) {
+    const given = context.config.nodes,
+        reached = context.nodes.listed[number]!.all[0]!,
+        isPair = hello.secondAddress !== "";
+    const listsAll = given.length === count || (isPair && given.length === 2 * count);
+    const isInOrder = hello.node === number && (listsAll || given.length === hello.nodes);
+    const known: NodeConfig[] = [];
+    if ((isPair || !isInOrder) && (await reportsUsableAddresses(context, reached, hello, isInOrder)))
+        known[hello.node] = parseNodeConfig(hello);
+    else if (listsAll || isInOrder)
+        known.push(...given.slice(0, count).map((address, i) => ({address, secondAddress: given[count + i]})));
+    else known[hello.node] = {address: reached, secondAddress: parseOptional(hello.secondAddress)};
+    return known;
 }
 
 /** Queries all nodes of a provisional configuration and returns the full one. The first node to respond is used.
@@ -137,39 +139,23 @@ export async function discover(context: Context, timeoutMs: number): Promise<Gri
             status: "FAILED_PRECONDITION",
             text: `the connection string names grid "${expectedGrid}", and the nodes belong to grid "${grid}"`,
         });
-    if (given.length === count && node !== number)
-        throw new McompError({
-            status: "INVALID_ARGUMENT",
-            text: `${title} is node ${node}: give the addresses of all nodes in their order, or that of one`,
-        });
-    const inOrder = node === number && [initial, count].includes(given.length) ? given : [],
-        isPair = hello!.secondAddress !== "";
-    const servers = await Promise.all(
-        Array.from({length: count}, async (_, i): Promise<NodeConfig> => {
-            const address = inOrder[i];
-            if (!isPair && (address || i === node)) return {address: address ?? given[number]!};
-            const reported = i === node ? parseNodeConfig(hello!) : await locateNode(i);
-            // The grid may know a node under a different address than the caller does. In that case its second process is
-            // unknown.
-            return !address ||
-                [reported.address, reported.secondAddress].some((item) => isDeepStrictEqual(item, address))
-                ? reported
-                : {address};
-        }),
-    );
+    const known = await chooseAddresses(context, number, hello!, count);
+    const servers = await Promise.all(Array.from({length: count}, async (_, i) => known[i] ?? locateNode(i)));
     const all = servers.map((item, i) => ({...item, ...findSnapshotAddresses(status, i)}));
     const first = all.slice(0, initial);
-    return {
+    const config = {
         grid,
         segmentSize,
         maxMessage: Number(maxMessage),
         ...(ca && {ca}),
         nodes: first.map((item) => item.address),
-        ...((isPair || inOrder.length === 0) && {secondAddresses: first.map((item) => item.secondAddress)}),
+        secondAddresses: first.map((item) => item.secondAddress),
         ...(first.some((item) => item.snapshotAddress) && {
             snapshotAddresses: first.map((item) => item.snapshotAddress),
             secondSnapshotAddresses: first.map((item) => item.secondSnapshotAddress),
         }),
         ...(count > initial && {addedNodes: all.slice(initial)}),
     };
+    origins.set(config, {seeds: given});
+    return config;
 }

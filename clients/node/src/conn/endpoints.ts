@@ -1,7 +1,38 @@
 // SPDX-License-Identifier: Apache-2.0
 // The network addresses of a node's server processes. All connections of a grid share this state.
 import {lookup} from "node:dns/promises";
-import type {Endpoint, GridConfig, NodeConfig} from "../base/config.js";
+import {type Endpoint, type GridConfig, type NodeConfig, toEndpoint} from "../base/config.js";
+import {McompError} from "../base/errors.js";
+
+/** Errors: McompError INVALID_ARGUMENT. */
+export function parseEndpoint(address: string): Endpoint {
+    const endpoint = toEndpoint(address);
+    if (!endpoint)
+        throw new McompError({
+            status: "INVALID_ARGUMENT",
+            text: `${JSON.stringify(address)} is no address of a node: write HOST:PORT, as in 192.0.2.1:7100`,
+        });
+    return endpoint;
+}
+
+/** Like parseEndpoint(), for an address that may be empty. */
+export function parseOptional(address: string | undefined): Endpoint | undefined {
+    return address ? parseEndpoint(address) : undefined;
+}
+
+/** Parses the addresses that a server reports for a node. Errors: McompError INVALID_ARGUMENT. */
+export function parseNodeConfig(reported: {address: string} & Partial<Record<keyof NodeConfig, string>>): NodeConfig {
+    return {
+        address: parseEndpoint(reported.address),
+        snapshotAddress: parseOptional(reported.snapshotAddress),
+        secondAddress: parseOptional(reported.secondAddress),
+        secondSnapshotAddress: parseOptional(reported.secondSnapshotAddress),
+    };
+}
+
+export function isSameEndpoint(a: Endpoint | undefined, b: Endpoint | undefined): boolean {
+    return a?.host === b?.host && a?.port === b?.port;
+}
 
 /** The endpoints of one node. A replicated node has two processes: either may be the primary, and the other one rejects
  *  requests. */
@@ -9,12 +40,18 @@ export class NodeEndpoints {
     all: readonly Endpoint[];
     /** Index of the process that is believed to be the primary. */
     serving = 0;
+    /** True once the node has accepted Hello. */
+    wasReached = false;
+    /** The earliest time of the next search (locator.ts), or undefined while the node works. */
+    searchAt: number | undefined;
+    /** Whether something other than the node has responded, and whether a search has failed since. */
+    mismatch: "none" | "suspected" | "confirmed" = "none";
     /** Cached DNS results for each endpoint. */
-    private readonly resolved: (readonly string[] | undefined)[] = [];
+    private readonly resolved = new WeakMap<Endpoint, readonly string[]>();
     /** For each endpoint, whether the last connection attempt failed. */
     private readonly unreachable: boolean[] = [];
 
-    constructor(readonly config: NodeConfig) {
+    constructor(public config: NodeConfig) {
         this.all = [config.address, ...(config.secondAddress ? [config.secondAddress] : [])];
     }
 
@@ -25,17 +62,31 @@ export class NodeEndpoints {
     /** Resolves an endpoint's host name to IP addresses. For a replicated node, the cached result is used while either
      *  process is reachable, because the name server may have failed together with the other process. */
     async resolve(index: number): Promise<readonly string[]> {
-        const cached = this.isPair ? this.resolved[index] : undefined;
+        const cached = this.isPair ? this.resolved.get(this.all[index]!) : undefined;
         if (cached && !this.all.every((_, i) => this.unreachable[i])) return cached;
         try {
-            return (this.resolved[index] = (await lookup(this.all[index]!.host, {all: true})).map(
-                (entry) => entry.address,
-            ));
+            return await this.lookUp(this.all[index]!);
         } catch (error) {
             if (cached) return cached;
             this.unreachable[index] = true;
             throw error;
         }
+    }
+
+    private async lookUp(endpoint: Endpoint): Promise<readonly string[]> {
+        const found = (await lookup(endpoint.host, {all: true})).map((entry) => entry.address);
+        this.resolved.set(endpoint, found);
+        return found;
+    }
+
+    /** Resolves the cached names again, and keeps the old result of a lookup that fails. */
+    async refresh(): Promise<void> {
+        if (this.isPair) await Promise.allSettled(this.all.map((endpoint) => this.lookUp(endpoint)));
+    }
+
+    /** True if the last attempt reached one of the processes. */
+    get hasResponded(): boolean {
+        return this.unreachable.includes(false);
     }
 
     /** Records the result of a connection attempt. */
@@ -52,6 +103,13 @@ export class NodeTable {
     count: number;
     /** The end of the valid addresses: those of all listed nodes. */
     addressLimit = 0n;
+    /** The number of times that an address has changed. */
+    moves = 0;
+    /** The first HelloResult.addresses_hash other than 0. This and the next two fields belong to locator.ts. */
+    firstHash = 0;
+    /** Selects the next process to query. */
+    rotation = 0;
+    isSearching = false;
 
     constructor(private readonly config: GridConfig) {
         this.listed = config.nodes.map(
@@ -74,6 +132,17 @@ export class NodeTable {
         listed.push(...added.slice(listed.length - config.nodes.length).map((node) => new NodeEndpoints(node)));
         this.count = Math.max(this.count, Math.min(count, listed.length));
         this.addressLimit = config.segmentSize * BigInt(listed.length);
+    }
+
+    /** Changes the address of a home (0) or second (1) process, and of its snapshot process if that is given. */
+    move(node: number, side: number, address: Endpoint, snapshot?: Endpoint): void {
+        const endpoints = this.listed[node]!,
+            {config, all} = endpoints;
+        endpoints.config = side
+            ? {...config, secondAddress: address, secondSnapshotAddress: snapshot ?? config.secondSnapshotAddress}
+            : {...config, address, snapshotAddress: snapshot ?? config.snapshotAddress};
+        endpoints.all = side ? [all[0]!, address] : [address, ...all.slice(1)];
+        this.moves++;
     }
 
     /** Records the added nodes that another handle of the same grid knows. */

@@ -5,7 +5,7 @@ import type {Context} from "../base/context.js";
 import type {Why} from "../base/errors.js";
 import type {StatusResult} from "../gen/mcomp_pb.js";
 import {type CallOptions, PlainCall} from "./call.js";
-import {parseNodeConfig} from "./discover.js";
+import {parseNodeConfig} from "./endpoints.js";
 import {MessagePiece} from "./piece.js";
 
 const SUPERSEDED: Why = {status: "CANCELLED", text: "another node has responded"};

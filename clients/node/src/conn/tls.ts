@@ -221,7 +221,7 @@ export class Identity {
     }
 
     /** Verifies a node's certificate. Returns the reason for rejecting it, or undefined if it is valid. */
-    verifyPeer(socket: TLSSocket, node: number): Why | undefined {
+    verifyPeer(socket: TLSSocket, node: number, anyNode = this.anyNode): Why | undefined {
         const remedy = `make a new one with 'mcomp cert node ${node}'`,
             peer = socket.getPeerX509Certificate();
         const expectedUri = `mcomp://${this.grid}/node/${node}`,
@@ -238,7 +238,7 @@ export class Identity {
         else if (!socket.authorized) text = `its certificate is refused: ${String(socket.authorizationError)}`;
         else if (
             names.length !== 1 ||
-            (names[0] !== expectedUri && !(this.anyNode && names[0]!.startsWith(`mcomp://${this.grid}/node/`)))
+            (names[0] !== expectedUri && !(anyNode && names[0]!.startsWith(`mcomp://${this.grid}/node/`)))
         )
             text =
                 `the certificate of ${names.join(" and ") || "something other than mcomp"} answers there, not that of ${expectedUri}: compare the addresses ` +

@@ -36,8 +36,8 @@ export interface SlotQueue {
 interface Target {
     readonly id: bigint;
     readonly sentAt: number;
-    /** The number of nodes whose addresses were sent. */
-    readonly nodes: number;
+    /** The number of nodes plus the number of moves when the addresses were sent. */
+    readonly version: number;
 }
 
 class LeaseThread {
@@ -95,11 +95,12 @@ class LeaseThread {
 
     /** Sends a grid's connection details to the thread, unless that was done recently. Returns the target's id. */
     target(context: Context): bigint {
-        const target = this.targets.get(context) ?? {id: ++this.lastId, sentAt: -Infinity, nodes: 0},
-            {listed} = context.nodes;
-        if (now() - target.sentAt > TARGET_REFRESH_MS || target.nodes < listed.length) {
+        const target = this.targets.get(context) ?? {id: ++this.lastId, sentAt: -Infinity, version: 0},
+            {listed, moves} = context.nodes,
+            version = listed.length + moves;
+        if (now() - target.sentAt > TARGET_REFRESH_MS || target.version < version) {
             const {segmentSize, connectTimeoutMs, config, identity} = context;
-            this.targets.set(context, {id: target.id, sentAt: now(), nodes: listed.length});
+            this.targets.set(context, {id: target.id, sentAt: now(), version});
             this.post({
                 kind: "setGrid",
                 id: target.id,

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from .._base import wire
 from .._base.url import Files, Url
+from .._conn.identify import Identifier
 from .._conn.ops import Op, Piece, PlainOp, Why
 from .._data.calls import Call, result
 from ..config import MESSAGE_BYTES_MAX, NODES_MAX, Config, Endpoint, NodeConfig, parse_endpoint
@@ -54,6 +55,8 @@ class _Discovery(PlainOp):
 
     nodes = 0  # node count, including added nodes
     initial_nodes = 0
+    max_message = 0
+    unverified: Endpoint | None = None  # the address that responded, if it may be a shared name as well as a tunnel
 
     def __init__(self, engine: Engine, timeout: float) -> None:
         super().__init__(engine, timeout)
@@ -61,6 +64,8 @@ class _Discovery(PlainOp):
         self.second_by_node: dict[int, Endpoint] = {}
         self.snapd_by_node: dict[int, Endpoint] = {}
         self.second_snapd_by_node: dict[int, Endpoint] = {}
+        # the given addresses to use if the reported ones are for another network: by node, then the second processes
+        self.tunnel: dict[int, Endpoint] = {}
         for number in range(len(engine.config.addresses)):
             self.add_piece(number, wire.STATUS)
 
@@ -93,38 +98,33 @@ class _Discovery(PlainOp):
         for other in list(self.pieces):
             if other is not piece:
                 self.withdraw(other)
-        if len(given) == count and status.node != number:
-            self.why = Why(
-                Status.INVALID_ARGUMENT,
-                f"it is node {status.node}: give the addresses of all nodes in their order, or that of one node",
-                number,
-            )
-            return True
         self.nodes, self.initial_nodes, self.value = count, status.nodes, (status.grid, status.segment_size)
-        self.addresses_by_node = (
-            dict(enumerate(given)) if len(given) in (count, status.nodes) and status.node == number else {}
-        )
-        hello, is_pair = piece.conn.told, bool(piece.conn.told.second_address)
-        if is_pair and not self.record_address(status.node, hello):
+        hello, reached = piece.conn.told, piece.conn.place.endpoint
+        is_pair = bool(hello.second_address)
+        if hello.address and not self.record_address(status.node, hello):
             return False
-        self.addresses_by_node.setdefault(status.node, given[number])
+        lists_all = len(given) in (count, 2 * count if is_pair else count)
+        is_in_order = status.node == number and (lists_all or len(given) == status.nodes)
+        is_reported = reached in (
+            self.addresses_by_node.setdefault(status.node, reached),
+            self.second_by_node.get(status.node),
+        )
+        if is_in_order and not is_pair:
+            self.addresses_by_node.update(enumerate(given))
+        elif not (is_reported and hello.address) and (hello.addresses_hash or is_in_order or not is_pair):
+            self.tunnel = dict(enumerate(given)) if lists_all or is_in_order else {status.node: reached}
+            self.unverified = reached if hello.addresses_hash else None
         for node in range(count):
-            if node not in self.addresses_by_node or (is_pair and node != status.node):
+            if node not in self.addresses_by_node:
                 self.add_piece(number, wire.READ, node * status.segment_size, 1).index = node
         return True
 
     def record_address(self, node: int, response: Any) -> bool:
-        """Records a node's addresses from a response. If the grid knows the node by a different address than the caller
-        gave, its second address stays unknown. Returns false if an address is malformed."""
+        """Records a node's addresses from a response. Returns false if one is malformed."""
         try:
-            address, second = (
-                parse_endpoint(response.address),
-                parse_endpoint(response.second_address) if response.second_address else None,
-            )
-            if self.addresses_by_node.setdefault(node, address) in (address, second):
-                self.addresses_by_node[node] = address
-                if second is not None:
-                    self.second_by_node[node] = second
+            self.addresses_by_node[node] = parse_endpoint(response.address)
+            if response.second_address:
+                self.second_by_node[node] = parse_endpoint(response.second_address)
         except ValueError:
             return False
         return True
@@ -140,30 +140,50 @@ class _Discovery(PlainOp):
     def finish(self) -> None:
         if self.nodes and len(self.addresses_by_node) == self.nodes:
             self.why = None  # ignore errors from other nodes, since one has responded
-            config = self.engine.config
-            max_bytes = min(conn.max_message for conn in self.engine.connections.values() if conn.max_message)
-            others = self.snapd_by_node, self.second_by_node, self.second_snapd_by_node
-            rows: list[Any] = [
-                (self.addresses_by_node[node], *(other.get(node) for other in others)) for node in range(self.nodes)
-            ]
-            addresses, *other_addresses = zip(*rows[: self.initial_nodes])
-            added = [NodeConfig(*row) for row in rows[self.initial_nodes :]]
-            self.value = *self.value, addresses, max_bytes, config.ca, *other_addresses, added
+            self.max_message = min(conn.max_message for conn in self.engine.connections.values() if conn.max_message)
         super().finish()
 
     def note(self, piece: Piece, outcome: Outcome) -> None:
         pass
 
+    def _is_direct(self) -> bool:
+        """Returns true if the reported addresses are valid in this network, although another one was given."""
+        if self.unverified is None:
+            return False
+        identifier = Identifier(self.engine.config, self.engine.identity, self.engine.connect_timeout)
+        status = identifier.identify(self.unverified)
+        # A load balancer may lead to a dead or starting process this time, which is no sign of a tunnel.
+        return status is None or not status.location.addresses_hash or identifier.is_direct(self.unverified, status)
 
-def _build_config(op: Op) -> Config:
-    config = Config(*result(op))
-    config._record_growth(len(config._listed))
-    return config
+    def build_config(self) -> Config:
+        """Returns the discovered configuration. Blocks if `unverified` is set."""
+        for index, address in () if self._is_direct() else self.tunnel.items():
+            self.second_by_node.pop(index, None)
+            (self.addresses_by_node if index < self.nodes else self.second_by_node)[index % self.nodes] = address
+        others = self.snapd_by_node, self.second_by_node, self.second_snapd_by_node
+        rows = [
+            NodeConfig(self.addresses_by_node[node], *(other.get(node) for other in others))
+            for node in range(self.nodes)
+        ]
+        homes, snapds, seconds, second_snapds = zip(*rows[: self.initial_nodes])
+        (name, size), seeds = self.value, self.engine.config
+        config = Config(
+            name, size, homes, self.max_message, seeds.ca, snapds, seconds, second_snapds, rows[self.initial_nodes :]
+        )
+        config._seeds = seeds.addresses
+        config._record_growth(self.nodes)
+        return config
 
 
-def discover() -> Call[Config]:
+def _check(op: Op) -> _Discovery:
+    result(op)
+    assert isinstance(op, _Discovery)
+    return op
+
+
+def discover() -> Call[_Discovery]:
     """Returns the call that discovers the configuration. Run it on a grid with a SeedConfig."""
-    return Call((), lambda engine, timeout: _Discovery(engine, timeout).begin(), _build_config).named("connect")
+    return Call((), lambda engine, timeout: _Discovery(engine, timeout).begin(), _check).named("connect")
 
 
 def fetch_config(url: Url, files: Files, options: dict[str, Any]) -> Config:
@@ -173,6 +193,6 @@ def fetch_config(url: Url, files: Files, options: dict[str, Any]) -> Config:
 
     ca, cert, key = files = (files[0] or os.environ.get("MCOMP_CA"), *files[1:])
     with Grid(SeedConfig(url.addresses, files, url.grid), ca=ca, cert=cert, key=key, **options) as grid:
-        config = grid._run(discover(), options.get("wait"))
+        config = grid._run(discover(), options.get("wait")).build_config()
     url.check_name(config.grid)
     return config

@@ -113,8 +113,8 @@ class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
 
             grid = mcomp.Grid.connect("10.0.0.1:7100")
 
-        The node tells name and size of the grid, and where its mcomp.cfg has the others. If they have other addresses from here, give those of all nodes in
-        their order. Addresses of some nodes are asked together, and the first answer counts. The options are those of the class. A secured grid needs
+        The node tells name and size of the grid, and where all nodes are. If this machine cannot reach them there, as through a tunnel, give the addresses
+        of all nodes. Several addresses are asked together, and the first answer counts. The options are those of the class. A secured grid needs
         ``ca``, ``cert`` and ``key``, or ``$MCOMP_CA``, ``$MCOMP_CERT`` and ``$MCOMP_KEY``. A connection string may stand in place of the addresses.
         """
         from .discover import fetch_config

@@ -13,9 +13,10 @@ from .._base.hooks import NULL_SCOPE, Hook, NullScope, HookScope, hooks, report_
 from .._base.portable import call_after_fork
 from .._base.units import Duration, to_seconds
 from .._base.url import Files, find_url
-from .._conn.endpoints import NodeAddresses, NodeHello
+from .._conn.endpoints import NodeHello
 from .._conn.engine import Engine, Watcher
 from .._conn.line_locks import LineLocks
+from .._conn.locator import Locator
 from .._data import regions as named
 from .._version import VERSION
 from ..config import Config
@@ -82,8 +83,7 @@ class Options:
             truncate_name(client_name or f"python-mcomp/{VERSION}"),
             truncate_name(client_name or program_name()),
         )
-        self.places: dict[int, NodeAddresses] = {}  # this and the next three fields are shared by all engines
-        self.region_epochs: dict[int, int] = {}
+        self.region_epochs: dict[int, int] = {}  # this and the next two fields are shared by all engines
         self.hellos: dict[int, NodeHello] = {}
         self.first_memory: dict[int, int] | None = {} if same_memory else None
         self.retry_writes, self.strict_values = retry_writes, strict_values
@@ -96,16 +96,17 @@ class Options:
             from .._conn.tls import Identity  # imported lazily, since it is slow to load
 
             self.identity = Identity(self.config, *files)
+        self.locator = Locator(self.config, self.identity, connect_timeout)
 
     def __getstate__(self) -> dict[str, Any]:
         """Omits the hooks, which may not be picklable, and the resolved addresses, which may differ in another
         process."""
-        return {name: value for name, value in vars(self).items() if name not in ("hooks", "places")}
+        return {name: value for name, value in vars(self).items() if name not in ("hooks", "locator")}
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         vars(self).update(state)
         self.hooks = tuple(hooks)
-        self.places = {}
+        self.locator = Locator(self.config, self.identity, self.connect_timeout)
 
     def hook_scope(self, operation: str, ranges: Sequence[tuple[int, int]] = ()) -> HookScope | NullScope:
         """Returns a context manager that reports an operation to the hooks."""
@@ -135,7 +136,7 @@ class Options:
     def create_engine(self, watcher: Watcher, turns: LineLocks) -> Engine:
         """Creates an engine with these options."""
         engine = Engine(self.config, watcher, self.connect_timeout, self.client_name, turns, self.identity)
-        engine.places, engine.region_epochs = self.places, self.region_epochs
+        engine.locator, engine.region_epochs = self.locator, self.region_epochs
         engine.program = self.program
         engine.hellos, engine.first_memory, engine.retry_writes, engine.hooks = (
             self.hellos,

@@ -88,7 +88,7 @@ class Connection(Receiver):
         self.next_id = wire.ID_FIRST
         self.rest: list[memoryview] = []  # of the one frame that the socket took in part
         self.partly: Piece | None = None  # whose frame it is; None: Hello, or there is none
-        self.whereabouts = engine.places_of(node)
+        self.whereabouts = engine.locator.addresses_of(node)
         self.place = self.whereabouts.serving  # where it is made, or was last
         self.probe: FailoverProbe | None = None  # where the node has another process
         self.parked: tuple[SecureSocket, float] | None = None  # a TLS socket to `place` on which the next attempt repeats Hello, and when it expires
@@ -151,6 +151,7 @@ class Connection(Receiver):
         self.handshake_at = math.inf
         self.addresses, self.address_at = (), 0
         self.state = RESOLVING
+        self.engine.add_probe(self)
         if self.probe is not None:
             self.probe.monitor_connect()
         if self._unpark_socket():
@@ -216,6 +217,7 @@ class Connection(Receiver):
             if self._try_address(self.addresses[self.address_at]):
                 return
             self.address_at += 1
+        self.engine.locator.record_failure(self.node)
         self._plan_retry()
         if self.head() is not None:
             self.engine.set_due(self, self.retry_at)
@@ -342,6 +344,9 @@ class Connection(Receiver):
             self.fault = Why(Status.of(answer.status), wire.explain(full))
             return False
         why = Why(Status.of(answer.status), wire.explain(full)) if answer.status != Status.OK else self._differs(full.hello) or self._lost_memory(full.hello)
+        if answer.status == Status.FAILED_PRECONDITION and self.engine.locator.record_mismatch(self.node):
+            self.fault = why
+            return False
         if why is not None:
             self._refused(why)
             return False
@@ -355,6 +360,8 @@ class Connection(Receiver):
             self.near_tried = 0
         self.state, self.told, self.handshake_at = READY, hello, math.inf
         self.whereabouts.serving = self.place
+        self.engine.locator.record_success(self.node, hello)
+        self.engine.add_probe(self)
         if self.probe is not None:
             self.probe.stop_probing()
             self.probe.resolve_address()
@@ -431,7 +438,7 @@ class Connection(Receiver):
     def _lost(self, why: Why, faulty: bool) -> None:
         """faulty: what the node said makes no sense, so nothing is asked of it again."""
         if self.state != READY:
-            if why.status in NOT_WANTED:
+            if why.status in NOT_WANTED and not (self.state == SECURING and self.engine.locator.record_mismatch(self.node)):
                 self._refused(why)
             else:
                 self._attempt_failed(why)
@@ -521,6 +528,7 @@ class Connection(Receiver):
         and not know what became of it."""
         assert self.sock is not None
         if self.place is not self.whereabouts.serving:  # another engine of the grid has found out
+            self.engine.add_probe(self)
             self.move()
             return
         try:

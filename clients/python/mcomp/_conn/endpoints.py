@@ -36,11 +36,22 @@ class NodeAddresses:
 
     def __init__(self, config: Config, node: int) -> None:
         self.set_addresses(config._listed[node].address, config._listed[node].second_address)
+        # for a second process that is found later, so that threads which add it concurrently add the same object
+        self._spare = ServerAddress(self.serving.endpoint)
 
     def set_addresses(self, home: Endpoint, second: Endpoint | None) -> None:
         """Replaces the addresses, and assumes that the home process is the primary."""
         self.all = tuple(ServerAddress(one) for one in (home, second) if one is not None)
         self.serving = self.all[0]  # the presumed primary
+
+    def move(self, side: int, endpoint: Endpoint) -> None:
+        """Changes or adds the address of the home (0) or second (1) process."""
+        known = self.all
+        if side < len(known):
+            known[side].endpoint, known[side].found = endpoint, ()
+        else:
+            self._spare.endpoint = endpoint
+            self.all = (known[0], self._spare)
 
     def cached_lookup(self, place: ServerAddress) -> Sequence[tuple[Any, ...]]:
         """Returns the cached DNS result, or an empty sequence if the name must be resolved again. Replicated nodes use

@@ -15,9 +15,10 @@ from typing import TYPE_CHECKING, Any
 from ..config import Config, parse_endpoint
 from ..errors import Status
 from .connection import Connection
-from .endpoints import DnsLookup, NodeAddresses, NodeHello
+from .endpoints import DnsLookup, NodeHello
 from .failover_probe import FailoverProbe
 from .line_locks import LineLockRequest, LineLocks
+from .locator import Locator
 from .ops import Op, Why
 
 if TYPE_CHECKING:
@@ -60,7 +61,7 @@ class Engine:
         self.identity = identity  # None: the grid is not secured
         self.now = time.monotonic()
         self.connections: dict[int, Connection] = {}
-        self.places: dict[int, NodeAddresses] = {}  # of nodes that were used
+        self.locator = Locator(config, identity, connect_timeout)
         self.hellos: dict[int, NodeHello] = {}
         self.region_epochs: dict[int, int] = {}  # of each node, as last told (_epochs.py); 0: it is older, and has none
         self.first_memory: dict[int, int] | None = None  # id of the memory that each node had when it was first reached; None: another will do
@@ -87,10 +88,13 @@ class Engine:
         conn = self.connections.get(node)
         if conn is None:
             conn = self.connections[node] = Connection(self, node)
-            self._add_scout(conn)
+            self.add_probe(conn)
         return conn
 
-    def _add_scout(self, conn: Connection) -> None:
+    def add_probe(self, conn: Connection) -> None:
+        """Gives a main connection its failover probe, once its node is known to have two processes."""
+        if conn.probe is not None or isinstance(conn, FailoverProbe):
+            return
         for place in conn.whereabouts.all:
             if place is not conn.place:
                 FailoverProbe(conn, place)
@@ -103,15 +107,11 @@ class Engine:
             except ValueError:
                 return
             conn.place = conn.whereabouts.serving
-            self._add_scout(conn)
+            self.add_probe(conn)
 
     def all_connections(self) -> list[Connection]:
         """With those of scouts."""
         return [one for conn in list(self.connections.values()) for one in (conn, conn.probe) if one is not None]
-
-    def places_of(self, node: int) -> NodeAddresses:
-        """Where a node's server may be found."""
-        return self.places.get(node) or self.places.setdefault(node, NodeAddresses(self.config, node))
 
     def backoff(self, failures: int, is_pair: bool = False) -> float:
         """Seconds to wait after so many failures in a row: 10 ms, doubling to 1 s, of which a random part between half and all. is_pair: another process may be

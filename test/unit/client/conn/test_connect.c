@@ -435,18 +435,14 @@ static void connection_string(void **state)
 
 static void addresses_that_are_of_no_use(void **state)
 {
-    char turned[256];
     struct mcomp *grid;
-    const char *first = mcomp_node_address(fixture.grid, 0), *second = mcomp_node_address(fixture.grid, 1), *third = mcomp_node_address(fixture.grid, 2);
+    const char *first = mcomp_node_address(fixture.grid, 0), *second = mcomp_node_address(fixture.grid, 1);
     (void)state;
     assert_int_equal(mcomp_connect(&grid, " ,", &fixture_options, &fixture.error), MCOMP_INVALID_ARGUMENT);
     assert_int_equal(mcomp_connect(&grid, "host", &fixture_options, &fixture.error), MCOMP_INVALID_ARGUMENT);
     SCRIPT(1, {.action = FAKE_ANSWER}, {FAKE_STATUS, 2, MCOMP_WRONG_NODE}); /* which names node 77 */
     assert_int_equal(mcomp_connect(&grid, second, &fixture_options, &fixture.error), MCOMP_FAILED_PRECONDITION);
     assert_contains(fixture.error.text, "does not say where node 0 is");
-    snprintf(turned, sizeof turned, "%s,%s,%s", second, third, first);
-    assert_int_equal(mcomp_connect(&grid, turned, &fixture_options, &fixture.error), MCOMP_INVALID_ARGUMENT);
-    assert_contains(fixture.error.text, "give the addresses of all nodes in their order");
     fake_server_hello(server(0), &(struct fake_hello){.grid = "a\" nodes = 1"});
     assert_int_equal(mcomp_connect(&grid, first, &fixture_options, &fixture.error), MCOMP_FAILED_PRECONDITION);
     assert_int_equal(fixture.error.node, MCOMP_NO_NODE);

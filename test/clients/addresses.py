@@ -1,0 +1,319 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""The scenarios for "Finding nodes" in docs/reference/writing-a-client.md. All clients run each one concurrently, in a
+private network in which only the servers can resolve the host name "inside".
+
+Each program in addresses/ reads lines of the form "COMMAND TIMEOUT_MS ARGUMENT", and prints "ok" or an error. The
+commands are `open` with a file or connection string, `add` with a node whose first word it increments, and `close`.
+"""
+
+from __future__ import annotations
+
+import collections
+import contextlib
+import itertools
+import os
+import pathlib
+import re
+import signal
+import subprocess
+import tempfile
+import unittest
+from typing import Any
+from unittest import mock
+
+from languages import environment, programs
+
+from lib import case, network
+from lib.forwarder import Forwarder
+from lib.grid import Daemon, Grid, program
+from lib.replicated import HOME, SECOND, ReplicatedGrid
+from lib.waiting import PATIENCE, PATIENCE_S, wait_until
+
+OFFSET = 1000  # outside_port_offset
+FIXED_PORTS = itertools.count(7000)
+
+
+class FixedPort:
+    """Replaces lib.grid.Port with a number that the kernel never assigns, so that its outside port is free too."""
+
+    def __init__(self) -> None:
+        self.number = next(FIXED_PORTS)
+
+    def close(self) -> None:
+        pass
+
+
+def with_hosts(directory: pathlib.Path, hosts: str) -> list[str]:
+    """Returns a command prefix under which only the names in directory/hosts resolve."""
+    directory.mkdir()
+    (directory / "hosts").write_text(hosts)
+    (directory / "nsswitch.conf").write_text("hosts: files\n")
+    script = 'for name in hosts nsswitch.conf; do mount --bind "$0/$name" /etc/$name || exit; done; exec "$@"'
+    return ["unshare", "--mount", "sh", "-c", script, str(directory)]
+
+
+def url(*addresses: str) -> str:
+    return "mcomp://" + ",".join(addresses)
+
+
+def reload(*daemons: Daemon) -> None:
+    for daemon in daemons:
+        before = daemon.log().count("received SIGHUP")
+        daemon.kill(signal.SIGHUP)
+        wait_until(lambda one=daemon, count=before: one.log().count("received SIGHUP") > count, what="the reload")
+
+
+class Scenario(unittest.TestCase):
+    """The steps from which scenarios are built."""
+
+    commands: dict[str, list[str]] = {}
+    grid: Any
+
+    def setUp(self) -> None:
+        self.directory = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.inside = with_hosts(self.directory / "servers", "127.0.0.1 inside\n")
+        self.outside = with_hosts(self.directory / "clients", "127.0.0.1 alias\n127.0.0.2 moving\n")
+        self.clients: dict[str, Any] = {}
+        self.counts: collections.Counter[int] = collections.Counter()
+        self.published: dict[int, Forwarder] = {}
+
+    def start(self, kind: type[Grid] = Grid, *, hidden: bool = False, published: bool = False, **options: Any) -> Any:
+        """Starts a grid, and the clients. A hidden grid has the host "inside"; a published one has outside addresses."""
+
+        def edit_address(match: re.Match[str]) -> str:
+            key, port = match[1], int(match[2])
+            if published and port not in self.published:
+                self.published[port] = self.forward(port + OFFSET)
+            outside = f'  outside_{key} = "{self.published[port].address}"' if published else ""
+            return f'{key} = "{"inside" if hidden else "127.0.0.1"}:{port}"{outside}'
+
+        def config_files(text: str) -> dict[str, str]:
+            header = f"outside_port_offset = {OFFSET}\n" if published else ""
+            files = kind.config_files(grid, header + text)
+            return {path: re.sub(r'(\w+) = "127.0.0.1:(\d+)"', edit_address, one) for path, one in files.items()}
+
+        grid = self.grid = kind(**{"nodes": 3, "tls": False, "launcher": self.inside, **options})
+        self.enterContext(mock.patch.object(grid, "config_files", config_files))
+        self.enterContext(mock.patch.dict(os.environ))
+        self.enterContext(grid)
+        for name, command in self.commands.items():
+            self.clients[name] = self.enterContext(
+                subprocess.Popen(
+                    [*self.outside, *command],
+                    env=environment(""),
+                    text=True,
+                    stdin=subprocess.PIPE,
+                    stdout=subprocess.PIPE,
+                )
+            )
+        return grid
+
+    def forward(self, *targets: int, **options: Any) -> Forwarder:
+        return self.enterContext(contextlib.closing(Forwarder(*targets, **options)))
+
+    def write_client_file(self, text: str) -> str:
+        path = self.directory / "client.cfg"
+        path.write_text(text)
+        return str(path)
+
+    def send(self, command: str, argument: object, timeout_s: float = PATIENCE_S) -> dict[str, str]:
+        for client in self.clients.values():
+            print(command, int(timeout_s * 1000), argument, file=client.stdin, flush=True)
+        return {name: client.stdout.readline().strip() for name, client in self.clients.items()}
+
+    def succeed(self, command: str, argument: object = "-") -> None:
+        self.assertEqual(self.send(command, argument), dict.fromkeys(self.clients, "ok"), (command, argument))
+
+    def add(self, *nodes: int) -> None:
+        """Has each client increment a word on each of these nodes, or on all."""
+        for node in nodes or range(self.grid.nodes):
+            self.succeed("add", node)
+            self.counts[node] += len(self.clients)
+
+    def assert_fails(self, node: int, text: str, timeout_s: float = PATIENCE_S) -> None:
+        for name, reply in self.send("add", node, timeout_s).items():
+            self.assertRegex(reply, text, name)
+
+    def mcomp(self, prefix: list[str], *arguments: str) -> bytes:
+        return subprocess.check_output([*prefix, program("mcomp"), "--timeout", PATIENCE, *arguments])
+
+    def close(self) -> None:
+        """Closes the clients' handles, and checks that each increment happened once, on the right node."""
+        self.succeed("close")
+        for node, count in self.counts.items():
+            word = self.mcomp(self.inside, "-c", self.grid.config, "read", f"{node}MiB", "8", "--raw")
+            self.assertEqual(int.from_bytes(word, "little"), count, f"node {node}")
+
+    def visit(self, source: str) -> None:
+        self.succeed("open", source)
+        self.add()
+        self.close()
+
+    def move(self, ports: dict[int, int]) -> None:
+        """Restarts nodes with one copy on other ports, and reloads the other nodes."""
+        for node, port in ports.items():
+            self.grid.kill(node, signal.SIGTERM)
+            self.grid.ports[node].number = port
+        self.grid.write_config()
+        reload(*(server for node, server in self.grid.servers.items() if node not in ports))
+        self.grid.start(*ports)
+
+    def fail_over(self, node: int) -> None:
+        """Kills the node's home process once it has a partner in sync."""
+        self.grid.primary(node)
+        self.grid.kill_process(node, HOME)
+
+
+class OneCopy(Scenario):
+    def check_ways_in_and_moves(self, tls: bool) -> None:
+        grid = self.start(tls=tls)
+        ports = [grid.port(node) for node in range(3)]
+        shared = self.forward(*ports)
+        self.visit(url(f"alias:{ports[1]}"))
+        self.visit(url(*(f"127.0.0.1:{ports[node]}" for node in (0, 2, 1))))
+        self.mcomp(self.outside, "--connect", url(shared.address), "status")
+        self.succeed("open", url(shared.address))
+        self.add()
+        self.move({1: ports[2], 2: ports[1]})  # each old address leads to the wrong node
+        self.add()
+        self.move({node: next(FIXED_PORTS) for node in range(3)})  # only the shared address is left
+        shared.targets = tuple(grid.port(node) for node in range(3))
+        self.add(1)
+        self.close()
+
+    def test_ways_in_and_moves(self) -> None:
+        self.check_ways_in_and_moves(tls=True)
+
+    @case.only_in_full_runs
+    def test_ways_in_and_moves_without_tls(self) -> None:
+        self.check_ways_in_and_moves(tls=False)
+
+    @case.only_in_full_runs
+    def test_file_overrides_the_grid_until_a_node_moves(self) -> None:
+        grid = self.start()
+        text = pathlib.Path(grid.config).read_text(encoding="utf-8")
+        self.succeed("open", self.write_client_file(text.replace(f':{grid.port(2)}"', ':1"')))
+        self.add(0)
+        self.assert_fails(2, "check its address in this client's mcomp.cfg", 3)
+        self.move({1: next(FIXED_PORTS)})
+        self.add(1)
+        self.close()
+
+    @case.only_in_full_runs
+    def test_another_grid_at_the_old_address_is_refused(self) -> None:
+        grid = self.start()
+        self.succeed("open", url(f"127.0.0.1:{grid.port(0)}"))
+        self.add()
+        grid.kill(1, signal.SIGTERM)
+        with Grid(nodes=3, tls=False) as other, contextlib.closing(Forwarder(other.port(1), port=grid.port(1))):
+            self.assert_fails(1, other.name)
+        grid.start(1)
+        self.add()
+        self.close()
+
+    def test_tunnels(self) -> None:
+        grid = self.start(hidden=True, nodes=2)
+        tunnels = [self.forward(grid.port(node)).address for node in range(2)]
+        self.visit(url(*tunnels))
+        self.visit(url(*reversed(tunnels)))
+        self.succeed("open", url(tunnels[1]))
+        self.add(1)
+        self.assert_fails(0, "inside:.*set its outside_address", 1)
+        self.close()
+
+        def write_file() -> str:
+            return self.write_client_file(
+                pathlib.Path(grid.config).read_text(encoding="utf-8").replace("inside", "alias")
+            )
+
+        self.succeed("open", write_file())
+        grid.add_node()
+        write_file()
+        self.add()
+        self.close()
+
+
+class TwoCopies(Scenario):
+    def test_outside_addresses(self) -> None:
+        grid = self.start(ReplicatedGrid, hidden=True, published=True, snapd=True)
+        self.visit(url(self.published[grid.address(1, SECOND)[1]].address))
+        way_in = url(self.published[grid.port(0)].address)
+        self.mcomp(self.outside, "--connect", way_in, "snapshot", "list")
+        self.succeed("open", way_in)
+        self.add()
+        grid.add_node()
+        self.add(3)
+        self.fail_over(0)
+        self.add()
+        self.close()
+
+    @case.only_in_full_runs
+    def test_tunnels(self) -> None:
+        grid = self.start(ReplicatedGrid, hidden=True)
+        tunnels = [self.forward(grid.address(node, side)[1]).address for side in (HOME, SECOND) for node in range(3)]
+        self.visit(url(*reversed(tunnels)))
+        self.succeed("open", url(*tunnels))
+        self.add()
+        self.fail_over(1)
+        self.add()
+        self.close()
+
+    @case.only_in_full_runs
+    def test_replaced_machine(self) -> None:
+        """The other servers are only reloaded."""
+        grid = self.start(ReplicatedGrid, tls=True)
+        self.succeed("open", url(f"127.0.0.1:{grid.port(1)}"))
+        self.add()
+        grid.wait_for_two_copies()
+        grid.cut_power(1)
+        self.add()
+        grid.ports[1].number, grid.second_ports[0].number = next(FIXED_PORTS), next(FIXED_PORTS)
+        grid.write_config()
+        reload(*(grid.processes[process] for machine in (0, 2) for process in grid.processes_of(machine)))
+        grid.start_processes(*grid.processes_of(1))
+        grid.wait_for_two_copies()
+        grid.kill_process(1, SECOND)
+        self.add(1)
+        self.fail_over(0)
+        self.add()
+        self.close()
+
+    @case.only_in_full_runs
+    def test_name_moves_while_the_backup_responds(self) -> None:
+        grid = self.start(ReplicatedGrid)
+        old = self.forward(grid.port(1), host="127.0.0.2", port=next(FIXED_PORTS))
+        text = pathlib.Path(grid.config).read_text(encoding="utf-8")
+        self.succeed("open", self.write_client_file(text.replace(f"127.0.0.1:{grid.port(1)}", f"moving:{old.port}")))
+        self.add()
+        old.close()
+        self.forward(grid.port(1), host="127.0.0.3", port=old.port)
+        (self.directory / "clients" / "hosts").write_text("127.0.0.3 moving\n")
+        self.add()
+        self.close()
+
+    @case.only_in_full_runs
+    def test_unknown_second_process(self) -> None:
+        """The home process freezes, so only a client that already knows the second one notices."""
+        grid = self.start(ReplicatedGrid)
+        text = pathlib.Path(grid.config).read_text(encoding="utf-8")
+        self.succeed("open", self.write_client_file(re.sub(r'second_address = "\S+"|copies = 2', "", text)))
+        self.add()
+        grid.primary(1)
+        grid.processes[1, HOME].kill(signal.SIGSTOP)
+        self.addCleanup(grid.kill_process, 1, HOME)
+        self.add()
+        self.close()
+
+
+def setUpModule() -> None:  # pylint: disable=invalid-name
+    commands = programs("addresses")  # building may need the real network
+    Scenario.commands = {**commands, "asyncio": [*commands["python"], "asyncio"], "c": [program("addresses_runner")]}
+    if reason := network.enter():
+        raise unittest.SkipTest(reason)
+    for module in ("grid", "replicated"):
+        unittest.enterModuleContext(mock.patch(f"lib.{module}.Port", FixedPort))
+
+
+if __name__ == "__main__":
+    case.main()
