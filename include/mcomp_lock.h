@@ -4,9 +4,7 @@
  *  A lock is 8 bytes of the grid, aligned to 8; all zeros means unlocked. It is held either exclusively or shared.
  *
  *      struct mcomp_lock *lock;
- *      uint64_t address;
- *      mcomp_lock_find(grid, "billing", &address, MCOMP_TIMEOUT_DEFAULT, &error);
- *      mcomp_lock_take(grid, address, NULL, &lock, MCOMP_NO_TIMEOUT, &error);
+ *      mcomp_lock_take_named(grid, "billing", NULL, &lock, MCOMP_NO_TIMEOUT, &error);
  *      mcomp_lock_fence(lock, txn, &error);     in each transaction that changes what the lock protects
  *      mcomp_lock_release(lock);
  *
@@ -57,6 +55,13 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_lock_take(mcomp_t *grid, uint
                                                              struct mcomp_lock **lock, uint32_t timeout_ms,
                                                              struct mcomp_error *error);
 
+/** Like mcomp_lock_take(), for a `place` as in mcomp_lock_find(). A name that nobody holds or awaits costs nothing, so
+ *  any number of names can be used. Errors: those of both functions, but a replaced lock is requested again. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_lock_take_named(mcomp_t *grid, const char *place,
+                                                                   const struct mcomp_lock_options *options,
+                                                                   struct mcomp_lock **lock, uint32_t timeout_ms,
+                                                                   struct mcomp_error *error);
+
 /** Asynchronous version of mcomp_lock_take(). *lock is set immediately. It stays valid if the callback reports OK, and
  *  is freed otherwise.
  *  Releasing it before the callback makes that report CANCELLED. Errors and the callback work as for any call on a
@@ -89,7 +94,7 @@ MCOMP_API uint64_t mcomp_lock_address(const struct mcomp_lock *lock);
 MCOMP_API uint64_t mcomp_lock_holder_id(const struct mcomp_lock *lock); /* matches mcomp_lock_holder.id */
 
 /** Resolves a lock name to an address: "billing", or "jobs+64" for an offset in a region. Creates a 64-byte region if
- *  none has that name.
+ *  none has that name, which takes an entry of the region directory until it is dropped.
  *  Errors: those of mcomp_region_open() and mcomp_region_create(); INVALID_ARGUMENT for an invalid name, an offset that
  *  is not a multiple of 8, or a region that holds other data (write "jobs+0" to use its first bytes anyway). */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_lock_find(mcomp_t *grid, const char *place, uint64_t *address,
@@ -121,6 +126,12 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_lock_watch(mcomp_t *grid, uin
                                                               uint32_t wait_ms, struct mcomp_lock_state *state,
                                                               struct mcomp_lock_holder *list, size_t capacity,
                                                               struct mcomp_error *error);
+
+/** Like mcomp_lock_watch(), for a `place` as in mcomp_lock_take_named(). */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_lock_watch_named(mcomp_t *grid, const char *place, uint64_t seen,
+                                                                    uint32_t wait_ms, struct mcomp_lock_state *state,
+                                                                    struct mcomp_lock_holder *list, size_t capacity,
+                                                                    struct mcomp_error *error);
 
 #ifdef __cplusplus
 }

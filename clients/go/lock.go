@@ -11,6 +11,7 @@ import (
 	"os"
 	"strings"
 	"time"
+	"unicode/utf8"
 )
 
 const (
@@ -45,10 +46,19 @@ type LockOptions struct {
 	Lease  time.Duration // how long a node waits for an unreachable holder, 1 s to 30 s. Default 10 s. The latest value applies to all the Grid's locks there
 }
 
-// Lock acquires a named lock, such as "billing", waiting in FIFO order. The name is that of a region, which is created if necessary. "jobs+64" denotes a lock
+// Lock acquires a named lock, such as "billing", waiting in FIFO order. A name that nobody holds or awaits costs nothing. "jobs+64" denotes a lock
 // within a region, and "0x1000" a lock at an address; zero bytes are a free lock. options may be nil. The caller must call Release.
 func (g *Grid) Lock(ctx context.Context, place string, options *LockOptions) (*Lock, error) {
 	for {
+		if isLockName(place) {
+			lock, err := g.takeLock(ctx, place, g.lockByNameAddress(), options)
+			if errors.Is(err, NotFound) {
+				continue
+			}
+			if lock != nil || err != nil {
+				return lock, err
+			}
+		}
 		address, err := g.FindLock(ctx, place)
 		if err != nil {
 			return nil, err
@@ -60,11 +70,24 @@ func (g *Grid) Lock(ctx context.Context, place string, options *LockOptions) (*L
 	}
 }
 
-// LockAt is like Lock, but takes an address from FindLock. This saves the lookup for a frequently used lock.
+func isLockName(place string) bool {
+	name, _, _ := strings.Cut(place, "+")
+	return isRegionName(name) && !strings.ContainsRune(place, 0) && utf8.ValidString(place)
+}
+
+// lockByNameAddress returns the address that makes the directory's node resolve the name in a lock request.
+func (g *Grid) lockByNameAddress() uint64 { return uint64(len(g.nodes))*g.config.SegmentSize - 1 }
+
+// LockAt is like Lock, but takes an address, such as one from FindLock.
 func (g *Grid) LockAt(ctx context.Context, address uint64, options *LockOptions) (*Lock, error) {
 	if fail := g.checkLock(address); fail != nil {
 		return nil, fail.of("lock", nil, nil)
 	}
+	return g.takeLock(ctx, "", address, options)
+}
+
+// takeLock returns neither a lock nor an error if the node declines to resolve place, so that FindLock must.
+func (g *Grid) takeLock(ctx context.Context, place string, address uint64, options *LockOptions) (*Lock, error) {
 	if options == nil {
 		options = new(LockOptions)
 	}
@@ -74,7 +97,8 @@ func (g *Grid) LockAt(ctx context.Context, address uint64, options *LockOptions)
 	if lease := options.Lease; lease != 0 && (lease < leaseMin || lease > leaseMax) {
 		return nil, failf(InvalidArgument, "a lease of %v: it can have %v to %v", lease, leaseMin, leaseMax).of("lock", nil, nil)
 	}
-	take := &pbTake{Address: address, Shared: options.Shared, Name: options.Name, LeaseMs: uint32(options.Lease.Milliseconds()), WaitMs: math.MaxUint32}
+	take := &pbTake{Address: address, Lock: place, Shared: options.Shared, Name: options.Name, LeaseMs: uint32(options.Lease.Milliseconds()),
+		WaitMs: math.MaxUint32}
 	if options.NoWait {
 		take.WaitMs = 0
 	}
@@ -86,7 +110,7 @@ func (g *Grid) LockAt(ctx context.Context, address uint64, options *LockOptions)
 	var lock *Lock
 	err := g.observed(ctx, "lock", number, func(ctx context.Context) error {
 		var fail *Error
-		if lock, fail = g.node(number).lockOwner().acquire(ctx, take); fail != nil {
+		if lock, fail = g.node(number).lockOwner().acquire(ctx, take); fail != nil && (place == "" || fail.Status != InvalidArgument) {
 			return fail.within(ctx).of("lock", nil, nil)
 		}
 		return nil
@@ -112,7 +136,7 @@ func (g *Grid) Membership(ctx context.Context, place string, options *LockOption
 	return g.Lock(ctx, place, &shared)
 }
 
-// FindLock resolves a lock name, in the syntax of Lock, to the address of the lock's 8 bytes.
+// FindLock resolves a lock name, in the syntax of Lock, to the address of the lock's 8 bytes. The name then has a region until that is dropped.
 func (g *Grid) FindLock(ctx context.Context, place string) (uint64, error) {
 	name, offset, inRegion := strings.Cut(place, "+")
 	if !isRegionName(name) {
@@ -235,36 +259,46 @@ type LockHolder struct {
 // Changes in quick succession are coalesced.
 func (g *Grid) WatchLock(ctx context.Context, place string) func(yield func(*LockState, error) bool) {
 	return func(yield func(*LockState, error) bool) {
-		address, err := g.FindLock(ctx, place)
-		if err != nil {
-			yield(nil, err)
-			return
-		}
-		query := &pbHolders{Address: address, WaitMs: uint32(lockPollWait.Milliseconds())}
-		for {
-			response, fail := g.nodeAt(address).ask(ctx, &pbRequest{Op: &pbRequest_Holders{Holders: query}},
-				func(r *pbResponse) bool { return r.GetHolders() != nil })
-			if fail != nil {
-				yield(nil, fail.within(ctx).of("watch_lock", nil, nil))
-				return
-			}
-			found := response.GetHolders()
-			if found.Version != query.Seen && !yield(lockState(found), nil) {
-				return
-			}
-			query.Seen = found.Version
-			if found.Total > 0 {
-				continue
-			}
-			if address, err = g.FindLock(ctx, place); err != nil { // after a restore, the name may resolve to another address
+		var address, seen uint64
+		for held := false; ; {
+			found, err := g.pollLock(ctx, place, address, seen, held)
+			if err != nil {
 				yield(nil, err)
 				return
 			}
-			if address != query.Address {
-				query = &pbHolders{Address: address, WaitMs: query.WaitMs}
+			if found.Version != seen && !yield(lockState(found), nil) {
+				return
 			}
+			address, seen, held = found.Address, found.Version, found.Total > 0
 		}
 	}
+}
+
+// pollLock waits until a lock's version differs from seen. address and held are from the previous result, whose Address is the one that was requested.
+func (g *Grid) pollLock(ctx context.Context, place string, address, seen uint64, held bool) (*pbHoldersResult, error) {
+	ask := func(address uint64) (*pbHoldersResult, error) {
+		query := &pbHolders{Address: address, Lock: place, Seen: seen, WaitMs: uint32(lockPollWait.Milliseconds())}
+		response, fail := g.nodeAt(address).ask(ctx, &pbRequest{Op: &pbRequest_Holders{Holders: query}},
+			func(r *pbResponse) bool { return r.GetHolders() != nil })
+		if fail != nil {
+			return nil, fail.within(ctx).of("watch_lock", nil, nil)
+		}
+		response.GetHolders().Address = address
+		return response.GetHolders(), nil
+	}
+	if held && address != g.lockByNameAddress() { // a free lock's name may resolve to another address by now, as after a restore
+		return ask(address)
+	}
+	if isLockName(place) {
+		if found, err := ask(g.lockByNameAddress()); !errors.Is(err, InvalidArgument) {
+			return found, err
+		}
+	}
+	address, err := g.FindLock(ctx, place)
+	if err != nil {
+		return nil, err
+	}
+	return ask(address)
 }
 
 func lockState(from *pbHoldersResult) *LockState {

@@ -140,10 +140,10 @@ func (k *lockOwner) acquire(ctx context.Context, take *pbTake) (*Lock, *Error) {
 			k.beginWait(l, 0)
 			sent = false
 		case s.outcome == Done:
-			return nil, k.node.failf(DeadlineExceeded, nil, "the lock at %#x is held by others", l.address)
+			return nil, k.heldByOthers(take)
 		case ctx.Err() != nil && sent: // the request was waiting for the lock
 			k.release(l)
-			return nil, k.node.failf(DeadlineExceeded, nil, "the lock at %#x is held by others", l.address)
+			return nil, k.heldByOthers(take)
 		case !s.again || ctx.Err() != nil:
 			return nil, s.fail
 		case s.refused:
@@ -151,6 +151,13 @@ func (k *lockOwner) acquire(ctx context.Context, take *pbTake) (*Lock, *Error) {
 			pause(ctx, pauses, backoffFirst, backoffLast)
 		}
 	}
+}
+
+func (k *lockOwner) heldByOthers(take *pbTake) *Error {
+	if take.Lock != "" {
+		return k.node.failf(DeadlineExceeded, nil, "the lock %s is held by others", take.Lock)
+	}
+	return k.node.failf(DeadlineExceeded, nil, "the lock at %#x is held by others", take.Address)
 }
 
 // beginWait assigns a new ticket to the lock, and keeps the lease renewed until endWait. leaseMs is the lease that the user requested, or 0.
@@ -190,6 +197,9 @@ func (k *lockOwner) applyTakeResult(l *Lock, s *timedRequest) bool {
 	k.extendLease(s)
 	if result.Taken {
 		l.value, l.memory, l.id, l.held = result.Value, result.Memory, result.Holder, true
+		if result.Address != 0 {
+			l.address = result.Address
+		}
 		k.locks[l] = true
 	}
 	return result.Taken
@@ -198,7 +208,7 @@ func (k *lockOwner) applyTakeResult(l *Lock, s *timedRequest) bool {
 // reclaim reclaims a held lock on a new connection. The caller must hold k.mu.
 func (k *lockOwner) reclaim(c *conn, l *Lock) {
 	take := proto.Clone(l.take).(*pbTake)
-	take.Value, take.Memory, take.LeaseMs = l.value, l.memory, k.requestedMs
+	take.Address, take.Value, take.Memory, take.LeaseMs = l.address, l.value, l.memory, k.requestedMs
 	s := newTimedRequest(&pbRequest{Op: &pbRequest_Take{Take: take}}, isTakeResponse)
 	c.begin(&s.request)
 	go func() {

@@ -156,9 +156,31 @@ func TestMembers(t *testing.T) {
 	}
 }
 
+// A named lock needs no directory entry, but can be opened and dropped as a region.
+func TestLockInTable(t *testing.T) {
+	ctx, g := patient(t), open(t, "")
+	lock, err := g.Lock(ctx, "order:1", &LockOptions{Lease: leaseMax})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer lock.Release()
+	if table, err := g.Region(ctx, "mcomp/locks"); err != nil || lock.Address()-table.Address >= table.Length {
+		t.Fatalf("the lock at %#x is not in the table %v: %v", lock.Address(), table, err)
+	}
+	if region, err := g.Region(ctx, "order:1"); err != nil || region.Address != lock.Address() {
+		t.Fatal(region, err)
+	}
+	if err = g.DropRegion(ctx, "order:1"); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // A lock's region is dropped and replaced while a client waits for the lock. The new region must not be modified.
 func TestLockRegionReplaced(t *testing.T) {
 	ctx, one, two := patient(t), open(t, ""), open(t, "")
+	if _, err := one.FindLock(ctx, "moved"); err != nil {
+		t.Fatal(err)
+	}
 	holder, err := one.Lock(ctx, "moved", &LockOptions{Lease: leaseMax})
 	if err != nil {
 		t.Fatal(err)

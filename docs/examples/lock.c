@@ -24,13 +24,12 @@ int main(void)
     struct mcomp_region *region;
     struct mcomp_lock *lock;
     struct mcomp_txn *txn;
-    uint64_t lock_address, count;
+    uint64_t count;
     check(mcomp_open(&grid, NULL, NULL, &error));
     check(mcomp_region_create(grid, "counter", 8, &or_open, &region, MCOMP_TIMEOUT_DEFAULT, &error));
-    check(mcomp_lock_find(grid, "counter.lock", &lock_address, MCOMP_TIMEOUT_DEFAULT, &error));
     check(mcomp_region_txn_begin(region, &txn, &error));
     for (int i = 0; i < 25; i++) {
-        check(mcomp_lock_take(grid, lock_address, NULL, &lock, MCOMP_NO_TIMEOUT, &error));
+        check(mcomp_lock_take_named(grid, "counter.lock", NULL, &lock, MCOMP_NO_TIMEOUT, &error));
         check(mcomp_region_read(region, 0, &count, 8, MCOMP_TIMEOUT_DEFAULT, &error));
         count++;
         mcomp_txn_reset(txn);

@@ -50,7 +50,8 @@ bool patterns_is_restore_name(const char *region_name)
 const char *patterns_strip_prefix(const char *region_name)
 {
     const char *rest = skip_numbered_prefix(region_name, "migration/");
-    if ((rest && !*rest) || strcmp(region_name, "mcomp/placeholder") == 0 || patterns_is_restore_name(region_name))
+    if ((rest && !*rest) || strcmp(region_name, "mcomp/placeholder") == 0 || strcmp(region_name, "mcomp/locks") == 0 ||
+        patterns_is_restore_name(region_name))
         return NULL;
     return skip_structure_prefix(region_name);
 }

@@ -17,6 +17,7 @@
 #include <string.h>
 
 #include "base/test_defects.h"
+#include "core/regions/lock_table.h"
 #include "core/regions/move.h"
 #include "restore/survivors.h"
 
@@ -79,13 +80,24 @@ static bool name_ranged_part(const struct rebuild *rebuild, const char *base_nam
     return false;
 }
 
+/** Returns true if another region has some of this one's memory. The lock table and its pins may share theirs. */
+static bool is_memory_taken(const struct region_directory *directory, const struct mcomp_region_info *info)
+{
+    for (size_t i = 0; i < directory->count; i++) {
+        const struct mcomp_region_info *other = &directory->entries[i].info;
+        if (other->address < info->address + info->bytes && info->address < other->address + other->bytes &&
+            !region_is_pin_of(info, other) && !region_is_pin_of(other, info))
+            return true;
+    }
+    return false;
+}
+
 /** Adds an entry. Returns false if its name or memory is taken, or the directory is full. Ids and slots are made unique
  *  later. */
 static bool add_entry(struct rebuild *rebuild, const struct region_entry *entry)
 {
     struct region_directory *directory = rebuild->directory;
-    const struct region_span span = entry_span(entry);
-    bool overlaps = region_find_overlap(directory, span.from, span.to, NULL) && !DEFECT(NO_OVERLAP);
+    bool overlaps = is_memory_taken(directory, &entry->info) && !DEFECT(NO_OVERLAP);
     if (overlaps || (entry->state == REGION_IN_USE && region_find(directory, entry->info.name)))
         return false;
     if (directory->count == directory->header.slots) {

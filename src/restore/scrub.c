@@ -38,7 +38,11 @@ static uint64_t count_kept_bytes(const struct placement *placement, const struct
 static const struct region_entry *find_at_same_address(const struct region_directory *directory,
                                                        const struct region_entry *entry)
 {
-    return region_find_overlap(directory, entry->info.address, entry->info.address + 1, NULL);
+    for (size_t i = 0; i < directory->count; i++) {
+        if (directory->entries[i].info.address == entry->info.address)
+            return &directory->entries[i];
+    }
+    return NULL;
 }
 
 /** Handles a snapshot's region that was created over existing data. A drop preserves that data, so it is zeroed only

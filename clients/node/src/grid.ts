@@ -27,7 +27,7 @@ import {withJSON} from "./base/json.js";
 import {releaseJobs} from "./structures/leases.js";
 import {List} from "./base/lists.js";
 import {Log, type LogOptions, LogStore} from "./structures/logs.js";
-import {checkLockAddress, decodeLockState, type Lock, type LockOptions, Locks, type LockState} from "./data/locks.js";
+import {checkLockAddress, decodeLockState, type Lock, lockByNameAddress, type LockOptions, Locks, type LockState, mayBeLockName} from "./data/locks.js";
 import {checkMapRequest, decodeDiagnosis, decodePrepared, decodeStats, decodeWriteMap, type Diagnosis, type Fields, fieldsOf, type OperationStats,
     type PreparedTransaction, type WriteMap} from "./data/stats.js";
 import {MessagePiece, type MultiPart, MultiPiece, ReadPiece, WritePiece} from "./conn/piece.js";
@@ -485,14 +485,18 @@ export class Grid extends EventEmitter {
         checkOptions("lock", options, OPTIONS.lock);
         const {signal, timeoutMs: totalMs = Infinity} = options, retries = new Retries(this.context, withDeadline(options, Infinity), Infinity);
         const lookupMs = Math.min(this.timeoutMs, Math.max(totalMs, LOCK_LOOKUP_MIN_MS));
-        for (let {timeoutMs} = options; ;) {
-            const address = await this.findLock(place, {timeoutMs: lookupMs, signal}), begun = now();
+        for (let {timeoutMs} = options, needsRegion = false; ;) {
+            const target = mayBeLockName(place) && !needsRegion ? place : await this.findLock(place, {timeoutMs: lookupMs, signal}), begun = now();
             this.checkOpen();
             try {
-                return await this.locks.acquire(address, {...options, timeoutMs});
+                const lock = await this.locks.acquire(target, {...options, timeoutMs}, lookupMs);
+                if (lock)
+                    return lock;
+                needsRegion = true;
             } catch (error) {
                 if (!(error instanceof McompError && error.status === "NOT_FOUND" && typeof place === "string"))
                     throw error; // else the name may lead elsewhere now
+                needsRegion = false;
                 await retries.pause(error);
             }
             timeoutMs &&= Math.max(1, Math.ceil(timeoutMs - (now() - begun)));
@@ -515,21 +519,30 @@ export class Grid extends EventEmitter {
     async *watchLock(place: string | Integer, options: CallOptions = {}): AsyncGenerator<LockState, void, undefined> {
         checkOptions("watchLock", options);
         const {timeoutMs = this.timeoutMs, signal} = options;
-        for (let address = await this.findLock(place, {timeoutMs, signal}), seen = 0n; ;) {
-            const node = nodeOf(this.context, address);
-            const value = {address, seen, waitMs: LOCK_LOOK}, options = {timeoutMs: timeoutMs + LOCK_LOOK, signal};
-            const {value: state} = await this.ask(node, {case: "holders", value}, "holders", decodeLockState, options, this.watches.reserve(node, 0).conn);
+        const poll = async (address: bigint, seen: bigint) => {
+            const node = nodeOf(this.context, address), waitMs = seen ? LOCK_LOOK : 0;
+            const value = {address, lock: String(place), seen, waitMs}, options = {timeoutMs: timeoutMs + waitMs, signal};
+            return (await this.ask(node, {case: "holders", value}, "holders", decodeLockState, options, this.watches.reserve(node, 0).conn)).value;
+        };
+        const ignoreDeclined = (error: unknown) => {
+            if (error instanceof McompError && error.status === "INVALID_ARGUMENT")
+                return undefined;
+            throw error;
+        };
+        for (let address: bigint | undefined, seen = 0n; ;) {
+            const isByName = mayBeLockName(place) && address === undefined;
+            let state: LockState | undefined = isByName ? await poll(lockByNameAddress(this.context), seen).catch(ignoreDeclined) : undefined;
+            state ??= await poll(address ??= await this.findLock(place, {timeoutMs, signal}), seen);
             if (state.version !== seen)
                 yield state;
-            // While nobody has it, its name may come to lead elsewhere, as after a restore.
-            const next = state.total > 0 ? address : await this.findLock(place, {timeoutMs, signal});
-            seen = next === address ? state.version : 0n;
-            address = next;
+            seen = state.version;
+            if (state.total === 0) // While nobody has it, its name may come to lead elsewhere, as after a restore.
+                address = undefined;
         }
     }
 
     /** The address of a lock: its own, a multiple of 8; or that of a name, such as "billing", or "jobs+64" for one within a region. If there is no region of
-     *  that name, one of 64 bytes is created. Who needs a lock often looks it up once, which takes longer than the lock. */
+     *  that name, one of 64 bytes is created. It stays until it is dropped; {@link lock} needs none. */
     async findLock(place: string | Integer, options: CallOptions = {}): Promise<bigint> {
         checkOptions("findLock", options);
         if (typeof place !== "string")

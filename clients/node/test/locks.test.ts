@@ -243,6 +243,7 @@ async function testWaiterOrder(servers: TestGrid, [grid]: readonly Grid[]): Prom
 
 /** The lock's region is dropped and another one reuses its address. The new region must not be modified. */
 async function testMovedLock([grid, other]: readonly Grid[]): Promise<void> {
+    await grid!.findLock("moved");
     const holder = await grid!.lock("moved", {leaseMs: 30000}),
         waiting = other!.lock("moved", {name: "next"});
     await untilWaiting(grid!, "moved", 1);
@@ -281,6 +282,15 @@ async function testInvalidArguments([grid]: readonly Grid[]): Promise<void> {
     assert.equal(await grid!.findLock("some+56"), (await grid!.region("some")).address(56));
 }
 
+async function testManyNames(grid: Grid): Promise<void> {
+    for (let i = 0; i < 300; i++) (await grid.lock(`order:${i}`)).release();
+    const lock = await grid.lock("last", {leaseMs: 30000});
+    assert.ok((await grid.regions()).some(({name}) => name === "last"));
+    assert.equal((await grid.region("last")).address(0), lock.address);
+    lock.release();
+    await grid.dropRegion("last");
+}
+
 test("locks", (t) =>
     TestGrid.withClient({nodes: 2}, async (grid, servers) => {
         const other = await servers.open(),
@@ -297,5 +307,6 @@ test("locks", (t) =>
         );
         await t.test("follow their name to a new address", () => testMovedLock(grids));
         await t.test("reject invalid addresses and options", () => testInvalidArguments(grids));
+        await t.test("can have more names than the directory", () => testManyNames(grid));
         await other.close();
     }));

@@ -58,7 +58,7 @@ from ._structures.placement import grow_region
 from ._structures.transaction import TransactionItems
 from ._txn.transact import inherit
 from .config import Config
-from .errors import Closed, Error, FailedPrecondition, NotFound, Outcome, Span, Status, TimedOut, Unavailable
+from .errors import Closed, Error, FailedPrecondition, InvalidArgument, NotFound, Outcome, Span, Status, TimedOut, Unavailable
 from .snapshot import Snapshot
 
 if TYPE_CHECKING:
@@ -523,8 +523,8 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncWorkerMixin, AsyncLogMixin):
     def lock(self, place: str | int, *, shared: bool = False, wait: bool = True, name: str | None = None, lease: Duration | None = None,
              lost: Callable[[Lock], None] | None = None, timeout: Duration = math.inf) -> Taking:
         """As :meth:`mcomp.Grid.lock`, for ``async with grid.lock(...) as lock`` or ``lock = await grid.lock(...)``. It is kept while the loop stands still."""
-        async def take(end: float | None = None) -> Lock:
-            address = await self.find_lock(place, timeout=self._options.lookup_timeout(timeout))
+        async def take(by_name: bool, end: float | None = None) -> Lock:
+            target = place if by_name else await self.find_lock(place, timeout=self._options.lookup_timeout(timeout))
             locks.check_options(name, to_seconds(lease))
             end = time.monotonic() + self._options.resolve_timeout(timeout) if end is None else end
             if self._closed:
@@ -533,7 +533,7 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncWorkerMixin, AsyncLogMixin):
                 self._locker = Locker(self._options)
             loop = asyncio.get_running_loop()
             future: asyncio.Future[locks.Ticket | Error] = loop.create_future()
-            ticket = locks.Ticket(address, shared, wait, name, to_seconds(lease), lost)
+            ticket = locks.Ticket(self.config, target, shared, wait, name, to_seconds(lease), lost)
 
             def set_result(found: locks.Ticket | Error) -> None:
                 if not future.done():
@@ -542,7 +542,7 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncWorkerMixin, AsyncLogMixin):
             def done(found: locks.Ticket | Error) -> None:
                 if not loop.is_closed():
                     loop.call_soon_threadsafe(set_result, found)
-            with self._options.hook_scope("lock", [(address, 8)]):
+            with self._options.hook_scope("lock", ticket.ranges):
                 try:
                     self._locker.acquire_async(ticket, end - time.monotonic(), done)
                     found = await future
@@ -551,10 +551,11 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncWorkerMixin, AsyncLogMixin):
                     return Lock(self, ticket)
                 except BaseException as error:
                     self._locker.leave(ticket)
-                    if not (isinstance(error, NotFound) and isinstance(place, str)):
+                    by_name = isinstance(error, NotFound) and isinstance(place, str)  # the name may lead elsewhere now
+                    if not by_name and not ticket.is_declined(error):
                         raise
-            return await take(end)  # the name may lead elsewhere now
-        return Taking(take())
+            return await take(by_name, end)
+        return Taking(take(locks.may_be_name(place)))
 
     def election(self, place: str | int, *, name: str | None = None, timeout: Duration = math.inf, **options: Any) -> Taking:
         """As :meth:`mcomp.Grid.election`."""
@@ -566,6 +567,9 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncWorkerMixin, AsyncLogMixin):
 
     async def watch_lock(self, place: str | int, *, seen: LockState | None = None, wait: Duration = 60.0, timeout: Duration | None = None) -> LockState:
         """As :meth:`mcomp.Grid.watch_lock`."""
+        if locks.may_be_name(place):
+            with contextlib.suppress(InvalidArgument):  # the node leaves this name to the client
+                return await self._run(locks.query_holders(self.config, place, seen.version if seen else 0, wait if seen else 0), timeout)
         address = await self.find_lock(place, timeout=self._options.lookup_timeout(timeout))
         return await self._run(locks.query_holders(self.config, address, seen.version if seen else 0, wait if seen else 0), timeout)
 

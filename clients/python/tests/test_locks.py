@@ -157,6 +157,7 @@ class Locks(unittest.TestCase):
 
     def test_waiter_follows_a_recreated_name(self) -> None:
         """The lock's region is dropped and another region gets its bytes, which must stay untouched."""
+        self.grid.find_lock("moved")
         holder, taken = self.grid.lock("moved", lease=30), []
 
         async def wait() -> None:

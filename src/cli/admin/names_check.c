@@ -9,10 +9,10 @@
 
 #include "cli/data/quota_output.h"
 #include "client/regions/directory_access.h"
+#include "core/regions/lock_table.h"
 
-#define WARN_PERCENT 80u      /* as in the alerts McompQuotaNearlyUsed and McompDirectoryNearlyFull */
-#define DETAILS_MAX 5u        /* findings of one kind; further ones are summarized */
-#define LOCK_REGION_BYTES 64u /* size of the region of a named lock */
+#define WARN_PERCENT 80u /* as in the alerts McompQuotaNearlyUsed and McompDirectoryNearlyFull */
+#define DETAILS_MAX 5u   /* findings of one kind; further ones are summarized */
 
 static void PRINTF_LIKE(4, 5)
     report(struct findings *findings, enum grade grade, const char *check, const char *format, ...)
@@ -125,16 +125,16 @@ static void check_slots(struct findings *findings, const struct region_directory
     if (!is_full && used_percent(directory->count, slots) < WARN_PERCENT)
         return;
     for (size_t i = 0; i < directory->count; i++)
-        locks += directory->entries[i].info.bytes == LOCK_REGION_BYTES && !directory->entries[i].info.type[0];
+        locks += region_may_be_lock(&directory->entries[i].info);
     if (locks > directory->count / 4)
         snprintf(about_locks, sizeof about_locks,
-                 ". %zu look like locks, which keep their entry after they are released: put many locks into one "
-                 "region, as NAME+OFFSET",
+                 ". %zu look like locks, which need no entry if programs of version 0.5 take them by name, without "
+                 "find_lock",
                  locks);
     report(
         findings, is_full ? GRADE_BAD : GRADE_HINT, "directory",
-        "regions use %zu of its %" PRIu32 " entries, so %s can create a dictionary, queue, log, "
-        "lock or region: drop some of what 'mcomp region list' shows, and limit applications with names and max_names in mcomp.cfg%s",
+        "regions use %zu of its %" PRIu32 " entries, so %s can create a dictionary, queue, log "
+        "or region: drop some of what 'mcomp region list' shows, and limit applications with names and max_names in mcomp.cfg%s",
         directory->count, slots, is_full ? "nobody" : "soon nobody", about_locks);
 }
 

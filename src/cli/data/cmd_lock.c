@@ -15,6 +15,7 @@
 #include "base/le.h"
 #include "cli/commands.h"
 #include "cli/data/guard.h"
+#include "client/locks/by_name.h"
 #include "mcomp_lock.h"
 
 #define NOT_GIVEN UINT64_MAX
@@ -71,6 +72,8 @@ struct lock_runner {
     const struct cli *cli;
     const struct lock_settings *settings;
     struct mcomp_queue *queue;
+    const char *place; /* The name in the pending request, or NULL if that has an address. */
+    bool needs_region; /* The node does not serve the lock by name. */
     struct mcomp_lock *lock;
     struct guard guard;
     bool pending, held, lost;
@@ -91,7 +94,9 @@ static void acquired_cb(void *arg, const struct mcomp_completion *completion)
     runner->pending = false;
     runner->held = completion->status == MCOMP_OK;
     runner->replaced = completion->status == MCOMP_NOT_FOUND && runner->settings->location.region;
-    if (completion->status != MCOMP_OK && completion->status != MCOMP_CANCELLED && !runner->replaced)
+    runner->needs_region = completion->status == MCOMP_INVALID_ARGUMENT && runner->place;
+    if (completion->status != MCOMP_OK && completion->status != MCOMP_CANCELLED && !runner->replaced &&
+        !runner->needs_region)
         runner->failure = cli_fail(runner->cli, completion->error, false);
 }
 
@@ -203,7 +208,8 @@ static uint32_t to_timeout_ms(uint64_t ns)
                                                                 : (uint32_t)((ns + 999999u) / 1000000u);
 }
 
-/** Acquires the lock at `address`. `until_ns` is the deadline, or NOT_GIVEN to wait forever. */
+/** Acquires the lock at runner->place, or else at `address`. `until_ns` is the deadline, or NOT_GIVEN to wait forever.
+ */
 static enum cli_exit acquire_lock(struct lock_runner *runner, uint64_t address, uint64_t until_ns)
 {
     const struct lock_settings *settings = runner->settings;
@@ -218,8 +224,8 @@ static enum cli_exit acquire_lock(struct lock_runner *runner, uint64_t address, 
                                                  : until_ns > now_ns   ? until_ns - now_ns
                                                                        : 0;
     uint32_t timeout_ms = settings->wait_ns == 0 ? cli_timeout_ms(runner->cli) : to_timeout_ms(left_ns);
-    if (mcomp_queue_lock_take(runner->queue, address, &params, &runner->lock, timeout_ms, acquired_cb, runner,
-                              &error) != MCOMP_OK)
+    if (lock_queue_take(runner->queue, runner->place, address, &params, &runner->lock, timeout_ms, acquired_cb, runner,
+                        &error) != MCOMP_OK)
         return cli_fail(runner->cli, &error, false);
     runner->pending = true;
     runner->replaced = false;
@@ -234,12 +240,14 @@ static enum cli_exit acquire_by_name(struct lock_runner *runner, struct mcomp *g
     const struct lock_settings *settings = runner->settings;
     uint64_t until_ns = settings->wait_ns == NOT_GIVEN ? NOT_GIVEN : clock_mono_ns() + settings->wait_ns;
     struct mcomp_error error;
-    enum cli_exit code = acquire_lock(runner, address, until_ns);
-    while (runner->replaced && code == CLI_DONE) {
-        if (mcomp_lock_find(grid, settings->location.region, &address, cli_timeout_ms(runner->cli), &error) != MCOMP_OK)
+    enum cli_exit code;
+    do {
+        runner->place = runner->needs_region ? NULL : settings->location.region;
+        if (runner->needs_region &&
+            mcomp_lock_find(grid, settings->location.region, &address, cli_timeout_ms(runner->cli), &error) != MCOMP_OK)
             return cli_fail(runner->cli, &error, false);
         code = acquire_lock(runner, address, until_ns);
-    }
+    } while (code == CLI_DONE && (runner->replaced || runner->needs_region));
     return code;
 }
 
@@ -247,7 +255,6 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
 {
     struct lock_runner runner = {.cli = cli, .settings = opaque};
     uint64_t address = runner.settings->location.address;
-    const char *name = runner.settings->location.region;
     struct mcomp_error error;
     int exit_code;
     if (!cli->line || !cli->line[0])
@@ -257,7 +264,9 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     snprintf(runner.name + end, sizeof runner.name - end, " %ld", (long)getpid());
     if (!guard_fork_worker(&runner.guard, &exit_code))
         return (enum cli_exit)exit_code;
-    if (name && mcomp_lock_find(grid, name, &address, cli_timeout_ms(cli), &error) != MCOMP_OK)
+    /* The wait for the lock may be unlimited, but a grid that is down must be reported. */
+    const char *name = runner.settings->location.region;
+    if (name && mcomp_lock_watch_named(grid, name, 0, 0, &(struct mcomp_lock_state){0}, NULL, 0, &error) != MCOMP_OK)
         return cli_fail(cli, &error, false);
     if (mcomp_queue_open(grid, &runner.queue, &error) != MCOMP_OK)
         return cli_fail(cli, &error, false);

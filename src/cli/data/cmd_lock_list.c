@@ -7,7 +7,7 @@
 #include "cli/commands.h"
 #include "cli/output/output.h"
 #include "cli/place.h"
-#include "mcomp_lock.h"
+#include "client/locks/by_name.h"
 
 #define HOLDERS_MAX 1000u /* Maximum number of holders that a node reports. */
 
@@ -79,14 +79,20 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     struct arg_place at = ((const struct list_settings *)opaque)->location;
     struct mcomp_lock_state state;
     struct mcomp_error error;
-    uint64_t length = 8;
-    enum cli_exit code = place_resolve(cli, grid, &at, &length);
-    if (code != CLI_DONE)
-        return code;
-    if (mcomp_lock_watch(grid, at.address, 0, 0, &state, holders, HOLDERS_MAX, &error) != MCOMP_OK)
+    struct lock_holders found = {&state, holders, HOLDERS_MAX, 0};
+    enum mcomp_status status = at.region ? lock_list_holders(grid, at.region, &found, &error) : MCOMP_INVALID_ARGUMENT;
+    if (status == MCOMP_INVALID_ARGUMENT) {
+        uint64_t length = 8;
+        enum cli_exit code = place_resolve(cli, grid, &at, &length);
+        if (code != CLI_DONE)
+            return code;
+        found.address = at.address;
+        status = mcomp_lock_watch(grid, at.address, 0, 0, &state, holders, HOLDERS_MAX, &error);
+    }
+    if (status != MCOMP_OK)
         return cli_fail(cli, &error, false);
     size_t count = state.holders < HOLDERS_MAX ? state.holders : HOLDERS_MAX;
-    return cli->json ? cli_json_done(cli, output_json(state_json(at.address, &state, holders, count)))
+    return cli->json ? cli_json_done(cli, output_json(state_json(found.address, &state, holders, count)))
                      : print_holders(cli, &state, holders, count);
 }
 

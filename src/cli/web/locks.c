@@ -9,10 +9,10 @@
 
 #include "base/text.h"
 #include "cli/web/regions.h"
+#include "core/regions/lock_table.h"
 #include "mcomp_lock.h"
 
-#define LOCK_REGION_BYTES 64u /* size of the region that mcomp_lock_find() creates for a named lock */
-#define HOLDERS_MAX 8u        /* holders reported per lock */
+#define HOLDERS_MAX 8u /* holders reported per lock */
 #define FRESH_MS 1000u
 
 static json_t *holders_json(struct mcomp_lock_holder *holders, size_t count)
@@ -57,7 +57,7 @@ static struct web_response list_locks(void *arg)
     json_t *json = json_array();
     for (size_t i = 0; i < count; i++) {
         uint64_t node = region[i].address / mcomp_segment_size(grid);
-        if (region[i].bytes != LOCK_REGION_BYTES || region[i].type[0] || node == unreachable_node)
+        if (!region_may_be_lock(&region[i]) || node == unreachable_node)
             continue;
         json_t *lock = lock_json(grid, &region[i], &error);
         if (lock)

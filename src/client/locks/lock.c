@@ -11,7 +11,10 @@
 
 #include "base/text.h"
 #include "client/call.h"
+#include "client/locks/by_name.h"
 #include "client/locks/lock_session.h"
+#include "client/regions/region_io.h"
+#include "core/regions/lock_table.h"
 
 #define WATCH_MS_MAX 60000u
 #define POLL_NS UINT64_C(250000000) /* background poll interval; a lost connection must be restored within a second */
@@ -23,6 +26,7 @@ struct lock_waiter {
     TAILQ_ENTRY(lock_waiter) link; /* link in lock_dispatcher.waiters, until the request is done */
     struct lock_waiter *next;      /* link in lock_dispatcher.requests */
     pthread_cond_t woken;          /* signalled when done, or when this thread should become the leader */
+    const char *place;             /* NULL for a lock by address */
     uint64_t address;
     const struct mcomp_lock_options *options; /* may be NULL */
     struct mcomp_lock **lock;
@@ -81,8 +85,9 @@ static void submit_pending_locked(struct lock_dispatcher *locker)
     }
     for (struct lock_waiter *next; waiter; waiter = next) {
         next = waiter->next; /* the waiter may be freed once it is done */
-        enum mcomp_status status = mcomp_queue_lock_take(locker->queue, waiter->address, waiter->options, waiter->lock,
-                                                         waiter->timeout_ms, on_lock_taken, waiter, waiter->error);
+        enum mcomp_status status =
+            lock_queue_take(locker->queue, waiter->place, waiter->address, waiter->options, waiter->lock,
+                            waiter->timeout_ms, on_lock_taken, waiter, waiter->error);
         if (status == MCOMP_OK)
             continue;
         pthread_mutex_lock(&locker->lock);
@@ -210,11 +215,12 @@ static enum mcomp_status get_dispatcher(struct mcomp *grid, struct lock_dispatch
 
 /* ---- taking and releasing ---- */
 
-enum mcomp_status mcomp_lock_take(struct mcomp *grid, uint64_t address, const struct mcomp_lock_options *options,
-                                  struct mcomp_lock **lock, uint32_t timeout_ms, struct mcomp_error *error)
+static enum mcomp_status take(struct mcomp *grid, const char *place, uint64_t address,
+                              const struct mcomp_lock_options *options, struct mcomp_lock **lock, uint32_t timeout_ms,
+                              struct mcomp_error *error)
 {
     struct lock_waiter waiter = {
-        .address = address, .options = options, .lock = lock, .timeout_ms = timeout_ms, .error = error};
+        .place = place, .address = address, .options = options, .lock = lock, .timeout_ms = timeout_ms, .error = error};
     enum mcomp_status status = get_dispatcher(grid, &waiter.locker, error);
     if (status != MCOMP_OK)
         return status;
@@ -240,6 +246,37 @@ enum mcomp_status mcomp_lock_take(struct mcomp *grid, uint64_t address, const st
     return waiter.status;
 }
 
+enum mcomp_status mcomp_lock_take(struct mcomp *grid, uint64_t address, const struct mcomp_lock_options *options,
+                                  struct mcomp_lock **lock, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    return take(grid, NULL, address, options, lock, timeout_ms, error);
+}
+
+static bool is_name(const char *place)
+{
+    return (place[0] >= 'a' && place[0] <= 'z') || (place[0] >= 'A' && place[0] <= 'Z');
+}
+
+enum mcomp_status mcomp_lock_take_named(struct mcomp *grid, const char *place, const struct mcomp_lock_options *options,
+                                        struct mcomp_lock **lock, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    uint64_t deadline_ns = region_io_deadline_ns(grid, timeout_ms), address;
+    enum mcomp_status status = options ? lock_check_options(options, error) : MCOMP_OK;
+    if (status != MCOMP_OK)
+        return status;
+    do {
+        status = is_name(place) ? take(grid, place, 0, options, lock, region_io_remaining_ms(deadline_ns), error)
+                                : MCOMP_INVALID_ARGUMENT;
+        if (status != MCOMP_INVALID_ARGUMENT)
+            continue;
+        status = mcomp_lock_find(grid, place, &address, region_io_remaining_ms(deadline_ns), error);
+        if (status != MCOMP_OK)
+            return status;
+        status = take(grid, NULL, address, options, lock, region_io_remaining_ms(deadline_ns), error);
+    } while (status == MCOMP_NOT_FOUND && is_name(place) && clock_mono_ns() < deadline_ns);
+    return status;
+}
+
 void mcomp_lock_release(struct mcomp_lock *lock)
 {
     if (!lock)
@@ -261,16 +298,11 @@ void mcomp_lock_release(struct mcomp_lock *lock)
 
 /* ---- querying holders ---- */
 
-struct holders_output {
-    struct mcomp_lock_state *state;
-    struct mcomp_lock_holder *list;
-    size_t capacity;
-};
-
 static bool handle_holders(const struct query *query, const Mcomp__V1__Response *response)
 {
-    const struct holders_output *to = query->arg;
+    struct lock_holders *to = query->arg;
     const Mcomp__V1__HoldersResult *from = response->holders;
+    to->address = from->address;
     *to->state = (struct mcomp_lock_state){.version = from->version,
                                            .number = from->value >> 16,
                                            .shared = from->total && (from->value & 0xffff) != 0xffff,
@@ -290,19 +322,54 @@ static bool handle_holders(const struct query *query, const Mcomp__V1__Response 
     return true;
 }
 
+static enum mcomp_status query_holders(struct mcomp *grid, Mcomp__V1__Holders *request, uint64_t seen, uint32_t wait_ms,
+                                       struct lock_holders *holders, struct mcomp_error *error)
+{
+    request->seen = seen;
+    request->wait_ms = wait_ms < WATCH_MS_MAX ? wait_ms : WATCH_MS_MAX;
+    return call_node(grid, WIRE_OP_HOLDERS, split_node(&grid->segment, request->address), request, handle_holders,
+                     holders, grid->timeout_ms + request->wait_ms, error);
+}
+
+static Mcomp__V1__Holders holders_by_name(const struct mcomp *grid, const char *place)
+{
+    Mcomp__V1__Holders request = MCOMP__V1__HOLDERS__INIT;
+    request.address = lock_by_name_address(mcomp_size(grid));
+    request.lock = (char *)place;
+    return request;
+}
+
 enum mcomp_status mcomp_lock_watch(struct mcomp *grid, uint64_t address, uint64_t seen, uint32_t wait_ms,
                                    struct mcomp_lock_state *state, struct mcomp_lock_holder *list, size_t capacity,
                                    struct mcomp_error *error)
 {
     struct submission word = {.address = address, .length = ATOMIC_WORD_BYTES};
-    struct holders_output output = {state, list, capacity};
+    struct lock_holders holders = {state, list, capacity, 0};
     Mcomp__V1__Holders request = MCOMP__V1__HOLDERS__INIT;
-    enum mcomp_status status = operations[WIRE_OP_COMPARE_AND_SWAP].check(grid, &word, error);
-    if (status != MCOMP_OK)
-        return status;
     request.address = address;
-    request.seen = seen;
-    request.wait_ms = wait_ms < WATCH_MS_MAX ? wait_ms : WATCH_MS_MAX;
-    return call_node(grid, WIRE_OP_HOLDERS, split_node(&grid->segment, address), &request, handle_holders, &output,
-                     grid->timeout_ms + request.wait_ms, error);
+    enum mcomp_status status = operations[WIRE_OP_COMPARE_AND_SWAP].check(grid, &word, error);
+    return status == MCOMP_OK ? query_holders(grid, &request, seen, wait_ms, &holders, error) : status;
+}
+
+enum mcomp_status mcomp_lock_watch_named(struct mcomp *grid, const char *place, uint64_t seen, uint32_t wait_ms,
+                                         struct mcomp_lock_state *state, struct mcomp_lock_holder *list,
+                                         size_t capacity, struct mcomp_error *error)
+{
+    struct lock_holders holders = {state, list, capacity, 0};
+    Mcomp__V1__Holders request = holders_by_name(grid, place);
+    enum mcomp_status status =
+        is_name(place) ? query_holders(grid, &request, seen, wait_ms, &holders, error) : MCOMP_INVALID_ARGUMENT;
+    if (status != MCOMP_INVALID_ARGUMENT)
+        return status;
+    status = mcomp_lock_find(grid, place, &holders.address, MCOMP_TIMEOUT_DEFAULT, error);
+    return status == MCOMP_OK ? mcomp_lock_watch(grid, holders.address, seen, wait_ms, state, list, capacity, error)
+                              : status;
+}
+
+enum mcomp_status lock_list_holders(struct mcomp *grid, const char *place, struct lock_holders *holders,
+                                    struct mcomp_error *error)
+{
+    Mcomp__V1__Holders request = holders_by_name(grid, place);
+    request.must_exist = true;
+    return query_holders(grid, &request, 0, 0, holders, error);
 }

@@ -9,9 +9,11 @@
 
 #include "base/le.h"
 #include "client/conn/send.h"
+#include "client/locks/by_name.h"
 #include "client/op.h"
 #include "client/regions/region_io.h"
 #include "client/submit.h"
+#include "core/regions/lock_table.h"
 
 #define LEASE_MS 10000u /* lease assumed until the node's first response */
 #define LEASE_MS_MIN 1000u
@@ -264,6 +266,8 @@ static void reclaim_all(struct node_locks *node_state)
 {
     struct mcomp_lock *lock;
     TAILQ_FOREACH (lock, &node_state->locks, link) {
+        lock->take.address = lock->address;
+        lock->take.lock = (char *)"";
         lock->take.value = lock->value;
         lock->take.memory = lock->memory;
         lock->take.lease_ms = node_state->requested_lease_ms;
@@ -401,6 +405,7 @@ static bool handle_take_result(const struct query *query, const Mcomp__V1__Respo
     struct mcomp_lock *lock = query->arg;
     const Mcomp__V1__TakeResult *result = response->take;
     lock->taken = result->taken;
+    lock->address = result->address ? result->address : lock->address;
     lock->value = result->value;
     lock->memory = result->memory;
     lock->holder = result->holder;
@@ -426,10 +431,14 @@ static void fail_take(struct mcomp_lock *lock, const struct mcomp_completion *co
         error = *completion->error;
     if (withdrawn)
         error_set(&error, status, 0, lock->node_state->conn->node, "the lock was released before it was taken");
+    else if (status == MCOMP_DEADLINE_EXCEEDED && was_sent && lock->take.lock[0])
+        error_set(&error, status, 0, lock->node_state->conn->node, "the lock %s is held by others", lock->take.lock);
     else if (status == MCOMP_DEADLINE_EXCEEDED && was_sent)
         error_set(&error, status, 0, lock->node_state->conn->node, "the lock at 0x%" PRIx64 " is held by others",
                   lock->address);
-    if (completion->status == MCOMP_OK || !lock->query.sent_ns)
+    if (withdrawn && lock->taken) /* the node had deferred the request, so the release may have overtaken it */
+        send_release(lock);
+    else if (completion->status == MCOMP_OK || completion->status == MCOMP_INVALID_ARGUMENT || !lock->query.sent_ns)
         free_if_done(lock);
     else if (!withdrawn)
         lock_session_release(lock);
@@ -457,14 +466,8 @@ static void on_take_done(void *arg, const struct mcomp_completion *completion)
     lock->callback(lock->arg, &(struct mcomp_completion){MCOMP_OK, 0, NULL});
 }
 
-static enum mcomp_status check_take_arguments(const struct mcomp *grid, uint64_t address,
-                                              const struct mcomp_lock_options *options, struct mcomp_error *error)
+enum mcomp_status lock_check_options(const struct mcomp_lock_options *options, struct mcomp_error *error)
 {
-    struct submission word = {.kind = WIRE_OP_TAKE, .address = address, .length = ATOMIC_WORD_BYTES};
-    if (address % ATOMIC_WORD_BYTES)
-        return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE,
-                         "a lock cannot be at 0x%" PRIx64 ": its address must be a multiple of %u", address,
-                         ATOMIC_WORD_BYTES);
     if (options->name && strlen(options->name) >= MCOMP_LOCK_NAME_BYTES)
         return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE,
                          "the name of a lock's holder has %zu bytes; the maximum is %u", strlen(options->name),
@@ -473,19 +476,31 @@ static enum mcomp_status check_take_arguments(const struct mcomp *grid, uint64_t
         return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE,
                          "a lease of %" PRIu32 " ms is out of range: %u to %u", options->lease_ms, LEASE_MS_MIN,
                          LEASE_MS_MAX);
-    return plan_check_word(grid, &word, error);
+    return MCOMP_OK;
 }
 
-enum mcomp_status mcomp_queue_lock_take(struct mcomp_queue *queue, uint64_t address,
-                                        const struct mcomp_lock_options *options, struct mcomp_lock **out,
-                                        uint32_t timeout_ms, mcomp_callback callback, void *arg,
-                                        struct mcomp_error *error)
+static enum mcomp_status check_take_arguments(const struct mcomp *grid, uint64_t address,
+                                              const struct mcomp_lock_options *options, struct mcomp_error *error)
+{
+    struct submission word = {.kind = WIRE_OP_TAKE, .address = address, .length = ATOMIC_WORD_BYTES};
+    if (address % ATOMIC_WORD_BYTES)
+        return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE,
+                         "a lock cannot be at 0x%" PRIx64 ": its address must be a multiple of %u", address,
+                         ATOMIC_WORD_BYTES);
+    enum mcomp_status status = lock_check_options(options, error);
+    return status == MCOMP_OK ? plan_check_word(grid, &word, error) : status;
+}
+
+enum mcomp_status lock_queue_take(struct mcomp_queue *queue, const char *place, uint64_t address,
+                                  const struct mcomp_lock_options *options, struct mcomp_lock **out,
+                                  uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
     static const struct mcomp_lock_options none = {0};
     options = options ? options : &none;
-    enum mcomp_status status = check_take_arguments(queue->grid, address, options, error);
+    enum mcomp_status status = check_take_arguments(queue->grid, place ? 0 : address, options, error);
     if (status != MCOMP_OK)
         return status;
+    address = place ? lock_by_name_address(mcomp_size(queue->grid)) : address;
     uint32_t node = split_node(&queue->grid->segment, address);
     struct lock_session *lock_session = queue->lock_session ? queue->lock_session : open_session(queue);
     struct node_locks *node_state = lock_session ? get_node_state(lock_session, node) : NULL;
@@ -509,6 +524,7 @@ enum mcomp_status mcomp_queue_lock_take(struct mcomp_queue *queue, uint64_t addr
     lock->take.wait_ms = options->no_wait ? 0 : UINT32_MAX;
     lock->take.lease_ms = options->lease_ms ? options->lease_ms : node_state->requested_lease_ms;
     lock->take.name = lock->name;
+    lock->take.lock = (char *)(place ? place : "");
     lock->query = query_create(WIRE_OP_TAKE, &lock->take, handle_take_result, lock);
     lock->query.begun_ns = clock_mono_ns();
     lock->query.waited_us = &lock->take.waited_us;
@@ -529,6 +545,14 @@ enum mcomp_status mcomp_queue_lock_take(struct mcomp_queue *queue, uint64_t addr
               options->lease_ms && options->lease_ms < node_state->lease_ms ? options->lease_ms : node_state->lease_ms);
     *out = lock;
     return MCOMP_OK;
+}
+
+enum mcomp_status mcomp_queue_lock_take(struct mcomp_queue *queue, uint64_t address,
+                                        const struct mcomp_lock_options *options, struct mcomp_lock **lock,
+                                        uint32_t timeout_ms, mcomp_callback callback, void *arg,
+                                        struct mcomp_error *error)
+{
+    return lock_queue_take(queue, NULL, address, options, lock, timeout_ms, callback, arg, error);
 }
 
 /* ---- closing ---- */

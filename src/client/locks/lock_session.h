@@ -14,6 +14,9 @@
 #include "client/engine.h"
 #include "mcomp_lock.h"
 
+/** Errors: INVALID_ARGUMENT. */
+MUST_CHECK enum mcomp_status lock_check_options(const struct mcomp_lock_options *options, struct mcomp_error *error);
+
 /** Releases a lock, or cancels the wait for it. */
 void lock_session_release(struct mcomp_lock *lock);
 

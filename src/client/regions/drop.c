@@ -10,6 +10,7 @@
 #include "client/regions/look_up.h"
 #include "client/regions/policy.h"
 #include "client/regions/remote.h"
+#include "core/regions/lock_table.h"
 #include "mcomp_txn.h"
 
 #define CLEAR_BYTES (UINT64_C(1) << 20) /* maximum bytes zeroed per transaction */
@@ -33,6 +34,24 @@ static enum mcomp_status clear_range(const struct region_call *call, const uint8
     return *removed ? MCOMP_OK : status;
 }
 
+/** Shortens [*at, *at + *length) so that it includes no pin of `table`. Pins outlive their table as ordinary regions.
+ */
+static void skip_pins(const struct region_directory *directory, const struct mcomp_region_info *table, uint64_t *at,
+                      uint64_t *length)
+{
+    uint64_t end = *at + *length;
+    for (size_t i = 0; i < directory->count; i++) {
+        const struct mcomp_region_info *pin = &directory->entries[i].info;
+        if (!region_is_pin_of(pin, table) || pin->address >= end || pin->address + pin->bytes <= *at)
+            continue;
+        if (pin->address > *at)
+            end = pin->address;
+        else
+            *at = pin->address + pin->bytes;
+    }
+    *length = end > *at ? end - *at : 0;
+}
+
 static enum mcomp_status clear_region(const struct region_call *call, const struct region_directory *directory,
                                       const struct region_entry *entry, bool *removed)
 {
@@ -52,6 +71,7 @@ static enum mcomp_status clear_region(const struct region_call *call, const stru
     while (status == MCOMP_OK && at < end && !*removed) {
         uint64_t node_end = (at / segment + 1) * segment, length = (end < node_end ? end : node_end) - at;
         length = length < chunk ? length : chunk;
+        skip_pins(directory, &entry->info, &at, &length);
         status = clear_range(call, bytes, entry_address, at, zeros, length, removed);
         if (status == MCOMP_OK && !*removed)
             status = region_find_used(call, at + length, end, &at);

@@ -60,7 +60,8 @@ static uint64_t growth_limit(const struct region_call *call, const struct region
         return info->address + info->bytes;
     const struct region_entry *next = region_find_overlap(directory, info->address + info->bytes, limit, entry);
     if (next)
-        limit = next->info.address;
+        limit = next->info.address > info->address ? next->info.address
+                                                   : info->address + info->bytes; /* a pin cannot grow */
     return node_end < limit &&
                    (info->one_node || (info->address + info->bytes <= node_end && holds_structure(call, info)))
                ? node_end

@@ -6,28 +6,28 @@
 
 #include "base/units.h"
 #include "client/regions/directory_access.h"
+#include "core/regions/lock_table.h"
 #include "mcomp_lock.h"
 
-/* size of a lock's region: one unit of transaction locking, so that unrelated transactions never conflict with it */
-#define LOCK_BYTES 64u
 #define WORD_BYTES 8u
 
 /** Opens a lock's region, or creates it on the node that holds the directory. If that node loses its memory, the lock
  *  and its name then vanish together; on another node, the old lock could still be held when a client recreates the
- *  name. A new region has only LOCK_BYTES, so a larger offset requires an existing one. */
+ *  name. A new region has only LOCK_REGION_BYTES, so a larger offset requires an existing one. */
 static enum mcomp_status open_lock_region(const struct region_call *call, const char *name, uint64_t offset,
                                           struct mcomp_region **region)
 {
     struct mcomp_region_options options = {.or_open = 1, .on_node = 1, .node = mcomp_nodes(call->grid) - 1};
-    if (offset > LOCK_BYTES - WORD_BYTES)
+    if (offset > LOCK_REGION_BYTES - WORD_BYTES)
         return mcomp_region_open(call->grid, name, region, call->timeout_ms, call->error);
     enum mcomp_status status = region_open_visible(call, name, region);
     if (status != MCOMP_NOT_FOUND)
         return status;
-    status = mcomp_region_create(call->grid, name, LOCK_BYTES, &options, region, call->timeout_ms, call->error);
+    status = mcomp_region_create(call->grid, name, LOCK_REGION_BYTES, &options, region, call->timeout_ms, call->error);
     options.on_node = 0;
     bool is_full = status == MCOMP_RESOURCE_EXHAUSTED || status == MCOMP_PERMISSION_DENIED;
-    return is_full ? mcomp_region_create(call->grid, name, LOCK_BYTES, &options, region, call->timeout_ms, call->error)
+    return is_full ? mcomp_region_create(call->grid, name, LOCK_REGION_BYTES, &options, region, call->timeout_ms,
+                                         call->error)
                    : status;
 }
 
@@ -35,7 +35,7 @@ static enum mcomp_status open_lock_region(const struct region_call *call, const 
  *  offset. */
 static enum mcomp_status check_is_lock_region(const struct mcomp_region_info *info, struct err *err)
 {
-    if (info->bytes == LOCK_BYTES && info->type[0] == 0)
+    if (region_may_be_lock(info))
         return MCOMP_OK;
     return err_set(err, MCOMP_INVALID_ARGUMENT,
                    "region %s does not hold a lock: name the lock %s.lock, or write %s+0 if it may take the "

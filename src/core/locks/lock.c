@@ -28,13 +28,34 @@ static uint32_t holder_count(const struct lockmgr_lock *lock)
 
 /* ---- lookup ---- */
 
+static struct bucket *lock_bucket(const struct lockmgr *manager, uint64_t address)
+{
+    return &manager->lock_bucket[hash_u64(address ^ manager->options.seed) >> (64 - BUCKETS_SHIFT)];
+}
+
+static struct lockmgr_lock *lock_find(const struct bucket *bucket, uint64_t address)
+{
+    struct hash_link *link = LIST_FIRST(bucket);
+    while (link && ((struct lockmgr_lock *)link)->address != address)
+        link = LIST_NEXT(link, chain);
+    return (struct lockmgr_lock *)link;
+}
+
+bool lockmgr_is_in_use(const struct lockmgr *manager, uint64_t address)
+{
+    const struct lockmgr_callbacks *calls = &manager->options.callbacks;
+    uint64_t word;
+    return lock_find(lock_bucket(manager, address), address) ||
+           (manager->grace.heap_index && (!calls->read(calls->arg, address, &word) || word & LOCKMGR_EXCLUSIVE));
+}
+
 struct lockmgr_lock *lock_get(struct lockmgr *manager, uint64_t address)
 {
-    struct bucket *bucket = &manager->lock_bucket[hash_u64(address ^ manager->options.seed) >> (64 - BUCKETS_SHIFT)];
-    for (struct hash_link *link = LIST_FIRST(bucket); link; link = LIST_NEXT(link, chain))
-        if (((struct lockmgr_lock *)link)->address == address)
-            return (struct lockmgr_lock *)link;
-    struct lockmgr_lock *lock = lockmgr_alloc(manager, sizeof *lock);
+    struct bucket *bucket = lock_bucket(manager, address);
+    struct lockmgr_lock *lock = lock_find(bucket, address);
+    if (lock)
+        return lock;
+    lock = lockmgr_alloc(manager, sizeof *lock);
     if (!lock)
         return NULL;
     lock->address = address;
@@ -369,7 +390,8 @@ void observer_check(struct lockmgr *manager, struct lock_observer *observer, uin
 void lockmgr_describe_lock(const struct lockmgr_lock *lock, struct lockmgr_lock_info *view,
                            struct lockmgr_holder *holders)
 {
-    *view = (struct lockmgr_lock_info){.version = lock_version(lock),
+    *view = (struct lockmgr_lock_info){.address = lock->address,
+                                       .version = lock_version(lock),
                                        .value = lock->value,
                                        .total = lock->holders.count,
                                        .waiting = lock->queue.count,

@@ -84,12 +84,21 @@ static struct lockmgr_ticket *ticket_create(struct lockmgr *manager, struct lock
     return ticket;
 }
 
-bool lockmgr_has_ticket(const struct lockmgr *manager, const struct lock_owner_id *id, uint64_t number,
-                        uint64_t address)
+bool lockmgr_find_ticket(const struct lockmgr *manager, const struct lock_owner_id *id, uint64_t number,
+                         uint64_t *address)
 {
     const struct lock_owner *owner = owner_find(manager, id);
     const struct lockmgr_ticket *ticket = owner ? ticket_find(manager, owner, number) : NULL;
-    return ticket && ticket->address == address;
+    if (ticket)
+        *address = ticket->address;
+    return ticket;
+}
+
+bool lockmgr_has_ticket(const struct lockmgr *manager, const struct lock_owner_id *id, uint64_t number,
+                        uint64_t address)
+{
+    uint64_t found;
+    return lockmgr_find_ticket(manager, id, number, &found) && found == address;
 }
 
 /** Marks a lost ticket as reported to its client. */
@@ -129,6 +138,7 @@ static void fill_grant(const struct lockmgr *manager, const struct lockmgr_ticke
 {
     bool holds = ticket->state == TICKET_HELD;
     *result = (struct lockmgr_grant){.memory_id = memory_id_for(manager, ticket->owner),
+                                     .address = ticket->address,
                                      .acquired = holds,
                                      .value = holds ? ticket->lock->value : 0,
                                      .lease_ms = ticket->owner->lease_ms,

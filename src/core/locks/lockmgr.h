@@ -83,7 +83,7 @@ struct lockmgr_grant {
     bool acquired;
     uint64_t value;
     uint32_t lease_ms;
-    uint64_t holder;
+    uint64_t holder, address;
 };
 
 struct lockmgr_callbacks {
@@ -168,7 +168,7 @@ struct lockmgr_holder {
 };
 
 struct lockmgr_lock_info {
-    uint64_t version, value;
+    uint64_t address, version, value;
     uint32_t total, waiting, unclaimed;
     size_t count; /* Number of holders returned. */
 };
@@ -208,6 +208,13 @@ void lockmgr_on_restore(struct lockmgr *manager, uint64_t memory, uint64_t now_n
 /** Call before the memory in [from, to) gets a new owner. Its locks are lost, and their waiters and watchers are
  *  rejected; no lock word is written. */
 void lockmgr_reset_range(struct lockmgr *manager, uint64_t from, uint64_t to, uint64_t now_ns);
+
+/** Returns true if the lock is held, awaited or watched, or if a holder from an earlier server may still reclaim it. */
+bool lockmgr_is_in_use(const struct lockmgr *manager, uint64_t address);
+
+/** Gets the address of a ticket's lock. Returns false if the owner has no ticket with this number. */
+bool lockmgr_find_ticket(const struct lockmgr *manager, const struct lock_owner_id *id, uint64_t number,
+                         uint64_t *address);
 
 /** Returns true if the owner has a ticket with this number for this lock, in any state. */
 bool lockmgr_has_ticket(const struct lockmgr *manager, const struct lock_owner_id *id, uint64_t number,

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/regions/lock_table.h"
 #include "core/regions/place.h"
 
 /** Returns the slot count of the new directory. It grows to the default for a new grid only if that overwrites no data
@@ -179,11 +180,12 @@ static struct region_entry *find_displaced(struct region_directory *moved)
     return longest;
 }
 
-/** Returns true if the region holds no data: it is being dropped, or is scratch space of a migration. */
+/** Returns true if the region holds no data: it is being dropped, or is the lock table or scratch space of a migration.
+ */
 static bool is_disposable(const struct region_entry *entry)
 {
     static const char prefix[] = "migration/";
-    return entry->state != REGION_IN_USE ||
+    return entry->state != REGION_IN_USE || region_is_lock_table(&entry->info) ||
            (entry->is_protected && strncmp(entry->info.name, prefix, sizeof prefix - 1) == 0);
 }
 

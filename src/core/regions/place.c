@@ -3,6 +3,7 @@
 
 #include "base/crc32.h"
 #include "base/limits.h"
+#include "core/regions/lock_table.h"
 
 /** Returns the lowest aligned address in [from, to) at which the region fits without overlapping anything, or
  *  UINT64_MAX. */
@@ -49,8 +50,11 @@ struct region_span region_node_area(const struct region_directory *directory, ui
 uint64_t region_free_bytes(const struct region_directory *directory, uint32_t node)
 {
     const struct region_span area = region_node_area(directory, node);
+    const struct region_entry *table = region_find(directory, LOCK_TABLE_NAME);
     uint64_t taken = 0;
     for (size_t i = 0; i < directory->count; i++) {
+        if (table && region_is_pin_of(&directory->entries[i].info, &table->info))
+            continue;
         uint64_t from = directory->entries[i].info.address, to = from + directory->entries[i].info.bytes;
         from = from > area.from ? from : area.from;
         to = to < area.to ? to : area.to;

@@ -70,7 +70,8 @@ static bool decode_take(Mcomp__V1__Take *take, struct field_cursor in, struct ar
         decode_uint32(&in, WIRE_TAG_VARINT(6), &take->lease_ms) &&
         decode_string(&in, WIRE_TAG_BYTES(7), &take->name, arena) &&
         take_varint(&in, WIRE_TAG_VARINT(8), &take->value) && decode_fixed64(&in, TAG_FIXED64(9), &take->memory) &&
-        take_varint(&in, WIRE_TAG_VARINT(10), &take->waited_us) && take_varint(&in, WIRE_TAG_VARINT(11), &detached);
+        take_varint(&in, WIRE_TAG_VARINT(10), &take->waited_us) && take_varint(&in, WIRE_TAG_VARINT(11), &detached) &&
+        decode_string(&in, WIRE_TAG_BYTES(12), &take->lock, arena);
     take->shared = shared != 0;
     take->detached = detached != 0;
     return ok && in.at == in.end;
@@ -152,7 +153,8 @@ uint8_t *wire_put_take_result(uint8_t *out, uint64_t id, const Mcomp__V1__TakeRe
     uint8_t *begin = begin_result(out, id, TAG_TAKE_LOW);
     uint8_t *end = field_put(field_put(begin, TAG_VARINT_1, result->taken), TAG_VARINT_2, result->value);
     end = put_fixed64(field_put(end, TAG_VARINT_3, result->lease_ms), TAG_FIXED64(4), result->memory);
-    return end_result(out, begin, put_fixed64(end, TAG_FIXED64(5), result->holder));
+    end = put_fixed64(end, TAG_FIXED64(5), result->holder);
+    return end_result(out, begin, field_put(end, WIRE_TAG_VARINT(6), result->address));
 }
 
 uint8_t *wire_put_release_result(uint8_t *out, uint64_t id, bool held)

@@ -4,8 +4,10 @@
 #include <string.h>
 
 #include "core/regions/format.h"
+#include "server/locks/lock_rights.h"
 #include "server/names/directory_change.h"
 #include "server/names/name_rights.h"
+#include "server/request/lock_service.h"
 
 /* ---- the directory's extent ---- */
 
@@ -100,13 +102,20 @@ static bool touches_directory(const struct node *node, struct directory_view *vi
     return address + length > view->filter.from;
 }
 
+static bool is_in_lock_table(const struct node *node, uint64_t address, uint64_t length)
+{
+    struct region_span table;
+    return lock_service_find_table(node->locks, &table) && lock_rights_is_in_cell(table, address, address + length);
+}
+
 /** Returns true if a read before the directory was only authorized because the directory seemed longer then, which can
  *  happen around a restore. */
 static bool is_misjudged_read(const struct node *node, const struct directory_view *view, uint64_t address,
                               uint64_t length, struct err *err)
 {
     return length > 0 && directory_guard_is_near(node, address + length) && address < view->filter.from &&
-           rights_have_patterns(view->rights) && !name_rights_may_read(node, view->rights, address, address + length) &&
+           rights_have_patterns(view->rights) && !is_in_lock_table(node, address, length) &&
+           !name_rights_may_read(node, view->rights, address, address + length) &&
            rights_check(view->rights, false, address, address + length, err) != MCOMP_OK;
 }
 

@@ -142,13 +142,15 @@ static enum name_verdict check_open_part_writes(struct name_rights *check, const
 }
 
 enum name_verdict name_check_request(const struct executor *executor, const struct wire_request *request,
-                                     struct reply *reply, struct err *err)
+                                     struct region_span lock_table, struct reply *reply, struct err *err)
 {
     const struct node *node = executor->node;
     const struct caller *caller = reply->caller;
     struct name_rights check;
     name_rights_init(&check, node, caller->held_rights, name_fetcher_get_table(node->names));
     check.request = server_operations[request->op].right == RIGHT_TO_PAGES ? request : NULL;
+    check.filtered = request;
+    check.lock_table = lock_table;
     if (op_check_rights(node, &check.rights, request, err) == MCOMP_OK)
         return request->op == WIRE_OP_OPEN_PART ? check_open_part_writes(&check, request, reply, err) : NAME_ALLOWED;
     if (!check.is_denied)

@@ -3,6 +3,7 @@
 #ifndef SERVER_NAMES_NAME_CHECK_H
 #define SERVER_NAMES_NAME_CHECK_H
 
+#include "core/regions/place.h"
 #include "server/request/execute.h"
 
 enum name_verdict {
@@ -15,6 +16,6 @@ enum name_verdict {
 /** Checks a validated request inside the restore gate, before each attempt to run it. A refusal's status and message
  *  are in *err. */
 enum name_verdict name_check_request(const struct executor *executor, const struct wire_request *request,
-                                     struct reply *reply, struct err *err);
+                                     struct region_span lock_table, struct reply *reply, struct err *err);
 
 #endif

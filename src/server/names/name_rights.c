@@ -3,6 +3,8 @@
 
 #include <inttypes.h>
 
+#include "server/locks/lock_rights.h"
+
 /** Returns true if [from, to) is the unused rest of a page that the user has a region in. A Map covers whole pages, and
  *  a Watch reveals when they change, but neither returns those bytes. Other requests get no right to them: a client
  *  that places regions by itself may use them before the table knows. */
@@ -49,6 +51,8 @@ static enum mcomp_status check_by_name(void *arg, bool write, uint64_t from, uin
 {
     struct name_rights *check = arg;
     char identity[IDENTITY_TEXT_BYTES];
+    if (check->filtered && lock_rights_are_deferred(check->lock_table, check->filtered, write, from, to))
+        return MCOMP_OK;
     while ((from = name_table_find_denied(check->table, check->rights.user, write, from, to)) < to) {
         uint64_t end = check->request ? find_end_of_gap(check->table, from) : to;
         if (!is_padding(check, from, end))

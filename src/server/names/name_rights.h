@@ -4,6 +4,7 @@
 #ifndef SERVER_NAMES_NAME_RIGHTS_H
 #define SERVER_NAMES_NAME_RIGHTS_H
 
+#include "core/regions/place.h"
 #include "server/names/name_fetcher.h"
 #include "server/request/execute.h"
 
@@ -12,11 +13,13 @@
 struct name_rights {
     struct rights rights; /* a copy of the user's, which consults the table */
     const struct node *node;
-    const struct name_table *table;     /* NULL if the node has none */
-    const struct wire_request *request; /* NULL unless the check is for whole pages */
-    bool is_denied;                     /* the table did not allow an address on this node */
-    bool write;                         /* the access that was denied */
-    uint64_t address;                   /* the first address that was denied */
+    const struct name_table *table;      /* NULL if the node has none */
+    const struct wire_request *request;  /* NULL unless the check is for whole pages */
+    const struct wire_request *filtered; /* NULL unless the request will pass lock_rights_filter() for `lock_table` */
+    struct region_span lock_table;
+    bool is_denied;   /* the table did not allow an address on this node */
+    bool write;       /* the access that was denied */
+    uint64_t address; /* the first address that was denied */
 };
 
 /** `table` may be NULL. All arguments are borrowed. */

@@ -5,6 +5,7 @@
 
 #include "base/crc32.h"
 #include "config/patterns.h"
+#include "core/regions/lock_table.h"
 #include "server/names/local_directory.h"
 #include "server/names/name_fetcher.h"
 #include "server/request/execute.h"
@@ -136,7 +137,7 @@ static void select_entries(struct region_listing *listing, uint64_t from, uint64
         uint64_t end = entry.info.address + entry.info.bytes;
         bool overlaps =
             entry.info.address < covered || (i + 1 < listing->count && listing->region[i + 1].entry.info.address < end);
-        covered = end > covered ? end : covered;
+        covered = end > covered && !region_is_lock_table(&entry.info) ? end : covered; /* it contains its pins */
         if ((entry.info.address < to && from < end) || is_wanted[hash_dictionary(&entry.info)])
             listing->region[count++] =
                 (struct listed_region){entry, entry.state == REGION_IN_USE && !entry.is_suspect && !overlaps &&

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** LookUp: finds a name in the region directory or, while the directory's node is down, in this node's name table. */
+#include "core/regions/lock_table.h"
+#include "server/locks/pins.h"
 #include "server/names/local_directory.h"
 #include "server/names/name_fetcher.h"
 #include "server/request/execute.h"
@@ -30,7 +32,7 @@ static enum mcomp_status check_rights(struct lookup *lookup, uint32_t slots)
 static bool is_match(const struct lookup *lookup, const struct region_entry *entry)
 {
     char base_name[MCOMP_REGION_NAME_BYTES];
-    if (entry->state != REGION_IN_USE)
+    if (entry->state != REGION_IN_USE || (!lookup->name[0] && region_is_lock_table(&entry->info)))
         return false;
     if (lookup->name[0] && strcmp(entry->info.name, lookup->name) != 0 &&
         !(region_parse_part_name(entry->info.name, base_name) && strcmp(base_name, lookup->name) == 0))
@@ -86,11 +88,17 @@ static enum execute_result search_directory(struct lookup *lookup, const struct 
     uint8_t header[REGION_HEADER_BYTES];
     struct err damage = {0};
     enum segment_outcome outcome;
+    if (lookup->name[0] &&
+        (outcome = lock_pins_open(lookup->executor, lookup->rights, lookup->name, &lookup->err)) != SEGMENT_DONE)
+        return outcome == SEGMENT_UNDONE ? reply_fail(node, request, reply, lookup->err.code, lookup->err.text)
+                                         : reply_defer(reply, outcome);
     do {
         struct region_listing listing = {0};
         outcome = segment_read(node->segment, region_header_address(node->size), sizeof header, header, true);
         if (outcome == SEGMENT_DONE)
             outcome = local_directory_list(node, header, &listing, &damage);
+        if (outcome == SEGMENT_DONE && !lookup->name[0])
+            outcome = lock_pins_list(lookup->executor, lookup->rights, header, &listing);
         if (outcome == SEGMENT_DONE && !collect_matches(lookup, &listing))
             outcome = SEGMENT_UNDONE;
         region_listing_free(&listing);

@@ -211,7 +211,7 @@ enum mcomp_status region_rules_check_slot(const struct rights *rights, uint32_t 
 
 /* ---- placement ---- */
 
-static void add_span(struct region_spans *spans, uint64_t from, uint64_t to)
+void region_rules_add_span(struct region_spans *spans, uint64_t from, uint64_t to)
 {
     if (from >= to)
         return;
@@ -235,7 +235,7 @@ void region_rules_add_private_pages(struct region_spans *spans, const struct con
          entry++) {
         const struct region_span pages = pages_of(&entry->info);
         if (entry != except && pages.to - pages.from != entry->info.bytes && is_private(config, entry->info.name))
-            add_span(spans, pages.from, pages.to);
+            region_rules_add_span(spans, pages.from, pages.to);
     }
 }
 
@@ -243,10 +243,10 @@ static void add_complement(struct region_spans *spans, const struct config_range
 {
     uint64_t from = 0;
     for (size_t i = 0; i < ranges->count; i++) {
-        add_span(spans, from, ranges->item[i].from);
+        region_rules_add_span(spans, from, ranges->item[i].from);
         from = ranges->item[i].to;
     }
-    add_span(spans, from, INT64_MAX); /* beyond every grid, and an alignment can still be added */
+    region_rules_add_span(spans, from, INT64_MAX); /* beyond every grid, and an alignment can still be added */
 }
 
 void region_rules_add_forbidden(struct region_spans *spans, const struct region_grant *grant)
@@ -276,7 +276,7 @@ void region_rules_add_foreign_ranges(struct region_spans *spans, const struct re
         const struct config_user *user = &config->user[i / 2];
         const struct config_ranges *ranges = i % 2 ? &user->write : &user->read;
         for (size_t j = must_avoid(grant, user, ranges, old, 0, UINT64_MAX) ? ranges->count : 0; j > 0; j--)
-            add_span(spans, ranges->item[j - 1].from, ranges->item[j - 1].to);
+            region_rules_add_span(spans, ranges->item[j - 1].from, ranges->item[j - 1].to);
     }
 }
 

@@ -49,6 +49,8 @@ MUST_CHECK enum mcomp_status region_rules_check_entry(const struct region_grant 
 MUST_CHECK enum mcomp_status region_rules_check_slot(const struct rights *rights, uint32_t slots, uint32_t slot,
                                                      struct err *err);
 
+void region_rules_add_span(struct region_spans *spans, uint64_t from, uint64_t to);
+
 /** Adds the pages that private regions fill only in part. No other region may get the rest. */
 void region_rules_add_private_pages(struct region_spans *spans, const struct config *config,
                                     const struct region_directory *directory, const struct region_entry *except);

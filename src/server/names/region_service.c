@@ -8,6 +8,7 @@
 #include "base/lock_guard.h"
 #include "base/log.h"
 #include "server/conn/tenants.h"
+#include "server/locks/table_setup.h"
 #include "server/names/local_directory.h"
 #include "server/recovery/restore_gate.h"
 #include "server/recovery/survey.h"
@@ -28,11 +29,12 @@
 #define REPLY_MARGIN_MS 400u     /* A request to a node times out up to this long before the client does. */
 /* After a node timed out, changes that need it fail at once for this long, which empties the queues of them. */
 #define SILENT_NODE_NS SECOND_NS
-#define IDLE_NS SECOND_NS        /* The client is closed after this long without a change. */
-#define SWEEP_NS (5 * SECOND_NS) /* Time between two searches for leftovers of drops. */
+#define IDLE_NS SECOND_NS                   /* The client is closed after this long without a change. */
+#define SWEEP_NS (5 * SECOND_NS)            /* Time between two searches for leftovers of drops. */
+#define LOCK_TABLE_RETRY_NS (5 * SECOND_NS) /* Longer than the pause of a client that repeats a request. */
 #define STOP_GRACE_NS SECOND_NS
 
-/** A change, or without a request.op the clearing of leftovers. */
+/** A change, or without a request.op the clearing of leftovers or the creation of the lock table. */
 struct job {
     TAILQ_ENTRY(job) link; /* in its lane's queue, or in service->running */
     struct region_service *service;
@@ -43,7 +45,7 @@ struct job {
     uint64_t deadline_ns; /* 0 if there is none */
     pthread_t thread;
     uint64_t head_start_ns, alone_until_ns; /* guarded by the lock, like is_done */
-    bool is_done;
+    bool is_done, is_for_lock_table;
 };
 
 TAILQ_HEAD(job_list, job);
@@ -68,7 +70,8 @@ struct region_service {
     TAILQ_HEAD(, lane) lanes; /* in the order of their turns */
     struct job_list running;
     uint32_t running_count;
-    bool is_stopping;
+    bool is_stopping, has_lock_table_job;
+    uint64_t lock_table_retry_ns; /* the last such job has failed, and no other starts before this time */
     uint64_t silent_until_ns[GRID_NODES_MAX];
 };
 
@@ -183,11 +186,21 @@ static void *job_main(void *arg)
     (void)pthread_setname_np(pthread_self(), "region-change");
     if (job->request.op)
         status = region_change_run(&runner, job->rights, &job->request, &result);
+    else if (job->is_for_lock_table)
+        status = lock_table_set_up(&runner, &result.error);
     else
         region_change_clear_leftovers(&runner);
     if (result.warning[0])
         log_line(LOG_WARN, "regions", "place", "", "%s", result.warning);
     LOCK_GUARD(&service->lock);
+    if (job->is_for_lock_table && status != MCOMP_OK && status != MCOMP_UNAVAILABLE &&
+        status != MCOMP_DEADLINE_EXCEEDED) {
+        if (!service->lock_table_retry_ns)
+            log_line(LOG_WARN, "regions", "locks", "",
+                     "each lock name takes a directory entry until the lock table can be created: %s",
+                     result.error.text);
+        service->lock_table_retry_ns = clock_mono_ns() + LOCK_TABLE_RETRY_NS;
+    }
     if (is_node_failure(status, &result.error)) {
         bool has_timed_out = status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED;
         /* a repetition would time out in the client, which would blame this node */
@@ -243,6 +256,8 @@ static void free_job(struct job *job)
         TAILQ_REMOVE(&job->service->lanes, job->lane, link);
         free(job->lane);
     }
+    if (job->is_for_lock_table)
+        job->service->has_lock_table_job = false;
     rights_free(job->rights);
     free(job);
 }
@@ -408,6 +423,19 @@ enum mcomp_status region_service_submit(struct region_service *service, struct r
     job->deadline_ns = retained->deadline_ns;
     pthread_cond_broadcast(&service->changed);
     return MCOMP_OK;
+}
+
+bool region_service_request_lock_table(struct region_service *service)
+{
+    LOCK_GUARD(&service->lock);
+    if (clock_mono_ns() < service->lock_table_retry_ns)
+        return false;
+    struct job *job = service->has_lock_table_job || service->is_stopping ? NULL : add_job(service, 0);
+    if (job) {
+        job->is_for_lock_table = service->has_lock_table_job = true;
+        pthread_cond_broadcast(&service->changed);
+    }
+    return true;
 }
 
 static void free_service(struct region_service *service)

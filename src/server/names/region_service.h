@@ -24,6 +24,9 @@ MUST_CHECK enum mcomp_status region_service_start(struct region_service **servic
 MUST_CHECK enum mcomp_status region_service_submit(struct region_service *service, struct retained_request *retained,
                                                    const struct region_request *request, struct err *err);
 
+/** Starts to create the lock table. Returns false if that has recently proved impossible. Does not block. */
+bool region_service_request_lock_table(struct region_service *service);
+
 /** Answers all requests, and refuses further ones. Call it while the node still serves: it waits a moment for the
  *  running changes. Accepts NULL. */
 void region_service_begin_stop(struct region_service *service);

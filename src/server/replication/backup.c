@@ -25,6 +25,7 @@
 #include "server/monitor/op_diagnose.h"
 #include "server/monitor/process_status.h"
 #include "server/recovery/lost_memory.h"
+#include "server/replication/partner_version.h"
 #include "server/request/advertise.h"
 #include "server/request/reply.h"
 #include "server/server.h"
@@ -123,6 +124,7 @@ static enum mcomp_status apply_records(struct backup_conn *conn, const Records *
         clear_partner(conn);
         code = check_sender(conn, records, err);
         if (code == MCOMP_OK) {
+            partner_set_current(records->has_lock_table);
             backup->sweeps_without_primary = 0; /* the primary is running, even if the journal now refuses it */
             code = backup_journal_connect(&backup->journal, records, backup->row.has_backup, err);
         }
@@ -155,6 +157,7 @@ static struct outgoing *build_result(struct backup *backup, uint64_t id, bool fo
     result.applied = segment_applied_position(backup->segment, &reign);
     result.follows = reign == backup->row.primary_epoch;
     result.applied = result.follows ? result.applied : 0;
+    result.has_lock_table = for_handshake;
     result.differ = differ;
     result.n_differ = segment_pop_mismatches(backup->segment, differ, DIFFER_MAX);
     if (backup->journal.node.writer)

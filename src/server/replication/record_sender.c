@@ -9,6 +9,7 @@
 #include "config/addresses.h"
 #include "copies.pb-c.h"
 #include "server/journal/replicated.h"
+#include "server/replication/partner_version.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/segment.h"
 
@@ -37,6 +38,7 @@ static struct outgoing *build_handshake(void *arg, uint32_t node)
     self.second = sender->side == COUNCIL_SECOND;
     self.row = sender->row;
     records.sender = &self;
+    records.has_lock_table = true;
     records.reign = sender->epoch;
     if (sender->journal) {
         journal.history = journal_writer_start_stamp(sender->journal).history;
@@ -240,6 +242,7 @@ static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes
         sender->on_differing(sender->arg, result->differ, result->n_differ);
     if (result && greeting) { /* the message queued before connecting has no records, and gets the same position */
         sender->sent[sender->last_id % SENDER_IN_FLIGHT_MAX].end = sender->partner.applied;
+        partner_set_current(result->has_lock_table);
         code = sender->on_handshake(sender->arg, &err);
     } else if (result) {
         code = response->id == 0 ? handle_sync(sender, &err) : handle_ack(sender, response->id, &err);

@@ -3,6 +3,7 @@
 
 #include "core/regions/format.h"
 #include "server/names/name_check.h"
+#include "server/request/lock_service.h"
 
 static bool deny(const struct wire_request *request, struct reply *reply, struct admission_verdict *verdict,
                  enum mcomp_status status, const char *text)
@@ -21,7 +22,13 @@ static bool try_defer(struct reply *reply, struct admission_verdict *verdict, en
 
 static bool check_names(const struct wire_request *request, struct reply *reply, struct admission_verdict *verdict)
 {
-    switch (name_check_request(&verdict->executor, request, reply, &verdict->refusal)) {
+    bool knows_table = lock_service_find_table(verdict->executor.node->locks, &verdict->locks.table);
+    enum name_verdict result =
+        name_check_request(&verdict->executor, request, verdict->locks.table, reply, &verdict->refusal);
+    if (!knows_table && result != NAME_ALLOWED && result != NAME_MUST_WAIT)
+        return deny(request, reply, verdict, MCOMP_UNAVAILABLE,
+                    "nothing was done, because the region directory was busy; try again");
+    switch (result) {
     case NAME_ALLOWED:
         return true;
     case NAME_REFUSED_IF_NEW:
@@ -69,10 +76,16 @@ bool admission_check(const struct admission *admission, const struct wire_reques
                      struct admission_verdict *verdict)
 {
     verdict->executor = *admission->executor;
+    if (lock_request_is_by_name(verdict->executor.node, request))
+        return true;
     /* admission_validate() has checked all other rights. */
-    if (admission_is_by_name(reply->caller, &server_operations[request->op]) && !check_names(request, reply, verdict))
+    bool is_by_name = admission_is_by_name(reply->caller, &server_operations[request->op]);
+    if (is_by_name && !check_names(request, reply, verdict))
         return false;
     if (admission->rules & RULE_DIRECTORY && !verdict->executor.refusal && !check_directory(request, reply, verdict))
         return false;
+    if (is_by_name)
+        verdict->executor.filter =
+            lock_rights_filter(&verdict->locks, reply->caller->held_rights, request, verdict->executor.filter);
     return !(admission->rules & RULE_LEGACY) || check_legacy(request, reply, verdict);
 }

@@ -8,6 +8,7 @@
 #define SERVER_REQUEST_ADMISSION_H
 
 #include "server/journal/writer.h"
+#include "server/locks/lock_rights.h"
 #include "server/names/directory_guard.h"
 #include "server/names/name_rights.h"
 #include "server/request/execute.h"
@@ -88,6 +89,7 @@ struct admission_verdict {
     struct executor executor;   /* Runs a request that may. Its `refusal` and `filter` are NULL or the fields below. */
     struct err refusal;
     struct directory_view view;
+    struct lock_table_view locks;
 };
 
 /** Applies the rules to a validated request, before each attempt to run it. Returns false if the request was denied

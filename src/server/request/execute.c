@@ -13,6 +13,7 @@
 #include "server/journal/writer.h"
 #include "server/request/admission.h"
 #include "server/request/feed.h"
+#include "server/request/lock_service.h"
 #include "storage/segment/changes/journaled.h"
 #include "storage/segment/txn/transaction.h"
 
@@ -41,11 +42,13 @@ static __attribute__((noinline)) void log_and_count(const struct executor *execu
     traffic_count_request(reply->caller->traffic, request, done && !reply->aborted, payload);
 }
 
-/** Returns true for a request that clients send in order to learn from its error: where another node is, or whether a
- *  structure exists or can be created. The statistics leave it out. */
+/** Returns true for a request that clients send in order to learn from its error: where another node or a lock is, or
+ * whether a structure exists or can be created. The statistics leave it out. */
 static __attribute__((noinline, cold)) bool is_probe(const struct node *node, const struct wire_request *request,
                                                      enum mcomp_status status)
 {
+    if (lock_request_is_by_name(node, request))
+        return status == MCOMP_INVALID_ARGUMENT || status == MCOMP_UNAVAILABLE;
     if (request->op == WIRE_OP_READ)
         return status == MCOMP_WRONG_NODE && request->length == 1 && request->address % node->config->segment_size == 0;
     if (request->op == WIRE_OP_LOOK_UP)

@@ -11,7 +11,8 @@
 #include "base/lock_guard.h"
 #include "core/locks/lockmgr.h"
 #include "server/conn/io_thread.h"
-#include "server/names/name_rights.h"
+#include "server/locks/resolve.h"
+#include "server/names/local_directory.h"
 #include "server/recovery/lost_memory.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/changes/journaled.h"
@@ -30,8 +31,9 @@ struct lock_service {
     const struct node *node; /* borrowed */
     pthread_mutex_t lock;    /* Guards the fields below. */
     struct lockmgr *owners;
-    struct alarm tick; /* Fires when a lock timer is due. */
-    uint64_t tick_ns;  /* When `tick` fires, or UINT64_MAX if it is not set. */
+    struct lock_cells *cells; /* NULL unless the node holds the region directory. */
+    struct alarm tick;        /* Fires when a lock timer is due. */
+    uint64_t tick_ns;         /* When `tick` fires, or UINT64_MAX if it is not set. */
     uint64_t closed_until_ns;
     bool stopping;
     uint32_t writer; /* Writer index of the thread that holds the mutex. */
@@ -42,6 +44,8 @@ struct lock_service {
 
 static enum mcomp_status check_lock_word(const struct node *node, uint64_t address, struct err *err)
 {
+    if (address == lock_by_name_address(config_grid_bytes(node->config)))
+        return node_check_range(node, address, 1, err);
     if (address % ATOMIC_WORD_BYTES)
         return err_set(err, MCOMP_INVALID_ARGUMENT,
                        "a lock cannot be at 0x%" PRIx64 ": its address must be a multiple of %u", address,
@@ -142,7 +146,7 @@ static enum execute_result reply_error(const struct executor *executor, const st
     return reply_fail(executor->node, request, reply, refusals[outcome].status, refusals[outcome].text);
 }
 
-static Mcomp__V1__TakeResult build_take_result(const struct lockmgr_grant *grant)
+static Mcomp__V1__TakeResult build_take_result(const struct wire_request *request, const struct lockmgr_grant *grant)
 {
     Mcomp__V1__TakeResult result = MCOMP__V1__TAKE_RESULT__INIT;
     result.taken = grant->acquired;
@@ -150,6 +154,7 @@ static Mcomp__V1__TakeResult build_take_result(const struct lockmgr_grant *grant
     result.lease_ms = grant->lease_ms;
     result.memory = grant->memory_id;
     result.holder = grant->holder;
+    result.address = grant->address == request->address ? 0 : grant->address;
     return result;
 }
 
@@ -175,7 +180,8 @@ static void reply_to_waiter(struct lock_service *locks, struct retained_request 
 
 static void lock_granted_cb(void *arg, void *request, enum lockmgr_result outcome, const struct lockmgr_grant *grant)
 {
-    Mcomp__V1__TakeResult result = build_take_result(grant);
+    const struct retained_request *retained = request;
+    Mcomp__V1__TakeResult result = build_take_result(&retained->request.message, grant);
     reply_to_waiter(arg, request, outcome, MCOMP__V1__RESPONSE__RESULT_TAKE, &result);
 }
 
@@ -203,10 +209,10 @@ static void holders_ready_cb(void *arg, void *request, enum lockmgr_result outco
     result.total = view.total;
     result.waiting = view.waiting;
     result.unclaimed = view.unclaimed;
+    result.address = view.address == retained->request.message.address ? 0 : view.address;
     const struct node *node = ((struct lock_service *)arg)->node;
     if (node->journal)
-        retained->position =
-            segment_journal_required_position(node->segment, retained->request.message.address - node->base, 8);
+        retained->position = segment_journal_required_position(node->segment, view.address - node->base, 8);
     reply_to_waiter(arg, retained, one ? outcome : LOCKMGR_NO_MEMORY, MCOMP__V1__RESPONSE__RESULT_HOLDERS, &result);
     free(one);
 }
@@ -257,15 +263,32 @@ static bool read_cb(void *arg, uint64_t address, uint64_t *found)
     return true;
 }
 
-static bool may_hold_cb(void *arg UNUSED, const struct lockmgr_conn *lock_conn, uint64_t address)
+static bool may_hold_cb(void *arg, const struct lockmgr_conn *lock_conn, uint64_t address)
 {
+    const struct lock_service *locks = arg;
     const struct conn *conn =
         (const struct conn *)(const void *)((const char *)lock_conn - offsetof(struct conn, contact));
-    uint64_t end = address + ATOMIC_WORD_BYTES;
-    if (conn->caller.has_patterns)
-        return name_rights_could_write(&conn->io->server->node, conn->rights, address, end);
-    return !conn->rights || (rights_cover_range(conn->rights, false, address, end) &&
-                             rights_cover_range(conn->rights, true, address, end));
+    return lock_may_hold(locks->cells, locks->node, conn->rights, address);
+}
+
+struct lock_cells *lock_service_acquire_cells(struct lock_service *locks)
+{
+    pthread_mutex_lock(&locks->lock);
+    return locks->cells;
+}
+
+void lock_service_release_cells(struct lock_service *locks)
+{
+    pthread_mutex_unlock(&locks->lock);
+}
+
+bool lock_service_find_table(struct lock_service *locks, struct region_span *table)
+{
+    *table = (struct region_span){0};
+    if (!locks || !locks->cells || cells_get_span(locks->cells, table))
+        return true;
+    LOCK_GUARD(&locks->lock);
+    return cells_refresh(locks->cells) == SEGMENT_DONE && cells_get_span(locks->cells, table);
 }
 
 /* ---- request handlers ---- */
@@ -297,28 +320,47 @@ static struct retained_request *retain_request(const struct executor *executor, 
     return NULL;
 }
 
+/** Sets args->address to the request's lock word. The caller holds the mutex. */
+static enum mcomp_status find_word(const struct executor *executor, const struct caller *caller,
+                                   const struct wire_request *request, struct lockmgr_request *args, struct err *err)
+{
+    struct lock_service *locks = executor->node->locks;
+    if (!lock_request_is_by_name(executor->node, request))
+        return lock_check_address(locks->cells, executor, caller, request, err);
+    bool is_known = lockmgr_find_ticket(locks->owners, &args->id, args->ticket, &args->address);
+    args->value = 0; /* A lock is claimed by its address. */
+    if (request->op == WIRE_OP_RELEASE ||
+        (is_known && lock_may_hold(locks->cells, locks->node, caller->held_rights, args->address)))
+        return MCOMP_OK;
+    return lock_resolve_name(locks->cells, executor, caller, request, &args->address, err);
+}
+
 enum execute_result run_take(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
     struct lock_service *locks = executor->node->locks;
     const struct caller *caller = reply->caller;
     const Mcomp__V1__Take *params = request->full->take;
-    const struct lockmgr_request args = {.id = owner_id_of(caller, &params->owner),
-                                         .ticket = params->ticket,
-                                         .address = params->address,
-                                         .value = params->value,
-                                         .memory_id = params->memory,
-                                         .shared = params->shared,
-                                         .wait_ms = params->wait_ms,
-                                         .lease_ms = params->lease_ms,
-                                         .waited_ns =
-                                             params->waited_us < UINT64_MAX / 1000u ? 1000u * params->waited_us : 0,
-                                         .name = params->name,
-                                         .user = caller->client.who,
-                                         .detached = params->detached};
+    struct lockmgr_request args = {.id = owner_id_of(caller, &params->owner),
+                                   .ticket = params->ticket,
+                                   .address = params->address,
+                                   .value = params->value,
+                                   .memory_id = params->memory,
+                                   .shared = params->shared,
+                                   .wait_ms = params->wait_ms,
+                                   .lease_ms = params->lease_ms,
+                                   .waited_ns = params->waited_us < UINT64_MAX / 1000u ? 1000u * params->waited_us : 0,
+                                   .name = params->name,
+                                   .user = caller->client.who,
+                                   .detached = params->detached};
     struct lockmgr_grant grant = {0};
     struct lockmgr_ticket *ticket;
     uint64_t now_ns = clock_mono_ns();
+    struct err err;
     acquire_service(locks, executor->writer);
+    if (find_word(executor, caller, request, &args, &err) != MCOMP_OK) {
+        release_service(locks);
+        return reply_fail(executor->node, request, reply, err.code, err.text);
+    }
     enum lockmgr_result outcome = lockmgr_acquire(locks->owners, lock_conn_of(caller), &args, now_ns, &grant, &ticket);
     if (outcome == LOCKMGR_WAITING) {
         struct retained_request *retained = retain_request(executor, request, reply);
@@ -333,7 +375,7 @@ enum execute_result run_take(const struct executor *executor, const struct wire_
     release_service(locks);
     if (outcome == LOCKMGR_WAITING)
         return EXECUTED_RETAINED;
-    Mcomp__V1__TakeResult result = build_take_result(&grant);
+    Mcomp__V1__TakeResult result = build_take_result(request, &grant);
     return outcome == LOCKMGR_DONE ? reply_end(reply, wire_put_take_result(reply->at, request->id, &result))
                                    : reply_error(executor, request, reply, outcome);
 }
@@ -343,17 +385,20 @@ enum execute_result run_release(const struct executor *executor, const struct wi
 {
     struct lock_service *locks = executor->node->locks;
     const Mcomp__V1__Release *params = request->full->release;
-    const struct lockmgr_request args = {.id = owner_id_of(reply->caller, &params->owner),
-                                         .ticket = params->ticket,
-                                         .address = params->address,
-                                         .value = params->value,
-                                         .memory_id = params->memory};
+    struct lockmgr_request args = {.id = owner_id_of(reply->caller, &params->owner),
+                                   .ticket = params->ticket,
+                                   .address = params->address,
+                                   .value = params->value,
+                                   .memory_id = params->memory};
     bool held;
+    struct err err;
     acquire_service(locks, executor->writer);
+    const struct err *refusal =
+        find_word(executor, reply->caller, request, &args, &err) == MCOMP_OK ? executor->refusal : &err;
     /* a client may forget a lock that it has lost */
-    if (executor->refusal && !lockmgr_has_ticket(locks->owners, &args.id, args.ticket, args.address)) {
+    if (refusal && !lockmgr_has_ticket(locks->owners, &args.id, args.ticket, args.address)) {
         release_service(locks);
-        return reply_fail(executor->node, request, reply, executor->refusal->code, executor->refusal->text);
+        return reply_fail(executor->node, request, reply, refusal->code, refusal->text);
     }
     enum lockmgr_result outcome =
         lockmgr_release(locks->owners, lock_conn_of(reply->caller), &args, clock_mono_ns(), &held);
@@ -394,15 +439,21 @@ enum execute_result run_holders(const struct executor *executor, const struct wi
     struct retained_request *retained = retain_request(executor, request, reply);
     if (!retained)
         return reply_error(executor, request, reply, LOCKMGR_NO_MEMORY);
+    struct lockmgr_request args = {.address = params->address};
+    struct err err;
+    enum lockmgr_result outcome = LOCKMGR_DONE;
     acquire_service(locks, executor->writer);
-    enum lockmgr_result outcome = lockmgr_watch(locks->owners, lock_conn_of(reply->caller), params->address,
-                                                params->seen, params->wait_ms, clock_mono_ns(), retained);
+    enum mcomp_status status = find_word(executor, reply->caller, request, &args, &err);
+    if (status == MCOMP_OK)
+        outcome = lockmgr_watch(locks->owners, lock_conn_of(reply->caller), args.address, params->seen, params->wait_ms,
+                                clock_mono_ns(), retained);
     release_service(locks);
     if (outcome == LOCKMGR_WAITING)
         return EXECUTED_RETAINED;
     waiting_remove_lock_waiter(executor->node->waiting, retained);
     request_free(retained);
-    return reply_error(executor, request, reply, outcome);
+    return status == MCOMP_OK ? reply_error(executor, request, reply, outcome)
+                              : reply_fail(executor->node, request, reply, status, err.text);
 }
 
 /** Calls `what` under the mutex, if the connection has used locks. */
@@ -502,6 +553,8 @@ static bool is_unrestored_copy(const struct segment *segment)
 void lock_service_revoke_all(struct lock_service *locks, uint32_t writer)
 {
     acquire_service(locks, writer);
+    if (locks->cells)
+        cells_forget(locks->cells);
     lockmgr_on_restore(locks->owners, memory_id_of(locks->node->segment), clock_mono_ns());
     release_service(locks);
 }
@@ -543,7 +596,11 @@ enum mcomp_status lock_service_start(struct lock_service **out, const struct nod
                                             .seed = now_ns ^ (uintptr_t)locks};
     *locks = (struct lock_service){.node = node, .tick.task.run = run_timers, .tick_ns = UINT64_MAX};
     enum mcomp_status code = lockmgr_open(&locks->owners, &options, now_ns, err);
+    if (code == MCOMP_OK && node_holds_directory(node) &&
+        !(locks->cells = cells_create(node, locks->owners, options.seed)))
+        code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for locks");
     if (code != MCOMP_OK) {
+        lockmgr_close(locks->owners);
         free(locks);
         return code;
     }
@@ -566,6 +623,7 @@ void lock_service_free(struct lock_service *locks)
 {
     if (!locks)
         return;
+    cells_free(locks->cells);
     lockmgr_close(locks->owners);
     pthread_mutex_destroy(&locks->lock);
     free(locks);

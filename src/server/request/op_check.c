@@ -7,6 +7,7 @@
 #include "core/regions/format.h"
 #include "server/names/directory_guard.h"
 #include "server/names/name_rights.h"
+#include "server/request/lock_service.h"
 
 static enum mcomp_status check_length(const struct node *node, uint64_t length, struct err *err)
 {
@@ -169,6 +170,8 @@ enum mcomp_status op_check_rights(const struct node *node, const struct rights *
 {
     uint64_t from = request->address, to = from + server_operations[request->op].payload(request);
     enum mcomp_status code = MCOMP_OK;
+    if (lock_request_is_by_name(node, request))
+        return MCOMP_OK;
     switch (server_operations[request->op].right) {
     case RIGHT_TO_CONNECT:
         return MCOMP_OK;

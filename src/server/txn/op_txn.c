@@ -7,6 +7,8 @@
 
 #include "base/clock.h"
 #include "server/conn/tenants.h"
+#include "server/locks/pins.h"
+#include "server/names/local_directory.h"
 #include "server/structures/multi_step.h"
 
 /* Size of a response without data or failed compares, or with one of the error messages below. */
@@ -385,12 +387,30 @@ static uint64_t choose_epoch_to_wait_in(const struct node *node, const struct ca
     return request->region_epoch && !has_stale_region_epoch(node, caller, request) ? current : request->region_epoch;
 }
 
+/** Defers a change of the directory that cannot be checked now. A Prepare must not wait, since it may be a repetition
+ *  that holds the locks itself, or be part of a deadlock. It gets its recorded vote, or else is aborted. */
+static enum execute_result defer_directory_change(const struct executor *executor, const struct wire_request *request,
+                                                  struct reply *reply, enum segment_outcome outcome)
+{
+    if (request->op != WIRE_OP_PREPARE || outcome == SEGMENT_BUSY)
+        return reply_defer(reply, outcome);
+    return reject_transaction(executor, request, reply, MCOMP_UNAVAILABLE, "the region directory is busy; try again");
+}
+
 enum execute_result run_items(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
     struct segment_items items;
     enum execute_result executed;
     if (executor->refusal)
         return reject_transaction(executor, request, reply, executor->refusal->code, executor->refusal->text);
+    if (node_holds_directory(executor->node)) {
+        struct err err;
+        enum segment_outcome outcome = lock_pins_guard(executor, request->txn, &err);
+        if (outcome == SEGMENT_UNDONE)
+            return reject_transaction(executor, request, reply, err.code, err.text);
+        if (outcome != SEGMENT_DONE)
+            return defer_directory_change(executor, request, reply, outcome);
+    }
     do {
         if (request->txn->wait_ms && has_to_wait(executor, request->txn, &reply->wait)) {
             reply->wait.kind = WAIT_PAGE;

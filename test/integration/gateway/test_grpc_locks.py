@@ -92,6 +92,11 @@ class Methods(GatewayCase):
     def is_renewed(self, grant):
         return self.b.RenewLock(lock_token=grant.lock_token).renewed
 
+    def test_more_names_than_the_directory_has_slots(self):
+        for number in range(250):
+            self.a.ReleaseLock(lock_token=self.acquire(f"order:{number}").lock_token)
+        self.assertTrue(self.a.DropResource(region="order:249").dropped)
+
     @within(LEASE_S)
     def test_any_gateway_renews_and_releases(self, lock):
         first = self.acquire(lock)

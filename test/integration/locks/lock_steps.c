@@ -9,6 +9,7 @@
  *      many ADDRESS N                        Requests the lock N times, more than a node allows one client. Prints the
  *                                            number of refusals and their message, once the first request has been
  *                                            released and the second one granted.
+ *      names N                               Takes and releases N distinct names, and prints the last status.
  *      held                                  1 if the library believes that it holds the lock, otherwise 0.
  *      release                               "released" */
 #include <inttypes.h>
@@ -29,14 +30,25 @@ static void take_lock(const char *location, const char *flags)
     struct mcomp_lock_options options = {.shared = strstr(flags, "shared") != NULL,
                                          .no_wait = strstr(flags, "now") != NULL};
     options.lease_ms = strstr(flags, "short") ? 1000 : strstr(flags, "5s") ? 5000 : 30000;
-    uint64_t address;
-    enum mcomp_status status = mcomp_lock_find(grid, location, &address, MCOMP_NO_TIMEOUT, &error);
-    if (status == MCOMP_OK)
-        status = mcomp_lock_take(grid, address, &options, &lock, MCOMP_NO_TIMEOUT, &error);
+    enum mcomp_status status = mcomp_lock_take_named(grid, location, &options, &lock, MCOMP_NO_TIMEOUT, &error);
     if (status == MCOMP_OK)
         printf("taken %" PRIu64 "\n", mcomp_lock_number(lock));
     else
         printf("%s\n", mcomp_status_name(status));
+}
+
+static void use_names(unsigned long count)
+{
+    enum mcomp_status status = MCOMP_OK;
+    for (unsigned long i = 0; i < count && status == MCOMP_OK; i++) {
+        struct mcomp_lock *named;
+        char name[32];
+        snprintf(name, sizeof name, "order:%lu", i);
+        status = mcomp_lock_take_named(grid, name, NULL, &named, MCOMP_NO_TIMEOUT, &error);
+        if (status == MCOMP_OK)
+            mcomp_lock_release(named);
+    }
+    printf("%s\n", mcomp_status_name(status));
 }
 
 static void write_fenced(const char *address, const char *text)
@@ -125,6 +137,8 @@ int main(int argc, char **argv)
             wait_and_overwrite(first, second);
         } else if (strcmp(command, "many") == 0) {
             take_many(first, (unsigned)strtoul(second, NULL, 0));
+        } else if (strcmp(command, "names") == 0) {
+            use_names(strtoul(first, NULL, 0));
         } else if (strcmp(command, "held") == 0) {
             printf("%d\n", mcomp_lock_is_held(lock));
         } else {

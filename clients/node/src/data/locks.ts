@@ -60,7 +60,12 @@ export class Lock {
     /** @internal */
     state: "requested" | "held" | "released" = "requested";
     /** @internal Fields from the response to the Take request. */
-    taken: Pick<TakeResult, "value" | "memory" | "holder"> = {value: 0n, memory: 0n, holder: 0n};
+    taken: Pick<TakeResult, "address" | "value" | "memory" | "holder"> = {
+        address: 0n,
+        value: 0n,
+        memory: 0n,
+        holder: 0n,
+    };
     /** @internal True while a request to reclaim the lock is in flight. */
     isReclaiming = false;
     private lostController: AbortController | undefined;
@@ -70,13 +75,19 @@ export class Lock {
     constructor(
         private readonly nodeLocks: NodeLocks,
         readonly ticket: bigint,
-        /** Address of the 8-byte lock word. */
-        readonly address: bigint,
+        private readonly requestedAddress: bigint,
+        /** @internal The name for the node to resolve, or "" for a lock by address. */
+        readonly place: string,
         /** True if the lock is held in shared mode. */
         readonly shared: boolean,
         /** The holder's name as shown to other clients. */
         readonly name: string,
     ) {}
+
+    /** Address of the 8-byte lock word. A named lock may have another one after its release. */
+    get address(): bigint {
+        return this.taken.address || this.requestedAddress;
+    }
 
     /** False if the lock was lost or released, or its lease has expired. True only means that the node confirmed it
      *  recently; use {@link Transaction.fence} to be certain. */
@@ -185,6 +196,16 @@ export function checkLockAddress(shape: Shape, lockAddress: Integer): bigint {
             text: `a lock cannot be at 0x${address.toString(16)}: its address must be a multiple of ${WORD_BYTES}`,
         });
     return address;
+}
+
+/** Returns true if the directory's node should be asked to resolve the place. */
+export function mayBeLockName(place: unknown): place is string {
+    return typeof place === "string" && /^[ -~]{1,256}$/.test(place);
+}
+
+/** Returns the address that makes the directory's node resolve the name in a lock request. */
+export function lockByNameAddress({config}: Context): bigint {
+    return BigInt(config.nodes.length) * config.segmentSize - 1n;
 }
 
 // ---- per-node state ----
@@ -337,6 +358,7 @@ class NodeLocks {
         const startedAt = clock();
         const value = {
             ...this.lockFields(lock),
+            lock: lock.place,
             shared: lock.shared,
             name: lock.name,
             waitMs: wait ? WAIT_FOREVER : 0,
@@ -413,7 +435,8 @@ class NodeLocks {
 }
 
 /** A call that waits for a lock. */
-class AcquireCall extends Call<Lock> {
+class AcquireCall extends Call<Lock | undefined> {
+    private lookupTimer: NodeJS.Timeout | undefined;
     private request: LockPiece | undefined;
 
     constructor(
@@ -421,48 +444,72 @@ class AcquireCall extends Call<Lock> {
         private readonly options: LockOptions,
         private readonly nodeLocks: NodeLocks,
         private readonly lock: Lock,
+        private readonly lookupMs: number,
     ) {
         super(context, options, Infinity, "lock");
     }
 
     protected override touches(): ReturnType<Call<Lock>["touches"]> {
-        return {ranges: [{address: this.lock.address, length: WORD_BYTES}], on: [this.nodeLocks.conn.node]};
+        return {
+            ranges: this.lock.place ? [] : [{address: this.lock.address, length: WORD_BYTES}],
+            on: [this.nodeLocks.conn.node],
+        };
     }
 
     private get busyError(): Why {
         return {
             status: "DEADLINE_EXCEEDED",
             node: this.nodeLocks.conn.node,
-            text: `the lock at 0x${this.lock.address.toString(16)} is held by others`,
+            text: `the lock ${this.lock.place || `at 0x${this.lock.address.toString(16)}`} is held by others`,
         };
     }
 
+    /** A request by name does not wait at first. Its response shows that the node is up; without one, the call fails after
+     *  `lookupMs`, however long it would wait for the lock. */
     protected begin(): void {
-        const {
-            nodeLocks,
-            lock,
-            options: {wait = true, leaseMs = 0},
-        } = this;
+        if (this.lock.place && this.lookupMs < this.timeoutMs) this.watchNode();
+        this.send(!this.lookupTimer && this.options.wait !== false);
+    }
+
+    private watchNode(): void {
+        this.lookupTimer = callAt(now() + this.lookupMs, () =>
+            this.request!.state === "sent" ? this.watchNode() : this.timeOut(this.lookupMs),
+        );
+    }
+
+    private send(wait: boolean): void {
+        const {nodeLocks, lock, options} = this;
         nodeLocks.waiterCount++;
         this.request = nodeLocks.acquire(
             lock,
             wait,
-            leaseMs,
+            options.leaseMs ?? 0,
             (isTaken) => {
-                nodeLocks.waiterCount--;
+                this.endRequest();
                 if (isTaken) this.succeed(lock);
+                else if (!wait && options.wait !== false) this.send(true);
                 else this.fail(this.busyError);
             },
             (reason) => {
-                nodeLocks.waiterCount--;
-                this.fail({...reason, node: nodeLocks.conn.node, text: `${nodeLocks.conn.title}: ${reason.text}`});
+                this.endRequest();
+                if (lock.place && reason.status === "INVALID_ARGUMENT") this.succeed(undefined);
+                else this.fail({...reason, node: nodeLocks.conn.node, text: `${nodeLocks.conn.title}: ${reason.text}`});
             },
         );
     }
 
+    private endRequest(): void {
+        this.nodeLocks.waiterCount--;
+        clearTimeout(this.lookupTimer);
+    }
+
     protected onTime(): void {
+        this.timeOut(this.timeoutMs);
+    }
+
+    private timeOut(afterMs: number): void {
         const {conn} = this.nodeLocks,
-            reason = conn.explainWaiting(this.request!, this.timeoutMs);
+            reason = conn.explainWaiting(this.request!, afterMs);
         this.cancel(
             this.request!.state === "sent"
                 ? this.busyError
@@ -474,7 +521,7 @@ class AcquireCall extends Call<Lock> {
         const {nodeLocks, lock, request} = this;
         if (request) {
             const mayBeKnown = request.state === "sent" || request.sentBefore;
-            nodeLocks.waiterCount--;
+            this.endRequest();
             nodeLocks.conn.abandon(request);
             if (mayBeKnown) nodeLocks.release(lock);
         }
@@ -490,8 +537,9 @@ export class Locks {
 
     constructor(private readonly context: Context) {}
 
-    /** Acquires a lock. Errors: McompError INVALID_ARGUMENT, and any error from the node. */
-    async acquire(address: bigint, options: LockOptions): Promise<Lock> {
+    /** Acquires a lock by address or by name. Returns undefined if the node declines to resolve the name. Errors: McompError INVALID_ARGUMENT, and any error from the node. */
+    async acquire(target: bigint | string, options: LockOptions, lookupMs: number): Promise<Lock | undefined> {
+        const [address, place] = typeof target === "string" ? [lockByNameAddress(this.context), target] : [target, ""];
         const {shared = false, name = `${hostname()} ${process.pid}`, leaseMs} = options,
             node = nodeOf(this.context, address);
         const fail = (text: string) => new McompError({status: "INVALID_ARGUMENT", text});
@@ -507,7 +555,8 @@ export class Locks {
             this.context,
             options,
             nodeLocks,
-            new Lock(nodeLocks, ++this.lastTicket, address, shared, name),
+            new Lock(nodeLocks, ++this.lastTicket, address, place, shared, name),
+            lookupMs,
         ).run();
     }
 

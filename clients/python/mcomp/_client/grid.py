@@ -277,18 +277,20 @@ class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
         node frees our locks there if it hears nothing of us; by default 10. ``lost``: called in another thread if the lock is lost.
         """
         end: float | None = None
+        by_name = locks.may_be_name(place)
         while True:
-            address = self.find_lock(place, timeout=self._options.lookup_timeout(timeout))
+            target = place if by_name else self.find_lock(place, timeout=self._options.lookup_timeout(timeout))
             check_options(name, to_seconds(lease))
             end = time.monotonic() + self._options.resolve_timeout(timeout) if end is None else end
-            locker, ticket = self._get_locker(), locks.Ticket(address, shared, wait, name, to_seconds(lease), lost)
-            with self._options.hook_scope("lock", [(address, 8)]):
+            locker, ticket = self._get_locker(), locks.Ticket(self.config, target, shared, wait, name, to_seconds(lease), lost)
+            with self._options.hook_scope("lock", ticket.ranges):
                 try:
                     locker.acquire(ticket, end - time.monotonic())
                     return Lock(self, ticket)
                 except BaseException as error:  # perhaps from a signal handler
                     locker.leave(ticket)
-                    if not (isinstance(error, NotFound) and isinstance(place, str)):  # else the name may lead elsewhere now
+                    by_name = isinstance(error, NotFound) and isinstance(place, str)  # the name may lead elsewhere now
+                    if not by_name and not ticket.is_declined(error):
                         raise
 
     def election(self, place: str | int, *, name: str | None = None, timeout: Duration = math.inf, **options: Any) -> Lock:
@@ -301,11 +303,14 @@ class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
 
     def watch_lock(self, place: str | int, *, seen: LockState | None = None, wait: Duration = 60.0, timeout: Duration | None = None) -> LockState:
         """Who has a lock: the leader, or the members. ``seen``: wait until it is another state than this, at most 60 s."""
+        if locks.may_be_name(place):
+            with contextlib.suppress(InvalidArgument):  # the node leaves this name to the client
+                return self._run(locks.query_holders(self.config, place, seen.version if seen else 0, wait if seen else 0), timeout)
         address = self.find_lock(place, timeout=self._options.lookup_timeout(timeout))
         return self._run(locks.query_holders(self.config, address, seen.version if seen else 0, wait if seen else 0), timeout)
 
     def find_lock(self, place: str | int, *, timeout: Duration | None = None) -> int:
-        """The address of a lock. If there is no region of that name, one of 64 bytes is created."""
+        """The address of a lock. If there is no region of that name, one of 64 bytes is created, and stays until it is dropped."""
         return self._steps(locks.resolve_address(self._options, place), timeout)
 
     def _get_locker(self) -> Locker:

@@ -123,6 +123,7 @@ class Locker:
         # actions that need the engine. They must be idempotent: an interrupted one runs again
         self.actions: deque[Callable[[], None]] = deque()
         self.has_gevent = has_gevent()
+        self.options = options
         self.session = WakeableSession(options, LineLocks(), is_native=True)
         self.free: list[Any] = [None]
         self.lost: list[list[Any]] = []  # token lists of threads that were interrupted while releasing the token
@@ -190,6 +191,8 @@ class Locker:
         if self.ended:
             raise Closed("the grid is closed")
         ticket.locker, ticket.deadline = self, time.monotonic() + timeout
+        if ticket.place:
+            ticket.lookup_timeout = self.options.lookup_timeout(max(timeout, 0.0))
         self.actions.append(lambda: self._start_acquire(ticket))
         if not self.tickets or self.async_tickets:
             self.alarm.put(None)
@@ -361,13 +364,14 @@ class Locker:
         fields = {
             **self._lock_fields(ticket),
             "shared": ticket.shared,
-            "wait_ms": WAIT_FOREVER_MS if ticket.wait else 0,
+            "wait_ms": WAIT_FOREVER_MS if ticket.wait and not ticket.lookup_timeout else 0,
+            "lock": ticket.place,
             "name": ticket.name,
             "lease_ms": int(node_state.requested_lease * 1000),
         }
         _Request(
             self.session.engine,
-            ticket.deadline - self.session.engine.now,
+            ticket.lookup_timeout or ticket.deadline - self.session.engine.now,
             node_state.conn.node,
             wire.TAKE,
             fields,
@@ -378,6 +382,7 @@ class Locker:
     def _on_acquire_reply(self, ticket: Ticket, op: _Request) -> None:
         node_state, error = ticket.node_state, op.error
         node_state.pending_count -= 1
+        ticket.was_sent |= op.sent_at > 0
         if error is None:
             if op.value.lease_ms and ticket.number >= node_state.lease_number:
                 node_state.set_lease(op.value.lease_ms / 1000)
@@ -386,15 +391,25 @@ class Locker:
             if not node_state.held:
                 node_state.epoch = node_state.conn.epoch
             ticket.value, ticket.memory, ticket.holder_id = op.value.value, op.value.memory, op.value.holder
+            ticket.address = op.value.address or ticket.address
             node_state.held[ticket.number] = ticket
             ticket.state = HELD
             ticket.done(ticket)
             ticket.is_notified = True
             return
         if error is None or (isinstance(error, TimedOut) and node_state.conn.ready):
-            error = TimedOut(f"the lock at {ticket.address:#x} is held by others", node=node_state.conn.node)
+            was_first, ticket.lookup_timeout = ticket.lookup_timeout, 0.0
+            if was_first and ticket.state == PENDING and (ticket.wait or error) and time.monotonic() < ticket.deadline:
+                self._send_acquire(ticket)
+                return
+            place = ticket.place or f"at {ticket.address:#x}"
+            error = TimedOut(f"the lock {place} is held by others", node=node_state.conn.node)
         ticket.done(error)
-        if op.error is not None and op.sent_at > 0:  # the request may have reached the node
+        if (
+            op.error is None and op.value.taken
+        ):  # the node had deferred the request, so the release may have overtaken it
+            self._release(ticket)
+        elif op.error is not None and ticket.was_sent and not ticket.is_declined(error):
             self._leave(ticket)
         elif ticket.state == PENDING:
             ticket.state = RELEASED

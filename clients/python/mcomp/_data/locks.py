@@ -29,6 +29,16 @@ PENDING, HELD, RELEASED = range(3)
 EXCLUSIVE = 0xFFFF
 
 
+def may_be_name(place: str | int) -> bool:
+    """Returns true if the directory's node should be asked to resolve the place."""
+    return isinstance(place, str) and 0 < len(place) <= NAME_BYTES_MAX and place.isascii() and place.isprintable()
+
+
+def _split_target(config: Config, target: str | int) -> tuple[int, str]:
+    """Returns the fields `address` and `lock` of a request for a name, or for a valid address."""
+    return (config.size - 1, target) if isinstance(target, str) else (target, "")
+
+
 class Ticket:
     """The Locker's record of one lock request, from the call until the release."""
 
@@ -36,31 +46,38 @@ class Ticket:
     number = 0  # identifies the ticket to the node; 0 until a request is sent
     state = PENDING
     claim: object = None  # the pending request that reclaims the lock after a reconnect
+    was_sent = False  # true if a request may have reached the node
     is_notified = False  # true once done() has been called with the acquired lock
     done: Callable[[Any], None]  # called with the ticket on success, or with the error
     deadline = 0.0
+    # Not 0 during the first attempt by name, which does not wait for the lock. Its timeout reports a node that is down.
+    lookup_timeout = 0.0
     locker: Locker
     node_state: NodeLockState
     lock: weakref.ref[Lock] | None = None  # the application's handle
 
     def __init__(
         self,
-        address: int,
+        config: Config,
+        target: str | int,
         shared: bool,
         wait: bool,
         name: str | None,
         lease: float | None,
         lost: Callable[[Lock], None] | None,
     ) -> None:
-        self.address, self.shared, self.wait, self.name, self.lease, self.lost = (
-            address,
-            shared,
-            wait,
-            name,
-            lease,
-            lost,
-        )
+        self.address, self.place = _split_target(config, target)
+        self.shared, self.wait, self.name, self.lease, self.lost = shared, wait, name, lease, lost
         self.begun = now()  # when the lock was requested, so that waiters keep their order across a server restart
+
+    @property
+    def ranges(self) -> list[tuple[int, int]]:
+        """The ranges to report to hooks."""
+        return [] if self.place else [(self.address, wire.WORD_BYTES)]
+
+    def is_declined(self, error: BaseException | None) -> bool:
+        """Returns true if the error means that the node does not resolve the name, so that the client must."""
+        return bool(self.place) and isinstance(error, InvalidArgument)
 
 
 class Lock:
@@ -72,7 +89,7 @@ class Lock:
     def __init__(self, grid: object, ticket: Ticket) -> None:
         self._grid = grid  # keeps the grid alive while the lock exists
         self._ticket = ticket
-        self.address = ticket.address  #: address of the 8-byte lock word
+        self.address = ticket.address  #: address of the 8-byte lock word; a name may have another after the release
         self.shared = ticket.shared  #: true for a shared lock, false for an exclusive one
         self.name = ticket.name  #: the holder name that other clients see
         ticket.lock = weakref.ref(self)
@@ -160,19 +177,21 @@ def _parse_lock_state(message: Any) -> LockState:
     )
 
 
-def query_holders(config: Config, address: int, seen: int, wait: Duration) -> Call[LockState]:
+def query_holders(config: Config, target: str | int, seen: int, wait: Duration) -> Call[LockState]:
     """Returns a call that gets the lock's state, after waiting up to `wait` seconds for its version to differ from
     `seen`."""
-    node = check_lock(config, address) // config.segment_size
-    spec = {"address": address, "seen": seen, "wait_ms": max(0, min(int(to_seconds(wait) * 1000), 60000))}
+    address, place = _split_target(config, target)
+    node = address // config.segment_size
+    wait_ms = max(0, min(int(to_seconds(wait) * 1000), 60000))
+    spec = {"address": address, "lock": place, "seen": seen, "wait_ms": wait_ms}
     call = Call(
         (),
         lambda engine, timeout: NodeOp(
-            engine, timeout + spec["wait_ms"] / 1000, node, wire.HOLDERS, spec, lambda _: True
+            engine, timeout + wait_ms / 1000, node, wire.HOLDERS, spec, lambda _: True
         ).begin(),
         lambda op: _parse_lock_state(result(op)),
     ).named("watch_lock")
-    call.waits = spec["wait_ms"] > 0
+    call.waits = wait_ms > 0
     return call
 
 

@@ -57,10 +57,12 @@ static void take_requests_are_decoded(void **state)
         take.detached = i % 3 == 1;
         take.wait_ms = take.lease_ms = (uint32_t)edges[i];
         take.name = i % 3 ? (char *)"worker 7" : (char *)"";
+        take.lock = i % 2 ? (char *)"billing+8" : (char *)"";
         struct wire_request request = check_decoding(&message, frame);
         assert_int_equal(request.op, WIRE_OP_TAKE);
         assert_int_equal(request.address, edges[i]);
         assert_string_equal(request.full->take->name, take.name);
+        assert_string_equal(request.full->take->lock, take.lock);
         /* our own decoder does not copy the bytes */
         assert_in_range(request.full->take->owner.data, frame, frame + FRAME_BYTES);
         arena_reset(&arena);
@@ -96,6 +98,7 @@ static void results_are_canonical(void **state)
         Mcomp__V1__TakeResult take = MCOMP__V1__TAKE_RESULT__INIT;
         Mcomp__V1__ReleaseResult release = MCOMP__V1__RELEASE_RESULT__INIT;
         Mcomp__V1__Response response = MCOMP__V1__RESPONSE__INIT;
+        take.address = b;
         response.id = a;
         response.status = MCOMP__V1__STATUS__STATUS_OK;
         response.result_case = MCOMP__V1__RESPONSE__RESULT_TAKE;

@@ -87,7 +87,7 @@ static void conclude(struct ev_loop *loop UNUSED, ev_timer *timer, int events UN
     else if (status == MCOMP_PERMISSION_DENIED)
         /* even if the Take was resent: the node revokes the locks that a user may no longer hold */
         rpc_fail_with(acquisition->rpc, &acquisition->error, MCOMP_NOT_DONE);
-    else
+    else if (!lock_fall_back(&acquisition->lookup, status))
         rpc_fail_with(acquisition->rpc, &acquisition->error, lock_outcome(&acquisition->take_query, status));
 }
 
@@ -145,6 +145,8 @@ static bool read_take_result(const struct query *query, const Mcomp__V1__Respons
 {
     struct acquisition *acquisition = query->arg;
     acquisition->acquired = response->take->taken;
+    if (response->take->address)
+        acquisition->token.address = response->take->address;
     acquisition->token.value = response->take->value;
     acquisition->token.memory = response->take->memory;
     note_renewal(acquisition, query);
@@ -175,6 +177,7 @@ static void send_take(void *arg)
     acquisition->token.address = acquisition->lookup.address;
     queue_choose_name(rpc_queue(rpc), acquisition->token.owner);
     acquisition->take = lock_take_message(&acquisition->token);
+    acquisition->take.lock = acquisition->lookup.text;
     acquisition->take.shared = acquisition->request->shared;
     acquisition->take.wait_ms = rpc_is_interrupted(rpc) ? 0 : wait_left_ms(acquisition, clock_mono_ns());
     acquisition->take_query = query_create(WIRE_OP_TAKE, &acquisition->take, read_take_result, acquisition);

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "client/submit.h"
+#include "core/regions/lock_table.h"
 #include "mcomp_lock.h"
 #include "server/gateway/resources.h"
 
@@ -15,10 +16,8 @@
 static void find_lock(void *arg)
 {
     struct lock_lookup *lookup = arg;
-    char name[LOCK_NAME_BYTES_MAX + 1] = "";
-    memcpy(name, lookup->name.data, lookup->name.len);
-    lookup->status =
-        mcomp_lock_find(rpc_grid(lookup->rpc), name, &lookup->address, rpc_time_left_ms(lookup->rpc), &lookup->error);
+    lookup->status = mcomp_lock_find(rpc_grid(lookup->rpc), lookup->text, &lookup->address,
+                                     rpc_time_left_ms(lookup->rpc), &lookup->error);
 }
 
 static void on_lookup_done(void *arg)
@@ -43,7 +42,6 @@ static bool may_be_lock_name(ProtobufCBinaryData name)
 
 void lock_look_up(struct lock_lookup *lookup)
 {
-    char name[LOCK_NAME_BYTES_MAX + 1] = "";
     struct err err;
     if (!may_be_lock_name(lookup->name)) {
         rpc_fail(lookup->rpc, MCOMP_INVALID_ARGUMENT,
@@ -51,20 +49,29 @@ void lock_look_up(struct lock_lookup *lookup)
                  lookup->name.len ? "not a valid name" : "empty");
         return;
     }
-    memcpy(name, lookup->name.data, lookup->name.len);
-    if (resource_check_unreserved(name, &err) != MCOMP_OK) {
+    memcpy(lookup->text, lookup->name.data, lookup->name.len);
+    if (resource_check_unreserved(lookup->text, &err) != MCOMP_OK) {
         rpc_fail(lookup->rpc, err.code, "lock: %s", err.text);
         return;
     }
     lookup->started_ns = clock_mono_ns();
+    lookup->address = lock_by_name_address(mcomp_size(rpc_grid(lookup->rpc)));
+    on_lookup_done(lookup);
+}
+
+bool lock_fall_back(struct lock_lookup *lookup, enum mcomp_status status)
+{
+    if (status != MCOMP_INVALID_ARGUMENT || lookup->address != lock_by_name_address(mcomp_size(rpc_grid(lookup->rpc))))
+        return false;
     rpc_run_blocking(lookup->rpc, find_lock, on_lookup_done, lookup);
+    return true;
 }
 
 void lock_send(struct rpc *rpc, uint64_t address, enum wire_op kind, struct query *query, uint32_t timeout_ms,
                mcomp_callback done)
 {
     struct mcomp_queue *queue = rpc_queue(rpc);
-    struct submission word = {.address = address, .length = ATOMIC_WORD_BYTES};
+    struct submission word = {.address = address - address % ATOMIC_WORD_BYTES, .length = ATOMIC_WORD_BYTES};
     struct mcomp_error error;
     enum mcomp_status status = operations[WIRE_OP_COMPARE_AND_SWAP].check(queue->grid, &word, &error);
     if (status == MCOMP_OK) {

@@ -10,7 +10,7 @@
 #define LOCK_NAME_BYTES_MAX 128u
 #define NS_PER_MS UINT64_C(1000000)
 
-/** Resolves the name of a lock, and creates the lock if needed.
+/** Finds the address for a lock request. At first this is the one that makes the directory's node resolve `text`.
  *
  *  Addresses are never cached. After a region was dropped or the grid restored, a stale one would give the lock a
  *  second holder, and overwrite other data. */
@@ -20,13 +20,18 @@ struct lock_lookup {
     bool may_wait; /* the call will wait at the lock's node */
     void (*found)(void *arg);
     void *arg;
-    uint64_t started_ns, address; /* set by the lookup */
+    uint64_t started_ns, address;       /* set by the lookup */
+    char text[LOCK_NAME_BYTES_MAX + 1]; /* `name` as a string; set by the lookup */
     enum mcomp_status status;
     struct mcomp_error error;
 };
 
-/** Calls found(arg) later, or fails the call as not applied. The call must have nothing else in flight. */
+/** Calls found(arg), or fails the call as not applied. The call must have nothing else in flight. */
 void lock_look_up(struct lock_lookup *lookup);
+
+/** If a request's status means that the node does not serve the lock by name, finds or creates its region, continues as
+ *  lock_look_up() does, and returns true. */
+bool lock_fall_back(struct lock_lookup *lookup, enum mcomp_status status);
 
 /** Sends a query to the node that has this address, and resends it after lost connections. `done` is called exactly
  *  once with query->arg, and before this returns if the query cannot be submitted. */

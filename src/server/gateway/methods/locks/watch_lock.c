@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "api.pb-c.h"
+#include "base/crc32.h"
 #include "base/text.h"
 #include "client/queue.h"
 #include "client/submit.h"
@@ -17,7 +18,7 @@
 #define ID_DIGITS 16u
 
 /** Positions in token.numbers. */
-enum { AT_ADDRESS, AT_VERSION };
+enum { AT_LOCK, AT_VERSION };
 
 struct watch {
     struct rpc *rpc;
@@ -38,6 +39,12 @@ struct holder {
     char id[ID_DIGITS + 1];
     char name[];
 };
+
+/** Returns a number by which the token of another lock is recognized. */
+static uint64_t identify_lock(const struct watch *watch)
+{
+    return watch->lookup.address ^ crc32_compute(watch->lookup.name.data, watch->lookup.name.len);
+}
 
 /** Returns how long the next query may wait, or 0 if the call must be answered now. */
 static uint32_t next_wait_ms(const struct watch *watch)
@@ -70,7 +77,7 @@ static bool fill_response(struct watch *watch, const Mcomp__V1__HoldersResult *r
 {
     Mcomp__Api__V1__WatchLockResponse *response = &watch->response;
     const struct token token = {.kind = TOKEN_LOCK_WATCH,
-                                .numbers = {[AT_ADDRESS] = watch->holders.address, [AT_VERSION] = result->version}};
+                                .numbers = {[AT_LOCK] = identify_lock(watch), [AT_VERSION] = result->version}};
     *response = (Mcomp__Api__V1__WatchLockResponse)MCOMP__API__V1__WATCH_LOCK_RESPONSE__INIT;
     response->watch_token = token_format(&token, watch->token_text);
     response->holder_count = (int32_t)(result->total + result->unclaimed);
@@ -102,6 +109,8 @@ static void on_polled(void *arg, const struct mcomp_completion *completion)
     bool was_interrupted =
         completion->status == MCOMP_CANCELLED && watch->holders.wait_ms && rpc_is_interrupted(watch->rpc);
     watch->polling = false;
+    if (lock_fall_back(&watch->lookup, completion->status))
+        return;
     if (completion->status != MCOMP_OK && !was_interrupted)
         rpc_fail_with(watch->rpc, completion->error, MCOMP_NOT_DONE);
     else if (watch->no_memory)
@@ -117,8 +126,8 @@ static void poll_holders(void *arg)
     struct watch *watch = arg;
     watch->holders = (Mcomp__V1__Holders)MCOMP__V1__HOLDERS__INIT;
     watch->holders.address = watch->lookup.address;
-    watch->holders.seen =
-        watch->seen.numbers[AT_ADDRESS] == watch->lookup.address ? watch->seen.numbers[AT_VERSION] : 0;
+    watch->holders.lock = watch->lookup.text;
+    watch->holders.seen = watch->seen.numbers[AT_LOCK] == identify_lock(watch) ? watch->seen.numbers[AT_VERSION] : 0;
     watch->holders.wait_ms = next_wait_ms(watch);
     watch->query = query_create(WIRE_OP_HOLDERS, &watch->holders, read_holders, watch);
     watch->polling = true;

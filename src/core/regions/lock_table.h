@@ -1,0 +1,49 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Format of the lock table, the region in which named locks are kept. See docs/internals/locks.md. */
+#ifndef CORE_REGIONS_LOCK_TABLE_H
+#define CORE_REGIONS_LOCK_TABLE_H
+
+#include "core/regions/format.h"
+
+#define LOCK_TABLE_NAME "mcomp/locks"
+#define LOCK_TABLE_TYPE "|V128"
+/* The lock words of one name. They fill a unit of transaction locking, so unrelated transactions never conflict. */
+#define LOCK_REGION_BYTES 64u
+#define LOCK_CELL_BYTES 128u   /* A cell has the lock words, and then the name, padded with zeros. */
+#define LOCK_CELL_PINNED 0x80u /* Set in the name's first byte once the cell has had a directory entry. */
+
+/** Returns the address that a request carries when it identifies a lock by name. No lock can have it. */
+static inline uint64_t lock_by_name_address(uint64_t grid_bytes)
+{
+    return grid_bytes - 1;
+}
+
+static inline bool region_is_lock_table(const struct mcomp_region_info *info)
+{
+    return strcmp(info->name, LOCK_TABLE_NAME) == 0 && strcmp(info->type, LOCK_TABLE_TYPE) == 0;
+}
+
+/** Returns true if the region has the shape of one that was created for a named lock. */
+static inline bool region_may_be_lock(const struct mcomp_region_info *info)
+{
+    return info->bytes == LOCK_REGION_BYTES && info->type[0] == 0;
+}
+
+/** Returns true if `pin` covers exactly the lock words of a cell of `table`. No other regions may overlap. */
+static inline bool region_is_pin_of(const struct mcomp_region_info *pin, const struct mcomp_region_info *table)
+{
+    uint64_t offset = pin->address - table->address;
+    return offset < table->bytes && offset % LOCK_CELL_BYTES == 0 && region_may_be_lock(pin) &&
+           region_is_lock_table(table);
+}
+
+/** Copies the name from a cell. Returns true if the cell was pinned. */
+static inline bool lock_cell_get_name(const uint8_t cell[LOCK_CELL_BYTES], char name[MCOMP_REGION_NAME_BYTES])
+{
+    memcpy(name, cell + LOCK_REGION_BYTES, MCOMP_REGION_NAME_BYTES - 1);
+    name[0] = (char)(cell[LOCK_REGION_BYTES] & ~LOCK_CELL_PINNED);
+    name[MCOMP_REGION_NAME_BYTES - 1] = 0;
+    return cell[LOCK_REGION_BYTES] & LOCK_CELL_PINNED;
+}
+
+#endif

@@ -1,0 +1,475 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/locks/cells.h"
+
+#include <sched.h>
+#include <stdlib.h>
+
+#include "base/clock.h"
+#include "base/le.h"
+#include "base/limits.h"
+#include "storage/segment/txn/transaction.h"
+
+#define BUSY_ATTEMPTS 50u   /* Other requests hold a stripe for microseconds, and a client retries after 10 ms. */
+#define ANNOUNCED_MAX 1024u /* With this many announced names, all count as announced. */
+#define COUNT_BITS 20u      /* Bits of lock_cells.location that have the number of cells. */
+
+/** Cells are identified by their index. Cell 0 is never used, so that no pin has the table's address. */
+struct cell {
+    char name[MCOMP_REGION_NAME_BYTES];
+    bool is_bound, is_pinned;
+    bool is_covered; /* A directory entry, possibly a dropped one, has some of its bytes. */
+    bool is_recent;  /* It was used since the clock hand last passed it. */
+    uint16_t user;   /* The user for whose share it counts, or 0. */
+    uint32_t next;   /* The next cell in the hash chain, or 0. */
+};
+
+struct lock_cells {
+    const struct node *node;
+    struct lockmgr *manager;
+    uint64_t seed;
+
+    bool is_current; /* `directory` and the index were read under `header`. */
+    uint8_t header[REGION_HEADER_BYTES];
+    struct region_directory directory;
+    uint64_t announced[ANNOUNCED_MAX]; /* Hashes of names. */
+    uint32_t announced_count;
+
+    /* The table's first page in the segment, above `count`. UINT64_MAX before the first refresh. */
+    _Atomic uint64_t location;
+    struct mcomp_region_info table; /* All zero if there is none. */
+    struct cell *cell;              /* owned */
+    uint32_t *chains;               /* owned; the first cell of each of `count` hash chains */
+    uint32_t *shares;               /* owned; the number of bound cells of each user */
+    uint32_t count, bound_count, hand;
+};
+
+/* ---- the segment ---- */
+
+static enum segment_outcome read_bytes(const struct node *node, uint64_t address, void *bytes, size_t length)
+{
+    for (unsigned attempt = 1;; attempt++) {
+        enum segment_outcome outcome = segment_read(node->segment, address - node->base, length, bytes, false);
+        if (outcome != SEGMENT_BUSY || attempt == BUSY_ATTEMPTS)
+            return outcome;
+        sched_yield();
+    }
+}
+
+static uint64_t header_address(const struct lock_cells *cells)
+{
+    return region_header_address(cells->node->base + cells->node->size);
+}
+
+static struct txn_item write_item(uint64_t address, const uint8_t *data, size_t length)
+{
+    return (struct txn_item){.kind = TXN_ITEM_WRITE, .address = address, .length = length, .data = data};
+}
+
+/** Executes the items after the first, unless the directory has changed. The first is overwritten with that compare. */
+static enum segment_outcome commit(const struct lock_cells *cells, uint32_t writer, struct txn_item *item,
+                                   uint32_t count)
+{
+    item[0] = (struct txn_item){.kind = TXN_ITEM_COMPARE,
+                                .address = header_address(cells),
+                                .length = sizeof cells->header,
+                                .data = cells->header};
+    for (unsigned attempt = 1;; attempt++) {
+        struct segment_items items = {.items = item, .count = count, .base = cells->node->base};
+        struct lane_view view;
+        enum segment_outcome outcome = segment_execute(cells->node->segment, writer, NULL, &items, &view, false);
+        if (outcome != SEGMENT_BUSY || attempt == BUSY_ATTEMPTS)
+            return outcome == SEGMENT_DONE && view.state != LANE_COMMITTED ? SEGMENT_BUSY : outcome;
+        sched_yield();
+    }
+}
+
+/* ---- the index ---- */
+
+static uint64_t address_of(const struct lock_cells *cells, uint32_t index)
+{
+    return cells->table.address + (uint64_t)index * LOCK_CELL_BYTES;
+}
+
+static uint32_t index_of(const struct lock_cells *cells, uint64_t address)
+{
+    return (uint32_t)((address - cells->table.address) / LOCK_CELL_BYTES);
+}
+
+static uint64_t hash_name(const struct lock_cells *cells, const char *name)
+{
+    uint64_t hash = cells->seed;
+    for (; *name; name++) {
+        hash = (hash ^ (uint8_t)*name) * UINT64_C(0xd6e8feb86659fd93);
+        hash ^= hash >> 32;
+    }
+    return hash;
+}
+
+/** Returns the link to the cell that is bound to the name, or else the 0 that ends its chain. */
+static uint32_t *find_link(struct lock_cells *cells, const char *name)
+{
+    uint32_t *link = &cells->chains[hash_name(cells, name) % cells->count];
+    while (*link && strcmp(cells->cell[*link].name, name) != 0)
+        link = &cells->cell[*link].next;
+    return link;
+}
+
+static void add_to_index(struct lock_cells *cells, uint32_t index, uint16_t user)
+{
+    struct cell *cell = &cells->cell[index];
+    *find_link(cells, cell->name) = index;
+    cell->next = 0;
+    cell->is_bound = true;
+    cell->user = user;
+    cells->shares[user]++;
+    cells->bound_count++;
+}
+
+static void remove_from_index(struct lock_cells *cells, uint32_t index)
+{
+    struct cell *cell = &cells->cell[index];
+    if (!cell->is_bound)
+        return;
+    *find_link(cells, cell->name) = cell->next;
+    cell->is_bound = false;
+    cells->shares[cell->user]--;
+    cells->bound_count--;
+}
+
+static void free_index(struct lock_cells *cells)
+{
+    free(cells->cell);
+    free(cells->chains);
+    free(cells->shares);
+    cells->cell = NULL;
+    cells->chains = cells->shares = NULL;
+    cells->count = cells->bound_count = cells->hand = 0;
+    cells->table = (struct mcomp_region_info){0};
+}
+
+/* ---- loading ---- */
+
+/** Returns the highest lock word of a cell, which is that of its latest acquisition. */
+static uint64_t highest_word(const uint8_t *stored)
+{
+    uint64_t highest = 0;
+    for (unsigned at = 0; at < LOCK_REGION_BYTES; at += ATOMIC_WORD_BYTES)
+        highest = le64_get(stored + at) > highest ? le64_get(stored + at) : highest;
+    return highest;
+}
+
+static void index_cell(struct lock_cells *cells, uint32_t index, const uint8_t *table)
+{
+    const uint8_t *stored = table + (size_t)index * LOCK_CELL_BYTES;
+    char *name = cells->cell[index].name;
+    struct err ignored;
+    if (lock_cell_get_name(stored, name) || !name[0] || region_check_name(name, &ignored) != MCOMP_OK)
+        return;
+    /* A name can be in two cells after an older server has created a region for it. The one used last is valid. */
+    uint32_t other = *find_link(cells, name);
+    if (other && highest_word(table + (size_t)other * LOCK_CELL_BYTES) > highest_word(stored))
+        return;
+    remove_from_index(cells, other);
+    add_to_index(cells, index, 0);
+}
+
+static enum segment_outcome load_table(struct lock_cells *cells, const struct mcomp_region_info *table)
+{
+    uint8_t *stored = malloc(table->bytes);
+    cells->table = *table;
+    cells->count = (uint32_t)(table->bytes / LOCK_CELL_BYTES);
+    cells->cell = calloc(cells->count, sizeof *cells->cell);
+    cells->chains = calloc(cells->count, sizeof *cells->chains);
+    cells->shares = calloc(UINT16_MAX + 1, sizeof *cells->shares);
+    enum segment_outcome outcome =
+        stored && cells->cell && cells->chains && cells->shares ? SEGMENT_DONE : SEGMENT_UNDONE;
+    for (uint64_t at = 0; at < table->bytes && outcome == SEGMENT_DONE; at += PAGE_BYTES)
+        outcome = read_bytes(cells->node, table->address + at, stored + at, PAGE_BYTES);
+    for (uint32_t index = 1; index < cells->count && outcome == SEGMENT_DONE; index++)
+        index_cell(cells, index, stored);
+    free(stored);
+    if (outcome != SEGMENT_DONE)
+        free_index(cells);
+    return outcome;
+}
+
+struct directory_reader {
+    const struct node *node;
+    enum segment_outcome outcome;
+};
+
+static enum mcomp_status read_directory_bytes(void *self, uint64_t address, void *bytes, size_t length, struct err *err)
+{
+    struct directory_reader *reader = self;
+    reader->outcome = read_bytes(reader->node, address, bytes, length);
+    return reader->outcome == SEGMENT_DONE ? MCOMP_OK : err_set(err, MCOMP_UNAVAILABLE, "the directory is busy");
+}
+
+/** Returns the lock table, or NULL if this node has none that it can use. */
+static const struct mcomp_region_info *find_table(const struct lock_cells *cells)
+{
+    const struct region_entry *entry = region_find(&cells->directory, LOCK_TABLE_NAME);
+    if (!entry || !region_is_lock_table(&entry->info) || entry->is_extended ||
+        entry->info.address < cells->node->base || (entry->info.address | entry->info.bytes) % PAGE_BYTES ||
+        entry->info.bytes / LOCK_CELL_BYTES >> COUNT_BITS)
+        return NULL;
+    return &entry->info;
+}
+
+/** Marks the cells that have directory entries, and unbinds the names that have regions. */
+static void apply_entries(struct lock_cells *cells)
+{
+    const struct region_directory *directory = &cells->directory;
+    for (uint32_t index = 0; index < cells->count; index++)
+        cells->cell[index].is_covered = cells->cell[index].is_pinned = false;
+    for (const struct region_entry *entry = directory->entries; entry < directory->entries + directory->count;
+         entry++) {
+        if (entry->state == REGION_IN_USE)
+            remove_from_index(cells, *find_link(cells, entry->info.name));
+        if (!region_is_pin_of(&entry->info, &cells->table))
+            continue;
+        uint32_t index = index_of(cells, entry->info.address);
+        remove_from_index(cells, index);
+        cells->cell[index].is_covered = true;
+        cells->cell[index].is_pinned = entry->state == REGION_IN_USE;
+    }
+}
+
+static enum segment_outcome load(struct lock_cells *cells)
+{
+    const struct node *node = cells->node;
+    struct directory_reader reader = {node, SEGMENT_DONE};
+    const struct region_source source = {.grid_bytes = node->base + node->size,
+                                         .segment_bytes = node->size,
+                                         .atomic_bytes = PAGE_BYTES,
+                                         .read = read_directory_bytes,
+                                         .self = &reader};
+    struct err err;
+    region_directory_free(&cells->directory);
+    enum mcomp_status status = region_directory_read(&cells->directory, &source, &err);
+    if (status == MCOMP_RESOURCE_EXHAUSTED)
+        return SEGMENT_UNDONE;
+    if (reader.outcome != SEGMENT_DONE)
+        return reader.outcome;
+    const struct mcomp_region_info *table = find_table(cells);
+    if (!table || table->id != cells->table.id || table->created_ns != cells->table.created_ns ||
+        table->address != cells->table.address || table->bytes != cells->table.bytes) {
+        cells->location = UINT64_MAX;
+        free_index(cells);
+        enum segment_outcome outcome = table ? load_table(cells, table) : SEGMENT_DONE;
+        if (outcome != SEGMENT_DONE)
+            return outcome;
+    }
+    if (table)
+        apply_entries(cells);
+    cells->location = table ? (table->address - node->base) / PAGE_BYTES << COUNT_BITS | cells->count : 0;
+    /* A damaged entry may be repaired without a change of the header. */
+    cells->is_current = status == MCOMP_OK || status == MCOMP_NOT_FOUND;
+    return SEGMENT_DONE;
+}
+
+enum segment_outcome cells_refresh(struct lock_cells *cells)
+{
+    uint8_t header[REGION_HEADER_BYTES];
+    for (bool has_loaded = false;; has_loaded = true) {
+        enum segment_outcome outcome = read_bytes(cells->node, header_address(cells), header, sizeof header);
+        if (outcome != SEGMENT_DONE)
+            return outcome;
+        if (!cells_have_header(cells, header))
+            cells->announced_count = 0;
+        else if (cells->is_current || has_loaded)
+            return SEGMENT_DONE;
+        memcpy(cells->header, header, sizeof header);
+        cells->is_current = false;
+        outcome = load(cells);
+        if (outcome != SEGMENT_DONE)
+            return outcome;
+    }
+}
+
+void cells_forget(struct lock_cells *cells)
+{
+    cells->location = UINT64_MAX;
+    cells->is_current = false;
+    free_index(cells);
+}
+
+/* ---- queries ---- */
+
+bool cells_get_span(const struct lock_cells *cells, struct region_span *span)
+{
+    uint64_t location = cells->location, known = location == UINT64_MAX ? 0 : location;
+    span->from = cells->node->base + (known >> COUNT_BITS) * PAGE_BYTES;
+    span->to = span->from + known % (1u << COUNT_BITS) * LOCK_CELL_BYTES;
+    return location != UINT64_MAX;
+}
+
+const struct region_directory *cells_get_directory(const struct lock_cells *cells)
+{
+    return &cells->directory;
+}
+
+bool cells_have_header(const struct lock_cells *cells, const uint8_t header[REGION_HEADER_BYTES])
+{
+    return memcmp(header, cells->header, sizeof cells->header) == 0;
+}
+
+bool cells_keep_all_names(const struct lock_cells *cells)
+{
+    /* The table may have been created for a smaller directory. */
+    return !cells->count ||
+           (cells->bound_count <= cells->directory.header.slots && cells->bound_count < cells->count / 2);
+}
+
+bool cells_describe(const struct lock_cells *cells, uint64_t address, struct lock_cell_info *info)
+{
+    if (address - cells->table.address >= cells->table.bytes || address % LOCK_CELL_BYTES >= LOCK_REGION_BYTES)
+        return false;
+    const struct cell *cell = &cells->cell[index_of(cells, address)];
+    *info = (struct lock_cell_info){cell->name, cell->is_bound, cell->is_pinned};
+    return true;
+}
+
+bool cells_is_in_use(const struct lock_cells *cells, uint64_t address)
+{
+    for (unsigned at = 0; at < LOCK_REGION_BYTES; at += ATOMIC_WORD_BYTES) {
+        if (lockmgr_is_in_use(cells->manager, address + at))
+            return true;
+    }
+    return false;
+}
+
+enum segment_outcome cells_find(struct lock_cells *cells, const char *name, uint64_t *address)
+{
+    uint32_t index = cells->count ? *find_link(cells, name) : 0;
+    char stored[MCOMP_REGION_NAME_BYTES] = "";
+    *address = index ? address_of(cells, index) : 0;
+    if (!index)
+        return SEGMENT_DONE;
+    cells->cell[index].is_recent = true;
+    enum segment_outcome outcome = read_bytes(cells->node, *address + LOCK_REGION_BYTES, stored, sizeof stored - 1);
+    if (outcome != SEGMENT_DONE || strcmp(stored, name) == 0)
+        return outcome;
+    cells_forget(cells); /* A program has overwritten the table. */
+    return SEGMENT_BUSY;
+}
+
+struct region_entry cells_get_entry(const struct lock_cells *cells, uint64_t address)
+{
+    struct region_entry entry = {.state = REGION_IN_USE,
+                                 .info = {.address = address,
+                                          .bytes = LOCK_REGION_BYTES,
+                                          .alignment = LOCK_REGION_BYTES,
+                                          .created_ns = cells->table.created_ns,
+                                          .one_node = 1}};
+    memcpy(entry.info.name, cells->cell[index_of(cells, address)].name, sizeof entry.info.name);
+    return entry;
+}
+
+/* ---- changes ---- */
+
+static bool is_announced(const struct lock_cells *cells, const char *name)
+{
+    uint64_t hash = hash_name(cells, name);
+    for (uint32_t i = 0; i < cells->announced_count; i++) {
+        if (cells->announced[i] == hash)
+            return true;
+    }
+    return cells->announced_count == ANNOUNCED_MAX;
+}
+
+void cells_announce(struct lock_cells *cells, const char *name)
+{
+    if (!is_announced(cells, name))
+        cells->announced[cells->announced_count++] = hash_name(cells, name);
+}
+
+/** Advances the clock hand, and returns true if its cell may get another name. Unless `owner` is 0, only that user's
+ *  cells qualify. */
+static bool advance_hand(struct lock_cells *cells, uint16_t owner)
+{
+    cells->hand = cells->hand + 1 < cells->count ? cells->hand + 1 : 1;
+    struct cell *cell = &cells->cell[cells->hand];
+    if (cell->is_covered || (cell->is_bound && cells_keep_all_names(cells)) ||
+        (owner && (!cell->is_bound || cell->user != owner)))
+        return false;
+    bool was_recent = cell->is_recent;
+    cell->is_recent = !was_recent && cells_is_in_use(cells, address_of(cells, cells->hand));
+    return !was_recent && !cell->is_recent;
+}
+
+enum bind_result cells_bind(struct lock_cells *cells, uint32_t writer, const char *name, uint16_t user,
+                            uint64_t *address)
+{
+    if (is_announced(cells, name))
+        return BIND_ANNOUNCED;
+    /* Zeroing the words makes the fences and claims of the previous name fail. */
+    uint8_t stored[LOCK_CELL_BYTES + 1] = {0};
+    memcpy(stored + LOCK_REGION_BYTES, name, strlen(name) + 1);
+    uint16_t owner = cells->shares[user] >= cells->count / 2 ? user : 0;
+    enum bind_result result = owner ? BIND_SHARE_FULL : BIND_TABLE_FULL;
+    for (uint32_t step = 0; step < 2 * cells->count; step++) {
+        if (!advance_hand(cells, owner))
+            continue;
+        *address = address_of(cells, cells->hand);
+        struct txn_item items[] = {{0}, write_item(*address, stored, LOCK_CELL_BYTES)};
+        enum segment_outcome outcome = commit(cells, writer, items, sizeof items / sizeof *items);
+        result = BIND_RETRY;
+        if (outcome == SEGMENT_LOCKED) /* A prepared transaction has a fence in this cell. */
+            continue;
+        if (outcome != SEGMENT_DONE)
+            break;
+        remove_from_index(cells, cells->hand);
+        (void)lock_cell_get_name(stored, cells->cell[cells->hand].name);
+        cells->cell[cells->hand].is_recent = true;
+        add_to_index(cells, cells->hand, user);
+        return BIND_DONE;
+    }
+    return result;
+}
+
+enum segment_outcome cells_pin(struct lock_cells *cells, uint32_t writer, uint64_t address, uint32_t slot)
+{
+    struct region_header header = cells->directory.header;
+    struct region_entry entry = cells_get_entry(cells, address);
+    uint8_t header_bytes[REGION_HEADER_BYTES], entry_bytes[REGION_ENTRY_BYTES];
+    const uint8_t marked = (uint8_t)entry.info.name[0] | LOCK_CELL_PINNED;
+    entry.info.id = header.next_id++;
+    entry.info.created_ns = clock_utc_ns();
+    header.generation++;
+    header.used = slot < header.used ? header.used : slot + 1;
+    region_header_encode(&header, header_bytes);
+    region_entry_encode(&entry, entry_bytes);
+    struct txn_item items[] = {
+        {0},
+        write_item(address + LOCK_REGION_BYTES, &marked, sizeof marked),
+        write_item(region_entry_address(cells->directory.grid_bytes, slot), entry_bytes, sizeof entry_bytes),
+        write_item(header_address(cells), header_bytes, sizeof header_bytes)};
+    enum segment_outcome outcome = commit(cells, writer, items, sizeof items / sizeof *items);
+    if (outcome != SEGMENT_DONE)
+        return outcome;
+    remove_from_index(cells, index_of(cells, address));
+    cells->cell[index_of(cells, address)].is_pinned = true;
+    return SEGMENT_DONE;
+}
+
+struct lock_cells *cells_create(const struct node *node, struct lockmgr *manager, uint64_t seed)
+{
+    struct lock_cells *cells = calloc(1, sizeof *cells);
+    if (!cells)
+        return NULL;
+    cells->node = node;
+    cells->manager = manager;
+    cells->seed = seed;
+    cells->location = UINT64_MAX;
+    return cells;
+}
+
+void cells_free(struct lock_cells *cells)
+{
+    if (!cells)
+        return;
+    free_index(cells);
+    region_directory_free(&cells->directory);
+    free(cells);
+}
