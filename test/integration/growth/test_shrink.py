@@ -7,10 +7,12 @@ import contextlib
 import json
 import os
 import random
+import subprocess
+import sys
 import threading
 import unittest
 
-from lib import case
+from lib import case, releases
 from lib.grid import Grid
 from lib.memory_loss import lose_memory
 from lib.names import NamesGrid
@@ -24,6 +26,16 @@ SOON, NEVER = 'shrink_after = "1s"', "shrink_after = 0"
 USED_AT, FLOOR_AT = 44, 120
 VALUE = b"v" * 3000
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or "1")
+IDLE_CLIENT = """
+import mcomp, sys
+values = mcomp.Grid(sys.argv[1], timeout=240).dict("values", size=4 << 20)
+values["0"] = 0
+print("open", flush=True)
+sys.stdin.read()
+for number in range(700):
+    values[str(number)] = b"v" * 3000
+print(len(values))
+"""
 
 
 def fill(values, mib=1 << 20, **options):
@@ -158,6 +170,20 @@ class Rules(ShrinkTestCase):
         self.assertEqual(neighbour.info.address, info.address + info.length)
         self.assertEqual(len(fill(values, 2)) + 1, len(values))
         self.assertEqual(neighbour.read(0, 2 * MIB), bytes(2 * MIB))
+
+    @case.only_in_full_runs
+    def test_idle_clients_of_earlier_releases_follow(self):
+        for commit in "5ace7b0", "d98959e8":
+            self.start()
+            environment = {**os.environ, "PYTHONPATH": f"{releases.sources(commit)}/clients/python"}
+            command = [sys.executable, "-c", IDLE_CLIENT, self.grid.config]
+            with subprocess.Popen(command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as client:
+                self.assertEqual(client.stdout.readline(), b"open\n")
+                self.grid.mcomp("region", "shrink", "dict/values")
+                neighbour = self.client.create_region("neighbour", 2 * MIB)
+                self.assertLess(neighbour.info.address, 4 * MIB)
+                self.assertEqual(client.communicate()[0], b"700\n")
+            self.assertEqual(neighbour.read(0, 2 * MIB), bytes(2 * MIB))
 
     def test_chosen_sizes_and_older_structures_shrink_only_on_command(self):
         self.start()

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Compares seeded random steps with an array as the model. A dictionary must match it exactly; a cache may lose
  *  entries once it has been full. A key never gets the same version twice, even if the dictionary is cleared while its
- *  clock stands still. */
+ *  clock stands still, or its blocks are emptied into each other. */
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "region.h"
+#include "core/structures/dict_layout.h"
 #include "faults/simulation/rng.h"
 
 #define SEEDS 40u
@@ -173,6 +174,28 @@ static void clear(struct model *model, uint64_t seed)
     CHECK(check_all_keys(model, seed) == 0);
 }
 
+/** Moves what fits of the last block into random others, and gives it up if that was everything. */
+static void empty_last_block(struct model *model, uint64_t seed)
+{
+    struct region *region = &model->region;
+    struct dict *dict = &region->dict;
+    const struct dict_compaction *moved = region->compaction;
+    for (uint32_t slot = 0; slot < dict->slots; slot += moved->words ? moved->words : 64) {
+        uint32_t from = dict_block_of_slot(dict, slot, le32_get(region->bytes + dict_slot_offset(slot)));
+        uint32_t to = from == dict->used - 1 ? rng_below(&model->rng, dict->used) : from;
+        const struct dict_full_block blocks = {.from = from, .from_block = region_block(region, from), .to = to, .to_block = region_block(region, to), .table = region->bytes + DICT_TABLE_AT};
+        const struct dict_slot_move move = {slot, slot + 1 + rng_below(&model->rng, 2000), 50 + rng_below(&model->rng, 51)};
+        CHECK(dict_move_slots(dict, &blocks, &move, model->now_us / 1000, region->compaction) == DICT_DONE);
+        CHECK(moved->words > 0 || moved->was_full);
+        memcpy(region_block(region, from), moved->from, moved->from_bytes);
+        memcpy(region_block(region, to), moved->to, moved->to_bytes);
+        memcpy(region->bytes + dict_slot_offset(slot), moved->word, moved->words * sizeof *moved->word);
+    }
+    dict_drop_unmapped_blocks(dict, region->bytes + DICT_TABLE_AT);
+    dict_set_block_counts(region->bytes, dict);
+    region_reload(region);
+}
+
 static void run(uint64_t seed, bool cache)
 {
     struct model *model = calloc(1, sizeof *model);
@@ -187,6 +210,8 @@ static void run(uint64_t seed, bool cache)
             model->now_us += rng_below(&model->rng, 3000);
         if (seed % 4 == 0 && rng_below(&model->rng, 2000) == 0)
             clear(model, seed);
+        if (seed % 3 == 0 && !cache && rng_below(&model->rng, 200) == 0)
+            empty_last_block(model, seed);
         uint32_t refused = model->refused;
         change(model, seed, rng_below(&model->rng, keys), long_values);
         if (model->refused > refused && refused == 0)
