@@ -314,12 +314,27 @@ static bool report_quota(struct growth *growth, const struct space_demand *deman
            migration_check_quota(context, growth->part, (struct quota_usage){.names = 1}) != MCOMP_OK;
 }
 
+/** Looks for data outside regions on the emptiest node. The search for a gap meets it only where one is long enough. */
+static void find_raw_data(struct growth *growth)
+{
+    struct migration_context *context = growth->context;
+    const bool tried[GRID_NODES_MAX] = {false};
+    uint32_t node =
+        region_emptiest_node(&context->directory, migration_count_usable_nodes(context, growth->part), tried);
+    if (node != MCOMP_NO_NODE && region_free_bytes(&context->directory, node) >= context->node->size / 2 &&
+        peers_probe(context, node * context->node->size) == MCOMP_OK &&
+        migration_check_no_raw_data(context, node) == MCOMP_RESOURCE_EXHAUSTED)
+        (void)should_continue(growth, MCOMP_RESOURCE_EXHAUSTED);
+}
+
 /** Replaces the last error with one that says why the part cannot grow, and what to do. */
 static enum mcomp_status report_no_space(struct growth *growth)
 {
     struct migration_context *context = growth->context;
     const struct mcomp_region_info *info = &growth->part->entry.info;
     char size[UNITS_TEXT_BYTES];
+    if (growth->obstacle.status == MCOMP_OK && may_split(growth))
+        find_raw_data(growth);
     if (growth->obstacle.status != MCOMP_OK)
         return migration_fail(context, growth->obstacle.status, "%s", growth->obstacle.text);
     (void)units_format_bytes(info->bytes, size);

@@ -183,8 +183,13 @@ static void empty_last_block(struct model *model, uint64_t seed)
     for (uint32_t slot = 0; slot < dict->slots; slot += moved->words ? moved->words : 64) {
         uint32_t from = dict_block_of_slot(dict, slot, le32_get(region->bytes + dict_slot_offset(slot)));
         uint32_t to = from == dict->used - 1 ? rng_below(&model->rng, dict->used) : from;
-        const struct dict_full_block blocks = {.from = from, .from_block = region_block(region, from), .to = to, .to_block = region_block(region, to), .table = region->bytes + DICT_TABLE_AT};
-        const struct dict_slot_move move = {slot, slot + 1 + rng_below(&model->rng, 2000), 50 + rng_below(&model->rng, 51)};
+        const struct dict_full_block blocks = {.from = from,
+                                               .from_block = region_block(region, from),
+                                               .to = to,
+                                               .to_block = region_block(region, to),
+                                               .table = region->bytes + DICT_TABLE_AT};
+        const struct dict_slot_move move = {slot, slot + 1 + rng_below(&model->rng, 2000),
+                                            50 + rng_below(&model->rng, 51)};
         CHECK(dict_move_slots(dict, &blocks, &move, model->now_us / 1000, region->compaction) == DICT_DONE);
         CHECK(moved->words > 0 || moved->was_full);
         memcpy(region_block(region, from), moved->from, moved->from_bytes);
