@@ -393,7 +393,15 @@ static void receive_entries(struct engine *engine, const struct raft_message *me
     const struct raft_append_entries *all = &message->append_entries;
     struct raft_message part = *message;
     struct raft_append_entries *append = &part.append_entries;
-    for (unsigned left = all->n_entries; engine->running; left -= append->n_entries) {
+    const struct store_snapshot *snapshot = &engine->store.snapshot;
+    unsigned left = all->n_entries;
+    /* libraft takes entries from the very start of the log for new ones if a snapshot has replaced them. */
+    if (append->prev_log_index == 0 && snapshot->index > 0) {
+        left = left > snapshot->index ? left - (unsigned)snapshot->index : 0;
+        append->prev_log_index = snapshot->index;
+        append->prev_log_term = snapshot->term;
+    }
+    for (; engine->running; left -= append->n_entries) {
         append->entries = all->entries ? all->entries + (all->n_entries - left) : NULL;
         append->n_entries = left;
         append->n_entries = max_batch_entries(append);
