@@ -259,7 +259,8 @@ if(NOT MCOMP_SANITIZE)
   mcomp_some_integration_tests(shrink_large shrink 0 test_large)
   mcomp_some_integration_tests(migration_large migration 0 many_tenants)
   mcomp_some_integration_tests(grpc_bank_large grpc_bank 0 Long)
-  set_property(TEST integration-shrink_large integration-split_large integration-migration_large integration-grpc_bank_large APPEND PROPERTY ENVIRONMENT MCOMP_TEST_LARGE=1)
+  set_property(TEST integration-shrink_large integration-split_large integration-migration_large integration-grpc_bank_large
+    APPEND PROPERTY ENVIRONMENT MCOMP_TEST_LARGE=1)
   set_property(TEST integration-shrink_large integration-split_large integration-migration_large integration-grpc_bank_large APPEND PROPERTY LABELS long)
 endif()
 
@@ -276,7 +277,8 @@ endif()
 
 mcomp_long_under(address integration shrink migration reshaped regions names_client rights restore_part endings serve clients jobs_library grpc_rights)
 # production_bank runs the threads of the journal, replication, the council, migration and TLS.
-mcomp_long_under(thread integration shrink journal durable_grid council migration_load split join tls restart long_values prepared_steps jobs_library web grpc_rights)
+mcomp_long_under(thread integration shrink journal durable_grid council migration_load split join tls restart long_values prepared_steps jobs_library
+  web grpc_rights)
 
 foreach(name snapd restart transactions_hostile split split_large migration migration_large)
   if(TEST integration-${name})

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "client/regions/reclaim.h"
 
-#include <unistd.h>
+#include <poll.h>
 
 #include "base/clock.h"
 #include "client/call.h"
 
 #define REQUEST_TIMEOUT_MS 1500u
-#define POLL_US 5000u
+#define POLL_MS 5
 
 static bool take_ticket(const struct query *query, const Mcomp__V1__Response *response)
 {
@@ -54,7 +54,7 @@ bool reclaim_wait(struct reclaim *reclaim, uint64_t deadline_ns)
     while (reclaim_poll(reclaim)) {
         if (clock_mono_ns() >= deadline_ns)
             return false;
-        (void)usleep(POLL_US);
+        (void)poll(NULL, 0, POLL_MS);
     }
     return true;
 }

@@ -18,7 +18,7 @@ from lib.memory_loss import lose_memory
 from lib.names import NamesGrid
 from lib.python_client import mcomp
 from lib.snapshots import take
-from lib.waiting import PATIENCE_S, wait_until
+from lib.waiting import PATIENCE_S, idle, wait_until
 
 KIB, MIB = 1 << 10, 1 << 20
 SMALL = MIB + 128 * KIB  # no less than a new dictionary or queue
@@ -285,8 +285,10 @@ class Gaps(ShrinkTestCase):
         models = {name: {} for name in "abc"}
 
         def restart_a_server():
-            threading.Event().wait(rng.uniform(0.1, 0.8))
-            self.grid.restart(rng.randrange(2))
+            node = rng.randrange(2)
+            idle(rng.uniform(0.05, 0.5))
+            self.grid.kill(node)
+            self.grid.restart(node)
 
         def insist(function, *arguments):
             """Repeats a change whose outcome a kill has left unknown."""
