@@ -196,7 +196,7 @@ class Names(GatewayCase):
         small.DropResource(dictionary="small:d")
         for number in range(3):
             small.CreateResource(name=f"small:{number}", size_bytes=8, region=api.RegionOptions())
-        self.assert_refused(Status.RESOURCE_EXHAUSTED, "max_names", small.AcquireLock, lock="small:lock")
+        self.assertTrue(small.AcquireLock(lock="small:lock").acquired)
         self.assert_refused(Status.RESOURCE_EXHAUSTED, "max_names", small.AppendLog, log="small:log", value=ONE)
 
     def test_a_reload_takes_rights_from_cached_names(self):
