@@ -31,9 +31,11 @@ static struct fake_server *second(uint32_t node)
     return others.servers[node];
 }
 
-static unsigned lookup_count;
-static bool dns_down;       /* simulates a DNS outage */
-static uint32_t unknown_ms; /* delay before the lookup of the second process fails; 0 if both names resolve */
+/* These apply to the thread that connects, not to background searches. */
+static _Thread_local unsigned lookup_count;
+static _Thread_local bool dns_down; /* simulates a DNS outage */
+static _Thread_local uint32_t
+    unknown_ms; /* delay before the lookup of the second process fails; 0 if both names resolve */
 
 enum mcomp_status __real_config_resolve(const struct config_endpoint *endpoint, bool passive,
                                         struct sockaddr_storage *out, socklen_t *out_len, size_t max, size_t *count,
