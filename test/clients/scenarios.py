@@ -14,6 +14,7 @@ import subprocess
 import sys
 import unittest
 import zlib
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import scenario
@@ -24,6 +25,7 @@ from lib import case
 from lib.grid import Grid, program
 from lib.names import NamesGrid
 from lib.waiting import PATIENCE_S, wait_until
+from lib.wire import Connection
 
 sys.path.insert(0, f"{TOP}/clients/python")
 import mcomp  # noqa: E402  # pylint: disable=wrong-import-position,wrong-import-order
@@ -103,6 +105,55 @@ class RightsByName(unittest.TestCase):
                         runner.run(call("get")(other, "ana")), Failure("PERMISSION_DENIED"), runner.message
                     )
                     self.assertIn("names", runner.message)
+
+
+class NodeDown(unittest.TestCase):
+    """New clients read a dictionary while the node of its first part, or of the directory, is down."""
+
+    def setUp(self) -> None:
+        self.grid = self.enterContext(Grid(nodes=3, segment_size="16MiB", tls=False, migration="full"))
+        self.admin = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S))
+
+    def read_keys(self, name: str, keys: list[str]) -> list[Any]:
+        command = [*runner_commands()[name], *[self.grid.config] * 3]
+        with subprocess.Popen(
+            command, env=environment(self.grid.config), text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE
+        ) as process:
+            return [Runner(name, process).run(scenario.operation("get")("d", key)) for key in keys]
+
+    def check(self, victims: set[int]) -> None:
+        entries, names = self.admin.dict("d"), [name for name in runner_commands() if name != "asyncio"]
+        entries.update({key: key for key in "abcdefghijkl"})
+        len(entries)  # refreshes the layout
+        nodes = {key: self.node_of(entries._entries.layout.part_for(key.encode()).address) for key in "abcdefghijkl"}
+        for victim in victims:
+            for node in range(2):
+                with Connection(self.grid.port(node), tls=False) as connection:
+                    connection.call("list_regions", refresh=True)
+            self.grid.kill(victim)
+            keys = [key for key, node in nodes.items() if node != victim]
+            self.assertTrue(keys)
+            with ThreadPoolExecutor() as pool:
+                found = dict(zip(names, pool.map(self.read_keys, names, itertools.repeat(keys))))
+            self.assertEqual(found, dict.fromkeys(names, keys), victim)
+            self.grid.restart(victim)
+
+    def node_of(self, address: int) -> int:
+        return address // self.admin.config.segment_size
+
+    def test_spread_dictionary(self) -> None:
+        len(self.admin.dict("d", nodes=3))
+        self.check({self.node_of(self.admin.region("dict/d").address()), 2})
+
+    @case.only_in_full_runs
+    def test_split_dictionary(self) -> None:
+        self.admin.dict("d").update({str(number): bytes(3000) for number in range(2500)})
+        self.grid.migration = "off"  # keeps the parts where they are
+        self.grid.write_config()
+        for node in range(3):
+            self.grid.kill(node)
+            self.grid.restart(node)
+        self.check({0, 1, 2})
 
 
 class Scenarios(unittest.TestCase):

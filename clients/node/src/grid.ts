@@ -644,9 +644,10 @@ export class Grid extends EventEmitter {
         }
     }
 
-    private names(options: CallOptions): Regions {
-        const service = new RegionService(this.context, async (node, op, kind, take, factor) =>
-            (await this.ask(node, op, kind, take, {...options, timeoutMs: (options.timeoutMs ?? this.timeoutMs) * factor})).value);
+    /** @internal Returns the operations on the region directory. */
+    names(options: CallOptions): Regions {
+        const service = new RegionService(this.context, async (node, op, kind, take, factor, signal = options.signal) =>
+            (await this.ask(node, op, kind, take, {...options, signal, timeoutMs: (options.timeoutMs ?? this.timeoutMs) * factor})).value, options.signal);
         return new Regions(this, this.context, this.timeoutMs, callOptions(options), service);
     }
 
@@ -677,7 +678,8 @@ export class Grid extends EventEmitter {
      *  Errors: NOT_FOUND, with the nearest name there is; PERMISSION_DENIED for a name that the user may not use, whether or not the region exists. */
     async region(name: string, options: CallOptions = {}): Promise<Region> {
         checkOptions("region", options);
-        return this.names(withDeadline(options, this.timeoutMs)).find(name);
+        const names = this.names(withDeadline(options, this.timeoutMs));
+        return names.find(name, names.anyNode);
     }
 
     /** All regions that the user may see, in the order of their addresses. */

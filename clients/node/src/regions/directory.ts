@@ -231,6 +231,8 @@ export class Directory {
     entries: Entry[] = [];
     /** Bytes of the added nodes on which regions may be placed. */
     addedBytes = 0n;
+    /** True if the entries come from the name table of another node than the directory's. */
+    isCached = false;
 
     constructor(
         readonly size: bigint,

@@ -13,18 +13,7 @@ import {checkBytes, Transaction} from "../data/transaction.js";
 import type {Watch} from "../data/watch.js";
 import type {Grid, SwapResult} from "../grid.js";
 import type {CommitOptions} from "../txn/run.js";
-import {
-    Directory,
-    encodeEntry,
-    type Entry,
-    ENTRY_BYTES,
-    EXTENDED_FIELDS,
-    fieldsOf,
-    HEADER_BYTES,
-    PAGE,
-    type RegionInfo,
-    slotAddress,
-} from "./directory.js";
+import {encodeEntry, type Entry, EXTENDED_FIELDS, type RegionInfo, slotAddress} from "./directory.js";
 
 export function infoOf(entry: Entry): RegionInfo {
     const {
@@ -39,10 +28,8 @@ export function infoOf(entry: Entry): RegionInfo {
     return withJSON(info);
 }
 
-const NAME_RANGE = [80, 144] as const;
-
-/** Returns the byte ranges [from, to) of a directory entry that identify a region, together with its name: id, state,
- *  flags, address and creation time. */
+/** Returns the byte ranges [from, to) of a directory entry that identify a region: id, state, flags, address and
+ *  creation time. */
 function identityRanges({placeholder}: Entry): (readonly [number, number])[] {
     return [
         [0, 24],
@@ -281,35 +268,16 @@ export class Region {
     /** @internal Gets the epochs of the range's nodes, and then verifies that the region is still in the directory.
      *  Errors: NOT_FOUND. */
     async verify(address: bigint, length: number, options: CallOptions): Promise<void> {
-        const {grid, context, entry} = this,
-            {epochs, initialSize: size, segmentSize} = context,
-            top = size - PAGE,
+        const {grid} = this,
+            {epochs} = this.context,
             nodes = this.nodesOf(address, length);
         // the handshake reports the node's epoch
         await Promise.all(
             nodes.filter((node) => epochs.get(node) === undefined).map((node) => grid.nodeStatus(node, options)),
         );
         const fresh = nodes.map((node) => epochs.get(node)!),
-            [header, data] = (await grid.multi(
-                [
-                    {address: top, length: HEADER_BYTES},
-                    {address: this.entryAddress, length: ENTRY_BYTES},
-                ],
-                options,
-            )) as [Buffer, Buffer];
-        const entryMatches = () =>
-            entry.slot < Directory.fromHeader(size, segmentSize, header).used &&
-            [...identityRanges(entry), NAME_RANGE].every(([from, to]) =>
-                data.subarray(from, to).equals(encodeEntry(entry).subarray(from, to)),
-            );
-        let exists = false;
-        try {
-            exists = entryMatches();
-        } catch (error) {
-            if (!hasStatus(error, "NOT_FOUND")) throw error;
-        }
-        if (!exists) throw await this.droppedError(options);
-        const bytes = data.readBigUInt64LE(fieldsOf(entry).length);
+            bytes = await grid.names(options).currentLength(this.info, nodes);
+        if (bytes === undefined) throw await this.droppedError(options);
         if (bytes < this.info.length) (this as {info: RegionInfo}).info = withJSON({...this.info, length: bytes});
         nodes.forEach((node, i) => this.epochs.set(node, fresh[i]!));
     }

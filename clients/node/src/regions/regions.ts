@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-// Creates, finds, grows and drops regions. The directory is accessed with ordinary reads and transactions, unless its
-// node makes the change (see service.ts).
+// Creates, finds, grows and drops regions. The directory's node does the work (see service.ts). If it is of an earlier
+// release, the directory is accessed with ordinary reads and transactions.
 import type {Context} from "../base/context.js";
 import {fail, hasStatus, ignoreStatus, McompError} from "../base/errors.js";
-import {type Integer, roundUp, toBigInt, toLength} from "../base/split.js";
+import {type Integer, nodeOf, roundUp, toBigInt, toLength} from "../base/split.js";
 import {warnOnce} from "../base/warnings.js";
 import type {CallOptions} from "../conn/call.js";
 import {Retries} from "../conn/retries.js";
@@ -21,6 +21,7 @@ import {
     HEADER_BYTES,
     ID_BYTES,
     isPlaceholder,
+    isValidName,
     PAGE,
     PLACEHOLDER,
     PLACEHOLDER_BYTES,
@@ -55,6 +56,7 @@ export interface NewRegion {
 
 const STRUCTURE_NAME = /^(dict|jobs|log)\//; // region names of dictionaries, job queues and logs
 const UNNAMED_HINT = " (bytes that are not zero count as in use, also where they have no name)";
+const IDENTITY = ["id", "name", "address", "createdNs"] as const; // the id alone is reused after a restore
 const CONTENDED = "other clients keep changing the region directory";
 const SCAN_BYTES = 1 << 20; // chunk size when scanning for non-zero bytes
 // limits how often a client tries to create a name that is taken, but that it then cannot find
@@ -230,25 +232,58 @@ export class Regions {
         return (await this.entries()).map(infoOf);
     }
 
-    /** Returns the entries of all regions that have not been dropped. */
-    async entries(): Promise<Entry[]> {
+    /** The `fallback` that lets all known nodes answer. Not for locks. */
+    get anyNode(): number[] {
+        return [...this.context.nodes.listed.keys()];
+    }
+
+    /** Returns at least the entries of a region and of its other parts, or all entries if the name is empty or invalid.
+     *  That is not enough for changing the directory. While its node does not respond, the `fallback` nodes may answer.
+     *  Errors: NOT_FOUND if there is no directory. */
+    private async search(name: string, fallback: readonly number[] = []): Promise<Directory> {
+        const found = await this.service.lookUp(isValidName(name) ? name : "", fallback);
+        if (found?.slots === 0) throw fail("NOT_FOUND", "the grid has no regions yet");
+        return found ? this.learnNodes(found) : this.load();
+    }
+
+    /** Returns a region's length, or undefined if it no longer exists. While the directory's node is down, each of the
+     *  nodes can vouch for its own memory. Only the directory can say that the region is gone or shorter. */
+    async currentLength(info: RegionInfo, nodes: readonly number[]): Promise<bigint | undefined> {
+        const directory = await this.search(info.name, nodes.slice(0, 1)).catch(ignoreStatus("NOT_FOUND"));
+        const length = directory?.entries.find(
+            (entry) => isInUse(entry) && IDENTITY.every((key) => entry[key] === info[key]),
+        )?.length;
+        if (!directory?.isCached) return length;
+        if (length === undefined || length < info.length) return this.currentLength(info, []);
+        return nodes.length > 1 ? this.currentLength(info, nodes.slice(1)) : length;
+    }
+
+    /** Returns a part whose node serves its data, preferably the first. */
+    async findServingPart(parts: readonly Entry[]): Promise<Entry> {
+        return parts[await this.service.findServing(parts.map(({address}) => nodeOf(this.context, address)))]!;
+    }
+
+    /** Returns the entries that search() finds, except dropped ones. */
+    async entries(name = "", fallback?: readonly number[]): Promise<Entry[]> {
         try {
-            return (await this.load()).entries.filter(isInUse);
+            return (await this.search(name, fallback)).entries.filter(isInUse);
         } catch (error) {
             if (hasStatus(error, "NOT_FOUND")) return [];
             throw error;
         }
     }
 
-    async find(name: string): Promise<Region> {
-        return this.open((await this.findEntry(name)).entry);
+    async find(name: string, fallback?: readonly number[]): Promise<Region> {
+        return this.open((await this.findEntry(name, fallback)).entry);
     }
 
-    /** Returns the directory and a region's entry. Errors: PERMISSION_DENIED for a name that the user may not see;
-     *  otherwise NOT_FOUND. */
-    private async findEntry(name: string): Promise<{directory: Directory; entry: Entry}> {
+    /** Returns the result of search() and a region's entry. Errors: PERMISSION_DENIED for a name that the user may not
+     *  see; otherwise NOT_FOUND. */
+    private async findEntry(name: string, fallback?: readonly number[]): Promise<{directory: Directory; entry: Entry}> {
         try {
-            const directory = await this.load();
+            const matches = await this.search(name, fallback);
+            const isFound = matches.entries.some((entry) => entry.name === shownName(name));
+            const directory = isFound ? matches : await this.search(""); // for suggesting a similar name
             return {directory, entry: directory.find(name)};
         } catch (error) {
             if (hasStatus(error, "NOT_FOUND")) await this.service.checkName(name);
@@ -257,17 +292,12 @@ export class Regions {
     }
 
     /** Returns a region's entry, or undefined if the user sees none of this name. */
-    async lookUp(name: string): Promise<Entry | undefined> {
-        return (await this.entries()).find((entry) => entry.name === shownName(name));
+    async lookUp(name: string, fallback?: readonly number[]): Promise<Entry | undefined> {
+        return (await this.entries(name, fallback)).find((entry) => entry.name === shownName(name));
     }
 
     private newEntry(name: string, spec: NewRegion): Entry {
-        return buildEntry(
-            this.grid,
-            name,
-            spec,
-            this.service.isAvailable ? uniqueCreationTime() : BigInt(Date.now()) * 1000000n,
-        );
+        return buildEntry(this.grid, name, spec, uniqueCreationTime());
     }
 
     async create(name: string, spec: NewRegion): Promise<Region> {
@@ -277,7 +307,6 @@ export class Regions {
         if (node >= grid.config.nodes.length || entry.address >= grid.size) await grid.refreshNodes(this.options);
         if (node >= grid.totalNodes)
             throw fail("INVALID_ARGUMENT", `there is no node ${node}: the grid has ${grid.totalNodes}`);
-        if (!this.service.isAvailable) return this.insert(entry, spec);
         const {length, inPlace, address, type, shape, createdNs} = entry,
             {orOpen = false} = spec;
         const fields = {
@@ -291,7 +320,7 @@ export class Regions {
             nodePlusOne: entry.oneNode ? node + 1 : 0,
         };
         // a user who may only read the region can open it too
-        const existing = orOpen ? await this.lookUp(name) : undefined;
+        const existing = orOpen ? await this.lookUp(name, this.anyNode) : undefined;
         const found = existing ?? (await this.requestRegion(name, fields, orOpen))?.entry;
         return found ? this.openExisting(found, entry, spec) : this.insert(entry, spec);
     }
@@ -315,7 +344,7 @@ export class Regions {
     /** Opens the region that has the name of a new entry, if a server has created it for this entry, or if `spec`
      *  allows that. Errors: ALREADY_EXISTS. */
     private openExisting(existing: Entry, entry: Entry, spec: NewRegion): Region {
-        const isOurs = this.service.isAvailable && existing.createdNs === entry.createdNs;
+        const isOurs = existing.createdNs === entry.createdNs;
         if (
             isOurs ||
             (spec.orOpen &&
@@ -448,7 +477,7 @@ export class Regions {
     /** Extends a region in place. */
     async grow(name: string, length: bigint): Promise<Region> {
         for (const retries = this.retries(); ; await retries.pause(CONTENDED)) {
-            const {directory, entry} = await this.findEntry(name),
+            const {entry} = await this.findEntry(name),
                 {shape, address} = entry;
             const row = entry.type ? (shape.length > 0 ? entry.length / shape[0]! : 0n) : 1n;
             if (length < entry.length || row === 0n || length % row !== 0n)
@@ -462,6 +491,8 @@ export class Regions {
                 // the region has been moved or dropped since the directory was read
                 continue;
             if (isGrown) return this.find(name);
+            const directory = await this.load();
+            if (!hasEntry(directory.entries, entry)) continue;
             if (isPlaceholder(entry))
                 throw fail(
                     "FAILED_PRECONDITION",
@@ -497,17 +528,18 @@ export class Regions {
     /** Drops a region. For a multi-node dictionary, also drops its other parts. */
     async drop(name: string): Promise<void> {
         for (const retries = this.retries(); ; await retries.pause(CONTENDED)) {
-            const {directory, entry} = await this.findEntry(name),
+            const {directory: matches, entry} = await this.findEntry(name);
+            const partsIn = ({entries}: Directory) => [
+                entry,
+                ...entries.filter((item) => isInUse(item) && owningDictionary(item) === entry.name),
+            ];
+            const bytes = partsIn(matches).reduce((sum, {length}) => sum + length, 0n);
+            if (await this.service.drop(entry, bytes)) return;
+            const directory = await this.load(),
                 first = owningDictionary(entry),
-                inUse = directory.entries.filter(isInUse);
-            const dropped = [entry, ...inUse.filter((item) => owningDictionary(item) === entry.name)];
-            if (
-                await this.service.drop(
-                    entry,
-                    dropped.reduce((sum, {length}) => sum + length, 0n),
-                )
-            )
-                return;
+                inUse = directory.entries.filter(isInUse),
+                dropped = partsIn(directory);
+            if (!hasEntry(inUse, entry)) continue;
             if (first && inUse.some((item) => item.name === first))
                 throw fail("FAILED_PRECONDITION", `region ${name} is a part of the dictionary in ${first}: drop that`);
             if (isPlaceholder(entry) && directory.entries.some((item) => item.placeholder !== undefined))

@@ -168,7 +168,7 @@ export abstract class BackingRegions {
 
     /** Grows a full part by half, unless it has changed meanwhile. */
     async grow({entry}: PartLocation, options: CallOptions): Promise<void> {
-        const isUnchanged = async () => hasEntry(await this.access.regions(options).entries(), entry),
+        const isUnchanged = async () => hasEntry(await this.access.regions(options).entries(entry.name), entry),
             {name, length} = entry;
         try {
             if (await isUnchanged())

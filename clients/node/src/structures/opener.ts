@@ -30,7 +30,7 @@ export interface Opened {
 export interface OpenRequest {
     /** Ask the nodes to count the entries. */
     readonly count: boolean;
-    /** Hashes whose parts must be opened even if the dictionary is split, since they may be missing. */
+    /** Hashes whose parts must be opened in any case, since they may be missing. */
     readonly suspects: readonly number[];
     /** Throws if a region holds a different kind of structure. */
     readonly checkKind: (found: OpenPartResult) => void;
@@ -60,7 +60,8 @@ export class Opener {
 
     /** Returns undefined if a region has changed meanwhile. */
     async open(): Promise<Opened | undefined> {
-        this.entries = await this.access.regions(this.options).entries();
+        const regions = this.access.regions(this.options);
+        this.entries = await regions.entries(this.spec.region, regions.anyNode);
         try {
             this.first = await this.findRegion(0);
             return await (this.first.hashes ? this.openSplit() : this.openUnsplit());
@@ -80,14 +81,46 @@ export class Opener {
         };
     }
 
+    private mustOpen({first, last}: HashRange): boolean {
+        return this.request.count || this.request.suspects.some((hash) => first <= hash && hash <= last);
+    }
+
+    /** Returns the parts in order, up to a gap or one that an earlier dictionary may have left. */
+    private listUnsplitParts(): Entry[] {
+        const {first} = this,
+            parts = [first];
+        for (const entry of this.entries) {
+            if (owningDictionary(entry) === first.name && !entry.hashes && entry.id > first.id)
+                parts[numberOfPart(entry.name)] = entry;
+        }
+        const gap = parts.findIndex((entry) => !entry);
+        return gap < 0 ? parts : parts.slice(0, gap);
+    }
+
+    /** Like openFirst(), but uses another part if that node is down. Only the first has the number of parts, so that
+     *  needs a directory with as many as there can be. */
+    private async openAny(known: readonly Entry[]): Promise<OpenPartResult> {
+        if (known.length < this.access.context.config.nodes.length || this.mustOpen(equalRange(0, known.length)))
+            return this.openFirst();
+        const entry = await this.access.regions(this.options).findServingPart(known);
+        const found = entry === this.first ? undefined : await this.tryOpen(entry, 0n);
+        if (!found?.dict?.options) return this.openFirst();
+        found.dict.options.parts = known.length;
+        this.request.checkKind(found);
+        return found;
+    }
+
+    /** Opens as few parts as possible, since their nodes may be down. All have the same id. */
     private async openUnsplit(): Promise<Opened> {
-        const found = await this.openFirst(),
+        const known = this.listUnsplitParts(),
+            found = await this.openAny(known),
             parts = Math.max(1, found.dict?.options?.parts ?? 1);
         const locations = [this.locate(this.first, found.id, equalRange(0, parts))],
             results: Opened["results"] = [found];
         for (let part = 1; part < parts; part++) {
-            const entry = await this.findRegion(part);
-            results.push((await this.tryOpen(entry, found.id)) ?? (await this.createLater(entry, found)));
+            const entry = known[part] ?? (await this.findRegion(part));
+            if (known.length < parts || this.mustOpen(equalRange(part, parts)))
+                results.push((await this.tryOpen(entry, found.id)) ?? (await this.createLater(entry, found)));
             locations.push(this.locate(entry, found.id, equalRange(part, parts)));
         }
         return {locations, results};
@@ -95,14 +128,13 @@ export class Opener {
 
     /** Opens as few parts as possible. The ids of all parts can be computed from any one. */
     private async openSplit(): Promise<Opened> {
-        const {count, suspects, checkKind} = this.request,
+        const {checkKind} = this.request,
             parts = listSplitParts(this.spec.region, this.entries),
             opened = new Map<Entry, OpenPartResult>();
-        const needed = suspects.length > 0 ? suspects : [0];
+        const needed = parts.filter(({hashes}) => this.mustOpen(hashes!));
+        if (needed.length === 0) needed.push(await this.access.regions(this.options).findServingPart(parts));
         let seed = 0n;
-        for (const entry of parts.filter(
-            ({hashes}) => count || needed.some((hash) => hashes!.first <= hash && hash <= hashes!.last),
-        )) {
+        for (const entry of needed) {
             const found =
                 entry === this.first
                     ? await this.openFirst()
@@ -163,7 +195,7 @@ export class Opener {
             },
         } = this;
         if (!dict) return this.send(first, 0n, this.spec.options);
-        const later = (await this.access.regions(this.options).entries()).filter(
+        const later = (await this.access.regions(this.options).entries(this.spec.region)).filter(
             (other) => owningDictionary(other) === first.name && (first.hashes ? other.hashes : other.id > first.id),
         );
         const parts = later.length > 0 ? 1 + Math.max(...later.map(({name}) => numberOfPart(name))) : dict.parts;
@@ -225,7 +257,7 @@ export class Opener {
                 )
             )
                 throw error;
-            const now = await this.access.regions(this.options).entries();
+            const now = await this.access.regions(this.options).entries(this.spec.region);
             if (!hasEntry(now, entry) || !hasEntry(now, this.first)) throw new Moved();
             if (entry.isSuspect && hasStatus(error, "PERMISSION_DENIED"))
                 throw fail(

@@ -211,7 +211,7 @@ export async function growRegion(
                     await requestMigration(access, entry, length, options);
             } catch (cause) {
                 // rights by name follow a region that moves
-                if (!hasStatus(cause, "PERMISSION_DENIED") || hasEntry(await regions.entries(), entry)) throw cause;
+                if (!hasStatus(cause, "PERMISSION_DENIED") || hasEntry(await regions.entries(name), entry)) throw cause;
             }
             const region = await regions.find(name),
                 hasChanged = !hasEntry([region.entry], entry);

@@ -17,7 +17,7 @@ from .._conn.endpoints import NodeHello
 from .._conn.engine import Engine, Watcher
 from .._conn.line_locks import LineLocks
 from .._conn.locator import Locator
-from .._data import regions as named
+from .._data.directory_guard import DirectoryGuard
 from .._version import VERSION
 from ..config import Config
 from ..errors import InvalidArgument
@@ -89,7 +89,7 @@ class Options:
         self.retry_writes, self.strict_values = retry_writes, strict_values
         self.warnings: set[str] = set()  # those already reported
         self.origin = os.urandom(16)  # identifies the Grid object, and all copies of it, across processes
-        self.end = named.DirectoryGuard(self.config) if self.config.segment_size else None
+        self.end = DirectoryGuard(self.config) if self.config.segment_size else None
         self.hooks = (*hooks, *grid_hooks)
         self.identity: Identity | None = None
         if self.config.ca is not None or any(files):

@@ -23,7 +23,7 @@ from .ops import Op, Why
 
 if TYPE_CHECKING:
     from .._base.hooks import Hook
-    from .._data.regions import DirectoryGuard
+    from .._data.directory_guard import DirectoryGuard
     from .._txn.transact import Run
     from .tls import Identity
 
