@@ -197,7 +197,7 @@ func (k *lockOwner) applyTakeResult(l *Lock, s *timedRequest) bool {
 	k.extendLease(s)
 	if result.Taken {
 		l.value, l.memory, l.id, l.held = result.Value, result.Memory, result.Holder, true
-		if result.Address != 0 {
+		if l.take.Lock != "" {
 			l.address = result.Address
 		}
 		k.locks[l] = true

@@ -122,7 +122,7 @@ class Rights(Case):
         self.assertRaisesRegex(mcomp.ResourceExhausted, "user small .*`quota`", small.grow_region, "small:a", MIB)
         self.assertRaisesRegex(mcomp.ResourceExhausted, "user small .*`quota`", small.dict("small:d").put, "key", 1)
         small.create_region("small:b", 8)
-        self.assertRaisesRegex(mcomp.ResourceExhausted, "user small .*`max_names`", small.lock, "small:c")
+        self.assertRaisesRegex(mcomp.ResourceExhausted, "user small .*`max_names`", small.find_lock, "small:c")
 
     def test_refused_dictionaries(self):
         root, shop = self.open_as("root"), self.shop

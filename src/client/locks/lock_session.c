@@ -405,7 +405,7 @@ static bool handle_take_result(const struct query *query, const Mcomp__V1__Respo
     struct mcomp_lock *lock = query->arg;
     const Mcomp__V1__TakeResult *result = response->take;
     lock->taken = result->taken;
-    lock->address = result->address ? result->address : lock->address;
+    lock->address = lock->take.lock[0] ? result->address : lock->address;
     lock->value = result->value;
     lock->memory = result->memory;
     lock->holder = result->holder;

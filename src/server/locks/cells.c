@@ -16,7 +16,7 @@
 /** Cells are identified by their index. Cell 0 is never used, so that no pin has the table's address. */
 struct cell {
     char name[MCOMP_REGION_NAME_BYTES];
-    bool is_bound, is_pinned;
+    bool is_bound, is_pinned, is_watch_only;
     bool is_covered; /* A directory entry, possibly a dropped one, has some of its bytes. */
     bool is_recent;  /* It was used since the clock hand last passed it. */
     uint16_t user;   /* The user for whose share it counts, or 0. */
@@ -326,7 +326,7 @@ bool cells_describe(const struct lock_cells *cells, uint64_t address, struct loc
     if (address - cells->table.address >= cells->table.bytes || address % LOCK_CELL_BYTES >= LOCK_REGION_BYTES)
         return false;
     const struct cell *cell = &cells->cell[index_of(cells, address)];
-    *info = (struct lock_cell_info){cell->name, cell->is_bound, cell->is_pinned};
+    *info = (struct lock_cell_info){cell->name, cell->is_bound && !cell->is_watch_only, cell->is_pinned};
     return true;
 }
 
@@ -343,8 +343,8 @@ enum segment_outcome cells_find(struct lock_cells *cells, const char *name, uint
 {
     uint32_t index = cells->count ? *find_link(cells, name) : 0;
     char stored[MCOMP_REGION_NAME_BYTES] = "";
-    *address = index ? address_of(cells, index) : 0;
-    if (!index)
+    *address = index && !cells->cell[index].is_watch_only ? address_of(cells, index) : 0;
+    if (!*address)
         return SEGMENT_DONE;
     cells->cell[index].is_recent = true;
     enum segment_outcome outcome = read_bytes(cells->node, *address + LOCK_REGION_BYTES, stored, sizeof stored - 1);
@@ -398,32 +398,46 @@ static bool advance_hand(struct lock_cells *cells, uint16_t owner)
     return !was_recent && !cell->is_recent;
 }
 
-enum bind_result cells_bind(struct lock_cells *cells, uint32_t writer, const char *name, uint16_t user,
-                            uint64_t *address)
+static enum segment_outcome write_cell(struct lock_cells *cells, uint32_t writer, uint32_t index,
+                                       const struct lock_binding *binding)
 {
-    if (is_announced(cells, name))
-        return BIND_ANNOUNCED;
     /* Zeroing the words makes the fences and claims of the previous name fail. */
     uint8_t stored[LOCK_CELL_BYTES + 1] = {0};
-    memcpy(stored + LOCK_REGION_BYTES, name, strlen(name) + 1);
-    uint16_t owner = cells->shares[user] >= cells->count / 2 ? user : 0;
+    size_t name_bytes = strlen(binding->name) + 1;
+    if (!binding->is_watch_only)
+        memcpy(stored + LOCK_REGION_BYTES, binding->name, name_bytes);
+    struct txn_item items[] = {{0}, write_item(address_of(cells, index), stored, LOCK_CELL_BYTES)};
+    enum segment_outcome outcome = commit(cells, writer, items, sizeof items / sizeof *items);
+    if (outcome != SEGMENT_DONE)
+        return outcome;
+    remove_from_index(cells, index);
+    cells->cell[index] = (struct cell){.is_recent = true, .is_watch_only = binding->is_watch_only};
+    memcpy(cells->cell[index].name, binding->name, name_bytes);
+    add_to_index(cells, index, binding->user);
+    return SEGMENT_DONE;
+}
+
+enum bind_result cells_bind(struct lock_cells *cells, uint32_t writer, const struct lock_binding *binding,
+                            uint64_t *address)
+{
+    if (is_announced(cells, binding->name))
+        return BIND_ANNOUNCED;
+    uint32_t watched = *find_link(cells, binding->name);
+    if (watched) {
+        *address = address_of(cells, watched);
+        return binding->is_watch_only || write_cell(cells, writer, watched, binding) == SEGMENT_DONE ? BIND_DONE
+                                                                                                     : BIND_RETRY;
+    }
+    uint16_t owner = cells->shares[binding->user] >= cells->count / 2 ? binding->user : 0;
     enum bind_result result = owner ? BIND_SHARE_FULL : BIND_TABLE_FULL;
     for (uint32_t step = 0; step < 2 * cells->count; step++) {
         if (!advance_hand(cells, owner))
             continue;
         *address = address_of(cells, cells->hand);
-        struct txn_item items[] = {{0}, write_item(*address, stored, LOCK_CELL_BYTES)};
-        enum segment_outcome outcome = commit(cells, writer, items, sizeof items / sizeof *items);
-        result = BIND_RETRY;
-        if (outcome == SEGMENT_LOCKED) /* A prepared transaction has a fence in this cell. */
-            continue;
-        if (outcome != SEGMENT_DONE)
+        enum segment_outcome outcome = write_cell(cells, writer, cells->hand, binding);
+        result = outcome == SEGMENT_DONE ? BIND_DONE : BIND_RETRY;
+        if (outcome != SEGMENT_LOCKED) /* Otherwise a prepared transaction has a fence in this cell. */
             break;
-        remove_from_index(cells, cells->hand);
-        (void)lock_cell_get_name(stored, cells->cell[cells->hand].name);
-        cells->cell[cells->hand].is_recent = true;
-        add_to_index(cells, cells->hand, user);
-        return BIND_DONE;
     }
     return result;
 }

@@ -60,9 +60,15 @@ enum bind_result {
     BIND_SHARE_FULL /* The user has half of the cells, and all of those are in use. */
 };
 
-/** Binds a name that has neither a cell nor a region. The table must exist. `user` is 0 if the caller may use all
- * cells. */
-enum bind_result cells_bind(struct lock_cells *cells, uint32_t writer, const char *name, uint16_t user,
+struct lock_binding {
+    const char *name;
+    uint16_t user; /* The user for whose share the cell counts, or 0. */
+    /* The caller may not create the lock. The name is not stored, and is only found by a later cells_bind(). */
+    bool is_watch_only;
+};
+
+/** Binds a name that has no region, and that cells_find() has not found. The table must exist. */
+enum bind_result cells_bind(struct lock_cells *cells, uint32_t writer, const struct lock_binding *binding,
                             uint64_t *address);
 
 /** Keeps the name from being bound until the directory changes. */

@@ -73,7 +73,8 @@ static enum mcomp_status resolve_in_region(const struct lock_cells *cells, const
 }
 
 static enum mcomp_status bind_name(struct lock_cells *cells, const struct executor *executor,
-                                   const struct caller *caller, const char *name, uint64_t *address, struct err *err)
+                                   const struct caller *caller, struct lock_binding *binding, uint64_t *address,
+                                   struct err *err)
 {
     const struct node *node = executor->node;
     struct region_span table;
@@ -87,7 +88,8 @@ static enum mcomp_status bind_name(struct lock_cells *cells, const struct execut
         return refer_to_region(err);
     bool has_share = caller->held_rights && !caller->held_rights->writes_all;
     uint64_t count = (table.to - table.from) / LOCK_CELL_BYTES;
-    enum bind_result result = cells_bind(cells, executor->writer, name, has_share ? caller->client.who : 0, address);
+    binding->user = has_share ? caller->client.who : 0;
+    enum bind_result result = cells_bind(cells, executor->writer, binding, address);
     if (result == BIND_DONE)
         return MCOMP_OK;
     if (result == BIND_RETRY)
@@ -109,21 +111,25 @@ enum mcomp_status lock_resolve_name(struct lock_cells *cells, const struct execu
 {
     const struct node *node = executor->node;
     bool is_take = request->op == WIRE_OP_TAKE;
+    bool must_exist = !is_take && request->full->holders->must_exist;
+    const struct region_span anywhere = {node->base, node->base + node->size};
     struct lock_place place;
     if (!parse_place(is_take ? request->full->take->lock : request->full->holders->lock, &place) ||
-        !lock_rights_allow(caller->held_rights, is_take, place.name,
-                           (struct region_span){node->base, node->base + node->size}))
+        !lock_rights_allow(caller->held_rights, is_take, place.name, anywhere))
         return refer_to_region(err);
     if (cells_refresh(cells) != SEGMENT_DONE || cells_find(cells, place.name, address) != SEGMENT_DONE)
         return report_busy(err);
     const struct region_entry *region = *address ? NULL : region_find(cells_get_directory(cells), place.name);
     if (region)
         return resolve_in_region(cells, node, caller->held_rights, &place, &region->info, address, err);
-    bool is_missing = !*address && !is_take && request->full->holders->must_exist && cells_keep_all_names(cells);
+    bool is_missing = !*address && must_exist && cells_keep_all_names(cells);
     bool is_reserved = !patterns_strip_prefix(place.name);
     if (is_missing || place.offset >= LOCK_REGION_BYTES || is_reserved)
         return refer_to_region(err);
-    enum mcomp_status status = *address ? MCOMP_OK : bind_name(cells, executor, caller, place.name, address, err);
+    struct lock_binding binding = {
+        .name = place.name,
+        .is_watch_only = must_exist || !lock_rights_allow(caller->held_rights, true, place.name, anywhere)};
+    enum mcomp_status status = *address ? MCOMP_OK : bind_name(cells, executor, caller, &binding, address, err);
     *address += place.offset;
     return status;
 }

@@ -97,6 +97,11 @@ class Rivals(unittest.TestCase):
         self.assertTrue(all(map(self.fence_passes, won)), name)
         return bool(won)
 
+    def release(self, name: str) -> None:
+        holder = self.grants[name][-1].rival
+        holder.send("release", name)
+        holder.receive()
+
     def take_new_names(self) -> None:
         """Takes locks that are in a cell, in a pin, in a region, and wherever a race puts them."""
         new, old = self.rivals[:2], self.rivals[2:]
@@ -116,8 +121,7 @@ class Rivals(unittest.TestCase):
         for name, grants in self.grants.items():
             self.assertFalse(self.compete(name, self.rivals), name)
             self.assertTrue(self.fence_passes(grants[-1]), name)
-            grants[-1].rival.send("release", name)
-            grants[-1].rival.receive()
+            self.release(name)
         self.take_all_again()
 
     def take_all_again(self) -> None:
@@ -172,6 +176,10 @@ class Rivals(unittest.TestCase):
         self.take_all_again()
         for choice in ("snapshot", "empty"):
             self.take_snapshot(grid)
+            for name, (*_, grant) in self.grants.items():
+                if grant.address < 1 << 20:  # Version 0.2 puts locks on any node, where they outlive their names.
+                    self.release(name)
+                    wait_until(lambda grant=grant: not self.fence_passes(grant))
             self.client.write(1 << 19, b"changed")  # or the node would recover by itself
             lose_memory(grid, 1)
             grid.start(1)

@@ -91,6 +91,10 @@ class Table(LockNamesCase):
 
     def test_use_as_regions(self) -> None:
         self.check_use_as_regions(self.client)
+        self.client.create_region("first", 64, at=0)
+        with self.client.lock("first") as lock:
+            self.assertEqual(lock.address, 0)
+        self.assertRegex(self.grid.mcomp("lock", "first", "--", "printenv", "MCOMP_FENCE").stdout, rb" 0(x0+)? ")
 
     def test_full_table(self) -> None:
         with self.client.lock("first", shared=True) as first:
@@ -125,7 +129,10 @@ class Table(LockNamesCase):
 
 class Rights(LockNamesCase):
     def setUp(self) -> None:
-        users = {"shop": 'names = "shop:*" quota = "all" max_names = 3', "blog": 'names = "blog:*" quota = "all" read_names = "shop:public"'}
+        users = {
+            "shop": 'names = "shop:*" quota = "all" max_names = 3',
+            "blog": 'names = "blog:*" quota = "all" read_names = "shop:public"',
+        }
         self.grid = self.enterContext(NamesGrid(users, segment_size=K))
         with self.grid.acting_as("shop"):
             self.shop = self.connect(self.grid)
@@ -141,6 +148,7 @@ class Rights(LockNamesCase):
 
     def test_users_are_separated(self) -> None:
         shop, blog = self.shop, self.blog
+        self.assertEqual((blog.watch_lock("shop:public").total, list_names(shop)), (0, []))
         with shop.lock("shop:secret", lease=30) as secret, shop.lock("shop:public") as public:
             self.assertEqual((list_names(blog), blog.watch_lock("shop:public").total), (["shop:public"], 1))
             for place in ("shop:secret", "shop:unused", public.address, "shop:public"):

@@ -86,7 +86,7 @@ export class Lock {
 
     /** Address of the 8-byte lock word. A named lock may have another one after its release. */
     get address(): bigint {
-        return this.taken.address || this.requestedAddress;
+        return this.place && this.taken.value ? this.taken.address : this.requestedAddress;
     }
 
     /** False if the lock was lost or released, or its lease has expired. True only means that the node confirmed it

@@ -391,7 +391,7 @@ class Locker:
             if not node_state.held:
                 node_state.epoch = node_state.conn.epoch
             ticket.value, ticket.memory, ticket.holder_id = op.value.value, op.value.memory, op.value.holder
-            ticket.address = op.value.address or ticket.address
+            ticket.address = op.value.address if ticket.place else ticket.address
             node_state.held[ticket.number] = ticket
             ticket.state = HELD
             ticket.done(ticket)

@@ -145,7 +145,7 @@ static bool read_take_result(const struct query *query, const Mcomp__V1__Respons
 {
     struct acquisition *acquisition = query->arg;
     acquisition->acquired = response->take->taken;
-    if (response->take->address)
+    if (lock_is_by_name(&acquisition->lookup))
         acquisition->token.address = response->take->address;
     acquisition->token.value = response->take->value;
     acquisition->token.memory = response->take->memory;

@@ -59,9 +59,14 @@ void lock_look_up(struct lock_lookup *lookup)
     on_lookup_done(lookup);
 }
 
+bool lock_is_by_name(const struct lock_lookup *lookup)
+{
+    return lookup->address == lock_by_name_address(mcomp_size(rpc_grid(lookup->rpc)));
+}
+
 bool lock_fall_back(struct lock_lookup *lookup, enum mcomp_status status)
 {
-    if (status != MCOMP_INVALID_ARGUMENT || lookup->address != lock_by_name_address(mcomp_size(rpc_grid(lookup->rpc))))
+    if (status != MCOMP_INVALID_ARGUMENT || !lock_is_by_name(lookup))
         return false;
     rpc_run_blocking(lookup->rpc, find_lock, on_lookup_done, lookup);
     return true;

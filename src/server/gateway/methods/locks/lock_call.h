@@ -29,6 +29,9 @@ struct lock_lookup {
 /** Calls found(arg), or fails the call as not applied. The call must have nothing else in flight. */
 void lock_look_up(struct lock_lookup *lookup);
 
+/** Returns true if the node is to resolve the name, so that its result has the lock's address. */
+bool lock_is_by_name(const struct lock_lookup *lookup);
+
 /** If a request's status means that the node does not serve the lock by name, finds or creates its region, continues as
  *  lock_look_up() does, and returns true. */
 bool lock_fall_back(struct lock_lookup *lookup, enum mcomp_status status);
