@@ -174,7 +174,7 @@ func (g *Grid) FindLock(ctx context.Context, place string) (uint64, error) {
 // lockRegion returns the region of the lock at this offset, and creates it if necessary.
 func (g *Grid) lockRegion(ctx context.Context, name string, offset uint64) (*Region, error) {
 	if offset > lockBytes-wordBytes { // a larger offset requires an existing region
-		return g.Region(ctx, name)
+		return g.openRegion(ctx, name)
 	}
 	there, err := g.lookUpRegion(ctx, name)
 	if err != nil {
@@ -189,7 +189,7 @@ func (g *Grid) lockRegion(ctx context.Context, name string, offset uint64) (*Reg
 		region, err = g.CreateRegion(ctx, NewRegion{Name: name, Length: lockBytes})
 	}
 	if errors.Is(err, AlreadyExists) { // another client created it concurrently
-		return g.Region(ctx, name)
+		return g.openRegion(ctx, name)
 	}
 	return region, err
 }

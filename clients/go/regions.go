@@ -51,7 +51,9 @@ func (g *Grid) openRegion(ctx context.Context, name string, fallback ...int) (*R
 // see, and otherwise NotFound.
 func (g *Grid) findEntry(ctx context.Context, op, name string, fallback ...int) (d *directory, e *regionEntry, err error) {
 	if d, err = g.search(ctx, name, fallback...); err == nil && d.lookUp(name) == nil {
-		d, err = g.search(ctx, "") // for suggesting a similar name
+		if all, problem := g.search(ctx, ""); problem == nil && all.lookUp(name) == nil {
+			d = all // for suggesting a similar name
+		}
 	}
 	if err == nil {
 		var fail *Error

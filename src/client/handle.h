@@ -33,7 +33,6 @@ struct mcomp {
     char program[GRID_CLIENT_NAME_BYTES + 1];     /* the name given by the user, or else the program's name */
     uint32_t timeout_ms, connect_timeout_ms, max_sessions;
     bool retry_writes;
-    bool is_server;                /* a server's own client, which reads and changes the region directory itself */
     bool strict_values;            /* see mcomp_set_strict_values() */
     uint8_t end_use;               /* enum grid_end_usage */
     _Atomic uint64_t *segment_ids; /* owned; memory id of each node, 0 until contacted. NULL if not tracked */

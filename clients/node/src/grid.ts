@@ -559,8 +559,8 @@ export class Grid extends EventEmitter {
             throw error;
         };
         options = withDeadline(callOptions(options), this.timeoutMs);
-        const find = () => this.region(name, options), last = this.context.config.nodes.length - 1;
-        const create = (node?: number) => this.createRegion(name, {length: LOCK_BYTES, orOpen: true, node}, options);
+        const find = () => this.names(options).find(name), last = this.context.config.nodes.length - 1;
+        const create = (node?: number) => this.createRegion(name, {length: LOCK_BYTES, node}, options);
         // On the node that has the names: a lock that outlived its name would be held when another client creates one of this name.
         const mayCreate = bytes <= LOCK_BYTES - WORD_BYTES; // else it is in a region that should exist
         const names = this.names(options), existing = mayCreate ? await names.lookUp(name) : (await find()).entry;

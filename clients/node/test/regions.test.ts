@@ -150,10 +150,7 @@ describe("regions", () => {
             await grid.createRegion("prices", {type: "<f8", shape: [100, 3], node: 1});
             assert.deepEqual((await grid.growRegion("prices", 200 * 24)).info.shape, [200n, 3n]);
             assert.equal((await failure(grid.growRegion("prices", 4801))).status, "INVALID_ARGUMENT");
-            assert.match(
-                (await failure(grid.createRegion("all", {length: grid.size}))).message,
-                /no 2097152 bytes in a row/,
-            );
+            assert.match((await failure(grid.createRegion("all", {length: grid.size}))).message, /no 2 MiB in a row/);
             await grid.dropRegion("jobs");
             assert.deepEqual(await grid.read(jobs.info.address, 100000), Buffer.alloc(100000));
             assert.equal((await grid.read(5000, 4)).toString(), "mine");

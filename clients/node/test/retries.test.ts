@@ -46,7 +46,11 @@ describe("when regions change", () => {
                 options = {timeoutMs: 30};
             grid.read = async () => Buffer.from(header.fill(header[16]! + 1, 16, 17)); // the directory's generation
             grid.readInto = async () => {};
-            grid["ask"] = () => Promise.reject(fail("NOT_FOUND", "it has moved"));
+            grid["ask"] = (_, op) =>
+                Promise.reject(
+                    op?.case === "lookUp" ? fail("UNIMPLEMENTED", "too old") : fail("NOT_FOUND", "it has moved"),
+                );
+            region.verify = async () => {};
             dict["store"].invalidate = () => {};
             grid.transfer = (_, address) =>
                 Promise.reject(

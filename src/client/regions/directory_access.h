@@ -45,6 +45,11 @@ MUST_CHECK enum mcomp_status region_read_entry(const struct region_call *call, c
 MUST_CHECK enum mcomp_status region_read_entry_anywhere(const struct region_call *call, const char *name,
                                                         struct region_entry *entry);
 
+/** Asks the directory's node whether a region still exists. Call it before initializing a structure, for which another
+ *  node's word is not enough. Errors: ABORTED if it does not; those of region_look_up(). */
+MUST_CHECK enum mcomp_status region_confirm_in_directory(const struct region_call *call,
+                                                         const struct mcomp_region_info *info);
+
 /** Like region_remote_confirm_missing(), and suggests a similar name. */
 MUST_CHECK enum mcomp_status region_explain_missing(const struct region_call *call, const char *name);
 

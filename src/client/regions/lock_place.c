@@ -10,25 +10,27 @@
 #include "mcomp_lock.h"
 
 #define WORD_BYTES 8u
+#define OPEN_ATTEMPTS 8u /* limits how often other clients may create and drop the region in between */
 
 /** Opens a lock's region, or creates it on the node that holds the directory. If that node loses its memory, the lock
  *  and its name then vanish together; on another node, the old lock could still be held when a client recreates the
- *  name. A new region has only LOCK_REGION_BYTES, so a larger offset requires an existing one. */
+ *  name. A new region has only LOCK_REGION_BYTES, so a larger offset requires an existing one. Does not use `or_open`,
+ *  which may ask other nodes than the directory's. Errors: ALREADY_EXISTS if another client has just created it. */
 static enum mcomp_status open_lock_region(const struct region_call *call, const char *name, uint64_t offset,
                                           struct mcomp_region **region)
 {
-    struct mcomp_region_options options = {.or_open = 1, .on_node = 1, .node = mcomp_nodes(call->grid) - 1};
-    if (offset > LOCK_REGION_BYTES - WORD_BYTES)
-        return mcomp_region_open(call->grid, name, region, call->timeout_ms, call->error);
+    struct mcomp_region_options options = {.on_node = 1, .node = mcomp_nodes(call->grid) - 1};
     enum mcomp_status status = region_open_visible(call, name, region);
     if (status != MCOMP_NOT_FOUND)
         return status;
+    if (offset > LOCK_REGION_BYTES - WORD_BYTES)
+        return region_explain_missing(call, name);
     status = mcomp_region_create(call->grid, name, LOCK_REGION_BYTES, &options, region, call->timeout_ms, call->error);
     options.on_node = 0;
-    bool is_full = status == MCOMP_RESOURCE_EXHAUSTED || status == MCOMP_PERMISSION_DENIED;
-    return is_full ? mcomp_region_create(call->grid, name, LOCK_REGION_BYTES, &options, region, call->timeout_ms,
-                                         call->error)
-                   : status;
+    if (status == MCOMP_RESOURCE_EXHAUSTED || status == MCOMP_PERMISSION_DENIED)
+        status =
+            mcomp_region_create(call->grid, name, LOCK_REGION_BYTES, &options, region, call->timeout_ms, call->error);
+    return status;
 }
 
 /** Checks that the region was created for a lock. Other data is overwritten only if the caller gives an explicit
@@ -66,7 +68,9 @@ enum mcomp_status mcomp_lock_find(struct mcomp *grid, const char *location, uint
     if (is_number)
         return MCOMP_OK;
     snprintf(name, sizeof name, "%.*s", (int)(name_bytes < sizeof name ? name_bytes : sizeof name - 1), location);
-    status = open_lock_region(&call, name, offset, &region);
+    status = MCOMP_ALREADY_EXISTS;
+    for (unsigned attempt = 0; attempt < OPEN_ATTEMPTS && status == MCOMP_ALREADY_EXISTS; attempt++)
+        status = open_lock_region(&call, name, offset, &region);
     if (status != MCOMP_OK)
         return status;
     status = location[name_bytes] ? MCOMP_OK : check_is_lock_region(mcomp_region_info(region), &err);

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "client/queue.h"
-#include "client/regions/handle.h"
+#include "client/regions/region_io.h"
 #include "client/regions/remote.h"
 #include "client/submit.h"
 
@@ -159,13 +159,4 @@ uint32_t region_find_serving_part(const struct region_call *call, const struct r
     while (node_of_part(call->grid, parts, index) != race.winner)
         index++;
     return index;
-}
-
-enum mcomp_status region_confirm_in_directory(const struct region_call *call, const struct mcomp_region_info *info)
-{
-    struct region_entry entry;
-    enum mcomp_status status = region_read_entry(call, info->name, &entry);
-    if (status == MCOMP_NOT_FOUND || (status == MCOMP_OK && !region_is_same(&entry.info, info)))
-        return error_set(call->error, MCOMP_ABORTED, 0, MCOMP_NO_NODE, "region %s was dropped or moved", info->name);
-    return status;
 }

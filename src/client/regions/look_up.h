@@ -23,9 +23,4 @@ MUST_CHECK enum mcomp_status region_look_up(const struct region_call *call, cons
 /** Returns the index of a part whose node serves its data, preferably 0. Also returns 0 if it finds none in time. */
 uint32_t region_find_serving_part(const struct region_call *call, const struct region_parts *parts);
 
-/** Asks the directory's node whether a region still exists. Call it before initializing a structure, for which another
- *  node's word is not enough. Errors: ABORTED if it does not; those of region_look_up(). */
-MUST_CHECK enum mcomp_status region_confirm_in_directory(const struct region_call *call,
-                                                         const struct mcomp_region_info *info);
-
 #endif

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/limits.h"
+#include "client/handle.h"
 #include "client/regions/epochs.h"
 #include "client/regions/handle.h"
 #include "client/regions/look_up.h"
@@ -79,6 +80,15 @@ enum mcomp_status region_read_entry_anywhere(const struct region_call *call, con
                                              struct region_entry *entry)
 {
     return find_entry(call, name, REGION_ANY_NODE, name, entry, NULL);
+}
+
+enum mcomp_status region_confirm_in_directory(const struct region_call *call, const struct mcomp_region_info *info)
+{
+    struct region_entry entry;
+    enum mcomp_status status = region_read_entry(call, info->name, &entry);
+    if (status == MCOMP_NOT_FOUND || (status == MCOMP_OK && !region_is_same(&entry.info, info)))
+        return error_set(call->error, MCOMP_ABORTED, 0, MCOMP_NO_NODE, "region %s was dropped or moved", info->name);
+    return status;
 }
 
 enum mcomp_status region_explain_missing(const struct region_call *call, const char *name)

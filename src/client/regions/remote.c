@@ -15,7 +15,7 @@
 
 bool region_remote_is_used(const struct mcomp *grid)
 {
-    return !grid->is_server;
+    return !grid->follows_server || grid->impersonation;
 }
 
 /** Sends a request to the directory's node, which may have to go through `bytes` of memory. Leaves call->error alone if

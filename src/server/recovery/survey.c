@@ -11,7 +11,6 @@
 #include <unistd.h>
 
 #include "base/clock.h"
-#include "client/handle.h"
 #include "client/in_server.h"
 #include "config/addresses.h"
 #include "mcomp_look.h"
@@ -110,8 +109,6 @@ static enum mcomp_status connect_to(struct mcomp **grid, int side, uint32_t atte
     enum mcomp_status status =
         side < 0 ? mcomp_open(grid, path, &options, error) : mcomp_open_processes(grid, path, side, &options, error);
     fclose(out);
-    if (status == MCOMP_OK)
-        (*grid)->is_server = true;
     if (status == MCOMP_OK && side < 0)
         grid_follow_server(*grid, config);
     return status;

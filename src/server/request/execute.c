@@ -318,28 +318,6 @@ static __attribute__((noinline)) bool reveals_unjournaled_data(const struct node
     return !feed_has_confirmed(node->feed, &ticket);
 }
 
-static bool range_accepts_epoch(const struct node *node, uint64_t region_epoch, uint64_t address, uint64_t length)
-{
-    uint64_t offset;
-    length = node_clip_range(node, address, length, &offset);
-    return page_epochs_accept(restore_gate_epochs(node->gate), region_epoch, offset, length);
-}
-
-bool execute_accepts_old_epoch(const struct node *node, const struct caller *caller, const struct wire_request *request)
-{
-    const struct wire_txn *txn = request->txn;
-    if (request->op == WIRE_OP_READ && caller->needs_exact_epoch)
-        return false;
-    if (!txn)
-        return range_accepts_epoch(node, request->region_epoch, request->address, request->length);
-    /* Steps need no check, since they name their parts by id. */
-    for (uint32_t i = 0; i < txn->item_count; i++) {
-        if (!range_accepts_epoch(node, request->region_epoch, txn->items[i].address, txn->items[i].length))
-            return false;
-    }
-    return txn->item_count > 0;
-}
-
 enum execute_result execute(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
     const struct node *node = executor->node;

@@ -5,6 +5,7 @@
 #define SERVER_REQUEST_EXECUTE_H
 
 #include "server/monitor/stats.h"
+#include "server/names/epoch_check.h"
 #include "server/recovery/restore_gate.h"
 #include "server/request/node.h"
 #include "server/request/operations.h"
@@ -28,23 +29,6 @@ struct executor {
 
 /** Validates and executes a request. Updates the statistics if it completes. */
 enum execute_result execute(const struct executor *executor, const struct wire_request *request, struct reply *reply);
-
-#define OLD_EPOCH_TEXT \
-    "the region may have been dropped, or the node was restored, since the client looked it up: look it up again"
-
-/** The slow path of has_stale_region_epoch(), for an epoch that is not the current one. */
-bool execute_accepts_old_epoch(const struct node *node, const struct caller *caller,
-                               const struct wire_request *request);
-
-/** Returns true if the memory of a validated request may have been reallocated since the client looked its region up.
- *  Call it inside the restore gate. */
-static inline bool has_stale_region_epoch(const struct node *node, const struct caller *caller,
-                                          const struct wire_request *request)
-{
-    return __builtin_expect(request->region_epoch != 0, 0) &&
-           request->region_epoch != segment_region_epoch(node->segment) &&
-           !execute_accepts_old_epoch(node, caller, request);
-}
 
 /** Returns true for a read or write. */
 static inline bool is_plain(const struct request *request)

@@ -41,7 +41,7 @@ int main(int argc, char **argv)
     uint64_t bytes = strtoull(argv[5], NULL, 10);
     enum mcomp_status status = mcomp_open(&grid, argv[1], NULL, &error);
     if (status == MCOMP_OK) {
-        grid->is_server = true; /* so that this process runs the transactions */
+        grid->follows_server = true; /* so that this process runs the transactions */
         if (strcmp(argv[3], "create") == 0)
             status = mcomp_region_create(grid, argv[4], bytes, NULL, NULL, MCOMP_NO_TIMEOUT, &error);
         else if (strcmp(argv[3], "grow") == 0)

@@ -281,9 +281,9 @@ export class Regions {
      *  see; otherwise NOT_FOUND. */
     private async findEntry(name: string, fallback?: readonly number[]): Promise<{directory: Directory; entry: Entry}> {
         try {
-            const matches = await this.search(name, fallback);
-            const isFound = matches.entries.some((entry) => entry.name === shownName(name));
-            const directory = isFound ? matches : await this.search(""); // for suggesting a similar name
+            const directory = await this.search(name, fallback);
+            const isFound = directory.entries.some((entry) => entry.name === shownName(name));
+            if (!isFound) (await this.search("")).find(name); // its error suggests a similar name
             return {directory, entry: directory.find(name)};
         } catch (error) {
             if (hasStatus(error, "NOT_FOUND")) await this.service.checkName(name);

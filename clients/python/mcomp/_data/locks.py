@@ -234,9 +234,9 @@ def resolve_address(options: Options, target: str | int) -> named.Steps[int]:
         spec = named.region_spec(config, name, LOCK_BYTES, None, None, None, None, None)
         try:
             try:  # prefer the directory's node, or the lock could outlive its name and be held twice
-                info = yield from region_requests.create(options, spec, config.nodes - 1, True)
+                info = yield from region_requests.create(options, spec, config.nodes - 1, False)
             except (ResourceExhausted, PermissionDenied):
-                info = yield from region_requests.create(options, spec, None, True)
+                info = yield from region_requests.create(options, spec, None, False)
         except AlreadyExists:  # another client has just created it
             info = yield from named.look_up(config, name)
     if not plus and (info.length != LOCK_BYTES or info.dtype):

@@ -67,7 +67,9 @@ def look_up(options: Options, name: str) -> Steps[RegionInfo]:
     with contextlib.suppress(NotFound):
         return (yield from regions.look_up(options.config, name, regions.any_node(options.config)))
     yield from check_visible(options, name)
-    return (yield from regions.search(options.config, "")).find(name).info  # the error suggests a similar name
+    (yield from regions.search(options.config, "")).find(name)  # the error suggests a similar name
+    # It has just been created. A listing's entry will not do, since that of a lock has no slot.
+    return (yield from regions.look_up(options.config, name))
 
 
 def check_visible(options: Options, name: str) -> Steps[None]:
@@ -151,12 +153,13 @@ def grow(options: Options, name: str, length: int) -> Steps[RegionInfo]:
 
 def drop(options: Options, name: str) -> Steps[None]:
     """Drops a region, or a partitioned dictionary with all its parts."""
-    name = regions.shown_name(name)
-    infos = (yield from regions.list_regions(options.config, name)) if regions.is_name(name) else []
+    if options.identity is None and not regions.is_name(name):
+        raise NotFound(f"there is no region {name!r}")
+    name = regions.check_name(name)
+    infos = yield from regions.list_regions(options.config, name)
     parts = [info for info in infos if name in (info.name, regions.parent_dictionary(info))]
     if not parts:
-        yield from check_visible(options, name)
-        parts = [(yield from regions.search(options.config, "")).find(name).info]
+        parts = [(yield from look_up(options, name))]
     length = sum(info.length for info in parts)
     for info in [info for info in parts if info.name == name] or parts:  # the others may have lost their part 0
         if (yield from _send(options, wire.DROP_REGION, {"region": region_key(info)}, length)) is None:

@@ -299,7 +299,8 @@ def region_rows():
     yield "new_region_epoch_range", {"id": 34, "newRegionEpoch": {"address": BIG, "length": 4096}}, None
     yield "check_name", {"id": 34, "checkName": {"name": "jobs/shop:mails"}}, None
     yield "quotas", {"id": 34, "quotas": {"user": "shop", "after": "blog"}}, None
-    yield "list_regions", {"id": 34, "listRegions": {"node": 2, "knownVersion": MAX64, "cached": True, "firstSlot": 7, "withParts": True, "refresh": True}}, None
+    yield "list_regions", {"id": 34, "listRegions": {"node": 2, "knownVersion": MAX64, "cached": True, "firstSlot": 7,
+                                                     "withParts": True, "refresh": True}}, None
 
 
 def log_rows():

@@ -289,7 +289,7 @@ static size_t run_batch(struct test_node *test, enum user user, const struct cal
             done = dict_fast_path_execute(&test->executor, &requests[i], &keys[i], BATCH - i, &reply);
         else if (test == &fast && requests[i].has_job)
             done = job_fast_path_execute(&test->executor, &requests[i], &jobs[i], BATCH - i, &reply);
-        else if (test == &fast && is_plain(&test->node, &requests[i]))
+        else if (test == &fast && is_plain(&requests[i]))
             done = execute_short(&test->executor, &requests[i], BATCH - i, &reply);
         if (done == 0)
             assert_int_equal(execute(&test->executor, &requests[i++].message, &reply), EXECUTED_DONE);
