@@ -94,8 +94,8 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     if (sum_lengths(&call, name, &after) != MCOMP_OK)
         return cli_fail(cli, &error, false);
     if (cli->json)
-        return cli_json_done(cli, output_json(json_pack("{s:I, s:I, s:b}", "bytes_before", (json_int_t)before, "bytes",
-                                                        (json_int_t)after, "deferred", is_deferred)));
+        return cli_json_done(cli, output_json(json_pack("{s:o, s:o, s:b}", "previous_bytes", output_json_number(before),
+                                                        "bytes", output_json_number(after), "deferred", is_deferred)));
     printf("%s: %s", name ? name : "dictionaries and queues", units_format_bytes(after, sizes[0]));
     if (after < before)
         printf(", down from %s\n", units_format_bytes(before, sizes[1]));
