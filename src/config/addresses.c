@@ -100,27 +100,3 @@ bool config_set_addresses(const struct config *config, uint32_t node, bool outsi
     table->current[outside][node] = &record->addresses;
     return true;
 }
-
-static bool reload_node(const struct config *running, uint32_t node, const struct config_node *fresh)
-{
-    struct config_node merged = *config_addresses(running, node);
-    for (enum config_process process = 0; process < CONFIG_PROCESSES; process++)
-        if (config_endpoint_of(&merged, process)->port && config_endpoint_of(fresh, process)->port)
-            *config_endpoint_of(&merged, process) = *config_endpoint_of(fresh, process);
-    return are_equal(&merged, config_addresses(running, node)) || config_set_addresses(running, node, false, &merged);
-}
-
-bool config_reload_addresses(const struct config *running, const struct config *fresh)
-{
-    if (strcmp(fresh->grid, running->grid) != 0 || fresh->segment_size != running->segment_size ||
-        fresh->nodes != running->nodes)
-        return true;
-    for (uint32_t node = 0; node < config_listed_nodes(fresh); node++) {
-        const struct config_node *outside = config_outside_addresses(fresh, node);
-        if (outside && !config_set_addresses(running, node, true, outside))
-            return false;
-        if (node < config_node_count(running) && !reload_node(running, node, &fresh->node[node]))
-            return false;
-    }
-    return true;
-}

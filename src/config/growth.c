@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The parts of a configuration that change while a program runs: the list of added nodes, and the node count. */
+/* The parts of a configuration that change while a program runs: added nodes, the node count, and addresses. */
 #include "config/config.h"
 
 #include <stdlib.h>
@@ -48,5 +48,35 @@ bool config_copy_for_client(struct config *to, const struct config *from)
     memcpy(to->node, from->node, count * sizeof *to->node);
     atomic_init(&to->growth->listed, count);
     atomic_init(&to->growth->joined, count);
+    return true;
+}
+
+static bool reload_node(const struct config *running, uint32_t node, const struct config_node *fresh)
+{
+    struct config_node merged = *config_addresses(running, node);
+    bool has_moved = false;
+    for (enum config_process process = 0; process < CONFIG_PROCESSES; process++) {
+        struct config_endpoint *old = config_endpoint_of(&merged, process);
+        const struct config_endpoint *now = config_endpoint_of(fresh, process);
+        if (old->port && now->port && strcmp(old->text, now->text) != 0) {
+            *old = *now;
+            has_moved = true;
+        }
+    }
+    return !has_moved || config_set_addresses(running, node, false, &merged);
+}
+
+bool config_reload_addresses(const struct config *running, const struct config *fresh)
+{
+    if (strcmp(fresh->grid, running->grid) != 0 || fresh->segment_size != running->segment_size ||
+        fresh->nodes != running->nodes)
+        return true;
+    for (uint32_t node = 0; node < config_listed_nodes(fresh); node++) {
+        const struct config_node *outside = config_outside_addresses(fresh, node);
+        if (outside && !config_set_addresses(running, node, true, outside))
+            return false;
+        if (node < config_node_count(running) && !reload_node(running, node, &fresh->node[node]))
+            return false;
+    }
     return true;
 }

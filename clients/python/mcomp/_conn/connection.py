@@ -18,7 +18,7 @@ from .._base.portable import CONNECTING_CODES, Socket, error_text
 from .._base.threads import for_this_thread
 from .._version import VERSION
 from ..errors import Outcome, Status, Unauthenticated
-from .endpoints import DnsLookup, NodeHello
+from .endpoints import DnsLookup, NodeHello, ServerAddress
 from .ops import GHOST, SENT, WAITING, Piece, Why, cut, system_error
 from .receive import Receiver
 from .unix_socket import connect
@@ -89,7 +89,7 @@ class Connection(Receiver):
         self.rest: list[memoryview] = []  # of the one frame that the socket took in part
         self.partly: Piece | None = None  # whose frame it is; None: Hello, or there is none
         self.whereabouts = engine.locator.addresses_of(node)
-        self.place = self.whereabouts.serving  # where it is made, or was last
+        self.place: ServerAddress = self.whereabouts.serving  # where it is made, or was last
         self.probe: FailoverProbe | None = None  # where the node has another process
         self.parked: tuple[SecureSocket, float] | None = None  # a TLS socket to `place` on which the next attempt repeats Hello, and when it expires
         self.patience = math.inf  # seconds without an answer until that matters

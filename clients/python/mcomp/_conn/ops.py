@@ -182,7 +182,7 @@ def explain(piece: Piece, timeout: float) -> Why:
     if piece.state != WAITING:
         return Why(Status.DEADLINE_EXCEEDED, f"no answer {within}", node)
     if not conn.ready:
-        remedy = conn.engine.locator.remedy(node) if conn.place.is_unreachable else ""
+        remedy = conn.engine.locator.remedy(node) if conn.place.is_unreachable or conn.last_error is None else ""
         return Why(Status.UNAVAILABLE, f"cannot be reached {within}; attempts: {conn.attempts}, last error: {conn.last_errors()}{remedy}", node)
     if conn.refusals and conn.refusal is not None:
         return Why(conn.refusal.status, f"{conn.refusal.text} (retried for {timeout:.6g} s)", node)
