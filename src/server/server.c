@@ -185,7 +185,10 @@ static enum mcomp_status start_locks(struct server *server, struct err *err)
     const struct segment_info info = segment_info(server->node.segment);
     bool is_replaced = info.restoring || (info.created && server->had_bytes) || server->has_stale_copy;
     enum lock_memory memory = is_replaced ? LOCK_MEMORY_REPLACED : info.created ? LOCK_MEMORY_NEW : LOCK_MEMORY_KEPT;
-    return lock_service_start(&server->node.locks, &server->node, memory, err);
+    if (lock_service_start(&server->node.locks, &server->node, memory, err) != MCOMP_OK)
+        return err->code;
+    server->node.lock_cells = lock_service_get_cells(server->node.locks);
+    return MCOMP_OK;
 }
 
 static enum mcomp_status start_threads(struct server *server, struct err *err)

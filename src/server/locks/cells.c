@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "base/le.h"
 #include "base/limits.h"
+#include "base/lock_guard.h"
 #include "storage/segment/txn/transaction.h"
 
 #define BUSY_ATTEMPTS 50u   /* Other requests hold a stripe for microseconds, and a client retries after 10 ms. */
@@ -26,6 +27,8 @@ struct cell {
 struct lock_cells {
     const struct node *node;
     struct lockmgr *manager;
+    pthread_mutex_t *mutex;
+    bool (*request_table)(const struct node *node);
     uint64_t seed;
 
     bool is_current; /* `directory` and the index were read under `header`. */
@@ -304,6 +307,20 @@ bool cells_get_span(const struct lock_cells *cells, struct region_span *span)
     return location != UINT64_MAX;
 }
 
+bool cells_find_span(struct lock_cells *cells, struct region_span *span)
+{
+    *span = (struct region_span){0};
+    if (!cells || cells_get_span(cells, span))
+        return true;
+    LOCK_GUARD(cells->mutex);
+    return cells_refresh(cells) == SEGMENT_DONE && cells_get_span(cells, span);
+}
+
+pthread_mutex_t *cells_get_mutex(const struct lock_cells *cells)
+{
+    return cells->mutex;
+}
+
 const struct region_directory *cells_get_directory(const struct lock_cells *cells)
 {
     return &cells->directory;
@@ -368,6 +385,11 @@ struct region_entry cells_get_entry(const struct lock_cells *cells, uint64_t add
 
 /* ---- changes ---- */
 
+bool cells_request_table(const struct lock_cells *cells)
+{
+    return cells->request_table(cells->node);
+}
+
 static bool is_announced(const struct lock_cells *cells, const char *name)
 {
     uint64_t hash = hash_name(cells, name);
@@ -380,6 +402,10 @@ static bool is_announced(const struct lock_cells *cells, const char *name)
 
 void cells_announce(struct lock_cells *cells, const char *name)
 {
+    uint32_t watched = cells->count ? *find_link(cells, name) : 0;
+    if (watched)
+        lockmgr_reset_range(cells->manager, address_of(cells, watched), address_of(cells, watched + 1),
+                            clock_mono_ns());
     if (!is_announced(cells, name))
         cells->announced[cells->announced_count++] = hash_name(cells, name);
 }
@@ -467,13 +493,16 @@ enum segment_outcome cells_pin(struct lock_cells *cells, uint32_t writer, uint64
     return SEGMENT_DONE;
 }
 
-struct lock_cells *cells_create(const struct node *node, struct lockmgr *manager, uint64_t seed)
+struct lock_cells *cells_create(const struct node *node, struct lockmgr *manager, pthread_mutex_t *mutex,
+                                bool (*request_table)(const struct node *node), uint64_t seed)
 {
     struct lock_cells *cells = calloc(1, sizeof *cells);
     if (!cells)
         return NULL;
     cells->node = node;
     cells->manager = manager;
+    cells->mutex = mutex;
+    cells->request_table = request_table;
     cells->seed = seed;
     cells->location = UINT64_MAX;
     return cells;

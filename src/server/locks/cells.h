@@ -7,6 +7,8 @@
 #ifndef SERVER_LOCKS_CELLS_H
 #define SERVER_LOCKS_CELLS_H
 
+#include <pthread.h>
+
 #include "core/locks/lockmgr.h"
 #include "core/regions/lock_table.h"
 #include "core/regions/place.h"
@@ -16,8 +18,16 @@
 struct lock_cells;
 
 /** Returns NULL if out of memory. The arguments are borrowed. */
-struct lock_cells *cells_create(const struct node *node, struct lockmgr *manager, uint64_t seed);
+struct lock_cells *cells_create(const struct node *node, struct lockmgr *manager, pthread_mutex_t *mutex,
+                                bool (*request_table)(const struct node *node), uint64_t seed);
 void cells_free(struct lock_cells *cells);
+
+/** Returns the lock service's mutex. */
+pthread_mutex_t *cells_get_mutex(const struct lock_cells *cells);
+
+/** Has the table created in the background, after one on another node is dropped. Returns false if that is impossible.
+ */
+bool cells_request_table(const struct lock_cells *cells);
 
 /** Discards what was read from the segment, because a restore has replaced it. */
 void cells_forget(struct lock_cells *cells);
@@ -28,6 +38,9 @@ MUST_CHECK enum segment_outcome cells_refresh(struct lock_cells *cells);
 /** Gets the table's addresses, which are an empty span if there is none. Returns false before the first refresh. Needs
  *  no mutex. */
 bool cells_get_span(const struct lock_cells *cells, struct region_span *span);
+
+/** Like cells_get_span(), but tries the first refresh if needed. The caller must not hold the mutex. Accepts NULL. */
+bool cells_find_span(struct lock_cells *cells, struct region_span *span);
 
 /** Returns the directory, which is empty if it is missing or damaged. */
 const struct region_directory *cells_get_directory(const struct lock_cells *cells);
@@ -71,7 +84,7 @@ struct lock_binding {
 enum bind_result cells_bind(struct lock_cells *cells, uint32_t writer, const struct lock_binding *binding,
                             uint64_t *address);
 
-/** Keeps the name from being bound until the directory changes. */
+/** Keeps the name from being bound until the directory changes, and makes its watchers ask again. */
 void cells_announce(struct lock_cells *cells, const char *name);
 
 /** Returns the entry that the bound cell at `address` would have as a region, without id and slot. */

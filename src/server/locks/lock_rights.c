@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/locks/lock_rights.h"
 
-#include "core/regions/lock_table.h"
-
 bool lock_rights_allow(const struct rights *rights, bool write, const char *name, struct region_span span)
 {
     return !rights || rights_match_name(rights, write, name) ||

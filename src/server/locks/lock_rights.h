@@ -5,9 +5,11 @@
 #ifndef SERVER_LOCKS_LOCK_RIGHTS_H
 #define SERVER_LOCKS_LOCK_RIGHTS_H
 
+#include "core/regions/lock_table.h"
 #include "core/regions/place.h"
 #include "net/daemon/rights.h"
 #include "net/wire/wire.h"
+#include "server/request/node.h"
 #include "storage/segment/txn/transaction.h"
 
 /** What one request may see of the lock table. */
@@ -17,6 +19,14 @@ struct lock_table_view {
     const struct rights *rights;
     struct region_span table;
 };
+
+/** Returns true for a lock request that identifies its lock by name, or its ticket alone. The lock service checks its
+ * rights. */
+static inline bool lock_request_is_by_name(const struct node *node, const struct wire_request *request)
+{
+    return (request->op == WIRE_OP_TAKE || request->op == WIRE_OP_RELEASE || request->op == WIRE_OP_HOLDERS) &&
+           request->address == lock_by_name_address(config_grid_bytes(node->config));
+}
 
 /** Returns true if the rights, which may be NULL, allow watching, or with `write` taking, a lock of this name anywhere
  *  in `span`. */

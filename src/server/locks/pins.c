@@ -3,12 +3,12 @@
 
 #include <stdlib.h>
 
+#include "base/lock_guard.h"
 #include "server/journal/writer.h"
 #include "server/locks/cells.h"
 #include "server/locks/lock_rights.h"
 #include "server/names/quota.h"
 #include "server/names/region_rules.h"
-#include "server/request/lock_service.h"
 
 #define LISTED_ID_BASE (UINT64_C(1) << 48) /* Above the id of any region. */
 
@@ -28,16 +28,15 @@ struct pin_call {
 static enum segment_outcome run(struct pin_call *call,
                                 enum segment_outcome (*action)(struct lock_cells *cells, struct pin_call *call))
 {
-    struct lock_service *locks = call->executor->node->locks;
+    struct lock_cells *cells = call->executor->node->lock_cells;
     enum segment_outcome outcome;
     do {
-        struct lock_cells *cells = lock_service_acquire_cells(locks);
+        LOCK_GUARD(cells_get_mutex(cells));
         outcome = cells_refresh(cells);
         if (outcome == SEGMENT_UNDONE)
             (void)err_set(call->err, MCOMP_UNAVAILABLE, REPLY_NO_MEMORY_TEXT);
         if (outcome == SEGMENT_DONE)
             outcome = action(cells, call);
-        lock_service_release_cells(locks);
     } while (outcome == SEGMENT_BUSY && call->executor->may_sleep);
     return outcome;
 }
@@ -73,14 +72,42 @@ static enum segment_outcome pin(struct lock_cells *cells, const struct pin_call 
 
 /* ---- transactions ---- */
 
-/** Returns true if the item writes the entry of a region in use. */
+/** Returns true if the item writes the entry of a region. */
 static bool decode_written_entry(const struct region_directory *directory, const struct txn_item *item,
                                  struct region_entry *entry)
 {
     uint64_t start = region_directory_start(directory);
     struct err ignored;
     return item->kind == TXN_ITEM_WRITE && item->length == REGION_ENTRY_BYTES && item->address >= start &&
-           region_entry_decode(item->data, start, entry, &ignored) == MCOMP_OK && entry->state == REGION_IN_USE;
+           region_entry_decode(item->data, start, entry, &ignored) == MCOMP_OK && entry->state != REGION_FREE;
+}
+
+/** Checks that dropping the table would end no lock. */
+static enum mcomp_status check_table_is_idle(const struct lock_cells *cells, struct err *err)
+{
+    struct region_span table;
+    struct lock_cell_info cell;
+    (void)cells_get_span(cells, &table);
+    for (uint64_t address = table.from; cells_describe(cells, address, &cell); address += LOCK_CELL_BYTES) {
+        if (cells_is_in_use(cells, address))
+            return err_set(err, MCOMP_FAILED_PRECONDITION,
+                           "region %s holds named locks that are in use: stop their programs first", LOCK_TABLE_NAME);
+    }
+    return MCOMP_OK;
+}
+
+/** Checks that no restore has left the table on another node, where a fence from the snapshot would still pass while a
+ *  new lock of that name is held. */
+static enum mcomp_status check_no_stranded_table(const struct lock_cells *cells, const struct node *node,
+                                                 struct err *err)
+{
+    const struct region_directory *directory = cells_get_directory(cells);
+    for (size_t i = 0; i < directory->count; i++) {
+        const struct mcomp_region_info *info = &directory->entries[i].info;
+        if (region_is_lock_table(info) && info->address - node->base >= node->size && cells_request_table(cells))
+            return err_set(err, MCOMP_UNAVAILABLE, "the lock table is being replaced after a restore; try again");
+    }
+    return MCOMP_OK;
 }
 
 static enum segment_outcome guard_entries(struct lock_cells *cells, struct pin_call *call)
@@ -93,6 +120,14 @@ static enum segment_outcome guard_entries(struct lock_cells *cells, struct pin_c
         uint64_t address;
         if (!decode_written_entry(directory, &call->txn->items[i], &entry))
             continue;
+        if (entry.state == REGION_DROPPED) {
+            if (region_is_lock_table(&entry.info) && check_table_is_idle(cells, call->err) != MCOMP_OK)
+                return SEGMENT_UNDONE;
+            continue;
+        }
+        if (region_may_be_lock(&entry.info) &&
+            check_no_stranded_table(cells, call->executor->node, call->err) != MCOMP_OK)
+            return SEGMENT_UNDONE;
         enum segment_outcome outcome = cells_find(cells, entry.info.name, &address);
         if (outcome != SEGMENT_DONE)
             return outcome;

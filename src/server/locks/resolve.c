@@ -8,7 +8,6 @@
 #include "server/journal/writer.h"
 #include "server/locks/lock_rights.h"
 #include "server/names/name_rights.h"
-#include "server/names/region_service.h"
 #include "server/replication/partner_version.h"
 
 /** A parsed "NAME" or "NAME+OFFSET". */
@@ -79,11 +78,8 @@ static enum mcomp_status bind_name(struct lock_cells *cells, const struct execut
     const struct node *node = executor->node;
     struct region_span table;
     (void)cells_get_span(cells, &table);
-    /* After a takeover, an older server would let clients create a second lock of this name. */
     if (table.from == table.to)
-        return partner_is_current(node->config) && region_service_request_lock_table(node->regions)
-                   ? report_busy(err)
-                   : refer_to_region(err);
+        return cells_request_table(cells) ? report_busy(err) : refer_to_region(err);
     if (partner_is_outdated() || journal_writer_refuses_changes(node->journal))
         return refer_to_region(err);
     bool has_share = caller->held_rights && !caller->held_rights->writes_all;

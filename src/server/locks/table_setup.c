@@ -4,8 +4,10 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
+#include "client/regions/reclaim.h"
 #include "core/regions/lock_table.h"
 
+#define RECLAIM_WAIT_NS UINT64_C(2000000000)
 #define TABLE_BYTES_MAX (4u << 20)
 #define SEGMENT_DIVISOR 128u /* The table takes this fraction of a segment, but at least as much as the directory. */
 
@@ -66,6 +68,12 @@ static enum mcomp_status place_table(const struct region_call *call, struct setu
     setup->lowest = 0;
     if (status == MCOMP_RESOURCE_EXHAUSTED)
         status = create_table(call, bytes);
+    if (status != MCOMP_RESOURCE_EXHAUSTED)
+        return status;
+    struct reclaim reclaim = {.grid = call->grid, .nodes = mcomp_nodes(call->grid)};
+    reclaim_start(&reclaim, (struct reclaim_options){.node = reclaim.nodes - 1, .gap_bytes = bytes});
+    (void)reclaim_wait(&reclaim, clock_mono_ns() + RECLAIM_WAIT_NS);
+    status = create_table(call, bytes);
     return status == MCOMP_RESOURCE_EXHAUSTED && bytes > least ? create_table(call, least) : status;
 }
 

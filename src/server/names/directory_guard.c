@@ -4,10 +4,10 @@
 #include <string.h>
 
 #include "core/regions/format.h"
+#include "server/locks/cells.h"
 #include "server/locks/lock_rights.h"
 #include "server/names/directory_change.h"
 #include "server/names/name_rights.h"
-#include "server/request/lock_service.h"
 
 /* ---- the directory's extent ---- */
 
@@ -105,7 +105,7 @@ static bool touches_directory(const struct node *node, struct directory_view *vi
 static bool is_in_lock_table(const struct node *node, uint64_t address, uint64_t length)
 {
     struct region_span table;
-    return lock_service_find_table(node->locks, &table) && lock_rights_is_in_cell(table, address, address + length);
+    return cells_find_span(node->lock_cells, &table) && lock_rights_is_in_cell(table, address, address + length);
 }
 
 /** Returns true if a read before the directory was only authorized because the directory seemed longer then, which can

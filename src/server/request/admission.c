@@ -2,8 +2,8 @@
 #include "server/request/admission.h"
 
 #include "core/regions/format.h"
+#include "server/locks/cells.h"
 #include "server/names/name_check.h"
-#include "server/request/lock_service.h"
 
 static bool deny(const struct wire_request *request, struct reply *reply, struct admission_verdict *verdict,
                  enum mcomp_status status, const char *text)
@@ -22,7 +22,7 @@ static bool try_defer(struct reply *reply, struct admission_verdict *verdict, en
 
 static bool check_names(const struct wire_request *request, struct reply *reply, struct admission_verdict *verdict)
 {
-    bool knows_table = lock_service_find_table(verdict->executor.node->locks, &verdict->locks.table);
+    bool knows_table = cells_find_span(verdict->executor.node->lock_cells, &verdict->locks.table);
     enum name_verdict result =
         name_check_request(&verdict->executor, request, verdict->locks.table, reply, &verdict->refusal);
     if (!knows_table && result != NAME_ALLOWED && result != NAME_MUST_WAIT)

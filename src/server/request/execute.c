@@ -11,9 +11,9 @@
 #include "server/conn/buffers.h"
 #include "server/conn/tenants.h"
 #include "server/journal/writer.h"
+#include "server/locks/lock_rights.h"
 #include "server/request/admission.h"
 #include "server/request/feed.h"
-#include "server/request/lock_service.h"
 #include "storage/segment/changes/journaled.h"
 #include "storage/segment/txn/transaction.h"
 

@@ -11,9 +11,12 @@
 #include "base/lock_guard.h"
 #include "core/locks/lockmgr.h"
 #include "server/conn/io_thread.h"
+#include "server/locks/lock_rights.h"
 #include "server/locks/resolve.h"
 #include "server/names/local_directory.h"
+#include "server/names/region_service.h"
 #include "server/recovery/lost_memory.h"
+#include "server/replication/partner_version.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/changes/journaled.h"
 
@@ -271,24 +274,10 @@ static bool may_hold_cb(void *arg, const struct lockmgr_conn *lock_conn, uint64_
     return lock_may_hold(locks->cells, locks->node, conn->rights, address);
 }
 
-struct lock_cells *lock_service_acquire_cells(struct lock_service *locks)
+/** After a takeover, an older server would ignore the table, and let clients create a second lock of each name. */
+static bool request_table_cb(const struct node *node)
 {
-    pthread_mutex_lock(&locks->lock);
-    return locks->cells;
-}
-
-void lock_service_release_cells(struct lock_service *locks)
-{
-    pthread_mutex_unlock(&locks->lock);
-}
-
-bool lock_service_find_table(struct lock_service *locks, struct region_span *table)
-{
-    *table = (struct region_span){0};
-    if (!locks || !locks->cells || cells_get_span(locks->cells, table))
-        return true;
-    LOCK_GUARD(&locks->lock);
-    return cells_refresh(locks->cells) == SEGMENT_DONE && cells_get_span(locks->cells, table);
+    return partner_is_current(node->config) && region_service_request_lock_table(node->regions);
 }
 
 /* ---- request handlers ---- */
@@ -566,6 +555,11 @@ void lock_service_revoke_range(struct lock_service *locks, uint64_t from, uint64
     release_service(locks);
 }
 
+struct lock_cells *lock_service_get_cells(const struct lock_service *locks)
+{
+    return locks->cells;
+}
+
 struct lockmgr_counts lock_service_get_counts(struct lock_service *locks)
 {
     LOCK_GUARD(&locks->lock);
@@ -597,7 +591,7 @@ enum mcomp_status lock_service_start(struct lock_service **out, const struct nod
     *locks = (struct lock_service){.node = node, .tick.task.run = run_timers, .tick_ns = UINT64_MAX};
     enum mcomp_status code = lockmgr_open(&locks->owners, &options, now_ns, err);
     if (code == MCOMP_OK && node_holds_directory(node) &&
-        !(locks->cells = cells_create(node, locks->owners, options.seed)))
+        !(locks->cells = cells_create(node, locks->owners, &locks->lock, request_table_cb, options.seed)))
         code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for locks");
     if (code != MCOMP_OK) {
         lockmgr_close(locks->owners);

@@ -7,11 +7,8 @@
 #ifndef SERVER_REQUEST_LOCK_SERVICE_H
 #define SERVER_REQUEST_LOCK_SERVICE_H
 
-#include "core/regions/lock_table.h"
-#include "core/regions/place.h"
 #include "server/conn/conn.h"
 
-struct lock_cells;
 struct lock_service; /* opaque; thread-safe */
 
 /** State of the memory when the server starts. */
@@ -47,21 +44,8 @@ void lock_service_renew_rights(struct conn *conn);
 /** Revokes all locks after a restore, before the new memory is served. No operation may be running. */
 void lock_service_revoke_all(struct lock_service *locks, uint32_t writer);
 
-/** Returns true for a lock request that identifies its lock by name, or its ticket alone. The service checks its
- * rights. */
-static inline bool lock_request_is_by_name(const struct node *node, const struct wire_request *request)
-{
-    return (request->op == WIRE_OP_TAKE || request->op == WIRE_OP_RELEASE || request->op == WIRE_OP_HOLDERS) &&
-           request->address == lock_by_name_address(config_grid_bytes(node->config));
-}
-
-/** Gets the addresses of the node's lock table, which are an empty span if it has none. Returns false if the directory
- *  cannot be read now. Call it inside the restore gate. Accepts NULL. */
-bool lock_service_find_table(struct lock_service *locks, struct region_span *table);
-
-/** Lock and unlock the service's mutex, for access to the lock table. Only on the directory's node. */
-struct lock_cells *lock_service_acquire_cells(struct lock_service *locks);
-void lock_service_release_cells(struct lock_service *locks);
+/** Returns the service's lock table, or NULL unless the node holds the region directory. */
+struct lock_cells *lock_service_get_cells(const struct lock_service *locks);
 
 struct lockmgr_counts lock_service_get_counts(struct lock_service *locks);
 

@@ -28,6 +28,7 @@ struct node {
     struct restore_gate *gate;
     struct txn_sessions *sessions;
     struct lock_service *locks;
+    struct lock_cells *lock_cells;  /* Owned by `locks`. NULL on nodes that do not hold the region directory. */
     struct lost_memory *lost;       /* borrowed */
     struct feed *feed;              /* NULL if changes are never recorded. */
     struct primary *primary;        /* NULL in a grid with one copy. */

@@ -5,9 +5,9 @@
 #include <inttypes.h>
 
 #include "core/regions/format.h"
+#include "server/locks/lock_rights.h"
 #include "server/names/directory_guard.h"
 #include "server/names/name_rights.h"
-#include "server/request/lock_service.h"
 
 static enum mcomp_status check_length(const struct node *node, uint64_t length, struct err *err)
 {

@@ -8,7 +8,6 @@
 #include "base/clock.h"
 #include "server/conn/tenants.h"
 #include "server/locks/pins.h"
-#include "server/names/local_directory.h"
 #include "server/structures/multi_step.h"
 
 /* Size of a response without data or failed compares, or with one of the error messages below. */
@@ -403,7 +402,7 @@ enum execute_result run_items(const struct executor *executor, const struct wire
     enum execute_result executed;
     if (executor->refusal)
         return reject_transaction(executor, request, reply, executor->refusal->code, executor->refusal->text);
-    if (node_holds_directory(executor->node)) {
+    if (executor->node->lock_cells) {
         struct err err;
         enum segment_outcome outcome = lock_pins_guard(executor, request->txn, &err);
         if (outcome == SEGMENT_UNDONE)

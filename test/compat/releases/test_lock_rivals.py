@@ -197,12 +197,14 @@ class Rivals(unittest.TestCase):
             grid = self.enterContext(Grid(nodes=nodes, segment_size=size, snapd=True))
             grid.mcomp("snapshot", "restore", "--yes", file)
             self.connect(grid)
-            self.assertTrue(self.compete("lock-2", self.rivals[2:]))  # a pin of the first table
+            pin, cell = list(self.grants)[-14], list(self.grants)[-16]  # as take_new_names() left them in the snapshot
+            for name in (pin, cell):
+                self.assertTrue(self.compete(name, self.rivals[2:]))
             self.reuse_all_cells()
-            pinned = self.grants.pop("lock-2")
-            self.assertTrue(self.fence_passes(pinned[-1]))
+            for name in (pin, cell):
+                self.assertTrue(self.fence_passes(self.grants[name][-1]))
+                self.release(name)
             self.take_all_again()
-            self.grants["lock-2"] = pinned
 
 
 if __name__ == "__main__":

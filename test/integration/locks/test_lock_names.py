@@ -91,6 +91,7 @@ class Table(LockNamesCase):
 
     def test_use_as_regions(self) -> None:
         self.check_use_as_regions(self.client)
+        wait_until(lambda: self.grid.mcomp("region", "drop", "mcomp/locks", check=False).returncode == 0)
         self.client.create_region("first", 64, at=0)
         with self.client.lock("first") as lock:
             self.assertEqual(lock.address, 0)
@@ -102,6 +103,7 @@ class Table(LockNamesCase):
         held = [self.client.lock(f"held:{number}", lease=30) for number in range(CELLS - 1)]
         self.assertRaises(mcomp.CompareFailed, self.client.transaction().fence(first).commit)
         self.assertRaisesRegex(mcomp.FailedPrecondition, "511 lock names in use", self.client.lock, "first")
+        self.assertRaisesRegex(mcomp.FailedPrecondition, "in use", self.client.drop_region, "mcomp/locks")
         held.pop().release()
         self.assertGreater(self.client.lock("first").number, first.number)
 

@@ -537,7 +537,8 @@ export class Locks {
 
     constructor(private readonly context: Context) {}
 
-    /** Acquires a lock by address or by name. Returns undefined if the node declines to resolve the name. Errors: McompError INVALID_ARGUMENT, and any error from the node. */
+    /** Acquires a lock by address or by name. Returns undefined if the node declines to resolve the name.
+     *  Errors: McompError INVALID_ARGUMENT, and any error from the node. */
     async acquire(target: bigint | string, options: LockOptions, lookupMs: number): Promise<Lock | undefined> {
         const [address, place] = typeof target === "string" ? [lockByNameAddress(this.context), target] : [target, ""];
         const {shared = false, name = `${hostname()} ${process.pid}`, leaseMs} = options,

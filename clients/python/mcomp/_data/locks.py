@@ -183,7 +183,7 @@ def query_holders(config: Config, target: str | int, seen: int, wait: Duration) 
     address, place = _split_target(config, target)
     node = address // config.segment_size
     wait_ms = max(0, min(int(to_seconds(wait) * 1000), 60000))
-    spec = {"address": address, "lock": place, "seen": seen, "wait_ms": wait_ms}
+    spec: dict[str, Any] = {"address": address, "lock": place, "seen": seen, "wait_ms": wait_ms}
     call = Call(
         (),
         lambda engine, timeout: NodeOp(

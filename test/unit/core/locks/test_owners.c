@@ -221,6 +221,8 @@ static void restarted_server_waits_for_previous_holders(void **state)
     node_start(&node, calls, GRACE);
     LIST_INIT(&contact[0].owners);
     LIST_INIT(&contact[1].owners);
+    assert_true(lockmgr_is_in_use(node.owners, mine.address));
+    assert_false(lockmgr_is_in_use(node.owners, 0));
     assert_int_equal(acquire(1, 1, false, LOCKMGR_NO_LIMIT_MS, &b), LOCKMGR_WAITING);
     assert_int_equal(acquire(1, 2, false, 0, &c), LOCKMGR_DONE);
     assert_false(c.taken.acquired);
