@@ -287,6 +287,23 @@ static enum segment_outcome maintain_part(const struct executor *executor, const
     return SEGMENT_MIGRATING;
 }
 
+/** Removes dropped structures from the structure table, which they would fill in time. */
+static void sweep_structure_table(const struct node *node)
+{
+    for (uint32_t i = 0; i < STRUCTURES_MAX; i++) {
+        uint8_t header[DICT_HEADER_BYTES];
+        struct structure_record record;
+        struct dict dict;
+        struct err err;
+        if (!structure_table_get(node->structures, i, &record) ||
+            segment_read(node->segment, record.offset, sizeof header, header, false) != SEGMENT_DONE)
+            continue;
+        enum mcomp_status status = dict_parse_header(header, node->size - record.offset, &dict, &err);
+        if (status == MCOMP_OK ? dict.id != record.id : status != MCOMP_DATA_LOSS)
+            structure_table_remove(node->structures, i, record.id);
+    }
+}
+
 enum execute_result run_open_part(const struct executor *executor, const struct wire_request *request,
                                   struct reply *reply)
 {
@@ -294,6 +311,8 @@ enum execute_result run_open_part(const struct executor *executor, const struct 
     struct structure_ref structure = structure_ref_from_part(executor->node, open->part);
     struct dict dict = {0};
     struct err err;
+    if (structure_table_begin_sweep(executor->node->structures))
+        sweep_structure_table(executor->node);
     structure.kind = open->dict   ? DICTIONARY_PLAIN
                      : open->jobs ? DICTIONARY_QUEUE
                      : open->log  ? DICTIONARY_LOG

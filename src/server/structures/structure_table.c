@@ -7,6 +7,7 @@
 
 #define PROBES 16u
 #define PLACE_BYTES 65536u
+#define ADDITIONS_PER_SWEEP 128u
 
 /** An entry of the hash table. It is unused if its id is 0. */
 struct slot {
@@ -17,6 +18,7 @@ struct slot {
 struct structure_table {
     pthread_mutex_t lock;                /* Held to add or remove an entry, or to change its length. */
     _Atomic uint64_t first_queue_use_us; /* Uptime at which a job queue was first used, or 0. */
+    _Atomic uint64_t additions;          /* Entries added since the last sweep. */
     struct slot slots[STRUCTURES_MAX];
 };
 
@@ -67,6 +69,7 @@ static struct slot *find_or_add_slot(struct structure_table *table, uint64_t id,
     store_relaxed(&slot->epoch, 0);
     store_relaxed(&slot->was_shortened, false);
     store_relaxed(&slot->id, id);
+    atomic_fetch_add_explicit(&table->additions, 1, memory_order_relaxed);
     return slot;
 }
 
@@ -123,6 +126,14 @@ void structure_table_count_refusal(struct structure_table *table, uint64_t id, u
     struct slot *slot = table && id ? find_slot(table, id, offset, id) : NULL;
     if (slot)
         atomic_fetch_add_explicit(&slot->refused, 1, memory_order_relaxed);
+}
+
+bool structure_table_begin_sweep(struct structure_table *table)
+{
+    if (!table || load_relaxed(&table->additions) < ADDITIONS_PER_SWEEP)
+        return false;
+    store_relaxed(&table->additions, 0);
+    return true;
 }
 
 bool structure_table_get(struct structure_table *table, uint32_t index, struct structure_record *record)

@@ -39,6 +39,10 @@ uint64_t structure_table_first_queue_use(struct structure_table *table, uint64_t
 /** Counts a change that the structure refused for lack of space. */
 void structure_table_count_refusal(struct structure_table *table, uint64_t id, uint64_t offset);
 
+/** Returns true after every so many additions. The caller then removes the structures that no longer exist. Accepts
+ *  NULL. */
+bool structure_table_begin_sweep(struct structure_table *table);
+
 /** Copies the entry at `index`, which is below STRUCTURES_MAX. Returns false if it is unused. */
 bool structure_table_get(struct structure_table *table, uint32_t index, struct structure_record *record);
 

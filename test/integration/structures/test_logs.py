@@ -219,6 +219,16 @@ class Entries(EventLogTestCase):
         self.assertEqual(response["status"], "NOT_FOUND")  # the client must look the name up again
         self.assertIn("longer", response["message"])
 
+    def test_an_outdated_length_is_noticed_after_many_logs_were_dropped(self) -> None:
+        """The node's table of structures has 2,048 slots, and knows the lengths."""
+        self.open()
+        for number in range(1, 2100):
+            self.part["id"] = number
+            self.call_ok("write", address=self.part["address"], data=bytes(64))
+            self.call_ok("open_part", part=self.part, log={})
+        self.call_ok("open_part", part={**self.part, "length": 2 * MIB})
+        self.assertEqual(self.connection.call("log_read", part=self.part)["status"], "NOT_FOUND")
+
 
 class Waiting(EventLogTestCase):
     def test_all_waiting_readers_get_the_next_entry(self) -> None:
