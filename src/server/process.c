@@ -1,12 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/process.h"
 
+#include <malloc.h>
+
 #include "base/log.h"
 #include "net/daemon/notify.h"
 #include "server/gateway/gateway.h"
 
 /* Maximum ping interval, so that a server resumed after `docker pause` pings before it is declared hung. */
 #define PING_INTERVAL_S 5.
+#define TRIM_INTERVAL_S 10.
 
 static void gateway_stopped_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
 {
@@ -63,6 +66,15 @@ static void watchdog_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int even
         notify_send("WATCHDOG=1");
 }
 
+/** Returns free pages of the heap to the system. glibc would keep the peak of each of its arenas, and threads get other
+ *  arenas after each change of role. */
+static void trim_cb(struct ev_loop *loop UNUSED, ev_timer *watcher UNUSED, int events UNUSED)
+{
+#ifdef __GLIBC__
+    (void)malloc_trim(0);
+#endif
+}
+
 void process_start(struct process *process)
 {
     double half_s = notify_watchdog_s() / 2, period_s = half_s < PING_INTERVAL_S ? half_s : PING_INTERVAL_S;
@@ -72,6 +84,8 @@ void process_start(struct process *process)
     process->gateway_stopped.data = process;
     process->signals = (struct daemon_signals){.stop = stop_cb, .reopen = reopen_cb, .arg = process};
     daemon_signals_start(&process->signals, process->loop);
+    ev_timer_init(&process->trim, trim_cb, TRIM_INTERVAL_S, TRIM_INTERVAL_S);
+    ev_timer_start(process->loop, &process->trim);
     ev_timer_init(&process->watchdog, watchdog_cb, period_s, period_s);
     process->watchdog.data = process;
     if (period_s > 0)
@@ -81,6 +95,7 @@ void process_start(struct process *process)
 void process_stop(struct process *process)
 {
     ev_timer_stop(process->loop, &process->watchdog);
+    ev_timer_stop(process->loop, &process->trim);
     notify_send("STOPPING=1");
     gateway_stop();
     ev_async_stop(process->loop, &process->gateway_stopped);

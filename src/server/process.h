@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Process-level duties of a memory server: handling signals and notifying the service manager. */
+/** Process-level duties of a memory server: handling signals, notifying the service manager, and trimming the heap. */
 #ifndef SERVER_PROCESS_H
 #define SERVER_PROCESS_H
 
@@ -18,7 +18,7 @@ struct process {
     void (*announce_stop)(void *arg); /* Called at once on the first one. May be NULL. */
     void *arg;
     struct daemon_signals signals;
-    ev_timer watchdog;
+    ev_timer watchdog, trim;
     ev_async gateway_stopped; /* Active while the gateway shuts down. */
     bool is_stopping;
 };

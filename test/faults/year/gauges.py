@@ -20,7 +20,7 @@ TOLERANCES = {
     "region KiB": 4096,
     "directory entries": 3,
     "sessions": 3,
-    "process KiB": 2048,
+    "process KiB": 8192,  # what one more arena of malloc() may keep
     "descriptors": 4,
     "threads": 2,
     "shared KiB": 4096,

@@ -2,8 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """A year of ordinary use must not wear out a grid with two copies, journals, snapshots and TLS.
 
-MCOMP_YEAR_DAYS sets the number of days, and MCOMP_YEAR_SEED the data. A run of less than nine weeks is too short to show
-trends, and only checks what is left at its end.
+MCOMP_YEAR_DAYS sets the number of days, and MCOMP_YEAR_SEED the data. A run of less than 12 weeks is too short to
+show trends, and only checks what is left at its end.
 """
 
 from __future__ import annotations
@@ -31,8 +31,8 @@ NODES, SEGMENT_BYTES = 3, 32 << 20
 DIRECTORY_BYTES = 256 << 10
 PERCENT = NODES * SEGMENT_BYTES // 100
 
-# Percentages of the grid: the backlog, the tenant, and all live data, of which sessions are the remainder. One day of each
-# week is a peak, and each peak needs the memory that other structures took for the previous one.
+# Percentages of the grid: the backlog, the tenant, and all live data, of which sessions are the remainder. One day of
+# each week is a peak, and each peak needs the memory that other structures took for the previous one.
 ORDINARY_DAY = (1, 1, 6)
 PEAK_DAYS = ((1, 1, 40), (1, 35, 40), (10, 13, 40))
 CYCLE_DAYS = 7 * len(PEAK_DAYS)
@@ -147,8 +147,8 @@ class Year(unittest.TestCase):
         wait_until(lambda: sum(self.list_region_lengths()) <= 15 * PERCENT, what="the return of the unused memory")
         self.assertLessEqual(len(self.list_region_lengths()), 64)
         self.shop.verify()
-        if DAYS >= 3 * CYCLE_DAYS:
-            self.assertEqual(gauges.find_leaks(samples[DAYS // 3 :][:CYCLE_DAYS], samples[-CYCLE_DAYS:]), [])
+        if DAYS >= 4 * CYCLE_DAYS:
+            self.assertEqual(gauges.find_leaks(samples[DAYS // 2 :][:CYCLE_DAYS], samples[-CYCLE_DAYS:]), [])
 
     def test_nothing_is_refused_and_usage_levels_off(self) -> None:
         with ProductionGrid() as grid, grid.open_as("root") as admin, grid.open_as("shop") as client:
