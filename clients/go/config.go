@@ -75,7 +75,7 @@ type Config struct {
 	Timeout        time.Duration
 	ConnectTimeout time.Duration // of one attempt to connect; 0: 2 s
 
-	files urlFiles
+	files  urlFiles
 	origin configOrigin
 
 	// Of a secured grid: what this client shows, and whose certificates it believes. nil: the files that $MCOMP_CERT and $MCOMP_KEY name, else GRID.crt and
