@@ -13,8 +13,6 @@
 #include "client/call.h"
 #include "client/locks/by_name.h"
 #include "client/locks/lock_session.h"
-#include "client/regions/region_io.h"
-#include "core/regions/lock_table.h"
 
 #define WATCH_MS_MAX 60000u
 #define POLL_NS UINT64_C(250000000) /* background poll interval; a lost connection must be restored within a second */
@@ -215,9 +213,9 @@ static enum mcomp_status get_dispatcher(struct mcomp *grid, struct lock_dispatch
 
 /* ---- taking and releasing ---- */
 
-static enum mcomp_status take(struct mcomp *grid, const char *place, uint64_t address,
-                              const struct mcomp_lock_options *options, struct mcomp_lock **lock, uint32_t timeout_ms,
-                              struct mcomp_error *error)
+enum mcomp_status lock_take(struct mcomp *grid, const char *place, uint64_t address,
+                            const struct mcomp_lock_options *options, struct mcomp_lock **lock, uint32_t timeout_ms,
+                            struct mcomp_error *error)
 {
     struct lock_waiter waiter = {
         .place = place, .address = address, .options = options, .lock = lock, .timeout_ms = timeout_ms, .error = error};
@@ -249,32 +247,7 @@ static enum mcomp_status take(struct mcomp *grid, const char *place, uint64_t ad
 enum mcomp_status mcomp_lock_take(struct mcomp *grid, uint64_t address, const struct mcomp_lock_options *options,
                                   struct mcomp_lock **lock, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    return take(grid, NULL, address, options, lock, timeout_ms, error);
-}
-
-static bool is_name(const char *place)
-{
-    return (place[0] >= 'a' && place[0] <= 'z') || (place[0] >= 'A' && place[0] <= 'Z');
-}
-
-enum mcomp_status mcomp_lock_take_named(struct mcomp *grid, const char *place, const struct mcomp_lock_options *options,
-                                        struct mcomp_lock **lock, uint32_t timeout_ms, struct mcomp_error *error)
-{
-    uint64_t deadline_ns = region_io_deadline_ns(grid, timeout_ms), address;
-    enum mcomp_status status = options ? lock_check_options(options, error) : MCOMP_OK;
-    if (status != MCOMP_OK)
-        return status;
-    do {
-        status = is_name(place) ? take(grid, place, 0, options, lock, region_io_remaining_ms(deadline_ns), error)
-                                : MCOMP_INVALID_ARGUMENT;
-        if (status != MCOMP_INVALID_ARGUMENT)
-            continue;
-        status = mcomp_lock_find(grid, place, &address, region_io_remaining_ms(deadline_ns), error);
-        if (status != MCOMP_OK)
-            return status;
-        status = take(grid, NULL, address, options, lock, region_io_remaining_ms(deadline_ns), error);
-    } while (status == MCOMP_NOT_FOUND && is_name(place) && clock_mono_ns() < deadline_ns);
-    return status;
+    return lock_take(grid, NULL, address, options, lock, timeout_ms, error);
 }
 
 void mcomp_lock_release(struct mcomp_lock *lock)
@@ -322,21 +295,13 @@ static bool handle_holders(const struct query *query, const Mcomp__V1__Response 
     return true;
 }
 
-static enum mcomp_status query_holders(struct mcomp *grid, Mcomp__V1__Holders *request, uint64_t seen, uint32_t wait_ms,
-                                       struct lock_holders *holders, struct mcomp_error *error)
+enum mcomp_status lock_query_holders(struct mcomp *grid, Mcomp__V1__Holders *request, uint64_t seen, uint32_t wait_ms,
+                                     struct lock_holders *holders, struct mcomp_error *error)
 {
     request->seen = seen;
     request->wait_ms = wait_ms < WATCH_MS_MAX ? wait_ms : WATCH_MS_MAX;
     return call_node(grid, WIRE_OP_HOLDERS, split_node(&grid->segment, request->address), request, handle_holders,
                      holders, grid->timeout_ms + request->wait_ms, error);
-}
-
-static Mcomp__V1__Holders holders_by_name(const struct mcomp *grid, const char *place)
-{
-    Mcomp__V1__Holders request = MCOMP__V1__HOLDERS__INIT;
-    request.address = lock_by_name_address(mcomp_size(grid));
-    request.lock = (char *)place;
-    return request;
 }
 
 enum mcomp_status mcomp_lock_watch(struct mcomp *grid, uint64_t address, uint64_t seen, uint32_t wait_ms,
@@ -348,28 +313,5 @@ enum mcomp_status mcomp_lock_watch(struct mcomp *grid, uint64_t address, uint64_
     Mcomp__V1__Holders request = MCOMP__V1__HOLDERS__INIT;
     request.address = address;
     enum mcomp_status status = operations[WIRE_OP_COMPARE_AND_SWAP].check(grid, &word, error);
-    return status == MCOMP_OK ? query_holders(grid, &request, seen, wait_ms, &holders, error) : status;
-}
-
-enum mcomp_status mcomp_lock_watch_named(struct mcomp *grid, const char *place, uint64_t seen, uint32_t wait_ms,
-                                         struct mcomp_lock_state *state, struct mcomp_lock_holder *list,
-                                         size_t capacity, struct mcomp_error *error)
-{
-    struct lock_holders holders = {state, list, capacity, 0};
-    Mcomp__V1__Holders request = holders_by_name(grid, place);
-    enum mcomp_status status =
-        is_name(place) ? query_holders(grid, &request, seen, wait_ms, &holders, error) : MCOMP_INVALID_ARGUMENT;
-    if (status != MCOMP_INVALID_ARGUMENT)
-        return status;
-    status = mcomp_lock_find(grid, place, &holders.address, MCOMP_TIMEOUT_DEFAULT, error);
-    return status == MCOMP_OK ? mcomp_lock_watch(grid, holders.address, seen, wait_ms, state, list, capacity, error)
-                              : status;
-}
-
-enum mcomp_status lock_list_holders(struct mcomp *grid, const char *place, struct lock_holders *holders,
-                                    struct mcomp_error *error)
-{
-    Mcomp__V1__Holders request = holders_by_name(grid, place);
-    request.must_exist = true;
-    return query_holders(grid, &request, 0, 0, holders, error);
+    return status == MCOMP_OK ? lock_query_holders(grid, &request, seen, wait_ms, &holders, error) : status;
 }

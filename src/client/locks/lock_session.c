@@ -500,7 +500,7 @@ enum mcomp_status lock_queue_take(struct mcomp_queue *queue, const char *place, 
     enum mcomp_status status = check_take_arguments(queue->grid, place ? 0 : address, options, error);
     if (status != MCOMP_OK)
         return status;
-    address = place ? lock_by_name_address(mcomp_size(queue->grid)) : address;
+    address = place ? lock_by_name_address(config_grid_bytes(&queue->grid->config)) : address;
     uint32_t node = split_node(&queue->grid->segment, address);
     struct lock_session *lock_session = queue->lock_session ? queue->lock_session : open_session(queue);
     struct node_locks *node_state = lock_session ? get_node_state(lock_session, node) : NULL;

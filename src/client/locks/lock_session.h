@@ -14,6 +14,18 @@
 #include "client/engine.h"
 #include "mcomp_lock.h"
 
+struct lock_holders;
+
+/** The blocking form of lock_queue_take(). Defined in lock.c, like the next function. */
+MUST_CHECK enum mcomp_status lock_take(struct mcomp *grid, const char *place, uint64_t address,
+                                       const struct mcomp_lock_options *options, struct mcomp_lock **lock,
+                                       uint32_t timeout_ms, struct mcomp_error *error);
+
+/** Sends a Holders request whose lock is already set, and waits for the result. */
+MUST_CHECK enum mcomp_status lock_query_holders(struct mcomp *grid, Mcomp__V1__Holders *request, uint64_t seen,
+                                                uint32_t wait_ms, struct lock_holders *holders,
+                                                struct mcomp_error *error);
+
 /** Errors: INVALID_ARGUMENT. */
 MUST_CHECK enum mcomp_status lock_check_options(const struct mcomp_lock_options *options, struct mcomp_error *error);
 
