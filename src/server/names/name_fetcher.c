@@ -24,6 +24,8 @@
 #define PACE_NS UINT64_C(10000000)
 #define BURST 16u                     /* this many such fetches may run without a pause */
 #define OUTAGE_NS UINT64_C(400000000) /* the directory's node counts as down after this long without a response */
+#define CONNECTIONS_DIVISOR \
+    4u /* without patterns, polling may take this fraction of the directory node's connections */
 #define REASON_BYTES 240u
 
 struct name_fetcher {
@@ -243,8 +245,11 @@ static void record_result_locked(struct name_fetcher *fetcher, enum mcomp_status
  *  must not depend on the directory's node. */
 static bool needs_table_locked(const struct name_fetcher *fetcher, const struct fetch_start *start)
 {
-    return start->has_patterns || (!fetcher->is_active && !node_holds_directory(fetcher->options.node) &&
-                                   (fetcher->may_have_old_regions || start->region_epoch != fetcher->first_epoch));
+    const struct config *config = fetcher->options.node->config;
+    bool has_connections = config_node_count(config) - 1 <= config->server.max_connections / CONNECTIONS_DIVISOR;
+    return start->has_patterns ||
+           (!fetcher->is_active && has_connections && !node_holds_directory(fetcher->options.node) &&
+            (fetcher->may_have_old_regions || start->region_epoch != fetcher->first_epoch));
 }
 
 /** Runs one fetch, or frees the table if it is not needed. Called with the lock held, which it releases meanwhile. */

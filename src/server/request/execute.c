@@ -51,6 +51,9 @@ static __attribute__((noinline, cold)) bool is_probe(const struct node *node, co
         return status == MCOMP_INVALID_ARGUMENT || status == MCOMP_UNAVAILABLE;
     if (request->op == WIRE_OP_READ)
         return status == MCOMP_WRONG_NODE && request->length == 1 && request->address % node->config->segment_size == 0;
+    if (request->op == WIRE_OP_CREATE_REGION || request->op == WIRE_OP_GROW_REGION ||
+        request->op == WIRE_OP_DROP_REGION)
+        return status == MCOMP_UNIMPLEMENTED; /* the client does the work instead */
     if (request->op == WIRE_OP_LOOK_UP)
         return status == MCOMP_FAILED_PRECONDITION;
     return request->op == WIRE_OP_OPEN_PART &&
