@@ -8464,7 +8464,7 @@ type pbOpenPart struct {
 	Count bool           `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"` // fill the counts in the result, which reads all jobs of a queue, and all entries of a dictionary in which some may expire
 	Jobs  *pbJobOptions  `protobuf:"bytes,4,opt,name=jobs,proto3" json:"jobs,omitempty"`
 	Log   *pbLogOptions  `protobuf:"bytes,5,opt,name=log,proto3" json:"log,omitempty"` // the same for a queue of jobs, or a log. Only one of the three
-	// A new dictionary or queue gets the slot table of a region of this length, as far as 1 MiB remains for entries. A log that starts small grows to this length.
+	// A new dictionary or queue gets the slot table of a region of this length, as far as 1 MiB remains for entries. A log that starts small grows to it.
 	ExpectedBytes uint64 `protobuf:"varint,6,opt,name=expected_bytes,json=expectedBytes,proto3" json:"expected_bytes,omitempty"`
 	// If above part.length: the node extends or migrates the part until it has this length, and then answers NOT_FOUND. FAILED_PRECONDITION says why it cannot.
 	// Takes the right to write. A node that does not migrate ignores it.
