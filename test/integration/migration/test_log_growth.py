@@ -82,6 +82,7 @@ class LogGrowth(unittest.TestCase):
         self.append("first", 4)
         self.assert_entries("first", 4, 5)
         self.assertIn(b"overwrites its oldest entries", self.grid.mcomp("status", "--json", check=False).stdout)
+        self.assertIn(b"log/first could not grow", self.grid.mcomp("doctor", "--json", check=False).stdout)
         self.client.drop_region("ballast")
         self.grid.kill()  # discards the cached refusal
         self.grid.restart()
