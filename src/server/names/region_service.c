@@ -203,8 +203,9 @@ static void *job_main(void *arg)
     }
     if (is_node_failure(status, &result.error)) {
         bool has_timed_out = status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED;
-        /* a repetition would time out in the client, which would blame this node */
-        bool was_last_chance = runner.timeout_ms < REQUEST_TIMEOUT_MS;
+        /* a repetition would time out in the client, which would blame this node. Without TLS, programs expect
+         * UNAVAILABLE for a node that is down, as when their library reaches it itself. */
+        bool was_last_chance = runner.timeout_ms < REQUEST_TIMEOUT_MS && (job->rights || status != MCOMP_UNAVAILABLE);
         if (has_timed_out && !was_last_chance && result.error.node < GRID_NODES_MAX &&
             result.error.node != service->node->number)
             service->silent_until_ns[result.error.node] = clock_mono_ns() + SILENT_NODE_NS;
