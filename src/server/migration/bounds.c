@@ -123,3 +123,13 @@ enum space_verdict bounds_verify_claim(struct migration_context *context, const 
         return SPACE_CHANGED;
     return status == MCOMP_DATA_LOSS ? SPACE_REFUSED : SPACE_PENDING;
 }
+
+static enum space_verdict verify_cb(void *context, const struct space_demand *demand)
+{
+    return bounds_verify_claim(context, demand);
+}
+
+void bounds_serve_claims(struct migration_context *context)
+{
+    migration_answer_claims(context->shared, verify_cb, context);
+}

@@ -30,6 +30,7 @@ struct migration_shared {
     const struct node *node;
     _Atomic uint64_t excluded_part; /* 1 + the offset of the part whose readers must wait, or 0 */
     _Atomic bool has_waiting_reader;
+    _Atomic uint64_t sliding_id;
     pthread_mutex_t lock; /* guards the fields below */
     pthread_cond_t changed;
     bool is_stopping;
@@ -239,6 +240,25 @@ bool migration_answer_demand(struct migration_shared *shared, enum space_verdict
     return is_new;
 }
 
+void migration_answer_claims(struct migration_shared *shared,
+                             enum space_verdict (*verify)(void *arg, const struct space_demand *demand), void *arg)
+{
+    pthread_mutex_lock(&shared->lock);
+    struct demand_record *interrupted = shared->taken;
+    for (struct demand_record *record = shared->record; record < shared->record + DEMANDS_MAX; record++) {
+        if (record->state != RECORD_QUEUED || record->demand.need != SPACE_CLAIMED || record->due_ns > clock_mono_ns())
+            continue;
+        record->state = RECORD_TAKEN;
+        record->taken_ns = clock_mono_ns();
+        shared->taken = record;
+        pthread_mutex_unlock(&shared->lock);
+        (void)migration_answer_demand(shared, verify(arg, &record->demand), "", false);
+        pthread_mutex_lock(&shared->lock);
+    }
+    shared->taken = interrupted;
+    pthread_mutex_unlock(&shared->lock);
+}
+
 void migration_clear_problem(struct migration_shared *shared)
 {
     pthread_mutex_lock(&shared->lock);
@@ -304,7 +324,7 @@ void migration_finish_reclaim(struct migration_shared *shared)
     pthread_mutex_unlock(&shared->lock);
 }
 
-/* ---- excluding readers ---- */
+/* ---- moving entries within a part ---- */
 
 void migration_exclude_readers(struct migration_shared *shared, uint64_t offset)
 {
@@ -325,6 +345,16 @@ bool migration_excludes_reader(struct migration_shared *shared, uint64_t offset)
         return false;
     shared->has_waiting_reader = true;
     return true;
+}
+
+void migration_set_sliding(struct migration_shared *shared, uint64_t id)
+{
+    shared->sliding_id = id;
+}
+
+bool migration_is_sliding(const struct migration_shared *shared, uint64_t id)
+{
+    return shared && id && shared->sliding_id == id;
 }
 
 /* ---- the seal ---- */

@@ -76,6 +76,10 @@ bool migration_take_demand(struct migration_shared *shared, uint64_t until_ns, s
 bool migration_answer_demand(struct migration_shared *shared, enum space_verdict verdict, const char *reason,
                              bool sets_status);
 
+/** Answers the SPACE_CLAIMED demands that are due, while the thread is working on another. */
+void migration_answer_claims(struct migration_shared *shared,
+                             enum space_verdict (*verify)(void *arg, const struct space_demand *demand), void *arg);
+
 /** Removes the problem from the status. */
 void migration_clear_problem(struct migration_shared *shared);
 
@@ -101,7 +105,7 @@ bool migration_is_reclaiming(struct migration_shared *shared, uint64_t ticket);
 bool migration_take_reclaim(struct migration_shared *shared, struct reclaim_request *request);
 void migration_finish_reclaim(struct migration_shared *shared);
 
-/* ---- excluding readers ---- */
+/* ---- moving entries within a part ---- */
 
 /** Keeps out the requests that read many blocks of a part without locks, and so could miss an entry that moves. Waits
  *  for those that are running. */
@@ -113,6 +117,11 @@ bool migration_admit_readers(struct migration_shared *shared);
 /** Returns true if such a request must wait, with the kind WAIT_MIGRATION. Call it inside the restore gate. Accepts
  *  NULL. */
 bool migration_excludes_reader(struct migration_shared *shared, uint64_t offset);
+
+/** Names the part that is sliding, or none with 0. Its steps must not move entries into the blocks that the slide has
+ *  added or emptied. */
+void migration_set_sliding(struct migration_shared *shared, uint64_t id);
+bool migration_is_sliding(const struct migration_shared *shared, uint64_t id); /* Accepts NULL. */
 
 /* ---- the seal ---- */
 

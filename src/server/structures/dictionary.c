@@ -406,6 +406,13 @@ enum segment_outcome dictionary_read_run(const struct executor *executor, const 
         return outcome;
     uint32_t block = trim_run(run, words), bytes = DICT_BLOCK_HEADER_BYTES;
     uint8_t *answer = words;
+    struct dict now = run->dict;
+    if (block >= now.used) /* The block may have been allocated after the header was read. */
+        outcome = dictionary_read_header(executor, structure, &now, err);
+    if (outcome != SEGMENT_DONE)
+        return outcome;
+    if (now.used > run->dict.used)
+        return dictionary_read_run(executor, structure, run, err);
     while (block < run->dict.used) { /* Repeat until the copy covers all used bytes of the block. */
         uint32_t words_bytes = (run->until - run->slot) * DICT_WORD_BYTES;
         outcome = read_words_and_block(executor, structure, run, block, bytes, answer);

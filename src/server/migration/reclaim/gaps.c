@@ -5,6 +5,7 @@
 
 #include <stdlib.h>
 
+#include "server/migration/bounds.h"
 #include "server/migration/reclaim/resize.h"
 #include "server/migration/shared.h"
 #include "server/migration/update.h"
@@ -110,9 +111,11 @@ static enum mcomp_status shift(const struct node_map *map, struct extent *extent
     const struct migration_plan plan = {.address = address, .bytes = extent->part.entry.info.bytes};
     if (!migration_keeps_rights(&extent->part, address, bytes))
         return report_no_move(map);
-    if (address < extent->to && extent->from < address + bytes)
-        return resize_slide(map->context, &extent->part, address);
-    return migration_run(map->context, &extent->part, &plan);
+    if (address >= extent->to || address + bytes <= extent->from)
+        return migration_run(map->context, &extent->part, &plan);
+    enum mcomp_status status = resize_slide(map->context, &extent->part, address);
+    /* A part that is damaged or stays locked must not keep the other remedies from being tried. */
+    return status == MCOMP_FAILED_PRECONDITION ? report_no_move(map) : status;
 }
 
 /** Returns by how much a part should slide into a gap, so that the goal gains `missing` bytes, or 0 if it cannot. */
@@ -201,6 +204,7 @@ static enum mcomp_status open_gap(struct migration_context *context, const char 
 {
     for (uint32_t moves = 0; moves < MOVES_MAX && !migration_is_stopping(context->shared); moves++) {
         struct node_map map = {.context = context};
+        bounds_serve_claims(context);
         enum mcomp_status status = load_map(&map);
         if (status != MCOMP_OK)
             return status;
@@ -210,7 +214,7 @@ static enum mcomp_status open_gap(struct migration_context *context, const char 
             status = pivot ? widen_gap(&map, pivot, bytes) : report_no_move(&map);
         free(map.extent);
         if (is_open || status != MCOMP_OK)
-            return status == MCOMP_CANCELLED ? MCOMP_ABORTED : status;
+            return status;
     }
     return migration_fail(context, MCOMP_ABORTED, "other structures are still making way");
 }

@@ -440,7 +440,7 @@ enum mcomp_status pack_slice(struct migration_context *context, struct pack *pac
     pack->blocked_slices += outcome != SEGMENT_DONE;
     if (outcome == SEGMENT_UNDONE || pack->blocked_slices > BLOCKED_SLICES_MAX ||
         migration_is_stopping(context->shared))
-        return migration_fail(context, MCOMP_ABORTED, "%s has changed, is damaged, or stays locked",
+        return migration_fail(context, MCOMP_FAILED_PRECONDITION, "%s has changed, is damaged, or stays locked",
                               pack->entry.info.name);
     *is_done = pack->phase == PACK_DONE;
     return MCOMP_OK;

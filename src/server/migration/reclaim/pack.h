@@ -26,7 +26,8 @@ void pack_close(struct pack *pack); /* Accepts NULL. */
 
 /** Works for a few milliseconds. Sets *is_done once the header has the new count of used blocks. Busy writers can keep
  *  some blocks out of place. May reread context->directory.
- *  Errors: ABORTED if the part has changed, is damaged, or stays locked; those of migration_load_directory(). */
+ *  Errors: FAILED_PRECONDITION if the part is gone, is damaged, or stays locked; ABORTED if its entry has changed;
+ *  those of migration_load_directory(). */
 MUST_CHECK enum mcomp_status pack_slice(struct migration_context *context, struct pack *pack, bool *is_done);
 
 /** Runs all slices. Errors: as pack_slice(). */

@@ -89,10 +89,10 @@ static enum mcomp_status commit_trim(struct migration_context *context, const st
 
 enum mcomp_status resize_trim(struct migration_context *context, struct migration_part *part, uint32_t blocks)
 {
-    uint64_t old_bytes = part->entry.info.bytes;
+    uint64_t old_bytes = part->entry.info.bytes, old_floor = part->shrink.floor_bytes;
     for (uint32_t i = 0; i < MIGRATION_PLANS_MAX && part->entry.info.bytes == old_bytes; i++) {
         uint64_t bytes = dict_block_offset(&part->dict, blocks > part->dict.used ? blocks : part->dict.used);
-        if (bytes >= old_bytes)
+        if (bytes >= old_bytes || part->shrink.floor_bytes != old_floor)
             return MCOMP_OK;
         enum mcomp_status status = commit_trim(context, part, bytes);
         if (status != MCOMP_OK && status != MCOMP_ABORTED)
@@ -173,14 +173,12 @@ static enum mcomp_status rebase_sealed(struct rebase *rebase, uint64_t until_ns)
         segment_read(node->segment, part->offset, part->dict.first, rebase->front, true) != SEGMENT_DONE ||
         memcmp(rebase->front, rebase->sealed_header, sizeof rebase->sealed_header) != 0)
         return migration_fail(context, MCOMP_ABORTED, "%s is busy", part->entry.info.name);
-    enum mcomp_status status = migration_load_directory(context);
-    if (status != MCOMP_OK)
-        return status;
     const struct region_entry *entry = migration_find_unchanged(&context->directory, &part->entry);
     /* A restore can bring back a seal that was removed. */
     if (!entry || restore_gate_is_closed(node->gate) || migration_restore_id(node) != rebase->restore_id ||
         !dict_renumber_blocks(&part->dict, rebase->front, added_blocks))
-        return migration_fail(context, MCOMP_CANCELLED, "%s has changed while it was moved", part->entry.info.name);
+        return migration_fail(context, MCOMP_FAILED_PRECONDITION, "%s has changed while it was moved",
+                              part->entry.info.name);
     struct shrink_record record;
     memcpy(&record, rebase->front + SHRINK_RECORD_AT, sizeof record);
     record.shortenings++;
@@ -202,6 +200,8 @@ static enum mcomp_status seal_and_rebase(struct rebase *rebase, uint64_t seal_ns
     (void)update_compare(&update, part->entry.info.address, part->header, DICT_SEAL_AT);
     update_write(&update, part->entry.info.address, rebase->sealed_header, sizeof rebase->sealed_header);
     enum mcomp_status status = update_commit(&update);
+    if (status == MCOMP_OK)
+        status = migration_load_directory(context);
     if (status == MCOMP_OK) {
         migration_exclude_readers(context->shared, part->offset);
         status = rebase_sealed(rebase, now_ns + seal_ns / 2);
@@ -286,10 +286,12 @@ enum mcomp_status resize_slide(struct migration_context *context, struct migrati
     uint64_t old = part->entry.info.address;
     uint32_t blocks = part->dict.blocks;
     char keys[256];
+    migration_set_sliding(context->shared, part->dict.id);
     enum mcomp_status status =
         address < old ? extend_downwards(context, part, address) : slide_up(context, part, address);
     const struct mcomp_error error = *context->call.error;
     enum mcomp_status length_status = restore_length(context, part, blocks);
+    migration_set_sliding(context->shared, 0);
     migration_forget_demands(context->shared, part->dict.id); /* The part may have seemed full on the way. */
     if (status != MCOMP_OK) {
         *context->call.error = error;

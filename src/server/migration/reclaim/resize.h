@@ -21,7 +21,8 @@ MUST_CHECK enum mcomp_status resize_trim(struct migration_context *context, stru
 uint64_t resize_min_slide(const struct migration_context *context, const struct migration_part *part);
 
 /** Slides the part into an adjacent gap that may be shorter than the part. `address` is a multiple of the block size.
- *  Updates *part. Errors: RESOURCE_EXHAUSTED if it may not have that memory; as resize_trim(). */
+ *  Updates *part. Errors: RESOURCE_EXHAUSTED if it may not have that memory; as resize_trim() and
+ *  pack_run(). */
 MUST_CHECK enum mcomp_status resize_slide(struct migration_context *context, struct migration_part *part,
                                           uint64_t address);
 

@@ -4,9 +4,11 @@
 #include "base/clock.h"
 #include "client/regions/reclaim.h"
 #include "server/migration/reclaim/gaps.h"
+#include "server/migration/bounds.h"
 #include "server/migration/peers.h"
 #include "server/migration/policy.h"
 #include "server/migration/update.h"
+#include "storage/segment/segment.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 #define POLL_NS (SECOND_NS / 200)
@@ -36,7 +38,8 @@ static uint64_t count_free_bytes(const struct migration_context *context)
 static bool is_memory_scarce(const struct shortage *shortage)
 {
     const struct migration_context *context = shortage->context;
-    return shortage->lack.is_near_quota ||
+    /* A quota that is not yet reached is no reason to trim what the last snapshot needs. */
+    return (shortage->lack.is_near_quota && segment_max_round(context->node->segment) == 0) ||
            count_free_bytes(context) < context->node_count * context->node->size / SCARCE_DIVISOR;
 }
 
@@ -59,6 +62,7 @@ static bool reclaim_memory(struct shortage *shortage, struct reclaim_options opt
     uint64_t started_ns = clock_mono_ns(), check_ns = started_ns + WAIT_NS, free_bytes = count_free_bytes(context);
     reclaim_start(&shortage->reclaim, options);
     while (!migration_is_stopping(context->shared) && clock_mono_ns() < started_ns + WAIT_NS_MAX) {
+        bounds_serve_claims(context);
         if (shrinker_poll(shortage->shrinker))
             shrinker_continue(shortage->shrinker);
         else if (reclaim_poll(&shortage->reclaim))
@@ -92,8 +96,10 @@ static enum mcomp_status close_gaps(struct shortage *shortage)
     enum mcomp_status status = MCOMP_RESOURCE_EXHAUSTED;
     if (lack.max_bytes == 0)
         return status;
-    for (uint64_t bytes = lack.max_bytes; status == MCOMP_RESOURCE_EXHAUSTED && bytes >= lack.min_bytes; bytes /= 2)
+    for (uint64_t bytes = lack.max_bytes; status == MCOMP_RESOURCE_EXHAUSTED && bytes > lack.min_bytes; bytes /= 2)
         status = gaps_open_after(context, lack.name, bytes);
+    if (status == MCOMP_RESOURCE_EXHAUSTED)
+        status = gaps_open_after(context, lack.name, lack.min_bytes);
     status = plan_after(shortage, status != MCOMP_ABORTED);
     uint64_t bytes = lack.copy_bytes;
     for (uint32_t i = 0;
