@@ -57,7 +57,10 @@ class Epochs(unittest.TestCase):
             self.assertEqual(self.access(0), {"ABORTED"})
 
     def test_a_wait_outlasts_other_drops_but_not_its_own(self) -> None:
-        for expected, command, status in (b"x", ("write", 0, "--text", "x"), "OK"), (b"y", ("region", "drop", "kept"), "ABORTED"):
+        for expected, command, status in (
+            (b"x", ("write", 0, "--text", "x"), "OK"),
+            (b"y", ("region", "drop", "kept"), "ABORTED"),
+        ):
             send_in_epoch(self.node, self.epoch, "execute", items={"compares": [{"expected": expected}]}, wait_ms=60000)
             self.grid.mcomp("region", "create", "other", PAGE)
             self.grid.mcomp("region", "drop", "other")
