@@ -296,7 +296,7 @@ const struct config_endpoint *daemon_listen_at(const struct daemon_options *opti
 
 enum mcomp_status daemon_bind(struct listener *listener, enum config_process process, const struct config_endpoint *listen_at, struct err *err)
 {
-    const struct config_node *outside = config_outside_addresses(secured.config, secured.self.node);
+    const struct config_node *outside = secured.config ? config_outside_addresses(secured.config, secured.self.node) : NULL;
     secured.self.process = process;
     if (outside)
         secured.self.outside = *config_endpoint_of(outside, process);
