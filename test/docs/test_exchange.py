@@ -55,6 +55,7 @@ class Exchange(unittest.TestCase):
                         self.assertNotEqual(wanted["hello"].pop(random), 0)
                     for hello in (answer["hello"], wanted["hello"]):
                         self.assertRegex(hello.pop("server"), r"^mcompd/\d+\.\d+\.\d+$")
+                        del hello["address"], hello["addresses_hash"]  # they depend on the ports
                     self.assertEqual(answer, wanted)
                 else:
                     self.assertEqual(got.hex(" "), expected.hex(" "))

@@ -104,7 +104,7 @@ class Logs(GatewayCase):
 
     def test_a_full_log_overwrites_its_oldest_entries(self):
         self.writer.AppendLog(log="full", value=ONE)
-        count = json.loads(self.grid.mcomp("log", "status", "full", "--json").stdout)["room_bytes"] // 60000 + 2
+        count = self.grid.segment_size // 16 // 60000 + 2  # beyond the default capacity
         for _ in range(count):
             self.writer.AppendLog(log="full", value=api.Value(data=bytes(60000)))
         self.assertGreater(numbers(self.reader.ReadLog(log="full"))[0], 1)
