@@ -11,6 +11,8 @@
 #include "core/regions/reserve.h"
 #include "core/structures/shrink_record.h"
 
+#define ROUNDS 3u /* A round skips a part that is busy or on the move. */
+
 struct shrink_settings {
     const char *name; /* NULL for all */
 };
@@ -86,8 +88,10 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     if (sum_lengths(&call, name, &before) != MCOMP_OK || remove_floors(&call, name) != MCOMP_OK)
         return cli_fail(cli, &error, false);
     struct reclaim reclaim = {.grid = grid, .nodes = mcomp_total_nodes(grid)};
-    reclaim_start(&reclaim, (struct reclaim_options){.node = MCOMP_NO_NODE});
-    (void)reclaim_wait(&reclaim, UINT64_MAX);
+    for (uint32_t round = 0; round < ROUNDS; round++) {
+        reclaim_start(&reclaim, (struct reclaim_options){.node = MCOMP_NO_NODE});
+        (void)reclaim_wait(&reclaim, UINT64_MAX);
+    }
     bool is_deferred = reclaim.error.status == MCOMP_PERMISSION_DENIED; /* Only administrators can hurry the nodes. */
     if (reclaim.error.status != MCOMP_OK && !is_deferred)
         return cli_fail(cli, &reclaim.error, false);

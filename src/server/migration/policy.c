@@ -361,7 +361,7 @@ static enum mcomp_status report_no_space(struct growth *growth)
     return migration_fail(
         context, MCOMP_RESOURCE_EXHAUSTED,
         "the grid has no space for more than its %s%s: %sadd a node, drop a region, or remove its own "
-        "entries. Nothing stored is lost",
+        "entries. Nothing stored is lost. 'mcomp doctor' names structures that could shrink",
         size, growth->has_met_reserve ? ", except a reserve for other structures" : "",
         context->node->config->migration == CONFIG_MIGRATION_FULL ? "" : "set migration = \"full\" and ");
 }

@@ -454,9 +454,12 @@ void migration_report_progress(struct migration_shared *shared, uint64_t copied_
     pthread_mutex_unlock(&shared->lock);
 }
 
-void migration_report_reclaimed(struct migration_shared *shared, uint64_t bytes)
+void migration_report_reclaimed(struct migration_shared *shared, const char *region, uint64_t bytes)
 {
+    char *problem = shared->status.problem;
     pthread_mutex_lock(&shared->lock);
+    if (strncmp(problem, region, strlen(region)) == 0 && problem[strlen(region)] == ':') /* It is no longer full. */
+        problem[0] = '\0';
     shared->status.message.reclaimed_bytes += bytes;
     pthread_mutex_unlock(&shared->lock);
 }

@@ -150,7 +150,7 @@ bool migration_pause_unless_urgent(struct migration_shared *shared, uint64_t dur
 
 void migration_report_start(struct migration_shared *shared, const char *region, uint32_t target_node, bool is_split);
 void migration_report_progress(struct migration_shared *shared, uint64_t copied_bytes, uint64_t total_bytes);
-void migration_report_reclaimed(struct migration_shared *shared, uint64_t bytes);
+void migration_report_reclaimed(struct migration_shared *shared, const char *region, uint64_t bytes);
 void migration_report_end(struct migration_shared *shared, bool completed);
 
 /** A MigrationStatus with storage for its strings. */

@@ -458,6 +458,8 @@ static void explain_lack_of_memory(struct change *change)
                region_rules_find_foreign_user(&change->grant, NULL, 0,
                                               region_header_address(config_grid_bytes(change->config)))) {
         err_append(&err, "; a region that matches a pattern never gets memory in a user's `read` or `write`");
+    } else if (change->request->op == WIRE_OP_CREATE_REGION && !change->request->in_place) {
+        err_append(&err, "; 'mcomp doctor' names structures that could shrink");
     }
     (void)fail(change, &err);
 }
