@@ -36,6 +36,7 @@ type nodeAddresses struct {
 
 	// The remaining fields are guarded by locator.mu.
 	due               time.Time // earliest time of the next search; zero while the node works
+	movedFrom         string    // the previous address, until the node is reached again
 	wasReached        bool
 	hasMismatch       bool // something other than the node has responded
 	mismatchConfirmed bool // a search has failed since
@@ -80,6 +81,9 @@ func (n *node) setAddress(side int, address, snapshot string) {
 	n.grid.locator.mu.Lock()
 	defer n.grid.locator.mu.Unlock()
 	config := n.config()
+	if previous := *config.fields()[2*side]; previous != "" {
+		n.addresses.movedFrom = previous
+	}
 	*config.fields()[2*side] = address
 	if snapshot != "" && config.SnapshotAddress != "" { // otherwise both are requested when they are needed
 		*config.fields()[2*side+1] = snapshot
@@ -111,6 +115,7 @@ func (n *node) recordSuccess(hello *pbHelloResult) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	a.due, a.wasReached, a.hasMismatch, a.mismatchConfirmed = time.Time{}, true, false, false
+	a.movedFrom = ""
 }
 
 // recordFailure records a failed attempt to connect, and starts a search if one is due. Set isMismatch if something other than the node responded. The result
@@ -123,6 +128,9 @@ func (n *node) recordFailure(isMismatch bool) (retry bool) {
 		a.hasMismatch, a.due = true, longAgo
 	} else if a.due.IsZero() {
 		a.due = time.Now().Add(firstSearch)
+		if n.grid.config.origin.seeds != nil && !a.wasReached && n.pair() == nil { // the list may be outdated
+			a.due = longAgo
+		}
 	}
 	if n.number >= 0 && !l.isSearching && time.Now().After(a.due) {
 		l.isSearching = true
@@ -132,11 +140,13 @@ func (n *node) recordFailure(isMismatch bool) (retry bool) {
 	return isMismatch && a.hasMismatch && !a.mismatchConfirmed
 }
 
-// remedy returns the end of an unreachable node's error: the setting to check, if only other nodes were ever reached.
+// remedy returns the end of an unreachable node's error: its previous address, or the setting to check.
 func (n *node) remedy() string {
 	n.grid.locator.mu.Lock()
 	defer n.grid.locator.mu.Unlock()
 	switch {
+	case n.addresses.movedFrom != "":
+		return "; attempts failed at " + n.addresses.movedFrom + ", from which the node has moved"
 	case n.addresses.wasReached || !n.mayQueryGrid():
 		return ""
 	case n.grid.config.origin.seeds != nil:

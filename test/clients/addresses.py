@@ -181,6 +181,7 @@ class OneCopy(Scenario):
         shared.targets = tuple(grid.port(node) for node in range(3))
         self.add(1)
         self.close()
+        self.visit(url(*(f"127.0.0.1:{port}" for port in (grid.port(0), grid.port(1), ports[2]))))  # an outdated list
 
     def test_ways_in_and_moves(self) -> None:
         self.check_ways_in_and_moves(tls=True)

@@ -83,6 +83,17 @@ class Opening(unittest.TestCase):
         ):
             mcomp.Grid(f"mcomp://127.0.0.1:{server.port(1)}?timeout={PATIENCE_S}s&connect_timeout={PATIENCE_S}s")
 
+    def test_an_outdated_address_is_replaced_after_one_failure(self) -> None:
+        server = self.start(False)
+        addresses = f"127.0.0.1:{server.port(0)},127.0.0.1:1"
+        with mcomp.Grid(f"mcomp://{addresses}?timeout={PATIENCE_S}s&connect_timeout={PATIENCE_S}s") as grid:
+            locator = grid._options.locator
+            with mock.patch("mcomp._conn.locator.start_thread", lambda search, _name: search()):
+                locator.record_failure(1)
+            self.assertIn("attempts failed at 127.0.0.1:1,", locator.remedy(1))
+            self.assertEqual(grid.read(K, 1), bytes(1))
+            self.assertEqual(locator.remedy(1), "")
+
     def test_errors_name_their_source(self) -> None:
         os.environ["MCOMP_URL"] = "mcomp://ana:secret@127.0.0.1:1"
         with self.assertRaisesRegex(mcomp.InvalidArgument, "^MCOMP_URL: it has a user or a password") as caught:

@@ -20,7 +20,8 @@
 enum mismatch { MISMATCH_NONE, MISMATCH_SUSPECTED, MISMATCH_CONFIRMED };
 
 struct node_state {
-    uint64_t due_ns; /* earliest time of the next search; 0 while the node works */
+    uint64_t due_ns;        /* earliest time of the next search; 0 while the node works */
+    const char *moved_from; /* borrowed from the configuration; the previous address, until the node is reached again */
     enum mismatch mismatch;
     bool was_reached;
 };
@@ -58,23 +59,27 @@ static bool leads_to(const struct locator *locator, const struct config_endpoint
 }
 
 /** Gives a process a new address if it responds there, unless its current one works. Returns true if it did. */
-static bool try_address(const struct locator *locator, enum config_process process,
-                        const struct config_endpoint *address)
+static bool try_address(struct locator *locator, enum config_process process, const struct config_endpoint *address)
 {
     uint32_t node = locator->search.query.node;
     const struct config_endpoint *current = config_endpoint_of(config_addresses(&locator->grid->config, node), process);
-    return strcmp(address->text, current->text) != 0 && leads_to(locator, address, process) &&
-           (locator->search.after_mismatch || !leads_to(locator, current, process)) &&
-           route_set_address(locator->grid, node, process, address);
+    if (strcmp(address->text, current->text) == 0 || !leads_to(locator, address, process) ||
+        (!locator->search.after_mismatch && leads_to(locator, current, process)) ||
+        !route_set_address(locator->grid, node, process, address))
+        return false;
+    LOCK_GUARD(&locator->lock);
+    if (current->port && locator->node[node].due_ns)
+        locator->node[node].moved_from = current->text;
+    return true;
 }
 
-static bool try_addresses(const struct locator *locator, const struct config_node *addresses)
+static bool try_addresses(struct locator *locator, const struct config_node *addresses)
 {
     bool has_home_moved = try_address(locator, CONFIG_HOME, &addresses->address);
     return try_address(locator, CONFIG_SECOND, &addresses->second_address) || has_home_moved;
 }
 
-static bool try_file(const struct locator *locator)
+static bool try_file(struct locator *locator)
 {
     struct config file;
     struct stat info;
@@ -231,8 +236,10 @@ void locator_record_failure(struct locator *locator, uint32_t node)
     if (!is_enabled(locator->grid))
         return;
     LOCK_GUARD(&locator->lock);
+    bool may_be_outdated = locator->seeds && !locator->node[node].was_reached &&
+                           !config_addresses(&locator->grid->config, node)->second_address.port;
     if (!locator->node[node].due_ns)
-        locator->node[node].due_ns = clock_mono_ns() + FIRST_SEARCH_NS;
+        locator->node[node].due_ns = clock_mono_ns() + (may_be_outdated ? 0 : FIRST_SEARCH_NS);
     start_search_locked(locator, node);
 }
 
@@ -253,6 +260,12 @@ bool locator_record_mismatch(struct locator *locator, uint32_t node)
 void locator_append_remedy(struct locator *locator, uint32_t node, struct err *err)
 {
     LOCK_GUARD(&locator->lock);
+    if (locator->node[node].moved_from) {
+        err_append(err, "; attempts failed at ");
+        err_append(err, locator->node[node].moved_from);
+        err_append(err, ", from which the node has moved");
+        return;
+    }
     if (locator->node[node].was_reached || locator->grid->follows_server || !may_query_grid(locator))
         return;
     err_append(err, "; if the node is running, ");

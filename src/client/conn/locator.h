@@ -31,7 +31,7 @@ void locator_record_failure(struct locator *locator, uint32_t node);
  *  attempt and retry, and false if no search can help. */
 bool locator_record_mismatch(struct locator *locator, uint32_t node);
 
-/** Appends the setting to check to the error of an unreachable node, if only other nodes were ever reached. */
+/** Appends an unreachable node's previous address to its error, or the setting to check if only others were reached. */
 void locator_append_remedy(struct locator *locator, uint32_t node, struct err *err);
 
 #endif

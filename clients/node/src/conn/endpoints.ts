@@ -42,6 +42,8 @@ export class NodeEndpoints {
     serving = 0;
     /** True once the node has accepted Hello. */
     wasReached = false;
+    /** The previous address, until the node is reached again. */
+    movedFrom: Endpoint | undefined;
     /** The earliest time of the next search (locator.ts), or undefined while the node works. */
     searchAt: number | undefined;
     /** Whether something other than the node has responded, and whether a search has failed since. */

@@ -2,7 +2,7 @@
 // Finds nodes that have moved, by the rules in docs/reference/writing-a-client.md, "Finding nodes". Connections report
 // their results. While a node keeps failing, a search runs in the background, and updates its addresses.
 import {stat} from "node:fs/promises";
-import {type Endpoint, loadConfig, type NodeConfig, origins, toEndpoint} from "../base/config.js";
+import {type Endpoint, formatEndpoint, loadConfig, type NodeConfig, origins, toEndpoint} from "../base/config.js";
 import {type Context, now} from "../base/context.js";
 import type {HelloResult, StatusResult} from "../gen/mcomp_pb.js";
 import {isSameEndpoint, type NodeEndpoints, NodeTable, parseNodeConfig} from "./endpoints.js";
@@ -62,6 +62,7 @@ class Search {
         const current = this.endpoints.all[side];
         if (!address || isSameEndpoint(address, current) || !(await this.leadsTo(address, side))) return false;
         if (!this.afterMismatch && (await this.leadsTo(current, side))) return false;
+        if (current) this.endpoints.movedFrom = current;
         this.context.nodes.move(this.node, side, address, snapshot);
         return true;
     }
@@ -117,7 +118,7 @@ export function recordSuccess({nodes, isKnown}: Context, node: number, hello: He
     const endpoints = nodes.listed[node]!;
     nodes.firstHash ||= hello.addressesHash;
     endpoints.wasReached = true;
-    endpoints.searchAt = undefined;
+    endpoints.searchAt = endpoints.movedFrom = undefined;
     endpoints.mismatch = "none";
     const second = isKnown && hello.addressesHash && !endpoints.isPair && toEndpoint(hello.secondAddress);
     if (second && isSameEndpoint(toEndpoint(hello.address), endpoints.all[0])) nodes.move(node, 1, second);
@@ -127,7 +128,8 @@ export function recordSuccess({nodes, isKnown}: Context, node: number, hello: He
 export function recordFailure(context: Context, node: number): void {
     const {nodes} = context,
         endpoints = nodes.listed[node]!;
-    endpoints.searchAt ??= now() + FIRST_SEARCH_MS;
+    const mayBeOutdated = seedsOf(context) !== undefined && !endpoints.wasReached && !endpoints.isPair;
+    endpoints.searchAt ??= now() + (mayBeOutdated ? 0 : FIRST_SEARCH_MS);
     if (!context.isKnown || nodes.isSearching || now() < endpoints.searchAt) return;
     nodes.isSearching = true;
     const finish = () => {
@@ -150,9 +152,10 @@ export function recordMismatch(context: Context, node: number): boolean {
     return endpoints.mismatch === "suspected";
 }
 
-/** Returns the end of an unreachable node's error: the setting to check, if only other nodes were ever reached. */
+/** Returns the end of an unreachable node's error: its previous address, or the setting to check. */
 export function findRemedy(context: Context, node: number): string {
-    const {wasReached, hasResponded} = context.nodes.listed[node]!;
+    const {wasReached, hasResponded, movedFrom} = context.nodes.listed[node]!;
+    if (movedFrom) return `; attempts failed at ${formatEndpoint(movedFrom)}, from which the node has moved`;
     if (wasReached || hasResponded || !mayQueryGrid(context)) return "";
     return seedsOf(context)
         ? "; if the node is running, set its outside_address in the servers' mcomp.cfg, and connect to an outside address"

@@ -34,6 +34,7 @@ class Locator:
         self.rotation = 0  # selects the next process to query
         self._nodes: dict[int, NodeAddresses] = {}
         self._reached: set[int] = set()
+        self._moved_from: dict[int, Endpoint] = {}  # for each node that was not reached since it moved
         self._due: dict[int, float] = {}  # for each failing node, the earliest time of its next search
         self._mismatches: dict[int, bool] = {}  # for each node with a wrong address, whether a search has failed
         self._searches: dict[int, _Search] = {}  # the running search by process id, since a fork leaves threads behind
@@ -49,7 +50,10 @@ class Locator:
 
     def set_address(self, node: int, side: int, address: Endpoint, snapshot: Endpoint | None = None) -> None:
         """Changes the address of a home (0) or second (1) process, and of its snapshot process if that is given."""
-        self.addresses_of(node).move(side, address)
+        known = self.addresses_of(node)
+        if side < len(known.all):
+            self._moved_from[node] = known.all[side].endpoint
+        known.move(side, address)
         changes = {key: value for key, value in zip(NODE_KEYS[2 * side :], (address, snapshot)) if value}
         self.config._listed[node] = self.config._listed[node]._replace(**changes)
 
@@ -57,6 +61,7 @@ class Locator:
         """Records that a node has accepted Hello, and adds its second process if that was unknown."""
         self.first_hash = self.first_hash or hello.addresses_hash
         self._reached.add(node)
+        self._moved_from.pop(node, None)
         self._due.pop(node, None)
         self._mismatches.pop(node, None)
         known = self.addresses_of(node).all
@@ -68,7 +73,9 @@ class Locator:
     def record_failure(self, node: int) -> None:
         """Records a failed attempt to connect, and starts a search if one is due."""
         now = time.monotonic()
-        if not self.config.segment_size or now < self._due.setdefault(node, now + FIRST_SEARCH_S):
+        may_be_outdated = self.config._seeds and node not in self._reached and len(self.addresses_of(node).all) == 1
+        delay = 0 if may_be_outdated else FIRST_SEARCH_S
+        if not self.config.segment_size or now < self._due.setdefault(node, now + delay):
             return
         search = _Search(self, node, node in self._mismatches)
         if self._searches.setdefault(os.getpid(), search) is search:
@@ -88,7 +95,10 @@ class Locator:
         return not self._mismatches.get(node)
 
     def remedy(self, node: int) -> str:
-        """Returns the end of an unreachable node's error: the setting to check, if only other nodes were reached."""
+        """Returns the end of an unreachable node's error: its previous address, or the setting to check."""
+        previous = self._moved_from.get(node)
+        if previous:
+            return f"; attempts failed at {previous}, from which the node has moved"
         if node in self._reached or not self.may_query_grid:
             return ""
         if self.config._seeds:
