@@ -145,6 +145,8 @@ class Files(InitCase):
             (["-c", "new.cfg", "a"], "--output"),
             (["--production", "lab"], "name the hosts"),
             (["--production", "", *"abc"], "name of a directory"),
+            (["--production", "10.0.0.1", *"abc"], "before the hosts"),
+            (["--production", "[fd00::1]:7100", *"abc"], "before the hosts"),
             (["--production", "lab", "a"], "three machines"),
             (["--production", "lab", "-o", "x", *"abc"], "omit --output"),
             (["--production", "lab", "--name", "main", *"abc"], "another name"),
@@ -219,6 +221,26 @@ class Production(InitCase):
         self.assert_keys(["app", "bo"], b="02", c="01", a="123", d="3")
         self.assertLess(originals.items(), self.read_files("tls/*").items())
         self.assertEqual(len(set(self.read_files("**/mcomp.cfg").values())), 1)
+
+    def test_a_refusal_changes_nothing(self) -> None:
+        self.init("--production", "lab", *"abc")
+        os.unlink(f"{self.directory}/lab/tls/ca.key")
+        before = self.read_files("**/*.*")
+        for arguments, text in ((["--name", "y", *"abd"], "keep that name"), ([*"abcd"], "ca.key")):
+            self.assertIn(text, self.mcomp("init", "--production", "lab", "--force", *arguments).stderr)
+            self.assertEqual(self.read_files("**/*.*"), before)
+
+    def test_outdated_files_are_reported_and_kept(self) -> None:
+        self.assertNotIn("lab/", self.init("--production", "lab", "A", "[fd00:0::1]", "h3").stderr)
+        path = pathlib.Path(self.directory, "lab/mcomp.cfg")
+        path.write_bytes(path.read_bytes().replace(b"h3:", b"h9:").replace(b'user "app"', b'user "bo"'))
+        before = set(self.read_files("**/*.*"))
+        warnings = self.init("--production", "lab").stderr
+        self.assertRegex(warnings, r"(?s)machines still has .h3.*users still has .app.*node-2.crt does not name h9")
+        for command in re.findall(r"run 'mcomp (.*?)'", warnings):
+            self.assertEqual(self.mcomp(*command.split()).returncode, 0)
+        self.assertNotIn("does not name", self.init("--production", "lab").stderr)
+        self.assertLess(before, set(self.read_files("**/*.*")))
 
     def test_no_ca_or_own_certificate_is_replaced(self) -> None:
         self.assertNotIn("admin-root", self.init("--production", "lab", *"abc").stdout)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** mcomp init: writes a checked mcomp.cfg for a list of hosts, and prints how to start the grid. */
+#include <arpa/inet.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -298,6 +299,8 @@ static enum cli_exit save_config(const struct cli *cli, const struct init_settin
     char advice[ERR_TEXT_BYTES], url[URL_BYTES];
     struct err err;
     bool to_stdout = strcmp(settings->output, "-") == 0;
+    if (settings->production && init_check_export(settings->production, config, &err) != MCOMP_OK)
+        return cli_fail_err(cli, &err);
     if (settings->production && mkdir(settings->production, 0700) != 0 && errno != EEXIST)
         return cli_quit(cli, CLI_FAILED, "cannot create %s: %s", settings->production, strerror(errno));
     if (!to_stdout && settings->force && back_up_file(cli, settings->output, &err) != MCOMP_OK)
@@ -306,6 +309,8 @@ static enum cli_exit save_config(const struct cli *cli, const struct init_settin
         return cli_fail_err(cli, &err);
     if (settings->production && init_export(settings->production, config, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
+    if (settings->production)
+        init_warn_outdated(cli, settings->production, config);
     bool has_own_certificate = settings->production && init_export_own_certificate(settings->production, config);
     for (size_t i = 0; config_advice(config, i, advice); i++)
         cli_message(cli, "warning: %s", advice);
@@ -372,8 +377,23 @@ static enum cli_exit update_directory(const struct cli *cli, const struct init_s
         printf("Updated the directories of all machines and users from %s.\nThe grid needs:\n\n", settings->output);
         init_print_needs(&config);
     }
+    if (code == CLI_DONE)
+        init_warn_outdated(cli, settings->production, &config);
     config_free(&config);
     return code;
+}
+
+/** Returns true for an IP address, with or without a port. */
+static bool is_ip_address(const char *text)
+{
+    char host[CONFIG_HOST_BYTES];
+    struct in6_addr address;
+    snprintf(host, sizeof host, "%.*s", (int)strcspn(text, ":"), text);
+    if (inet_pton(AF_INET, host, &address) == 1)
+        return true;
+    text += text[0] == '[';
+    snprintf(host, sizeof host, "%.*s", (int)strcspn(text, "%]"), text);
+    return inet_pton(AF_INET6, host, &address) == 1;
 }
 
 /** Checks the options that go with --production, and makes settings->output point to `path`, its mcomp.cfg. */
@@ -384,6 +404,9 @@ static enum cli_exit locate_production(const struct cli *cli, struct init_settin
     if (!settings->production[0] || settings->production[0] == '-' || !is_printable(settings->production) ||
         snprintf(path, PATH_MAX, "%s/mcomp.cfg", settings->production) >= PATH_MAX)
         return cli_quit(cli, CLI_USAGE, "--production needs the name of a directory, as in --production lab");
+    if (is_ip_address(settings->production) && access(settings->production, F_OK) != 0)
+        return cli_quit(cli, CLI_USAGE, "--production needs a directory before the hosts, as in --production lab %s",
+                        settings->production);
     settings->output = path;
     bool exists = access(path, F_OK) == 0 || errno == EACCES;
     if (settings->hosts.count && exists && !settings->force)

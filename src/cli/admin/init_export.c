@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/admin/init_export.h"
 
+#include <arpa/inet.h>
+#include <dirent.h>
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
@@ -9,6 +11,7 @@
 #include <unistd.h>
 
 #include "base/file_permissions.h"
+#include "base/text.h"
 #include "cli/admin/cert_files.h"
 #include "cli/run/process.h"
 #include "config/addresses.h"
@@ -140,20 +143,27 @@ static enum mcomp_status check_paths(const struct config *config, struct err *er
     return code;
 }
 
-/** Creates the CA, unless any certificate shows that the grid has one. */
-static enum mcomp_status create_ca(const char *directory, const struct config *config, struct err *err)
+/** Fails if the CA is missing, although a certificate shows that the grid has one. */
+static enum mcomp_status check_ca(const char *directory, const struct config *config, struct err *err)
 {
     const struct cert_paths ca = locate_pair(directory, "tls/ca");
     const struct cert_paths copy = locate_pair(directory, "machines/%s/tls/ca", config->node[0].address.host);
     const struct cert_paths node = locate_pair(directory, "tls/node-0");
-    struct pem_buffer cert = {0}, key = {0};
-    if (!is_missing(ca.cert))
-        return MCOMP_OK;
-    if (!is_missing(copy.cert) || !is_missing(node.cert))
+    if (is_missing(ca.cert) && (!is_missing(copy.cert) || !is_missing(node.cert)))
         return err_set(
             err, MCOMP_FAILED_PRECONDITION,
             "%s is missing, but the grid already has certificates: put it back, or start over in a new directory",
             ca.cert);
+    return MCOMP_OK;
+}
+
+/** Creates the CA unless it exists. */
+static enum mcomp_status create_ca(const char *directory, const struct config *config, struct err *err)
+{
+    const struct cert_paths ca = locate_pair(directory, "tls/ca");
+    struct pem_buffer cert = {0}, key = {0};
+    if (!is_missing(ca.cert))
+        return MCOMP_OK;
     enum mcomp_status code = issue_ca_certificate(config->grid, ISSUE_AUTHORITY_DAYS, &cert, &key, err);
     if (code == MCOMP_OK)
         code = cert_files_write(&ca, &cert, &key, false, NO_OWNER, err);
@@ -167,9 +177,30 @@ static enum mcomp_status check_node(const struct config *config, const char *pat
 {
     struct certificate_info info;
     enum mcomp_status code = certificate_inspect(path, config->security.ca, config->grid, &info, err);
+    if (code == MCOMP_OK && info.identity.grid[0] && strcmp(info.identity.grid, config->grid) != 0)
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "%s belongs to the grid \"%s\": keep that name, or use a new directory", path,
+                       info.identity.grid);
     if (code == MCOMP_OK && info.problem[0])
         return err_set(err, MCOMP_FAILED_PRECONDITION,
                        "%s is unusable (%s): run 'mcomp cert node %" PRIu32 " --replace'", path, info.problem, node);
+    return code;
+}
+
+/** Checks that an identity has a usable certificate, or that one can be issued. */
+static enum mcomp_status check_identity(const char *directory, const struct config *config, struct identity identity,
+                                        struct err *err)
+{
+    const struct cert_paths ca = locate_pair(directory, "tls/ca");
+    struct issuer *issuer = NULL;
+    struct cert_paths paths;
+    enum mcomp_status code = cert_files_identity_paths(config, &identity, &paths, err);
+    if (code != MCOMP_OK || is_missing(ca.cert))
+        return code;
+    if (!is_missing(paths.cert))
+        return identity.role == IDENTITY_NODE ? check_node(config, paths.cert, identity.node, err) : MCOMP_OK;
+    code = issuer_open(&issuer, ca.cert, ca.key, err);
+    issuer_close(issuer);
     return code;
 }
 
@@ -184,10 +215,8 @@ static enum mcomp_status issue_if_missing(const char *directory, const struct co
     char hosts[ISSUE_NAMES_BYTES + CONFIG_HOST_BYTES] = "";
     memcpy(identity.grid, config->grid, sizeof identity.grid);
     enum mcomp_status code = cert_files_identity_paths(config, &identity, &paths, err);
-    if (code != MCOMP_OK)
+    if (code != MCOMP_OK || !is_missing(paths.cert))
         return code;
-    if (!is_missing(paths.cert))
-        return identity.role == IDENTITY_NODE ? check_node(config, paths.cert, identity.node, err) : MCOMP_OK;
     if (identity.role == IDENTITY_NODE)
         config_list_hosts(config, identity.node, hosts, sizeof hosts);
     const struct certificate_spec spec = {.identity = identity, .hosts = hosts[0] ? hosts : NULL, .days = ISSUE_DAYS};
@@ -202,21 +231,29 @@ static enum mcomp_status issue_if_missing(const char *directory, const struct co
     return code;
 }
 
-static enum mcomp_status issue_certificates(const char *directory, const struct config *config, struct err *err)
+typedef enum mcomp_status identity_fn(const char *directory, const struct config *config, struct identity identity,
+                                      struct err *err);
+
+static enum mcomp_status visit_identities(const char *directory, const struct config *config, identity_fn *visit,
+                                          struct err *err)
 {
-    enum mcomp_status code = check_paths(config, err);
-    if (code == MCOMP_OK)
-        code = create_ca(directory, config, err);
+    enum mcomp_status code = MCOMP_OK;
     for (uint32_t i = 0; code == MCOMP_OK && i < config_listed_nodes(config); i++)
-        code = issue_if_missing(directory, config, (struct identity){.role = IDENTITY_NODE, .node = i}, err);
+        code = visit(directory, config, (struct identity){.role = IDENTITY_NODE, .node = i}, err);
     for (size_t i = 0; code == MCOMP_OK && i < config->users; i++) {
         struct identity user = {.role = IDENTITY_USER};
         snprintf(user.name, sizeof user.name, "%s", config->user[i].name);
-        code = issue_if_missing(directory, config, user, err);
+        code = visit(directory, config, user, err);
     }
-    return code != MCOMP_OK ? code
-                            : issue_if_missing(directory, config,
-                                               (struct identity){.role = IDENTITY_ADMIN, .name = INIT_ADMIN}, err);
+    return code != MCOMP_OK
+               ? code
+               : visit(directory, config, (struct identity){.role = IDENTITY_ADMIN, .name = INIT_ADMIN}, err);
+}
+
+static enum mcomp_status issue_certificates(const char *directory, const struct config *config, struct err *err)
+{
+    enum mcomp_status code = create_ca(directory, config, err);
+    return code == MCOMP_OK ? visit_identities(directory, config, issue_if_missing, err) : code;
 }
 
 /* ---- the copies ---- */
@@ -267,7 +304,7 @@ static enum mcomp_status export_user(const char *directory, const char *name, st
     return code == MCOMP_OK ? copy_pair(&from, &to, !is_missing(from.key), err) : code;
 }
 
-enum mcomp_status init_export(const char *directory, const struct config *config, struct err *err)
+enum mcomp_status init_check_export(const char *directory, const struct config *config, struct err *err)
 {
     const char *host;
     if (strlen(directory) + NAME_BYTES + sizeof "/.crt" > CONFIG_PATH_BYTES)
@@ -276,7 +313,20 @@ enum mcomp_status init_export(const char *directory, const struct config *config
         if (strchr(host, '/'))
             return err_set(err, MCOMP_INVALID_ARGUMENT, "%s cannot name a directory: use a host name or an IP address",
                            host);
-    enum mcomp_status code = config->security.on ? issue_certificates(directory, config, err) : MCOMP_OK;
+    if (!config->security.on)
+        return MCOMP_OK;
+    enum mcomp_status code = check_paths(config, err);
+    if (code == MCOMP_OK)
+        code = check_ca(directory, config, err);
+    return code == MCOMP_OK ? visit_identities(directory, config, check_identity, err) : code;
+}
+
+enum mcomp_status init_export(const char *directory, const struct config *config, struct err *err)
+{
+    const char *host;
+    enum mcomp_status code = init_check_export(directory, config, err);
+    if (code == MCOMP_OK && config->security.on)
+        code = issue_certificates(directory, config, err);
     for (uint32_t cursor = 0; code == MCOMP_OK && (host = init_next_host(config, &cursor));)
         code = export_machine(directory, config, host, err);
     for (size_t i = 0; code == MCOMP_OK && config->security.on && i < config->users; i++)
@@ -295,4 +345,81 @@ bool init_export_own_certificate(const char *directory, const struct config *con
         return copy_pair(&admin, &own, true, &ignored) == MCOMP_OK;
     return certificate_inspect(own.cert, config->security.ca, config->grid, &info, &ignored) == MCOMP_OK &&
            !info.problem[0];
+}
+
+/* ---- outdated files ---- */
+
+static bool has_host(const struct config *config, const char *host)
+{
+    for (uint32_t i = 0; i < DAEMONS_MAX; i++)
+        if (is_on_host(config, i, host))
+            return true;
+    return false;
+}
+
+static bool has_user(const struct config *config, const char *name)
+{
+    for (size_t i = 0; i < config->users; i++)
+        if (strcmp(config->user[i].name, name) == 0)
+            return true;
+    return false;
+}
+
+static void warn_unused(const struct cli *cli, const char *directory, const struct config *config, const char *kind,
+                        bool (*is_used)(const struct config *, const char *))
+{
+    char path[CONFIG_PATH_BYTES], quoted[TEXT_QUOTE_BYTES];
+    snprintf(path, sizeof path, "%s/%s", directory, kind);
+    DIR *entries = opendir(path);
+    if (!entries)
+        return;
+    for (const struct dirent *entry; (entry = readdir(entries));)
+        if (entry->d_name[0] != '.' && !is_used(config, entry->d_name))
+            cli_message(
+                cli, "warning: %s still has %s, which is not in mcomp.cfg: delete it once you no longer need its keys",
+                path, text_quote(entry->d_name, quoted));
+    closedir(entries);
+}
+
+static bool certifies_host(const struct certificate_info *info, const char *host)
+{
+    char canonical[INET6_ADDRSTRLEN];
+    struct in6_addr address;
+    if (inet_pton(AF_INET6, host, &address) == 1 && inet_ntop(AF_INET6, &address, canonical, sizeof canonical))
+        host = canonical;
+    for (const char *name = info->names; *name; name += strspn(name, ",")) {
+        size_t bytes = strcspn(name, ",");
+        if (bytes == strlen(host) && strncasecmp(name, host, bytes) == 0)
+            return true;
+        name += bytes;
+    }
+    return false;
+}
+
+/** Only warns, because a new certificate would lose any names that were added by hand. */
+static void warn_missing_host(const struct cli *cli, const char *directory, const struct config *config, uint32_t node)
+{
+    const struct cert_paths paths = locate_pair(directory, "tls/node-%" PRIu32, node);
+    char hosts[ISSUE_NAMES_BYTES + CONFIG_HOST_BYTES], *rest;
+    struct certificate_info info;
+    struct err ignored; /* init_export() has checked the file */
+    if (certificate_inspect(paths.cert, config->security.ca, config->grid, &info, &ignored) != MCOMP_OK)
+        return;
+    config_list_hosts(config, node, hosts, sizeof hosts);
+    const char *host = strtok_r(hosts, ",", &rest);
+    while (host && certifies_host(&info, host))
+        host = strtok_r(NULL, ",", &rest);
+    if (host)
+        cli_message(cli,
+                    "warning: %s does not name %s, which gRPC clients and Prometheus check: "
+                    "run 'mcomp --config %s cert node %" PRIu32 " --replace', and then 'mcomp init --production %s'",
+                    paths.cert, host, config->path, node, directory);
+}
+
+void init_warn_outdated(const struct cli *cli, const char *directory, const struct config *config)
+{
+    warn_unused(cli, directory, config, "machines", has_host);
+    warn_unused(cli, directory, config, "users", has_user);
+    for (uint32_t node = 0; config->security.on && node < config_listed_nodes(config); node++)
+        warn_missing_host(cli, directory, config, node);
 }

@@ -7,14 +7,21 @@
 #ifndef CLI_ADMIN_INIT_EXPORT_H
 #define CLI_ADMIN_INIT_EXPORT_H
 
+#include "cli/cli.h"
 #include "config/config.h"
 
 #define INIT_ADMIN "root"
+
+/** Checks that init_export() accepts `config` with the certificates in `directory`. Changes nothing. */
+MUST_CHECK enum mcomp_status init_check_export(const char *directory, const struct config *config, struct err *err);
 
 /** Issues the certificates that are missing, and updates the directories of all machines and users. Replaces no
  *  original. `config` is that of `directory`/mcomp.cfg; without a security section, only that file is copied.
  *  Errors: INVALID_ARGUMENT if the section has its own paths; those of the files. */
 MUST_CHECK enum mcomp_status init_export(const char *directory, const struct config *config, struct err *err);
+
+/** Warns of directories that `config` no longer needs, and of node certificates that lack one of its hosts. */
+void init_warn_outdated(const struct cli *cli, const char *directory, const struct config *config);
 
 /** Copies the administrator's certificate to where the current user's programs look for one, unless one is there.
  *  Returns true if the grid accepts the one that is there afterwards. */
