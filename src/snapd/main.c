@@ -53,6 +53,12 @@ static void answers_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSE
         ev_break(loop, EVBREAK_ALL);
 }
 
+/** Proves that the main loop is running. The other threads may wait for a disk for any time. */
+static void watchdog_cb(struct ev_loop *loop UNUSED, ev_timer *watcher UNUSED, int events UNUSED)
+{
+    notify_send("WATCHDOG=1");
+}
+
 /** Serve until a signal ends it. */
 static void run(struct running *running)
 {
@@ -66,7 +72,11 @@ static void run(struct running *running)
                  "cert --help)",
                  running->listener.text, snapd->config->path);
     notify_ready();
+    ev_timer watchdog;
+    ev_timer_init(&watchdog, watchdog_cb, 0., notify_watchdog_s() / 8);
+    ev_timer_again(running->loop, &watchdog); /* does nothing if the period is 0 */
     ev_run(running->loop, 0);
+    ev_timer_stop(running->loop, &watchdog);
 }
 
 static enum mcomp_status start_threads(struct snapd *snapd, struct err *err)

@@ -8,6 +8,7 @@ import pathlib
 import re
 import shutil
 import signal
+import socket
 import subprocess
 import tempfile
 import unittest
@@ -16,7 +17,7 @@ import urllib.request
 from cli import environment, run
 from lib import case
 from lib.grid import SANITIZER_MARKS, Port, neighbours, program, random_digits
-from lib.waiting import wait_for_end, wait_until
+from lib.waiting import PATIENCE_S, wait_for_end, wait_until
 
 # Node 0 never finishes starting, node 1 announces long work, and node 2 hangs once the others have done so.
 FAKE_SERVER = """#!/bin/bash
@@ -78,8 +79,8 @@ class Run(unittest.TestCase):
 
     def install_fakes(self) -> str:
         """Returns the path of an mcomp whose children are scripts."""
-        for name, text in (("mcompd", FAKE_SERVER), ("mcomp-snapd", "#!/bin/sh\nexec tail -f /dev/null\n")):
-            (self.directory / name).write_text(text)
+        for name in ("mcompd", "mcomp-snapd"):
+            (self.directory / name).write_text(FAKE_SERVER)
             (self.directory / name).chmod(0o755)
         return str(shutil.copy(program("mcomp"), self.directory))
 
@@ -154,13 +155,23 @@ class Run(unittest.TestCase):
         self.write(text)
         self.wait_until_ready()
 
-    def test_the_watchdog_kills_only_a_server_that_hangs(self) -> None:
+    def test_the_watchdog_kills_only_a_process_that_hangs(self) -> None:
         self.configure(*["127.0.0.1"] * 3)
         service = self.start(executable=self.install_fakes(), WATCHDOG_USEC="100000")
         self.wait_for_log("started mcomp-snapd-2")
         service.send_signal(signal.SIGHUP)  # no child has a handler
         self.wait_for_log("mcompd-2 was killed by signal 9", 2)
-        self.assertEqual([len(self.pids(name)) for name in ("mcompd-0", "mcompd-1", "mcomp-snapd-2")], [1, 1, 1])
+        self.wait_for_log("mcomp-snapd-2 was killed by signal 9")
+        self.assertEqual([len(self.pids(name)) for name in ("mcompd-0", "mcompd-1", "mcomp-snapd-0")], [1, 1, 1])
+
+    def test_a_snapshot_process_pings_the_watchdog(self) -> None:
+        self.configure("127.0.0.1")
+        ours, theirs = map(self.enterContext, socket.socketpair(type=socket.SOCK_DGRAM))
+        ours.settimeout(PATIENCE_S)
+        env = environment(MCOMP_NOTIFY_FD=str(theirs.fileno()), WATCHDOG_USEC="100000")
+        command = [program("mcomp-snapd"), "--config", str(self.config), "--node", "0"]
+        self.addCleanup(self.enterContext(subprocess.Popen(command, env=env, pass_fds=[theirs.fileno()])).kill)
+        self.assertEqual([ours.recv(64) for _ in range(3)], [b"READY=1", b"WATCHDOG=1", b"WATCHDOG=1"])
 
     def test_servers_do_not_start_together_beyond_the_memory(self) -> None:
         self.configure("127.0.0.1", "127.0.0.1", size="64TiB")

@@ -233,7 +233,7 @@ static void expect_exit(const struct service *self, struct child *child)
     child->is_stopping = true;
 }
 
-/** Reads a running child's messages. As in systemd, a server's watchdog starts with READY=1, so that creating a segment
+/** Reads a running child's messages. As in systemd, its watchdog starts with READY=1, so that creating a segment
  *  or replaying a journal may take any time. */
 static void read_notifications(struct service *self, uint32_t index)
 {
@@ -248,7 +248,7 @@ static void read_notifications(struct service *self, uint32_t index)
         child->has_started |= strstr(text, "READY=1") != NULL;
         if (strstr(text, "STOPPING=1"))
             expect_exit(self, child);
-        if (child->has_started && !child->is_stopping && !process_get_daemon(index).is_snapd)
+        if (child->has_started && !child->is_stopping)
             child->kill_at_ms = self->now_ms + child->watchdog_ms;
     }
 }
