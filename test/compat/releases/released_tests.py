@@ -45,6 +45,11 @@ def checkout(test: unittest.TestCase, release: str) -> Path:
     wire = tree / "test" / "lib" / "wire.py"  # its decoder must skip newer fields, as the release's programs do
     refusal = 'raise Malformed(f"{message} has no field {number}")'
     wire.write_text(wire.read_text(encoding="utf-8").replace(refusal, "continue"), encoding="utf-8")
+    # A relay that imitates a server without structures must also hide the region requests, which came later.
+    hidden = "any(name in request for name in self.unknown)"
+    later = '"open_part" in self.unknown and set(request) <= {"id", "timeout_ms", "region_epoch", "create_region"}'
+    for path in (tree / "test" / "lib").glob("*.py"):
+        path.write_text(path.read_text(encoding="utf-8").replace(hidden, f"{hidden} or {later}"), encoding="utf-8")
     for file, name in (line.split("/") for line in excluded("vectors", release)):
         (path,) = tree.glob(f"test/**/vectors/{file}")
         vectors = json.loads(path.read_text(encoding="utf-8"))
