@@ -30,7 +30,7 @@ struct migration_shared {
     const struct node *node;
     _Atomic uint64_t excluded_part; /* 1 + the offset of the part whose readers must wait, or 0 */
     _Atomic bool has_waiting_reader;
-    _Atomic uint64_t sliding_id;
+    _Atomic uint64_t held_id;
     pthread_mutex_t lock; /* guards the fields below */
     pthread_cond_t changed;
     bool is_stopping;
@@ -347,14 +347,16 @@ bool migration_excludes_reader(struct migration_shared *shared, uint64_t offset)
     return true;
 }
 
-void migration_set_sliding(struct migration_shared *shared, uint64_t id)
+void migration_hold_blocks(struct migration_shared *shared, uint64_t id)
 {
-    shared->sliding_id = id;
+    shared->held_id = id;
+    if (!id)
+        waiting_notify_migration(shared->node->waiting);
 }
 
-bool migration_is_sliding(const struct migration_shared *shared, uint64_t id)
+bool migration_holds_blocks(const struct migration_shared *shared, uint64_t id)
 {
-    return shared && id && shared->sliding_id == id;
+    return shared && id && shared->held_id == id;
 }
 
 /* ---- the seal ---- */

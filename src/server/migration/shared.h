@@ -118,10 +118,10 @@ bool migration_admit_readers(struct migration_shared *shared);
  *  NULL. */
 bool migration_excludes_reader(struct migration_shared *shared, uint64_t offset);
 
-/** Names the part that is sliding, or none with 0. Its steps must not move entries into the blocks that the slide has
- *  added or emptied. */
-void migration_set_sliding(struct migration_shared *shared, uint64_t id);
-bool migration_is_sliding(const struct migration_shared *shared, uint64_t id); /* Accepts NULL. */
+/** Keeps the steps of the part with this id from moving entries to other blocks; those that need to must wait. An id of
+ *  0 ends that. */
+void migration_hold_blocks(struct migration_shared *shared, uint64_t id);
+bool migration_holds_blocks(const struct migration_shared *shared, uint64_t id); /* Accepts NULL. */
 
 /* ---- the seal ---- */
 

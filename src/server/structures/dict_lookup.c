@@ -260,12 +260,12 @@ enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, cons
         lookup->is_out_of_space = true;
         return report_growth(lookup, SEGMENT_DONE);
     }
-    bool is_sliding = migration_is_sliding(executor->node->migration, lookup->dict.id);
+    bool is_held = migration_holds_blocks(executor->node->migration, lookup->dict.id);
     enum segment_outcome outcome =
-        lookup->dict.used < lookup->dict.blocks && !is_sliding ? bounds_admit_block(lookup) : SEGMENT_DONE;
+        lookup->dict.used < lookup->dict.blocks && !is_held ? bounds_admit_block(lookup) : SEGMENT_DONE;
     /* The directory's node may be down, and discarding the block's removed entries may be enough. */
-    bool stays_in_block = is_sliding || (outcome == SEGMENT_MIGRATING && executor->received_ns &&
-                                         clock_mono_ns() - executor->received_ns > ADMISSION_WAIT_NS);
+    bool stays_in_block = is_held || (outcome == SEGMENT_MIGRATING && executor->received_ns &&
+                                      clock_mono_ns() - executor->received_ns > ADMISSION_WAIT_NS);
     if (outcome != SEGMENT_DONE && !stays_in_block)
         return outcome;
     struct compaction_state *state = malloc(sizeof *state);

@@ -160,6 +160,19 @@ class Rules(ShrinkTestCase):
         self.assertEqual(jobs.put("again", key="once"), delayed)
         self.assertEqual([jobs.take(wait=0).data for _ in range(2)], [b"98" * 20000, b"99" * 20000])
 
+    @case.only_in_full_runs
+    def test_busy_queue_shrinks(self):
+        self.start(mib=256)
+        jobs = self.client.jobs("mail")
+        for _ in range(800):
+            jobs.put(bytes(100_000))
+        for _ in range(720):
+            jobs.take().done()
+        with self.repeating(*[lambda: (jobs.put(bytes(100_000)), jobs.take().done())] * 3):
+            wait_until(
+                lambda: self.grid.mcomp("region", "shrink") and self.held("mail") < 64 * MIB, what="it to shrink"
+            )
+
     def test_idle_client_does_not_write_beyond_the_new_end(self):
         self.start()
         values = self.client.dict("values", size=4 * MIB)

@@ -11,6 +11,7 @@
 #include "server/migration/update.h"
 #include "server/migration/worker_call.h"
 #include "server/recovery/restore_gate.h"
+#include "server/request/feed.h"
 #include "server/structures/long_value/long_value_garbage.h"
 #include "server/structures/structure_clock.h"
 
@@ -20,7 +21,11 @@
 #define BLOCKED_SLICES_MAX 250u
 /* The first pass leaves a block underfilled if it had slots in several places. */
 #define MERGE_PASSES 2u
-#define RELOCATE_PASSES_MAX 3u /* Writers may take new blocks during a pass. */
+/* Writers may take new blocks during a pass. They cannot during one more, for up to HOLD_NS. */
+#define OPEN_RELOCATE_PASSES 3u
+#define HOLD_NS (100 * MS)
+#define RECORDED_SLICE_BYTES (UINT64_C(1) << 20) /* What a slice may add to the backlog of a journal or backup. */
+#define BACKLOG_WAIT_NS (1000 * MS)
 #define SURVEY_SLOTS 1024u
 #define SAMPLED_BLOCKS 32u
 
@@ -29,6 +34,7 @@ enum pack_phase {
     PACK_MERGE,    /* let each block absorb the slots that follow its own, so that scans still read it only once */
     PACK_SURVEY,   /* find the blocks that have slots */
     PACK_RELOCATE, /* move them into the gaps between the lowest ones */
+    PACK_HOLD,     /* stop writers from taking blocks, and repeat those two phases */
     PACK_TRUNCATE, /* count the blocks after them as unused */
     PACK_DONE
 };
@@ -41,8 +47,10 @@ struct pack {
     enum pack_phase phase;
     uint32_t slot; /* where the current pass over the table continues */
     uint32_t merge_passes, relocate_passes, blocked_slices;
-    uint32_t from, to; /* the blocks of the current move. While merging, `to` is DICT_NO_BLOCK once it is full */
-    uint32_t end_slot; /* the current move ends before this slot */
+    bool is_last_pass;
+    uint64_t stored_bytes; /* in the current slice */
+    uint32_t from, to;     /* the blocks of the current move. While merging, `to` is DICT_NO_BLOCK once it is full */
+    uint32_t end_slot;     /* the current move ends before this slot */
     uint32_t blocks;
     uint32_t *new_block; /* owned; for each of `blocks`, 1 + the block to which its slots go, or 0 if it has none */
     /* Scratch space of the worker: */
@@ -178,7 +186,8 @@ static enum step_result check_header(struct pack *pack, const uint8_t *bytes, st
 
 static void add_store(struct segment_step *step, uint64_t offset, uint64_t length, const void *data)
 {
-    const struct pack *pack = step->arg;
+    struct pack *pack = step->arg;
+    pack->stored_bytes += length;
     step->store[step->store_count++] = (struct step_store){pack->structure.offset + offset, length, data};
 }
 
@@ -359,13 +368,14 @@ static void finish_pass(struct pack *pack)
 {
     pack->slot = 0;
     pack->to = DICT_NO_BLOCK;
-    if (pack->phase == PACK_SURVEY) {
-        pack->phase = plan_relocation(pack) ? PACK_RELOCATE : PACK_TRUNCATE;
-    } else if (pack->phase == PACK_MERGE) {
+    if (pack->phase == PACK_MERGE) {
         pack->phase = ++pack->merge_passes < MERGE_PASSES ? PACK_MERGE : PACK_SURVEY;
+    } else if (pack->phase == PACK_SURVEY && plan_relocation(pack)) {
+        pack->phase = PACK_RELOCATE;
     } else {
+        bool repeats = pack->phase == PACK_RELOCATE && ++pack->relocate_passes < OPEN_RELOCATE_PASSES;
         memset(pack->new_block, 0, pack->blocks * sizeof *pack->new_block);
-        pack->phase = ++pack->relocate_passes < RELOCATE_PASSES_MAX ? PACK_SURVEY : PACK_TRUNCATE;
+        pack->phase = pack->is_last_pass ? PACK_TRUNCATE : repeats ? PACK_SURVEY : PACK_HOLD;
     }
 }
 
@@ -409,7 +419,9 @@ static enum segment_outcome run_slice(void *arg, const struct executor *executor
     if (outcome == SEGMENT_DONE && (pack->phase == PACK_WIDEN || pack->phase == PACK_TRUNCATE)) {
         outcome = set_used(pack);
     } else {
-        while (outcome == SEGMENT_DONE && pack->phase != PACK_TRUNCATE && clock_mono_ns() < until_ns) {
+        pack->stored_bytes = 0;
+        while (outcome == SEGMENT_DONE && pack->phase < PACK_HOLD &&
+               (!executor->node->feed || pack->stored_bytes < RECORDED_SLICE_BYTES) && clock_mono_ns() < until_ns) {
             outcome = continue_pass(pack);
             pack->blocked_slices = outcome == SEGMENT_DONE ? 0 : pack->blocked_slices;
             if (pack->slot == pack->lookup.dict.slots)
@@ -421,9 +433,8 @@ static enum segment_outcome run_slice(void *arg, const struct executor *executor
     return outcome;
 }
 
-enum mcomp_status pack_slice(struct migration_context *context, struct pack *pack, bool *is_done)
+static enum mcomp_status execute_slice(struct migration_context *context, struct pack *pack)
 {
-    *is_done = false;
     if (needs_entry_check(context->node, pack)) {
         uint64_t stamp = get_epoch_stamp(context->node, pack);
         enum mcomp_status status = migration_load_directory(context);
@@ -442,8 +453,46 @@ enum mcomp_status pack_slice(struct migration_context *context, struct pack *pac
         migration_is_stopping(context->shared))
         return migration_fail(context, MCOMP_FAILED_PRECONDITION, "%s has changed, is damaged, or stays locked",
                               pack->entry.info.name);
-    *is_done = pack->phase == PACK_DONE;
     return MCOMP_OK;
+}
+
+/** Runs the last pass without interruption. One block that a writer took at the end would keep all before it in use. */
+static enum mcomp_status run_last_pass(struct migration_context *context, struct pack *pack)
+{
+    bool was_held = migration_holds_blocks(context->shared, pack->structure.id); /* by a slide */
+    uint64_t until_ns = clock_mono_ns() + HOLD_NS;
+    enum mcomp_status status = MCOMP_OK;
+    pack->is_last_pass = true;
+    pack->phase = PACK_SURVEY;
+    migration_hold_blocks(context->shared, pack->structure.id);
+    while (status == MCOMP_OK && pack->phase != PACK_DONE && clock_mono_ns() < until_ns)
+        status = execute_slice(context, pack);
+    if (!was_held)
+        migration_hold_blocks(context->shared, 0);
+    return status;
+}
+
+/** Lets the journal and the backup catch up, since the replies to clients wait for all earlier changes. */
+static void wait_for_backlog(const struct migration_context *context)
+{
+    struct feed *feed = context->node->feed;
+    if (!feed)
+        return;
+    const struct feed_ticket ticket = feed_request_all(feed, feed_position(feed), false);
+    uint64_t until_ns = clock_mono_ns() + BACKLOG_WAIT_NS;
+    while (!feed_has_confirmed(feed, &ticket) && clock_mono_ns() < until_ns && !migration_is_stopping(context->shared))
+        migration_pause(context->shared, MS);
+}
+
+enum mcomp_status pack_slice(struct migration_context *context, struct pack *pack, bool *is_done)
+{
+    enum mcomp_status status = execute_slice(context, pack);
+    if (status == MCOMP_OK && pack->phase == PACK_HOLD)
+        status = run_last_pass(context, pack);
+    *is_done = pack->phase == PACK_DONE;
+    if (status == MCOMP_OK && !*is_done)
+        wait_for_backlog(context);
+    return status;
 }
 
 enum mcomp_status pack_run(struct migration_context *context, const struct migration_part *part,

@@ -286,12 +286,12 @@ enum mcomp_status resize_slide(struct migration_context *context, struct migrati
     uint64_t old = part->entry.info.address;
     uint32_t blocks = part->dict.blocks;
     char keys[256];
-    migration_set_sliding(context->shared, part->dict.id);
+    migration_hold_blocks(context->shared, part->dict.id);
     enum mcomp_status status =
         address < old ? extend_downwards(context, part, address) : slide_up(context, part, address);
     const struct mcomp_error error = *context->call.error;
     enum mcomp_status length_status = restore_length(context, part, blocks);
-    migration_set_sliding(context->shared, 0);
+    migration_hold_blocks(context->shared, 0);
     migration_forget_demands(context->shared, part->dict.id); /* The part may have seemed full on the way. */
     if (status != MCOMP_OK) {
         *context->call.error = error;

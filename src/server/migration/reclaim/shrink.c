@@ -205,6 +205,12 @@ static enum mcomp_status trim_part(struct shrinker *shrinker)
     log_line(LOG_INFO, "migration", "shrink", keys, "%s has shrunk from %s to %s", info->name,
              units_format_bytes(old_bytes, before), units_format_bytes(info->bytes, after));
     status = info->bytes <= old_bytes / 4 ? migration_move_down(context, part) : MCOMP_OK;
+    /* The other nodes tend to change the directory at the same time. */
+    for (uint32_t i = 1; i < MIGRATION_PLANS_MAX && status == MCOMP_ABORTED; i++) {
+        status = resize_reload_part(context, part);
+        if (status == MCOMP_OK)
+            status = migration_move_down(context, part);
+    }
     return status == MCOMP_RESOURCE_EXHAUSTED ? MCOMP_OK : status;
 }
 
