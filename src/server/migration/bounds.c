@@ -114,9 +114,13 @@ static bool has_one_owner(const struct region_directory *directory, uint64_t fro
 enum space_verdict bounds_verify_claim(struct migration_context *context, const struct space_demand *demand)
 {
     uint64_t address = context->node->base + demand->offset;
-    enum mcomp_status status = migration_load_directory(context);
-    if (status == MCOMP_OK)
-        return has_one_owner(&context->directory, address, address + demand->length) ? SPACE_CHANGED : SPACE_REFUSED;
+    struct region_directory directory; /* Interrupted work may be using context->directory. */
+    enum mcomp_status status = region_load_directory(&context->call, &directory);
+    if (status == MCOMP_OK) {
+        bool is_owned = has_one_owner(&directory, address, address + demand->length);
+        region_directory_free(&directory);
+        return is_owned ? SPACE_CHANGED : SPACE_REFUSED;
+    }
     /* The grid has no regions; or, in a rolling upgrade, the directory's node is older than 0.4 and denies other nodes
      * access. */
     if (status == MCOMP_NOT_FOUND || status == MCOMP_PERMISSION_DENIED)

@@ -26,7 +26,7 @@ uint32_t bounds_count_blocks(const struct executor *executor, uint64_t offset, c
  *  verdict. The thread must be connected. */
 enum space_verdict bounds_verify_claim(struct migration_context *context, const struct space_demand *demand);
 
-/** Answers the queued claims during other work that takes long. May reread context->directory. */
+/** Answers the queued claims during other work that takes long. */
 void bounds_serve_claims(struct migration_context *context);
 
 #endif

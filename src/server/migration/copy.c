@@ -7,6 +7,7 @@
 #include "base/le.h"
 #include "base/test_defects.h"
 #include "core/structures/dict_layout.h"
+#include "server/migration/bounds.h"
 #include "server/migration/shared.h"
 #include "server/migration/update.h"
 #include "storage/segment/segment.h"
@@ -171,6 +172,8 @@ enum mcomp_status part_copy_pass(struct part_copy *copy, uint64_t until_ns, stru
         if (chunks == copy->chunks)
             continue;
         migration_report_progress(copy->context->shared, copy->visited_pages * PAGE_BYTES, total_bytes);
+        if (until_ns == UINT64_MAX && status == MCOMP_OK) /* The part is not sealed. */
+            bounds_serve_claims(copy->context);
         if (copy->is_paced && status == MCOMP_OK && pacer_yield(&copy->context->pacer))
             pass->has_paused = true;
         if (clock_mono_ns() > until_ns) {

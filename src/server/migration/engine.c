@@ -17,6 +17,7 @@
 #include "core/regions/entry_copy.h"
 #include "core/structures/dict_layout.h"
 #include "core/structures/dict_pin.h"
+#include "server/migration/bounds.h"
 #include "server/migration/copy.h"
 #include "server/migration/peers.h"
 #include "server/migration/quotas.h"
@@ -131,14 +132,16 @@ static enum mcomp_status drop_leftover(struct migration_context *context, const 
  *  or disk. */
 static enum mcomp_status pause_cb(void *arg, uint64_t address UNUSED, uint64_t bytes UNUSED, struct err *err UNUSED)
 {
-    (void)pacer_pause(arg);
+    struct migration_context *context = arg;
+    bounds_serve_claims(context);
+    (void)pacer_pause(&context->pacer);
     return MCOMP_OK;
 }
 
 /** Zeroes a dropped region, and frees its entry. That changes no live entry, so the policy needs no admit(). */
 static enum mcomp_status clear_leftover(struct migration_context *context, const struct region_entry *entry)
 {
-    const struct region_policy policy = {.check_progress = pause_cb, .arg = &context->pacer};
+    const struct region_policy policy = {.check_progress = pause_cb, .arg = context};
     struct region_call call = context->call;
     call.policy = &policy;
     pacer_start(&context->pacer);
