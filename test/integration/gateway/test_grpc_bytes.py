@@ -334,7 +334,7 @@ class Resources(SharedGrid):
         for kind in ("dictionary", "queue", "log"):
             self.assert_refused(
                 Status.RESOURCE_EXHAUSTED,
-                "not needed, or add a node$",
+                "not needed, or add a node;",
                 self.create,
                 name="huge",
                 kind=kind,
