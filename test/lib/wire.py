@@ -133,7 +133,7 @@ SCHEMA = {
     "ListTransactions": {},
     "PreparedTransaction": {1: ("id", "TransactionId"), 2: ("age_ms", "uint"), 3: ("nodes", "*uint")},
     "ListTransactionsResult": {1: ("transactions", "*PreparedTransaction"), 2: ("total", "uint")},
-    "Diagnose": {},
+    "Diagnose": {1: ("peers", "*uint")},
     "Recover": {1: ("choice", "uint"), 2: ("saved_file", "uint"), 3: ("look", "bool")},
     "NewRegionEpoch": {1: ("address", "uint"), 2: ("length", "uint")},
     "NewRegionEpochResult": {1: ("region_epoch", "fixed64")},

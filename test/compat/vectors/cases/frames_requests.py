@@ -174,6 +174,7 @@ def look_rows():
     yield "watch_nothing", {"id": 23, "watch": {"address": 4000}}, INVALID
     yield "stats", {"id": 24, "stats": {}}, OK
     yield "diagnose", {"id": 25, "diagnose": {}}, OK
+    yield "diagnose_some_peers", {"id": 25, "diagnose": {"peers": [1, 300]}}, OK
     yield "recover", {"id": 26, "recover": {}}, OK
     yield "recover_look", {"id": 26, "recover": {"look": True}}, OK
     yield "recover_choice", {"id": 26, "recover": {"choice": "CHOICE_SNAPSHOT", "savedFile": MAX64}}, PRECONDITION
