@@ -359,12 +359,14 @@ class Failures(Checks):
             self.with_timeout(check)
 
     def test_a_client_that_has_gone_has_written_what_it_sent(self):
-        with three_nodes() as grid, serve(grid) as nbdkit, Disk(nbdkit) as other:
+        with three_nodes() as grid, serve(grid, "--verbose") as nbdkit, Disk(nbdkit) as other:
             for times, polite in enumerate((True, False), 1):
                 disk = Disk(nbdkit)
                 grid.servers[0].kill(signal.SIGSTOP)
                 try:
                     disk.send(WRITE, 0, data=b"%d" % times)
+                    # nbdkit drops a request if another of its threads sees the disconnection before the request has started.
+                    wait_until(lambda: nbdkit.log().count("pwrite count=1 ") == times, what="the start of the write")
                     if polite:
                         disk.send(DISCONNECT)
                     disk.socket.close()
