@@ -1,6 +1,16 @@
 # SPDX-License-Identifier: Apache-2.0
 """Builds the programs in clients/, which measure a language's mcomp client or its best Redis client. Each function
-installs the dependencies of its language, and returns the command and its environment."""
+installs the dependencies of its language, and returns the command and its environment.
+
+A program's argument is mcomp or redis. It measures once for each line of standard input, which has the seconds and the
+fields of Work. It then prints a JSON object: calls, per_second, p50_ns, and processor_ns, its CPU time per call.
+
+  MCOMP_CONFIG               the grid
+  REDIS_PORT, REDIS_SOCKET   Redis. With MCOMP_CERT, it speaks TLS, and WAIT leaves together with each write
+  REDIS_UNLOCK               the hash of the script that releases a lock
+  BENCH_BYTES                if not empty, values are bytes instead of text
+  BENCH_ASYNCIO              if not empty, Python uses asyncio even for one call at a time
+"""
 
 from __future__ import annotations
 
@@ -9,7 +19,8 @@ import json
 import os
 import subprocess
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
+from typing import NamedTuple
 
 from measure import TOP, tool
 
@@ -31,36 +42,52 @@ def run(command: list[str], folder: str | None = None, **environment: str) -> st
     return done.stdout
 
 
-def one_client(
-    program: list[str], store: str, kind: str, calls: int, seconds: float, **environment: str
-) -> dict[str, float]:
-    """Run the program and return its measurements. `store` is mcomp or redis; `calls` is the number in flight."""
-    found: dict[str, float] = json.loads(run([*program, store, kind, str(calls), str(seconds)], **environment))
-    return found
+class Work(NamedTuple):
+    kind: str  # see test/bench/languages
+    in_flight: int = 1
+    keys: int = 100000  # how many keys or locks to choose from
+    value_bytes: int = 100
+    batch: int = 1  # keys in one call
+
+
+class Client:
+    """A running program."""
+
+    def __init__(self, process: subprocess.Popen[str]) -> None:
+        self.process = process
+
+    def start(self, work: Work, seconds: float) -> None:
+        print(" ".join(map(str, (seconds, *work))), file=self.process.stdin, flush=True)
+
+    def receive(self) -> dict[str, float]:
+        assert self.process.stdout
+        line = self.process.stdout.readline() or sys.exit(f"{self.process.args!r} failed")
+        result: dict[str, float] = json.loads(line)
+        return result
 
 
 @contextlib.contextmanager
-def warm_client(
-    program: list[str], store: str, kind: str, calls: int, seconds: float, **environment: str
-) -> Iterator[Callable[[], dict[str, float]]]:
-    """Like one_client(), but discards the first measurement and keeps the program running. Yields a function that
-    measures once more."""
-    command = [*program, store, kind, str(calls), str(seconds)]
+def start_client(program: list[str], store: str, **environment: str) -> Iterator[Client]:
     with subprocess.Popen(
-        command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env={**os.environ, **environment}
+        [*program, store], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env={**os.environ, **environment}
     ) as process:
+        yield Client(process)
 
-        def receive() -> dict[str, float]:
-            assert process.stdout
-            found: dict[str, float] = json.loads(process.stdout.readline() or sys.exit(f"{' '.join(command)} failed"))
-            return found
 
-        def measure() -> dict[str, float]:
-            print(file=process.stdin, flush=True)
-            return receive()
+def one_client(
+    program: list[str], store: str, kind: str, calls: int, seconds: float, **environment: str
+) -> dict[str, float]:
+    """Starts the program, warms it up, and returns one measurement. `calls` is the number in flight."""
+    with start_client(program, store, **environment) as client:
+        for duration in (get_warm_up_seconds(program), seconds):
+            client.start(Work(kind, calls), duration)
+            result = client.receive()
+        return result
 
-        receive()
-        yield measure
+
+def get_warm_up_seconds(program: list[str]) -> float:
+    """Returns how long a kind of call takes to reach its full speed. V8 must compile it first."""
+    return 1 if program[0] == "node" else 0.1
 
 
 def build_folder() -> str:
@@ -85,6 +112,7 @@ def c_client() -> tuple[list[str], dict[str, str]]:
             "-lmcomp",
             f"-Wl,-rpath,{library}",
             "-lhiredis",
+            "-lssl",
         ]
     )
     return [tool("one")], {}

@@ -1,174 +1,224 @@
 # SPDX-License-Identifier: Apache-2.0
-"""usage: one.py mcomp|redis KIND CALLS SECONDS
+"""usage: one.py mcomp|redis
 
-Measures the cost of client calls. test/bench/languages describes each KIND. CALLS is the number kept in flight; 1 uses
-the synchronous client.
-Prints a JSON object: median latency in ns, calls per second, and client CPU time per call in ns. Measures again for
-each line of standard input."""
+Measures the cost of client calls. test/bench/client_programs.py describes the input and output."""
 
 import asyncio
-import itertools
+import functools
 import json
 import os
 import random
 import statistics
 import sys
 import time
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
-WARM, WARM_BATCHES = 1000, 100  # warm-up calls, which are not counted
-ENTRIES, SLOTS = 100000, 1000
-ENTRY, VALUE = "x" * 100, b"x" * 64
-BATCH, BATCH_KEYS = 100, [f"key:{number:012}" for number in range(10000)]
+SLOTS, RAW_VALUE = 1000, b"x" * 64
+IS_TEXT, IS_PRODUCTION = not os.environ.get("BENCH_BYTES"), "MCOMP_CERT" in os.environ
+TOKEN = str(os.getpid())
+Calls = dict[str, Callable[[], Any]]
 
 
-def key() -> str:
-    return f"key:{random.randrange(ENTRIES):012}"
+@functools.cache
+def list_keys(count: int) -> list[str]:
+    return [f"key:{number:012}" for number in range(count)]
 
 
-def batch_keys() -> list[str]:
-    start = random.randrange(len(BATCH_KEYS) - BATCH + 1)
-    return BATCH_KEYS[start : start + BATCH]
+class Round:
+    """One measurement: its keys and value, and the latencies of its calls."""
+
+    def __init__(self, seconds: float, kind: str, in_flight: int, keys: int, value_bytes: int, batch: int) -> None:
+        self.kind, self.in_flight, self.keys, self.batch = kind, in_flight, list_keys(keys), batch
+        self.value = ("x" if IS_TEXT else b"x") * value_bytes
+        self.latencies: list[int] = []
+        self.start, self.cpu_start = time.perf_counter_ns(), time.process_time_ns()
+        self.end = self.start + int(seconds * 1e9)
+
+    def choose_key(self) -> str:
+        return random.choice(self.keys)
+
+    def choose_batch(self) -> list[str]:
+        start = random.randrange(len(self.keys) - self.batch + 1)
+        return self.keys[start : start + self.batch]
+
+    def choose_pair(self) -> tuple[int, int]:
+        first = random.randrange(len(self.keys))
+        return first, (first + random.randrange(1, len(self.keys))) % len(self.keys)
+
+    def record(self, start: int, result: Any) -> bool:
+        """Records a completed call. Returns True if another call should be made."""
+        if result is False or (result is None and self.kind == "get"):
+            raise AssertionError("the call had no effect, or found no value")
+        now = time.perf_counter_ns()
+        self.latencies.append(now - start)
+        return now < self.end
+
+    def repeat(self, call: Callable[[], Any]) -> None:
+        while self.record(time.perf_counter_ns(), call()):
+            pass
+
+    async def repeat_in_tasks(self, call: Callable[[], Any]) -> None:
+        async def repeat() -> None:
+            while self.record(time.perf_counter_ns(), await call()):
+                pass
+
+        await asyncio.gather(*(repeat() for _ in range(self.in_flight)))
+
+    def report(self) -> None:
+        count = len(self.latencies)
+        result = {
+            "calls": count,
+            "per_second": count / (time.perf_counter_ns() - self.start) * 1e9,
+            "processor_ns": (time.process_time_ns() - self.cpu_start) / count,
+            "p50_ns": statistics.median(self.latencies),
+        }
+        print(json.dumps(result), flush=True)
+
+
+def read_rounds() -> Iterator[Round]:
+    """Yields a round for each line of input, and prints its result afterwards."""
+    for seconds, kind, *numbers in map(str.split, sys.stdin):
+        work = Round(float(seconds), kind, *map(int, numbers))
+        yield work
+        work.report()
 
 
 def random_slot() -> int:
     return random.randrange(SLOTS)
 
 
-def two_slots() -> list[int]:
-    return random.sample(range(SLOTS), 2)
+class Mcomp:
+    def __init__(self, loop: asyncio.AbstractEventLoop | None) -> None:
+        import mcomp.aio
+
+        self.loop = loop
+        self.grid: Any = (mcomp.aio if loop else mcomp).Grid(os.environ["MCOMP_CONFIG"])
+        regions = map(self.grid.region, ("values", "numbers"))
+        self.values, self.numbers = map(loop.run_until_complete, regions) if loop else regions
+        self.texts, self.accounts, self.spread = map(self.grid.dict, ("texts", "accounts", "spread"))
+        self.jobs = self.grid.jobs("jobs")
+
+    def list_calls(self, work: Round) -> Calls:
+        def move() -> Any:
+            one, other = work.choose_pair()
+            return self.numbers.transaction().add(8 * one, -1).add(8 * other, 1).commit()
+
+        def transfer(accounts: Any) -> Any:
+            one, other = work.choose_pair()
+            return self.grid.transaction().add(accounts, work.keys[one], -1).add(accounts, work.keys[other], 1).commit()
+
+        def lock() -> None:
+            with self.grid.lock(f"lock-{random.randrange(len(work.keys))}"):
+                pass
+
+        async def lock_async() -> None:
+            async with self.grid.lock(f"lock-{random.randrange(len(work.keys))}"):
+                pass
+
+        def job() -> Any:
+            self.jobs.put(work.value)
+            return self.jobs.take(60).done()
+
+        async def job_async() -> Any:
+            await self.jobs.put(work.value)
+            return await (await self.jobs.take(60)).done()
+
+        return {
+            "get": lambda: self.texts.get(work.choose_key()),
+            "put": lambda: self.texts.put(work.choose_key(), work.value),
+            "get_many": lambda: self.texts.get_many(work.choose_batch()),
+            "put_many": lambda: self.texts.put_many(dict.fromkeys(work.choose_batch(), work.value)),
+            "read": lambda: self.values.read(64 * random_slot(), 64),
+            "write": lambda: self.values.write(64 * random_slot(), RAW_VALUE),
+            "add": lambda: self.numbers.fetch_add(8 * random_slot(), 1),
+            "transaction": move,
+            "transfer": lambda: transfer(self.accounts),
+            "hot_transfer": lambda: transfer(self.spread),
+            "lock": lock_async if self.loop else lock,
+            "job": job_async if self.loop else job,
+        }
 
 
-def mcomp_calls(grid: Any, texts: Any, values: Any, numbers: Any) -> dict[str, Callable[[], Any]]:
-    def move() -> Any:
-        one, other = two_slots()
-        return numbers.transaction().add(8 * one, -1).add(8 * other, 1).commit()
+class Redis:
+    def __init__(self, loop: asyncio.AbstractEventLoop | None) -> None:
+        import redis.asyncio
 
-    return {
-        "get": lambda: texts.get(key()),
-        "put": lambda: texts.put(key(), ENTRY),
-        "get_many": lambda: texts.get_many(batch_keys()),
-        "put_many": lambda: texts.put_many(dict.fromkeys(batch_keys(), ENTRY)),
-        "read": lambda: values.read(64 * random_slot(), 64),
-        "write": lambda: values.write(64 * random_slot(), VALUE),
-        "add": lambda: numbers.fetch_add(8 * random_slot(), 1),
-        "transaction": move,
-    }
+        path = os.environ.get("REDIS_SOCKET")
+        options: dict[str, Any] = {"unix_socket_path": path} if path else {"port": int(os.environ["REDIS_PORT"])}
+        if IS_PRODUCTION:
+            options.update(
+                ssl=True,
+                ssl_cert_reqs="none",
+                ssl_certfile=os.environ["MCOMP_CERT"],
+                ssl_keyfile=os.environ["MCOMP_KEY"],
+            )
+        self.loop = loop
+        self.server: Any = (redis.asyncio if loop else redis).Redis("127.0.0.1", decode_responses=IS_TEXT, **options)
 
+    def write_and_wait(self, *commands: tuple[Any, ...]) -> Any:
+        pipeline = self.server.pipeline(transaction=False)
+        for command in commands:
+            pipeline.execute_command(*command)
+        return pipeline.wait(1, 0).execute()
 
-def redis_calls(server: Any) -> dict[str, Callable[[], Any]]:
-    def move() -> Any:
-        one, other = two_slots()
-        return server.pipeline().incrby(f"number:{one}", -1).incrby(f"number:{other}", 1).execute()
+    def list_calls(self, work: Round) -> Calls:
+        server, unlock = self.server, os.environ.get("REDIS_UNLOCK")
+        # begin() returns what takes a write command, and end() takes that command's result.
+        begin = (lambda: server.pipeline(transaction=False)) if IS_PRODUCTION else (lambda: server)
+        end = (lambda pipeline: pipeline.wait(1, 0).execute()) if IS_PRODUCTION else (lambda result: result)
 
-    return {
-        "get": lambda: server.get(key()),
-        "put": lambda: server.set(key(), ENTRY),
-        "get_many": lambda: server.mget(batch_keys()),
-        "put_many": lambda: server.mset(dict.fromkeys(batch_keys(), ENTRY)),
-        "read": lambda: server.get(f"value:{random_slot()}"),
-        "write": lambda: server.set(f"value:{random_slot()}", VALUE),
-        "add": lambda: server.incrby(f"number:{random_slot()}", 1),
-        "transaction": move,
-    }
+        def transfer() -> Any:
+            one, other = (f"number:{number}" for number in work.choose_pair())
+            if IS_PRODUCTION:
+                return self.write_and_wait(("MULTI",), ("INCRBY", one, -1), ("INCRBY", other, 1), ("EXEC",))
+            return server.pipeline().incrby(one, -1).incrby(other, 1).execute()
 
+        def lock() -> None:
+            name = f"lock-{random.randrange(len(work.keys))}"
+            while end(begin().set(name, TOKEN, nx=True, px=10000)) in (None, [None, 1]):
+                pass
+            server.evalsha(unlock, 1, name, TOKEN)
 
-class Stopwatch:
-    """Counts calls and decides when to stop."""
+        async def lock_async() -> None:
+            name = f"lock-{random.randrange(len(work.keys))}"
+            while await end(begin().set(name, TOKEN, nx=True, px=10000)) in (None, [None, 1]):
+                pass
+            await server.evalsha(unlock, 1, name, TOKEN)
 
-    def __init__(self, seconds: float, warm: int = WARM) -> None:
-        self.seconds, self.warm, self.numbers, self.took = seconds, warm, itertools.count(1), list[int]()
-        self.start = self.end = self.cpu_start = 0
+        def job() -> None:
+            end(begin().lpush("jobs", work.value))
+            end(begin().lmove("jobs", "taken", "RIGHT", "LEFT"))
+            end(begin().lrem("taken", 1, work.value))
 
-    def record(self, start: int) -> bool:
-        """Record a completed call. Returns True if another call should be made."""
-        now = time.perf_counter_ns()
-        number = next(self.numbers)
-        if number > self.warm:
-            self.took.append(now - start)
-        elif number == self.warm:
-            self.start, self.end, self.cpu_start = now, now + int(self.seconds * 1e9), time.process_time_ns()
-        return number <= self.warm or now < self.end
+        async def job_async() -> None:
+            await end(begin().lpush("jobs", work.value))
+            await end(begin().lmove("jobs", "taken", "RIGHT", "LEFT"))
+            await end(begin().lrem("taken", 1, work.value))
 
-    def report(self) -> None:
-        took, count = time.perf_counter_ns() - self.start, len(self.took)
-        print(
-            json.dumps(
-                {
-                    "p50_ns": statistics.median(self.took),
-                    "per_second": count / took * 1e9,
-                    "processor_ns": (time.process_time_ns() - self.cpu_start) / count,
-                }
-            ),
-            flush=True,
-        )
-
-
-def check(result: Any) -> None:
-    if result is False:
-        raise AssertionError("the call says that it did nothing")
-
-
-def rounds(seconds: float, warm: int, calls: int) -> Iterator[Stopwatch]:
-    """Yields a stopwatch for each measurement, and prints its result afterwards."""
-    for watch in itertools.chain([Stopwatch(seconds, warm)], (Stopwatch(seconds, calls) for _ in sys.stdin)):
-        yield watch
-        watch.report()
+        return {
+            "get": lambda: server.get(work.choose_key()),
+            "put": lambda: end(begin().set(work.choose_key(), work.value)),
+            "get_many": lambda: server.mget(work.choose_batch()),
+            "put_many": lambda: end(begin().mset(dict.fromkeys(work.choose_batch(), work.value))),
+            "read": lambda: server.get(f"value:{random_slot()}"),
+            "write": lambda: end(begin().set(f"value:{random_slot()}", RAW_VALUE)),
+            "add": lambda: end(begin().incrby(f"number:{random_slot()}", 1)),
+            **dict.fromkeys(("transaction", "transfer", "hot_transfer"), transfer),
+            "lock": lock_async if self.loop else lock,
+            "job": job_async if self.loop else job,
+        }
 
 
-def redis_address() -> dict[str, Any]:
-    return (
-        {"unix_socket_path": os.environ["REDIS_SOCKET"]}
-        if "REDIS_SOCKET" in os.environ
-        else {"port": int(os.environ["REDIS_PORT"])}
-    )
-
-
-def measure_one(store: str, kind: str, seconds: float) -> None:
-    if store == "mcomp":
-        import mcomp
-
-        grid = mcomp.Grid(os.environ["MCOMP_CONFIG"])
-        call = mcomp_calls(grid, grid.dict("texts"), grid.region("values"), grid.region("numbers"))[kind]
-    else:
-        import redis
-
-        call = redis_calls(redis.Redis(**redis_address()))[kind]
-    for watch in rounds(seconds, WARM_BATCHES if kind.endswith("_many") else WARM, 1):
-        more = True
-        while more:
-            start = time.perf_counter_ns()
-            check(call())
-            more = watch.record(start)
-
-
-async def measure_many(store: str, kind: str, calls: int, seconds: float) -> None:
-    if store == "mcomp":
-        from mcomp import aio
-
-        grid = aio.Grid(os.environ["MCOMP_CONFIG"])
-        call: Callable[[], Awaitable[Any]] = mcomp_calls(
-            grid, grid.dict("texts"), await grid.region("values"), await grid.region("numbers")
-        )[kind]
-    else:
-        from redis import asyncio as redis
-
-        call = redis_calls(redis.Redis(**redis_address()))[kind]
-
-    async def repeat(watch: Stopwatch) -> None:
-        more = True
-        while more:
-            start = time.perf_counter_ns()
-            check(await call())
-            more = watch.record(start)
-
-    for watch in rounds(seconds, WARM, calls):
-        await asyncio.gather(*(repeat(watch) for _ in range(calls)))
+def main(store: str) -> None:
+    connect = functools.cache(Mcomp if store == "mcomp" else Redis)
+    loop = asyncio.new_event_loop()
+    for work in read_rounds():
+        if work.in_flight > 1 or os.environ.get("BENCH_ASYNCIO"):
+            loop.run_until_complete(work.repeat_in_tasks(connect(loop).list_calls(work)[work.kind]))
+        else:
+            work.repeat(connect(None).list_calls(work)[work.kind])
 
 
 if __name__ == "__main__":
-    if sys.argv[3] == "1":
-        measure_one(sys.argv[1], sys.argv[2], float(sys.argv[4]))
-    else:
-        asyncio.run(measure_many(sys.argv[1], sys.argv[2], int(sys.argv[3]), float(sys.argv[4])))
+    main(sys.argv[1])
