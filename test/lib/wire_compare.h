@@ -184,7 +184,9 @@ static inline void wire_same_step(const struct wire_key_request *key, const Mcom
     }
     const Mcomp__V1__Value *value = key->kind == WIRE_STEP_APPEND ? step->log_append->value : step->dict_put->value;
     if (key->kind == WIRE_STEP_PUT) {
-        WIRE_SAME(step->dict_put->only_case == MCOMP__V1__DICT_PUT__ONLY__NOT_SET && !step->dict_put->want_before, true);
+        WIRE_SAME((int)step->dict_put->only_case == (int)key->condition && !step->dict_put->want_before, true);
+        if (key->condition != WIRE_ALWAYS) /* if_absent and if_present share a union */
+            WIRE_SAME(key->condition == WIRE_IF_VERSION ? key->version == step->dict_put->if_version : step->dict_put->if_absent, true);
         WIRE_SAME(step->dict_put->expire_ms, key->expire_ms);
     }
     wire_same_value(key, value);
@@ -270,7 +272,7 @@ static inline void wire_compare_request(const uint8_t *body, size_t bytes, struc
     wire_same_txn(fast.txn, slow.txn);
     wire_same_counts(fast.txn, slow.txn);
     if (fast.op == WIRE_OP_TAKE || fast.op == WIRE_OP_RELEASE || fast.op == WIRE_OP_DICT_GET || fast.op == WIRE_OP_EXECUTE_STEPS ||
-        fast.op == WIRE_OP_DICT_GET_MANY || fast.op == WIRE_OP_DICT_PUT_MANY || fast.op == WIRE_OP_DICT_REMOVE_MANY) {
+        fast.op == WIRE_OP_PREPARE_STEPS || fast.op == WIRE_OP_DICT_GET_MANY || fast.op == WIRE_OP_DICT_PUT_MANY || fast.op == WIRE_OP_DICT_REMOVE_MANY) {
         WIRE_SAME(fast.address, slow.address);
         WIRE_SAME(fast.length, slow.length);
         wire_same_message(&fast.full->base, &slow.full->base);

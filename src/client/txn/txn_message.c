@@ -56,7 +56,7 @@ static uint8_t *put_frame(uint8_t *out, struct piece *piece, uint32_t timeout_ms
     size_t most = wire_txn_bytes_most(request);
     if (most <= REST_BYTES)
         return wire_put_txn(out, piece->id, timeout_ms, op, request);
-    struct txn_item *last = op == WIRE_OP_EXECUTE ? end_with_long_data(share) : NULL;
+    struct txn_item *last = op == WIRE_OP_EXECUTE && !request->steps ? end_with_long_data(share) : NULL;
     if (last && most - last->length <= REST_BYTES) {
         const uint8_t *data = last->data;
         piece->behind = data;
@@ -75,21 +75,6 @@ static uint8_t *put_frame(uint8_t *out, struct piece *piece, uint32_t timeout_ms
     return out;
 }
 
-/** As txn_encode_vote(). The frame has memory of its own. */
-static uint8_t *encode_steps(uint8_t *out, struct piece *piece, const struct mcomp_txn *txn, struct txn_share *share, uint32_t timeout_ms)
-{
-    struct arena *arena = &piece->op->queue->send_arena;
-    struct wire_txn names = {0};
-    if (piece->kind == WIRE_OP_PREPARE && !fill_participants(&names, piece->op->attempt, arena))
-        return NULL;
-    const struct txn_vote vote = {id_of(piece), piece->id, timeout_ms, names.participant_count, names.participants};
-    piece->behind = txn_steps_encode(txn, share, &vote, &piece->behind_bytes);
-    piece->owned = piece->behind;
-    if (names.participant_count > 0)
-        arena_reset(arena);
-    return piece->behind ? out : NULL;
-}
-
 uint8_t *txn_encode_vote(uint8_t *out, struct piece *piece, uint32_t timeout_ms)
 {
     const struct op *op = piece->op;
@@ -99,14 +84,14 @@ uint8_t *txn_encode_vote(uint8_t *out, struct piece *piece, uint32_t timeout_ms)
     struct lane_id id = id_of(piece);
     if (run->txn->step)
         return dict_encode_step(out, piece, timeout_ms, &id, run->txn->step);
-    if (run->txn->steps && txn_steps_in_share(run->txn->steps, share))
-        return encode_steps(out, piece, run->txn, share, timeout_ms);
     struct wire_txn request = {.has_id = true, .id = id, .items = share_items(share), .item_count = share->item_count,
                                .wait_ms = run->txn->wait_ms, .region_epoch = region_io_epoch_to_send(run->txn, share->node)};
     if (piece->kind == WIRE_OP_PREPARE && !fill_participants(&request, op->attempt, arena))
         return NULL;
+    if (run->txn->steps && !txn_steps_add_to_request(run->txn->steps, share, &request, arena))
+        return NULL;
     uint8_t *end = put_frame(out, piece, timeout_ms, &request, share);
-    if (request.participant_count > 0)
+    if (request.participant_count > 0 || request.steps)
         arena_reset(arena);
     return end;
 }

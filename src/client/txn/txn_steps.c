@@ -5,13 +5,11 @@
 #include <stdlib.h>
 
 #include "base/varint.h"
-#include "client/regions/region_io.h"
 #include "client/split.h"
 #include "client/structures/dict_operation.h"
 #include "net/wire/wire.h"
 
 #define STEPS_MAX 100u
-#define FRAME_HEADER_BYTES 16u
 
 /** Appends a step, taking ownership of its message even on failure. A NULL message means that its allocation failed. */
 static enum mcomp_status add_step(struct mcomp_txn *txn, const struct txn_step *step, struct mcomp_error *error)
@@ -146,237 +144,96 @@ bool txn_steps_are_stale(struct mcomp_txn *txn, enum mcomp_status status)
 
 /* ---- the request ---- */
 
-/** The protobuf request for one node's share of a transaction, with storage for its submessages. */
-struct share_request {
-    Mcomp__V1__Request request;
-    Mcomp__V1__Execute execute;
-    Mcomp__V1__Prepare prepare;
-    Mcomp__V1__TransactionId id;
-    struct participant_message {
-        Mcomp__V1__Participant participant;
-        Mcomp__V1__TransactionId id;
-    } *participant_messages;
-    Mcomp__V1__Participant **participants;
-    Mcomp__V1__Items items;
-    Mcomp__V1__Part part[STEPS_MAX];
-    Mcomp__V1__Step *steps[STEPS_MAX];
-    struct item_message {
-        union {
-            Mcomp__V1__Compare compare;
-            Mcomp__V1__Read read;
-            Mcomp__V1__Write write;
-            Mcomp__V1__FetchAdd add;
-        };
-    } *item_messages;
-    void **list; /* pointers into `item_messages`, grouped by kind */
-};
-
-static void put_item(struct item_message *output, const struct txn_item *item)
+bool txn_steps_add_to_request(struct txn_steps *steps, const struct txn_share *share, struct wire_txn *request,
+                              struct arena *arena)
 {
-    const ProtobufCBinaryData data = {item->length, (uint8_t *)(uintptr_t)item->data};
-    if (item->kind == TXN_ITEM_COMPARE) {
-        output->compare = (Mcomp__V1__Compare)MCOMP__V1__COMPARE__INIT;
-        output->compare.address = item->address;
-        output->compare.expected = data;
-    } else if (item->kind == TXN_ITEM_READ) {
-        output->read = (Mcomp__V1__Read)MCOMP__V1__READ__INIT;
-        output->read.address = item->address;
-        output->read.length = item->length;
-    } else if (item->kind == TXN_ITEM_WRITE) {
-        output->write = (Mcomp__V1__Write)MCOMP__V1__WRITE__INIT;
-        output->write.address = item->address;
-        output->write.data = data;
-    } else {
-        output->add = (Mcomp__V1__FetchAdd)MCOMP__V1__FETCH_ADD__INIT;
-        output->add.address = item->address;
-        output->add.delta = item->delta;
-    }
-}
-
-/** Converts all items of one kind. Returns their list, and sets *count to its length. */
-static void *put_items_of_kind(struct share_request *message, struct txn_share *share, enum txn_item_kind kind,
-                               uint32_t *used, size_t *count)
-{
-    void **list = message->list + *used;
-    const struct txn_item *items = share_items(share);
-    for (uint32_t i = 0; i < share->item_count; i++) {
-        if (items[i].kind != kind || txn_is_mark(&items[i]))
-            continue;
-        put_item(&message->item_messages[*used], &items[i]);
-        message->list[*used] = &message->item_messages[*used];
-        ++*used;
-        ++*count;
-    }
-    return list;
-}
-
-/** Adds the steps on the share's node to the request. Returns false if out of memory. */
-static bool put_steps(struct share_request *message, const struct txn_steps *steps, const struct txn_share *share)
-{
-    for (uint32_t i = next_step_index(steps, share, 0); i < steps->count; i = next_step_index(steps, share, i + 1)) {
-        Mcomp__V1__Step *step = mcomp__v1__step__unpack(NULL, steps->step[i].bytes, steps->step[i].message);
-        if (!step)
-            return false;
-        if (step->part)
-            mcomp__v1__part__free_unpacked(step->part, NULL);
-        message->part[i] = dict_part_to_message(&steps->step[i].part);
-        step->part = &message->part[i];
-        message->steps[message->items.n_steps++] = step;
-    }
-    message->items.steps = message->steps;
-    return true;
-}
-
-static void free_request(struct share_request *message)
-{
-    for (size_t i = 0; i < message->items.n_steps; i++) {
-        message->steps[i]->part = NULL;
-        mcomp__v1__step__free_unpacked(message->steps[i], NULL);
-    }
-    free(message->item_messages);
-    free(message->list);
-    free(message->participant_messages);
-    free(message->participants);
-    free(message);
-}
-
-static bool put_share(struct share_request *message, const struct mcomp_txn *txn, struct txn_share *share)
-{
-    uint32_t used = 0;
-    Mcomp__V1__Items *items = &message->items;
-    message->item_messages = calloc(share->item_count, sizeof *message->item_messages);
-    message->list = calloc(share->item_count, sizeof *message->list);
-    if (!message->item_messages || !message->list || !put_steps(message, txn->steps, share))
+    struct txn_item *items = arena_alloc(arena, request->item_count * sizeof *items);
+    struct wire_blob *messages = arena_alloc(arena, steps->count * sizeof *messages);
+    uint32_t item_count = 0;
+    if (!items || !messages)
         return false;
-    items->compares = put_items_of_kind(message, share, TXN_ITEM_COMPARE, &used, &items->n_compares);
-    items->reads = put_items_of_kind(message, share, TXN_ITEM_READ, &used, &items->n_reads);
-    items->writes = put_items_of_kind(message, share, TXN_ITEM_WRITE, &used, &items->n_writes);
-    items->adds = put_items_of_kind(message, share, TXN_ITEM_ADD, &used, &items->n_adds);
+    for (uint32_t i = 0; i < request->item_count; i++)
+        if (!txn_is_mark(&request->items[i]))
+            items[item_count++] = request->items[i];
+    for (uint32_t i = next_step_index(steps, share, 0); i < steps->count; i = next_step_index(steps, share, i + 1)) {
+        struct txn_step *step = &steps->step[i];
+        step->bytes = wire_replace_part(step->message, step->bytes, &step->part);
+        messages[request->step_count++] = (struct wire_blob){step->bytes, step->message};
+    }
+    request->items = items;
+    request->item_count = item_count;
+    request->steps = messages;
     return true;
-}
-
-static void put_id(Mcomp__V1__TransactionId *to, const struct lane_id *id)
-{
-    *to = (Mcomp__V1__TransactionId)MCOMP__V1__TRANSACTION_ID__INIT;
-    to->session = id->session;
-    to->lane = id->lane;
-    to->generation = id->generation;
-    to->sequence = id->sequence;
-}
-
-/** Sets up the request as an Execute or a Prepare. Returns false if out of memory. */
-static bool build_vote_request(struct share_request *message, const struct txn_vote *vote)
-{
-    uint32_t count = vote->participant_count;
-    put_id(&message->id, &vote->id);
-    if (count == 0) {
-        message->request.op_case = MCOMP__V1__REQUEST__OP_EXECUTE_STEPS;
-        message->request.execute_steps = &message->execute;
-        return true;
-    }
-    message->request.op_case = MCOMP__V1__REQUEST__OP_PREPARE_STEPS;
-    message->request.prepare_steps = &message->prepare;
-    message->participant_messages = calloc(count, sizeof *message->participant_messages);
-    message->participants = calloc(count, sizeof(void *));
-    for (uint32_t i = 0; message->participant_messages && message->participants && i < count; i++) {
-        struct participant_message *participant_messages = &message->participant_messages[i];
-        participant_messages->participant = (Mcomp__V1__Participant)MCOMP__V1__PARTICIPANT__INIT;
-        participant_messages->participant.node = vote->participants[i].node;
-        participant_messages->participant.id = &participant_messages->id;
-        put_id(&participant_messages->id, &vote->participants[i].id);
-        message->participants[i] = &participant_messages->participant;
-    }
-    message->prepare.participants = message->participants;
-    message->prepare.n_participants = count;
-    return message->participant_messages && message->participants;
-}
-
-uint8_t *txn_steps_encode(const struct mcomp_txn *txn, struct txn_share *share, const struct txn_vote *vote,
-                          uint32_t *bytes)
-{
-    struct share_request *message = calloc(1, sizeof *message);
-    uint8_t *frame = NULL;
-    if (!message)
-        return NULL;
-    message->request = (Mcomp__V1__Request)MCOMP__V1__REQUEST__INIT;
-    message->execute = (Mcomp__V1__Execute)MCOMP__V1__EXECUTE__INIT;
-    message->prepare = (Mcomp__V1__Prepare)MCOMP__V1__PREPARE__INIT;
-    message->items = (Mcomp__V1__Items)MCOMP__V1__ITEMS__INIT;
-    message->request.id = vote->request;
-    message->request.timeout_ms = vote->timeout_ms;
-    message->request.region_epoch = region_io_epoch_to_send(txn, share->node);
-    message->execute.id = message->prepare.id = &message->id;
-    message->execute.items = message->prepare.items = &message->items;
-    if (build_vote_request(message, vote) && put_share(message, txn, share))
-        frame = malloc(FRAME_HEADER_BYTES + mcomp__v1__request__get_packed_size(&message->request));
-    if (frame)
-        *bytes = (uint32_t)(wire_put_message(frame, &message->request.base) - frame);
-    free_request(message);
-    return frame;
 }
 
 /* ---- the response ---- */
 
-static void store_step_result(struct txn_steps *steps, const struct txn_step *step, const Mcomp__V1__StepResult *result)
+static void store_step_result(struct txn_steps *steps, const struct txn_step *step,
+                              const struct wire_dict_result *result)
 {
-    const struct wire_value sum = dict_value_from_message(result->sum);
-    if (step->sum && !dict_copy_value(&sum, step->sum))
+    if (step->sum && !dict_copy_value(&result->value, step->sum))
         steps->out_of_memory = true;
     if (step->number)
         *step->number = result->number;
     if (step->result)
-        *step->result = (struct wire_dict_result){
-            .found = result->found, .value = sum, .stored_version = result->version, .number = result->number};
+        *step->result = *result;
     if (step->added)
         *step->added = !result->found;
 }
 
-static bool decode_step_result(struct txn_steps *steps, uint32_t number, const uint8_t *message, size_t bytes)
+/** Stores the results of the share's steps from a response that the generated code has decoded. Returns false if their
+ * number is wrong. */
+static bool store_decoded_results(struct txn_steps *steps, const struct txn_share *share,
+                                  const Mcomp__V1__TransactionResult *full)
 {
-    Mcomp__V1__StepResult *result = mcomp__v1__step_result__unpack(NULL, bytes, message);
-    if (result)
-        store_step_result(steps, &steps->step[number], result);
-    mcomp__v1__step_result__free_unpacked(result, NULL);
-    return result;
+    size_t count = 0;
+    for (uint32_t i = next_step_index(steps, share, 0); i < steps->count; i = next_step_index(steps, share, i + 1)) {
+        if (count == full->n_steps)
+            return false;
+        const Mcomp__V1__StepResult *from = full->steps[count++];
+        const struct wire_dict_result result = {.found = from->found,
+                                                .value = dict_value_from_message(from->sum),
+                                                .stored_version = from->version,
+                                                .number = from->number};
+        store_step_result(steps, &steps->step[i], &result);
+    }
+    return count == full->n_steps;
 }
 
-static uint32_t count_share_steps(const struct txn_steps *steps, const struct txn_share *share)
+/** Stores the results of the share's steps, each of which follows its length and, with `has_tags`, a tag. Returns false
+ * if they are malformed. */
+static bool store_encoded_results(struct txn_steps *steps, const struct txn_share *share, struct varint_cursor in,
+                                  bool has_tags)
 {
-    uint32_t count = 0;
-    for (uint32_t i = next_step_index(steps, share, 0); i < steps->count; i = next_step_index(steps, share, i + 1))
-        count++;
-    return count;
+    for (uint32_t i = next_step_index(steps, share, 0); i < steps->count; i = next_step_index(steps, share, i + 1)) {
+        struct wire_dict_result result;
+        uint64_t tag, bytes;
+        if ((has_tags && !varint_take(&in, &tag)) || !varint_take(&in, &bytes) || bytes > (uint64_t)(in.end - in.at) ||
+            !wire_decode_step_result(in.at, bytes, &result))
+            return false;
+        store_step_result(steps, &steps->step[i], &result);
+        in.at += bytes;
+    }
+    return !has_tags || in.at == in.end;
 }
 
 bool txn_steps_handle_result(struct mcomp_txn *txn, const struct txn_share *share, const struct wire_txn_result *result,
                              struct wire_blob *answer)
 {
-    struct txn_steps *steps = txn->steps;
     const Mcomp__V1__TransactionResult *full = result->full;
-    uint32_t first = next_step_index(steps, share, 0), number = first;
+    const struct wire_blob *fields = &result->steps;
     *answer = result->answer;
-    if (full && full->n_steps > 0) {
-        for (size_t i = 0; i < full->n_steps && number < steps->count;
-             i++, number = next_step_index(steps, share, number + 1))
-            store_step_result(steps, &steps->step[number], full->steps[i]);
-        return count_share_steps(steps, share) == full->n_steps;
-    }
-    if (result->step.data)
-        return count_share_steps(steps, share) == 1 &&
-               decode_step_result(steps, first, result->step.data, result->step.bytes);
-    if (answer->bytes < share->answer_bytes)
+    if (fields->bytes > 0)
+        return store_encoded_results(txn->steps, share,
+                                     (struct varint_cursor){fields->data, fields->data + fields->bytes}, true);
+    if (full && full->n_steps > 0)
+        return store_decoded_results(txn->steps, share, full);
+    if (answer->bytes <= share->answer_bytes)
         return false;
     /* The result came in a Resolve response, where the steps' results follow the items' data. */
-    struct varint_cursor in = {answer->data + share->answer_bytes, answer->data + answer->bytes};
+    const struct varint_cursor in = {answer->data + share->answer_bytes, answer->data + answer->bytes};
     answer->bytes = share->answer_bytes;
-    for (; number < steps->count; number = next_step_index(steps, share, number + 1)) {
-        uint64_t bytes;
-        if (!varint_take(&in, &bytes) || bytes > (uint64_t)(in.end - in.at) ||
-            !decode_step_result(steps, number, in.at, bytes))
-            return false;
-        in.at += bytes;
-    }
-    return true;
+    return store_encoded_results(txn->steps, share, in, false);
 }
 
 static const char *describe_refusal(int refusal)

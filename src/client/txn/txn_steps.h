@@ -6,6 +6,7 @@
 
 #include "client/structures/dict_request.h"
 #include "client/txn/txn.h"
+#include "net/wire/arena.h"
 
 /** One step of a transaction. */
 struct txn_step {
@@ -50,19 +51,10 @@ MUST_CHECK enum mcomp_status txn_steps_locate(struct mcomp_txn *txn, struct mcom
 /** Returns true if any step is on the node of `share`, which is one node's part of the transaction. */
 bool txn_steps_in_share(const struct txn_steps *steps, const struct txn_share *share);
 
-/** Parameters of an Execute or Prepare request. */
-struct txn_vote {
-    struct lane_id id;
-    uint64_t request;
-    uint32_t timeout_ms;
-    uint32_t participant_count; /* 0 for Execute, otherwise Prepare */
-    const struct lane_participant *participants;
-};
-
-/** Encodes an Execute or Prepare with one node's steps and items, into a new allocation. Returns NULL if out of
- *  memory. */
-uint8_t *txn_steps_encode(const struct mcomp_txn *txn, struct txn_share *share, const struct txn_vote *vote,
-                          uint32_t *bytes);
+/** Adds the steps on the share's node to a request that has the share's items, and removes the items that only mark
+ * their regions. Returns false if out of memory. */
+bool txn_steps_add_to_request(struct txn_steps *steps, const struct txn_share *share, struct wire_txn *request,
+                              struct arena *arena);
 
 /** Stores the results of one node's steps, and sets *answer to the data that its items read. Returns false if the
  *  response is malformed. */

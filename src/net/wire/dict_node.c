@@ -4,6 +4,7 @@
  *  put. */
 #include <string.h>
 
+#include "base/hot_path.h"
 #include "base/le.h"
 #include "net/wire/dict.h"
 #include "net/wire/key.h"
@@ -11,6 +12,7 @@
 
 #define TAG_FIXED64(field) (uint8_t)((field) << 3 | 1)
 #define FIXED64_BYTES 8u
+#define STEPS_MAX 100u /* Larger transactions go to the generated decoder, which has a memory limit. */
 
 /* ---- requests ---- */
 
@@ -99,6 +101,10 @@ static bool decode_put(Mcomp__V1__DictPut *put, Mcomp__V1__Value *value, struct 
         put->only_case = (Mcomp__V1__DictPut__OnlyCase)(*in.at >> 3);
         if (!decode_flag(&in, *in.at, &put->if_absent)) /* if_absent shares a union with if_present */
             return false;
+    } else if (cursor_is_at(&in, WIRE_TAG_VARINT(6))) {
+        put->only_case = MCOMP__V1__DICT_PUT__ONLY_IF_VERSION;
+        if (!take_varint(&in, WIRE_TAG_VARINT(6), &put->if_version))
+            return false;
     }
     return decode_flag(&in, WIRE_TAG_VARINT(7), &put->want_before) && in.at == in.end;
 }
@@ -121,6 +127,36 @@ static bool decode_uint32(struct field_cursor *in, uint8_t tag, uint32_t *value)
     bool ok = take_varint(in, tag, &found) && found <= UINT32_MAX;
     *value = (uint32_t)found;
     return ok;
+}
+
+static bool decode_remove(Mcomp__V1__DictRemove *remove, struct field_cursor in)
+{
+    *remove = (Mcomp__V1__DictRemove)MCOMP__V1__DICT_REMOVE__INIT;
+    return decode_blob(&in, TAG_BYTES_1, &remove->key) && take_varint(&in, TAG_VARINT_2, &remove->if_version) &&
+           decode_flag(&in, TAG_VARINT_3, &remove->want_before) && in.at == in.end;
+}
+
+static bool decode_check(Mcomp__V1__DictCheck *check, struct field_cursor in)
+{
+    *check = (Mcomp__V1__DictCheck)MCOMP__V1__DICT_CHECK__INIT;
+    return decode_blob(&in, TAG_BYTES_1, &check->key) && take_varint(&in, TAG_VARINT_2, &check->if_version) &&
+           in.at == in.end;
+}
+
+static bool decode_allow(Mcomp__V1__DictAllow *allow, struct field_cursor in)
+{
+    *allow = (Mcomp__V1__DictAllow)MCOMP__V1__DICT_ALLOW__INIT;
+    return decode_blob(&in, TAG_BYTES_1, &allow->key) && decode_uint32(&in, TAG_VARINT_2, &allow->count) &&
+           decode_uint32(&in, TAG_VARINT_3, &allow->limit) && take_varint(&in, TAG_VARINT_4, &allow->period_ms) &&
+           in.at == in.end;
+}
+
+static bool decode_append(Mcomp__V1__LogAppend *append, Mcomp__V1__Value *value, struct field_cursor in)
+{
+    struct field_cursor inner = {0};
+    *append = (Mcomp__V1__LogAppend)MCOMP__V1__LOG_APPEND__INIT;
+    append->value = value;
+    return take_bytes(&in, TAG_BYTES_1, &inner) && decode_value(value, inner) && in.at == in.end;
 }
 
 static bool decode_job_put(Mcomp__V1__JobPut *put, Mcomp__V1__Value *value, struct field_cursor in)
@@ -152,18 +188,18 @@ static bool decode_job_done(Mcomp__V1__JobDone *done, struct field_cursor in)
            in.at == in.end;
 }
 
-/** Storage for all the messages of a single-step Execute, in one allocation. */
-struct step_request {
-    Mcomp__V1__Request request;
-    Mcomp__V1__Execute execute;
-    Mcomp__V1__TransactionId id;
-    Mcomp__V1__Items items;
-    Mcomp__V1__Step step, *steps;
+/** Storage for a Step and the messages in it. */
+struct step_storage {
+    Mcomp__V1__Step step;
     Mcomp__V1__Part part;
     Mcomp__V1__Value value;
     union {
         Mcomp__V1__DictPut put;
         Mcomp__V1__DictAdd add;
+        Mcomp__V1__DictRemove remove;
+        Mcomp__V1__DictCheck check;
+        Mcomp__V1__DictAllow allow;
+        Mcomp__V1__LogAppend append;
         Mcomp__V1__JobPut job_put;
         Mcomp__V1__JobTake job_take;
         Mcomp__V1__JobKeep job_keep;
@@ -183,7 +219,7 @@ static bool decode_id(Mcomp__V1__TransactionId *id, struct field_cursor in)
     return ok;
 }
 
-static bool decode_step(struct step_request *all, struct field_cursor in)
+static bool decode_step(struct step_storage *all, struct field_cursor in)
 {
     struct field_cursor inner = {0};
     all->step = (Mcomp__V1__Step)MCOMP__V1__STEP__INIT;
@@ -197,9 +233,19 @@ static bool decode_step(struct step_request *all, struct field_cursor in)
     all->step.dict_put = &all->put; /* all kinds of steps share a union, in both structs */
     switch (tag) {
     case WIRE_TAG_BYTES(MCOMP__V1__STEP__STEP_DICT_PUT):
+    case WIRE_TAG_BYTES(MCOMP__V1__STEP__STEP_DICT_PUT_KEEP_EXPIRY):
         return decode_put(&all->put, &all->value, inner);
     case WIRE_TAG_BYTES(MCOMP__V1__STEP__STEP_DICT_ADD):
         return decode_add(&all->add, inner);
+    case WIRE_TAG_BYTES(MCOMP__V1__STEP__STEP_DICT_REMOVE):
+        return decode_remove(&all->remove, inner);
+    case WIRE_TAG_BYTES(MCOMP__V1__STEP__STEP_DICT_CHECK):
+        return decode_check(&all->check, inner);
+    case WIRE_TAG_BYTES(MCOMP__V1__STEP__STEP_DICT_ALLOW):
+    case WIRE_TAG_BYTES(MCOMP__V1__STEP__STEP_DICT_ALLOW_STRICT):
+        return decode_allow(&all->allow, inner);
+    case WIRE_TAG_BYTES(MCOMP__V1__STEP__STEP_LOG_APPEND):
+        return decode_append(&all->append, &all->value, inner);
     case WIRE_TAG_BYTES(MCOMP__V1__STEP__STEP_JOB_PUT):
         return decode_job_put(&all->job_put, &all->value, inner);
     case WIRE_TAG_BYTES(MCOMP__V1__STEP__STEP_JOB_TAKE):
@@ -213,27 +259,94 @@ static bool decode_step(struct step_request *all, struct field_cursor in)
     }
 }
 
-static Mcomp__V1__Request *decode_steps(struct field_cursor in, struct arena *arena)
+/** Returns the number of consecutive fields with this tag at the cursor, or 0 if one is cut off or there are too many.
+ */
+static size_t count_elements(struct field_cursor in, uint8_t tag)
 {
-    struct step_request *all = arena_alloc(arena, sizeof *all);
-    struct field_cursor id = {0}, items = {0}, step = {0};
-    uint32_t wait_ms = 0;
+    struct field_cursor element;
+    size_t count = 0;
+    for (; cursor_is_at(&in, tag); count++)
+        if (count == WIRE_BATCH_KEYS_MAX || !take_bytes(&in, tag, &element))
+            return 0;
+    return count;
+}
+
+/** Decodes Items that consist of one or more steps. */
+static bool decode_steps(Mcomp__V1__Items *items, struct field_cursor in, struct arena *arena)
+{
+    size_t count = count_elements(in, TAG_BYTES_5);
+    struct step_storage *storage =
+        count > 0 && count <= STEPS_MAX ? arena_alloc(arena, count * (sizeof *storage + sizeof(void *))) : NULL;
+    if (!storage)
+        return false;
+    *items = (Mcomp__V1__Items)MCOMP__V1__ITEMS__INIT;
+    items->n_steps = count;
+    items->steps = (void *)(storage + count);
+    for (size_t i = 0; i < count; i++) {
+        struct field_cursor step = {0};
+        items->steps[i] = &storage[i].step;
+        if (!take_bytes(&in, TAG_BYTES_5, &step) || !decode_step(&storage[i], step))
+            return false;
+    }
+    return in.at == in.end;
+}
+
+static bool decode_participants(Mcomp__V1__Prepare *prepare, struct field_cursor in, struct arena *arena)
+{
+    size_t count = count_elements(in, TAG_BYTES_3);
+    struct participant_storage {
+        Mcomp__V1__Participant participant;
+        Mcomp__V1__TransactionId id;
+    } *storage =
+        count > 0 && count <= GRID_NODES_MAX ? arena_alloc(arena, count * (sizeof *storage + sizeof(void *))) : NULL;
+    if (!storage)
+        return false;
+    prepare->n_participants = count;
+    prepare->participants = (void *)(storage + count);
+    for (size_t i = 0; i < count; i++) {
+        struct field_cursor fields = {0}, id = {0};
+        Mcomp__V1__Participant *participant = prepare->participants[i] = &storage[i].participant;
+        *participant = (Mcomp__V1__Participant)MCOMP__V1__PARTICIPANT__INIT;
+        participant->id = &storage[i].id;
+        if (!take_bytes(&in, TAG_BYTES_3, &fields) || !decode_uint32(&fields, TAG_VARINT_1, &participant->node) ||
+            !take_bytes(&fields, TAG_BYTES_2, &id) || !id.at || fields.at != fields.end ||
+            !decode_id(participant->id, id))
+            return false;
+    }
+    return in.at == in.end;
+}
+
+/** Decodes an Execute or a Prepare that has an id, steps, and no other items. */
+static Mcomp__V1__Request *decode_transaction(struct field_cursor in, bool is_prepare, struct arena *arena)
+{
+    struct transaction_request {
+        Mcomp__V1__Request request;
+        Mcomp__V1__TransactionId id;
+        Mcomp__V1__Items items;
+        union {
+            Mcomp__V1__Execute execute;
+            Mcomp__V1__Prepare prepare;
+        };
+    } *all = arena_alloc(arena, sizeof *all);
+    struct field_cursor id = {0}, items = {0};
     if (!all || !take_bytes(&in, TAG_BYTES_1, &id) || !id.at || !take_bytes(&in, TAG_BYTES_2, &items) ||
-        !decode_uint32(&in, TAG_VARINT_3, &wait_ms) || in.at != in.end || !take_bytes(&items, TAG_BYTES_5, &step) ||
-        !step.at || items.at != items.end)
+        !decode_id(&all->id, id) || !decode_steps(&all->items, items, arena))
         return NULL;
     all->request = (Mcomp__V1__Request)MCOMP__V1__REQUEST__INIT;
-    all->execute = (Mcomp__V1__Execute)MCOMP__V1__EXECUTE__INIT;
-    all->items = (Mcomp__V1__Items)MCOMP__V1__ITEMS__INIT;
+    if (is_prepare) {
+        all->request.op_case = MCOMP__V1__REQUEST__OP_PREPARE_STEPS;
+        all->request.prepare_steps = &all->prepare;
+        all->prepare = (Mcomp__V1__Prepare)MCOMP__V1__PREPARE__INIT;
+        all->prepare.id = &all->id;
+        all->prepare.items = &all->items;
+        return decode_participants(&all->prepare, in, arena) ? &all->request : NULL;
+    }
     all->request.op_case = MCOMP__V1__REQUEST__OP_EXECUTE_STEPS;
     all->request.execute_steps = &all->execute;
+    all->execute = (Mcomp__V1__Execute)MCOMP__V1__EXECUTE__INIT;
     all->execute.id = &all->id;
     all->execute.items = &all->items;
-    all->execute.wait_ms = wait_ms;
-    all->items.n_steps = 1;
-    all->items.steps = &all->steps;
-    all->steps = &all->step;
-    return decode_id(&all->id, id) && decode_step(all, step) ? &all->request : NULL;
+    return decode_uint32(&in, TAG_VARINT_3, &all->execute.wait_ms) && in.at == in.end ? &all->request : NULL;
 }
 
 static Mcomp__V1__Request *decode_get(struct field_cursor in, struct arena *arena)
@@ -268,31 +381,21 @@ static void set_request(struct wire_request *request, enum wire_op op, Mcomp__V1
     request->full = full;
 }
 
-bool dict_decode(struct wire_request *request, uint8_t low, struct field_cursor in, struct arena *arena)
+HOT_PATH bool dict_decode(struct wire_request *request, uint8_t low, struct field_cursor in, struct arena *arena)
 {
-    Mcomp__V1__Request *full = low == TAG_DICT_GET_LOW ? decode_get(in, arena) : decode_steps(in, arena);
+    bool is_get = low == TAG_DICT_GET_LOW;
+    Mcomp__V1__Request *full =
+        is_get ? decode_get(in, arena) : decode_transaction(in, low == TAG_PREPARE_STEPS_LOW, arena);
     if (!full)
         return false;
-    const Mcomp__V1__Part *part =
-        low == TAG_DICT_GET_LOW ? full->dict_get->part : full->execute_steps->items->steps[0]->part;
-    set_request(request, low == TAG_DICT_GET_LOW ? WIRE_OP_DICT_GET : WIRE_OP_EXECUTE_STEPS, full, part);
-    return true;
-}
-
-/** Returns the number of keys or items at the cursor, or 0 if one is cut off or there are too many. */
-static size_t count_elements(struct field_cursor in)
-{
-    struct field_cursor element;
-    size_t count = 0;
-    for (; cursor_is_at(&in, TAG_BYTES_2); count++)
-        if (count == WIRE_BATCH_KEYS_MAX || !take_bytes(&in, TAG_BYTES_2, &element))
-            return 0;
-    return count;
+    set_request(request, op_of_field(full->op_case), full,
+                is_get ? full->dict_get->part : wire_steps(full)->steps[0]->part);
+    return is_get || txn_take_steps(request, full, arena);
 }
 
 static bool decode_keys(struct field_cursor in, struct arena *arena, size_t *count, ProtobufCBinaryData **keys)
 {
-    *count = count_elements(in);
+    *count = count_elements(in, TAG_BYTES_2);
     *keys = *count > 0 ? arena_alloc(arena, *count * sizeof **keys) : NULL;
     for (size_t i = 0; *keys && i < *count; i++)
         (void)decode_blob(&in, TAG_BYTES_2, &(*keys)[i]);
@@ -301,7 +404,7 @@ static bool decode_keys(struct field_cursor in, struct arena *arena, size_t *cou
 
 static bool decode_items(struct field_cursor in, struct arena *arena, Mcomp__V1__DictPutMany *put)
 {
-    size_t count = put->n_items = count_elements(in);
+    size_t count = put->n_items = count_elements(in, TAG_BYTES_2);
     struct item_storage {
         Mcomp__V1__DictItem item;
         Mcomp__V1__Value value;
@@ -370,6 +473,39 @@ uint8_t *wire_put_step_result(uint8_t *out, uint64_t id, int outcome, const uint
     if (bytes > 0)
         memcpy(end, step, bytes);
     return length_fill(out, frame, length_fill(length, result, end + bytes, 0), 0);
+}
+
+uint8_t *wire_put_steps_result(uint8_t *out, uint64_t id, int outcome, struct wire_blob record, size_t read_bytes,
+                               uint32_t step_count)
+{
+    struct field_cursor in = {record.data + read_bytes, record.data + record.bytes}, step;
+    size_t width = varint_size(read_bytes + *in.at); /* a guess; length_fill() corrects it */
+    uint8_t *frame = out + width, *end = put_ok_header(frame, id);
+    *end++ = TAG_TXN_RESULT_LOW;
+    *end++ = TAG_TXN_HIGH;
+    uint8_t *length = end, *result = end + width;
+    end = field_put(result, TAG_VARINT_1, (uint64_t)outcome);
+    if (read_bytes > 0)
+        end = mempcpy(length_put(end, TAG_BYTES_5, read_bytes), record.data, read_bytes);
+    for (uint32_t i = 0; i < step_count; i++) {
+        const uint8_t *start = in.at;
+        MC_ASSERT(cursor_bytes(&in, &step));
+        *end = TAG_BYTES_7;
+        end = mempcpy(end + 1, start, (size_t)(in.at - start));
+    }
+    return length_fill(out, frame, length_fill(length, result, end, 0), 0);
+}
+
+uint8_t *wire_put_step_refusal(uint8_t *out, uint64_t id, uint32_t step, uint32_t refusal)
+{
+    uint8_t *frame = out + SHORT_BYTES, *end = put_ok_header(frame, id);
+    *end++ = TAG_TXN_RESULT_LOW;
+    *end++ = TAG_TXN_HIGH;
+    uint8_t *length = end, *result = end + SHORT_BYTES;
+    end = field_put(result, TAG_VARINT_1, MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_ABORTED);
+    end = field_put(end, TAG_VARINT_2, MCOMP__V1__TRANSACTION_RESULT__REASON__REASON_COMPARE);
+    end = field_put(field_put(end, TAG_VARINT_8, step), TAG_VARINT_9, refusal);
+    return length_fill(out, frame, length_fill(length, result, end, 0), 0);
 }
 
 static uint8_t *put_value(uint8_t *out, const Mcomp__V1__Value *value)

@@ -232,7 +232,9 @@ static ALWAYS_INLINE bool cursor_length(struct field_cursor *cursor, uint64_t *l
 {
     const uint8_t *at = cursor->at, *end = cursor->end;
     *length = at < end ? *at++ : 0x80;
-    if (*length >= 0x80) {
+    if (*length >= 0x80 && at < end && *at < 0x80) {
+        *length = (*length & 0x7f) | (uint64_t)*at++ << 7;
+    } else if (*length >= 0x80) {
         uint64_t found = 0;
         at = fields_long_varint(cursor->at, end, &found);
         *length = found;

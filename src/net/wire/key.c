@@ -141,6 +141,16 @@ static ALWAYS_INLINE const uint8_t *parse_value(const uint8_t *at, const uint8_t
     }
 }
 
+/** Parses the condition of a put, and returns the position after it. */
+static ALWAYS_INLINE const uint8_t *parse_condition(const uint8_t *at, struct wire_key_request *key)
+{
+    key->condition = (enum wire_put_condition)(*at >> 3);
+    if (*at == WIRE_TAG_VARINT(WIRE_IF_VERSION))
+        return parse_varint(at + 1, &key->version);
+    bool is_flag = *at == WIRE_TAG_VARINT(WIRE_IF_ABSENT) || *at == WIRE_TAG_VARINT(WIRE_IF_PRESENT);
+    return is_flag && at[1] == 1 ? at + 2 : NULL;
+}
+
 static ALWAYS_INLINE bool parse_step(const uint8_t *at, const uint8_t *end, struct wire_key_request *key)
 {
     if (!(at = parse_lane(at, end, &key->lane)) || *at != TAG_BYTES_2 || !(at = enter_last_field(at + 1, end)) ||
@@ -148,6 +158,7 @@ static ALWAYS_INLINE bool parse_step(const uint8_t *at, const uint8_t *end, stru
         return false;
     uint8_t tag = *at;
     key->expire_ms = 0;
+    key->condition = WIRE_ALWAYS;
     if (tag == WIRE_TAG_BYTES(WIRE_STEP_APPEND)) {
         key->kind = WIRE_STEP_APPEND;
         key->key_bytes = 0;
@@ -158,8 +169,10 @@ static ALWAYS_INLINE bool parse_step(const uint8_t *at, const uint8_t *end, stru
         return false;
     if (tag == WIRE_TAG_BYTES(WIRE_STEP_PUT)) {
         key->kind = WIRE_STEP_PUT;
-        at = parse_value(at, end, TAG_BYTES_2, key);
-        return at && parse_optional_varint(at, end, TAG_VARINT_3, &key->expire_ms) == end;
+        if (!(at = parse_value(at, end, TAG_BYTES_2, key)) ||
+            !(at = parse_optional_varint(at, end, TAG_VARINT_3, &key->expire_ms)))
+            return false;
+        return at == end || (at < end && parse_condition(at, key) == end);
     }
     key->kind = WIRE_STEP_ADD;
     at = *at == TAG_VARINT_2 ? parse_integer(at + 1, key) : NULL;

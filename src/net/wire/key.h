@@ -9,6 +9,9 @@
 #include "net/wire/jobs.h"
 #include "net/wire/wire.h"
 
+/** The condition of a put. The values are the field numbers in DictPut. */
+enum wire_put_condition { WIRE_ALWAYS, WIRE_IF_ABSENT = 4, WIRE_IF_PRESENT, WIRE_IF_VERSION };
+
 /** A decoded fast-path request. Points into the frame. */
 struct wire_key_request {
     enum wire_step_kind kind; /* GET, PUT, ADD or APPEND */
@@ -18,10 +21,12 @@ struct wire_key_request {
     const uint8_t *key;  /* unused for WIRE_STEP_APPEND */
     uint32_t key_bytes;
     uint32_t value_bytes;
-    enum wire_value_type value_type; /* unused for GET */
-    const uint8_t *value;            /* for a numeric value, points to `number` */
+    enum wire_value_type value_type;   /* unused for GET */
+    enum wire_put_condition condition; /* unused for GET */
+    const uint8_t *value;              /* for a numeric value, points to `number` */
     uint64_t number;
     uint64_t expire_ms;
+    uint64_t version; /* for WIRE_IF_VERSION */
 };
 
 /** Decodes a fast-path request. Returns false for other requests or encodings. WIRE_SHORT_REQUEST_BYTES past `end` must

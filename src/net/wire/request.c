@@ -180,7 +180,8 @@ static bool decode_fast(struct wire_request *request, const uint8_t *body, size_
         return txn_decode(request, op, inner, arena);
     if (lock_is_tag(low, high))
         return lock_decode(request, low, inner, arena);
-    if ((low == TAG_DICT_GET_LOW && high == TAG_DICT_GET_HIGH) || (low == TAG_EXECUTE_STEPS_LOW && high == TAG_EXECUTE_STEPS_HIGH))
+    if ((low == TAG_DICT_GET_LOW && high == TAG_DICT_GET_HIGH) || (low == TAG_EXECUTE_STEPS_LOW && high == TAG_EXECUTE_STEPS_HIGH) ||
+        (low == TAG_PREPARE_STEPS_LOW && high == TAG_PREPARE_STEPS_HIGH))
         return dict_decode(request, low, inner, arena);
     if (high == TAG_DICT_GET_HIGH && (low == TAG_GET_MANY_LOW || low == TAG_PUT_MANY_LOW || low == TAG_REMOVE_MANY_LOW))
         return dict_decode_batch(request, low, inner, arena);

@@ -28,18 +28,20 @@ static bool has_items(enum wire_op op)
 enum { HEAD_MOST = 96, ITEM_MOST = 24, PARTICIPANT_MOST = 48, ID_MOST = 36 };
 #define ID_USUAL 16u /* bytes */
 
-/** Bytes of the data of compares and writes. */
+/** Bytes of the data of compares and writes, and of the steps. */
 static uint64_t data_bytes(const struct wire_txn *txn)
 {
     uint64_t total = 0;
     for (uint32_t i = 0; i < txn->item_count; i++)
         total += txn->items[i].kind == TXN_ITEM_COMPARE || txn->items[i].kind == TXN_ITEM_WRITE ? txn->items[i].length : 0;
+    for (uint32_t i = 0; i < txn->step_count; i++)
+        total += txn->steps[i].bytes;
     return total;
 }
 
 size_t wire_txn_bytes_most(const struct wire_txn *txn)
 {
-    return HEAD_MOST + data_bytes(txn) + ITEM_MOST * (size_t)txn->item_count + PARTICIPANT_MOST * (size_t)txn->participant_count +
+    return HEAD_MOST + data_bytes(txn) + ITEM_MOST * ((size_t)txn->item_count + txn->step_count) + PARTICIPANT_MOST * (size_t)txn->participant_count +
            ID_MOST * (size_t)txn->more_count;
 }
 
@@ -96,6 +98,11 @@ static uint8_t *items_put(uint8_t *out, const struct wire_txn *txn, size_t least
     uint8_t *begin = out + varint_size(least), *end = begin;
     for (uint32_t i = 0; i < txn->item_count; i++)
         end = item_put(end, &txn->items[i]);
+    for (uint32_t i = 0; i < txn->step_count; i++) {
+        end = length_put(end, TAG_BYTES_5, txn->steps[i].bytes);
+        memcpy(end, txn->steps[i].data, txn->steps[i].bytes);
+        end += txn->steps[i].bytes;
+    }
     end = length_fill(out, begin, end, missing);
     for (uint32_t i = 0; i < txn->participant_count; i++)
         end = participant_put(end, &txn->participants[i]);
@@ -115,8 +122,8 @@ uint8_t *wire_put_txn(uint8_t *out, uint64_t id, uint32_t timeout_ms, enum wire_
         le64_put(end + 1, txn->region_epoch);
         end += 1 + FIXED64_BYTES;
     }
-    *end++ = txn_tag_of_op(op);
-    *end++ = TAG_TXN_HIGH;
+    *end++ = !txn->step_count ? txn_tag_of_op(op) : op == WIRE_OP_EXECUTE ? TAG_EXECUTE_STEPS_LOW : TAG_PREPARE_STEPS_LOW;
+    *end++ = !txn->step_count ? TAG_TXN_HIGH : op == WIRE_OP_EXECUTE ? TAG_EXECUTE_STEPS_HIGH : TAG_PREPARE_STEPS_HIGH;
     uint8_t *length = end, *message = end + varint_size(least);
     uint32_t wait_ms = op == WIRE_OP_EXECUTE ? txn->wait_ms : 0; /* seldom there: only the generated decoder knows it */
     end = field_put(message, TAG_VARINT_3, missing ? wait_ms : 0); /* in front if data follows */
@@ -603,8 +610,14 @@ bool txn_decode_result(struct wire_response *response, struct field_cursor in, s
         return false;
     if (cursor_is_at(&in, TAG_BYTES_4) && !decode_found(&in, result, arena))
         return false;
-    if (!take_bytes(&in, TAG_BYTES_5, &answer) || !take_bytes(&in, TAG_BYTES_6, &more) || !take_bytes(&in, TAG_BYTES_7, &step) ||
-        !take_varint(&in, TAG_VARINT_8, &refused_step) || !take_varint(&in, TAG_VARINT_9, &refusal) || refusal > INT32_MAX || in.at != in.end ||
+    if (!take_bytes(&in, TAG_BYTES_5, &answer) || !take_bytes(&in, TAG_BYTES_6, &more))
+        return false;
+    const uint8_t *steps = in.at;
+    while (cursor_is_at(&in, TAG_BYTES_7))
+        if (!take_bytes(&in, TAG_BYTES_7, &step))
+            return false;
+    result->steps = (struct wire_blob){(uint64_t)(in.at - steps), steps};
+    if (!take_varint(&in, TAG_VARINT_8, &refused_step) || !take_varint(&in, TAG_VARINT_9, &refusal) || refusal > INT32_MAX || in.at != in.end ||
         !are_short(&more))
         return false;
     result->refusal = (int)refusal;

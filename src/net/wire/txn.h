@@ -26,6 +26,8 @@ struct wire_txn {
     uint32_t item_count;        /* EXECUTE, PREPARE */
     struct txn_item *items;    /* of each kind in their order; kinds may be mixed */
     struct lane_participant *participants;
+    uint32_t step_count;           /* only to be encoded: if not 0, the request becomes execute_steps or prepare_steps */
+    const struct wire_blob *steps; /* the encoded Step messages */
     /* Decoded, and of use only once the ranges have been checked, since sums are modulo 2^64: */
     uint32_t of_kind[TXN_ITEM_KINDS];
     uint64_t length[TXN_ITEM_KINDS]; /* bytes of all items of a kind */
@@ -59,9 +61,10 @@ struct wire_txn_result {
     struct wire_blob answer;
     struct wire_blob more;   /* outcomes, a byte for each; to be encoded: only without an answer */
     struct wire_blob step;   /* only decoded: the StepResult of execute_steps; data is NULL: there is none */
+    struct wire_blob steps;  /* only decoded, unless `full` is set: all StepResult fields, each with its tag of one byte and its length */
     int refusal;             /* only decoded: Mcomp__V1__Refusal */
     uint32_t refused_step;   /* the same */
-    const void *full;        /* only decoded: Mcomp__V1__TransactionResult, if it has several steps or an unusual shape; else NULL */
+    const void *full;        /* only decoded: Mcomp__V1__TransactionResult, if it has an unusual shape; else NULL */
 };
 
 #endif

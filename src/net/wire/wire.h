@@ -205,6 +205,13 @@ uint8_t *wire_put_release_result(uint8_t *out, uint64_t id, bool held);
 uint8_t *wire_put_dict_get_result(uint8_t *out, uint64_t id, const Mcomp__V1__DictEntry *entry);
 uint8_t *wire_put_step_result(uint8_t *out, uint64_t id, int outcome, const uint8_t *step, size_t bytes);
 
+/** Encodes the response to a committed or prepared transaction from its record: `read_bytes` of data, then `step_count` length-prefixed StepResult messages,
+ *  which must be well-formed. `out` needs WIRE_HEADER_BYTES, the record's bytes, and one byte per step. */
+uint8_t *wire_put_steps_result(uint8_t *out, uint64_t id, int outcome, struct wire_blob record, size_t read_bytes, uint32_t step_count);
+
+/** Encodes the response to a transaction that was aborted because a step was refused. `out` needs WIRE_HEADER_BYTES. */
+uint8_t *wire_put_step_refusal(uint8_t *out, uint64_t id, uint32_t step, uint32_t refusal);
+
 /** The message StepResult of a put or an add that tells no entry, behind its length: `found`, `version`, and `sum`, if that is not NULL. Room:
  *  WIRE_STEP_ANSWER_BYTES. */
 #define WIRE_STEP_ANSWER_BYTES 32u

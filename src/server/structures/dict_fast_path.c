@@ -6,6 +6,7 @@
 
 #include "base/hot_path.h"
 #include "base/le.h"
+#include "base/varint.h"
 #include "server/structures/dict_lookup.h"
 #include "server/structures/event_log.h"
 #include "server/structures/fast_path.h"
@@ -316,23 +317,33 @@ static inline void skip_unchanged_prefix(const uint8_t *block, struct dict_block
                                            data + ENTRY_PREFIX_BYTES};
 }
 
-/** Evaluates a put or add, commits it, and encodes its result into `record`. The block must be locked. */
+/** Evaluates a put or add, commits it, and encodes its result into `record`. The block must be locked. If the condition
+ * of a put fails, sets *refusal and returns false. */
 static bool execute_put_or_add(const struct batch *batch, const struct fast_step *step,
-                               const struct wire_key_request *key, const struct key_location *location, uint8_t *record)
+                               const struct wire_key_request *key, const struct key_location *location, uint8_t *record,
+                               enum dict_refusal *refusal)
 {
     const struct batch_target *target = location->target;
     const uint8_t *block = batch->mapping.bytes + location->block_offset;
-    const struct dict_step put = {.kind = (enum dict_step_kind)key->kind,
-                                  .key = key->key,
-                                  .key_bytes = key->key_bytes,
-                                  .hash = location->hash,
-                                  .value = {(enum dict_type)key->value_type, key->value_bytes, key->value},
-                                  .expire_ms = key->expire_ms};
+    struct dict_step put = {.kind = (enum dict_step_kind)key->kind,
+                            .key = key->key,
+                            .key_bytes = key->key_bytes,
+                            .hash = location->hash,
+                            .value = {(enum dict_type)key->value_type, key->value_bytes, key->value},
+                            .expire_ms = key->expire_ms};
     struct dict_change change;
     struct dict_step_result result;
-    if (dict_eval_plain_step(block, target->dict.generation, &put, target->time.now_us, &change, &result) !=
-            DICT_DONE ||
-        result.released.id)
+    enum dict_status status;
+    if (__builtin_expect(key->condition == WIRE_ALWAYS, 1)) {
+        status = dict_eval_plain_step(block, target->dict.generation, &put, target->time.now_us, &change, &result);
+    } else {
+        put.if_absent = key->condition == WIRE_IF_ABSENT;
+        put.if_present = key->condition == WIRE_IF_PRESENT;
+        put.if_version = key->condition == WIRE_IF_VERSION ? key->version : 0;
+        status = dict_eval_step(block, target->dict.generation, &put, target->time.now_us, &change, &result);
+        *refusal = change.refusal;
+    }
+    if (status != DICT_DONE || result.released.id)
         return false;
     if (step->changes && change.store_count == 1)
         skip_unchanged_prefix(block, &change.store[0]);
@@ -357,24 +368,44 @@ static bool execute_append(const struct batch *batch, const struct fast_step *st
     return true;
 }
 
+/** Records and counts a put whose condition has failed. Returns the end of its reply. */
+static __attribute__((noinline)) uint8_t *refuse_put(struct batch *batch, const struct fast_step *step,
+                                                     const struct request *request, const struct wire_key_request *key,
+                                                     enum dict_refusal refusal, uint8_t *out)
+{
+    const struct executor *executor = batch->admission.executor;
+    struct varint_cursor id_field = {request->body + 1, request->body + key->id_bytes};
+    uint64_t id = 0;
+    MC_ASSERT(varint_take(&id_field, &id));
+    fast_step_refuse(step, &key->lane, refusal);
+    batch->session.has_commits = true;
+    stats_count_many(executor->stats, WIRE_OP_EXECUTE_STEPS, 1, key->key_bytes + key->value_bytes);
+    traffic_count(batch->admission.caller->traffic, TRAFFIC_WRITES, 1, 0);
+    txn_sessions_count_refused(executor->node->sessions, executor->writer);
+    return wire_put_step_refusal(out, id, 0, refusal);
+}
+
 static bool execute_change(struct batch *batch, const struct request *request, const struct wire_key_request *key,
                            const struct key_location *location, uint8_t **out)
 {
     struct batch_target *target = location->target;
     uint8_t record[WIRE_KEY_RECORD_BYTES];
     struct fast_step step;
+    enum dict_refusal refusal = 0;
     if (!read_clock(batch, target) || (key->expire_ms != 0 && target->time.is_stale))
         return false;
     if (!fast_path_lock_session(&batch->session, &batch->admission, key->lane.session) ||
         !fast_step_is_new(batch->segment, &key->lane) ||
         !fast_step_begin(&step, batch->segment, batch->admission.executor->writer, location->block_offset))
         return false;
-    bool is_done =
-        is_location_current(location) && (target->is_log ? execute_append(batch, &step, key, location, record)
-                                                         : execute_put_or_add(batch, &step, key, location, record));
+    bool is_done = is_location_current(location) &&
+                   (target->is_log ? execute_append(batch, &step, key, location, record)
+                                   : execute_put_or_add(batch, &step, key, location, record, &refusal));
+    if (refusal)
+        *out = refuse_put(batch, &step, request, key, refusal, *out);
     fast_step_end(&step);
     if (!is_done)
-        return false;
+        return refusal != 0;
     batch->session.has_commits = true;
     batch->changes++;
     batch->written_bytes += key->kind == WIRE_STEP_PUT ? key->key_bytes + key->value_bytes : key->value_bytes;
@@ -444,7 +475,7 @@ HOT_PATH unsigned dict_fast_path_execute(const struct executor *executor, const 
         count = 0;
     unsigned done = execute_requests(&batch, requests, keys, locations, count, reply);
     reply->position =
-        node->journal && batch.changes == 0 ? journal_position(node->segment, locations, done) : UINT64_MAX;
+        node->journal && batch.gets == done ? journal_position(node->segment, locations, done) : UINT64_MAX;
     admission_leave(&batch.admission);
     update_stats(&batch);
     return done;

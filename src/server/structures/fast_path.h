@@ -18,7 +18,7 @@ static inline bool fast_path_is_valid_region(const struct node *node, const stru
 struct session_lock {
     uint32_t session;
     bool is_held;
-    bool has_commits; /* The fast path sets this when it commits a step in the session. */
+    bool has_commits; /* The fast path sets this when it commits or refuses a step in the session. */
 };
 
 /** Unlocks the session, if one is locked. */

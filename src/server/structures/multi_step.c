@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/hot_path.h"
 #include "base/le.h"
 #include "base/varint.h"
 #include "server/structures/dict_lookup.h"
@@ -15,6 +16,7 @@
 #include "server/structures/structure_clock.h"
 
 #define HEADER_BYTES (JOBS_HEADER_AT + sizeof(struct jobs_header))
+#define STACK_STEPS 4u /* The state of up to this many steps is on the stack. It has 5 KiB for each. */
 #define SPANS_OF_STEP 4u
 /* A step on a job may also write a link to its details, a due time and the queue's header. */
 #define STORES_OF_STEP (DICT_STORES_MAX + 3)
@@ -32,7 +34,8 @@ _Static_assert(2 * MULTI_STEP_MAX <= DICT_PLANNED_MAX, "room can be made for all
 /** A region that the transaction's steps use. */
 struct region_state {
     const struct structure_ref *structure;
-    struct jobs_header header; /* For a queue: its header after the steps so far. */
+    struct jobs_header header;        /* For a queue: its header after the steps so far. */
+    const struct dict_lookup *lookup; /* A lookup that has parsed the header in this attempt, or NULL. */
     bool is_queue, is_log, has_header;
     bool stores_time; /* A step may store a time here. */
     struct structure_time time;
@@ -45,9 +48,9 @@ struct region_state {
 struct block_state {
     const struct region_state *region;
     uint64_t offset, due_at; /* Segment offsets of the block and, for a queue, of its due time. */
-    uint32_t steps;          /* Number of accesses to the block. */
+    bool has_writer;         /* An access that was looked up so far may change the block. */
     const uint8_t *current;  /* The block's bytes after the steps so far. */
-    uint8_t *copy;           /* Private copy if several steps use the block, else NULL. */
+    uint8_t *copy;           /* Private copy if an access follows one that may change the block, else NULL. */
     uint64_t due_us;         /* The block's due time after the steps so far. */
     uint64_t found_due_us;   /* The block's due time before the transaction. */
     bool is_changed;
@@ -153,7 +156,9 @@ static struct block_state *block_of(struct txn_context *context, const struct st
                                       .due_at = region_offset + dict_due_offset(&lookup->dict, lookup->block)};
         context->block_count++;
     }
-    if (++block->steps != 2)
+    bool needs_copy = block->has_writer && !block->copy;
+    block->has_writer |= state->step->dict.kind != DICT_CHECK;
+    if (!needs_copy)
         return block;
     uint8_t **copy = &context->copy[context->copy_count++];
     *copy = *copy ? *copy : arena_alloc(context->executor->arena, DICT_BLOCK_BYTES);
@@ -172,10 +177,31 @@ static enum segment_outcome use_block(struct txn_context *context, const struct 
     return SEGMENT_UNDONE;
 }
 
+/** Looks up a key's block with the header that an `earlier` lookup has parsed. Returns false if it needs
+ * dict_lookup_find(). */
+static bool find_with_known_header(struct dict_lookup *lookup, const struct dict_lookup *earlier)
+{
+    const struct structure_ref *structure = lookup->structure;
+    struct copy_source source = {lookup->executor, structure->offset, SEGMENT_DONE};
+    if (!earlier || earlier->structure->id != structure->id || earlier->structure->kind != structure->kind)
+        return false;
+    memcpy(lookup->header, earlier->header, sizeof lookup->header);
+    lookup->dict = earlier->dict;
+    lookup->hash = dict_hash(&lookup->dict, lookup->key, lookup->key_bytes);
+    lookup->slot = dict_slot(&lookup->dict, lookup->hash);
+    return structure_find_block((struct structure_source){copy_source_read, &source}, &lookup->dict, lookup->hash,
+                                &lookup->block) == STRUCTURE_OK;
+}
+
 static enum segment_outcome find_block(struct txn_context *context, const struct step_state *state,
                                        struct access *access)
 {
-    enum segment_outcome outcome = (is_in_log(access) ? event_log_find : dict_lookup_find)(&access->lookup);
+    enum segment_outcome outcome = SEGMENT_DONE;
+    if (is_in_log(access))
+        outcome = event_log_find(&access->lookup);
+    else if (!find_with_known_header(&access->lookup, state->region->lookup))
+        outcome = dict_lookup_find(&access->lookup);
+    state->region->lookup = &access->lookup;
     return outcome == SEGMENT_DONE ? use_block(context, state, access) : outcome;
 }
 
@@ -237,6 +263,7 @@ static enum segment_outcome find_blocks(void *arg)
         if (region->is_queue)
             outcome = segment_read(executor->node->segment, job_queue_header_offset(region->structure), sizeof header,
                                    (uint8_t *)&header, executor->may_sleep);
+        region->lookup = NULL;
         region->last = region->found_last = header.last;
     }
     for (uint32_t i = 0; outcome == SEGMENT_DONE && i < context->txn->step_count; i++)
@@ -360,7 +387,7 @@ static void apply_stores(struct txn_context *context, struct access *access, con
     struct block_state *block = access->block;
     if (count == 0)
         return;
-    uint32_t end = used_bytes(access, block->current);
+    uint32_t end = block->copy ? used_bytes(access, block->current) : 0;
     block->is_changed = true;
     if (block->copy && block->current != block->copy) {
         memcpy(block->copy, block->current, end);
@@ -641,7 +668,7 @@ static void collect_locks(struct txn_context *context)
         add_lock(context, item->address - context->executor->node->base, item->length, txn_item_changes(item));
 }
 
-static enum step_result run_transaction(struct segment_step *step, const uint8_t *bytes)
+static HOT_PATH enum step_result run_transaction(struct segment_step *step, const uint8_t *bytes)
 {
     struct txn_context *context = step->arg;
     const struct step_txn *txn = context->txn;
@@ -769,7 +796,8 @@ static bool init_context(struct txn_context *context)
         keys += step_has_job_key(&txn->steps[i]);
     uint32_t accesses = steps + keys * (ACCESSES_OF_KEY - 1),
              spans = steps * SPANS_OF_STEP + keys * SPANS_OF_KEY + items;
-    context->state = arena_alloc(arena, steps * sizeof *context->state);
+    if (steps > STACK_STEPS)
+        context->state = arena_alloc(arena, steps * sizeof *context->state);
     context->region = arena_alloc(arena, steps * sizeof *context->region);
     context->access = arena_alloc(arena, accesses * sizeof *context->access);
     context->block = arena_alloc(arena, accesses * sizeof *context->block);
@@ -816,9 +844,10 @@ static enum segment_outcome read_clocks(struct txn_context *context)
     return outcome;
 }
 
-enum segment_outcome multi_step_execute(const struct executor *executor, struct step_txn *txn, struct err *err)
+HOT_PATH enum segment_outcome multi_step_execute(const struct executor *executor, struct step_txn *txn, struct err *err)
 {
-    struct txn_context context = {.executor = executor, .txn = txn, .err = err};
+    struct step_state states[STACK_STEPS];
+    struct txn_context context = {.executor = executor, .txn = txn, .err = err, .state = states};
     if (!init_context(&context)) {
         (void)err_set(err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
         return SEGMENT_UNDONE;

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/hot_path.h"
 #include "base/varint.h"
 #include "server/migration/seal.h"
 #include "server/request/request.h"
@@ -133,7 +134,7 @@ static enum mcomp_status check_transaction(const struct node *node, const struct
         return err_set(err, MCOMP_INVALID_ARGUMENT,
                        "%" PRIu64 " bytes are appended to logs: a transaction takes up to %u", appended,
                        EVENTS_VALUE_BYTES_MAX);
-    if (code == MCOMP_OK)
+    if (code == MCOMP_OK && request->txn->item_count > 0)
         code = check_address_items(node, request, MULTI_STEP_ITEMS_MAX - keys * MULTI_STEP_ITEMS_OF_KEY, err);
     return code == MCOMP_OK ? check_sizes(node, request, stored, answer, err) : code;
 }
@@ -155,7 +156,7 @@ static enum mcomp_status check_single_step(const struct node *node, const Mcomp_
     return code;
 }
 
-enum mcomp_status check_steps(const struct node *node, const struct wire_request *request, struct err *err)
+HOT_PATH enum mcomp_status check_steps(const struct node *node, const struct wire_request *request, struct err *err)
 {
     return request->txn ? check_transaction(node, request, err)
                         : check_single_step(node, request->full->execute_steps, err);
@@ -215,15 +216,13 @@ static bool add_failed_compares(struct arena *arena, const struct step_txn *txn,
     return true;
 }
 
-/** Adds the bytes read and the steps' results to the result of a committed or prepared transaction. Returns false if
+/** Adds the bytes read and the steps' results to the result of a repeated transaction. Returns false if
  *  the recorded answer is gone or belongs to another request, or if memory runs out. */
 static bool add_answer(const struct executor *executor, const struct wire_request *request, const struct step_txn *txn,
                        Mcomp__V1__TransactionResult *result)
 {
-    uint64_t bytes = txn->answer_bytes, read = request->txn ? wire_txn_answer_bytes(request->txn) : 0;
-    const uint8_t *answer = txn->answer;
-    if (!txn->result.fresh)
-        answer = segment_lane_answer(executor->node->segment, txn->id->session, txn->id->lane, &bytes);
+    uint64_t bytes = 0, read = request->txn ? wire_txn_answer_bytes(request->txn) : 0;
+    const uint8_t *answer = segment_lane_answer(executor->node->segment, txn->id->session, txn->id->lane, &bytes);
     /* Long values enlarge the recorded answer. */
     bool may_be_longer = request->txn || txn->answer_bytes > STEP_RESULT_BYTES;
     uint64_t min_bytes = txn->steps->job.kind == JOB_TAKE ? JOB_TAKE_RECORD_BYTES_MIN : txn->answer_bytes;
@@ -233,26 +232,24 @@ static bool add_answer(const struct executor *executor, const struct wire_reques
     return decode_results(executor->arena, answer + read, bytes - read, txn->step_count, result);
 }
 
-/** Writes the reply with the transaction's outcome. Its session, if it has one, must be locked. */
-static enum execute_result write_outcome(const struct executor *executor, const struct wire_request *request,
-                                         struct reply *reply, const struct step_txn *txn)
+/** Like write_outcome(), for failed compares, and for a recorded answer, which may belong to any request. */
+static __attribute__((noinline)) enum execute_result write_decoded_outcome(const struct executor *executor,
+                                                                           const struct wire_request *request,
+                                                                           struct reply *reply,
+                                                                           const struct step_txn *txn)
 {
     const struct txn_answer *outcome_code = &txn->result.answer;
     Mcomp__V1__TransactionResult result = MCOMP__V1__TRANSACTION_RESULT__INIT;
     result.outcome = (Mcomp__V1__TransactionResult__Outcome)outcome_code->says;
     result.reason = (Mcomp__V1__TransactionResult__Reason)outcome_code->reason;
     bool is_done = outcome_code->says == TXN_COMMITTED || outcome_code->says == TXN_PREPARED;
-    reply->aborted = !is_done;
     if (is_done && !add_answer(executor, request, txn, &result)) {
         reply->aborted = true;
         mcomp__v1__transaction_result__init(&result);
         /* Report it like an outcome whose record was overwritten by a later transaction. */
         result.outcome = (Mcomp__V1__TransactionResult__Outcome)TXN_STALE;
-    } else if (outcome_code->says == TXN_ABORTED && outcome_code->reason == LANE_COMPARE) {
-        if (outcome_code->failed_compare & STEP_REFUSAL)
-            result.refusal = (Mcomp__V1__Refusal)multi_step_refusal(outcome_code->failed_compare, &result.refused_step);
-        else if (!add_failed_compares(executor->arena, txn, outcome_code->failed_compare, &result))
-            return reply_fail_memory(executor->node, request, reply);
+    } else if (!is_done && !add_failed_compares(executor->arena, txn, outcome_code->failed_compare, &result)) {
+        return reply_fail_memory(executor->node, request, reply);
     }
     struct err err;
     bool is_small = result.n_steps == 0 && result.n_found == 0;
@@ -264,6 +261,31 @@ static enum execute_result write_outcome(const struct executor *executor, const 
         return dict_reply_not_executed(executor->node, request, reply, outcome, &err);
     return reply_put_long(request, reply, MCOMP__V1__RESPONSE__RESULT_TRANSACTION, &result);
 }
+
+/** Writes the reply with the transaction's outcome. Its session, if it has one, must be locked. */
+static enum execute_result write_outcome(const struct executor *executor, const struct wire_request *request,
+                                         struct reply *reply, const struct step_txn *txn)
+{
+    const struct txn_answer *outcome = &txn->result.answer;
+    bool is_done = outcome->says == TXN_COMMITTED || outcome->says == TXN_PREPARED;
+    bool is_refused = outcome->says == TXN_ABORTED && outcome->reason == LANE_COMPARE;
+    reply->aborted = !is_done;
+    if (is_done && txn->result.fresh) {
+        const struct wire_blob record = {txn->answer_bytes, txn->answer};
+        uint64_t read_bytes = request->txn ? wire_txn_answer_bytes(request->txn) : 0;
+        return reply_end(reply, wire_put_steps_result(reply->at, request->id, (int)outcome->says, record, read_bytes,
+                                                      txn->step_count));
+    }
+    if (is_refused && outcome->failed_compare & STEP_REFUSAL) {
+        uint32_t step, refusal = multi_step_refusal(outcome->failed_compare, &step);
+        return reply_end(reply, wire_put_step_refusal(reply->at, request->id, step, refusal));
+    }
+    if (is_done || is_refused)
+        return write_decoded_outcome(executor, request, reply, txn);
+    const struct wire_txn_result result = {.outcome = (int)outcome->says, .reason = (int)outcome->reason};
+    return reply_end(reply, wire_put_txn_result_header(reply->at, request->id, &result));
+}
+_Static_assert(WIRE_HEADER_BYTES + MULTI_STEP_MAX <= REPLY_SMALL_BYTES, "a reply has space for the tags of all steps");
 
 /* ---- running ---- */
 
@@ -343,13 +365,7 @@ static enum execute_result run_locked(const struct executor *executor, const str
         return dict_reply_not_executed(executor->node, request, reply, outcome, &err);
     if (txn->id && txn->result.answer.says != TXN_NO_SESSION)
         txn_sessions_touch(executor->node->sessions, txn->id->session, reply->caller->connection, true);
-    if (request->txn || txn->result.answer.says != TXN_COMMITTED || !txn->result.fresh)
-        return write_outcome(executor, request, reply, txn);
-    /* Send a lone step's encoded result without decoding it. */
-    struct varint_cursor in = {txn->answer, txn->answer + txn->answer_bytes};
-    uint64_t bytes = 0;
-    MC_ASSERT(varint_take(&in, &bytes));
-    return reply_end(reply, wire_put_step_result(reply->at, request->id, TXN_COMMITTED, in.at, bytes));
+    return write_outcome(executor, request, reply, txn);
 }
 
 /** Returns true if earlier requests wait for a job of the same queue, and so go first. */
@@ -420,7 +436,8 @@ static enum execute_result run_single_step(const struct executor *executor, cons
     return run_txn(executor, request, reply, &txn);
 }
 
-enum execute_result run_steps(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+HOT_PATH enum execute_result run_steps(const struct executor *executor, const struct wire_request *request,
+                                       struct reply *reply)
 {
     const struct wire_txn *wire = request->txn;
     if (!wire)

@@ -3,7 +3,9 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/hot_path.h"
 #include "base/varint.h"
+#include "net/wire/key.h"
 #include "server/request/request.h"
 #include "server/structures/dict_message.h"
 #include "server/structures/event_log.h"
@@ -204,8 +206,8 @@ static void encode_answer(const struct step *step, const Mcomp__V1__StepResult *
     memset(at, 0, (size_t)(step->answer + step->answer_bytes - at));
 }
 
-/** Like encode_answer(), with a faster, hand-written encoder for the fields of the common results: found, version,
- *  number and sum. */
+/** Like encode_answer(), with a faster, hand-written encoder for the fields of the common results: found, version and
+ * number. */
 static void encode_short_answer(const struct step *step, const Mcomp__V1__StepResult *result)
 {
     uint8_t *end = wire_put_step_record(step->answer, result);
@@ -235,7 +237,17 @@ static void encode_job_result(const struct step *step, const struct dict_step_re
     (result.next_period_ms == 0 ? encode_short_answer : encode_answer)(step, &result);
 }
 
-static void encode(const struct step *step, const struct dict_step_result *answer, const struct job *job UNUSED)
+/** Encodes the result of a dictionary step that returns neither an entry nor an allowance. */
+static void encode_plain_result(const struct step *step, const struct dict_step_result *answer,
+                                const struct job *job UNUSED)
+{
+    wire_put_key_record(step->answer, answer->found, answer->version, (enum wire_value_type)answer->value.type,
+                        answer->has_value ? answer->value.data : NULL);
+}
+_Static_assert(WIRE_KEY_RECORD_BYTES == STEP_RESULT_BYTES, "the record fills the answer");
+
+static void encode_any_result(const struct step *step, const struct dict_step_result *answer,
+                              const struct job *job UNUSED)
 {
     Mcomp__V1__StepResult result = MCOMP__V1__STEP_RESULT__INIT;
     Mcomp__V1__DictEntry entry = MCOMP__V1__DICT_ENTRY__INIT;
@@ -244,11 +256,8 @@ static void encode(const struct step *step, const struct dict_step_result *answe
     result.found = answer->found;
     result.version = answer->version;
     result.number = answer->number;
-    if (answer->has_value)
+    if (answer->has_value) {
         entry_value_message_init(&value, &answer->value, step->time.wall_offset_us);
-    if (answer->has_value && step->dict.kind == DICT_ADD) {
-        result.sum = &value;
-    } else if (answer->has_value) {
         entry.value = &value;
         entry.version = answer->value_version;
         entry.left_ms = answer->value_left_ms;
@@ -265,8 +274,8 @@ static void encode(const struct step *step, const struct dict_step_result *answe
     encode_answer(step, &result);
 }
 
-enum mcomp_status step_parse(const struct node *node, const Mcomp__V1__Step *message, struct step *step,
-                             struct err *err)
+HOT_PATH enum mcomp_status step_parse(const struct node *node, const Mcomp__V1__Step *message, struct step *step,
+                                      struct err *err)
 {
     bool is_job = (message->step_case >= MCOMP__V1__STEP__STEP_JOB_PUT &&
                    message->step_case <= MCOMP__V1__STEP__STEP_JOB_RETRY) ||
@@ -282,8 +291,10 @@ enum mcomp_status step_parse(const struct node *node, const Mcomp__V1__Step *mes
     step->structure.kind = is_job                           ? DICTIONARY_QUEUE
                            : step->dict.kind == DICT_APPEND ? DICTIONARY_LOG
                                                             : DICTIONARY_PLAIN;
-    step->encode = is_job ? encode_job_result : encode;
-    step->answer_bytes = STEP_RESULT_BYTES + (step_returns_value(message) ? DICT_VALUE_BYTES_MAX : 0);
+    bool returns_value = step_returns_value(message);
+    bool is_plain = !returns_value && step->dict.kind != DICT_APPEND && !dict_step_is_allow(&step->dict);
+    step->encode = is_job ? encode_job_result : is_plain ? encode_plain_result : encode_any_result;
+    step->answer_bytes = STEP_RESULT_BYTES + (returns_value ? DICT_VALUE_BYTES_MAX : 0);
     step->is_full = false;
     uint32_t value_bytes = is_job ? step->job.value.bytes : step->dict.value.bytes;
     if (value_bytes <= DICT_VALUE_BYTES_MAX || step->dict.kind == DICT_APPEND ||

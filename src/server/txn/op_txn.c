@@ -185,12 +185,9 @@ static void add_recorded_answer(const struct node *node, const struct wire_reque
 /** Replies that a step was refused, and why. `recorded` is the failed_compare value, with STEP_REFUSAL set. */
 static enum execute_result put_step_refusal(const struct wire_request *request, struct reply *reply, uint32_t recorded)
 {
-    Mcomp__V1__TransactionResult result = MCOMP__V1__TRANSACTION_RESULT__INIT;
-    result.outcome = MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_ABORTED;
-    result.reason = MCOMP__V1__TRANSACTION_RESULT__REASON__REASON_COMPARE;
-    result.refusal = (Mcomp__V1__Refusal)multi_step_refusal(recorded, &result.refused_step);
+    uint32_t step, refusal = multi_step_refusal(recorded, &step);
     reply->aborted = true;
-    return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_TRANSACTION, &result);
+    return reply_end(reply, wire_put_step_refusal(reply->at, request->id, step, refusal));
 }
 
 /** Replies with the transaction's outcome, whether new or previously recorded. */

@@ -443,6 +443,12 @@ void txn_sessions_count_committed(struct txn_sessions *sessions, uint32_t writer
     stat_add(&sessions->counts[writer].committed, count);
 }
 
+void txn_sessions_count_refused(struct txn_sessions *sessions, uint32_t writer)
+{
+    MC_ASSERT(writer < sessions->threads);
+    stat_add(&sessions->counts[writer].compare, 1);
+}
+
 enum segment_outcome txn_sessions_apply(struct txn_sessions *sessions, uint32_t writer, bool may_wait,
                                         const struct txn_request *work, struct txn_sessions_result *outcome_record)
 {

@@ -86,6 +86,9 @@ uint64_t txn_sessions_last_active_ns(const struct txn_sessions *sessions, uint32
 MUST_CHECK bool txn_sessions_accepts_new(const struct txn_sessions *sessions, uint32_t session, uint64_t owner);
 void txn_sessions_count_committed(struct txn_sessions *sessions, uint32_t writer, uint32_t count);
 
+/** Counts a transaction that a fast path has aborted because its condition failed. */
+void txn_sessions_count_refused(struct txn_sessions *sessions, uint32_t writer);
+
 struct txn_request {
     enum txn_message message;
     struct lane_id id;                           /* Its session must be valid and locked. */

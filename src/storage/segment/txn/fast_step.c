@@ -10,6 +10,7 @@
 #include "storage/segment/internal.h"
 #include "storage/segment/redo.h"
 #include "storage/segment/semaphore.h"
+#include "storage/segment/txn/decide.h"
 
 bool fast_step_is_new(const struct segment *segment, const struct lane_id *id)
 {
@@ -99,6 +100,13 @@ HOT_PATH void fast_step_commit(const struct fast_step *step, const struct lane_i
     sequence_end(step->stripe);
 }
 _Static_assert(FAST_REPLY_BYTES <= LAYOUT_INLINE_BYTES, "the reply fits into the lane");
+
+void fast_step_refuse(const struct fast_step *step, const struct lane_id *id, uint32_t refusal)
+{
+    struct lane_view view;
+    CONTRACT(contract_has_session(step->segment, id) && fast_step_is_new(step->segment, id));
+    decide_abort(step->segment, id, LANE_COMPARE, refusal | STEP_REFUSAL, &view);
+}
 
 void fast_step_store(const struct fast_step *step, const struct step_store *stores, uint32_t count)
 {

@@ -2,7 +2,7 @@
 /** Fast path of segment_execute() for a step that writes to one stripe, as most dictionary steps do.
  *
  *      if (fast_step_begin(&step, ...)) {    then read the data and compute the change
- *          fast_step_commit(&step, ...);      or fast_step_store(), or neither
+ *          fast_step_commit(&step, ...);      or fast_step_refuse(), fast_step_store(), or none
  *          fast_step_end(&step);
  *      }
  *
@@ -41,6 +41,9 @@ MUST_CHECK bool fast_step_begin(struct fast_step *step, struct segment *segment,
  *  must be inside the stripe and must not overlap. */
 void fast_step_commit(const struct fast_step *step, const struct lane_id *id, const struct step_store *stores,
                       uint32_t count, const uint8_t reply[FAST_REPLY_BYTES]);
+
+/** Like fast_step_commit(), but stores nothing, and records that the step was refused. */
+void fast_step_refuse(const struct fast_step *step, const struct lane_id *id, uint32_t refusal);
 
 /** Like fast_step_commit(), for a step whose outcome is not saved in a lane. */
 void fast_step_store(const struct fast_step *step, const struct step_store *stores, uint32_t count);

@@ -10,6 +10,8 @@
 #include "storage/segment/semaphore.h"
 
 #define STRIPE_LINES_SHIFT (STRIPE_SHIFT - LAYOUT_LINE_SHIFT)
+#define WORD_LINES 8u
+#define EACH_BYTE UINT64_C(0x0101010101010101)
 
 enum mcomp_status lines_init(struct lines *lines, uint64_t size, struct err *err)
 {
@@ -38,14 +40,42 @@ void lines_clear(struct lines *lines, struct stripe *stripes)
     MC_ASSERT(madvise(lines->of, lines->count, MADV_DONTNEED) == 0);
 }
 
-static inline uint8_t look(const struct lines *lines, uint64_t line)
+/* Steps lock entire blocks of 1,024 lines, so lines are handled a word at a time. A word never spans two stripes. */
+static inline uint64_t load_word(const struct lines *lines, uint64_t word)
 {
-    return atomic_load_explicit(&lines->of[line], COPY_LOAD_ORDER);
+    return atomic_load_explicit(&lines->of[word], COPY_LOAD_ORDER);
 }
 
-static inline void set(const struct lines *lines, uint64_t line, uint8_t value)
+/* Returns the first line in [line, end) whose value exceeds `most`, or LINES_NONE. */
+static inline uint64_t find_above(const struct lines *lines, uint64_t line, uint64_t end, uint8_t most)
 {
-    atomic_store_explicit(&lines->of[line], value, COPY_STORE_ORDER);
+    while (line < end) {
+        uint64_t word = load_word(lines, line / WORD_LINES);
+        if (word == 0)
+            line = (line / WORD_LINES + 1) * WORD_LINES;
+        else if ((uint8_t)(word >> line % WORD_LINES * 8) > most)
+            return line;
+        else
+            line++;
+    }
+    return LINES_NONE;
+}
+
+static inline void add_to_word(struct lines *lines, uint64_t word, uint64_t delta)
+{
+    atomic_store_explicit(&lines->of[word], load_word(lines, word) + delta, COPY_STORE_ORDER);
+}
+
+/* Adds a lock to its lines if `sign` is 1, and removes it if that is -1. No line may overflow into the next. */
+static inline void change_lines(struct lines *lines, const struct layout_lock *lock, int sign)
+{
+    uint64_t last = lock->first_line + lock->lines - 1, all = lock->exclusive ? LINE_EXCLUSIVE * EACH_BYTE : EACH_BYTE;
+    uint64_t delta = all << lock->first_line % WORD_LINES * 8;
+    if (lock->lines == 0)
+        return;
+    for (uint64_t word = lock->first_line / WORD_LINES; word < last / WORD_LINES; word++, delta = all)
+        add_to_word(lines, word, (uint64_t)sign * delta);
+    add_to_word(lines, last / WORD_LINES, (uint64_t)sign * (delta & UINT64_MAX >> (WORD_LINES - 1 - last % WORD_LINES) * 8));
 }
 
 uint64_t lines_find(const struct lines *lines, const struct stripe *stripes, uint64_t offset, uint64_t length, bool write)
@@ -54,11 +84,9 @@ uint64_t lines_find(const struct lines *lines, const struct stripe *stripes, uin
     while (line < end) {
         uint64_t stripe = line >> STRIPE_LINES_SHIFT, until = (stripe + 1) << STRIPE_LINES_SHIFT;
         until = until < end ? until : end;
-        for (bool any = sequence_is_locked(&stripes[stripe]); any && line < until; line++) {
-            uint8_t value = look(lines, line);
-            if (value == LINE_EXCLUSIVE || (write && value != LINE_FREE))
-                return line;
-        }
+        uint64_t found = sequence_is_locked(&stripes[stripe]) ? find_above(lines, line, until, write ? LINE_FREE : LINE_READERS_MAX) : LINES_NONE;
+        if (found != LINES_NONE)
+            return found;
         line = until;
     }
     return LINES_NONE;
@@ -89,9 +117,8 @@ bool lines_can_lock(const struct lines *lines, const struct layout_lock *locks, 
 {
     for (uint32_t i = 0; i < count; i++) {
         uint8_t most = locks[i].exclusive ? LINE_FREE : LINE_READERS_MAX - 1;
-        for (uint64_t line = locks[i].first_line; line < locks[i].first_line + locks[i].lines; line++)
-            if (look(lines, line) > most)
-                return false;
+        if (find_above(lines, locks[i].first_line, locks[i].first_line + locks[i].lines, most) != LINES_NONE)
+            return false;
     }
     return true;
 }
@@ -99,15 +126,13 @@ bool lines_can_lock(const struct lines *lines, const struct layout_lock *locks, 
 void lines_lock(struct lines *lines, const struct layout_lock *locks, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++)
-        for (uint64_t line = locks[i].first_line; line < locks[i].first_line + locks[i].lines; line++)
-            set(lines, line, locks[i].exclusive ? LINE_EXCLUSIVE : (uint8_t)(look(lines, line) + 1));
+        change_lines(lines, &locks[i], 1);
 }
 
 void lines_unlock(struct lines *lines, const struct layout_lock *locks, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++)
-        for (uint64_t line = locks[i].first_line; line < locks[i].first_line + locks[i].lines; line++)
-            set(lines, line, locks[i].exclusive ? LINE_FREE : (uint8_t)(look(lines, line) - 1));
+        change_lines(lines, &locks[i], -1);
 }
 
 /* ---- stripes ---- */

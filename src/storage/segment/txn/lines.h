@@ -19,7 +19,7 @@
 #define LINE_EXCLUSIVE 255u
 
 struct lines {
-    _Atomic uint8_t *of;  /* owned */
+    _Atomic uint64_t *of; /* owned; eight lines in each word, the first in its lowest byte */
     uint64_t count;
 };
 

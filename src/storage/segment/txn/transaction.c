@@ -24,6 +24,7 @@
 #include "storage/segment/txn/decide.h"
 #include "storage/segment/txn/step_redo.h"
 
+#define FEW_STRIPES_MAX 16u
 #define PREFETCH_RANGES_MIN 32u
 #define PREFETCH_STEP_BYTES 64u
 #define PREFETCH_RANGE_BYTES 512u /* beyond this, the CPU's own prefetcher takes over */
@@ -44,7 +45,7 @@ struct plan {
     struct few {                 /* last, since plan_make() leaves it as it is */
         struct stripe *stripe;
         bool write;
-    } few[STEP_SPANS_MAX];
+    } few[FEW_STRIPES_MAX];
 };
 
 static inline uint64_t answer_bytes(const struct plan *plan)
@@ -88,21 +89,26 @@ static inline void plan_count(struct plan *plan, const struct txn_item *item)
     plan->add_count += item->kind == TXN_ITEM_ADD;
 }
 
-/* Note the stripes of a step's spans, if each is in one and they ascend, as those of most steps: it takes less time to go through these again and again. */
+/* Lists the stripes of a step's spans in ascending order, if they are few and each span is in one. Walking this list is much faster than walking the spans. */
 static void plan_few(struct plan *plan)
 {
-    uint32_t count = 0;
+    struct few *first = plan->few, *end = first;
     for (const struct range_item *range = plan->ranges, *behind = range + plan->count; range < behind; range++) {
         struct stripe *stripe = &plan->segment->stripes[range->offset >> STRIPE_SHIFT];
-        struct few *last = count > 0 ? &plan->few[count - 1] : NULL;
-        if ((range->end - 1) >> STRIPE_SHIFT != range->offset >> STRIPE_SHIFT || (last && stripe < last->stripe))
+        struct few *at = end;
+        if ((range->end - 1) >> STRIPE_SHIFT != range->offset >> STRIPE_SHIFT || end == first + FEW_STRIPES_MAX)
             return;
-        if (last && stripe == last->stripe)
-            last->write |= range->write;
-        else
-            plan->few[count++] = (struct few){stripe, range->write};
+        while (at > first && at[-1].stripe > stripe)
+            at--;
+        if (at > first && at[-1].stripe == stripe) {
+            at[-1].write |= range->write;
+            continue;
+        }
+        for (struct few *to = end++; to > at; to--)
+            *to = to[-1];
+        *at = (struct few){stripe, range->write};
     }
-    plan->few_count = count;
+    plan->few_count = (uint32_t)(end - first);
 }
 
 /* The spans of a step. What it stores comes later. */
@@ -117,12 +123,10 @@ static void plan_step(struct plan *plan, const struct segment_step *step)
         plan->write_ranges += span->write;
     }
     plan->read_bytes = step->answer_bytes;
-    if (!wide)
-        plan_few(plan);
-    if (plan->few_count > 0)
-        return;
     plan->ascending = false;
-    plan_sort(plan);
+    plan_few(plan);
+    if (plan->few_count == 0)
+        plan_sort(plan);
 }
 
 /* Prefetches the stripes and bytes of many scattered ranges, so that their cache misses overlap. */
@@ -740,6 +744,7 @@ static enum segment_outcome prepare_step(struct segment *segment, uint32_t write
     enum segment_outcome outcome = SEGMENT_BUSY;
     MC_ASSERT(items->wide && preparation->body.participant_count <= GRID_NODES_MAX);
     plan_make(&plan, segment, writer, items);
+    plan_sort(&plan);
     uint32_t count = make_locks(&plan, locks); /* all may be locked, which takes the write permits */
     uint32_t ticket = gate_enter_recording(&segment->gate, writer);
     if (ticket == 0) {

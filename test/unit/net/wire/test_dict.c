@@ -90,7 +90,7 @@ static void puts_of_any_size_match(void **state)
             assert_int_equal(put->value->value_case, MCOMP__V1__VALUE__VALUE_TEXT);
             assert_true(put->expire_ms == j && (put->want_before != 0) == (j % 2 != 0));
             assert_true((put->only_case == MCOMP__V1__DICT_PUT__ONLY_IF_PRESENT) == (i % 2 != 0));
-            assert_true(used_fast_path == (i % 2 == 0 && j % 2 == 0));
+            assert_true(used_fast_path == (j % 2 == 0));
             mcomp__v1__request__free_unpacked(request, NULL);
         }
     }
@@ -150,6 +150,55 @@ static void other_steps_match(void **state)
     request = encode_step(&step);
     assert_true(request->execute_steps->items->steps[0]->dict_remove->want_before);
     mcomp__v1__request__free_unpacked(request, NULL);
+}
+
+/** Both decoders must agree on the frame, and on each variant with one flipped bit or a missing end. */
+static void compare_damaged_requests(uint8_t *frame, const uint8_t *end)
+{
+    struct arena arena;
+    uint8_t *body = frame + (*frame < 0x80 ? 1 : 2);
+    size_t bytes = (size_t)(end - body);
+    arena_init(&arena);
+    for (size_t bit = 0; bit < 8 * bytes; bit++) {
+        body[bit / 8] ^= (uint8_t)(1u << bit % 8);
+        wire_compare_request(body, bytes, &arena);
+        body[bit / 8] ^= (uint8_t)(1u << bit % 8);
+        wire_compare_request(body, bit / 8, &arena);
+        arena_reset(&arena);
+    }
+    arena_close(&arena);
+}
+
+static void transactions_match(void **state)
+{
+    (void)state;
+    static const enum wire_step_kind kinds[] = {WIRE_STEP_PUT, WIRE_STEP_CHECK, WIRE_STEP_REMOVE,
+                                                WIRE_STEP_ADD, WIRE_STEP_ALLOW, WIRE_STEP_APPEND};
+    enum { COUNT = sizeof kinds / sizeof *kinds };
+    uint8_t frame[FRAME_BYTES], messages[COUNT][2 * WIRE_STEP_OVERHEAD_MAX];
+    struct wire_blob steps[COUNT];
+    struct lane_participant participants[] = {{0, lane}, {300, lane}};
+    for (uint32_t i = 0; i < COUNT; i++) {
+        struct wire_step step = step_of(kinds[i], 3);
+        step.value = (struct wire_value){.type = WIRE_VALUE_INTEGER, .integer = -300};
+        step.version = step.period_ms = step.limit = 200;
+        steps[i] = (struct wire_blob){(uint64_t)(wire_step_put(messages[i], &step) - messages[i]), messages[i]};
+        const struct wire_txn txn = {.id = lane,
+                                     .has_id = true,
+                                     .steps = steps,
+                                     .step_count = i + 1,
+                                     .participants = participants,
+                                     .participant_count = i % 2 * 2};
+        uint8_t *end = wire_put_txn(frame, 7, 1000, i % 2 ? WIRE_OP_PREPARE : WIRE_OP_EXECUTE, &txn);
+        assert_true((size_t)(end - frame) <= wire_txn_bytes_most(&txn));
+        Mcomp__V1__Request *request = unpack(frame, end);
+        assert_int_equal(request->op_case,
+                         i % 2 ? MCOMP__V1__REQUEST__OP_PREPARE_STEPS : MCOMP__V1__REQUEST__OP_EXECUTE_STEPS);
+        assert_int_equal(wire_steps(request)->n_steps, i + 1);
+        assert_int_equal(used_fast_path, i == 0);
+        mcomp__v1__request__free_unpacked(request, NULL);
+        compare_damaged_requests(frame, end);
+    }
 }
 
 static void appends_of_any_size_match(void **state)
@@ -475,19 +524,13 @@ static int setup(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(puts_of_any_size_match),
-        cmocka_unit_test(inline_decoders_agree_with_general_ones),
-        cmocka_unit_test(numbers_of_any_width_match),
-        cmocka_unit_test(headers_of_long_steps_match),
-        cmocka_unit_test(waiting_steps_match),
-        cmocka_unit_test(other_steps_match),
-        cmocka_unit_test(appends_of_any_size_match),
-        cmocka_unit_test(append_responses_match),
-        cmocka_unit_test(gets_of_any_size_match),
-        cmocka_unit_test(step_responses_match),
-        cmocka_unit_test(results_match),
-        cmocka_unit_test(batches_of_any_size_match),
-        cmocka_unit_test(batch_results_are_decoded_unless_cut),
+        cmocka_unit_test(puts_of_any_size_match),     cmocka_unit_test(inline_decoders_agree_with_general_ones),
+        cmocka_unit_test(numbers_of_any_width_match), cmocka_unit_test(headers_of_long_steps_match),
+        cmocka_unit_test(waiting_steps_match),        cmocka_unit_test(other_steps_match),
+        cmocka_unit_test(transactions_match),         cmocka_unit_test(appends_of_any_size_match),
+        cmocka_unit_test(append_responses_match),     cmocka_unit_test(gets_of_any_size_match),
+        cmocka_unit_test(step_responses_match),       cmocka_unit_test(results_match),
+        cmocka_unit_test(batches_of_any_size_match),  cmocka_unit_test(batch_results_are_decoded_unless_cut),
     };
     return cmocka_run_group_tests_name("wire dict", tests, setup, NULL);
 }

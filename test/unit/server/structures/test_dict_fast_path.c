@@ -322,6 +322,42 @@ static void recorded_changes_reach_the_copy(void **state)
     close_node(&recording.node);
 }
 
+static void conditions_commit_or_refuse(void **state)
+{
+    static const struct {
+        enum wire_put_condition condition;
+        uint32_t refusal;
+    } cases[] = {{WIRE_IF_PRESENT, DICT_ABSENT},
+                 {WIRE_IF_ABSENT, 0},
+                 {WIRE_IF_ABSENT, DICT_PRESENT},
+                 {WIRE_IF_VERSION, DICT_VERSION},
+                 {WIRE_IF_PRESENT, 0}};
+    static struct recording_node recording;
+    struct follower *follower = *state;
+    struct segment *segment = follower->fixture->segment;
+    struct batch batch;
+    struct lane_view view;
+    open_recording_node(&recording, segment);
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        make_changes(&recording, &batch, 100);
+        for (uint32_t k = 0; k < BATCH; k++) {
+            batch.key[k].condition = cases[i].condition;
+            batch.key[k].version = 1;
+        }
+        assert_int_equal(run_fast_path(&recording, &batch), BATCH);
+        const struct lane_id *last = &batch.key[BATCH - 1].lane;
+        segment_session_lock(segment, last->session);
+        segment_lane_view(segment, last->session, last->lane, &view);
+        segment_session_unlock(segment, last->session);
+        assert_int_equal(view.sequence, last->sequence);
+        assert_int_equal(view.state, cases[i].refusal ? LANE_ABORTED : LANE_COMMITTED);
+        assert_true(!cases[i].refusal || view.failed_compare == (cases[i].refusal | STEP_REFUSAL));
+        follower_consume_all(follower);
+        follower_assert_equal(follower);
+    }
+    close_node(&recording.node);
+}
+
 static void declined_changes_record_nothing(void **state)
 {
     static struct recording_node recording;
@@ -361,6 +397,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(no_put_is_lost, fixture_setup, fixture_teardown),
         cmocka_unit_test_setup_teardown(puts_follow_entries_that_move, fixture_setup, fixture_teardown),
         cmocka_unit_test_setup_teardown(recorded_changes_reach_the_copy, follower_setup, follower_teardown),
+        cmocka_unit_test_setup_teardown(conditions_commit_or_refuse, follower_setup, follower_teardown),
         cmocka_unit_test_setup_teardown(declined_changes_record_nothing, follower_setup, follower_teardown)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
