@@ -2,7 +2,7 @@
 /* usage: load DRIVER PORT WORK CONNECTIONS DEPTH SECONDS RATE [SERVER_PID...]
  *
  * Generates the same load for mcomp and its peers, from one thread. DRIVER is mcomp, redis, redis-wait or memcached.
- * WORK is a name from `works`.
+ * WORK is a name from `works`. NAME:BYTES gives all values that length, with as many uniform keys as make 32 MB.
  *
  * With RATE 0, each connection keeps DEPTH calls in flight. Otherwise RATE calls are due each second, whatever the
  * server does, and latency counts from the time at which a call was due.
@@ -29,6 +29,7 @@
 #define ZIPF_EXPONENT 0.99
 #define SAMPLES (1u << 20) /* keys drawn in advance, so that a call costs the generator little */
 #define SHORT_VALUE_BYTES 100u
+#define SIZED_TOTAL_BYTES 32000000u
 #define WARM_UP_NS UINT64_C(100000000)
 #define SECOND_NS UINT64_C(1000000000)
 #define STALL_S 60 /* without a response, after which the program gives up */
@@ -39,18 +40,16 @@ struct work {
     enum workload workload;
     unsigned gets_in_ten; /* the other calls are puts */
     bool is_fill;         /* stores each key once, and measures nothing */
+    bool has_new_keys;    /* no key is used twice, so that a cache must evict */
 };
 
 /* The cache and the counters have skewed keys, and the dictionary uniform ones. */
 static const struct work works[] = {
-    {"fill", WORKLOAD_CACHE, 0, true},
-    {"cache", WORKLOAD_CACHE, 9, false},
-    {"puts", WORKLOAD_CACHE, 0, false},
-    {"dict-fill", WORKLOAD_DICTIONARY, 0, true},
-    {"dict-get", WORKLOAD_DICTIONARY, 10, false},
-    {"dict-put", WORKLOAD_DICTIONARY, 0, false},
-    {"counters", WORKLOAD_COUNTERS, 0, false},
-    {"jobs", WORKLOAD_JOBS, 0, false},
+    {"fill", WORKLOAD_CACHE, 0, true, false},           {"cache", WORKLOAD_CACHE, 9, false, false},
+    {"puts", WORKLOAD_CACHE, 0, false, false},          {"evictions", WORKLOAD_CACHE, 0, false, true},
+    {"dict-fill", WORKLOAD_DICTIONARY, 0, true, false}, {"dict-get", WORKLOAD_DICTIONARY, 10, false, false},
+    {"dict-put", WORKLOAD_DICTIONARY, 0, false, false}, {"counters", WORKLOAD_COUNTERS, 0, false, false},
+    {"jobs", WORKLOAD_JOBS, 0, false, false},
 };
 
 char load_value[VALUE_BYTES_MAX];
@@ -59,6 +58,8 @@ static struct {
     const struct driver *driver;
     struct work work;
     unsigned connections, depth;
+    unsigned keys;
+    size_t value_bytes; /* from NAME:BYTES, or 0 */
     struct pollfd polls[CONNECTIONS_MAX];
     struct caller callers[CONNECTIONS_MAX * DEPTH_MAX];
     struct caller *idle;
@@ -92,14 +93,14 @@ static void draw_samples(double exponent)
     static double cumulative[KEYS];
     double total = 0;
     uint64_t state = 1;
-    for (unsigned key = 0; key < KEYS; key++) {
+    for (unsigned key = 0; key < load.keys; key++) {
         total += pow(key + 1, -exponent);
         cumulative[key] = total;
     }
     for (unsigned i = 0; i < SAMPLES; i++) {
         state = state * 6364136223846793005u + 1442695040888963407u;
         double target = ldexp((double)(state >> 11), -53) * total;
-        unsigned low = 0, high = KEYS - 1;
+        unsigned low = 0, high = load.keys - 1;
         while (low < high) {
             unsigned middle = (low + high) / 2;
             if (cumulative[middle] < target)
@@ -114,7 +115,7 @@ static void draw_samples(double exponent)
 /** Of 20 keys, 14 have values of 100 bytes, 5 of 1,000, and one of 4,000. */
 static size_t get_value_bytes(unsigned key)
 {
-    return key % 20 == 9 ? VALUE_BYTES_MAX : key % 4 == 3 ? 1000 : SHORT_VALUE_BYTES;
+    return key % 20 == 9 ? 4000 : key % 4 == 3 ? 1000 : SHORT_VALUE_BYTES;
 }
 
 static void format_key(char text[KEY_BYTES], char prefix, uint64_t number)
@@ -128,12 +129,12 @@ static void format_key(char text[KEY_BYTES], char prefix, uint64_t number)
 static void start_call(struct caller *caller, uint64_t start_ns)
 {
     uint64_t number = load.started++;
-    unsigned key = load.work.is_fill ? (unsigned)number : load.samples[number % SAMPLES];
+    unsigned key = load.work.is_fill ? (unsigned)number % load.keys : load.samples[number % SAMPLES];
     bool is_cache = load.work.workload == WORKLOAD_CACHE;
     if (is_cache || load.work.workload == WORKLOAD_DICTIONARY) {
         caller->kind = number % 10 < load.work.gets_in_ten ? CALL_GET : CALL_PUT;
-        caller->value_bytes = is_cache ? get_value_bytes(key) : SHORT_VALUE_BYTES;
-        format_key(caller->key, is_cache ? 'k' : 'd', key);
+        caller->value_bytes = load.value_bytes ? load.value_bytes : is_cache ? get_value_bytes(key) : SHORT_VALUE_BYTES;
+        format_key(caller->key, is_cache ? 'k' : 'd', load.work.has_new_keys ? start_ns + number : key);
     } else if (load.work.workload == WORKLOAD_COUNTERS) {
         caller->kind = CALL_ADD;
         format_key(caller->key, 'c', key);
@@ -172,7 +173,7 @@ void load_complete(struct caller *caller, size_t received_bytes)
         return;
     }
     load.busy--;
-    if (load.interval_ns == 0 && (load.work.is_fill ? load.started < KEYS : now_ns < load.end_ns))
+    if (load.interval_ns == 0 && (load.work.is_fill ? load.started < load.keys : now_ns < load.end_ns))
         start_call(caller, now_ns);
     else
         add_idle(caller);
@@ -294,6 +295,14 @@ static bool parse_arguments(char *const *argv)
         if (strcmp(argv[1], drivers[i].name) == 0)
             load.driver = drivers[i].driver;
     }
+    char *size = strchr(argv[3], ':');
+    if (size) {
+        *size = 0;
+        load.value_bytes = strtoul(size + 1, NULL, 10);
+        if (load.value_bytes < SIZED_TOTAL_BYTES / KEYS || load.value_bytes > VALUE_BYTES_MAX)
+            return false;
+    }
+    load.keys = size ? (unsigned)(SIZED_TOTAL_BYTES / load.value_bytes) : KEYS;
     for (size_t i = 0; i < sizeof works / sizeof *works; i++) {
         if (strcmp(argv[3], works[i].name) == 0)
             load.work = works[i];
@@ -315,7 +324,7 @@ int main(int argc, char **argv)
     }
     (void)prctl(PR_SET_TIMERSLACK, 1UL); /* the default of 50 us would count as latency */
     memset(load_value, 'x', sizeof load_value);
-    draw_samples(load.work.workload == WORKLOAD_DICTIONARY ? 0 : ZIPF_EXPONENT);
+    draw_samples(load.work.workload == WORKLOAD_DICTIONARY || load.value_bytes ? 0 : ZIPF_EXPONENT);
     load.driver->open(load.work.workload, (unsigned)strtoul(argv[2], NULL, 10), load.connections, fds);
     for (unsigned i = 0; i < load.connections; i++)
         load.polls[i].fd = fds[i];

@@ -213,7 +213,7 @@ def run_in_background(redis: Redis, command: str) -> None:
 
 
 @contextlib.contextmanager
-def start_redis(name: str, program: str, threads: int, disk: str | None) -> Iterator[Server]:
+def start_redis(name: str, program: str, threads: int, disk: str | None, *settings: str) -> Iterator[Server]:
     """Starts Redis or Valkey. With `disk`, it has a replica, both sync each write, and clients wait for the replica."""
     with contextlib.ExitStack() as stack:
 
@@ -251,7 +251,7 @@ def start_redis(name: str, program: str, threads: int, disk: str | None) -> Iter
                 )
             )
 
-        primary = start()
+        primary = start(*settings)
         server = Server(
             name,
             threads,
