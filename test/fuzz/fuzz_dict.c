@@ -41,8 +41,15 @@ static void probe_long_value(const struct dict *dict, const uint8_t *block, cons
         MC_ASSERT(value.data + value.bytes <= block + DICT_BLOCK_BYTES);
     piece.owner = step->hash;
     if (dict_find_owner(dict, block, &piece, &end_ms) == DICT_DONE &&
-        dict_drop_owner(block, &piece, now_ms, change) == DICT_DONE)
+        dict_drop_owner(block, &piece, now_ms, change, &(struct dict_long_ref){0}) == DICT_DONE)
         MC_ASSERT(change->store_count > 0);
+    struct dict_step on_piece = {.kind = step->value.bytes - 1 < DICT_PIECE_BYTES ? DICT_PUT : DICT_REMOVE,
+                                 .key = (const uint8_t *)&piece,
+                                 .hash = step->hash,
+                                 .value = step->value};
+    if (dict_eval_piece_step(block, dict->generation, &on_piece, now_ms * 1000, change) == DICT_DONE)
+        for (uint32_t i = 0; i < change->store_count; i++)
+            MC_ASSERT(change->store[i].at + change->store[i].bytes <= DICT_BLOCK_BYTES);
 }
 
 /** Runs the step on a separately allocated block, so that AddressSanitizer catches out-of-bounds access. */

@@ -16,6 +16,7 @@
 #include "client/submit.h"
 
 #define NO_KEY SIZE_MAX
+#define REQUEST_BYTES (1u << 20) /* Longer requests would leave the CPU caches, and go to a worker. */
 
 /** The remaining keys of one part, as a list of indices that is linked by batch_call.next. */
 struct batch_group {
@@ -23,6 +24,7 @@ struct batch_group {
     struct wire_part part;
     size_t first, last;
     uint32_t sent;   /* number of keys in the request in flight */
+    bool has_long;   /* one of them has a long value */
     bool needs_step; /* the node cannot change the first key in a batch */
 };
 
@@ -39,6 +41,7 @@ struct batch_call {
     struct batch_group *groups; /* owned */
     uint32_t group_count, in_flight;
     bool is_idle;              /* no request is in flight */
+    bool is_long_refused;      /* a server before 0.5 takes long values only in steps */
     bool has_moved;            /* the keys must be grouped again */
     enum mcomp_status status;  /* of the first failure */
     struct mcomp_error *error; /* borrowed */
@@ -61,6 +64,11 @@ static bool is_long(const struct batch_call *call, size_t index)
     return value_bytes(call, index) > WIRE_BATCH_VALUE_BYTES_MAX;
 }
 
+static bool needs_own_step(const struct batch_call *call, size_t index)
+{
+    return call->is_long_refused && is_long(call, index);
+}
+
 /* ---- requests ---- */
 
 bool batch_plan(struct op *op, const struct submission *submission)
@@ -80,13 +88,15 @@ static size_t select_keys(struct batch_group *group, uint64_t max_message)
     const struct batch_call *call = group->call;
     size_t bytes = WIRE_HEADER_BYTES;
     group->sent = 0;
-    for (size_t i = group->first; i != NO_KEY && group->sent < WIRE_BATCH_KEYS_MAX && !is_long(call, i);
+    group->has_long = false;
+    for (size_t i = group->first; i != NO_KEY && group->sent < WIRE_BATCH_KEYS_MAX && !needs_own_step(call, i);
          i = call->next[i]) {
         size_t item_bytes = WIRE_BATCH_ITEM_OVERHEAD + call->keys[i].bytes + value_bytes(call, i);
-        if (group->sent > 0 && bytes + item_bytes > max_message)
+        if (group->sent > 0 && (bytes + item_bytes > max_message || bytes + item_bytes > REQUEST_BYTES))
             break;
         bytes += item_bytes;
         group->sent++;
+        group->has_long |= is_long(call, i);
     }
     return bytes;
 }
@@ -159,6 +169,8 @@ static void on_request_done(void *arg, const struct mcomp_completion *completion
     if (completion->status == MCOMP_NOT_FOUND) {
         location_mark_stale(&call->dict->location, &group->part, false);
         call->has_moved = true;
+    } else if (completion->status == MCOMP_INVALID_ARGUMENT && group->has_long) {
+        call->is_long_refused = true;
     } else if (completion->status != MCOMP_OK && call->status == MCOMP_OK) {
         call->status = completion->status;
         *call->error = *completion->error;
@@ -227,7 +239,8 @@ static bool advance_groups(struct batch_call *call)
     for (struct batch_group *group = call->groups; group < call->groups + call->group_count; group++) {
         if (call->results && call->dict->grid->local && !call->dict->cache)
             read_directly(group);
-        while (call->status == MCOMP_OK && group->first != NO_KEY && (group->needs_step || is_long(call, group->first)))
+        while (call->status == MCOMP_OK && group->first != NO_KEY &&
+               (group->needs_step || needs_own_step(call, group->first)))
             change_first_key(group);
         has_keys |= group->first != NO_KEY;
     }

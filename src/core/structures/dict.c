@@ -752,7 +752,7 @@ enum dict_status dict_find_owner(const struct dict *dict, const uint8_t *block, 
 }
 
 enum dict_status dict_drop_owner(const uint8_t *block, const struct dict_piece *piece, uint64_t now_ms,
-                                 struct dict_change *change)
+                                 struct dict_change *change, struct dict_long_ref *released)
 {
     struct eval_context eval = {.block = block, .change = change};
     change->store_count = 0;
@@ -761,6 +761,7 @@ enum dict_status dict_drop_owner(const uint8_t *block, const struct dict_piece *
         return DICT_DAMAGED;
     if (!eval.found.at)
         return DICT_REFUSED;
+    *released = entry_long_ref(block, eval.found.at, &eval.found.entry);
     eval.head.evicted += !entry_has_expired(&eval.found.entry, now_ms);
     enum dict_status status = eval_remove(&eval);
     return block_header_is_valid(&eval.head) ? status : DICT_DAMAGED;

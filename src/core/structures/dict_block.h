@@ -2,6 +2,8 @@
 /** Layout of a dictionary's block. Private to structures/.
  *
  *      0      struct block_header
+ *      32     zeros, or a tombstone (dict_layout.h)
+ *      40     holes that removed pieces have left (dict_pieces.c)
  *      64     the first entry of each of 1,024 chains, 2 bytes each. The low ten bits of a key's hash select its chain
  *      2,112  entries: struct entry_header, key, value; at multiples of 16 bytes
  *

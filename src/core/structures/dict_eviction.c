@@ -351,6 +351,8 @@ enum dict_status dict_free_space(const struct dict *dict, const struct dict_full
     }
     if (kept == from.count && from.units + needed > UNITS_ALL)
         return DICT_REFUSED;
+    if (compaction->referenced_count > 0)
+        return DICT_DONE;
     if (kept < from.count) {
         write_table(dict, full, (uint32_t)(from.listed[kept].hash >> 32),
                     (uint32_t)(from.listed[from.count - 1].hash >> 32), compaction);

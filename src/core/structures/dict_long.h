@@ -40,8 +40,9 @@ MUST_CHECK enum dict_status dict_for_each_piece(const uint8_t *block, dict_piece
 MUST_CHECK enum dict_status dict_find_owner(const struct dict *dict, const uint8_t *block,
                                             const struct dict_piece *piece, uint64_t *expiry_ms);
 
-/** Removes the entry that refers to this piece's value. Unless it has expired, this counts as an eviction. */
+/** Removes the entry that refers to this piece's value, and sets *released to its reference. Unless it has
+ *  expired, this counts as an eviction. */
 MUST_CHECK enum dict_status dict_drop_owner(const uint8_t *block, const struct dict_piece *piece, uint64_t now_ms,
-                                            struct dict_change *change);
+                                            struct dict_change *change, struct dict_long_ref *released);
 
 #endif

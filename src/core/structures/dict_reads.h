@@ -28,6 +28,14 @@ static inline void dict_reads_set(struct dict_read_bitmap *reads, uint32_t at)
         atomic_fetch_or_explicit(&reads->bits[bit / 64 - 1], UINT64_C(1) << bit % 64, memory_order_relaxed);
 }
 
+/** Forgets the reads of an earlier entry at this offset. */
+static inline void dict_reads_clear(struct dict_read_bitmap *reads, uint32_t at)
+{
+    uint32_t bit = at / DICT_BYTES_PER_READ_BIT;
+    if (dict_reads_is_marked(reads, at))
+        atomic_fetch_and_explicit(&reads->bits[bit / 64 - 1], ~(UINT64_C(1) << bit % 64), memory_order_relaxed);
+}
+
 /** Records that an entry was read. `key` points to the entry's key in the block. */
 static inline void dict_reads_mark(struct dict_read_bitmap *reads, const uint8_t *block, const uint8_t *key)
 {

@@ -101,6 +101,7 @@ static inline bool begin_reply(struct conn *conn, struct reply *reply)
     reply->caller = &conn->caller;
     reply->at = io->out + io->out_used;
     reply->limit = io->out + IO_OUT_BYTES;
+    reply->spare_bytes = IO_SPARE_BYTES;
     reply->grow = NULL;
     reply->wait.until_ns = 0;
     return !conn_has_unsent(conn) && !conn->broken;
@@ -117,6 +118,8 @@ static void take_reply(struct conn *conn, const struct wire_request *message, co
         conn_send_direct(conn, reply->data, reply->data_bytes);
         execute_finish_direct_read(&conn->io->executor, message, reply);
     }
+    if (conn->io->out_used > IO_OUT_BYTES)
+        conn_flush(conn);
     if (message->op == WIRE_OP_HELLO && reply->status == MCOMP_OK)
         greet(conn, message->full->hello);
     if (message->op == WIRE_OP_IMPERSONATE && reply->status != MCOMP_OK)

@@ -327,7 +327,7 @@ enum mcomp_status io_thread_start(struct io_thread **out, struct server *server,
     atomic_init(&io->ticked_ns, clock_mono_ns());
     io->loop = ev_loop_new(EVFLAG_AUTO);
     io->in = alloc_buffer(IO_IN_BYTES + WIRE_SHORT_REQUEST_BYTES);
-    io->out = alloc_buffer(IO_OUT_BYTES);
+    io->out = alloc_buffer(IO_OUT_BYTES + IO_SPARE_BYTES);
     if (!io->loop || !io->in || !io->out) {
         io_thread_free(io);
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot create the event loop of I/O thread %u", index);

@@ -18,6 +18,7 @@
 
 #define IO_IN_BYTES (256u << 10)  /* Receive buffer. Frames up to half this size are executed in place. */
 #define IO_OUT_BYTES (256u << 10) /* Buffer for one batch of responses. */
+#define IO_SPARE_BYTES (1u << 20) /* Follows that buffer, for one response with long values. */
 
 /** Owned by the server. Fields are private to the thread unless noted otherwise. */
 struct io_thread {

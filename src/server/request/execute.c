@@ -97,7 +97,8 @@ static enum execute_result read_directly(const struct node *node, const struct w
 static inline bool needs_worker(const struct node *node, const struct operation *operation, uint64_t payload)
 {
     return operation->flags & OP_SLOW ||
-           (payload > node->inline_max && !(operation->flags & (OP_TRY_INLINE | OP_DEFERRED_REPLY)));
+           (payload > node->inline_max && !(operation->flags & (OP_TRY_INLINE | OP_DEFERRED_REPLY)) &&
+            (!(operation->flags & OP_VALUES) || payload > INLINE_VALUES_FACTOR * node->inline_max));
 }
 
 static ALWAYS_INLINE enum execute_result run_operation(const struct executor *executor,

@@ -40,7 +40,8 @@ enum operation_flag {
     /* If it has a transaction ID, its outcome is recorded, including a rejection after waiting. */
     OP_RECORDED = 1 << 11,
     /* Allowed after Impersonate. Never set it for administration: a node's key must not become an administrator's. */
-    OP_VIA_GATEWAY = 1 << 12
+    OP_VIA_GATEWAY = 1 << 12,
+    OP_VALUES = 1 << 13 /* Stores values of structures, so INLINE_VALUES_FACTOR applies. */
 };
 
 /** The right that an operation requires, if rights are enforced (net/daemon/rights.h). */

@@ -13,6 +13,8 @@
 
 #define REPLY_TEXT_BYTES 512u   /* Maximum length of Response.message. */
 #define REPLY_SMALL_BYTES 2048u /* Enough for any reply without segment data. Asserted when encoding. */
+/* An I/O thread gets and puts values of this many times inline_max, by default all. It locks one block at a time. */
+#define INLINE_VALUES_FACTOR 20u
 #define REPLY_NO_MEMORY_TEXT "the node is out of memory"
 
 enum execute_result {
@@ -31,6 +33,7 @@ struct reply {
     const struct caller *caller; /* in: the client that sent the request */
     /* in: buffer of at least REPLY_SMALL_BYTES. After EXECUTED_DONE, `at` is the end of the reply. */
     uint8_t *at, *limit;
+    uint64_t spare_bytes; /* in: space after `limit` that only the values of dictionaries may use */
     /** in: enlarges the buffer to `bytes`, keeps its contents and rewinds `at`. Returns NULL or an error message. Set
      *  only on workers. */
     const char *(*grow)(struct reply *reply, uint64_t bytes);

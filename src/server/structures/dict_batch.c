@@ -178,7 +178,7 @@ enum segment_outcome dict_batch_change(struct dict_batch *batch, const struct di
                                        struct err *err)
 {
     const struct executor *executor = batch->executor;
-    if (try_fast_change(batch, dict_step, found)) {
+    if (dict_step->value.bytes <= DICT_VALUE_BYTES_MAX && try_fast_change(batch, dict_step, found)) {
         txn_sessions_count_committed(executor->node->sessions, executor->writer, 1);
         return SEGMENT_DONE;
     }

@@ -39,7 +39,7 @@ void dict_batch_prefetch(const struct dict_batch *batch, struct dict_batch_key *
 MUST_CHECK enum segment_outcome dict_batch_get(struct dict_batch *batch, const struct dict_batch_key *key,
                                                struct dictionary_value *value, bool *found, struct err *err);
 
-/** Executes a PUT or REMOVE without conditions, whose value is not long, and sets *found to whether the key existed.
+/** Executes a PUT or REMOVE without conditions, and sets *found to whether the key existed.
  *  Returns MIGRATING if the part is full or sealed. Unless the outcome is DONE, the key is unchanged. */
 MUST_CHECK enum segment_outcome dict_batch_change(struct dict_batch *batch, const struct dict_step *step, bool *found,
                                                   struct err *err);

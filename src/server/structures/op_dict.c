@@ -21,6 +21,7 @@
 #include "server/structures/event_log.h"
 #include "server/structures/long_value/long_value.h"
 #include "server/structures/long_value/long_value_refs.h"
+#include "server/structures/long_value/long_value_reply.h"
 #include "server/structures/long_value/long_value_scan.h"
 #include "server/structures/long_value/long_value_step.h"
 #include "server/structures/structure_clock.h"
@@ -365,15 +366,28 @@ uint64_t dict_get_reply_size(const struct wire_request *request)
     return REPLY_SMALL_BYTES + DICT_VALUE_BYTES_MAX;
 }
 
-/** Loads a long value and enlarges the reply for it. Returns BUSY if that requires a worker. */
-static __attribute__((noinline)) enum segment_outcome load_long_value(
-    const struct executor *executor, const struct structure_ref *structure, const Mcomp__V1__DictGet *get,
-    struct reply *reply, struct dictionary_value *value, bool *found, struct err *err)
+/** Writes the reply with a long value, and sets *end. If the entry changes meanwhile, loads its new state into *value
+ *  and *found instead, and enlarges the reply for it. Returns BUSY if that requires a worker. */
+static __attribute__((noinline)) enum segment_outcome get_long_value(
+    const struct executor *executor, const struct structure_ref *structure, const struct wire_request *request,
+    struct reply *reply, struct dictionary_value *value, bool *found, uint8_t **end, struct err *err)
 {
-    if (!executor->may_sleep && long_value_ref(&value->entry.value).bytes > executor->node->inline_max)
+    const ProtobufCBinaryData *key = &request->full->dict_get->key;
+    const struct dict_long_ref ref = long_value_ref(&value->entry.value);
+    const struct wire_dict_entry entry = long_value_describe(value);
+    if (long_value_check(executor->node, &ref, err) != MCOMP_OK)
+        return SEGMENT_UNDONE;
+    if (!executor->may_sleep && ref.bytes > INLINE_VALUES_FACTOR * executor->node->inline_max)
         return SEGMENT_BUSY;
     enum segment_outcome outcome =
-        long_value_fetch(executor, structure, get->key.data, (uint32_t)get->key.len, value, found, err);
+        long_reply_reserve_values(executor, reply, REPLY_SMALL_BYTES + (uint64_t)ref.bytes, err);
+    if (outcome != SEGMENT_DONE)
+        return outcome;
+    *end = long_value_put_entry(executor, structure, key->data, (uint32_t)key->len, value,
+                                wire_begin_long_get(reply->at, request->id, &entry));
+    if (*end)
+        return SEGMENT_DONE;
+    outcome = long_value_fetch(executor, structure, key->data, (uint32_t)key->len, value, found, err);
     return outcome == SEGMENT_DONE && *found
                ? long_reply_reserve(reply, REPLY_SMALL_BYTES + (uint64_t)value->entry.value.bytes, err)
                : outcome;
@@ -390,19 +404,20 @@ enum execute_result run_dict_get(const struct executor *executor, const struct w
     bool found = false;
     enum segment_outcome outcome =
         dictionary_get(executor, &structure, get->key.data, (uint32_t)get->key.len, &value, &found, &err);
+    uint8_t *end = NULL;
     if (outcome == SEGMENT_DONE && found && dict_value_is_long(&value.entry.value))
-        outcome = load_long_value(executor, &structure, get, reply, &value, &found, &err);
+        outcome = get_long_value(executor, &structure, request, reply, &value, &found, &end, &err);
     if (outcome != SEGMENT_DONE)
         return dict_reply_not_executed(node, request, reply, outcome, &err);
     reply->position = value.position;
-    struct entry_message message;
-    const uint8_t *begin = reply->at;
-    if (found)
-        entry_message_init(&message, &value.entry, value.time.now_us, value.time.wall_offset_us);
-    enum execute_result executed =
-        reply_end(reply, wire_put_dict_get_result(reply->at, request->id, found ? &message.entry : NULL));
-    stat_add(&reply->caller->traffic->count[TRAFFIC_READ_BYTES], (uint64_t)(reply->at - begin));
-    return executed;
+    if (!end) {
+        struct entry_message message;
+        if (found)
+            entry_message_init(&message, &value.entry, value.time.now_us, value.time.wall_offset_us);
+        end = wire_put_dict_get_result(reply->at, request->id, found ? &message.entry : NULL);
+    }
+    stat_add(&reply->caller->traffic->count[TRAFFIC_READ_BYTES], (uint64_t)(end - reply->at));
+    return reply_end(reply, end);
 }
 
 /* ---- DictPeek ---- */

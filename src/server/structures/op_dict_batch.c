@@ -9,9 +9,11 @@
 #include "server/structures/dict_batch.h"
 #include "server/structures/dict_message.h"
 #include "server/structures/long_value/long_value.h"
-#include "server/structures/long_value/long_value_step.h"
+#include "server/structures/long_value/long_value_reply.h"
 
 #define GET_REPLY_BYTES (32u << 10) /* Initial size of the reply buffer on a worker. */
+/* A worker starts a get over unless this much is done. Then another round trip is cheaper. */
+#define RESTART_BYTES_MAX (512u << 10)
 #define INLINE_CHANGES_MAX 256u /* Longer batches go to a worker, because each change may have to rewrite a block. */
 
 /* ---- validation ---- */
@@ -54,12 +56,8 @@ enum mcomp_status check_dict_put_many(const struct node *node, const struct wire
     enum mcomp_status code = check_batch(node, put->part, put->n_items, err);
     for (size_t i = 0; code == MCOMP_OK && i < put->n_items; i++) {
         if (dict_check_key(&put->items[i]->key, err) != MCOMP_OK ||
-            dict_parse_value(put->items[i]->value, UINT32_MAX, &step.value, err) != MCOMP_OK)
+            dict_parse_value(put->items[i]->value, (uint32_t)long_value_max_bytes(node), &step.value, err) != MCOMP_OK)
             return err_wrap(err, err->code, "item %zu", i);
-        if (step.value.bytes > DICT_VALUE_BYTES_MAX)
-            return err_set(err, MCOMP_INVALID_ARGUMENT,
-                           "item %zu has a value of %u bytes: a batch takes up to %u. Store it with dict_put", i,
-                           step.value.bytes, DICT_VALUE_BYTES_MAX);
     }
     return code == MCOMP_OK ? dict_parse_expiry(put->expire_ms, &step, err) : code;
 }
@@ -142,24 +140,30 @@ static inline enum segment_outcome reserve_entry(const struct executor *executor
     if (out->is_full || needed <= (uint64_t)(out->reply->limit - out->reply->at))
         return SEGMENT_DONE;
     uint64_t doubled = 2 * out->bytes < limit ? 2 * out->bytes : limit;
-    return long_reply_reserve(out->reply, doubled > needed ? doubled : needed, err);
+    return long_reply_reserve_values(executor, out->reply, executor->may_sleep && doubled > needed ? doubled : needed,
+                                     err);
 }
 
-/** Loads a long value, unless the reply is full. The entry may have changed afterwards. */
-static __attribute__((noinline)) enum segment_outcome load_long_value(const struct dict_batch *batch,
-                                                                      const struct dict_batch_key *key,
-                                                                      struct get_reply *out,
-                                                                      struct dictionary_value *value, bool *found,
-                                                                      struct err *err)
+/** Appends an entry with a long value and sets *end, unless the reply is full. If the entry changes meanwhile, loads
+ *  its new state into *value and *found instead. */
+static __attribute__((noinline)) enum segment_outcome get_long_value(const struct dict_batch *batch,
+                                                                     const struct dict_batch_key *key,
+                                                                     struct get_reply *out,
+                                                                     struct dictionary_value *value, bool *found,
+                                                                     uint8_t **end, struct err *err)
 {
     const struct executor *executor = batch->executor;
-    uint64_t total = out->bytes + long_value_ref(&value->entry.value).bytes;
-    out->is_full = total > executor->node->max_message && out->entries > 0;
-    if (out->is_full)
-        return SEGMENT_DONE;
-    if (!executor->may_sleep && total > executor->node->inline_max)
+    const struct dict_long_ref ref = long_value_ref(&value->entry.value);
+    if (long_value_check(executor->node, &ref, err) != MCOMP_OK)
+        return SEGMENT_UNDONE;
+    if (!executor->may_sleep && out->bytes + ref.bytes > INLINE_VALUES_FACTOR * executor->node->inline_max)
         return SEGMENT_BUSY;
-    return long_value_fetch(executor, &batch->structure, key->data, key->bytes, value, found, err);
+    enum segment_outcome outcome = reserve_entry(executor, out, ref.bytes, err);
+    if (outcome != SEGMENT_DONE || out->is_full)
+        return outcome;
+    *end = long_value_put_entry(executor, &batch->structure, key->data, key->bytes, value, out->reply->at + out->bytes);
+    return *end ? SEGMENT_DONE
+                : long_value_fetch(executor, &batch->structure, key->data, key->bytes, value, found, err);
 }
 
 static inline uint8_t *put_entry(uint8_t *out, const struct dictionary_value *value)
@@ -182,16 +186,17 @@ static enum segment_outcome add_entry(struct dict_batch *batch, const struct dic
                                       struct err *err)
 {
     struct dictionary_value value;
+    uint8_t *end = NULL;
     bool found;
     enum segment_outcome outcome = dict_batch_get(batch, key, &value, &found, err);
     if (outcome == SEGMENT_DONE && found && dict_value_is_long(&value.entry.value))
-        outcome = load_long_value(batch, key, out, &value, &found, err);
-    if (outcome == SEGMENT_DONE && !out->is_full)
+        outcome = get_long_value(batch, key, out, &value, &found, &end, err);
+    if (outcome == SEGMENT_DONE && !out->is_full && !end)
         outcome = reserve_entry(batch->executor, out, found ? value.entry.value.bytes : 0, err);
     if (outcome != SEGMENT_DONE || out->is_full)
         return outcome;
     uint8_t *at = out->reply->at + out->bytes;
-    out->bytes += (size_t)((found ? put_entry(at, &value) : wire_put_batch_entry(at, NULL)) - at);
+    out->bytes += (size_t)((end ? end : found ? put_entry(at, &value) : wire_put_batch_entry(at, NULL)) - at);
     out->entries++;
     out->position = value.position > out->position ? value.position : out->position;
     return SEGMENT_DONE;
@@ -206,7 +211,7 @@ enum execute_result run_dict_get_many(const struct executor *executor, const str
     enum segment_outcome outcome = begin_batch(&cursor, executor, request, request->full->dict_get_many->part, &err);
     while (outcome == SEGMENT_DONE && !out.is_full && out.entries < cursor.count)
         outcome = add_entry(&cursor.batch, next_key(&cursor, out.entries), &out, &err);
-    if (out.entries == 0 || outcome == SEGMENT_BUSY) /* Reads can be repeated, so a worker may start over. */
+    if (out.entries == 0 || (outcome == SEGMENT_BUSY && out.bytes < RESTART_BYTES_MAX))
         return dict_reply_not_executed(executor->node, request, reply, outcome, &err);
     uint8_t *end = wire_end_get_many(reply->at, request->id, reply->at + out.bytes);
     reply->position = out.position;

@@ -84,6 +84,25 @@ class Batches(DictionaryTestCase):
                 [entry["value"] for entry in entries[-2:]], [self.get(key) for key in keys[: len(entries)][-2:]]
             )
 
+    def test_long_values_match_a_model(self) -> None:
+        self.open(3 * MIB)
+        generator, model, keys = random.Random(2), {}, numbered(20)
+        for _ in range(40):
+            lengths = [0, 4001, 2 * 3904, generator.randrange(16350, 16400), generator.randrange(90000)]
+            some = {key: {"data": generator.randbytes(generator.choice(lengths))} for key in generator.sample(keys, 9)}
+            self.assertEqual(self.put_many(some), len(some.keys() & model.keys()))
+            model.update(some)
+            self.assertEqual(self.get_many(keys * 5), [model.get(key) for key in keys * 5])
+            self.assertEqual({key: self.get(key) for key in some}, some)
+        self.assertEqual(self.remove_many(keys), len(model))
+        self.assertEqual(self.open_part(count=True)["dict"]["used_bytes"], 0)
+
+    def test_a_long_value_that_does_not_fit_leaves_no_pieces(self) -> None:
+        self.open()
+        result = self.call_ok("dict_put_many", part=self.part, items=items(numbered(2), {"data": bytes(600000)}))
+        self.assertEqual((result["done"], result["needs_step"]), (1, True))
+        self.assertLess(self.open_part(count=True)["dict"]["used_bytes"], 610000)
+
     def test_the_pieces_of_replaced_long_values_are_freed(self) -> None:
         self.open()
         for key in b"replaced", b"removed":
@@ -135,7 +154,7 @@ class Batches(DictionaryTestCase):
         for bad in (
             {"value": VALUES[0]},
             {"key": b"k"},
-            {"key": b"k", "value": {"data": bytes(4001)}},
+            {"key": b"k", "value": {"data": bytes(MIB + 1)}},
             {"key": b"k", "value": {"limited_until": 1}},
         ):
             self.assertEqual(status("dict_put_many", items=[good, bad]), "INVALID_ARGUMENT", bad)

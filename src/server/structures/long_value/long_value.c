@@ -4,8 +4,12 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/clock.h"
+#include "base/spin.h"
+#include "core/structures/dict_pieces.h"
 #include "server/structures/long_value/long_value_block.h"
 #include "server/structures/long_value/long_value_refs.h"
+#include "server/structures/long_value/piece_cursor.h"
 #include "server/structures/structure_clock.h"
 
 #define REDO_OVERHEAD_BYTES (4u << 10) /* Space that a record needs in addition to the value. */
@@ -36,51 +40,63 @@ void long_value_set_missing(struct err *err)
         "a part of the value is missing: a program wrote over it. Put or remove the key, or restore a snapshot");
 }
 
+/** Like long_block_execute(), but repeats for a short time if the block is busy. Other threads hold a block only
+ *  briefly, and a worker would have to start the value over. */
+static enum segment_outcome execute_or_spin(struct long_block_op *block)
+{
+    enum segment_outcome outcome = long_block_execute(block);
+    for (uint64_t until_ns = clock_mono_ns() + SPIN_NS; outcome == SEGMENT_BUSY && clock_mono_ns() < until_ns;) {
+        block->lookup.attempts = 0;
+        block->lookup.is_out_of_space = false;
+        outcome = long_block_execute(block);
+    }
+    return outcome;
+}
+
 /* ---- storing and removing ---- */
 
 static enum dict_status change_piece(struct long_block_op *block, const uint8_t *bytes)
 {
-    struct dict_step_result answer;
     block->step.hash = block->lookup.hash;
-    return dict_eval_step(bytes, block->lookup.dict.generation, &block->step, block->lookup.now_us, &block->change,
-                          &answer);
+    return dict_eval_piece_step(bytes, block->lookup.dict.generation, &block->step, block->lookup.now_us,
+                                &block->change);
 }
 
-static enum segment_outcome execute_piece_step(const struct executor *executor, const struct structure_ref *structure,
-                                               const struct dict_piece *piece, enum dict_step_kind kind,
-                                               const struct dict_value *value, bool *is_full, struct err *err)
+/** Stores all pieces of a value, or removes them if `data` is NULL. Stops at the first that fails. */
+static enum segment_outcome change_pieces(const struct executor *executor, const struct structure_ref *structure,
+                                          const struct long_value *value, const uint8_t *data, uint64_t now_us,
+                                          bool *is_full, struct err *err)
 {
-    struct long_block_op block;
-    struct structure_time time;
-    *is_full = false;
-    enum segment_outcome outcome = structure_clock_read(executor, structure, &time);
-    if (outcome != SEGMENT_DONE)
-        return outcome;
-    long_block_init(&block, executor, structure, piece, err);
-    block.lookup.now_us = time.now_us;
-    block.operate = change_piece;
-    block.writes = true;
-    block.step = (struct dict_step){
-        .kind = kind, .key = (const uint8_t *)piece, .key_bytes = sizeof *piece, .value = *value, .is_piece = true};
-    block.lookup.entry_bytes = dict_step_bytes(&block.step);
-    outcome = long_block_execute(&block);
-    *is_full = outcome == SEGMENT_DONE && block.status == DICT_NO_SPACE;
-    return outcome;
+    struct piece_cursor cursor;
+    struct dict_step step = {
+        .kind = data ? DICT_PUT : DICT_REMOVE, .key = (const uint8_t *)&cursor.piece, .key_bytes = sizeof cursor.piece};
+    piece_cursor_init(&cursor, executor, structure, value->owner, &value->ref, data ? PIECE_PUT : PIECE_REMOVE);
+    while (piece_cursor_next(&cursor)) {
+        if (data)
+            step.value = (struct dict_value){DICT_DATA, cursor.bytes, data + cursor.offset};
+        if (piece_cursor_change(&cursor, &step, now_us))
+            continue;
+        struct long_block_op block;
+        long_block_init(&block, executor, structure, &cursor.piece, err);
+        block.lookup.now_us = now_us;
+        block.lookup.entry_bytes = dict_step_bytes(&step);
+        block.operate = change_piece;
+        block.writes = true;
+        block.step = step;
+        enum segment_outcome outcome = execute_or_spin(&block);
+        *is_full = outcome == SEGMENT_DONE && block.status == DICT_NO_SPACE;
+        if (outcome != SEGMENT_DONE || *is_full)
+            return outcome;
+    }
+    return SEGMENT_DONE;
 }
 
 void long_value_remove(const struct executor *executor, const struct structure_ref *structure, uint64_t owner,
                        const struct dict_long_ref *removed)
 {
-    static const struct dict_value none = {.type = DICT_DATA};
-    /* The length may be damaged. */
-    uint32_t bytes = removed->bytes < DICT_LONG_BYTES_MAX ? removed->bytes : DICT_LONG_BYTES_MAX;
-    enum segment_outcome outcome = SEGMENT_DONE;
-    struct err err;
+    struct err ignored;
     bool is_full;
-    for (uint32_t i = 0; i < dict_piece_count(bytes) && outcome == SEGMENT_DONE; i++) {
-        const struct dict_piece piece = {.id = removed->id, .owner = owner, .number = i};
-        outcome = execute_piece_step(executor, structure, &piece, DICT_REMOVE, &none, &is_full, &err);
-    }
+    (void)change_pieces(executor, structure, &(struct long_value){*removed, owner}, NULL, 0, &is_full, &ignored);
 }
 
 enum segment_outcome long_value_store(const struct executor *executor, const struct structure_ref *structure,
@@ -106,13 +122,11 @@ enum segment_outcome long_value_store(const struct executor *executor, const str
     *is_full = room < value->bytes;
     if (*is_full && outcome == SEGMENT_DONE)
         return dict_lookup_report_full(executor, structure, &dict);
-    for (uint32_t i = 0; i < dict_piece_count(value->bytes) && outcome == SEGMENT_DONE && !*is_full; i++) {
-        const struct dict_piece piece = {.id = id, .owner = owner, .number = i};
-        const struct dict_value part = {DICT_DATA, dict_piece_bytes(value->bytes, i),
-                                        value->data + (uint64_t)i * DICT_PIECE_BYTES};
-        outcome = execute_piece_step(executor, structure, &piece, DICT_PUT, &part, is_full, err);
-    }
-    return outcome;
+    struct structure_time time;
+    if (outcome == SEGMENT_DONE)
+        outcome = structure_clock_read(executor, structure, &time);
+    return outcome == SEGMENT_DONE ? change_pieces(executor, structure, stored, value->data, time.now_us, is_full, err)
+                                   : outcome;
 }
 
 /* ---- reading ---- */
@@ -134,19 +148,35 @@ enum segment_outcome long_value_read(const struct executor *executor, const stru
                                      const struct dict *dict, uint64_t owner, const struct dict_long_ref *ref,
                                      uint8_t *bytes, bool *is_complete, struct err *err)
 {
-    struct long_block_op block;
+    struct piece_cursor cursor;
     enum segment_outcome outcome = SEGMENT_DONE;
     *is_complete = true;
-    for (uint32_t i = 0; *is_complete && i < dict_piece_count(ref->bytes); i++) {
-        const struct dict_piece piece = {.id = ref->id, .owner = owner, .number = i};
-        long_block_init(&block, executor, structure, &piece, err);
+    piece_cursor_init(&cursor, executor, structure, owner, ref, PIECE_READ);
+    while (*is_complete && piece_cursor_next(&cursor)) {
+        if (piece_cursor_read(&cursor, bytes + cursor.offset))
+            continue;
+        struct long_block_op block;
+        long_block_init(&block, executor, structure, &cursor.piece, err);
         block.operate = read_piece;
-        block.to = bytes + (uint64_t)i * DICT_PIECE_BYTES;
-        block.to_bytes = dict_piece_bytes(ref->bytes, i);
+        block.to = bytes + cursor.offset;
+        block.to_bytes = cursor.bytes;
         outcome = long_block_read(&block, dict);
+        if (outcome == SEGMENT_BUSY)
+            outcome = execute_or_spin(&block);
         *is_complete = outcome == SEGMENT_DONE && block.status == DICT_DONE;
     }
     return outcome;
+}
+
+enum segment_outcome long_value_load(const struct executor *executor, const struct structure_ref *structure,
+                                     const void *key, uint32_t key_bytes, const struct dict_long_ref *ref,
+                                     uint8_t *bytes, bool *is_complete, struct err *err)
+{
+    struct dict dict;
+    enum segment_outcome outcome = dictionary_read_header(executor, structure, &dict, err);
+    if (outcome != SEGMENT_DONE)
+        return outcome;
+    return long_value_read(executor, structure, &dict, dict_hash(&dict, key, key_bytes), ref, bytes, is_complete, err);
 }
 
 /** Loads the long value that *value refers to into the arena, and makes *value point to it. */
@@ -156,10 +186,6 @@ static enum segment_outcome load_value(const struct executor *executor, const st
 {
     const struct dict_long_ref ref = long_value_ref(value);
     uint32_t before = value->bytes - (uint32_t)sizeof ref; /* A job has a header before the reference. */
-    struct dict dict;
-    enum segment_outcome outcome = dictionary_read_header(executor, structure, &dict, err);
-    if (outcome != SEGMENT_DONE)
-        return outcome;
     if (long_value_check(executor->node, &ref, err) != MCOMP_OK)
         return SEGMENT_UNDONE;
     uint8_t *bytes = arena_alloc(executor->arena, before + ref.bytes);
@@ -168,8 +194,8 @@ static enum segment_outcome load_value(const struct executor *executor, const st
         return SEGMENT_UNDONE;
     }
     memcpy(bytes, value->data, before);
-    outcome = long_value_read(executor, structure, &dict, dict_hash(&dict, key, key_bytes), &ref, bytes + before,
-                              is_complete, err);
+    enum segment_outcome outcome =
+        long_value_load(executor, structure, key, key_bytes, &ref, bytes + before, is_complete, err);
     if (outcome == SEGMENT_DONE && *is_complete)
         *value = (struct dict_value){(enum dict_type)(value->type & ~DICT_LONG), before + ref.bytes, bytes};
     return outcome;

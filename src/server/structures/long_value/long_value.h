@@ -18,13 +18,13 @@ struct long_value {
 };
 
 /** Stores the pieces of a value under a claimed id. Sets *is_full if they do not all fit. Sets *stored before the first
- *  piece, so that the caller can clean up. Workers only. */
+ *  piece, so that the caller can clean up. */
 MUST_CHECK enum segment_outcome long_value_store(const struct executor *executor, const struct structure_ref *structure,
                                                  uint64_t id, uint64_t owner, const struct dict_value *value,
                                                  struct long_value *stored, bool *is_full, struct err *err);
 
-/** Removes the pieces of an unreferenced value. If the node is frozen, they remain until space is freed in their
- *  blocks. */
+/** Removes the pieces of an unreferenced value. If the node is frozen or a block stays busy, they remain until
+ *  space is freed in their blocks. */
 void long_value_remove(const struct executor *executor, const struct structure_ref *structure, uint64_t owner,
                        const struct dict_long_ref *removed);
 
@@ -34,6 +34,11 @@ MUST_CHECK enum segment_outcome long_value_read(const struct executor *executor,
                                                 const struct dict *dict, uint64_t owner,
                                                 const struct dict_long_ref *ref, uint8_t *bytes, bool *is_complete,
                                                 struct err *err);
+
+/** Like long_value_read(), given the entry's key. */
+MUST_CHECK enum segment_outcome long_value_load(const struct executor *executor, const struct structure_ref *structure,
+                                                const void *key, uint32_t key_bytes, const struct dict_long_ref *ref,
+                                                uint8_t *bytes, bool *is_complete, struct err *err);
 
 /** Checks that a reference has a valid length, and that this node can send a value that long. */
 MUST_CHECK enum mcomp_status long_value_check(const struct node *node, const struct dict_long_ref *ref,

@@ -20,6 +20,7 @@ struct long_block_op {
     uint8_t *to;
     uint32_t to_bytes;
     uint64_t end_ms;
+    struct dict_long_ref released;
 };
 
 /** Initializes an operation on a piece's block. Afterwards set is_owner in the lookup to use the owning entry's block,

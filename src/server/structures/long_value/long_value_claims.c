@@ -22,12 +22,24 @@ static bool has_id(uint64_t first, uint64_t id)
     return (id - first) * ID_STRIDE_INVERSE < LONG_CLAIM_IDS;
 }
 
+/** Returns a random number. One system call serves many. */
+static uint64_t draw_id(void)
+{
+    static _Thread_local uint64_t pool[32];
+    static _Thread_local uint32_t left;
+    if (left == 0) {
+        /* A request of up to 256 bytes cannot fail after boot. */
+        MC_ASSERT(getrandom(pool, sizeof pool, 0) == (ssize_t)sizeof pool);
+        left = sizeof pool / sizeof *pool;
+    }
+    return pool[--left];
+}
+
 struct long_claim long_claim_acquire(void)
 {
     uint64_t id = 0;
     while (has_id(id, 0))
-        /* Such a short request cannot fail after boot. */
-        MC_ASSERT(getrandom(&id, sizeof id, 0) == (ssize_t)sizeof id);
+        id = draw_id();
     for (uint32_t i = 0;; i = (i + 1) % CLAIMS_MAX) {
         uint64_t none = 0;
         if (atomic_compare_exchange_strong(&claims[i], &none, id))

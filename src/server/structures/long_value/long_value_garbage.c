@@ -5,6 +5,7 @@
 
 #include "server/structures/long_value/long_value_block.h"
 #include "server/structures/long_value/long_value_claims.h"
+#include "server/structures/long_value/piece_cursor.h"
 
 /** One piece of each long value that has pieces in a block. */
 struct piece_set {
@@ -31,7 +32,7 @@ static enum dict_status find_owner(struct long_block_op *block, const uint8_t *b
 
 static enum dict_status drop_owner(struct long_block_op *block, const uint8_t *bytes)
 {
-    return dict_drop_owner(bytes, block->lookup.piece, block->lookup.now_us / 1000, &block->change);
+    return dict_drop_owner(bytes, block->lookup.piece, block->lookup.now_us / 1000, &block->change, &block->released);
 }
 
 static void init_owner_lookup(struct long_block_op *block, const struct dict_lookup *lookup,
@@ -48,7 +49,16 @@ static enum segment_outcome remove_owner(const struct dict_lookup *lookup, const
     init_owner_lookup(&block, lookup, piece);
     block.operate = drop_owner;
     block.writes = true;
-    return long_block_execute(&block);
+    enum segment_outcome outcome = long_block_execute(&block);
+    if (outcome != SEGMENT_DONE || block.status != DICT_DONE)
+        return outcome;
+    /* Removing the pieces now saves rewriting their blocks. Those in busy blocks remain as garbage. */
+    struct piece_cursor cursor;
+    struct dict_step step = {.kind = DICT_REMOVE, .key = (const uint8_t *)&cursor.piece};
+    piece_cursor_init(&cursor, lookup->executor, lookup->structure, piece->owner, &block.released, PIECE_REMOVE);
+    while (piece_cursor_next(&cursor))
+        (void)piece_cursor_change(&cursor, &step, 0);
+    return SEGMENT_DONE;
 }
 
 /** Checks whether no entry refers to the piece's long value. An expired entry is removed first, because the clock may

@@ -8,7 +8,7 @@
 #include "core/structures/dict.h"
 
 struct long_refs {
-    bool needs_worker; /* Out: the step did nothing, because only a worker may handle long values. */
+    bool needs_worker; /* Out: the step did nothing, because only a worker may return long values. */
     bool is_unused;    /* Out: the step succeeded without storing its value, because its job's key was in use. */
     struct dict_long_ref loaded; /* The long value loaded into `bytes` for the result. Its id is 0 if there is none. */
     const uint8_t *bytes;
@@ -34,7 +34,7 @@ static inline bool long_refs_record(struct long_refs *refs, bool may_sleep, uint
     bool is_long = value && dict_value_is_long(value);
     refs->removed = *removed;
     refs->owner = owner;
-    refs->needs_worker = !may_sleep && (is_long || removed->id);
+    refs->needs_worker = !may_sleep && is_long;
     if (refs->needs_worker || !is_long)
         return !refs->needs_worker;
     const struct dict_long_ref ref = long_value_ref(value);

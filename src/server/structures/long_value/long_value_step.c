@@ -208,10 +208,13 @@ enum segment_outcome execute_with_long_values(const struct executor *executor, s
         struct long_refs *refs = &txn->steps[i].refs;
         refs->needs_worker = refs->is_unused = false;
         refs->loaded.id = refs->needed.id = refs->removed.id = refs->missing = 0;
-        has_long |= is_long(&txn->steps[i]);
+        if (!is_long(&txn->steps[i]))
+            continue;
+        /* If a worker had to start over, a job's number would be skipped, or the pieces be stored twice. */
+        if (!executor->may_sleep && (txn->steps[i].job.kind || txn->steps[i].dict.want_before))
+            return SEGMENT_BUSY;
+        has_long = true;
     }
-    if (has_long && !executor->may_sleep)
-        return SEGMENT_BUSY;
     enum segment_outcome outcome =
         has_long ? execute_with_pieces(executor, reply, txn, err) : execute_and_load(executor, reply, txn, err);
     for (uint32_t i = 0; i < txn->step_count; i++) {

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/structures/dict_long.h"
+#include "core/structures/dict_pieces.h"
 #include "core/structures/dict_reads.h"
 
 #define COMPACTION_ATTEMPTS 16u
@@ -22,6 +22,7 @@ struct region {
     uint32_t compactions;                 /* How often space was freed. */
     const uint64_t *unreferenced;         /* Unreferenced long values, as in struct dict_full_block. */
     uint32_t unreferenced_count;
+    bool reuses_holes;              /* False to change pieces as servers before 0.5 do. */
     bool (*is_held)(uint64_t id);   /* Reports whether a long value is in use, as in struct dict_full_block. */
     struct dict_read_bitmap *reads; /* Per-block read tracking. Owned; NULL if reads are not tracked. */
 };
@@ -136,7 +137,10 @@ static inline enum dict_status region_execute(struct region *region, struct dict
         if (number >= region->dict.used)
             return DICT_DAMAGED;
         uint8_t *block = region_block(region, number);
-        status = dict_eval_step(block, region->dict.generation, step, now_us, &region->change, &region->answer);
+        region->answer = (struct dict_step_result){0};
+        status = step->is_piece && region->reuses_holes
+                     ? dict_eval_piece_step(block, region->dict.generation, step, now_us, &region->change)
+                     : dict_eval_step(block, region->dict.generation, step, now_us, &region->change, &region->answer);
         if (region->answer.has_value)
             memcpy(region->value, region->answer.value.data, region->answer.value.bytes);
         for (uint32_t j = 0; status == DICT_DONE && j < region->change.store_count; j++) {

@@ -20,6 +20,7 @@ static int open_region(void **state)
 {
     (void)state;
     region_open(&region, REGION_BYTES, false);
+    region.reuses_holes = true;
     return 0;
 }
 
@@ -146,6 +147,49 @@ static void test_unreferenced_pieces_are_discarded(void **state)
     free(unreferenced);
 }
 
+/** Replaces random values, and checks the others. With `mixes_versions`, an older server makes some of the changes. */
+static void replace_values(uint32_t min_bytes, uint32_t max_bytes, bool mixes_versions)
+{
+    struct rng rng = {2};
+    struct dict_long_ref values[VALUES] = {0};
+    for (uint32_t step = 1; step < STEPS; step++) {
+        const struct dict_long_ref next = {.id = id_of(step),
+                                           .bytes = min_bytes + rng_below(&rng, max_bytes - min_bytes + 1)};
+        struct dict_long_ref *value = &values[rng_below(&rng, VALUES)];
+        region.reuses_holes = !mixes_versions || rng_below(&rng, 4) > 0;
+        for (uint32_t i = 0; i < dict_piece_count(next.bytes); i++)
+            assert_int_equal(execute_piece_step(DICT_PUT, next.id, i, dict_piece_bytes(next.bytes, i), NOW_US + step),
+                             DICT_DONE);
+        for (uint32_t i = 0; i < dict_piece_count(value->bytes); i++) {
+            assert_true(has_piece(value->id, i, dict_piece_bytes(value->bytes, i)));
+            assert_int_equal(execute_piece_step(DICT_REMOVE, value->id, i, 0, NOW_US + step), DICT_DONE);
+            assert_false(has_piece(value->id, i, 0));
+        }
+        *value = next;
+    }
+    for (const struct dict_long_ref *value = values; value < values + VALUES; value++)
+        for (uint32_t i = 0; i < dict_piece_count(value->bytes); i++)
+            assert_int_equal(execute_piece_step(DICT_REMOVE, value->id, i, 0, NOW_US), DICT_DONE);
+    for (uint32_t block = 0; block < region.dict.used; block++) {
+        struct dict_counts counts;
+        assert_true(dict_parse_counts(&region.dict, region_block(&region, block), &counts));
+        assert_int_equal(counts.used_bytes, 0);
+    }
+}
+
+static void test_replacing_values_rarely_rewrites_a_block(void **state)
+{
+    (void)state;
+    replace_values(8000, 30000, false);
+    assert_in_range(region.compactions, 0, STEPS / 20);
+}
+
+static void test_older_servers_keep_the_holes_valid(void **state)
+{
+    (void)state;
+    replace_values(1, 20000, true);
+}
+
 /** A cache reports a referenced piece instead of evicting it, so that its entry can be evicted first. */
 static void test_a_cache_drops_no_needed_piece(void **state)
 {
@@ -202,7 +246,7 @@ static void test_owning_entry(void **state)
     assert_int_equal(end_ms, NOW_US / 1000 + 1000);
     piece.id = 6;
     assert_int_equal(dict_find_owner(&region.dict, block, &piece, &end_ms), DICT_REFUSED);
-    assert_int_equal(dict_drop_owner(block, &piece, NOW_US / 1000, &change), DICT_REFUSED);
+    assert_int_equal(dict_drop_owner(block, &piece, NOW_US / 1000, &change, &(struct dict_long_ref){0}), DICT_REFUSED);
     step.value = (struct dict_value){DICT_TEXT, 1, key};
     assert_int_equal(region_execute(&region, &step, NOW_US), DICT_DONE);
     assert_int_equal(region.answer.released.id, 5);
@@ -246,6 +290,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_unreferenced_pieces_are_discarded, open_region, close_region),
         cmocka_unit_test_setup_teardown(test_a_cache_drops_no_needed_piece, open_region, close_region),
         cmocka_unit_test_setup_teardown(test_a_cache_keeps_claimed_pieces, open_region, close_region),
+        cmocka_unit_test_setup_teardown(test_replacing_values_rarely_rewrites_a_block, open_region, close_region),
+        cmocka_unit_test_setup_teardown(test_older_servers_keep_the_holes_valid, open_region, close_region),
         cmocka_unit_test_setup_teardown(test_owning_entry, open_region, close_region),
         cmocka_unit_test_setup_teardown(test_clearing_keeps_pieces_but_not_their_owners, open_region, close_region),
     };

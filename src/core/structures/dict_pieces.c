@@ -1,0 +1,156 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Sixteen pieces fill a block, so a block that only appended them would have to be rewritten every few puts. Instead,
+ *  it lists the largest holes that removed pieces have left, and new pieces go there.
+ *
+ *  The list needs no feature bit. A hole counts as dead space, which servers before 0.5 use only by rewriting the
+ * block, and that zeroes the list. */
+#include "core/structures/dict_pieces.h"
+
+#include "core/structures/dict_block.h"
+
+#define HOLES 6u
+
+struct hole {
+    uint16_t at, units; /* `units` is 0 if this element is unused. */
+};
+
+/** Everything before a block's chains. */
+struct block_front {
+    struct block_header header;
+    uint8_t tombstone[8];
+    struct hole holes[HOLES];
+};
+_Static_assert(sizeof(struct block_front) == CHAINS_AT, "format");
+_Static_assert(CHAINS_AT + sizeof(struct dict_piece) + DICT_PIECE_BYTES <= DICT_KEY_BYTES_MAX + DICT_VALUE_BYTES_MAX,
+               "dict_change.entry holds the front and a piece");
+
+/** Returns false if the block is damaged. */
+static bool load_front(const uint8_t *block, struct block_front *front)
+{
+    uint32_t units = 0;
+    load_once(front, block, sizeof *front);
+    front->header.end = front->header.end ? front->header.end : UNITS_BEGIN;
+    for (const struct hole *hole = front->holes; hole < front->holes + HOLES; hole++) {
+        if (hole->units && (hole->at < UNITS_BEGIN || hole->at + hole->units > front->header.end))
+            return false;
+        units += hole->units;
+    }
+    return block_header_is_valid(&front->header) && units <= front->header.dead;
+}
+
+/** Takes space from the smallest hole that is large enough, or from the end. Returns its position, or 0. */
+static uint16_t allocate_units(struct block_front *front, uint32_t units)
+{
+    struct block_header *header = &front->header;
+    struct hole *best = NULL;
+    for (struct hole *hole = front->holes; hole < front->holes + HOLES; hole++)
+        if (hole->units >= units && (!best || hole->units < best->units))
+            best = hole;
+    uint16_t at = best ? best->at : header->end;
+    if (best) {
+        *best = (struct hole){(uint16_t)(at + units), (uint16_t)(best->units - units)};
+        header->dead = (uint16_t)(header->dead - units);
+    } else if (at + units <= UNITS_END) {
+        header->end = (uint16_t)(at + units);
+    } else {
+        return 0;
+    }
+    return at;
+}
+
+/** Merges freed space with adjacent holes. If the list is full, the smallest hole is lost until the block is
+ *  rewritten. */
+static void free_units(struct block_front *front, struct hole freed)
+{
+    struct block_header *header = &front->header;
+    struct hole *smallest = front->holes;
+    header->dead = (uint16_t)(header->dead + freed.units);
+    for (struct hole *hole = front->holes; hole < front->holes + HOLES; hole++) {
+        if (hole->units && (hole->at + hole->units == freed.at || freed.at + freed.units == hole->at)) {
+            freed = (struct hole){hole->at < freed.at ? hole->at : freed.at, (uint16_t)(freed.units + hole->units)};
+            *hole = (struct hole){0};
+        }
+        smallest = hole->units < smallest->units ? hole : smallest;
+    }
+    if (freed.at + freed.units == header->end) {
+        header->end = freed.at;
+        header->dead = (uint16_t)(header->dead - freed.units);
+    } else if (freed.units > smallest->units) {
+        *smallest = freed;
+    }
+}
+
+uint32_t dict_predict_piece_offset(const uint8_t *block, uint32_t bytes)
+{
+    struct block_front front;
+    load_once(&front, block, sizeof front);
+    return allocate_units(&front, entry_units((uint32_t)sizeof(struct dict_piece) + bytes)) % UNITS_END * UNIT;
+}
+
+static void store_front_and_link(struct dict_change *change, const struct block_front *front, uint32_t link_offset,
+                                 uint16_t link)
+{
+    change->link = link;
+    change->store[0] = (struct dict_block_write){0, sizeof *front, memcpy(change->entry, front, sizeof *front)};
+    change->store[1] = (struct dict_block_write){link_offset, sizeof change->link, &change->link};
+    change->store_count = 2;
+}
+
+static enum dict_status put_piece(const uint8_t *block, struct block_front *front, const struct dict_step *step,
+                                  uint64_t now_us, struct dict_change *change)
+{
+    struct block_header *header = &front->header;
+    uint32_t bytes = (uint32_t)sizeof(struct dict_piece) + step->value.bytes, link = chain_offset(step->hash);
+    const struct entry_header entry = {.next = load_link(block, link),
+                                       .units = (uint16_t)entry_units(bytes),
+                                       .key_bytes = sizeof(struct dict_piece),
+                                       .value_bytes = (uint16_t)step->value.bytes,
+                                       .end = (uint64_t)DICT_DATA << ENTRY_TYPE_SHIFT | ENTRY_PIECE,
+                                       .version = now_us > header->removed ? now_us : header->removed + 1};
+    MC_ASSERT(step->value.bytes - 1 < DICT_PIECE_BYTES);
+    uint16_t at = allocate_units(front, entry.units);
+    if (!at)
+        return DICT_NO_SPACE;
+    header->entries++;
+    header->pieces++;
+    store_front_and_link(change, front, link, at);
+    uint8_t *out = change->entry + sizeof *front;
+    memcpy(out, &entry, sizeof entry);
+    memcpy(out + sizeof entry, step->key, sizeof(struct dict_piece));
+    memcpy(out + sizeof entry + sizeof(struct dict_piece), step->value.data, step->value.bytes);
+    change->store[change->store_count++] = (struct dict_block_write){at * UNIT, (uint32_t)sizeof entry + bytes, out};
+    return DICT_DONE;
+}
+
+static enum dict_status remove_piece(const uint8_t *block, struct block_front *front, const struct dict_step *step,
+                                     struct dict_change *change)
+{
+    uint32_t link = chain_offset(step->hash), left = front->header.entries;
+    for (uint16_t at; (at = load_link(block, link)) != 0; link = at * UNIT) {
+        struct entry_header entry;
+        if (left-- == 0 || !entry_header_load(block, &front->header, at, &entry))
+            return DICT_DAMAGED;
+        if (!entry_is_piece(&entry) || memcmp(entry_key(block, at), step->key, sizeof(struct dict_piece)) != 0)
+            continue;
+        front->header.entries--;
+        front->header.pieces--;
+        free_units(front, (struct hole){at, entry.units});
+        store_front_and_link(change, front, link, entry.next);
+        break;
+    }
+    return DICT_DONE;
+}
+
+enum dict_status dict_eval_piece_step(const uint8_t *block, uint32_t generation, const struct dict_step *step,
+                                      uint64_t now_us, struct dict_change *change)
+{
+    struct block_front front;
+    change->store_count = 0;
+    if (!load_front(block, &front))
+        return DICT_DAMAGED;
+    if (step->kind == DICT_PUT && block_is_cleared(&front.header, generation))
+        return DICT_NO_SPACE;
+    enum dict_status status = step->kind == DICT_PUT ? put_piece(block, &front, step, now_us, change)
+                                                     : remove_piece(block, &front, step, change);
+    return block_header_is_valid(&front.header) ? status : DICT_DAMAGED;
+}

@@ -1,0 +1,18 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Stores and removes the pieces of long values in a block, reusing the space of removed ones. */
+#ifndef CORE_STRUCTURES_DICT_PIECES_H
+#define CORE_STRUCTURES_DICT_PIECES_H
+
+#include "core/structures/dict_long.h"
+
+/** Like dict_eval_step(), for a PUT or REMOVE whose key is a struct dict_piece. A piece that is put must not exist yet,
+ *  and is the last of the change's stores. Returns DICT_DONE, DICT_NO_SPACE or DICT_DAMAGED. */
+MUST_CHECK enum dict_status dict_eval_piece_step(const uint8_t *block, uint32_t generation,
+                                                 const struct dict_step *step, uint64_t now_us,
+                                                 struct dict_change *change);
+
+/** Returns the offset in the block at which a piece of this length would be stored, or 0. It is only good for
+ *  prefetching, since the block may change concurrently. */
+uint32_t dict_predict_piece_offset(const uint8_t *block, uint32_t bytes);
+
+#endif

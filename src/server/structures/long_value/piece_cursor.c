@@ -1,0 +1,174 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/structures/long_value/piece_cursor.h"
+
+#include "core/structures/dict_pieces.h"
+#include "server/structures/dict_lookup.h"
+#include "storage/segment/txn/fast_step.h"
+
+#define LINE_BYTES 64u
+#define PREFETCHED_BYTES 1024u /* The CPU prefetches the remainder of a piece by itself. */
+
+/** Rereads the header if it may have changed. Returns false if it is being changed or has an unusual layout. */
+static bool refresh_header(struct piece_cursor *cursor)
+{
+    uint64_t offset = cursor->structure->offset;
+    uint8_t header[DICT_HEADER_BYTES];
+    struct err ignored;
+    if (cursor->has_header && stripe_stamp_is_current(&cursor->header_stamp))
+        return true;
+    cursor->has_header = false;
+    /* A stamp covers one stripe, so neither the header nor a word of the table nor a block may span two. */
+    if (offset % DICT_HEADER_BYTES != 0 || !stripe_stamp_take(&cursor->header_stamp, cursor->mapping.stripes, offset))
+        return false;
+    optimistic_loads_begin();
+    memcpy(header, cursor->mapping.bytes + offset, sizeof header);
+    optimistic_loads_end();
+    cursor->is_sealed = dict_is_sealed(header);
+    cursor->has_header = stripe_stamp_is_current(&cursor->header_stamp) &&
+                         dict_lookup_parse_header(cursor->structure, header, &cursor->dict, &ignored) == MCOMP_OK &&
+                         !cursor->dict.is_log && (offset + cursor->dict.first) % STRIPE_BYTES == 0;
+    return cursor->has_header;
+}
+
+static uint64_t slot_offset(const struct piece_cursor *cursor, uint64_t hash)
+{
+    return cursor->structure->offset + dict_slot_offset(dict_slot(&cursor->dict, hash));
+}
+
+/** Returns the segment offset of the block for a hash, or 0 if the table is being changed or is damaged. */
+static uint64_t find_block(const struct piece_cursor *cursor, uint64_t hash, struct stripe_stamp *slot_stamp)
+{
+    const struct dict *dict = &cursor->dict;
+    uint64_t offset = slot_offset(cursor, hash);
+    if (!stripe_stamp_take(slot_stamp, cursor->mapping.stripes, offset))
+        return 0;
+    optimistic_loads_begin();
+    uint32_t block = dict_block_of_slot(dict, dict_slot(dict, hash), le32_get(cursor->mapping.bytes + offset));
+    optimistic_loads_end();
+    atomic_signal_fence(memory_order_seq_cst); /* The compiler must not load the word again after the check. */
+    return block < dict->used ? cursor->structure->offset + dict_block_offset(dict, block) : 0;
+}
+
+/** Prefetches the starts of the next pieces. Each pass reads what the one before has prefetched. */
+static void prefetch_window(struct piece_cursor *cursor)
+{
+    const struct segment_mapping *mapping = &cursor->mapping;
+    uint64_t hashes[PIECE_WINDOW], blocks[PIECE_WINDOW];
+    struct dict_piece piece = cursor->piece;
+    struct stripe_stamp ignored;
+    uint32_t count = 0;
+    memset(cursor->predicted, 0, sizeof cursor->predicted);
+    if (!refresh_header(cursor))
+        return;
+    for (; count < PIECE_WINDOW && piece.number < dict_piece_count(cursor->value_bytes); count++, piece.number++) {
+        hashes[count] = dict_piece_hash(&cursor->dict, &piece);
+        __builtin_prefetch(mapping->bytes + slot_offset(cursor, hashes[count]));
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        blocks[i] = find_block(cursor, hashes[i], &ignored);
+        if (!blocks[i])
+            return;
+        __builtin_prefetch(mapping->bytes + blocks[i]);
+        __builtin_prefetch(&mapping->stripes[blocks[i] >> STRIPE_SHIFT]);
+        if (cursor->access != PIECE_READ)
+            __builtin_prefetch(&mapping->writes[blocks[i] / PAGE_BYTES], 1);
+        dict_prefetch_chain(mapping->bytes + blocks[i], hashes[i]);
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        const uint8_t *block = mapping->bytes + blocks[i];
+        uint32_t bytes = dict_piece_bytes(cursor->value_bytes, cursor->piece.number + i);
+        optimistic_loads_begin();
+        uint32_t at = cursor->access == PIECE_PUT ? dict_predict_piece_offset(block, bytes)
+                                                  : dict_prefetch_entry(block, hashes[i]);
+        optimistic_loads_end();
+        if (cursor->access == PIECE_REMOVE)
+            continue;
+        cursor->predicted[i] = block + at;
+        __builtin_prefetch(block + at);
+        __builtin_prefetch(block + at + bytes); /* This is usually on the next page. */
+        if (cursor->access == PIECE_PUT)
+            __builtin_prefetch(&mapping->writes[(blocks[i] + at) / PAGE_BYTES], 1);
+    }
+}
+
+void piece_cursor_init(struct piece_cursor *cursor, const struct executor *executor,
+                       const struct structure_ref *structure, uint64_t owner, const struct dict_long_ref *ref,
+                       enum piece_access access)
+{
+    cursor->piece = (struct dict_piece){.id = ref->id, .owner = owner};
+    cursor->offset = cursor->bytes = 0;
+    cursor->executor = executor;
+    cursor->structure = structure;
+    cursor->access = access;
+    cursor->value_bytes = ref->bytes < DICT_LONG_BYTES_MAX ? ref->bytes : DICT_LONG_BYTES_MAX; /* It may be damaged. */
+    cursor->mapping = segment_get_mapping(executor->node->segment);
+    cursor->has_header = false;
+}
+
+bool piece_cursor_next(struct piece_cursor *cursor)
+{
+    cursor->offset += cursor->bytes;
+    if (cursor->offset == cursor->value_bytes)
+        return false;
+    uint32_t number = cursor->piece.number = cursor->offset / DICT_PIECE_BYTES;
+    cursor->bytes = dict_piece_bytes(cursor->value_bytes, number);
+    if (number % PIECE_WINDOW == 0)
+        prefetch_window(cursor);
+    const uint8_t *next = cursor->predicted[number % PIECE_WINDOW + 1];
+    uint32_t left = cursor->value_bytes - cursor->offset - cursor->bytes;
+    for (uint32_t at = 0; next && at < PREFETCHED_BYTES && at < left; at += LINE_BYTES)
+        __builtin_prefetch(next + at);
+    return true;
+}
+
+bool piece_cursor_read(struct piece_cursor *cursor, uint8_t *to)
+{
+    struct stripe_stamp slot_stamp, block_stamp;
+    struct dict_value value;
+    if (!refresh_header(cursor))
+        return false;
+    uint64_t hash = dict_piece_hash(&cursor->dict, &cursor->piece), offset = find_block(cursor, hash, &slot_stamp);
+    if (!offset || !stripe_stamp_take(&block_stamp, cursor->mapping.stripes, offset))
+        return false;
+    const uint8_t *block = cursor->mapping.bytes + offset;
+    optimistic_loads_begin();
+    bool is_found = dict_get_piece(block, hash, &cursor->piece, &value) == DICT_DONE && value.bytes == cursor->bytes;
+    if (is_found)
+        memcpy(to, value.data, value.bytes);
+    optimistic_loads_end();
+    if (!is_found || !stripe_stamp_is_current(&block_stamp) || !stripe_stamp_is_current(&slot_stamp) ||
+        !stripe_stamp_is_current(&cursor->header_stamp))
+        return false;
+    struct dict_read_bitmap *reads = cache_reads_of(cursor->executor->node, &cursor->dict, offset);
+    if (reads)
+        dict_reads_mark(reads, block, value.data - sizeof cursor->piece);
+    return true;
+}
+
+bool piece_cursor_change(struct piece_cursor *cursor, struct dict_step *step, uint64_t now_us)
+{
+    const struct executor *executor = cursor->executor;
+    struct step_store stores[DICT_STORES_MAX];
+    struct stripe_stamp slot_stamp;
+    struct dict_change change;
+    struct fast_step fast;
+    if (!refresh_header(cursor) || cursor->is_sealed)
+        return false;
+    step->hash = dict_piece_hash(&cursor->dict, &cursor->piece);
+    uint64_t offset = find_block(cursor, step->hash, &slot_stamp);
+    if (!offset || !fast_step_begin(&fast, executor->node->segment, executor->writer, offset))
+        return false;
+    bool is_done = stripe_stamp_is_current(&cursor->header_stamp) && stripe_stamp_is_current(&slot_stamp) &&
+                   dict_eval_piece_step(cursor->mapping.bytes + offset, cursor->dict.generation, step, now_us,
+                                        &change) == DICT_DONE;
+    if (is_done && change.store_count > 0) {
+        for (uint32_t i = 0; i < change.store_count; i++)
+            stores[i] = (struct step_store){offset + change.store[i].at, change.store[i].bytes, change.store[i].data};
+        fast_step_store(&fast, stores, change.store_count);
+        struct dict_read_bitmap *reads = cache_reads_of(executor->node, &cursor->dict, offset);
+        if (reads && step->kind == DICT_PUT)
+            dict_reads_clear(reads, change.store[change.store_count - 1].at);
+    }
+    fast_step_end(&fast);
+    return is_done;
+}

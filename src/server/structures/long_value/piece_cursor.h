@@ -1,0 +1,47 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Visits the pieces of a long value in order. They are scattered over the region, so the cursor prefetches ahead. It
+ *  reads the region's header once and locks at most one block at a time.
+ *
+ *  A function that returns false has done nothing, for example because the block is busy or full. The caller then uses
+ *  long_value_block.h for this piece. */
+#ifndef SERVER_STRUCTURES_LONG_VALUE_PIECE_CURSOR_H
+#define SERVER_STRUCTURES_LONG_VALUE_PIECE_CURSOR_H
+
+#include "core/structures/dict_long.h"
+#include "server/structures/dictionary.h"
+#include "storage/segment/stripe_stamp.h"
+
+#define PIECE_WINDOW 16u /* Pieces that are prefetched together. */
+
+enum piece_access { PIECE_READ, PIECE_PUT, PIECE_REMOVE };
+
+struct piece_cursor {
+    struct dict_piece piece; /* The current piece. */
+    uint32_t offset, bytes;  /* Its range in the value. */
+    /* Private: */
+    const struct executor *executor;
+    const struct structure_ref *structure;
+    enum piece_access access;
+    uint32_t value_bytes;
+    struct segment_mapping mapping;
+    bool has_header, is_sealed;
+    struct stripe_stamp header_stamp;
+    struct dict dict;
+    const uint8_t *predicted[PIECE_WINDOW + 1]; /* Where the window's pieces probably are, or NULL. */
+};
+
+/** Places the cursor before the first piece. */
+void piece_cursor_init(struct piece_cursor *cursor, const struct executor *executor,
+                       const struct structure_ref *structure, uint64_t owner, const struct dict_long_ref *ref,
+                       enum piece_access access);
+
+/** Advances to the next piece. Returns false after the last. */
+bool piece_cursor_next(struct piece_cursor *cursor);
+
+/** Copies the current piece. May overwrite `to` even if it returns false. */
+bool piece_cursor_read(struct piece_cursor *cursor, uint8_t *to);
+
+/** Executes a put or removal of the current piece. Sets step->hash. */
+bool piece_cursor_change(struct piece_cursor *cursor, struct dict_step *step, uint64_t now_us);
+
+#endif
