@@ -74,6 +74,17 @@ static inline uint16_t load_link(const uint8_t *block, uint32_t at)
     return unit;
 }
 
+/** Returns the first chain from `chain` on that has entries, or CHAINS. A block of long values has few. */
+static inline uint32_t next_used_chain(const uint8_t *block, uint32_t chain)
+{
+    for (; chain < CHAINS; chain += 4 - chain % 4) {
+        uint64_t links = le64_get(block + chain_offset(chain - chain % 4)) >> chain % 4 * 16;
+        if (links)
+            return chain + (uint32_t)__builtin_ctzll(links) / 16;
+    }
+    return CHAINS;
+}
+
 static inline bool block_header_is_valid(const struct block_header *header)
 {
     return header->end >= UNITS_BEGIN && header->end <= UNITS_END && header->dead <= header->end - UNITS_BEGIN &&

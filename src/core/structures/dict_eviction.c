@@ -90,7 +90,7 @@ static bool list_entries(struct entry_list *list, const struct dict *dict, const
     list->was_cleared = block_is_cleared(&list->head, dict->generation);
     list->head.generation = dict->generation;
     uint32_t left = list->head.entries;
-    for (uint32_t chain = 0; chain < CHAINS; chain++) {
+    for (uint32_t chain = 0; (chain = next_used_chain(block, chain)) < CHAINS; chain++) {
         struct entry_header entry;
         for (uint32_t at = load_link(block, chain_offset(chain)); at != 0; at = entry.next) {
             if (left-- == 0 || !entry_header_load(block, &list->head, at, &entry))

@@ -23,7 +23,9 @@ enum dict_status dict_for_each_piece(const uint8_t *block, dict_piece_visitor *v
     if (!block_header_load(block, &header))
         return DICT_DAMAGED;
     uint32_t left = header.entries, pieces = header.pieces;
-    for (uint32_t chain = 0; chain < CHAINS && pieces > 0; chain++) {
+    for (uint32_t chain = 0; pieces > 0 && (chain = next_used_chain(block, chain)) < CHAINS; chain++)
+        __builtin_prefetch(block + load_link(block, chain_offset(chain)) % UNITS_END * UNIT);
+    for (uint32_t chain = 0; pieces > 0 && (chain = next_used_chain(block, chain)) < CHAINS; chain++) {
         struct entry_header entry;
         for (uint32_t at = load_link(block, chain_offset(chain)); at != 0; at = entry.next) {
             struct dict_piece piece;

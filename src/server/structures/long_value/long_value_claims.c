@@ -16,6 +16,7 @@
 _Static_assert(ID_STRIDE *ID_STRIDE_INVERSE == 1, "modulo 2^64");
 
 static _Atomic uint64_t claims[CLAIMS_MAX]; /* First id of each claim, or 0 for a free slot. */
+static _Atomic uint32_t used_slots;         /* Higher slots have never had a claim. */
 
 static bool has_id(uint64_t first, uint64_t id)
 {
@@ -42,6 +43,9 @@ struct long_claim long_claim_acquire(void)
         id = draw_id();
     for (uint32_t i = 0;; i = (i + 1) % CLAIMS_MAX) {
         uint64_t none = 0;
+        uint32_t used = i;
+        if (atomic_load(&used_slots) == i)
+            atomic_compare_exchange_strong(&used_slots, &used, i + 1);
         if (atomic_compare_exchange_strong(&claims[i], &none, id))
             return (struct long_claim){id, &claims[i]};
     }
@@ -59,7 +63,7 @@ void long_claim_release(const struct long_claim *claim)
 
 bool long_id_is_claimed(uint64_t id)
 {
-    for (uint32_t i = 0; i < CLAIMS_MAX; i++) {
+    for (uint32_t i = 0, used = atomic_load(&used_slots); i < used; i++) {
         uint64_t first = atomic_load(&claims[i]);
         if (first && has_id(first, id))
             return true;

@@ -111,37 +111,85 @@ static enum segment_outcome check_job_gone(const struct dict_lookup *lookup, uin
     return outcome;
 }
 
-static enum segment_outcome list_garbage(const struct dict_lookup *lookup, uint32_t block, bool is_estimate,
-                                         uint8_t copy[DICT_BLOCK_BYTES], struct long_garbage *garbage)
+/** What the pieces and records of a block belong to. */
+struct block_owners {
+    struct piece_set values;
+    uint64_t jobs[DICT_BLOCK_PIECES_MAX];
+    uint32_t job_count;
+};
+
+static enum segment_outcome list_owners(const struct dict_lookup *lookup, uint32_t block,
+                                        uint8_t copy[DICT_BLOCK_BYTES], struct block_owners *owners)
 {
     const struct executor *executor = lookup->executor;
-    uint64_t offset = lookup->structure->offset + dict_block_offset(&lookup->dict, block), jobs[DICT_BLOCK_PIECES_MAX];
-    uint32_t job_count = 0;
-    enum segment_outcome outcome =
-        segment_read(executor->node->segment, offset, DICT_BLOCK_HEADER_BYTES, copy, executor->may_sleep);
+    struct segment *segment = executor->node->segment;
+    uint64_t offset = lookup->structure->offset + dict_block_offset(&lookup->dict, block);
+    struct segment_glance seq_check = {0};
+    owners->values.count = owners->job_count = 0;
+    const uint8_t *bytes = lookup->dict.attempts ? NULL : segment_look(segment, &seq_check, offset, DICT_BLOCK_BYTES);
+    if (bytes && dict_for_each_piece(bytes, add_value, &owners->values) == DICT_DONE &&
+        segment_stood_still(segment, &seq_check))
+        return SEGMENT_DONE;
+    owners->values.count = 0;
+    enum segment_outcome outcome = segment_read(segment, offset, DICT_BLOCK_HEADER_BYTES, copy, executor->may_sleep);
     if (outcome != SEGMENT_DONE || !dict_block_has_pieces(copy))
         return outcome;
-    outcome = segment_read(executor->node->segment, offset, DICT_BLOCK_BYTES, copy, executor->may_sleep);
+    outcome = segment_read(segment, offset, DICT_BLOCK_BYTES, copy, executor->may_sleep);
     if (outcome != SEGMENT_DONE)
         return outcome;
-    struct piece_set values = {.count = 0};
-    if (dict_for_each_piece(copy, add_value, &values) != DICT_DONE ||
-        (lookup->dict.attempts && !job_records_list(&lookup->dict, copy, lookup->now_us / 1000, jobs, &job_count)) ||
-        values.count + job_count > DICT_BLOCK_PIECES_MAX) {
+    if (dict_for_each_piece(copy, add_value, &owners->values) != DICT_DONE ||
+        (lookup->dict.attempts &&
+         !job_records_list(&lookup->dict, copy, lookup->now_us / 1000, owners->jobs, &owners->job_count)) ||
+        owners->values.count + owners->job_count > DICT_BLOCK_PIECES_MAX) {
         dict_lookup_set_damaged(executor, offset, lookup->err);
         return SEGMENT_UNDONE;
     }
-    for (uint32_t i = 0; i < values.count && outcome == SEGMENT_DONE; i++) {
-        bool is_garbage;
-        outcome = check_garbage(lookup, &values.piece[i], is_estimate, &is_garbage);
-        if (is_garbage)
-            garbage->id[garbage->count++] = values.piece[i].id;
+    return SEGMENT_DONE;
+}
+
+/** Prefetches the entries that own up to PIECE_WINDOW pieces. Each pass reads what the one before has prefetched. */
+static void prefetch_owners(const struct dict_lookup *lookup, const struct dict_piece *pieces, uint32_t count)
+{
+    const struct segment_mapping mapping = segment_get_mapping(lookup->executor->node->segment);
+    const struct dict *dict = &lookup->dict;
+    const uint8_t *region = mapping.bytes + lookup->structure->offset, *blocks[PIECE_WINDOW];
+    count = count < PIECE_WINDOW ? count : PIECE_WINDOW;
+    for (uint32_t i = 0; i < count; i++)
+        __builtin_prefetch(region + dict_slot_offset(dict_slot(dict, pieces[i].owner)));
+    optimistic_loads_begin();
+    for (uint32_t i = 0; i < count; i++) {
+        uint32_t slot = dict_slot(dict, pieces[i].owner);
+        blocks[i] =
+            region + dict_block_offset(dict, dict_block_of_slot(dict, slot, le32_get(region + dict_slot_offset(slot))) %
+                                                 dict->used);
+        __builtin_prefetch(blocks[i]);
+        __builtin_prefetch(&mapping.stripes[(blocks[i] - mapping.bytes) >> STRIPE_SHIFT]);
+        dict_prefetch_chain(blocks[i], pieces[i].owner);
     }
-    for (uint32_t i = 0; i < job_count && outcome == SEGMENT_DONE; i++) {
+    for (uint32_t i = 0; i < count; i++)
+        dict_prefetch_entry(blocks[i], pieces[i].owner);
+    optimistic_loads_end();
+}
+
+static enum segment_outcome list_garbage(const struct dict_lookup *lookup, uint32_t block, bool is_estimate,
+                                         uint8_t copy[DICT_BLOCK_BYTES], struct long_garbage *garbage)
+{
+    struct block_owners owners;
+    const struct piece_set *values = &owners.values;
+    enum segment_outcome outcome = list_owners(lookup, block, copy, &owners);
+    for (uint32_t i = 0; i < values->count && outcome == SEGMENT_DONE; i++) {
+        if (i % PIECE_WINDOW == 0)
+            prefetch_owners(lookup, &values->piece[i], values->count - i);
+        bool is_garbage;
+        outcome = check_garbage(lookup, &values->piece[i], is_estimate, &is_garbage);
+        if (is_garbage)
+            garbage->id[garbage->count++] = values->piece[i].id;
+    }
+    for (uint32_t i = 0; i < owners.job_count && outcome == SEGMENT_DONE; i++) {
         bool is_gone;
-        outcome = check_job_gone(lookup, jobs[i], &is_gone);
+        outcome = check_job_gone(lookup, owners.jobs[i], &is_gone);
         if (is_gone)
-            garbage->id[garbage->count++] = jobs[i];
+            garbage->id[garbage->count++] = owners.jobs[i];
     }
     qsort(garbage->id, garbage->count, sizeof *garbage->id, compare_ids);
     return outcome;

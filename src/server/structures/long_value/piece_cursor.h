@@ -11,7 +11,8 @@
 #include "server/structures/dictionary.h"
 #include "storage/segment/stripe_stamp.h"
 
-#define PIECE_WINDOW 16u /* Pieces that are prefetched together. */
+/* Pieces that are prefetched together. The headers of all blocks compete for one set of the CPU cache, of 8 lines. */
+#define PIECE_WINDOW 6u
 
 enum piece_access { PIECE_READ, PIECE_PUT, PIECE_REMOVE };
 
