@@ -48,8 +48,8 @@ static void probe_long_value(const struct dict *dict, const uint8_t *block, cons
                                  .hash = step->hash,
                                  .value = step->value};
     if (dict_eval_piece_step(block, dict->generation, &on_piece, now_ms * 1000, change) == DICT_DONE)
-        for (uint32_t i = 0; i < change->store_count; i++)
-            MC_ASSERT(change->store[i].at + change->store[i].bytes <= DICT_BLOCK_BYTES);
+        MC_ASSERT(on_piece.kind != DICT_PUT ||
+                  dict_piece_data_write(&on_piece, change).at + step->value.bytes <= DICT_BLOCK_BYTES);
 }
 
 /** Runs the step on a separately allocated block, so that AddressSanitizer catches out-of-bounds access. */

@@ -21,8 +21,6 @@ struct block_front {
     struct hole holes[HOLES];
 };
 _Static_assert(sizeof(struct block_front) == CHAINS_AT, "format");
-_Static_assert(CHAINS_AT + sizeof(struct dict_piece) + DICT_PIECE_BYTES <= DICT_KEY_BYTES_MAX + DICT_VALUE_BYTES_MAX,
-               "dict_change.entry holds the front and a piece");
 
 /** Returns false if the block is damaged. */
 static bool load_front(const uint8_t *block, struct block_front *front)
@@ -117,8 +115,8 @@ static enum dict_status put_piece(const uint8_t *block, struct block_front *fron
     uint8_t *out = change->entry + sizeof *front;
     memcpy(out, &entry, sizeof entry);
     memcpy(out + sizeof entry, step->key, sizeof(struct dict_piece));
-    memcpy(out + sizeof entry + sizeof(struct dict_piece), step->value.data, step->value.bytes);
-    change->store[change->store_count++] = (struct dict_block_write){at * UNIT, (uint32_t)sizeof entry + bytes, out};
+    change->store[change->store_count++] =
+        (struct dict_block_write){at * UNIT, sizeof entry + sizeof(struct dict_piece), out};
     return DICT_DONE;
 }
 

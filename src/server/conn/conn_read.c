@@ -19,8 +19,9 @@
 #include "storage/segment/changes/journaled.h"
 
 #define LARGE_FRAME_BYTES (IO_IN_BYTES / 2) /* Larger frames are received into a dedicated buffer. */
-#define STALL_NS 100000000u             /* A partial frame that stalls this long may be dropped when buffers are low. */
-#define REMAINDER_BYTES_MAX 16384u      /* Do not wait for the remainder of longer requests; it arrives too late. */
+#define FRAME_START_BYTES 16384u   /* Received at first after a large frame. If another follows, these are copied. */
+#define STALL_NS 100000000u        /* A partial frame that stalls this long may be dropped when buffers are low. */
+#define REMAINDER_BYTES_MAX 16384u /* Do not wait for the remainder of longer requests; it arrives too late. */
 #define DECODE_AHEAD DICT_FAST_PATH_MAX /* Requests decoded ahead of execution. */
 /* The fast path looks up all remaining keys at each attempt, so a batch stops trying after this many failures in a
  * row. */
@@ -53,7 +54,8 @@ void conn_drop_pending(struct conn *conn)
     if (!conn->pending_capacity)
         return;
     set_pending_used(conn, 0);
-    free(conn->pending); /* NULL if a retained request has taken over the buffer and its accounting */
+    /* It is NULL if a retained request has taken over the buffer and its accounting. */
+    buffer_cache_free(&conn->io->buffer_cache, conn->pending);
     conn->pending = NULL;
     conn->pending_capacity = 0;
 }
@@ -83,7 +85,7 @@ static void save_pending(struct conn *conn, const uint8_t *bytes, size_t count)
         register_partial_vote(conn, bytes + header, count - header);
     if (large)
         capacity = header + body;
-    conn->pending = malloc(capacity + WIRE_SHORT_REQUEST_BYTES);
+    conn->pending = buffer_cache_alloc(&conn->io->buffer_cache, capacity + WIRE_SHORT_REQUEST_BYTES);
     if (!conn->pending) {
         conn->broken = true;
         conn_log(conn, MCOMP_RESOURCE_EXHAUSTED, "receive", "out of memory for a request; closing");
@@ -353,6 +355,7 @@ static void consume_large_frame(struct conn *conn)
         return;
     struct request request = {.body = conn->pending + header, .end = conn->pending + header + body};
     request.is_valid = wire_request_decode(&request.message, request.body, body, &conn->io->arena);
+    conn->had_large = true;
     bool done = conn_execute(conn, &request, &conn->pending);
     conn_flush(conn);
     record_latency(conn);
@@ -481,9 +484,10 @@ void conn_receive(struct conn *conn)
     MC_ASSERT(used < IO_IN_BYTES);
     if (used)
         memcpy(io->in, conn->pending, used);
-    size_t n = receive_some(conn, io->in + used, IO_IN_BYTES - used);
+    size_t n = receive_some(conn, io->in + used, conn->had_large && !used ? FRAME_START_BYTES : IO_IN_BYTES - used);
     if (n == 0)
         return;
+    conn->had_large = false;
     conn_drop_pending(conn);
     n += used;
     if (__builtin_expect(conn->is_fresh, 0) && detect_http2(conn, io->in, n))
@@ -496,6 +500,9 @@ void conn_receive(struct conn *conn)
     if (flush_batch(conn, done, n))
         done += consume_input(conn, io->in + done, n - done);
     save_pending(conn, io->in + done, n - done);
+    /* The rest has probably arrived. Finishing one frame before starting the next keeps its buffer in the CPU cache. */
+    if (conn->large && done == 0 && n == FRAME_START_BYTES && conn_may_execute(conn))
+        receive_large_frame(conn);
 }
 
 void conn_resume(struct conn *conn)

@@ -80,7 +80,7 @@ static bool is_output_confirmed(struct conn *conn, size_t bytes)
 void conn_drop_out(struct conn *conn)
 {
     stop_awaiting(conn);
-    free(conn->out);
+    buffer_cache_free(&conn->io->buffer_cache, conn->out);
     conn->out = NULL;
     conn->out_at = conn->out_end = conn->out_capacity = 0;
     account_unsent_output(conn);
@@ -101,7 +101,12 @@ static bool grow_output_buffer(struct conn *conn, size_t bytes)
     size_t capacity = conn->out_end + bytes;
     if (conn->out_capacity && capacity < conn->out_capacity * 2)
         capacity = conn->out_capacity * 2;
-    uint8_t *larger = realloc(conn->out, capacity);
+    if (conn->out_end == 0) {
+        free(conn->out);
+        conn->out = NULL;
+        conn->out_capacity = 0;
+    }
+    uint8_t *larger = conn->out ? realloc(conn->out, capacity) : buffer_cache_alloc(&conn->io->buffer_cache, capacity);
     if (!larger) {
         conn->broken = true;
         conn_log(conn, MCOMP_RESOURCE_EXHAUSTED, "send", "out of memory for responses; closing");

@@ -228,6 +228,7 @@ static void tick_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
     if (io->index == 0 && !io->draining)
         structure_clock_sync_all(&io->executor);
     for_each_conn(io, conn_tick);
+    buffer_cache_clear(&io->buffer_cache);
     resume_parked(io);
     if (io->draining && clock_mono_ns() > io->drain_end_ns)
         for_each_conn(io, conn_cut);
@@ -305,6 +306,7 @@ void io_thread_free(struct io_thread *io)
     if (io->loop)
         ev_loop_destroy(io->loop);
     arena_close(&io->arena);
+    buffer_cache_clear(&io->buffer_cache);
     pthread_mutex_destroy(&io->inbox_lock);
     pthread_mutex_destroy(&io->awake_lock);
     free_buffer(io->in);

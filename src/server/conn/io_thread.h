@@ -10,6 +10,7 @@
 
 #include "base/lock_guard.h"
 #include "base/log_limit.h"
+#include "server/conn/buffer_cache.h"
 #include "server/conn/fair_queue.h"
 #include "server/conn/group_commit.h"
 #include "server/monitor/scheduling_delay.h"
@@ -75,6 +76,7 @@ struct io_thread {
     struct executor executor;
     struct log_limit log_limit; /* Rate limit for log lines about individual connections. */
     struct stats stats;
+    struct buffer_cache buffer_cache; /* Cleared by `tick`. */
 };
 
 MUST_CHECK enum mcomp_status io_thread_start(struct io_thread **io, struct server *server, uint32_t index,

@@ -8,6 +8,7 @@ void long_block_init(struct long_block_op *block, const struct executor *executo
 {
     block->lookup = (struct dict_lookup){.executor = executor, .structure = structure, .err = err, .piece = piece};
     block->writes = false;
+    block->step.kind = DICT_REMOVE;
     block->change.store_count = 0;
     err->code = MCOMP_OK;
 }
@@ -27,9 +28,8 @@ static enum step_result run_operation(struct segment_step *step, const uint8_t *
         dict_lookup_set_damaged(block->lookup.executor, (uint64_t)(at - bytes), block->lookup.err);
     if (block->status == DICT_DAMAGED || block->lookup.is_full)
         return STEP_NOTHING;
-    for (uint32_t i = 0; block->writes && block->status == DICT_DONE && i < change->store_count; i++)
-        step->store[step->store_count++] = (struct step_store){(uint64_t)(at - bytes) + change->store[i].at,
-                                                               change->store[i].bytes, change->store[i].data};
+    if (block->writes && block->status == DICT_DONE)
+        step->store_count = long_block_list_stores((uint64_t)(at - bytes), &block->step, change, step->store);
     return STEP_DONE;
 }
 

@@ -2,11 +2,11 @@
 #include "server/structures/long_value/piece_cursor.h"
 
 #include "core/structures/dict_pieces.h"
-#include "server/structures/dict_lookup.h"
+#include "server/structures/long_value/long_value_block.h"
 #include "storage/segment/txn/fast_step.h"
 
 #define LINE_BYTES 64u
-#define PREFETCHED_BYTES 1024u /* The CPU prefetches the remainder of a piece by itself. */
+#define PREFETCHED_BYTES 2048u /* The CPU prefetches the remainder of a piece by itself. */
 
 /** Rereads the header if it may have changed. Returns false if it is being changed or has an unusual layout. */
 static bool refresh_header(struct piece_cursor *cursor)
@@ -148,7 +148,7 @@ bool piece_cursor_read(struct piece_cursor *cursor, uint8_t *to)
 bool piece_cursor_change(struct piece_cursor *cursor, struct dict_step *step, uint64_t now_us)
 {
     const struct executor *executor = cursor->executor;
-    struct step_store stores[DICT_STORES_MAX];
+    struct step_store stores[DICT_STORES_MAX + 1];
     struct stripe_stamp slot_stamp;
     struct dict_change change;
     struct fast_step fast;
@@ -162,9 +162,7 @@ bool piece_cursor_change(struct piece_cursor *cursor, struct dict_step *step, ui
                    dict_eval_piece_step(cursor->mapping.bytes + offset, cursor->dict.generation, step, now_us,
                                         &change) == DICT_DONE;
     if (is_done && change.store_count > 0) {
-        for (uint32_t i = 0; i < change.store_count; i++)
-            stores[i] = (struct step_store){offset + change.store[i].at, change.store[i].bytes, change.store[i].data};
-        fast_step_store(&fast, stores, change.store_count);
+        fast_step_store(&fast, stores, long_block_list_stores(offset, step, &change, stores));
         struct dict_read_bitmap *reads = cache_reads_of(executor->node, &cursor->dict, offset);
         if (reads && step->kind == DICT_PUT)
             dict_reads_clear(reads, change.store[change.store_count - 1].at);

@@ -11,8 +11,7 @@
 #include "server/structures/dictionary.h"
 #include "storage/segment/stripe_stamp.h"
 
-/* Pieces that are prefetched together. The headers of all blocks compete for one set of the CPU cache, of 8 lines. */
-#define PIECE_WINDOW 6u
+#define PIECE_WINDOW 12u /* Pieces that are prefetched together. */
 
 enum piece_access { PIECE_READ, PIECE_PUT, PIECE_REMOVE };
 

@@ -14,7 +14,7 @@
 
 #include "storage/segment/txn/transaction.h"
 
-#define FAST_STORES_MAX 3u
+#define FAST_STORES_MAX 4u
 #define FAST_STORE_BYTES_MAX 6144u /* Total of a step's stores. */
 #define FAST_REPLY_BYTES 64u
 

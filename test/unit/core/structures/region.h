@@ -148,6 +148,10 @@ static inline enum dict_status region_execute(struct region *region, struct dict
             MC_ASSERT(store->at <= DICT_BLOCK_BYTES && store->bytes <= DICT_BLOCK_BYTES - store->at);
             memcpy(block + store->at, store->data, store->bytes);
         }
+        if (status == DICT_DONE && step->is_piece && region->reuses_holes && step->kind == DICT_PUT) {
+            const struct dict_block_write write = dict_piece_data_write(step, &region->change);
+            memcpy(block + write.at, write.data, write.bytes);
+        }
         if (status == DICT_NO_SPACE) {
             enum dict_status freed = region_free_space(region, number, step, now_us);
             if (freed == DICT_DAMAGED)

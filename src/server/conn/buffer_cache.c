@@ -1,0 +1,39 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/conn/buffer_cache.h"
+
+#include <malloc.h>
+#include <stdlib.h>
+
+#define CACHED_BYTES_MIN (128u << 10)
+#define CACHED_BYTES_MAX (2u << 20)
+#define ROUNDING_BYTES (16u << 10) /* So that a buffer also fits a slightly longer message. */
+
+void *buffer_cache_alloc(struct buffer_cache *cache, size_t bytes)
+{
+    if (bytes < CACHED_BYTES_MIN)
+        return malloc(bytes);
+    for (unsigned i = cache->count; i-- > 0;) {
+        void *buffer = cache->buffers[i];
+        size_t capacity = malloc_usable_size(buffer);
+        if (capacity >= bytes && capacity / 2 <= bytes) {
+            cache->buffers[i] = cache->buffers[--cache->count];
+            return buffer;
+        }
+    }
+    return malloc((bytes + ROUNDING_BYTES - 1) / ROUNDING_BYTES * ROUNDING_BYTES);
+}
+
+void buffer_cache_free(struct buffer_cache *cache, void *buffer)
+{
+    size_t capacity = buffer ? malloc_usable_size(buffer) : 0;
+    if (capacity >= CACHED_BYTES_MIN && capacity <= CACHED_BYTES_MAX && cache->count < BUFFER_CACHE_COUNT)
+        cache->buffers[cache->count++] = buffer;
+    else
+        free(buffer);
+}
+
+void buffer_cache_clear(struct buffer_cache *cache)
+{
+    while (cache->count > 0)
+        free(cache->buffers[--cache->count]);
+}
