@@ -169,7 +169,8 @@ static void on_request_done(void *arg, const struct mcomp_completion *completion
     if (completion->status == MCOMP_NOT_FOUND) {
         location_mark_stale(&call->dict->location, &group->part, false);
         call->has_moved = true;
-    } else if (completion->status == MCOMP_INVALID_ARGUMENT && group->has_long) {
+    } else if (group->has_long &&
+               (completion->status == MCOMP_INVALID_ARGUMENT || completion->status == MCOMP_UNIMPLEMENTED)) {
         call->is_long_refused = true;
     } else if (completion->status != MCOMP_OK && call->status == MCOMP_OK) {
         call->status = completion->status;

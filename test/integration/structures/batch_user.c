@@ -72,6 +72,30 @@ static void test_growth(void)
     mcomp_dict_close(cleaner);
 }
 
+/** Long and short values alternate. Each key comes twice, and the second value must win. */
+static void test_long_values(void)
+{
+    enum { COUNT = 9 };
+    static char text[100000];
+    struct mcomp_key keys[2 * COUNT];
+    struct mcomp_value values[2 * COUNT], found[COUNT] = {0};
+    struct mcomp_dict *dict = open_dict(grid, "long");
+    for (size_t i = 0; i < sizeof text; i++)
+        text[i] = (char)('a' + i * i % 26);
+    for (size_t i = 0; i < 2 * COUNT; i++) {
+        keys[i] = (struct mcomp_key){text, 1 + i % COUNT};
+        values[i] = mcomp_bytes(MCOMP_VALUE_TEXT, text + i, i % 2 ? 4000 + i * 1000 : i);
+    }
+    EXPECT(MCOMP_OK, mcomp_dict_put_many(dict, keys, values, 2 * COUNT, 0, T, &error));
+    EXPECT(MCOMP_OK, mcomp_dict_get_many(dict, keys, found, COUNT, T, &error));
+    for (size_t i = 0; i < COUNT; i++) {
+        CHECK(found[i].bytes == values[COUNT + i].bytes &&
+              memcmp(found[i].data, text + COUNT + i, found[i].bytes) == 0);
+        mcomp_value_free(&found[i]);
+    }
+    mcomp_dict_close(dict);
+}
+
 static void expect_success(void *arg, const struct mcomp_completion *completion)
 {
     (void)arg;
@@ -291,8 +315,13 @@ static void test_old_server(void)
 int main(int argc, char **argv)
 {
     static const struct test_group groups[] = {
-        {"growth", test_growth},         {"queued", test_queued_growth}, {"updates", test_updates},
-        {"lost", test_lost_connections}, {"old", test_old_server},       {0},
+        {"growth", test_growth},
+        {"queued", test_queued_growth},
+        {"updates", test_updates},
+        {"lost", test_lost_connections},
+        {"old", test_old_server},
+        {"long", test_long_values},
+        {0},
     };
     CHECK(argc >= 3);
     config = argv[1];
