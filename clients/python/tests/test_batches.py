@@ -3,6 +3,7 @@
 and older servers."""
 
 import asyncio
+import contextlib
 import random
 import unittest
 from concurrent.futures import ThreadPoolExecutor
@@ -17,8 +18,9 @@ from lib.waiting import PATIENCE_S
 
 import mcomp
 from mcomp._base import wire
-from mcomp._structures.batches import pack_items, parse_entries
-from mcomp._structures.values import encode
+from mcomp._structures.batches import pack_items
+from mcomp._structures.stored_values import parse_values
+from mcomp._structures.values import Value, decode, encode
 
 VALUES = [
     -5,
@@ -45,33 +47,31 @@ class Encoding(unittest.TestCase):
 
     def test_items(self):
         for key in (b"k", b"k" * 127, b"k" * 128):
-            keys, fields, long_items = pack_items([key] * len(VALUES), VALUES)
-            short = [value for value in VALUES if not isinstance(value, (str, bytes)) or len(value) <= 4000]
+            buffers = [one for field in pack_items([key] * len(VALUES), VALUES) for one in wire.to_buffers(field)]
             expected = wire.MESSAGES["mcomp.v1.DictPutMany"](
-                items=[{"key": key, "value": encode(value)} for value in short]
+                items=[{"key": key, "value": encode(value)} for value in VALUES]
             )
-            self.assertEqual(
-                (b"".join(fields), len(keys), len(long_items)), (expected.SerializeToString(), len(short), 4)
-            )
+            self.assertEqual(b"".join(buffers), expected.SerializeToString())
+            self.assertIs(buffers[-1], VALUES[-1])
 
     def test_entries(self):
-        entries = [entry for value in VALUES for entry in ({"value": encode(value), "version": 300, "left_ms": 5}, {})]
-        data = wire.RESULTS[wire.DICT_GET_MANY](entries=entries).SerializeToString()
-        indexes = list(range(len(entries) + 3))
-        for unknown_field in (b"", b"\x78\1"):
-            found = {}
-            self.assertEqual(parse_entries(data + unknown_field, indexes, indexes, found), len(entries))
-            self.assertEqual(repr(found), repr({2 * index: value for index, value in enumerate(VALUES)}))
+        for values in (VALUES, VALUES[:20]):
+            stored = [*map(encode, values), {"text": b"\xff"}]
+            entries = [entry for value in stored for entry in ({}, {"value": value, "version": 300, "left_ms": 5})]
+            data = wire.RESULTS[wire.DICT_GET_MANY](entries=entries).SerializeToString()
+            for unknown_field in (b"", b"\x78\1"):
+                found = parse_values(memoryview(data + unknown_field))
+                self.assertEqual(found[::2], [None] * len(stored))
+                decoded = [decode(value) if isinstance(value, Value) else value for value in found[1::2]]
+                self.assertEqual(repr(decoded), repr([*values, b"\xff"]))
         for truncated in (data[:-5], b"\x0a", b"\x0a\x80", b"\x0a\x80\x80"):
-            self.assertRaises(wire.Malformed, parse_entries, truncated, indexes, indexes, {})
-        found = {}
-        parse_entries(
-            wire.RESULTS[wire.DICT_GET_MANY](entries=[{"value": {"text": b"\xff"}, "version": 1}]).SerializeToString(),
-            [0],
-            ["malformed"],
-            found,
-        )
-        self.assertEqual(found, {"malformed": b"\xff"})
+            self.assertRaises(wire.Malformed, parse_values, truncated)
+        rng = random.Random(1)
+        for _ in range(2000):
+            damaged = bytearray(data[: rng.randrange(1, len(data))])
+            damaged[rng.randrange(len(damaged))] = rng.randrange(256)
+            with contextlib.suppress(wire.Malformed):
+                parse_values(damaged)
 
 
 class Batches(unittest.TestCase):
@@ -100,6 +100,18 @@ class Batches(unittest.TestCase):
         self.assertRaisesRegex(TypeError, "single key", entries.delete_many, "key 1")
         self.assertRaises(TypeError, entries.put_many, {"new": 1, 5: 1})
         self.assertEqual(entries, items)
+
+    def test_long_values(self):
+        """They share a request, and keep their content when the receive buffers are reused."""
+        entries, rng = self.grid.dict("long", "12MiB"), random.Random(1)
+        items = {str(size): rng.randbytes(size) for size in (400000, 1, 4001, 300000)}
+        items.update(text="ü" * 40000, json=["x" * 40000])
+        entries.put("largest", rng.randbytes(1 << 20), expire=3600, if_absent=True)
+        self.calls.operations.clear()
+        entries.put_many(items, expire=3600)
+        self.assertEqual(self.calls.operations, ["dict_put_many"])
+        self.assertTrue(entries.get_many(items) == {key: entries[key] for key in items} == items)
+        self.assertTrue(entries.ttl("largest") and entries.ttl("text"))
 
     def test_a_batch_grows_the_dictionary(self):
         entries, stale, rng = (
@@ -238,6 +250,25 @@ class Faults(unittest.TestCase):
         losses[:] = "dict_get_many", "dict_put_many"
         repeating.put_many({"key": 2})
         self.assertEqual((entries.get_many(["key"]), losses), ({"key": 2}, []))
+
+    def test_server_that_refuses_long_values_in_batches(self):
+        batches = []
+
+        def invalidate(body):
+            request = wire.Request.FromString(body)
+            if request.HasField("dict_put_many"):
+                batches.append(len(request.dict_put_many.items))
+            for item in request.dict_put_many.items:
+                if len(item.value.data) > 4000:
+                    item.key = b""
+            return request.SerializeToString()
+
+        self.enterContext(Relay(self.real, invalidate))
+        entries = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S)).dict("d")
+        items = {str(size): bytes(size) for size in (1, 4001, 4000, 50000)}
+        entries.put_many(items, expire=3600)
+        self.assertEqual((entries, batches), (items, [4, 2]))
+        self.assertTrue(entries.ttl("4001"))
 
     def test_older_server(self):
         class OlderServer(OldReleaseRelay):

@@ -7,7 +7,7 @@ import functools
 import os
 import struct
 from collections.abc import Iterable, Sequence
-from typing import Any, NamedTuple, Union
+from typing import Any, Callable, NamedTuple, TypeVar, Union
 
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 from google.protobuf.message import DecodeError
@@ -96,6 +96,8 @@ def take_varint(data: Buffer, at: int, end: int) -> tuple[int, int]:
         return data[at], at + 1
     if at + 1 < end and data[at + 1] < 0x80:
         return data[at] & 0x7f | data[at + 1] << 7, at + 2
+    if at + 2 < end and data[at + 2] < 0x80:
+        return data[at] & 0x7f | (data[at + 1] & 0x7f) << 7 | data[at + 2] << 14, at + 3
     value = shift = 0
     for i in range(at, min(end, at + 10)):
         byte = data[i]
@@ -205,7 +207,36 @@ def transaction_id(lane: bytes, sequence: int) -> bytes:
     return lane + b"\x20" + _varint(sequence)  # which never comes again
 
 
-def field(tag: bytes, data: bytes) -> bytes:
+class Rope:
+    """Serialized fields around one long value. Like bytes, it has a length and can be joined to bytes, but that does not copy the value."""
+
+    __slots__ = ("content", "head", "tail")
+
+    def __init__(self, head: bytes, content: bytes, tail: bytes = b"") -> None:
+        self.head, self.content, self.tail = head, content, tail
+
+    def __len__(self) -> int:
+        return len(self.head) + len(self.content) + len(self.tail)
+
+    def __add__(self, suffix: bytes) -> Rope:
+        return Rope(self.head, self.content, self.tail + suffix)
+
+    def __radd__(self, prefix: bytes) -> Rope:
+        return Rope(prefix + self.head, self.content, self.tail)
+
+
+Packed = Union[bytes, Rope]
+PackedT = TypeVar("PackedT", bytes, Packed)
+
+
+def to_buffers(data: Packed) -> list[Buffer]:
+    """Returns the buffers to send."""
+    if isinstance(data, bytes):
+        return [data]
+    return [data.head, data.content, data.tail] if data.tail else [data.head, data.content]
+
+
+def field(tag: bytes, data: PackedT) -> PackedT:
     """A field of bytes, or of a message that is packed already; also an empty one."""
     return tag + varint(len(data)) + data
 
@@ -248,7 +279,8 @@ def resolve_request(number: int, timeout_ms: int, name: bytes, want_answer: bool
 # ---- responses ----
 
 _OK = {kind: b"\x10\x01" + varint(kind << 3 | 2) for kind in RESULTS}  # status and tag of the result
-_BATCH_HEAD_BYTES = ID_BYTES + len(_OK[DICT_GET_MANY])
+_UNPARSED = {_OK[kind]: kind for kind in (DICT_GET, DICT_GET_MANY, TAKE, RELEASE)}  # results that decode() leaves to Answer.parse_result()
+_UNPARSED_HEAD = struct.Struct("4B4s")  # the id's field, and a key of _UNPARSED
 _COMMITTED = b"\x08\x01"  # TransactionResult.outcome
 
 
@@ -283,9 +315,9 @@ def take_step(data: bytearray, end: int, number: int) -> bytes | None:
     return bytes(data[14:end]) if data.startswith(_id(number).join(_around_id(TRANSACTION_RESULT, _COMMITTED, b"\x3a", size))) else None
 
 
-def take_result(data: bytearray, end: int, number: int, kind: int) -> Any:
-    """The message of the result, if all there is up to `end` is an OK answer of this kind, as nodes send it; else None. A DictGetManyResult is
-    returned unparsed."""
+def take_result(data: bytearray, end: int, number: int, kind: int, parser: Callable[[Buffer], Any] | None = None) -> Any:
+    """The message of the result, if all there is up to `end` is an OK answer of this kind, as nodes send it; else None. `parser` replaces the
+    protobuf library."""
     usual = _id(number) + _OK[kind]
     size, at = take_varint(data, 0, end)
     if at < 0 or at + size != end or not data.startswith(usual, at):
@@ -294,8 +326,8 @@ def take_result(data: bytearray, end: int, number: int, kind: int) -> Any:
     try:
         if not 0 < at == end - size:
             return None
-        return bytes(data[at:end]) if kind == DICT_GET_MANY else RESULTS[kind].FromString(bytes(data[at:end]))
-    except (DecodeError, UnicodeDecodeError):
+        return parser(memoryview(data)[at:end]) if parser else RESULTS[kind].FromString(bytes(data[at:end]))
+    except (DecodeError, UnicodeDecodeError, Malformed):
         return None
 
 
@@ -305,8 +337,18 @@ class Answer(NamedTuple):
     id: int
     status: int
     kind: int  # number of the result's field; 0: none
-    data: Sequence[Buffer]  # of a Read, a Multi and a DictGetMany what was read, valid as long as the buffer it came in
-    full: Any  # the message, unless it is an OK answer to a Read, a Write, a Multi or a DictGetMany in its usual shape
+    data: Sequence[Buffer]  # of a Read and a Multi what was read, or an unparsed result; valid as long as the buffer it came in
+    full: Any  # the message, unless it is an OK answer to a Read, a Write, a Multi or a kind in _UNPARSED in its usual shape
+
+    def parse_result(self, parser: Callable[[Buffer], Any] | None = None) -> Any:
+        """Returns the result's message, or what `parser` makes of its bytes. Returns None if it is malformed."""
+        try:
+            if self.full is None:
+                return parser(self.data[0]) if parser else parse(RESULTS[self.kind], bytes(self.data[0]))
+            message = getattr(self.full, self.full.WhichOneof("result"))
+            return parser(message.SerializeToString()) if parser else message
+        except Malformed:
+            return None
 
 
 def _peek(data: Buffer, at: int, end: int) -> tuple[int, int, int, int] | None:
@@ -373,27 +415,26 @@ def _uniform_fields(data: Buffer, at: int, end: int) -> UniformFields | None:
     return UniformFields(packed, stride, length)
 
 
-def _peek_batch(view: memoryview, at: int, end: int) -> Answer | None:
-    """Returns an OK response to DictGetMany in its usual shape, with the unparsed result as its data. Returns None for anything else."""
-    number, after_id = take_varint(view, at + 1, end)
-    if view[at] != 0x08 or after_id != at + ID_BYTES or view[after_id:at + _BATCH_HEAD_BYTES] != _OK[DICT_GET_MANY]:
+def _peek_unparsed(view: memoryview, at: int, end: int) -> Answer | None:
+    """Returns an OK response of a kind in _UNPARSED in its usual shape, with the result as its data. Returns None for anything else."""
+    tag, low, middle, high, status_and_tag = _UNPARSED_HEAD.unpack_from(view, at)
+    kind = _UNPARSED.get(status_and_tag)
+    if kind is None or tag != 0x08 or not high < 0x80 <= low & middle:
         return None
-    size, begin = take_varint(view, at + _BATCH_HEAD_BYTES, end)
-    return Answer(number, Status.OK, DICT_GET_MANY, (view[begin:end],), None) if 0 < begin == end - size else None
+    size, begin = take_varint(view, at + _UNPARSED_HEAD.size, end)
+    return Answer(low & 0x7f | (middle & 0x7f) << 7 | high << 14, Status.OK, kind, (view[begin:end],), None) if 0 < begin == end - size else None
 
 
 def decode(data: Buffer, at: int, end: int) -> Answer:
     """Take a message apart. Raises Malformed."""
     view = memoryview(data)
+    if end - at > _UNPARSED_HEAD.size and view[at + ID_BYTES + 2] > 0x7f and (unparsed := _peek_unparsed(view, at, end)) is not None:
+        return unparsed
     head = _peek(view, at, end)
     if head is not None and head[1] in (READ, WRITE, MULTI) and head[2] + head[3] == end:
         fields = (_uniform_fields(data, head[2], end) if head[1] == MULTI else None) or _data_fields(view, head[2], end)
         if fields is not None and (head[1] == MULTI or len(fields) == (head[1] == READ)):
             return Answer(head[0], Status.OK, head[1], fields, None)
-    if end - at > _BATCH_HEAD_BYTES and view[at + _BATCH_HEAD_BYTES - 2] == _OK[DICT_GET_MANY][2]:
-        batch = _peek_batch(view, at, end)
-        if batch is not None:
-            return batch
     full = parse(Response, bytes(view[at:end]))
     name = full.WhichOneof("result")
     kind = Response.DESCRIPTOR.fields_by_name[name].number if name else 0

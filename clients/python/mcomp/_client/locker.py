@@ -40,8 +40,10 @@ if TYPE_CHECKING:
 LEASE_S = 10.0  # assumed until the node reports the actual lease
 RENEWALS = 3  # renewals per lease period
 RETRY_S = 0.1  # pause before a retry
-# field in the Request message for each kind of request
-REQUEST_FIELDS = {wire.TAKE: "take", wire.RELEASE: "release", wire.KEEP_OWNER: "keep_owner"}
+REQUESTS = {
+    kind: wire.MESSAGES[f"mcomp.v1.{name}"]
+    for kind, name in {wire.TAKE: "Take", wire.RELEASE: "Release", wire.KEEP_OWNER: "KeepOwner"}.items()
+}
 POLL_S = 0.25  # poll interval; the node frees our locks unless a lost connection is restored within a second
 WAIT_FOREVER_MS = (1 << 32) - 1
 
@@ -71,14 +73,14 @@ class _Request(PlainOp):
         if self.begun is not None:
             self.fields["waited_us"] = int((self.sent_at - self.begun) * 1e6)
         return [
-            wire.frame(wire.Request(id=piece.id, timeout_ms=timeout_ms, **{REQUEST_FIELDS[piece.kind]: self.fields}))
+            wire.ask_request(piece.id, timeout_ms, piece.kind, REQUESTS[piece.kind](**self.fields).SerializeToString())
         ]
 
     def take(self, piece: Piece, answer: wire.Answer) -> bool:
         if answer.kind != piece.kind:
             return False
-        self.value = getattr(answer.full, answer.full.WhichOneof("result"))
-        return True
+        self.value = piece.kind == wire.RELEASE or answer.parse_result()  # the result of a release is not used
+        return self.value is not None
 
     def note(self, piece: Piece, outcome: Outcome) -> None:
         pass
@@ -131,6 +133,7 @@ class Locker:
         self.waiting: dict[queue.SimpleQueue[Any], None] = {}  # wakeup queues of the threads that wait for the token
         self.async_tickets: set[Ticket] = set()  # pending tickets for which no thread blocks
         self.broken = self.stopping = self.ended = False
+        self.is_idle = True  # the background thread may be waiting without a timeout
         self.alarm: queue.SimpleQueue[None] = unpatched("queue", "SimpleQueue")()
         self.thread = start_thread(self._run, "mcomp-locks")
         atexit.register(self.close)  # release locks at exit, so that others need not wait for the lease to expire
@@ -194,7 +197,7 @@ class Locker:
         if ticket.place:
             ticket.lookup_timeout = self.options.lookup_timeout(max(timeout, 0.0))
         self.actions.append(lambda: self._start_acquire(ticket))
-        if not self.tickets or self.async_tickets:
+        if self.is_idle or self.async_tickets:
             self.alarm.put(None)
 
     def leave(self, ticket: Ticket) -> None:
@@ -267,7 +270,9 @@ class Locker:
                 while self.actions:
                     self.actions[0]()
                     self.actions.popleft()
-                due = min((self._maintain_lease(node_state) for node_state in self.nodes.values()), default=math.inf)
+                due = math.inf
+                for node_state in self.nodes.values():
+                    due = min(due, self._maintain_lease(node_state))
                 engine.flush()
                 if seconds is not None:
                     session.poll_once(min(seconds, max(0.0, due - now())))
@@ -310,8 +315,11 @@ class Locker:
                 self._try_drive(
                     lambda: self.stopping or not (self.async_tickets or self.session.engine.pending), math.inf
                 )
+            self.is_idle = True  # before the check, so that _submit() either sees this or is seen
+            if self.actions or self.tickets or self.async_tickets:
+                self.is_idle = False
             try:
-                self.alarm.get(timeout=POLL_S if self.async_tickets or self.tickets or self.actions else None)
+                self.alarm.get(timeout=None if self.is_idle else POLL_S)
             except queue.Empty:
                 pass
         held: list[Any] = []

@@ -133,8 +133,9 @@ class WakeableSession(_Session):
 
     def poll_once(self, seconds: float) -> list[tuple[int, int]]:
         events = super().poll_once(seconds)
-        if any(fd == self.wake_reader.fileno() for fd, _ in events):
-            self.wake_reader.recv(4096)
+        for fd, _ in events:
+            if fd == self.wake_reader.fileno():
+                self.wake_reader.recv(4096)
         return events
 
     def close(self) -> None:

@@ -82,6 +82,7 @@ class Engine:
         self.steady = True  # nothing is half done: an exception that comes now, from a signal handler, does no harm
         self.buffer = bytearray(RECEIVE_BYTES)
         self.buffer_view = memoryview(self.buffer)
+        self.spare_frame: bytearray | None = None  # held the last long response. New memory would cost a page fault for every 4 KiB
 
     def connection(self, node: int) -> Connection:
         """The connection to a node; it is made when it is first needed."""

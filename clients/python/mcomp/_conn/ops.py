@@ -397,6 +397,13 @@ class Question(NamedTuple):
     kind: int  # number of Request.op, and of Response.result
     body: bytes  # its message, packed
     epoch: int  # Request.region_epoch
+    parser: Callable[[wire.Buffer], Any] | None = None  # of the result, in place of the protobuf library. It must copy what it keeps
+    tail: Sequence[wire.Buffer] = ()  # the rest of the message, if it has long values
+
+    def encode(self, number: int, timeout_ms: int) -> list[wire.Buffer]:
+        """Returns the frame."""
+        _, kind, body, epoch, _, tail = self
+        return [wire.ask_request(number, timeout_ms, kind, body, epoch, sum(map(len, tail)) if tail else 0), *tail]
 
 
 class NodeOp(PlainOp):
@@ -422,8 +429,8 @@ class NodeOp(PlainOp):
         if answer.kind != piece.kind:
             return False
         self.round_trip = time.monotonic() - self.sent_at
-        self.value = getattr(answer.full, answer.full.WhichOneof("result"))
-        return self.check(self.value)
+        self.value = answer.parse_result()
+        return self.value is not None and self.check(self.value)
 
     def note(self, piece: Piece, outcome: Outcome) -> None:
         pass

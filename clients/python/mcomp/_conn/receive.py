@@ -20,6 +20,7 @@ TURNS_MAX = 64  # then others have their turn; the socket is still readable
 BEHIND_DIRECT_BYTES = 1024  # taken along behind it: the beginnings of the next answers
 PEEK_BYTES = 64  # what stands before the data of an answer to a read is shorter
 HELD_BYTES = 16384
+SPARE_BYTES_MAX = 2 << 20  # the memory of a longer response is not kept for the next one
 
 
 class Receiver:
@@ -38,7 +39,7 @@ class Receiver:
         self.direct: Piece | None = None  # its data is being received
         self.direct_at = 0
         self.frame: bytearray | None = None
-        self.frame_at = 0
+        self.frame_at = self.frame_end = 0
 
     def frame_limit(self) -> int:
         """Longest message, bytes."""
@@ -163,15 +164,17 @@ class Receiver:
         return count, asked
 
     def _receive_frame(self, frame: bytearray) -> tuple[int, int]:
-        asked = len(frame) - self.frame_at
-        count = self.into(memoryview(frame)[self.frame_at:])
+        asked = self.frame_end - self.frame_at
+        count = self.into(memoryview(frame)[self.frame_at:self.frame_end])
         if count <= 0:
             return count, asked
         self.frame_at += count
         if count == asked:
             self.frame = None
-            if not self.take_answer(frame, 0, len(frame)):
+            if not self.take_answer(frame, 0, self.frame_end):
                 return 0, asked
+            if len(frame) <= SPARE_BYTES_MAX:
+                self.engine.spare_frame = frame
         return count, asked
 
     def _take_answers(self, data: bytes | bytearray, at: int, end: int) -> bool:
@@ -211,9 +214,10 @@ class Receiver:
         if stop - at <= HELD_BYTES:
             self.held = bytes(view[at:end])
             return True
-        self.frame = bytearray(stop - begin)
-        self.frame_at = end - begin
-        self.frame[:self.frame_at] = view[begin:end]
+        spare, self.engine.spare_frame = self.engine.spare_frame, None
+        self.frame_at, self.frame_end = end - begin, stop - begin
+        self.frame = spare if spare and len(spare) >= self.frame_end else bytearray(self.frame_end)
+        memoryview(self.frame)[:self.frame_at] = view[begin:end]
         return True
 
     def _begin_direct(self, number: int, size: int, there: memoryview) -> bool:

@@ -195,29 +195,29 @@ def execute(engine: Engine, plan: Plan, start: Start, timeout: float, wait: Call
 
 def ask(engine: Engine, question: Question, start: Start, timeout: float, wait: Callable[[float], object]) -> Op:
     """Ask a node something that changes nothing. start: as above."""
-    node, kind, body, epoch = question
+    node, kind, _, _, parser, tail = question
     conn = engine.connections.get(node)
     if conn is None or engine.pending or engine.internal or not conn.is_free() or conn.sock is None:
         return start(engine, timeout)
     begin, number = engine.now, conn.take_id()
-    frame = wire.ask_request(number, milliseconds(timeout), kind, body, epoch)
+    frame = question.encode(number, milliseconds(timeout))
     try:
-        sent = conn.sock.send(frame)
+        sent = conn.sock.sendmsg(frame[:BUFFERS_MAX]) if tail else conn.sock.send(frame[0])
     except OSError:
         return start(engine, timeout)
     count = 0
-    if sent == len(frame) and (conn.secure is None or not conn.secure.has_unsent):
+    if sent == (sum(map(len, frame)) if tail else len(frame[0])) and (conn.secure is None or not conn.secure.has_unsent):
         try:
             waited = wait(timeout if timeout < conn.patience else conn.patience)
         except BaseException:  # from a signal handler
-            _give_up(_resume(conn, start, begin, timeout, number, [frame], sent, 0))
+            _give_up(_resume(conn, start, begin, timeout, number, frame, sent, 0))
             raise
         check_fork(engine)
         if waited:
             count = conn.into(engine.buffer_view)
         elif conn.probe is not None:
             conn.probe.monitor_request(begin)
-    result = wire.take_result(engine.buffer, count, number, kind) if count > 0 else None
+    result = wire.take_result(engine.buffer, count, number, kind, parser) if count > 0 else None
     if result is None:
-        return _resume(conn, start, begin, timeout, number, [frame], sent, count)
+        return _resume(conn, start, begin, timeout, number, frame, sent, count)
     return _done(conn, _Done(result))

@@ -2,14 +2,13 @@
 """Gets, puts and removes many keys of a dictionary in one call.
 
 A batch runs in rounds. Each round has one request in flight for every part that has keys left, and a node may process
-only the first keys of its request. Short keys and values are encoded and decoded by hand, since the protobuf library
-spends more on each than the node does."""
+only the first keys of its request. Keys and values are encoded by hand, since the protobuf library spends more on each
+than the node does."""
 
 from __future__ import annotations
 
 import bisect
 import itertools
-import struct
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Union
 
@@ -21,28 +20,27 @@ from .._data.calls import Call, result
 from .._data.regions import Steps
 from .._data.retries import NO_RETRIES
 from ..errors import Error, Outcome, ProtocolError, Status
-from .dict_ops import KEY_BYTES_MAX, DictOps, pack_put
+from .dict_ops import KEY_BYTES_MAX, DictOps
 from .layout import Layout, PartLocation
 from .parts import pack_step
 from .requests import REQUEST_NAMES, explain_old_server
-from .values import decode, pack
+from .stored_values import parse_values
+from .values import DATA_TAG, TEXT_TAG, VALUE_BYTES_MAX, Value, decode, pack
 
 if TYPE_CHECKING:
     from .._conn.engine import Engine
 
 Pairs = Union[Mapping[Any, Any], Iterable[tuple[Any, Any]]]
 KEYS_MAX = 1024  # per request
-PACKED_BYTES_MAX = 4003  # longest serialized Value in a batch: a tag, two bytes of length, and 4000 bytes
+REQUEST_BYTES_MAX = 1 << 20  # a node hands much longer requests to a worker thread
+SHORT_BYTES_MAX = 4000  # longer values are sent without a copy. Servers before 0.5 refuse them in a batch
+LONG_VALUES_REFUSED = object()  # the result of such a request
 HEADER_BYTES_MAX = 64  # of a request's fields other than its keys or items
-DATA_TAG, TEXT_TAG = 0x0A, 0x12  # fields of a Value
-ENTRY_HEADER = struct.Struct("6B")  # tag and one-byte length of an entry, of its value, and of the value's content
 KEY_HEADERS = [b"\x12" + wire.varint(length) for length in range(KEY_BYTES_MAX + 1)]
-DictEntry = wire.MESSAGES["mcomp.v1.DictEntry"]
 
 
 class _RoundOp(PlainOp):
-    """The requests of one round. The value has a result for each, or None if its part has moved. The result of
-    DictGetMany is not parsed."""
+    """The requests of one round. The value has a result for each, or None if its part has moved."""
 
     def __init__(
         self, engine: Engine, timeout: float, questions: Sequence[Question], changed: Sequence[tuple[int, int]]
@@ -50,23 +48,20 @@ class _RoundOp(PlainOp):
         super().__init__(engine, timeout)
         self.questions, self.ranges, self.value = questions, changed, [None] * len(questions)
         for index, question in enumerate(questions):
-            self.add_piece(question.node, question.kind).index = index
+            self.add_piece(question.node, question.kind, length=sum(map(len, question.tail))).index = index
 
     def encode(self, piece: Piece, timeout_ms: int) -> list[wire.Buffer]:
-        return [wire.ask_request(piece.id, timeout_ms, piece.kind, self.questions[piece.index].body)]
+        return self.questions[piece.index].encode(piece.id, timeout_ms)
 
     def take(self, piece: Piece, answer: wire.Answer) -> bool:
-        if answer.kind != piece.kind:
-            return False
-        if answer.full is None:
-            self.value[piece.index] = bytes(answer.data[0])
-        else:
-            message = getattr(answer.full, REQUEST_NAMES[piece.kind])
-            self.value[piece.index] = message.SerializeToString() if piece.kind == wire.DICT_GET_MANY else message
-        return True
+        if answer.kind == piece.kind:
+            self.value[piece.index] = answer.parse_result(self.questions[piece.index].parser)
+        return self.value[piece.index] is not None
 
     def take_refusal(self, piece: Piece, answer: wire.Answer) -> bool:
-        if answer.status != Status.NOT_FOUND:
+        if answer.status == Status.INVALID_ARGUMENT and self.questions[piece.index].tail:
+            self.value[piece.index] = LONG_VALUES_REFUSED
+        elif answer.status != Status.NOT_FOUND:
             return False
         self.note(piece, Outcome.NOT_DONE)
         self.piece_done(piece)
@@ -90,12 +85,23 @@ class _Batch:
 
     kind: int  # the number of Request.op
 
-    def __init__(self, entries: DictOps, keys: list[bytes], fields: list[bytes], suffix: bytes = b"") -> None:
+    def __init__(self, entries: DictOps, keys: list[bytes], fields: Sequence[wire.Packed], suffix: bytes = b"") -> None:
         self.entries, self.keys, self.fields, self.suffix = entries, keys, fields, suffix
 
     def consume(self, found: Any, indexes: list[int]) -> Steps[int]:
         """Processes the result of a request for these keys, and returns how many of them are done."""
         raise NotImplementedError
+
+    def change_one(self, index: int) -> Steps[Any]:
+        """Changes a key with a step, which can also grow the part. Returns the StepResult."""
+        raise NotImplementedError
+
+    def _put_long_values(self, indexes: list[int]) -> Steps[None]:
+        """Puts each long value with a step, and removes its key from `indexes`."""
+        for index in indexes:
+            if isinstance(self.fields[index], wire.Rope):
+                yield from self.change_one(index)
+        indexes[:] = [index for index in indexes if isinstance(self.fields[index], bytes)]
 
     def run(self) -> Steps[None]:
         """Sends rounds until all keys are done."""
@@ -114,6 +120,9 @@ class _Batch:
             for (part, indexes), (question, count), found in zip(queues, requests, results):
                 if found is None:
                     entries.forget(layout, part)
+                    continue
+                if found is LONG_VALUES_REFUSED:
+                    yield from self._put_long_values(indexes)
                     continue
                 done = yield from self.consume(found, indexes[:count])
                 if not 0 < done <= count:
@@ -139,13 +148,19 @@ class _Batch:
         grid, all_fields = self.entries.grid, self.fields
         node = part.address // grid.config.segment_size
         hello = grid._options.hellos.get(node)
-        limit = min(grid.config.max_message, hello.max_message if hello else MESSAGE_BYTES_MIN) - HEADER_BYTES_MAX
-        fields = [all_fields[index] for index in indexes]
-        body = b"".join(fields)
-        if len(body) > limit:
+        limit = (
+            min(grid.config.max_message, hello.max_message if hello else MESSAGE_BYTES_MIN, REQUEST_BYTES_MAX)
+            - HEADER_BYTES_MAX
+        )
+        fields: list[Any] = [all_fields[index] for index in indexes]
+        if sum(map(len, fields)) > limit:
             del fields[max(1, bisect.bisect_right(list(itertools.accumulate(map(len, fields))), limit)) :]
-            body = b"".join(fields)
-        return Question(node, self.kind, part.field + body + self.suffix, 0), len(fields)
+        try:
+            body, tail = b"".join((part.field, *fields, self.suffix)), []
+        except TypeError:  # there is a Rope
+            body, tail = part.field + self.suffix, [buffer for field in fields for buffer in wire.to_buffers(field)]
+        parser = parse_values if self.kind == wire.DICT_GET_MANY else None
+        return Question(node, self.kind, body, 0, parser, tail), len(fields)
 
     def _send(self, questions: list[Question], parts: list[PartLocation]) -> Steps[list[Any]]:
         changed = [] if self.kind == wire.DICT_GET_MANY else [(part.address, part.length) for part in parts]
@@ -172,18 +187,15 @@ class _GetBatch(_Batch):
 
     def consume(self, found: Any, indexes: list[int]) -> Steps[int]:
         yield from ()
-        try:
-            return parse_entries(found, indexes, self.names, self.values)
-        except wire.Malformed:
-            raise ProtocolError(f"a node sent malformed entries of {self.entries.name}") from None
+        names, values = self.names, self.values
+        for index, value in zip(indexes, found):
+            if value is not None:
+                values[names[index]] = decode(value) if type(value) is Value else value
+        return len(found)
 
 
 class _ChangeBatch(_Batch):
     existed = 0  # how many of the keys existed before
-
-    def change_one(self, index: int) -> Steps[Any]:
-        """Changes a key with a step, which can also grow the part. Returns the StepResult."""
-        raise NotImplementedError
 
     def consume(self, found: Any, indexes: list[int]) -> Steps[int]:
         done: int = found.done
@@ -197,11 +209,13 @@ class _ChangeBatch(_Batch):
 class _PutBatch(_ChangeBatch):
     kind = wire.DICT_PUT_MANY
 
+    def pack_put(self, index: int) -> bytes:
+        """Returns the serialized DictPut of a key, which has the fields of DictItem, and expire_ms."""
+        field = b"".join(wire.to_buffers(self.fields[index] + self.suffix))
+        return field[wire.take_varint(field, 1, len(field))[1] :]
+
     def change_one(self, index: int) -> Steps[Any]:
-        field = self.fields[index]
-        _, begin = wire.take_varint(field, 1, len(field))
-        # DictPut has the fields of DictItem, and expire_ms
-        return self.entries.step("dict_put", field[begin:] + self.suffix, key=self.keys[index])
+        return self.entries.step("dict_put", self.pack_put(index), key=self.keys[index])
 
 
 class _RemoveBatch(_ChangeBatch):
@@ -211,63 +225,27 @@ class _RemoveBatch(_ChangeBatch):
         return self.entries.step("dict_remove", {"key": self.keys[index]}, key=self.keys[index])
 
 
-def parse_entries(data: bytes, indexes: list[int], names: list[Any], values: dict[Any, Any]) -> int:
-    """Parses a DictGetManyResult, stores each value that exists as values[names[index]], and returns the number of
-    entries."""
-    at, end, unpack = 0, len(data), ENTRY_HEADER.unpack_from
-    data += bytes(ENTRY_HEADER.size)  # so that a header can be read at any position up to the end
-    for index in indexes:
-        entry_tag, size, value_tag, value_size, tag, length = unpack(data, at)
-        if entry_tag != 0x0A:  # the end, or a field that a later server has added
-            return indexes.index(index)
-        begin = at + 2
-        if size > 0x7F:
-            size, begin = (
-                (size & 0x7F | value_tag << 7, at + 3) if value_tag < 0x80 else wire.take_varint(data, at + 1, end)
-            )
-            _, _, value_tag, value_size, tag, length = unpack(data, max(0, begin - 2))
-        at = begin + size
-        if not 0 < at <= end:
-            raise wire.Malformed("truncated entry")
-        if not size:
-            continue
-        if value_tag != 0x12 or not length + 2 == value_size < 0x80 or tag not in (DATA_TAG, TEXT_TAG):
-            entry = wire.parse(DictEntry, data[begin:at])
-            if entry.version:
-                values[names[index]] = decode(entry.value)
-            continue
-        content = data[begin + 4 : begin + 4 + length]
-        try:
-            values[names[index]] = content if tag == DATA_TAG else content.decode()
-        except UnicodeDecodeError:
-            values[names[index]] = content
-    return len(indexes)
-
-
-def pack_items(keys: list[bytes], values: Iterable[Any]) -> tuple[list[bytes], list[bytes], list[tuple[bytes, bytes]]]:
-    """Returns the keys whose values fit into a batch, their serialized DictPutMany.items, and the other keys with their
-    serialized Value."""
-    short_keys, fields, long_items = [], [], []
+def pack_items(keys: list[bytes], values: Iterable[Any]) -> list[wire.Packed]:
+    """Returns the serialized DictPutMany.items. Those with a long value are ropes."""
+    fields: list[wire.Packed] = []
+    varint = wire.varint
     for key, value in zip(keys, values):
         kind = type(value)
         content = value if kind is bytes else value.encode() if kind is str else None
-        if content is not None and (size := len(key) + (length := len(content)) + 6) < 0x80:
+        if content is None or (length := len(content)) > VALUE_BYTES_MAX:
             fields.append(
-                b"\x12%c\x0a%c%b\x12%c%c%c%b"
-                % (size, len(key), key, length + 2, DATA_TAG if kind is bytes else TEXT_TAG, length, content)
+                wire.field(b"\x12", wire.field(b"\x0a", key) + wire.field(b"\x12", pack(value, SHORT_BYTES_MAX)))
             )
-        else:
-            packed = pack(value)
-            if len(packed) > PACKED_BYTES_MAX:
-                long_items.append((key, packed))
-                continue
-            fields.append(
-                wire.field(
-                    b"\x12", b"\x0a%b%b\x12%b%b" % (wire.varint(len(key)), key, wire.varint(len(packed)), packed)
-                )
-            )
-        short_keys.append(key)
-    return short_keys, fields, long_items
+            continue
+        tag = DATA_TAG if kind is bytes else TEXT_TAG
+        if (size := len(key) + length + 6) < 0x80:
+            fields.append(b"\x12%c\x0a%c%b\x12%c%c%c%b" % (size, len(key), key, length + 2, tag, length, content))
+            continue
+        prefix = varint(length)
+        head = b"\x0a%b%b\x12%b%c%b" % (varint(len(key)), key, varint(1 + len(prefix) + length), tag, prefix)
+        head = b"\x12" + varint(len(head) + length) + head
+        fields.append(head + content if length <= SHORT_BYTES_MAX else wire.Rope(head, content))
+    return fields
 
 
 def _list_keys(keys: Iterable[Any]) -> list[Any]:
@@ -308,16 +286,14 @@ def put_many(entries: DictOps, items: Pairs, expire: Duration | None) -> Steps[N
     unique = dict(items)  # keeps the last value of each key, so the order of the requests does not matter
     if not unique:
         return
-    keys, fields, long_items = pack_items(
-        _encode_keys(entries, unique), unique.values() if codec.is_plain else map(codec.dump, unique.values())
-    )
-    puts = [(key, pack_put(key, packed, expire_ms)) for key, packed in long_items]
-    for _, message in puts:
-        pack_step(entries.grid.config, "dict_put", message)  # checks the size
-    if keys:
-        yield from _PutBatch(entries, keys, fields, b"\x18" + wire.varint(expire_ms) if expire_ms else b"").run()
-    for key, message in puts:
-        yield from entries.step("dict_put", message, key=key)
+    keys = _encode_keys(entries, unique)
+    fields = pack_items(keys, unique.values() if codec.is_plain else map(codec.dump, unique.values()))
+    batch = _PutBatch(entries, keys, fields, b"\x18" + wire.varint(expire_ms) if expire_ms else b"")
+    if entries.grid.config.max_message < 2 * VALUE_BYTES_MAX:
+        for index, field in enumerate(fields):
+            if isinstance(field, wire.Rope):
+                pack_step(entries.grid.config, "dict_put", batch.pack_put(index))  # checks the size
+    yield from batch.run()
 
 
 def remove_many(entries: DictOps, keys: Iterable[Any]) -> Steps[int]:

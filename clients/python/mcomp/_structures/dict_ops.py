@@ -24,6 +24,7 @@ from .key_locks import KeyLock
 from .layout import HASHES, Layout
 from .parts import ABSENT, RANGE, STEP_TAGS, Refused, StepPlan, Structure, check_integer, milliseconds
 from .requests import part_request
+from .stored_values import parse_values
 from .values import Serializer, Value, decode, decode_text, encode
 
 MISSING: Any = object()
@@ -63,12 +64,12 @@ def put_condition(if_absent: bool, if_present: bool, if_version: int | None) -> 
 
 def pack_put(
     key: bytes,
-    value: bytes,
+    value: wire.Packed,
     expire_ms: int,
     if_absent: bool = False,
     if_present: bool = False,
     if_version: int | None = None,
-) -> bytes:
+) -> wire.Packed:
     """Returns a serialized DictPut. `value` is a serialized Value."""
     message = wire.field(b"\x0a", key) + wire.field(b"\x12", value)
     if expire_ms:
@@ -206,11 +207,11 @@ class DictOps(Structure):
         return found.entry if found.HasField("entry") else None
 
     def get(self, key: Any, default: Any) -> Steps[Any]:
-        """Returns the key's value, or `default`. It does not call fetch(), to save a generator on the most frequent
-        call."""
+        """Returns the key's value, or `default`."""
         stored = self.key(key)
-        found = yield from self.query(wire.DICT_GET, wire.field(b"\x12", stored), key=stored)
-        return self.codec.decode(found.entry.value) if found.HasField("entry") else default
+        found = yield from self.query(wire.DICT_GET, wire.field(b"\x12", stored), key=stored, parser=parse_values)
+        value = found[0] if found else None
+        return default if value is None else self.codec.load(decode(value) if type(value) is Value else value)
 
     def entry(self, key: Any) -> Steps[Entry | None]:
         """Returns the key's value with its version and time to live, or None."""

@@ -23,7 +23,7 @@ from ..errors import Error, InvalidArgument, NotFound, ResourceExhausted, TimedO
 from .layout import Layout, PartLocation
 from .opening import Opener
 from .placement import ALIGNMENT, LENGTH_MIN, given_length, grow_region, may_start_small, round_up
-from .requests import Message, explain_old_server, part_request
+from .requests import Message, Parser, explain_old_server, part_request
 from .single_flight import run_shared
 from .values import Codec, Serializer
 
@@ -62,12 +62,12 @@ def check_integer(value: int, what: str, maximum: int) -> int:
 # ---- steps ----
 
 
-def pack_step(config: Config, kind: str, message: Message) -> bytes:
+def pack_step(config: Config, kind: str, message: Message | wire.Rope) -> wire.Packed:
     """Returns a serialized Step without its Part field. Raises InvalidArgument if it does not fit into a request."""
-    step: bytes = (
-        wire.field(STEP_TAGS[kind], message)
-        if isinstance(message, bytes)
-        else Step(**{kind: message}).SerializeToString()
+    step: wire.Packed = (
+        Step(**{kind: message}).SerializeToString()
+        if isinstance(message, dict)
+        else wire.field(STEP_TAGS[kind], message)
     )
     if len(step) > config.max_message:
         raise InvalidArgument(
@@ -82,7 +82,7 @@ class StepShare(Share):
     refusal = 0
     found: Any = None  # the StepResult message
 
-    def __init__(self, node: int, step: bytes) -> None:  # pylint: disable=super-init-not-called
+    def __init__(self, node: int, step: wire.Packed) -> None:  # pylint: disable=super-init-not-called
         self.node, self.step, self.length = node, step, len(step)
 
     @property
@@ -90,7 +90,7 @@ class StepShare(Share):
         return True
 
     def pack(self) -> list[wire.Buffer]:
-        return [wire.field(b"\x2a", self.step)]
+        return wire.to_buffers(wire.field(b"\x2a", self.step))
 
     def take_step(self, data: bytearray, end: int, number: int) -> bool:
         found = wire.take_step(data, end, number)
@@ -127,7 +127,7 @@ class StepPlan(Plan):
 
     request = wire.EXECUTE_STEPS
 
-    def __init__(self, config: Config, address: int, length: int, step: bytes) -> None:  # pylint: disable=super-init-not-called
+    def __init__(self, config: Config, address: int, length: int, step: wire.Packed) -> None:  # pylint: disable=super-init-not-called
         self.mismatches = {}
         self.share = StepShare(address // config.segment_size, step)
         self.shares = [self.share]
@@ -204,7 +204,12 @@ class Structure:
             self.grid._options.warn_ignored(*difference)
 
     def query(
-        self, kind: int, message: Message | Callable[[], Message], waits: bool = False, key: bytes = b""
+        self,
+        kind: int,
+        message: Message | Callable[[], Message],
+        waits: bool = False,
+        key: bytes = b"",
+        parser: Parser = None,
     ) -> Steps[Any]:
         """Sends a read-only request to the part that stores `key`, reopening the structure if it has moved. `message`
         omits the Part field; if it is a function, it is called for each attempt. `waits` is set if the node may delay
@@ -213,7 +218,9 @@ class Structure:
         while True:
             layout = self.layout or (yield from self.get_layout())
             part = layout.part_for(key)
-            call = part_request(self.grid.config, part, kind, message() if callable(message) else message)
+            call = part_request(
+                self.grid.config, part, kind, message() if callable(message) else message, parser=parser
+            )
             call.waits = waits
             try:
                 return (yield call)
@@ -225,7 +232,7 @@ class Structure:
                     error, part.address // self.grid.config.segment_size, f"operation {call.operation}"
                 ) from None
 
-    def step(self, kind: str, message: Message, wait: float = 0, key: bytes = b"") -> Steps[Any]:
+    def step(self, kind: str, message: Message | wire.Rope, wait: float = 0, key: bytes = b"") -> Steps[Any]:
         """Executes one step on the part that stores `key`, and returns its StepResult. Grows a full region if possible.
         The node may wait `wait` seconds for a job. Raises Refused."""
         config = self.grid.config

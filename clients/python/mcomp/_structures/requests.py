@@ -3,7 +3,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Union
+from typing import TYPE_CHECKING, Any, Callable, Optional, Union
 
 from .._base import wire
 from .._conn.ops import NO_EPOCHS, Epochs, NodeOp, Question
@@ -22,6 +22,7 @@ REQUESTS = wire.Request.DESCRIPTOR.fields_by_number
 REQUEST_NAMES = {number: one.name for number, one in REQUESTS.items()}  # operation names for hooks
 REGION_GONE_ERRORS = (NotFound, OutOfRange)  # the region was dropped or moved, or a restore removed or shortened it
 Message = Union[bytes, "dict[str, Any]"]  # a serialized message, or its fields
+Parser = Optional[Callable[[wire.Buffer], Any]]  # see Question.parser
 
 
 class PartOp(NodeOp):
@@ -32,19 +33,23 @@ class PartOp(NodeOp):
         self.question = question
 
     def encode(self, piece: Any, timeout_ms: int) -> list[wire.Buffer]:
-        return [wire.ask_request(piece.id, timeout_ms, piece.kind, self.question.body, self.question.epoch)]
+        return self.question.encode(piece.id, timeout_ms)
+
+    def take(self, piece: Any, answer: wire.Answer) -> bool:
+        self.value = answer.parse_result(self.question.parser) if answer.kind == piece.kind else None
+        return self.value is not None
 
 
-def node_request(node: int, kind: int, body: bytes, epoch: int = 0) -> Call[Any]:
+def node_request(node: int, kind: int, body: bytes, epoch: int = 0, parser: Parser = None) -> Call[Any]:
     """Returns the call that sends a serialized request to a node."""
-    question = Question(node, kind, body, epoch)
+    question = Question(node, kind, body, epoch, parser)
     call: Call[Any] = Call((), lambda engine, timeout: PartOp(engine, timeout, question).begin(), result)
     call.question, call.operation = question, REQUEST_NAMES[kind]
     return call
 
 
 def part_request(
-    config: Config, part: PartLocation, kind: int, message: Message, epochs: Epochs = NO_EPOCHS
+    config: Config, part: PartLocation, kind: int, message: Message, epochs: Epochs = NO_EPOCHS, parser: Parser = None
 ) -> Call[Any]:
     """Returns the call that sends a request to a part. `message` omits the Part field."""
     rest = (
@@ -53,7 +58,7 @@ def part_request(
         else wire.MESSAGES[REQUESTS[kind].message_type.full_name](**message).SerializeToString()
     )
     node = part.address // config.segment_size
-    return node_request(node, kind, part.field + rest, epochs.get(node, 0))
+    return node_request(node, kind, part.field + rest, epochs.get(node, 0), parser)
 
 
 def explain_old_server(error: Error, node: int, missing: str = "dictionaries, queues and logs") -> Error:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import importlib
 import json
 from types import ModuleType
-from typing import Any, Protocol
+from typing import Any, Callable, Protocol
 
 from .._base import wire
 from ..errors import FailedPrecondition, InvalidArgument
@@ -19,6 +19,8 @@ JSON_DEPTH_MAX = 512  # maximum nesting of arrays and objects with strict_values
 TOO_DEEP = f"the value has more than {JSON_DEPTH_MAX} levels of nesting: flatten it"
 CONTAINERS = (dict, list, tuple)
 TAGS = {"data": b"\x0a", "text": b"\x12", "json": b"\x2a"}  # protobuf tags of a Value's length-delimited fields
+DATA_TAG, TEXT_TAG = TAGS["data"][0], TAGS["text"][0]
+COPIED_BYTES_MAX = 32768  # copying a longer value into each enclosing message costs more than a Rope
 Value = wire.MESSAGES["mcomp.v1.Value"]
 _dump_json = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), allow_nan=False).encode
 
@@ -75,12 +77,18 @@ def encode(value: Any) -> dict[str, Any]:
     return {"json": _encode_json(value)}
 
 
-def pack(value: Any) -> bytes:
+def pack(value: Any, copied_bytes_max: int = COPIED_BYTES_MAX) -> wire.Packed:
     """Return a serialized Value message. Raises as encode()."""
     if type(value) is bytes:  # pylint: disable=unidiomatic-typecheck  # fast path
-        return wire.field(TAGS["data"], _check_length(value))
-    ((kind, content),) = encode(value).items()
-    return wire.field(TAGS[kind], content) if kind in TAGS else Value(**{kind: content}).SerializeToString()  # type: ignore[no-any-return]
+        kind, content = "data", value
+    elif isinstance(value, str):
+        kind, content = "text", value.encode()
+    else:
+        ((kind, content),) = encode(value).items()
+        if kind not in TAGS:
+            return Value(**{kind: content}).SerializeToString()  # type: ignore[no-any-return]
+    head = TAGS[kind] + wire.varint(len(content))
+    return head + content if len(content) <= copied_bytes_max else wire.Rope(head, _check_length(content))
 
 
 def decode_text(content: bytes) -> str | bytes:
@@ -123,7 +131,8 @@ class Codec:
     def __init__(self, serializer: Serializer | None, strict: bool = False) -> None:
         self.serializer, self.strict = serializer, strict
         self.is_plain = serializer is None and not strict  # dump() does nothing
-        self.encode, self.pack, self.decode = encode, pack, decode
+        self.pack: Callable[[Any], wire.Packed] = pack
+        self.encode, self.decode = encode, decode
         if self.is_plain:
             return
         if serializer is not None and not all(callable(getattr(serializer, name, None)) for name in ("dumps", "loads")):

@@ -1,0 +1,58 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Extracts the values from the result of a DictGet or DictGetMany while it is still in the receive buffer. The protobuf
+library would copy each value three times, and spend more on a short one than the node does."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from .._base import wire
+from .._base.wire import take_varint
+from .values import DATA_TAG, TEXT_TAG
+
+COPIED_BYTES_MAX = 32768  # a shorter result is copied first, since bytes are faster to slice than a memoryview
+DictEntry = wire.MESSAGES["mcomp.v1.DictEntry"]
+
+
+def parse_values(result: wire.Buffer) -> list[Any]:
+    """Returns an item for each entry: None for a missing key, bytes or str, or else the Value message. Raises
+    Malformed."""
+    at, end = 0, len(result)
+    is_copy = end <= COPIED_BYTES_MAX
+    data: Any = bytes(result) if is_copy else result
+    values: list[Any] = []
+    try:
+        while at < end and data[at] == 0x0A:  # any other field is one that a later server has added
+            size, begin = data[at + 1], at + 2
+            if size > 0x7F:
+                size, begin = take_varint(data, at + 1, end)
+            at = begin + size
+            if not 0 < at <= end:
+                raise wire.Malformed("truncated entry")
+            if size < 4 or data[begin] != 0x12:
+                values.append(_parse_entry(data[begin:at]) if size else None)
+                continue
+            value_size, tag_at = data[begin + 1], begin + 2
+            if value_size < 0x80:
+                length, start = data[begin + 3], begin + 4
+            else:
+                value_size, tag_at = take_varint(data, begin + 1, at)
+                length, start = take_varint(data, tag_at + 1, at)
+            tag, stop = data[tag_at], start + length
+            if not stop == tag_at + value_size <= at or (tag != TEXT_TAG and tag != DATA_TAG):
+                values.append(_parse_entry(data[begin:at]))
+            elif tag == DATA_TAG:
+                values.append(data[start:stop] if is_copy else bytes(data[start:stop]))
+            else:
+                try:
+                    values.append(data[start:stop].decode() if is_copy else str(data[start:stop], "utf-8"))
+                except UnicodeDecodeError:
+                    values.append(bytes(data[start:stop]))
+    except IndexError:
+        raise wire.Malformed("truncated entry") from None
+    return values
+
+
+def _parse_entry(data: wire.Buffer) -> Any:
+    entry = wire.parse(DictEntry, bytes(data))
+    return entry.value if entry.version else None
