@@ -31,12 +31,16 @@ var longAgo = time.Unix(1, 0) // a deadline that interrupts whoever waits for th
 type request struct {
 	op       []byte                 // the operation: an encoded field of mcomp.v1.Request
 	data     []byte                 // the end of it, in the caller's memory
+	more     [][]byte               // follows data, also in the caller's memory
 	into     []byte                 // of a Read: the caller's memory for the answer's data
 	accept   func(*pbResponse) bool // of others: whether an answer OK is one to this request
-	entries  *[]byte                // of a DictGetMany: the caller's buffer for the encoded result
+	entries  *[]byte                // of a DictGetMany: the caller's buffer for the encoded response
 	deadline time.Time
 	once     bool // it does harm when it is sent again
 	step     bool // it does something to a dictionary: NotFound says that this is elsewhere, and that nothing was done
+
+	followsRelease bool   // a lock request: one other request in flight is probably its caller's last Release
+	onFailure      func() // runs in a new goroutine unless the outcome is Done; for a request that no caller waits for
 
 	id       uint64
 	done     chan struct{} // has room for one: the connection is through with the request
@@ -47,6 +51,8 @@ type request struct {
 	again    bool        // a new attempt may go better, if it does no harm to do it twice; after a pause if it was refused
 	renewed  bool        // the node has another region epoch, so the bytes may be another region's; nothing was done
 }
+
+func (r *request) size() int { return len(r.op) + len(r.data) + totalBytes(r.more) }
 
 // moved says whether the dictionary is elsewhere, or the region may be gone.
 func (r *request) moved() bool {
@@ -67,7 +73,7 @@ type conn struct {
 	useful     bool          // something was answered; belongs to read
 	farewell   bool          // the node is stopping, and has begun nothing that it has not answered; belongs to read
 	wrote      chan struct{} // closed when write has ended
-	alone      []byte        // the last frame of sendAlone
+	alone      frameList     // the frame of sendAlone
 	aloneAt    time.Time     // when sendAlone last ran
 	sender     sender        // sends it
 
@@ -132,7 +138,7 @@ func (c *conn) begin(r *request) {
 		c.finish(r, NotDone)
 		return
 	}
-	if bytes, most := len(r.op)+len(r.data), c.theirs.MaxMessage; uint64(bytes+headBytes) > most+frameOverhead { // the node would close the connection
+	if bytes, most := r.size(), c.theirs.MaxMessage; uint64(bytes+headBytes) > most+frameOverhead { // the node would close the connection
 		r.fail = c.node.failf(InvalidArgument, nil, "a request of %d bytes, and server.max_message is %d: make it smaller", bytes, most)
 		c.finish(r, NotDone)
 		return
@@ -140,46 +146,14 @@ func (c *conn) begin(r *request) {
 	if c.watchdog != nil {
 		c.watchdog.arm()
 	}
-	if c.sending || len(c.queue)+len(c.underWay) > 0 || len(r.op)+len(r.data) > inlineBytes || c.tls != nil || !c.sendAlone(r) {
+	if c.maySendAlone(r) {
+		c.sendAlone(r)
+	} else {
 		c.queue = append(c.queue, r)
 	}
 	if len(c.queue) > 0 || c.closing {
 		c.wake.Signal()
 	}
-}
-
-// sendAlone sends the only request from its caller's goroutine, so that write need not wake up for it. What comes meanwhile is left to write; so is the request
-// itself if the socket does not take it at once: then the result is false. It needs c.mu, and gives it back meanwhile.
-func (c *conn) sendAlone(r *request) bool {
-	c.sending = true
-	c.last++
-	r.id = c.last
-	c.underWay[r.id] = r
-	c.mu.Unlock()
-	now := time.Now()
-	c.alone = append(appendFrame(c.alone[:0], r.id, timeoutMs(r.deadline, now), r.op, len(r.data)), r.data...)
-	sent := c.sender.send(c.alone, r.once && c.mayHaveEnded(now))
-	c.aloneAt = now
-	c.mu.Lock()
-	c.sending = false
-	switch sent {
-	case len(c.alone):
-		c.sent = r.id
-	case 0:
-		delete(c.underWay, r.id)
-		c.last--
-		return false
-	default: // hardly ever, as nothing else is under way. The node cannot obey a part of a message, so it is sent again on the next connection
-		c.socket.Close()
-	}
-	return true
-}
-
-// mayHaveEnded reports whether sendAlone must check for the end of the connection before it sends. On a Unix socket, the write itself fails if the node has
-// closed or exited, which leaves only a node that is evicting an idle connection.
-func (c *conn) mayHaveEnded(now time.Time) bool {
-	_, isUnix := c.socket.(*net.UnixConn)
-	return !isUnix || now.Sub(c.aloneAt) > time.Millisecond
 }
 
 // wait returns when the request was answered, when the connection is lost, or when ctx ends. From then on nobody touches the caller's memory.
@@ -229,6 +203,9 @@ func (c *conn) leave(r *request) {
 func (c *conn) finish(r *request, outcome Outcome) {
 	delete(c.underWay, r.id)
 	r.outcome = outcome
+	if outcome != Done && r.onFailure != nil {
+		go r.onFailure()
+	}
 	r.done <- struct{}{}
 }
 
@@ -292,9 +269,8 @@ func (c *conn) end() {
 // what the node still had to say.
 func (c *conn) write() {
 	var batch []*request
-	var buffer []byte
 	var ends []int64 // of the requests, counted from the beginning of the batch
-	var room net.Buffers
+	var frames frameList
 	for {
 		alone := false
 		batch, alone = c.take(batch[:0])
@@ -306,9 +282,13 @@ func (c *conn) write() {
 			c.closeWrite()
 			return
 		}
-		first := batch[0].id
-		room, buffer, ends = encode(batch, room[:0], buffer[:0], ends[:0])
-		written, err := c.send(room)
+		first, now := batch[0].id, time.Now()
+		ends = ends[:0]
+		for _, r := range batch {
+			ends = append(ends, int64(frames.add(r, now)))
+		}
+		written, err := c.send(frames.finish())
+		frames.reset()
 		if err != nil {
 			c.mu.Lock()
 			defer c.mu.Unlock()
@@ -335,7 +315,7 @@ func (c *conn) take(batch []*request) (_ []*request, alone bool) {
 	alone, c.sending = len(c.underWay) == 0, true
 	bytes := 0
 	for _, r := range c.queue {
-		if bytes += len(r.data); bytes > batchBytes && len(batch) > 0 {
+		if bytes += len(r.data) + totalBytes(r.more); bytes > batchBytes && len(batch) > 0 {
 			break
 		}
 		c.last++
@@ -345,23 +325,6 @@ func (c *conn) take(batch []*request) (_ []*request, alone bool) {
 	}
 	c.queue = c.queue[:copy(c.queue, c.queue[len(batch):])]
 	return batch, alone
-}
-
-func encode(batch []*request, frames net.Buffers, buffer []byte, ends []int64) (net.Buffers, []byte, []int64) {
-	now := time.Now()
-	from, long := 0, 0
-	for _, r := range batch {
-		buffer = appendFrame(buffer, r.id, timeoutMs(r.deadline, now), r.op, len(r.data))
-		if len(r.data) <= inlineBytes {
-			buffer = append(buffer, r.data...)
-		} else {
-			frames = append(frames, buffer[from:], r.data)
-			from = len(buffer)
-			long += len(r.data)
-		}
-		ends = append(ends, int64(len(buffer)+long))
-	}
-	return append(frames, buffer[from:]), buffer, ends
 }
 
 // send writes the frames from the memory that they are in or, once somebody wants his back, from a copy.
@@ -457,7 +420,7 @@ func (c *conn) readShort(size int) *Error {
 	if err != nil {
 		return c.node.explainEnd(err)
 	}
-	fail := c.answer(body)
+	fail := c.answer(body, nil)
 	c.in.Discard(size)
 	return fail
 }
@@ -472,14 +435,20 @@ func (c *conn) readLong(size int) *Error {
 		c.in.Discard(at)
 		return c.fill(id, size-at)
 	}
-	body := make([]byte, size)
+	buffer := bufferPool.Get().(*[]byte)
+	defer freeBuffer(buffer)
+	if cap(*buffer) < size {
+		*buffer = make([]byte, size)
+	}
+	body := (*buffer)[:size]
 	if _, err = io.ReadFull(c.in, body); err != nil {
 		return c.node.explainEnd(err)
 	}
-	return c.answer(body)
+	return c.answer(body, buffer)
 }
 
-func (c *conn) answer(body []byte) *Error {
+// answer processes a response. If buffer is not nil, it holds body, and may be exchanged for another one.
+func (c *conn) answer(body []byte, buffer *[]byte) *Error {
 	if id, at, ok := readAnswer(body, len(body)); ok {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -492,7 +461,7 @@ func (c *conn) answer(body []byte) *Error {
 	}
 	response := fastDecodeResponse(body)
 	if response == nil {
-		if c.deliverEntries(body) {
+		if c.deliverEntries(body, buffer) {
 			return nil
 		}
 		response = new(pbResponse)
@@ -510,7 +479,7 @@ func (c *conn) answer(body []byte) *Error {
 }
 
 // deliverEntries hands the result of a DictGetMany to its caller without decoding it. It returns false for any other response.
-func (c *conn) deliverEntries(body []byte) bool {
+func (c *conn) deliverEntries(body []byte, buffer *[]byte) bool {
 	id, result := encodedEntries(body)
 	if result == nil {
 		return false
@@ -521,7 +490,11 @@ func (c *conn) deliverEntries(body []byte) bool {
 	if r == nil || r.entries == nil {
 		return false
 	}
-	*r.entries = append((*r.entries)[:0], result...)
+	if buffer != nil {
+		*r.entries, *buffer = body, *r.entries
+	} else {
+		*r.entries = append((*r.entries)[:0], body...)
+	}
 	c.finish(r, Done)
 	return true
 }

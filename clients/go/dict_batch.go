@@ -12,10 +12,11 @@ import (
 )
 
 const (
-	dictKeyMax     = 1024    // bytes of a key
-	batchKeysMax   = 1024    // keys in one request
-	batchValueMax  = 4000    // bytes of a value in a request; longer ones are sent as steps
-	batchPooledMax = 1 << 20 // larger buffers are not reused
+	dictKeyMax      = 1024    // bytes of a key
+	batchKeysMax    = 1024    // keys in one request
+	batchValueMax   = 4000    // longer values are sent without a copy. Servers before 0.5 refuse them in a batch
+	batchRequestMax = 1 << 20 // a node hands much longer requests to a worker thread
+	batchPooledMax  = 2 << 20 // larger buffers are not reused
 )
 
 // GetMany reads any number of keys, usually with one round trip to each node. `into` points to a map with string keys, which is replaced by a new one that has
@@ -86,7 +87,7 @@ func fillCommonMap(into any, items []batchItem) bool {
 	case *map[string]string:
 		return fillMap(m, items, func(v *pbValue) (string, bool) {
 			_, is := v.GetValue().(*pbValue_Text)
-			return string(v.GetText()), is
+			return stringOf(v.GetText()), is
 		})
 	case *map[string]any:
 		return fillMap(m, items, func(v *pbValue) (any, bool) {
@@ -152,7 +153,7 @@ func (b *batch) addEntries(entries any) (fail *Error) {
 	switch m := entries.(type) {
 	case map[string][]byte:
 		for key, data := range m {
-			if fail = addEntry(b, key, valueDataField, data); fail != nil {
+			if fail = b.addEntry(key, valueDataField, data); fail != nil {
 				return fail
 			}
 		}
@@ -160,6 +161,13 @@ func (b *batch) addEntries(entries any) (fail *Error) {
 	case map[string]string:
 		for key, text := range m {
 			if fail = b.addText(key, text); fail != nil {
+				return fail
+			}
+		}
+		return nil
+	case map[string]any:
+		for key, value := range m {
+			if fail = b.addValue(key, value); fail != nil {
 				return fail
 			}
 		}
@@ -178,26 +186,29 @@ func (b *batch) addEntries(entries any) (fail *Error) {
 }
 
 func (b *batch) addText(key, text string) *Error {
-	if !utf8.ValidString(text) {
-		return b.addValue(key, text) // which may refuse it
+	if b.dict.grid.config.StrictValues && !utf8.ValidString(text) {
+		return b.addValue(key, text) // which refuses it
 	}
-	return addEntry(b, key, valueTextField, text)
+	return b.addEntry(key, valueTextField, bytesOf(text))
 }
 
 func (b *batch) addValue(key string, value any) *Error {
+	if text, is := value.(string); is && !b.dict.grid.config.StrictValues && len(text) <= valueBytesMax {
+		return b.addText(key, text)
+	}
 	encoded, fail := b.dict.grid.encodeValue(value)
 	if fail != nil {
 		return failf(fail.Status, "key %q: %s", key, fail.Text)
 	}
 	if field, data := valuePayload(encoded); field != 0 {
-		return addEntry(b, key, field, data)
+		return b.addEntry(key, field, data)
 	}
 	number, _ := proto.Marshal(encoded) // cannot fail for a number
-	return addEntry(b, key, 0, number)
+	return b.addEntry(key, 0, number)
 }
 
 // addEntry encodes a DictItem whose Value has `data` in the given field. If the field is 0, data is the encoded Value.
-func addEntry[T string | []byte](b *batch, key string, field protowire.Number, data T) *Error {
+func (b *batch) addEntry(key string, field protowire.Number, data []byte) *Error {
 	fail := checkKey(key)
 	if fail == nil {
 		fail = b.dict.grid.checkValueBytes(len(data))
@@ -214,6 +225,10 @@ func addEntry[T string | []byte](b *batch, key string, field protowire.Number, d
 	if field != 0 {
 		out = appendHeader(out, field, len(data))
 	}
-	b.addItem(key, append(out, data...), len(data) > batchValueMax)
+	if len(data) > batchValueMax {
+		b.addItem(key, out, data)
+	} else {
+		b.addItem(key, append(out, data...), nil)
+	}
 	return nil
 }

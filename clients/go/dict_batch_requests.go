@@ -42,8 +42,8 @@ type batch struct {
 
 type batchItem struct {
 	key      string
-	from, to int  // the item's bytes in batch.encoded
-	long     bool // the value is too long for a batch request
+	from, to int    // the item's bytes in batch.encoded
+	long     []byte // a long value, which follows these bytes and stays in the caller's memory
 	done     bool
 	entry    []byte  // result of GetMany: an encoded DictEntry
 	response *[]byte // holds the entries of the request that started with this item
@@ -86,7 +86,7 @@ func (b *batch) free() {
 }
 
 // addItem adds the item that `encoded` has in addition to b.encoded.
-func (b *batch) addItem(key string, encoded []byte, long bool) {
+func (b *batch) addItem(key string, encoded []byte, long []byte) {
 	b.items = append(b.items, batchItem{key: key, from: len(b.encoded), to: len(encoded), long: long})
 	b.encoded = encoded
 }
@@ -96,7 +96,7 @@ func (b *batch) runWithKeys(ctx context.Context, keys []string) error {
 		if fail := checkKey(key); fail != nil {
 			return fail.of(b.op, nil, nil)
 		}
-		b.addItem(key, append(appendHeader(b.encoded, batchItemsField, len(key)), key...), false)
+		b.addItem(key, append(appendHeader(b.encoded, batchItemsField, len(key)), key...), nil)
 	}
 	return b.run(ctx)
 }
@@ -180,14 +180,20 @@ func (b *batch) failure(err error) error {
 // runShare processes the items of one part. It returns errMoved if the remaining ones have to be distributed again.
 func (b *batch) runShare(ctx context.Context, region *partRegion, items []*batchItem) error {
 	n := b.dict.grid.nodeAt(region.part.Address)
-	for needsStep := false; len(items) > 0; {
-		var done int
+	for needsStep, acceptsLong := false, true; len(items) > 0; {
+		done, next := 0, items
+		if !acceptsLong {
+			next = items[:countShort(items)]
+		}
 		var err error
-		if needsStep || items[0].long {
+		if needsStep || len(next) == 0 {
 			done, needsStep, err = 1, false, b.runStep(ctx, items[0])
 		} else {
 			err = n.grid.observed(ctx, b.op, n.number, func(ctx context.Context) (err error) {
-				done, needsStep, err = b.send(ctx, n, region.part, items)
+				done, needsStep, err = b.send(ctx, n, region.part, next)
+				if errors.Is(err, InvalidArgument) && acceptsLong && countShort(next) < len(next) { // an older server, which has changed nothing
+					acceptsLong, err = false, nil
+				}
 				return err
 			})
 		}
@@ -206,12 +212,20 @@ func (b *batch) runShare(ctx context.Context, region *partRegion, items []*batch
 	return nil
 }
 
+// countShort returns the number of items before the first long value.
+func countShort(items []*batchItem) (count int) {
+	for count < len(items) && items[count].long == nil {
+		count++
+	}
+	return count
+}
+
 // runStep puts or removes one key with a step, which also grows the part if it is full.
 func (b *batch) runStep(ctx context.Context, item *batchItem) error {
 	step := &pbStep{Step: &pbStep_DictRemove{DictRemove: &pbDictRemove{Key: []byte(item.key)}}}
 	if b.batchKind == putManyKind {
 		one := new(pbDictPutMany)
-		if err := proto.Unmarshal(b.encoded[item.from:item.to], one); err != nil {
+		if err := proto.Unmarshal(append(b.encoded[item.from:item.to:item.to], item.long...), one); err != nil {
 			return failf(Internal, "the entry %q was encoded wrongly: %v", item.key, err).of(b.op, nil, nil)
 		}
 		step.Step = &pbStep_DictPut{DictPut: &pbDictPut{Key: one.Items[0].Key, Value: one.Items[0].Value, ExpireMs: b.expireMs}}
@@ -226,22 +240,26 @@ func (b *batch) runStep(ctx context.Context, item *batchItem) error {
 	return err
 }
 
-// appendRequest encodes as many of the items as fit into one request, at least one, and returns their number.
-func (b *batch) appendRequest(out []byte, part *pbPart, items []*batchItem, maxMessage uint64) (_ []byte, count int) {
+// encodeRequest puts as many of the items as fit into r, at least one, and returns their number. It uses the buffer for all but long values.
+func (b *batch) encodeRequest(r *request, buffer *[]byte, part *pbPart, items []*batchItem, maxMessage uint64) (count int) {
 	size := 0
 	for _, item := range items {
-		if count > 0 && (count == batchKeysMax || item.long || uint64(size+item.to-item.from) > maxMessage) {
+		grown := size + item.to - item.from + len(item.long)
+		if count > 0 && (count == batchKeysMax || grown > batchRequestMax || uint64(grown) > maxMessage) {
 			break
 		}
-		count, size = count+1, size+item.to-item.from
+		count, size = count+1, grown
 	}
 	var first, second [64]byte
 	fields := appendNumber(appendBytes(second[:0], 1, appendPart(first[:0], part)), 3, b.expireMs)
-	out = append(appendHeader(out, b.field, len(fields)+size), fields...)
+	out, listed := append(appendHeader((*buffer)[:0], b.field, len(fields)+size), fields...), 0
 	for _, item := range items[:count] {
-		out = append(out, b.encoded[item.from:item.to]...)
+		if out = append(out, b.encoded[item.from:item.to]...); item.long != nil {
+			r.more, listed = append(r.more, out[listed:], item.long), len(out)
+		}
 	}
-	return out, count
+	r.more, *buffer = append(r.more, out[listed:]), out
+	return count
 }
 
 // accepts reports whether a response can be that to a request with `count` items.
@@ -269,9 +287,8 @@ func (b *batch) send(ctx context.Context, n *node, part *pbPart, items []*batchI
 		if fail != nil {
 			return 0, false, fail.within(ctx).of(b.op, nil, nil)
 		}
-		op, count := b.appendRequest((*buffer)[:0], part, items, c.maxMessage)
-		*buffer = op
-		r := &request{op: op, once: b.changes, step: true, done: make(chan struct{}, 1)}
+		r := &request{once: b.changes, step: true, done: make(chan struct{}, 1)}
+		count := b.encodeRequest(r, buffer, part, items, c.maxMessage)
 		r.accept = func(response *pbResponse) bool { return b.accepts(response, count) }
 		r.deadline, _ = ctx.Deadline()
 		if b.batchKind == getManyKind {
@@ -305,10 +322,11 @@ func (b *batch) receive(n *node, r *request, items []*batchItem) (done int, need
 		}
 		return int(result.Done), result.NeedsStep, nil
 	}
+	_, result := encodedEntries(*r.entries)
 	if r.response != nil { // the response had an unusual layout, and went through the generated decoder
-		*r.entries, _ = proto.Marshal(r.response.GetDictGetMany())
+		result, _ = proto.Marshal(r.response.GetDictGetMany())
 	}
-	if done = splitEntries(*r.entries, items); done == 0 {
+	if done = splitEntries(result, items); done == 0 {
 		return 0, false, n.failf(Internal, nil, "invalid response: its entries do not match the keys").of(b.op, nil, nil)
 	}
 	return done, false, nil

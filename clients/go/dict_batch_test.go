@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"google.golang.org/protobuf/encoding/protodelim"
 )
 
 // The scenarios in test/clients cover what all languages share. These tests cover Go's types, concurrency and failures.
@@ -71,11 +73,42 @@ func TestBatches(t *testing.T) {
 	expectRoundTrip(t, d, entries)
 	expectEqual(t, requests.Load(), int32(2))
 
+	_, entries = numberedEntries(6, 300000)
+	var first, second string
+	expectRoundTrip(t, d, entries)
+	d.Get(ctx, "key 1", &first)
+	d.Get(ctx, "key 2", &second) // reuses the receive buffer
+	expectEqual(t, first == entries["key 1"] && second == entries["key 2"], true)
+
 	keys, entries := numberedEntries(3*batchKeysMax, 10)
 	expectRoundTrip(t, d, entries)
 	found, err := d.DeleteMany(ctx, append(keys, keys[0], "missing"))
 	check(t, err)
 	expectEqual(t, found, len(keys))
+}
+
+// Long values share a request. If the server refuses that, each gets a step.
+func TestLongValuesInBatchOfOlderServer(t *testing.T) {
+	g, node, receive := dialFake(t)
+	d, ended := g.Dict("d"), make(chan error)
+	d.cache.parts = []*partRegion{{part: &pbPart{Length: 1 << 20, Id: 1}}}
+	_, entries := numberedEntries(2, batchValueMax+1)
+	go func() { ended <- d.PutMany(patient(t), entries) }()
+	respond := func(status pbStatus, response *pbResponse) *pbRequest {
+		request := receive()
+		response.Id, response.Status = request.Id, status
+		protodelim.MarshalTo(node, response)
+		return request
+	}
+	expectEqual(t, len(respond(pbStatus_STATUS_INVALID_ARGUMENT, &pbResponse{}).GetDictPutMany().GetItems()), 2)
+	respond(pbStatus_STATUS_OK, &pbResponse{Result: &pbResponse_OpenSession{OpenSession: &pbOpenSessionResult{Generation: 1, Lanes: lanesOfSession}}})
+	stored, committed := map[string]string{}, &pbTransactionResult{Outcome: pbTransactionResult_OUTCOME_COMMITTED, Steps: []*pbStepResult{{}}}
+	for range entries {
+		put := respond(pbStatus_STATUS_OK, &pbResponse{Result: &pbResponse_Transaction{Transaction: committed}}).GetExecuteSteps().Items.Steps[0].GetDictPut()
+		stored[string(put.Key)] = string(put.Value.GetText())
+	}
+	check(t, <-ended)
+	expectEqual(t, stored, entries)
 }
 
 // The dictionary outgrows its node during a batch. A second handle still has the old parts when it reads, and a third when it clears.

@@ -9,9 +9,16 @@ import (
 	"math"
 	"reflect"
 	"unicode/utf8"
+	"unsafe"
 )
 
 const valueBytesMax = 1 << 20
+
+// bytesOf returns the bytes of a string without copying them. They must not be modified.
+func bytesOf(text string) []byte { return unsafe.Slice(*(**byte)(unsafe.Pointer(&text)), len(text)) }
+
+// stringOf converts Value.text without copying it. Each decoded Value has its own bytes, which are never modified.
+func stringOf(text []byte) string { return *(*string)(unsafe.Pointer(&text)) }
 
 // encodeValue converts a Go value to the typed representation that all clients share.
 func encodeValue(value any) (*pbValue, *Error) {
@@ -101,7 +108,7 @@ func encodeAny(value any) (*pbValue, *Error) {
 			return encodeAny(v.Bytes())
 		}
 	case reflect.String:
-		return &pbValue{Value: &pbValue_Text{Text: []byte(v.String())}}, nil
+		return &pbValue{Value: &pbValue_Text{Text: bytesOf(v.String())}}, nil
 	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
 		return &pbValue{Value: &pbValue_Integer{Integer: v.Int()}}, nil
 	case reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64, reflect.Uintptr:
@@ -164,7 +171,7 @@ func decodeValue(op, key string, value *pbValue, into any) error {
 		}
 	case *pbValue_Text:
 		if fits = variable.Kind() == reflect.String; fits {
-			variable.SetString(string(v.Text))
+			variable.SetString(stringOf(v.Text))
 		}
 	case *pbValue_Integer:
 		fits = setInteger(variable, v.Integer)
@@ -208,7 +215,7 @@ func naturalValue(value *pbValue) (natural any, err error) {
 	case *pbValue_Data:
 		natural = v.Data
 	case *pbValue_Text:
-		natural = string(v.Text)
+		natural = stringOf(v.Text)
 	case *pbValue_Integer:
 		natural = v.Integer
 	case *pbValue_Real:

@@ -157,7 +157,7 @@ func fastDecodeEntry(id uint64, f fieldReader) *pbResponse {
 	if data == nil || len(inner.rest) > 0 || len(entry.rest) > 0 {
 		return nil
 	}
-	data = append(make([]byte, 0, len(data)), data...)
+	data = clone(data)
 	switch field {
 	case valueDataField:
 		a.value.Value = &pbValue_Data{Data: data}
@@ -171,6 +171,13 @@ func fastDecodeEntry(id uint64, f fieldReader) *pbResponse {
 	a.entry.Value, a.result.Entry, a.has.DictGet = &a.value, &a.entry, &a.result
 	a.response.Id, a.response.Status, a.response.Result = id, pbStatus_STATUS_OK, &a.has
 	return &a.response
+}
+
+// clone copies data. For this form, the compiler does not zero the new memory first.
+func clone(data []byte) []byte {
+	copied := make([]byte, len(data))
+	copy(copied, data)
+	return copied
 }
 
 // encodedEntries returns the id and the DictGetManyResult of a successful response, or nil for any other response.
@@ -211,7 +218,7 @@ type entryDecoder struct {
 	text  pbValue_Text
 }
 
-// decode returns the value of an entry, or nil if the key is missing. The value is valid until the next call. Text points into `entry`; other bytes are copies.
+// decode returns the value of an entry, or nil if the key is missing. The value is valid until the next call, but its bytes are a copy.
 func (d *entryDecoder) decode(entry []byte) (*pbValue, error) {
 	if len(entry) == 0 {
 		return nil, nil
@@ -224,10 +231,10 @@ func (d *entryDecoder) decode(entry []byte) (*pbValue, error) {
 		switch field, _, data := f.next(); {
 		case data == nil || len(f.rest) > 0:
 		case field == valueDataField:
-			d.value.Value, d.data.Data = &d.data, append([]byte{}, data...)
+			d.value.Value, d.data.Data = &d.data, clone(data)
 			return &d.value, nil
 		case field == valueTextField:
-			d.value.Value, d.text.Text = &d.text, data
+			d.value.Value, d.text.Text = &d.text, clone(data)
 			return &d.value, nil
 		}
 	}

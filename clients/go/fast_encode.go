@@ -166,6 +166,40 @@ func appendPut(b []byte, put *pbDictPut) []byte {
 	} else {
 		b = appendBytes(appendHeader(b, 2, 1+protowire.SizeBytes(len(data))), field, data)
 	}
+	return appendPutOptions(b, put)
+}
+
+// splitPut is like appendSteps for a put of bytes, text or JSON, but does not copy the value, which belongs between head and tail. head is nil for any other
+// step.
+func splitPut(b []byte, id transactionId, step *pbStep) (head, value, tail []byte) {
+	put, kind := step.GetDictPut(), protowire.Number(2)
+	if put == nil {
+		put, kind = step.GetDictPutKeepExpiry(), 15
+	}
+	if put == nil || len(put.Key) == 0 {
+		return nil, nil, nil
+	}
+	field, value := valuePayload(put.Value)
+	if field == 0 {
+		return nil, nil, nil
+	}
+	var buffers [3][40]byte
+	name, part, options := appendTransactionId(buffers[0][:0], id), appendPart(buffers[1][:0], step.Part), appendPutOptions(buffers[2][:0], put)
+	valueSize := sizeOfBytes(len(value))
+	putSize := sizeOfBytes(len(put.Key)) + sizeOfBytes(valueSize) + len(options)
+	stepSize := sizeOfBytes(len(part)) + protowire.SizeTag(kind) + protowire.SizeBytes(putSize)
+	b = appendHeader(b, 62, sizeOfBytes(len(name))+sizeOfBytes(sizeOfBytes(stepSize)))
+	b = appendHeader(appendHeader(appendBytes(b, 1, name), 2, sizeOfBytes(stepSize)), 5, stepSize)
+	b = appendBytes(appendHeader(appendBytes(b, 1, part), kind, putSize), 1, put.Key)
+	b = append(appendHeader(appendHeader(b, 2, valueSize), field, len(value)), options...)
+	return b[:len(b)-len(options)], value, b[len(b)-len(options):]
+}
+
+// sizeOfBytes returns the length of a length-delimited field with a number below 16.
+func sizeOfBytes(length int) int { return 1 + protowire.SizeBytes(length) }
+
+// appendPutOptions encodes the fields of a DictPut that follow its value.
+func appendPutOptions(b []byte, put *pbDictPut) []byte {
 	b = appendNumber(b, 3, put.ExpireMs)
 	switch only := put.Only.(type) {
 	case *pbDictPut_IfAbsent:

@@ -22,7 +22,7 @@ func TestFastEncoderMatchesGeneratedCode(t *testing.T) {
 		for _, put := range []*pbDictPut{{}, {Key: []byte("a"), ExpireMs: 1000}, {Key: make([]byte, 1000), Only: &pbDictPut_IfAbsent{IfAbsent: true}},
 			{Key: []byte("a"), Only: &pbDictPut_IfPresent{IfPresent: true}}} {
 			put.Value = value
-			steps = append(steps, &pbStep{Part: part, Step: &pbStep_DictPut{DictPut: put}})
+			steps = append(steps, &pbStep{Part: part, Step: &pbStep_DictPut{DictPut: put}}, &pbStep{Part: part, Step: &pbStep_DictPutKeepExpiry{DictPutKeepExpiry: put}})
 		}
 	}
 	steps = append(steps, &pbStep{Part: &pbPart{}, Step: &pbStep_DictRemove{DictRemove: &pbDictRemove{Key: []byte("a"), WantBefore: true}}})
@@ -33,6 +33,9 @@ func TestFastEncoderMatchesGeneratedCode(t *testing.T) {
 				expected, err := proto.Marshal(&pbRequest{Op: &pbRequest_ExecuteSteps{ExecuteSteps: execute}})
 				if found := appendSteps(nil, id, step, waitMs); err != nil || !bytes.Equal(found, expected) {
 					t.Errorf("%v: %x instead of %x, %v", execute, found, expected, err)
+				}
+				if head, value, tail := splitPut(nil, id, step); head != nil && waitMs == 0 {
+					expectEqual(t, bytes.Join([][]byte{head, value, tail}, nil), expected)
 				}
 			}
 		}

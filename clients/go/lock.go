@@ -10,6 +10,7 @@ import (
 	"math"
 	"os"
 	"strings"
+	"sync"
 	"time"
 	"unicode/utf8"
 )
@@ -103,8 +104,7 @@ func (g *Grid) takeLock(ctx context.Context, place string, address uint64, optio
 		take.WaitMs = 0
 	}
 	if take.Name == "" {
-		host, _ := os.Hostname()
-		take.Name = fmt.Sprintf("%s %d", host, os.Getpid())
+		take.Name = defaultHolderName()
 	}
 	number := int(address / g.config.SegmentSize)
 	var lock *Lock
@@ -119,6 +119,19 @@ func (g *Grid) takeLock(ctx context.Context, place string, address uint64, optio
 		return nil, err
 	}
 	return lock, nil
+}
+
+var holderName struct {
+	once sync.Once
+	text string
+}
+
+func defaultHolderName() string {
+	holderName.once.Do(func() {
+		host, _ := os.Hostname()
+		holderName.text = fmt.Sprintf("%s %d", host, os.Getpid())
+	})
+	return holderName.text
 }
 
 // Election blocks until this program is the leader, that is, holds the lock. It leads until it calls Release or the lock is lost. WatchLock reports the leader.

@@ -76,7 +76,7 @@ type timedRequest struct {
 
 func newTimedRequest(message *pbRequest, accept func(*pbResponse) bool) *timedRequest {
 	op, _ := proto.Marshal(message)
-	return &timedRequest{request{op: op, accept: accept, done: make(chan struct{}, 1)}, sinceBoot()}
+	return &timedRequest{request{op: op, accept: accept, followsRelease: true, done: make(chan struct{}, 1)}, sinceBoot()}
 }
 
 // extendLease extends the lease after the node has responded to s. The caller must hold k.mu.
@@ -257,33 +257,38 @@ func (k *lockOwner) release(l *Lock) {
 	l.released, l.held = true, false
 	delete(k.locks, l)
 	s, c := newTimedRequest(message, accept), k.conn
+	s.onFailure = func() { k.repeatRelease(c, s, message) }
 	if c != nil { // send now, so that a subsequent Take finds the lock free
 		c.begin(&s.request)
+	} else {
+		go s.onFailure()
 	}
+}
+
+// repeatRelease resends a release that has failed on c. If c is nil, it was not sent yet.
+func (k *lockOwner) repeatRelease(c *conn, s *timedRequest, message *pbRequest) {
 	life := k.node.grid.life
-	go func() {
-		for {
-			if c != nil {
-				c.wait(life, &s.request)
-				if s.outcome == Done || !s.again || life.Err() != nil {
-					return
-				}
-				if s.refused {
-					pause(life, 1, renewRetryDelay, renewRetryDelay)
-				}
+	for {
+		if c != nil {
+			c.wait(life, &s.request)
+			if s.outcome == Done || !s.again || life.Err() != nil {
+				return
 			}
-			var fail *Error
-			if c, fail = k.connect(life); fail != nil {
-				if life.Err() != nil || fail.Status == Cancelled {
-					return
-				}
-				pause(life, 1, backoffLast, backoffLast)
-				continue
+			if s.refused {
+				pause(life, 1, renewRetryDelay, renewRetryDelay)
 			}
-			s = newTimedRequest(message, accept)
-			c.begin(&s.request)
 		}
-	}()
+		var fail *Error
+		if c, fail = k.connect(life); fail != nil {
+			if life.Err() != nil || fail.Status == Cancelled {
+				return
+			}
+			pause(life, 1, backoffLast, backoffLast)
+			continue
+		}
+		s = newTimedRequest(message, s.accept)
+		c.begin(&s.request)
+	}
 }
 
 // ---- lease renewal ----

@@ -3,6 +3,7 @@
 package mcomp
 
 import (
+	"bytes"
 	"context"
 	"sync"
 
@@ -13,6 +14,7 @@ import (
 type singleNodeTxn struct {
 	request request
 	voter   voter
+	tail    [1][]byte // for request.more
 }
 
 var singleNodePool = sync.Pool{New: func() any {
@@ -46,7 +48,11 @@ func (g *Grid) executeOnOneNode(ctx context.Context, t *transaction) (verdict, *
 		s.free()
 		return verdict{}, fail
 	}
-	v.encodeExecute(t)
+	if head, value, tail := splitPut(v.vote[:0], v.id, v.step); head != nil {
+		v.vote, r.data, r.more = head, value, append(s.tail[:0], tail)
+	} else {
+		v.encodeExecute(t)
+	}
 	v.votes, v.asked = 1, prepare
 	r.op, r.step, r.deadline = v.vote, v.hasSteps(), t.patience
 	c.begin(r)
@@ -57,6 +63,9 @@ func (g *Grid) executeOnOneNode(ctx context.Context, t *transaction) (verdict, *
 		n.giveLane(v.lane)
 		s.free()
 		return verdict{outcome: Done}, nil
+	}
+	if r.more != nil { // the ballot may outlive the call, so it needs a copy of the value
+		v.vote = bytes.Join([][]byte{r.op, r.data, r.more[0]}, nil)
 	}
 	b := g.newBallot(ctx, t)
 	b.voters = []voter{*v}

@@ -47,32 +47,47 @@ func isAtEnd(fd int) bool {
 	return n == 0 || (err != syscall.EAGAIN && err != syscall.EINTR)
 }
 
+const (
+	hasSender  = true
+	vectorsMax = 1024 // IOV_MAX
+)
+
 // A sender sends what the socket takes without waiting. It belongs to one goroutine at a time.
 type sender struct {
-	socket syscall.RawConn
-	write  func(fd uintptr)
-	frame  []byte
-	once   bool
-	sent   int
+	socket       syscall.RawConn
+	write, check func(fd uintptr)
+	vectors      []syscall.Iovec
+	sent         int
+	ended        bool
 }
 
 func (s *sender) start(socket stream) {
 	s.socket, _ = socket.SyscallConn()
-	s.write = func(fd uintptr) {
-		if s.once && isAtEnd(int(fd)) {
-			return
-		}
-		if n, err := syscall.Write(int(fd), s.frame); err == nil {
-			s.sent = n
+	s.check = func(fd uintptr) { s.ended = isAtEnd(int(fd)) }
+	s.write = func(fd uintptr) { // the socket never blocks, so the scheduler need not be told
+		if n, _, err := syscall.RawSyscall(syscall.SYS_WRITEV, fd, uintptr(unsafe.Pointer(&s.vectors[0])), uintptr(len(s.vectors))); err == 0 {
+			s.sent = int(n)
 		}
 	}
 }
 
-// send tells how much of the frame was sent. once: nothing is sent if the node has closed the connection, so it is certain that the frame is not obeyed.
-func (s *sender) send(frame []byte, once bool) int {
-	s.frame, s.once, s.sent = frame, once, 0
+// hasEnded is like the function of that name, but does not allocate.
+func (s *sender) hasEnded() bool {
+	return s.socket == nil || s.socket.Control(s.check) != nil || s.ended
+}
+
+// send returns how many bytes were sent. There must be a buffer, and none may be empty.
+func (s *sender) send(buffers [][]byte) int {
+	s.vectors, s.sent = s.vectors[:0], 0
+	for i := 0; i < len(buffers) && i < vectorsMax; i++ {
+		s.vectors = append(s.vectors, syscall.Iovec{Base: &buffers[i][0]})
+		s.vectors[i].SetLen(len(buffers[i]))
+	}
 	if s.socket != nil {
 		s.socket.Control(s.write)
+	}
+	for i := range s.vectors {
+		s.vectors[i].Base = nil
 	}
 	return s.sent
 }
@@ -82,7 +97,7 @@ const clockBoottime = 7 // CLOCK_BOOTTIME of clock_gettime(2)
 // sinceBoot goes on while the machine sleeps, as that of package time does not.
 func sinceBoot() time.Duration {
 	var now syscall.Timespec
-	if _, _, err := syscall.Syscall(syscall.SYS_CLOCK_GETTIME, clockBoottime, uintptr(unsafe.Pointer(&now)), 0); err != 0 {
+	if _, _, err := syscall.RawSyscall(syscall.SYS_CLOCK_GETTIME, clockBoottime, uintptr(unsafe.Pointer(&now)), 0); err != 0 {
 		return time.Since(started)
 	}
 	return time.Duration(now.Nano())

@@ -13,10 +13,14 @@ func setOptions(_, _ string, _ syscall.RawConn) error { return nil }
 
 func hasEnded(stream) bool { return false }
 
+const hasSender = false
+
 type sender struct{}
 
 func (*sender) start(stream) {}
 
-func (*sender) send([]byte, bool) int { return 0 }
+func (*sender) hasEnded() bool { return false }
+
+func (*sender) send([][]byte) int { return 0 }
 
 func sinceBoot() time.Duration { return time.Since(started) }

@@ -383,6 +383,19 @@ func (s *tlsSocket) send(frames *net.Buffers) (written int64, err error) {
 	}
 }
 
+// trySend encrypts frames, and sends the records that the socket takes without blocking. Its results are as for conn.trySend.
+func (s *tlsSocket) trySend(frames net.Buffers, to *sender) (rest net.Buffers, isSent bool) {
+	for i, frame := range frames {
+		if _, err := s.tls.Write(frame); err != nil {
+			return frames[i:], false
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.out = append(s.out[:0], s.out[to.send([][]byte{s.out}):]...)
+	return nil, len(s.out) == 0
+}
+
 // CloseWrite sends the TLS close alert and shuts down the sending side.
 func (s *tlsSocket) CloseWrite() error {
 	s.tls.CloseWrite()
