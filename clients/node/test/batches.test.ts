@@ -39,7 +39,7 @@ test("batches are encoded and decoded as by the generated code", () => {
         items = new BatchItems();
     VALUES.forEach((value, i) => items.addItem("k".repeat(1 + 10 * i), encodeInPlace(value)));
     for (const indexes of [[...VALUES.keys()], [1, 2, 3], [0, 7, 20]]) {
-        const data = items.select(indexes),
+        const data = Buffer.concat(items.select(indexes).map((content) => Buffer.from(content))),
             frame = Buffer.concat([encodeBatchHead(5, 9, "dictPutMany", part, 1n << 40n, data.length), data]);
         const {value: length, end} = getVarint(frame, 0, frame.length),
             {op} = fromBinary(RequestSchema, frame.subarray(end));
@@ -94,6 +94,21 @@ describe("dictionaries", () => {
                 await assert.rejects(call(), TypeError);
             assert.equal((await failure(dict.setMany({new: 1, "": 2}))).status, "INVALID_ARGUMENT");
             assert.equal(await dict.has("new"), false);
+        }),
+    );
+
+    test(
+        "keep long values intact while buffers are reused",
+        shared(async (grid) => {
+            const dict = grid.dict("d", {size: 8 * MIB}),
+                digits = Array.from({length: 60000}, (_, i) => i).join();
+            const values = [Buffer.from(digits), digits, 1, `ü${digits}`, {digits}, Buffer.alloc(300000, 7)],
+                entries = numbered(values.length, (i) => values[i]);
+            await dict.setMany(entries);
+            const found = await dict.getMany(entries.keys());
+            for (const [key, value] of entries) assert.ok(await dict.set(key, value, {ifPresent: true}));
+            assert.deepEqual(await Promise.all([...entries.keys()].map((key) => dict.get(key))), values);
+            assert.deepEqual(found, entries);
         }),
     );
 

@@ -7,7 +7,7 @@ import {test} from "node:test";
 import {encodeRequest, type Op} from "../src/wire/frame.js";
 import {DictPutSchema, ExecuteSchema, RequestSchema, ResponseSchema, Status} from "../src/gen/mcomp_pb.js";
 import {encodeExecute} from "../src/wire/items.js";
-import {decodeDictResponse, encodeGet, encodePut} from "../src/wire/steps.js";
+import {decodeDictResponse, encodeGet, encodeLongPut, encodePut} from "../src/wire/steps.js";
 
 const part = {address: 1n << 40n, length: 1n << 20n, id: (1n << 63n) + 5n},
     id = {session: 4000000000, lane: 15, generation: 1n << 62n, sequence: 1n << 50n};
@@ -60,7 +60,32 @@ test("gets and puts are encoded as by the generated code", () => {
             assert.equal(encodePut(1, 0, execute.id!, execute.items!.steps[0]!.part!, put) !== undefined, isSupported);
             check({case: "executeSteps", value: execute});
             check({case: "executeSteps", value: {...execute, waitMs: 5}});
+            for (const kind of value === values[0] ? (["dictPut", "dictPutKeepExpiry"] as const) : []) {
+                execute.items!.steps[0]!.step = {case: kind, value: put};
+                const {head, data} = encodeLongPut(1, 0, execute)!;
+                assert.deepEqual(
+                    Buffer.concat([head, ...(data as Uint8Array[])]),
+                    Buffer.from(encodeRequest(1, 0, {case: "executeSteps", value: execute})),
+                );
+            }
         }
+    }
+});
+
+test("locks are encoded and decoded as by the generated code", () => {
+    for (let word = 0xfedcba9876543210n; word > 0n; word >>= 1n) {
+        const fields = {address: word, owner: Buffer.alloc(16, 1), ticket: word, value: word - 1n, memory: word - 1n};
+        check({case: "release", value: fields});
+        check({
+            case: "take",
+            value: {...fields, shared: true, waitMs: 0xffffffff, leaseMs: 5, name: "ü", lock: "a", waitedUs: word},
+        });
+        const response = create(ResponseSchema, {
+            id: 1n,
+            status: Status.OK,
+            result: {case: "take", value: {...fields, taken: true, leaseMs: 1000, holder: word}},
+        });
+        assert.deepEqual(decodeDictResponse(toBinary(ResponseSchema, response)), response);
     }
 });
 

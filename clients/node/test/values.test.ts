@@ -11,7 +11,7 @@ function roundTrip(value: unknown): unknown {
 }
 
 function assertConverted(value: unknown): void {
-    assert.deepEqual(encode(value), {case: "json", value: Buffer.from(JSON.stringify(value))});
+    assert.deepEqual([encode(value).case, encode(value).value], ["json", Buffer.from(JSON.stringify(value))]);
 }
 
 describe("values", () => {

@@ -6,6 +6,7 @@ import {formatEndpoint, toEndpoint} from "../base/config.js";
 import {backoff, callAt, now, type Context} from "../base/context.js";
 import {type McompError, MEMORY_GONE, nothingWasDone, type Why} from "../base/errors.js";
 import {decodeResponse, encodeRequest, FRAME_OVERHEAD, FrameReader, type FrameSink, type Op, peekReadAnswer, toTimeout} from "../wire/frame.js";
+import {totalLength} from "../wire/text.js";
 import {type HelloResult, type Response, Status} from "../gen/mcomp_pb.js";
 import {Numbered} from "../base/lists.js";
 import {Outbox} from "./outbox.js";
@@ -446,8 +447,7 @@ export class Connection implements FrameSink, MonitoredConnection {
             if (!frame)
                 continue;
             outbox.put(frame.head);
-            if (frame.data)
-                outbox.put(frame.data);
+            frame.data?.forEach((content) => outbox.put(content));
             this.latest = piece;
         }
         this.isCrowded = this.underWay.size > 1;
@@ -460,7 +460,7 @@ export class Connection implements FrameSink, MonitoredConnection {
     private encodeOrRefuse(piece: Piece, time: number): Frame | undefined {
         let text: string;
         try {
-            const frame = piece.encode(piece.id, toTimeout(piece.deadline - time)), bytes = frame.head.length;
+            const frame = piece.encode(piece.id, toTimeout(piece.deadline - time)), bytes = frame.head.length + (frame.data ? totalLength(frame.data) : 0);
             if (bytes <= this.maxFrame)
                 return frame;
             text = `the request has ${bytes} bytes, and server.max_message is ${this.hello!.maxMessage}: use shorter keys and values, or fewer at a time`;

@@ -4,12 +4,12 @@
 // his call shares with others. That takes the memory of one request, until it is sent. Many short requests leave with one system call; and no more is handed
 // over than the socket takes soon, so that what it has not taken is known not to have been sent.
 import type {Socket} from "node:net";
+import type {Content} from "../wire/text.js";
 import {UnixSocket} from "./unix_socket.js";
 
 const BUFFER_BYTES = 128 * 1024;
 const BUFFERS = 4; // that the socket has at once
 const FREE = 33;   // that are kept to be used again: a frame of the usual max_message
-const SHORT_BYTES = 4096;
 const NOTHING = Buffer.alloc(0);
 
 interface Filled {
@@ -44,11 +44,14 @@ export class Outbox {
     }
 
     /** Copy a frame, or the next bytes of it. */
-    put(bytes: Uint8Array): void {
+    put(bytes: Content): void {
         for (let taken = 0; taken < bytes.length;) {
             const here = Math.min(BUFFER_BYTES - this.filled, bytes.length - taken);
             this.current ??= this.free.pop() ?? Buffer.allocUnsafeSlow(BUFFER_BYTES);
-            this.current.set(here === bytes.length ? bytes : bytes.subarray(taken, taken + here), this.filled);
+            if (typeof bytes === "string")
+                this.current.write(bytes.slice(taken), this.filled, here, "latin1");
+            else
+                this.current.set(here === bytes.length ? bytes : bytes.subarray(taken, taken + here), this.filled);
             this.filled += here;
             taken += here;
             if (this.filled === BUFFER_BYTES)
@@ -80,7 +83,7 @@ export class Outbox {
                 continue;
             }
             const data = buffer.subarray(written, bytes);
-            if (bytes > SHORT_BYTES || this.inFlight > 0 || this.isEncrypted) {
+            if (this.inFlight > 0 || this.isEncrypted) {
                 this.writeAndWait(data, buffer);
                 continue;
             }

@@ -13,6 +13,7 @@ import {now} from "../base/context.js";
 import type {Epochs} from "../base/epochs.js";
 import type {Why} from "../base/errors.js";
 import {encodeRange, encodeRequest, type Op} from "../wire/frame.js";
+import type {Content} from "../wire/text.js";
 import type {Response} from "../gen/mcomp_pb.js";
 import {List, type Listed} from "../base/lists.js";
 
@@ -36,7 +37,7 @@ export interface PieceOwner {
 /** A frame to be sent: the bytes of head, and then those of data, which are the caller's. */
 export interface Frame {
     readonly head: Uint8Array;
-    readonly data?: Uint8Array;
+    readonly data?: readonly Content[];
 }
 
 export abstract class Piece implements Listed<Piece> {
@@ -165,7 +166,7 @@ export class WritePiece extends RangePiece {
     }
 
     encode(id: number, timeoutMs: number): Frame {
-        return {head: encodeRange("write", id, timeoutMs, this.address, this.bytes, this.epoch), data: this.data};
+        return {head: encodeRange("write", id, timeoutMs, this.address, this.bytes, this.epoch), data: [this.data]};
     }
 
     take(response: Response): boolean {

@@ -224,6 +224,34 @@ class LockPiece extends MessagePiece {
     }
 }
 
+/** The fields of a Take that acquires a lock. An object literal with a getter would be much slower to create. */
+class TakeFields {
+    readonly address: bigint;
+    readonly ticket: bigint;
+    readonly lock: string;
+    readonly shared: boolean;
+    readonly name: string;
+    private readonly startedAt = clock();
+
+    constructor(
+        lock: Lock,
+        readonly owner: Uint8Array,
+        readonly waitMs: number,
+        readonly leaseMs: number,
+    ) {
+        this.address = lock.address;
+        this.ticket = lock.ticket;
+        this.lock = lock.place;
+        this.shared = lock.shared;
+        this.name = lock.name;
+    }
+
+    /** Evaluated on each send, so that waiters keep their order across a server restart. */
+    get waitedUs(): bigint {
+        return BigInt(Math.max(0, Math.round((clock() - this.startedAt) * 1000)));
+    }
+}
+
 /** The locks, lease and connection that this grid has at one node. */
 class NodeLocks {
     readonly conn: Connection;
@@ -355,19 +383,7 @@ class NodeLocks {
             // a longer lease applies only once the node has confirmed it
             this.leaseMs = Math.min(this.leaseMs, leaseMs);
         }
-        const startedAt = clock();
-        const value = {
-            ...this.lockFields(lock),
-            lock: lock.place,
-            shared: lock.shared,
-            name: lock.name,
-            waitMs: wait ? WAIT_FOREVER : 0,
-            leaseMs: this.requestedLeaseMs,
-            get waitedUs() {
-                // evaluated on each send, so that waiters keep their order across a server restart
-                return BigInt(Math.max(0, Math.round((clock() - startedAt) * 1000)));
-            },
-        };
+        const value = new TakeFields(lock, this.owner, wait ? WAIT_FOREVER : 0, this.requestedLeaseMs);
         const request = this.send(
             {case: "take", value},
             "take",
@@ -534,6 +550,7 @@ export class Locks {
     private readonly owner = randomBytes(16);
     private readonly byNode = new Map<number, NodeLocks>();
     private lastTicket = 0n;
+    private defaultName: string | undefined;
 
     constructor(private readonly context: Context) {}
 
@@ -541,7 +558,7 @@ export class Locks {
      *  Errors: McompError INVALID_ARGUMENT, and any error from the node. */
     async acquire(target: bigint | string, options: LockOptions, lookupMs: number): Promise<Lock | undefined> {
         const [address, place] = typeof target === "string" ? [lockByNameAddress(this.context), target] : [target, ""];
-        const {shared = false, name = `${hostname()} ${process.pid}`, leaseMs} = options,
+        const {shared = false, name = (this.defaultName ??= `${hostname()} ${process.pid}`), leaseMs} = options,
             node = nodeOf(this.context, address);
         const fail = (text: string) => new McompError({status: "INVALID_ARGUMENT", text});
         if (Buffer.byteLength(name) > NAME_BYTES_MAX)

@@ -2,7 +2,7 @@
 // Gets, puts or removes many keys of a dictionary. All parts are served concurrently, and each gets its keys in order.
 import {create} from "@bufbuild/protobuf";
 import type {Context} from "../base/context.js";
-import {fail, type Failure} from "../base/errors.js";
+import {fail, type Failure, hasStatus} from "../base/errors.js";
 import {operationName} from "../base/hooks.js";
 import {type CallOptions, PlainCall} from "../conn/call.js";
 import {type Frame, Piece, type PieceOwner} from "../conn/piece.js";
@@ -11,11 +11,12 @@ import {DictPutSchema, DictRemoveSchema, type Part, type Response} from "../gen/
 import {
     BatchItems,
     type BatchKind,
-    type Content,
     decodeValues,
     encodeBatchHead,
     type ItemValue,
+    SHORT_BYTES_MAX,
 } from "../wire/batches.js";
+import {type Content, contentOf, totalLength} from "../wire/text.js";
 import type {PartLocation} from "./opener.js";
 import {findPart} from "./parts.js";
 import {awaitAll, type StepOp, type Structure} from "./structure.js";
@@ -23,7 +24,7 @@ import {VALUE_DECODER} from "./values.js";
 
 const KEYS_MAX = 1024; // in one request
 const KEY_BYTES_MAX = 1024;
-const VALUE_BYTES_MAX = 4000; // longer values need a step
+const REQUEST_BYTES_MAX = 1 << 20; // a node hands much longer requests to a worker thread
 const SAFE_BYTES = 60000; // a request of this length fits any node's max_message
 
 /** The progress that one request has made. */
@@ -46,10 +47,10 @@ class BatchPiece extends Piece {
         private readonly batch: Batch,
         private readonly part: Part,
         private readonly indexes: readonly number[],
-        private readonly data: Uint8Array,
+        private readonly data: readonly Content[],
     ) {
         super(owner);
-        this.bytes = data.length;
+        this.bytes = totalLength(data);
         this.mayRepeat = batch.kind === "dictGetMany";
     }
 
@@ -95,7 +96,6 @@ export class Batch {
     /** For a change: the number of keys that existed before. */
     found = 0;
     private readonly items = new BatchItems();
-    private readonly longValues = new Set<number>();
     /** Why a part last had to be located again. */
     private lastError: unknown;
 
@@ -118,11 +118,8 @@ export class Batch {
             items.addKey(key);
             return;
         }
-        const length = value.case === "integer" || value.case === "real" ? 0 : (value.value as Content).length;
-        if (length > VALUE_BYTES_MAX) {
-            this.store.checkValueLength(length);
-            this.longValues.add(items.count);
-        }
+        const length = contentOf(value)?.length ?? 0;
+        if (length > SHORT_BYTES_MAX) this.store.checkValueLength(length);
         items.addItem(key, value);
     }
 
@@ -166,8 +163,8 @@ export class Batch {
         indexes: readonly number[],
         options: CallOptions,
     ): Promise<number[]> {
-        for (let at = 0; at < indexes.length; ) {
-            const count = this.countFitting(location, indexes, at);
+        for (let at = 0, acceptsLong = true; at < indexes.length; ) {
+            const count = this.countFitting(location, indexes, at, acceptsLong);
             let progress: Progress = {done: 0, needsStep: true};
             try {
                 if (count > 0)
@@ -177,6 +174,10 @@ export class Batch {
                         options,
                     );
             } catch (error) {
+                if (acceptsLong && this.items.longValues.size > 0 && hasStatus(error, "INVALID_ARGUMENT")) {
+                    acceptsLong = false; // an older server, which has changed nothing
+                    continue;
+                }
                 this.store.invalidateIfMoved(location, error);
                 this.lastError = error;
                 return indexes.slice(at);
@@ -193,14 +194,18 @@ export class Batch {
     }
 
     /** Returns how many items from position `from` on go into one request. Returns 0 only if the first has a long
-     *  value. */
-    private countFitting({node}: PartLocation, indexes: readonly number[], from: number): number {
+     *  value, and the node accepts none. */
+    private countFitting({node}: PartLocation, indexes: readonly number[], from: number, acceptsLong: boolean): number {
         const {context} = this.store.access,
-            {longValues, items} = this,
+            {items} = this,
             end = Math.min(indexes.length, from + KEYS_MAX);
         let at = from,
-            left = Math.min(context.config.maxMessage, Number(context.conn(node).hello?.maxMessage ?? SAFE_BYTES));
-        for (; at < end && !(longValues.size > 0 && longValues.has(indexes[at]!)); at++) {
+            left = Math.min(
+                REQUEST_BYTES_MAX,
+                context.config.maxMessage,
+                Number(context.conn(node).hello?.maxMessage ?? SAFE_BYTES),
+            );
+        for (; at < end && (acceptsLong || !items.longValues.has(indexes[at]!)); at++) {
             left -= items.bytesOf(indexes[at]!);
             if (left < 0 && at > from) break;
         }

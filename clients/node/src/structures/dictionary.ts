@@ -22,7 +22,7 @@ import {
     Refusal,
     type StepResult,
 } from "../gen/mcomp_pb.js";
-import type {Content} from "../wire/batches.js";
+import type {Content} from "../wire/text.js";
 import {Batch} from "./batch.js";
 import type {DictionaryStore} from "./entries.js";
 import {pause} from "./long_poll.js";

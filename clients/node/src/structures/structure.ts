@@ -11,6 +11,7 @@ import {Run} from "../txn/run.js";
 import type {Op, ResultKind} from "../wire/frame.js";
 import type {TxnId} from "../wire/packer.js";
 import {parseStepResults} from "../wire/steps.js";
+import {contentOf} from "../wire/text.js";
 import {BackingRegions} from "./backing_regions.js";
 import type {PartLocation} from "./opener.js";
 
@@ -172,8 +173,7 @@ export abstract class Structure extends BackingRegions {
             step.case === "dictPutKeepExpiry" ||
             step.case === "jobPut" ||
             step.case === "jobPutUnique";
-        const content = isPut ? step.value.value?.value.value : undefined;
-        if (content instanceof Uint8Array) this.checkValueLength(content.length);
+        if (isPut) this.checkValueLength(contentOf(step.value.value?.value)?.length ?? 0);
         const {context, defaultMs} = this.access,
             operation = operationName(step.case!),
             key = options.hash ?? keyOf(step);

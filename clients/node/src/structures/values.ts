@@ -3,7 +3,8 @@
 import {create} from "@bufbuild/protobuf";
 import {fail} from "../base/errors.js";
 import {type Value as Stored, ValueSchema} from "../gen/mcomp_pb.js";
-import type {Content, ItemValue, ValueDecoder} from "../wire/batches.js";
+import type {ItemValue, ValueDecoder} from "../wire/batches.js";
+import {asBuffer, AsciiValue, type Content, copyBytes, decodeLongAscii, LONG_TEXT_BYTES} from "../wire/text.js";
 import {checkWellFormed, parseValue, stringifyValue} from "./json_value.js";
 
 const INT64_MIN = -(1n << 63n),
@@ -36,23 +37,30 @@ export function isAscii(text: string): boolean {
 
 /** Returns the text, or a copy of the bytes if they are not UTF-8. */
 export function decodeText(bytes: Uint8Array): string | Buffer {
-    const copy = Buffer.from(bytes),
-        text = copy.toString();
-    return text.includes("\ufffd") && !copy.equals(Buffer.from(text)) ? copy : text;
+    const buffer = asBuffer(bytes),
+        text = buffer.toString();
+    return text.includes("\ufffd") && !buffer.equals(Buffer.from(text)) ? copyBytes(bytes) : text;
 }
 
-function decodeJSON(bytes: Uint8Array, text = decodeText(bytes)): unknown {
+/** Parses a result of decodeText(). Returns the bytes if they are not JSON. */
+function decodeJSON(text: string | Buffer): unknown {
     try {
         return typeof text === "string" ? parseValue(text) : text;
     } catch {
-        return Buffer.from(bytes);
+        return Buffer.from(text);
     }
+}
+
+function encodeString(kind: "text" | "json", text: string, strict: boolean): Stored["value"] {
+    return text.length >= LONG_TEXT_BYTES && isAscii(text)
+        ? new AsciiValue(kind, checkSize(text))
+        : {case: kind, value: checkSize(encodeText(text, "the value", strict))};
 }
 
 /** Converts a JavaScript value to its stored form. Errors: TypeError; McompError INVALID_ARGUMENT. */
 export function encode(value: unknown, strict = false): Stored["value"] {
-    if (typeof value === "string") return {case: "text", value: checkSize(encodeText(value, "the value", strict))};
-    if (value instanceof Uint8Array) return {case: "data", value: Buffer.from(checkSize(value))}; // copied, so that a retry sends the same bytes
+    if (typeof value === "string") return encodeString("text", value, strict);
+    if (value instanceof Uint8Array) return {case: "data", value: copyBytes(checkSize(value))}; // copied, so that a retry sends the same bytes
     if (typeof value === "number" && (!Number.isSafeInteger(value) || Object.is(value, -0)))
         return {case: "real", value};
     if (typeof value === "number" || typeof value === "bigint") {
@@ -61,14 +69,14 @@ export function encode(value: unknown, strict = false): Stored["value"] {
             throw fail("INVALID_ARGUMENT", `${integer} does not fit into 64 bits: store it as a string`);
         return {case: "integer", value: integer};
     }
-    return {case: "json", value: checkSize(Buffer.from(stringifyValue(value, strict)))};
+    return encodeString("json", stringifyValue(value, strict), false);
 }
 
 /** Like encode(), for a caller that copies the result at once. Bytes and ASCII text are returned as they are. */
 export function encodeInPlace(value: unknown, strict = false): ItemValue {
     if (value instanceof Uint8Array) return {case: "data", value: checkSize(value)};
-    return typeof value === "string" && isAscii(value)
-        ? {case: "text", value: checkSize(value)}
+    return typeof value === "string" && value.length < LONG_TEXT_BYTES && isAscii(value)
+        ? {case: "text", value}
         : encode(value, strict);
 }
 
@@ -76,13 +84,17 @@ export function encodeInPlace(value: unknown, strict = false): ItemValue {
  *  returned as a Buffer. */
 export function decode(stored: Stored | undefined): unknown {
     const {value} = stored ?? create(ValueSchema);
+    if (value instanceof AsciiValue) return value.case === "text" ? value.text : decodeJSON(value.text);
     switch (value.case) {
         case "text":
             return decodeText(value.value);
         case "json":
-            return decodeJSON(value.value);
+            return decodeJSON(decodeText(value.value));
         case "data":
-            return Buffer.from(value.value);
+            // bytes that fill their ArrayBuffer were already copied out of the response
+            return value.value.length === value.value.buffer.byteLength
+                ? asBuffer(value.value)
+                : copyBytes(value.value);
         case "integer":
             return Number.isSafeInteger(Number(value.value)) ? Number(value.value) : value.value;
         default:
@@ -93,10 +105,9 @@ export function decode(stored: Stored | undefined): unknown {
 /** Decodes the values of a batch as decode() does, but without copying them first. */
 export const VALUE_DECODER: ValueDecoder = {
     content(type, data, start, end) {
-        if (type === "data") return data.subarray(start, end);
-        const decoded = data.toString(undefined, start, end),
+        const decoded = decodeLongAscii(data, start, end) ?? data.toString(undefined, start, end),
             text = decoded.includes("\ufffd") ? decodeText(data.subarray(start, end)) : decoded;
-        return type === "text" ? text : decodeJSON(data.subarray(start, end), text);
+        return type === "text" ? text : decodeJSON(text);
     },
     message: decode,
 };

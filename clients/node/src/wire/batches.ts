@@ -12,6 +12,7 @@ import {
     type Value,
 } from "../gen/mcomp_pb.js";
 import {packer, packHeader, packPart, Unpacker, unsupported} from "./packer.js";
+import {asBuffer, type Content, contentOf, copyBytes} from "./text.js";
 
 /** The field numbers of the batch operations, in both Request and Response. */
 export const BATCH_FIELDS = {dictGetMany: 69, dictPutMany: 70, dictRemoveMany: 71} as const;
@@ -31,9 +32,8 @@ const VALUE_TAGS = {
 } as const;
 const PENDING_MAX = 1 << 20; // characters, far below the longest string that V8 allows
 const GROWTH_MAX = 1 << 26; // bytes by which the buffer grows at once
-
-/** Bytes, or a string that has only ASCII characters. */
-export type Content = Uint8Array | string;
+/** Longer values are not joined with the other items. Servers before 0.5 refuse them in a batch. */
+export const SHORT_BYTES_MAX = 4000;
 
 /** A value to be stored: as in the message Value, but text may be an ASCII string. */
 export type ItemValue = Value["value"] | {readonly case: "text"; readonly value: string};
@@ -63,6 +63,8 @@ export class BatchItems {
     private readonly starts = [0]; // offset of each item, and of the end
     private readonly keyStarts: number[] = [];
     private readonly keyEnds: number[] = [];
+    /** The long values, by index. Each follows its item's bytes in the buffer. */
+    readonly longValues = new Map<number, Content>();
 
     get count(): number {
         return this.keyStarts.length;
@@ -116,7 +118,7 @@ export class BatchItems {
 
     addItem(key: Content, value: ItemValue): void {
         const isNumber = value.case === "integer" || value.case === "real",
-            content = isNumber ? encodeNumber(value.value) : (value.value as Content);
+            content = isNumber ? encodeNumber(value.value) : contentOf(value)!;
         const tag = VALUE_TAGS[value.case as keyof typeof VALUE_TAGS],
             typeHeader = isNumber ? String.fromCharCode(tag) : headerOf(tag, content.length);
         const keyHeader = headerOf(KEY_TAG, key.length),
@@ -126,13 +128,15 @@ export class BatchItems {
         );
         this.appendKey(key);
         this.append(valueHeader);
-        this.append(content);
+        if (content.length <= SHORT_BYTES_MAX) this.append(content);
+        else this.longValues.set(this.count - 1, typeof content === "string" ? content : copyBytes(content));
         this.endItem();
     }
 
     /** Returns the encoded length of an item. */
     bytesOf(index: number): number {
-        return this.starts[index + 1]! - this.starts[index]!;
+        const longBytes = this.longValues.size > 0 ? (this.longValues.get(index)?.length ?? 0) : 0;
+        return this.starts[index + 1]! - this.starts[index]! + longBytes;
     }
 
     keyOf(index: number): Uint8Array {
@@ -145,20 +149,24 @@ export class BatchItems {
 
     /** Decodes an item that was added with addItem(). */
     itemOf(index: number): DictItem {
-        const reader = new Unpacker(this.data, this.starts[index]!, this.starts[index + 1]!);
+        const item = Buffer.concat(this.select([index]).map((content) => Buffer.from(content))),
+            reader = new Unpacker(item, 0, item.length);
         reader.next();
         return fromBinary(DictItemSchema, reader.bytes());
     }
 
     /** Returns the encoding of these items, in this order. */
-    select(indexes: readonly number[]): Uint8Array {
-        const {data, starts} = this,
-            first = indexes[0]!;
-        if (indexes.every((index, i) => index === first + i))
-            return data.subarray(starts[first], starts[first + indexes.length]);
-        const selected = Buffer.allocUnsafe(indexes.reduce((sum, index) => sum + this.bytesOf(index), 0));
-        let at = 0;
-        for (const index of indexes) at += data.copy(selected, at, starts[index], starts[index + 1]);
+    select(indexes: readonly number[]): Content[] {
+        const {data, starts, longValues} = this,
+            selected: Content[] = [];
+        for (let i = 0, first = indexes[0]!; i < indexes.length; i++) {
+            const index = indexes[i]!,
+                long = longValues.size > 0 ? longValues.get(index) : undefined;
+            if (!long && indexes[i + 1] === index + 1) continue;
+            selected.push(data.subarray(starts[first], starts[index + 1]));
+            if (long) selected.push(long);
+            first = indexes[i + 1]!;
+        }
         return selected;
     }
 }
@@ -199,24 +207,24 @@ interface EncodedEntries extends DictGetManyResult {
     readonly encoded?: Buffer;
 }
 
-/** Copies an encoded DictGetManyResult for decodeValues(). The result's `entries` is empty. */
+/** Wraps an encoded DictGetManyResult for decodeValues(), which must run before the memory of `message` is reused.
+ *  The result's `entries` is empty. */
 export function deferEntries(message: Uint8Array): DictGetManyResult {
-    const encoded = Buffer.allocUnsafe(message.length);
-    encoded.set(message);
+    const encoded = asBuffer(message);
     const result: EncodedEntries = {$typeName: "mcomp.v1.DictGetManyResult", entries: [], encoded};
     return result;
 }
 
 /** Converts stored values to those that the caller gets. */
 export interface ValueDecoder {
-    /** Decodes the content in bytes [start, end) of `data`. It may keep a view of `data`. */
-    content(type: "data" | "text" | "json", data: Buffer, start: number, end: number): unknown;
+    /** Decodes the content in bytes [start, end) of `data`. */
+    content(type: "text" | "json", data: Buffer, start: number, end: number): unknown;
     message(value: Value | undefined): unknown;
 }
 
 /** Decodes the value of the entry in the reader's current field. Returns undefined if the key is missing. Errors:
  *  UnsupportedEncoding. */
-function decodeEntryValue(reader: Unpacker, data: Buffer, decoder: ValueDecoder): unknown {
+function decodeEntryValue(reader: Unpacker, source: {data: Buffer; copy?: Buffer}, decoder: ValueDecoder): unknown {
     const entry = reader.message();
     if (!entry.next()) return undefined;
     const value = entry.is(2) ? entry.message() : undefined;
@@ -225,9 +233,10 @@ function decodeEntryValue(reader: Unpacker, data: Buffer, decoder: ValueDecoder)
         const zigzag = value.number();
         return zigzag % 2 === 0 ? zigzag / 2 : -(zigzag + 1) / 2;
     }
-    const type = value.is(1) ? "data" : value.is(2) ? "text" : value.is(5) ? "json" : undefined;
+    if (value.is(1)) return (source.copy ??= copyBytes(source.data)).subarray(value.fieldStart, value.fieldEnd);
+    const type = value.is(2) ? "text" : value.is(5) ? "json" : undefined;
     if (!type) throw unsupported;
-    return decoder.content(type, data, value.fieldStart, value.fieldEnd);
+    return decoder.content(type, source.data, value.fieldStart, value.fieldEnd);
 }
 
 function decodeOrEmpty(encoded: Buffer): DictGetManyResult {
@@ -246,8 +255,8 @@ export function decodeValues(result: EncodedEntries, decoder: ValueDecoder): unk
     if (!encoded)
         return result.entries.map(({version, value}) => (version === 0n ? undefined : decoder.message(value)));
     try {
-        for (const reader = new Unpacker(encoded, 0, encoded.length); reader.next(); ) {
-            if (reader.is(1)) values.push(decodeEntryValue(reader, encoded, decoder));
+        for (const reader = new Unpacker(encoded, 0, encoded.length), source = {data: encoded}; reader.next(); ) {
+            if (reader.is(1)) values.push(decodeEntryValue(reader, source, decoder));
         }
         return values;
     } catch {

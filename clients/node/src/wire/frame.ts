@@ -5,6 +5,7 @@ import {create, fromBinary, type MessageInitShape, toBinary} from "@bufbuild/pro
 import {BinaryWriter, WireType} from "@bufbuild/protobuf/wire";
 import {type DictGet, type Execute, RequestSchema, type Response, ResponseSchema, Status, WriteResultSchema} from "../gen/mcomp_pb.js";
 import {encodeExecute} from "./items.js";
+import {encodeRelease, encodeTake} from "./locks.js";
 import {packer, packHeader} from "./packer.js";
 import {decodeDictResponse, encodeGet, encodePut} from "./steps.js";
 
@@ -26,6 +27,8 @@ export function toTimeout(ms: number): number {
 /** The frame of any request. It is valid until the next call. */
 export function encodeRequest(id: number, timeoutMs: number, op: Op, regionEpoch = 0n): Uint8Array {
     const packed = op?.case === "execute" ? encodeExecute(id, timeoutMs, op.value, regionEpoch)
+        : op?.case === "take" ? encodeTake(id, timeoutMs, op.value)
+        : op?.case === "release" ? encodeRelease(id, timeoutMs, op.value)
         : regionEpoch === 0n ? encodeStep(id, timeoutMs, op) : undefined;
     if (packed)
         return packed;
@@ -60,7 +63,8 @@ export function encodeRange(kind: "read" | "write", id: number, timeoutMs: numbe
 const WRITTEN = [STATUS << 3, Status.OK, WRITE << 3 | WireType.LengthDelimited, 0]; // behind the id, in an answer OK to a write
 const written = create(WriteResultSchema);
 
-/** The memory of body may be used again at once: the response has its own. Only the `answer` of a transaction may still be a part of body.
+/** The memory of body may be used again at once: the response has its own. Only the `answer` of a transaction and the entries of a batch may still be
+ *  a part of body.
  *  Errors: what fromBinary() throws when the bytes are no such message. */
 export function decodeResponse(body: Uint8Array): Response {
     const {value: id, end} = getVarint(body, 1, body.length), isExact = id >= 0 && id <= Number.MAX_SAFE_INTEGER;
@@ -135,6 +139,10 @@ export interface FrameSink {
 const DIRECT_BYTES = 4096; // from here on the data of an incomplete answer goes straight to its place
 const PEEK_BYTES = 64;     // what stands before the data of an answer to a read is shorter
 const NOTHING = Buffer.alloc(0);
+const SPARE_BYTES_MAX = 2 << 20;
+
+/** Held the last long message of any reader. New memory would cost page faults and garbage collections. */
+let spare: ArrayBufferLike | undefined;
 
 /** Cuts a stream of bytes into messages. */
 export class FrameReader {
@@ -176,7 +184,10 @@ export class FrameReader {
         if (this.frameAt < frame.length)
             return at + here;
         this.frame = undefined;
-        return this.sink.message(frame) ? at + here : -1;
+        const wantsMore = this.sink.message(frame);
+        if (frame.length <= SPARE_BYTES_MAX)
+            spare = frame.buffer;
+        return wantsMore ? at + here : -1;
     }
 
     /** The caller answers for a read that was in this stream no more: drop its data. */
@@ -208,7 +219,8 @@ export class FrameReader {
     private beginLong(chunk: Uint8Array, at: number, total: number): number {
         const read = peekReadAnswer(chunk, at, chunk.length, total);
         if (!read) {
-            this.frame = new Uint8Array(total);
+            this.frame = spare && spare.byteLength >= total ? new Uint8Array(spare, 0, total) : new Uint8Array(total);
+            spare = undefined;
             this.frameAt = 0;
             return at;
         }

@@ -208,6 +208,29 @@ export class Unpacker {
         return true;
     }
 
+    /** Consumes and returns the next field if it is this uint64 field, which must be below 16. Otherwise returns 0. */
+    takeWord(field: number): bigint {
+        if (this.at === this.end || this.data[this.at] !== ((field << 3) | VARINT)) return 0n;
+        let low = 0,
+            high = 0;
+        for (let shift = 0, byte = 128; byte >= 128; shift += 7) {
+            if (++this.at === this.end || shift > 63) throw unsupported;
+            byte = this.data[this.at]!;
+            if (shift < 32) low |= (byte & 127) << shift;
+            if (shift >= 28) high |= shift === 28 ? (byte & 127) >> 4 : (byte & 127) << (shift - 32);
+        }
+        this.at++;
+        halves[LOW] = low;
+        halves[1 - LOW] = high;
+        return word[0]!;
+    }
+
+    /** Like takeWord(), for a fixed64 field. */
+    takeFixed(field: number): bigint {
+        if (this.end - this.at < 9 || this.data[this.at] !== ((field << 3) | FIXED)) return 0n;
+        return readUint64(this.data, (this.at += 9) - 8);
+    }
+
     /** Returns true if the current field has this number. */
     is(field: number): boolean {
         return this.field === field;

@@ -7,6 +7,7 @@ import {
     type DictEntry,
     type DictGet,
     type DictPut,
+    type Execute,
     type Part,
     type Response,
     Status,
@@ -17,6 +18,7 @@ import {
     type Value,
 } from "../gen/mcomp_pb.js";
 import {BATCH_FIELDS, deferEntries} from "./batches.js";
+import {decodeReleaseResult, decodeTakeResult, RELEASE, TAKE} from "./locks.js";
 import {
     packer,
     packHeader,
@@ -27,6 +29,7 @@ import {
     unsupported,
     UnsupportedEncoding,
 } from "./packer.js";
+import {AsciiValue, type Content, contentOf, copyBytes, decodeLongAscii, LONG_TEXT_BYTES} from "./text.js";
 
 const DICT_GET = 64,
     EXECUTE_STEPS = 62,
@@ -88,6 +91,43 @@ export function encodePut(
     return packHeader(id, timeoutMs);
 }
 
+const PUT_FIELDS = {dictPut: 2, dictPutKeepExpiry: 15} as const; // field numbers in Step
+const CONDITION_FIELDS = {ifAbsent: 4, ifPresent: 5, ifVersion: 6} as const; // field numbers in DictPut
+
+/** Encodes a transaction that consists of one put of a long value, without copying the value. `head` is valid until the
+ *  next frame is encoded. Returns undefined for any other transaction. */
+export function encodeLongPut(
+    id: number,
+    timeoutMs: number,
+    execute: Execute,
+): {head: Uint8Array; data: Content[]} | undefined {
+    const {compares, reads, writes, adds, steps} = execute.items!,
+        {part, step} = steps[0]!;
+    if (steps.length > 1 || (step.case !== "dictPut" && step.case !== "dictPutKeepExpiry")) return undefined;
+    const {key, value, expireMs, only, wantBefore} = step.value,
+        content = contentOf(value?.value);
+    if (!content || content.length < LONG_TEXT_BYTES || wantBefore || execute.waitMs) return undefined;
+    packer.begin();
+    if (compares.length + reads.length + writes.length + adds.length > 0 || !packer.hasSpace(key.length))
+        return undefined;
+    const {end} = packer;
+    if (only.case) packer.word(CONDITION_FIELDS[only.case], BigInt(only.value));
+    packer.word(3, expireMs);
+    const trailing = content.length + end - packer.end,
+        data = packer.end < end ? [content, packer.copySince(end)] : [content];
+    packer.reset(end);
+    packer.message(BYTES_FIELDS[value!.value.case as keyof typeof BYTES_FIELDS], end, content.length);
+    packer.message(2, end, content.length); // DictPut.value
+    packer.bytes(1, key);
+    packer.message(PUT_FIELDS[step.case], end, trailing);
+    packPart(part!);
+    packer.message(5, end, trailing); // Items.steps
+    packer.message(2, end, trailing); // Execute.items
+    packTxnId(execute.id!);
+    packer.message(EXECUTE_STEPS, end, trailing);
+    return {head: packHeader(id, timeoutMs, 0n, trailing), data};
+}
+
 // ---- responses ----
 
 function decodeValue(reader: Unpacker): Value {
@@ -101,13 +141,15 @@ function decodeValue(reader: Unpacker): Value {
                 ? "json"
                 : undefined;
         if (!kind) throw unsupported;
-        decoded.value = {case: kind, value: Buffer.from(reader.bytes())};
+        const bytes = reader.bytes(),
+            text = kind !== "data" && decodeLongAscii(bytes, 0, bytes.length);
+        decoded.value = text ? new AsciiValue(kind, text) : {case: kind, value: copyBytes(bytes)};
     }
     return decoded;
 }
 
 function decodeEntry(reader: Unpacker): DictEntry {
-    const decoded: DictEntry = {$typeName: "mcomp.v1.DictEntry", key: new Uint8Array(), version: 0n, leftMs: 0n};
+    const decoded: DictEntry = {$typeName: "mcomp.v1.DictEntry", key: EMPTY, version: 0n, leftMs: 0n};
     while (reader.next()) {
         if (reader.is(2)) decoded.value = decodeValue(reader.message());
         else if (reader.is(3)) decoded.version = BigInt(reader.number());
@@ -169,6 +211,8 @@ function decodeResult(reader: Unpacker): Response["result"] {
     }
     if (reader.is(BATCH_FIELDS.dictGetMany)) return {case: "dictGetMany", value: deferEntries(reader.bytes())};
     if (reader.is(BATCH_FIELDS.dictPutMany)) return {case: "dictPutMany", value: decodeBatchResult(reader.message())};
+    if (reader.is(TAKE)) return {case: "take", value: decodeTakeResult(reader.message())};
+    if (reader.is(RELEASE)) return {case: "release", value: decodeReleaseResult(reader.message())};
     if (!reader.is(TRANSACTION)) throw unsupported;
     const inner = reader.message(),
         steps: StepResult[] = [];
