@@ -79,15 +79,23 @@ def one_client(
 ) -> dict[str, float]:
     """Starts the program, warms it up, and returns one measurement. `calls` is the number in flight."""
     with start_client(program, store, **environment) as client:
-        for duration in (get_warm_up_seconds(program), seconds):
-            client.start(Work(kind, calls), duration)
-            result = client.receive()
-        return result
+        warm_up([client], Work(kind, calls), program)
+        return measure_together([client], Work(kind, calls), seconds)[0]
 
 
-def get_warm_up_seconds(program: list[str]) -> float:
-    """Returns how long a kind of call takes to reach its full speed. V8 must compile it first."""
-    return 1 if program[0] == "node" else 0.1
+def measure_together(clients: list[Client], work: Work, seconds: float) -> list[dict[str, float]]:
+    for client in clients:
+        client.start(work, seconds)
+    return [client.receive() for client in clients]
+
+
+def warm_up(clients: list[Client], work: Work, program: list[str]) -> None:
+    """Repeats a new kind of call until it has its full speed, for at most 3 s. V8 compiles it only after thousands."""
+    missing = (10000.0 if program[0] == "node" else 10.0) * len(clients)
+    for _ in range(30):
+        missing -= sum(result["calls"] for result in measure_together(clients, work, 0.1))
+        if missing <= 0:
+            return
 
 
 def build_folder() -> str:
