@@ -175,6 +175,19 @@ class Doctor(unittest.TestCase):
             self.assertEqual(state, "bad")
             self.assertRegex(text, "nodes 0, 2 cannot reach node 1: .*expired at")
 
+    def test_a_large_grid_has_a_sample_of_its_links_tested(self) -> None:
+        with Grid(nodes=17) as grid:
+            self.assertRegex(self.findings(grid)[1]["network"][0][1], "^136 of the 272 links between nodes were tested")
+            self.assertIn(b"all nodes can reach each other", grid.mcomp("doctor", "--all-links").stdout)
+
+    @case.only_in_full_runs
+    def test_a_broken_link_in_the_sample_has_all_tested(self) -> None:
+        with Grid(nodes=17, tls=True) as grid:
+            grid.authorities[grid.name].node(16, first_day=-9, last_day=-2)
+            grid.servers[16].kill(signal.SIGHUP)
+            wait_until(lambda: "op=reload" in grid.servers[16].log(), what="an expired certificate")
+            self.assertRegex(self.findings(grid)[1]["network"][0][1], "^nodes 0-15 cannot reach node 16")
+
     def test_memory_of_an_unreachable_node_is_not_called_intact(self):
         with Grid(nodes=2) as grid:
             grid.kill(1)

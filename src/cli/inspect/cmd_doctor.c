@@ -21,6 +21,7 @@
 #include "cli/snapshot/snapshot.h"
 #include "cli/snapshot/snapshot_check.h"
 #include "cli/structures/structure_check.h"
+#include "client/admin/diagnose.h"
 #include "client/admin/quotas.h"
 #include "client/conn/discover_snapd.h"
 #include "config/first_nodes.h"
@@ -37,11 +38,23 @@
 #define RETURNED_NS (UINT64_C(86400) * NS_OF_S) /* so long, it is told that a node came back without its last writes */
 #define OTHER_FILES 64u                   /* that a server needs besides connections */
 #define RELOAD_TEXT "send the servers SIGHUP if only users have changed, or else restart them"
+#define ALL_LINKS_NODES 16u /* up to this many nodes, each probes all others */
+#define SAMPLED_PEERS 8u    /* in a larger grid, each probes this many */
+
+struct doctor_settings {
+    bool all_links;
+};
+
+static const struct arg_spec options[] = {
+    {.name = "all-links", .kind = ARG_FLAG, .offset = offsetof(struct doctor_settings, all_links),
+     .help = "test the network between all pairs of nodes, even if there are more than 16"},
+};
 
 struct doctor {
     const struct cli *cli;
     const struct config *config;
     struct mcomp *grid;
+    bool all_links;                 /* each node probes all others, however many there are */
     struct findings findings;
     struct patient *patients;       /* owned; one for each node, followed by one for each standby that responds */
     struct process_survey survey;
@@ -113,10 +126,23 @@ static bool is_denied(const struct patient *patient)
     return patient->status == MCOMP_PERMISSION_DENIED;
 }
 
+/** Chooses the nodes that `node` probes, and returns their number, or 0 for all. They are evenly spaced, and include the next node, so every partition
+ *  of the network cuts at least one of these links. */
+static uint32_t choose_peers(const struct doctor *doctor, uint32_t node, uint32_t peers[SAMPLED_PEERS])
+{
+    uint32_t nodes = config_node_count(doctor->config);
+    if (doctor->all_links || nodes <= ALL_LINKS_NODES)
+        return 0;
+    for (uint32_t i = 0; i < SAMPLED_PEERS; i++)
+        peers[i] = (node + 1 + i * (nodes - 1) / SAMPLED_PEERS) % nodes;
+    return SAMPLED_PEERS;
+}
+
 static void ask_diagnosis(struct patient *patient, struct mcomp *grid, uint32_t timeout_ms)
 {
+    uint32_t peers[SAMPLED_PEERS], count = choose_peers(patient->doctor, patient->node, peers);
     patient->asked_ns = clock_utc_ns();
-    patient->status = mcomp_node_diagnose(grid, patient->node, &patient->diagnosis, timeout_ms, &patient->error);
+    patient->status = diagnose_with_peers(grid, patient->node, peers, count, &patient->diagnosis, timeout_ms, &patient->error);
     patient->answered_ns = clock_utc_ns();
 }
 
@@ -178,6 +204,31 @@ static void ask(void *arg, uint32_t node)
         patient->is_snapshot_denied = err.code == MCOMP_PERMISSION_DENIED;
     }
     exchange_close(&exchange);
+}
+
+static void *ask_for_all_links(void *arg)
+{
+    struct patient *patient = arg;
+    const struct doctor *doctor = patient->doctor;
+    if (patient->status == MCOMP_OK && patient->diagnosis.peer_count + 1 < config_node_count(doctor->config))
+        ask_diagnosis(patient, doctor->grid, cli_timeout_ms(doctor->cli));
+    return NULL;
+}
+
+/** Returns true if a probe has failed although the peer's server is up. */
+static bool is_broken_link(const struct mcomp_peer_state *peer, const struct patient *patients, uint32_t count)
+{
+    return !peer->round_trip_ns && peer->node < count && !is_down(&patients[peer->node]);
+}
+
+/** If a sample of the links has a broken one, probes all links, so that the finding names all nodes involved. */
+static void widen_sample(struct doctor *doctor, struct patient *patients, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++)
+        for (uint32_t at = 0; patients[i].status == MCOMP_OK && at < patients[i].diagnosis.peer_count; at++)
+            doctor->all_links |= is_broken_link(&patients[i].diagnosis.peers[at], patients, count);
+    if (doctor->all_links)
+        run_parallel(ask_for_all_links, patients, sizeof *patients, count);
 }
 
 /** Checks that the snapshot process next to a standby responds. It refuses the request, since it does not act for the node. */
@@ -678,17 +729,18 @@ static void report_broken_links(struct doctor *doctor, struct broken_links *link
     }
 }
 
-/** Checks the connections from each node to each. A server that is down is not a fault of the network: check_answers() has reported it. */
+/** Checks the connections between the nodes. A server that is down is not a fault of the network: check_answers() has reported it. */
 static void check_network(struct doctor *doctor, const struct patient *patients, uint32_t count)
 {
     struct broken_links links[GRID_NODES_MAX] = {0};
     uint64_t slowest_ns = 0, broken = 0;
-    uint32_t from = 0, to = 0;
+    uint32_t from = 0, to = 0, probed = 0;
     for (uint32_t i = 0; i < count; i++) {
         for (uint32_t at = 0; patients[i].status == MCOMP_OK && at < patients[i].diagnosis.peer_count; at++) {
             const struct mcomp_peer_state *peer = &patients[i].diagnosis.peers[at];
             broken += !peer->round_trip_ns;
-            if (!peer->round_trip_ns && peer->node < count && !is_down(&patients[peer->node])) {
+            probed++;
+            if (is_broken_link(peer, patients, count)) {
                 links[peer->node].from.has[i] = true;
                 links[peer->node].problem = links[peer->node].problem ? links[peer->node].problem : peer->problem;
             } else if (peer->round_trip_ns > slowest_ns) {
@@ -700,7 +752,10 @@ static void check_network(struct doctor *doctor, const struct patient *patients,
     }
     report_broken_links(doctor, links, count);
     char slowest[UNITS_TEXT_BYTES];
-    if (!broken && slowest_ns)
+    if (!broken && slowest_ns && !doctor->all_links && count > ALL_LINKS_NODES && probed < count * (count - 1))
+        find(doctor, GRADE_OK, "network", "%" PRIu32 " of the %" PRIu32 " links between nodes were tested, and work; the slowest, from %" PRIu32 " to %" PRIu32
+             ", takes %s; --all-links tests all", probed, count * (count - 1), from, to, units_format_duration(slowest_ns, slowest));
+    else if (!broken && slowest_ns)
         find(doctor, GRADE_OK, "network", "all nodes can reach each other; the slowest connection, from %" PRIu32 " to %" PRIu32 ", takes %s", from, to,
              units_format_duration(slowest_ns, slowest));
 }
@@ -819,6 +874,7 @@ static enum cli_exit examine(struct doctor *doctor)
 {
     struct patient *patients = doctor->patients;
     uint32_t count = grid_nodes_query_all(doctor->grid, doctor->config, cli_timeout_ms(doctor->cli), ask, doctor);
+    widen_sample(doctor, patients, count);
     uint32_t total = ask_standbys(doctor, count);
     if (check_answers(doctor, patients, count) > 0) { /* who is silent agrees with nobody */
         check_configuration(doctor, patients, total);
@@ -848,10 +904,11 @@ static enum cli_exit examine(struct doctor *doctor)
     return findings_print(&doctor->findings, doctor->cli);
 }
 
-static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *settings UNUSED)
+static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *opaque)
 {
+    const struct doctor_settings *settings = opaque;
     struct config config;
-    struct doctor doctor = {.cli = cli, .grid = grid, .config = &config, .findings.config = &config};
+    struct doctor doctor = {.cli = cli, .grid = grid, .config = &config, .all_links = settings->all_links, .findings.config = &config};
     if (snapshot_configure(cli, &config) != MCOMP_OK) {
         (void)findings_print(&doctor.findings, cli);
         return CLI_FAILED;
@@ -876,7 +933,7 @@ const struct command command_doctor = {
     .summary = "check for common problems and suggest fixes",
     .description = "Check, and report in one line each: whether all servers answer and have the same\n"
                    "mcomp.cfg, clocks, shared memory, huge pages, limits, lost memory, copies,\n"
-                   "journals, operation logs, the network between all nodes, the snapshot\n"
+                   "journals, operation logs, the network between the nodes, the snapshot\n"
                    "processes and their folder, the last snapshot, added nodes, migrations, old\n"
                    "clients, quotas, the region directory, free memory, and whether dictionaries,\n"
                    "queues and logs are damaged, cannot grow, or have failed jobs.\n"
@@ -884,6 +941,8 @@ const struct command command_doctor = {
                    "Exits 1 if a check finds a problem; hints alone do not count.",
     .examples = "  mcomp doctor\n"
                 "  mcomp --json doctor | jq '.[] | select(.state != \"ok\")'",
+    .options = ARG_TABLE(options),
+    .settings_bytes = sizeof(struct doctor_settings),
     .run_on_grid = run,
     .sessions = SESSIONS,
 };

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/text.h"
+#include "client/admin/diagnose.h"
 #include "client/call.h"
 #include "mcomp_look.h"
 #include "mcomp_txn.h"
@@ -256,8 +257,16 @@ static bool take_diagnosis(const struct query *query, const Mcomp__V1__Response 
     return true;
 }
 
-enum mcomp_status mcomp_node_diagnose(struct mcomp *grid, uint32_t node, struct mcomp_diagnosis *diagnosis, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status diagnose_with_peers(struct mcomp *grid, uint32_t node, const uint32_t *peers, size_t count, struct mcomp_diagnosis *diagnosis,
+                                      uint32_t timeout_ms, struct mcomp_error *error)
 {
     Mcomp__V1__Diagnose wanted = MCOMP__V1__DIAGNOSE__INIT;
+    wanted.peers = (uint32_t *)peers;
+    wanted.n_peers = count;
     return call_node(grid, WIRE_OP_DIAGNOSE, node, &wanted, take_diagnosis, diagnosis, timeout_ms, error);
+}
+
+enum mcomp_status mcomp_node_diagnose(struct mcomp *grid, uint32_t node, struct mcomp_diagnosis *diagnosis, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    return diagnose_with_peers(grid, node, NULL, 0, diagnosis, timeout_ms, error);
 }

@@ -26,10 +26,10 @@
 struct peer_result {
     Mcomp__V1__PeerState state;
     char problem[PEER_TEXT_BYTES];
-    bool is_done;
+    bool is_selected, is_done;
 };
 
-/** Sends Hello to all other nodes at once, on a private event loop. */
+/** Sends Hello to all selected nodes at once, on a private event loop. */
 struct probe {
     uint32_t nodes;
     struct dialler dialler;
@@ -97,46 +97,57 @@ static void timeout_cb(struct ev_loop *loop, ev_timer *watcher UNUSED, int event
     ev_break(loop, EVBREAK_ALL);
 }
 
-static void run_probe(struct probe *probe, uint32_t self, double timeout_s)
+static void run_probe(struct probe *probe, double timeout_s)
 {
     struct dialler *dialler = &probe->dialler;
     ev_timer timeout;
     /* split the timeout, so that there is time to try the node's other process */
     dialler->address_timeout_s = 0.9 * timeout_s / dialler->config->copies;
     for (uint32_t node = 0; node < probe->nodes; node++)
-        if (node != self)
+        if (probe->peers[node].is_selected)
             dialler_connect(dialler, node);
     ev_timer_init(&timeout, timeout_cb, timeout_s, 0.);
     ev_timer_start(dialler->loop, &timeout);
     ev_run(dialler->loop, 0);
     ev_timer_stop(dialler->loop, &timeout);
     for (uint32_t node = 0; node < probe->nodes; node++)
-        if (node != self)
+        if (probe->peers[node].is_selected)
             finish_peer(probe, node,
                         dialler_state(dialler, node) == DIAL_LOOKING_UP ? "its name was not resolved in time"
                                                                         : "it does not answer");
 }
 
-/** Fills `peers`, which has an element for each node. Returns false if resources are short. */
+/** Initializes `peers`, which has an element for each node, and selects those that the request asks for. */
+static void select_peers(const Mcomp__V1__Diagnose *request, uint32_t self, struct peer_result *peers, uint32_t nodes)
+{
+    for (uint32_t node = 0; node < nodes; node++) {
+        peers[node] = (struct peer_result){.state = MCOMP__V1__PEER_STATE__INIT,
+                                           .is_selected = request->n_peers == 0 && node != self};
+        peers[node].state.node = node;
+    }
+    for (size_t i = 0; i < request->n_peers; i++)
+        if (request->peers[i] < nodes && request->peers[i] != self)
+            peers[request->peers[i]].is_selected = true;
+}
+
+/** Probes the selected peers. Returns false if resources are short. */
 static bool probe_peers(const struct node *self, struct peer_result *peers, uint32_t nodes, uint32_t request_timeout_ms,
                         struct arena *arena)
 {
-    struct probe probe = {.arena = arena, .peers = peers, .nodes = nodes, .pending = nodes - 1};
+    struct probe probe = {.arena = arena, .peers = peers, .nodes = nodes};
     const struct dialler_callbacks calls = {
         .build_greeting = hello_cb, .frame = frame_cb, .lost = lost_cb, .arg = &probe};
     uint32_t timeout_ms = request_timeout_ms ? request_timeout_ms / 2 + 1 : PROBE_DEFAULT_MS;
     struct err ignored;
-    for (uint32_t node = 0; node < nodes; node++) {
-        peers[node] = (struct peer_result){.state = MCOMP__V1__PEER_STATE__INIT};
-        peers[node].state.node = node;
-    }
+    for (uint32_t node = 0; node < nodes; node++)
+        probe.pending += peers[node].is_selected;
     if (probe.pending == 0)
         return true;
     struct ev_loop *loop = ev_loop_new(EVFLAG_AUTO);
     bool is_open = loop && dialler_open(&probe.dialler, self->config, LOOKUP_SERVERS, loop, HELLO_REPLY_BYTES, &calls,
                                         &ignored) == MCOMP_OK;
     if (is_open)
-        run_probe(&probe, self->number, (timeout_ms < PROBE_MAX_MS ? timeout_ms : PROBE_MAX_MS) / 1000.);
+        run_probe(&probe, (timeout_ms < PROBE_MAX_MS ? timeout_ms : PROBE_MAX_MS) / 1000.);
     dialler_close(&probe.dialler);
     if (loop)
         ev_loop_destroy(loop);
@@ -219,10 +230,12 @@ enum execute_result run_diagnose(const struct executor *executor, const struct w
     Mcomp__V1__PeerState *peers[GRID_NODES_MAX];
     Mcomp__V1__DiagnoseResult result = MCOMP__V1__DIAGNOSE_RESULT__INIT;
     char huge_pages[HUGE_PAGES_BYTES];
+    if (probed)
+        select_peers(request->full->diagnose, node->number, probed, nodes);
     if (!probed || !probe_peers(node, probed, nodes, request->timeout_ms, executor->arena))
         return reply_fail_memory(node, request, reply);
     for (uint32_t peer = 0; peer < nodes; peer++)
-        if (peer != node->number)
+        if (probed[peer].is_selected)
             peers[result.n_peers++] = &probed[peer].state;
     result.peers = peers;
     diagnose_fill_local(node->config, &result, huge_pages);
