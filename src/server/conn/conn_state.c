@@ -288,7 +288,8 @@ static void close_socket(struct conn *conn)
     conn_drop_out(conn);
     watch_free_all(conn);
     lock_service_disconnect(conn);
-    waiting_disconnect(&io->server->waiting, conn, &conn->caller.tenant->waiting);
+    if (conn->kept > 0)
+        waiting_disconnect(&io->server->waiting, conn, &conn->caller.tenant->waiting);
     release_slot(io, conn->caller.tenant, conn->displaced);
 }
 
@@ -389,7 +390,8 @@ void conn_settle(struct conn *conn)
         throttle_unpark(conn);
         watch_finish_all(conn);
         lock_service_disconnect(conn);
-        waiting_disconnect(&conn->io->server->waiting, conn, &conn->caller.tenant->waiting);
+        if (conn->kept > 0)
+            waiting_disconnect(&conn->io->server->waiting, conn, &conn->caller.tenant->waiting);
         if (conn->kept == 0 && !conn_has_unsent(conn))
             send_shutdown_notice(conn);
         if (conn->kept == 0 && !conn_has_unsent(conn) && !conn->broken)

@@ -16,6 +16,8 @@
 #define SCAN_INTERVAL_MAX_NS UINT64_C(100000000) /* Interval between scans if no change is signalled. */
 enum { IS_REQUEST, IS_ALARM, IS_FIFO };          /* Values of timer.kind. */
 #define SCAN_BATCH 1024u                         /* Requests scanned before the lock is briefly released. */
+#define OFFER_NS UINT64_C(10000000)              /* Length of the first round of offers. It doubles twice. */
+#define OFFER_ROUNDS_MAX 16u
 
 /** The fields of a waiter that scans need, packed for cache locality. */
 struct waiter_entry {
@@ -30,7 +32,12 @@ struct job_fifo {
     uint64_t location, page_writes; /* See the fields of the same names in struct wait_condition. */
     struct retained_request *first, *last;
     const struct retained_request *woken; /* The request that was woken and is still running, or NULL. */
-    struct timer timer;                   /* Fires when the next job is due. */
+    struct timer timer;                   /* Fires when the next job is due, or when a pause is over. */
+    /* Offers are made in rounds, for as long as the queue has a ready job. */
+    uint64_t round_end_ns; /* 0 if no offer was made since the queue was last seen without a ready job. */
+    uint32_t round;        /* Number of rounds that have ended since then. */
+    uint32_t extra_offers; /* Offers to make before the next pause. */
+    bool is_paused;        /* No request is woken until a job is taken or the round ends. */
 };
 
 struct wait_list {
@@ -109,7 +116,7 @@ static struct job_fifo *get_fifo(struct waiting *waiting, uint64_t location)
 static void free_fifo_if_empty(struct waiting *waiting, struct job_fifo *fifo)
 {
     struct job_fifo **link = &waiting->list->fifos;
-    if (fifo->first || fifo->woken)
+    if (fifo->first || fifo->woken || fifo->is_paused)
         return;
     while (*link != fifo)
         link = &(*link)->next;
@@ -132,6 +139,7 @@ static void detach_from_fifo(struct waiting *waiting, struct retained_request *r
 /** Updates the FIFO with the latest known state of its job queue. */
 static void update_fifo(struct wait_list *list, struct job_fifo *fifo, const struct wait_condition *wait)
 {
+    fifo->round_end_ns = fifo->round = fifo->extra_offers = 0;
     fifo->page_writes = wait->page_writes;
     if (!wait->due_ns) {
         timers_stop(&list->timers, &fifo->timer);
@@ -150,7 +158,7 @@ static void fifo_add(struct wait_list *list, struct retained_request *retained)
     bool was_woken = fifo->woken == retained;
     if (was_woken)
         fifo->woken = NULL;
-    if (was_woken || (!fifo->first && !fifo->woken))
+    if (was_woken || (!fifo->first && !fifo->woken && !fifo->is_paused))
         update_fifo(list, fifo, &waiter->wait);
     waiter->fifo_prev = was_woken ? NULL : fifo->last;
     waiter->fifo_next = was_woken ? fifo->first : NULL;
@@ -172,10 +180,10 @@ static void fifo_remove(struct waiting *waiting, struct retained_request *retain
 
 /* ---- the list; the lock is held ---- */
 
-/** Reserves space for one more waiter and for the alarm. Returns false if out of memory. */
-static bool reserve_entry(struct wait_list *list)
+/** Reserves space for one more waiter, the FIFOs and the alarm. Returns false if out of memory. */
+static bool reserve_entry(struct wait_list *list, uint32_t fifo_count)
 {
-    if (!timers_reserve(&list->timers, 2 * list->count + 3)) /* each FIFO has a timer too */
+    if (!timers_reserve(&list->timers, list->count + fifo_count + 2))
         return false;
     if (list->count < list->capacity)
         return true;
@@ -249,15 +257,46 @@ static void wake_waiter(struct waiting *waiting, struct retained_request *retain
     workers_submit(waiting->list->workers, &retained->task);
 }
 
-/** Wakes the head of the FIFO, unless a request from it is still running. */
+/** Wakes the head of the FIFO, unless it is paused or a request from it is still running. After a round of offers,
+ *  wakes the tail instead: the oldest requests may all be from workers that are busy with other queues. */
 static void wake_first(struct waiting *waiting, struct job_fifo *fifo)
 {
-    struct retained_request *retained = fifo->first;
-    if (fifo->woken || !retained)
+    struct retained_request *retained = fifo->round > 0 ? fifo->last : fifo->first;
+    if (fifo->woken || fifo->is_paused || !retained)
         return;
     fifo->woken = retained;
     timers_stop(&waiting->list->timers, &fifo->timer);
     wake_waiter(waiting, retained);
+}
+
+/** Ends a pause, and wakes a request. May free the FIFO. */
+static void resume_fifo(struct waiting *waiting, struct job_fifo *fifo)
+{
+    fifo->is_paused = false;
+    wake_first(waiting, fifo);
+    free_fifo_if_empty(waiting, fifo);
+}
+
+/** Makes another offer after one that has just been made, or pauses. The rounds have 1, 1, 2, 4 ... offers, and one
+ *  more for each job that is taken. */
+static void continue_offers(struct waiting *waiting, struct job_fifo *fifo)
+{
+    struct wait_list *list = waiting->list;
+    uint64_t now_ns = clock_mono_ns();
+    if (now_ns >= fifo->round_end_ns) {
+        if (fifo->round > 0)
+            fifo->extra_offers += (1u << (fifo->round - 1)) - 1;
+        fifo->round_end_ns = now_ns + (OFFER_NS << (fifo->round < 2 ? fifo->round : 2));
+    }
+    if (fifo->extra_offers > 0) {
+        fifo->extra_offers--;
+        wake_first(waiting, fifo);
+        return;
+    }
+    fifo->is_paused = true;
+    timers_set(&list->timers, &fifo->timer, fifo->round_end_ns);
+    if (fifo->round_end_ns < list->wake_ns)
+        pthread_cond_signal(&list->changed);
 }
 
 static bool exceeds_share(const struct wait_list *list, const struct waiting_share *share)
@@ -439,7 +478,7 @@ void waiting_add(struct waiting *waiting, struct retained_request *retained)
     pthread_mutex_lock(&list->lock);
     if (is_job && !retained->waiter.fifo)
         retained->waiter.fifo = get_fifo(waiting, retained->waiter.wait.location);
-    if (!reserve_entry(list) || (is_job && !retained->waiter.fifo)) {
+    if (!reserve_entry(list, atomic_load(&waiting->fifo_count)) || (is_job && !retained->waiter.fifo)) {
         retained->refusal = MCOMP_RESOURCE_EXHAUSTED;
         retained->refusal_text = "the node is out of memory";
         detach_from_fifo(waiting, retained);
@@ -465,7 +504,7 @@ bool waiting_add_lock_waiter(struct waiting *waiting, struct retained_request *r
     struct wait_list *list = waiting->list;
     retained->waiter.wait.kind = WAIT_LOCK;
     pthread_mutex_lock(&list->lock);
-    bool fits = reserve_entry(list);
+    bool fits = reserve_entry(list, atomic_load(&waiting->fifo_count));
     if (fits)
         add_waiter(waiting, retained);
     if (fits && exceeds_share(list, retained->waiter.share)) {
@@ -489,9 +528,37 @@ bool waiting_has_job_waiters(struct waiting *waiting, uint64_t location)
     if (atomic_load(&waiting->fifo_count) == 0)
         return false;
     pthread_mutex_lock(&list->lock);
-    bool has_row = find_fifo(list, location);
+    const struct job_fifo *fifo = find_fifo(list, location);
+    bool has_waiters = fifo && !fifo->round_end_ns;
     pthread_mutex_unlock(&list->lock);
-    return has_row;
+    return has_waiters;
+}
+
+bool waiting_has_open_offer(struct waiting *waiting, uint64_t location)
+{
+    struct wait_list *list = waiting->list;
+    pthread_mutex_lock(&list->lock);
+    const struct job_fifo *fifo = find_fifo(list, location);
+    bool is_paused = fifo && fifo->is_paused;
+    pthread_mutex_unlock(&list->lock);
+    return is_paused;
+}
+
+void waiting_notify_take(struct waiting *waiting, uint64_t location)
+{
+    if (!waiting || atomic_load(&waiting->fifo_count) == 0)
+        return;
+    pthread_mutex_lock(&waiting->list->lock);
+    for (struct job_fifo *fifo = waiting->list->fifos, *next; fifo; fifo = next) {
+        next = fifo->next;
+        if (fifo->location != location && fifo->location != waiting_watch_location(location))
+            continue;
+        if (fifo->is_paused)
+            resume_fifo(waiting, fifo);
+        else if (fifo->woken) /* it may be about to offer the job that is now gone */
+            fifo->extra_offers++;
+    }
+    pthread_mutex_unlock(&waiting->list->lock);
 }
 
 void waiting_job_done(struct waiting *waiting, struct retained_request *retained)
@@ -502,7 +569,9 @@ void waiting_job_done(struct waiting *waiting, struct retained_request *retained
     MC_ASSERT(fifo->woken == retained);
     retained->waiter.fifo = NULL;
     fifo->woken = NULL;
-    if (fifo->first) {
+    if (retained->waiter.wait.is_offer) {
+        continue_offers(waiting, fifo);
+    } else if (fifo->first) {
         update_fifo(list, fifo, &retained->waiter.wait);
         scan_fifos(waiting);
     }
@@ -560,7 +629,9 @@ void waiting_revoke(struct waiting *waiting, const struct conn *conn, struct wai
 static void fire_timer(struct waiting *waiting, struct timer *timer)
 {
     if (timer->kind == IS_FIFO) {
-        wake_first(waiting, (struct job_fifo *)(void *)((char *)timer - offsetof(struct job_fifo, timer)));
+        struct job_fifo *fifo = (struct job_fifo *)(void *)((char *)timer - offsetof(struct job_fifo, timer));
+        fifo->round += fifo->is_paused && fifo->round < OFFER_ROUNDS_MAX;
+        resume_fifo(waiting, fifo);
         return;
     }
     if (timer->kind == IS_REQUEST) {
@@ -600,7 +671,8 @@ static void *waiting_main(void *arg)
         } else if (now_ns >= scan_ns) {
             atomic_store(&list->scan_requested, false);
             scan_fifos(waiting);
-            scan_waiters(waiting, WAIT_PAGE);
+            if (atomic_load(&waiting->count[WAIT_PAGE]) > 0)
+                scan_waiters(waiting, WAIT_PAGE);
             scanned_ns = clock_mono_ns();
             pace_ns = SCAN_PAUSE_FACTOR * (scanned_ns - now_ns) > SCAN_INTERVAL_MIN_NS
                           ? SCAN_PAUSE_FACTOR * (scanned_ns - now_ns)
@@ -618,6 +690,8 @@ static void *waiting_main(void *arg)
 static void free_list(struct wait_list *list)
 {
     timers_free(&list->timers);
+    for (struct job_fifo *fifo; (fifo = list->fifos); free(fifo)) /* paused FIFOs outlast their requests */
+        list->fifos = fifo->next;
     free(list->entry);
     free(list->bucket);
     free(list);
@@ -630,7 +704,7 @@ enum mcomp_status waiting_start(struct waiting *waiting, struct segment *segment
     if (list) {
         list->bucket = calloc((size_t)1 << BUCKETS_SHIFT, sizeof(struct retained_request *));
     }
-    if (!list || !list->bucket || !reserve_entry(list)) {
+    if (!list || !list->bucket || !reserve_entry(list, 0)) {
         if (list)
             free_list(list);
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for requests that wait");

@@ -44,7 +44,8 @@ enum wait_kind {
 
 struct wait_condition {
     enum wait_kind kind;
-    bool writes; /* LINE: the request writes, so shared locks block it too. */
+    bool writes;   /* LINE: the request writes, so shared locks block it too. */
+    bool is_offer; /* JOB: the request has completed by telling its client to come for a job. */
     /* PAGE: if nonzero, wake only when this many bytes at `location`, all in one page, equal `expected`. */
     uint8_t bytes;
     uint8_t expected[8];
@@ -121,10 +122,26 @@ bool waiting_add_lock_waiter(struct waiting *waiting, struct retained_request *r
 void waiting_remove_lock_waiter(struct waiting *waiting, struct retained_request *retained);
 
 /* Requests for jobs are served in arrival order, and each job wakes only one. The head of a FIFO is woken when its job
- * queue changes or the next job is due. No other request in that FIFO is woken until it completes or waits again. */
+ * queue changes or the next job is due. No other request in that FIFO is woken until it completes or waits again.
+ *
+ * A request that cannot take the job itself offers it to its client. The FIFO then pauses until a job is taken. That
+ * client may be busy or dead, so a timer makes more and more offers until the queue has no ready job. */
 
-/** Returns true if requests are waiting for this job queue. A new request must then join them, with due_ns set to 1. */
+/** Returns true if requests are waiting for this job queue, and no client has been told to come for a job. A new take
+ *  must then join them, with due_ns set to 1. */
 bool waiting_has_job_waiters(struct waiting *waiting, uint64_t location);
+
+/** Returns true if the FIFO at `location` has paused after an offer. */
+bool waiting_has_open_offer(struct waiting *waiting, uint64_t location);
+
+/** Returns the location of a job queue's second FIFO, for JobWait. Takes thus never queue up behind readers. */
+static inline uint64_t waiting_watch_location(uint64_t location)
+{
+    return location + 1;
+}
+
+/** Reports that a job was taken from the queue, which resumes both of its FIFOs. Accepts NULL. */
+void waiting_notify_take(struct waiting *waiting, uint64_t location);
 
 /** Reports that a request woken from a FIFO has completed. Its waiter.wait describes the job queue as it last saw it;
  *  the next waiter is woken when that changes. */

@@ -40,6 +40,7 @@ struct job_batch {
     uint8_t header[DICT_HEADER_BYTES];
     struct dict dict;
     uint64_t now_us, started_us; /* now_us is later than any reply that the client saw before it sent this batch. */
+    bool has_taken;              /* The batch has taken a job. */
 };
 
 /* ---- the queue ---- */
@@ -211,6 +212,7 @@ static bool execute_request(struct job_batch *batch, const struct request *reque
         return false;
     reply->at = put_response(reply->at, request, job, answer);
     batch->session.has_commits = true;
+    batch->has_taken |= step.kind == JOB_TAKE;
     batch->payload += step.kind == JOB_PUT ? step.value.bytes : sizeof(uint64_t); /* as in steps_payload_size() */
     return true;
 }
@@ -226,6 +228,8 @@ static unsigned execute_requests(struct job_batch *batch, const struct request *
     fast_path_unlock_session(&batch->session, &batch->admission);
     if (done == 0)
         return 0;
+    if (batch->has_taken)
+        waiting_notify_take(executor->node->waiting, job_queue_header_offset(&batch->structure));
     (void)structure_table_register(executor->node->structures, batch->dict.id, batch->structure.offset,
                                    batch->structure.length);
     fast_path_count_steps(&batch->admission, done, batch->payload);

@@ -8,6 +8,7 @@
 #include "core/structures/dict_long.h"
 #include "server/structures/dict_message.h"
 #include "server/structures/job_lookup.h"
+#include "server/request/job_wait.h"
 #include "server/structures/long_value/long_value_step.h"
 #include "server/structures/structure_clock.h"
 
@@ -216,8 +217,6 @@ enum mcomp_status check_job_wait(const struct node *node, const struct wire_requ
     return code;
 }
 
-/** JobWait watches the queue's header like any page. It stays out of the FIFO of waiting takes, where it would use up
- *  their wake-ups. */
 enum execute_result run_job_wait(const struct executor *executor, const struct wire_request *request,
                                  struct reply *reply)
 {
@@ -231,17 +230,13 @@ enum execute_result run_job_wait(const struct executor *executor, const struct w
     enum segment_outcome outcome = job_queue_peek(executor, &structure, &wakeup, &err);
     if (outcome != SEGMENT_DONE)
         return dict_reply_not_executed(executor->node, request, reply, outcome, &err);
-    uint64_t now_ns = clock_mono_ns(),
-             until_ns = reply->wait.until_ns ? reply->wait.until_ns : now_ns + wait->wait_ms * UINT64_C(1000000);
+    uint64_t now_ns = clock_mono_ns(), location = waiting_watch_location(job_queue_header_offset(&structure));
+    if (!reply->wait.until_ns)
+        reply->wait.until_ns = now_ns + wait->wait_ms * UINT64_C(1000000);
+    job_wait_set_condition(&reply->wait, location, &wakeup);
     result.ready = job_wakeup_is_due(&wakeup);
-    if (result.ready || now_ns >= until_ns)
-        return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_JOB_WAIT, &result);
-    bool is_due_in_time = wakeup.due_us != 0 && wakeup.due_us - wakeup.now_us < (until_ns - now_ns) / 1000;
-    reply->wait =
-        (struct wait_condition){.kind = WAIT_PAGE,
-                                .location = job_queue_header_offset(&structure),
-                                .page_writes = wakeup.page_writes,
-                                .until_ns = until_ns,
-                                .due_ns = is_due_in_time ? now_ns + (wakeup.due_us - wakeup.now_us) * 1000 : 0};
-    return EXECUTED_WAIT;
+    if (now_ns < reply->wait.until_ns && (!result.ready || waiting_has_open_offer(executor->node->waiting, location)))
+        return EXECUTED_WAIT;
+    reply->wait.is_offer = result.ready;
+    return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_JOB_WAIT, &result);
 }

@@ -11,6 +11,7 @@
 #include "server/request/request.h"
 #include "server/structures/dict_message.h"
 #include "server/structures/event_log.h"
+#include "server/request/job_wait.h"
 #include "server/structures/long_value/long_value_step.h"
 
 static const Mcomp__V1__Items *items_of(const struct wire_request *request)
@@ -305,25 +306,6 @@ static bool find_recorded_outcome(const struct executor *executor, struct step_t
                SEGMENT_DONE;
 }
 
-/** Returns true if the request was woken from the FIFO of those that wait for a job. */
-static bool is_first_waiter(const struct reply *reply)
-{
-    return reply->grow && reply->retained->waiter.fifo; /* reply->retained is valid only if reply->grow is set. */
-}
-
-/** Reports when the queue's next job is due, for the requests that wait for one. */
-static void set_wakeup(const struct step_txn *txn, struct wait_condition *wait)
-{
-    const struct job_wakeup *wakeup = &txn->wakeup;
-    wait->kind = WAIT_JOB;
-    wait->location = job_queue_header_offset(&txn->steps->structure);
-    wait->page_writes = wakeup->page_writes;
-    wait->due_ns =
-        wakeup->due_us == 0
-            ? 0
-            : clock_mono_ns() + (wakeup->due_us > wakeup->now_us ? (wakeup->due_us - wakeup->now_us) * 1000 : 0);
-}
-
 /** Removes stale seals from the steps' structures, and sets up the wait for a migration. Returns MIGRATING, or why a
  *  seal cannot be removed now. */
 static __attribute__((noinline)) enum segment_outcome prepare_migration_wait(const struct executor *executor,
@@ -352,18 +334,18 @@ static enum execute_result run_locked(const struct executor *executor, const str
         err = *executor->refusal;
     enum segment_outcome outcome =
         executor->refusal ? SEGMENT_UNDONE : execute_with_long_values(executor, reply, txn, &err);
+    bool lacks_session = outcome == SEGMENT_DONE && txn->result.answer.says == TXN_NO_SESSION;
+    if (txn->steps->job.kind == JOB_TAKE)
+        outcome = job_wait_after_take(executor, txn, outcome, reply, &err);
     if (outcome == SEGMENT_MIGRATING)
         outcome = prepare_migration_wait(executor, txn, notifications, &reply->wait);
-    if (txn->steps->job.kind == JOB_TAKE &&
-        (txn->must_wait || (is_first_waiter(reply) && outcome == SEGMENT_DONE && txn->result.fresh)))
-        set_wakeup(txn, &reply->wait);
     if (txn->must_wait)
         return EXECUTED_WAIT;
     if (txn->participants && (outcome == SEGMENT_LOCKED || outcome == SEGMENT_FROZEN || outcome == SEGMENT_MIGRATING))
         outcome = multi_step_abort(executor, txn); /* Waiting would hold up the other nodes. */
     if (outcome != SEGMENT_DONE && !(outcome == SEGMENT_UNDONE && find_recorded_outcome(executor, txn)))
         return dict_reply_not_executed(executor->node, request, reply, outcome, &err);
-    if (txn->id && txn->result.answer.says != TXN_NO_SESSION)
+    if (txn->id && !lacks_session && txn->result.answer.says != TXN_NO_SESSION)
         txn_sessions_touch(executor->node->sessions, txn->id->session, reply->caller->connection, true);
     return write_outcome(executor, request, reply, txn);
 }
@@ -371,7 +353,7 @@ static enum execute_result run_locked(const struct executor *executor, const str
 /** Returns true if earlier requests wait for a job of the same queue, and so go first. */
 static bool has_earlier_waiters(const struct executor *executor, const struct step_txn *txn, const struct reply *reply)
 {
-    return !is_first_waiter(reply) &&
+    return !job_wait_was_woken(reply) &&
            waiting_has_job_waiters(executor->node->waiting, job_queue_header_offset(&txn->steps->structure)) &&
            (!txn->id || txn_is_new(executor->node, txn->id));
 }
@@ -389,6 +371,8 @@ static enum execute_result run_txn(const struct executor *executor, const struct
                                               .location = job_queue_header_offset(&txn->steps->structure),
                                               .until_ns = reply->wait.until_ns,
                                               .due_ns = 1};
+        if (txn->id)
+            txn_sessions_mark_waiting(node->sessions, txn->id->session);
         return EXECUTED_WAIT;
     }
     if (txn->id && !segment_session_lock_try(node->segment, txn->id->session)) {

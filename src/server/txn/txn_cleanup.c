@@ -309,7 +309,7 @@ static struct session_collection *start_collection(const struct txn_cleanup *cle
 
 static void collect_all(struct txn_cleanup *cleanup, uint64_t now_ns)
 {
-    bool searches = now_ns >= cleanup->next_search_ns;
+    bool searches = txn_sessions_take_shortage(cleanup->node->sessions) || now_ns >= cleanup->next_search_ns;
     if (searches)
         cleanup->next_search_ns = now_ns + (uint64_t)(TICK_IDLE_S * 1e9);
     if (!searches && !cleanup->collecting)

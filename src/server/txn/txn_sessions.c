@@ -15,6 +15,7 @@
 #define EVICT_TRIES 8u /* Sessions tried for immediate eviction, and the most that may be revoked at once. */
 /* After this much idle time, a connected client is assumed to have received all its replies. */
 #define REVOKED_NS UINT64_C(500000000)
+#define RECYCLE_NS UINT64_C(100000000)    /* Idle time before a session with a committed transaction is recycled. */
 #define SCARCE_NS (2 * COLLECTOR_LOST_NS) /* How long sessions count as scarce after a client found none free. */
 
 /** Volatile state of a session's client. */
@@ -24,7 +25,8 @@ struct session_client {
     _Atomic uint64_t conn;      /* Number of the connection that used it last, or 0 if that has closed. */
     _Atomic uint64_t owner;     /* Cached value of txn_sessions_owner(). */
     _Atomic uint64_t tenant;    /* Tenant that opened it, or 0 if it was opened on another server. */
-    _Atomic bool revoked;       /* Needed by another tenant. It accepts no new transactions and is collected soon. */
+    _Atomic bool revoked;       /* Needed by another client. It accepts no new transactions and is collected soon. */
+    _Atomic bool has_waited;    /* See txn_sessions_mark_waiting(). */
 };
 
 /** Prepares announced for the next transaction of a lane. */
@@ -51,6 +53,7 @@ struct txn_sessions {
     uint32_t threads;
     struct txn_counters *counts; /* owned; one per thread */
     _Atomic uint64_t refused_ns; /* When a client last found no free session, or 0. */
+    _Atomic bool has_shortage;   /* See txn_sessions_take_shortage(). */
     _Alignas(64) _Atomic bool watched;
 };
 
@@ -126,6 +129,11 @@ void txn_sessions_touch(struct txn_sessions *sessions, uint32_t session, uint64_
     atomic_store_explicit(&tracked->lost_ns, 0, memory_order_relaxed);
 }
 
+void txn_sessions_mark_waiting(struct txn_sessions *sessions, uint32_t session)
+{
+    atomic_store_explicit(&sessions->clients[session].has_waited, true, memory_order_relaxed);
+}
+
 /** Builds the stored client ID. An owner replaces its first half, so that the owner survives restarts and is the same
  *  at all nodes. */
 static void encode_client_id(uint8_t marked[SEGMENT_CLIENT_BYTES], const uint8_t client[SEGMENT_CLIENT_BYTES],
@@ -169,6 +177,7 @@ enum mcomp_status txn_sessions_close_session(struct txn_sessions *sessions, uint
     segment_session_close(sessions->segment, session);
     struct session_client *tracked = &sessions->clients[session];
     atomic_store_explicit(&tracked->active_ns, 0, memory_order_relaxed);
+    atomic_store_explicit(&tracked->has_waited, false, memory_order_relaxed);
     atomic_store_explicit(&tracked->conn, 0, memory_order_relaxed);
     atomic_store_explicit(&tracked->lost_ns, 0, memory_order_relaxed);
     return MCOMP_OK;
@@ -273,6 +282,62 @@ static bool evict_session_for(struct txn_sessions *sessions, uint64_t newcomer)
     return false;
 }
 
+/** Returns true if the client of a locked session is between transactions. One that has yet to use its session keeps
+ *  it, so that every client makes progress. */
+static bool is_idle(const struct txn_sessions *sessions, uint32_t session, uint64_t now_ns)
+{
+    bool is_recent = now_ns < txn_sessions_last_active_ns(sessions, session) + RECYCLE_NS;
+    bool was_used = atomic_load_explicit(&sessions->clients[session].has_waited, memory_order_relaxed);
+    struct lane_view view;
+    for (uint32_t lane = 0; lane < LANES; lane++) {
+        segment_lane_view(sessions->segment, session, lane, &view);
+        if (view.state == LANE_PREPARED || view.state == LANE_COMMITTING || (view.state == LANE_COMMITTED && is_recent))
+            return false;
+        was_used |= view.state != LANE_NONE;
+    }
+    return was_used;
+}
+
+/** Returns the longest-idle session that can be closed at once, or UINT32_MAX. Idle sessions whose records other nodes
+ *  may need are revoked on the way. Considers only those of `tenant`, unless that is 0. */
+static uint32_t find_idle_session(struct txn_sessions *sessions, uint64_t tenant, uint64_t now_ns)
+{
+    uint32_t idlest = UINT32_MAX;
+    uint64_t idlest_ns = UINT64_MAX, generation;
+    for (uint32_t i = 0; i < sessions->sessions; i++) {
+        uint64_t active_ns = txn_sessions_last_active_ns(sessions, i), holder = tenant_of(sessions, i);
+        if (active_ns >= idlest_ns || (tenant && holder && holder != tenant) ||
+            txn_sessions_is_disconnected(sessions, i) || !segment_session_lock_try(sessions->segment, i))
+            continue;
+        bool is_candidate = is_idle(sessions, i, now_ns);
+        if (is_candidate && can_evict(sessions, i, &generation)) {
+            idlest_ns = active_ns;
+            idlest = i;
+        } else if (is_candidate && now_ns > active_ns + REVOKED_NS) {
+            atomic_store_explicit(&sessions->clients[i].revoked, true, memory_order_relaxed);
+        }
+        segment_session_unlock(sessions->segment, i);
+    }
+    return idlest;
+}
+
+/** Closes an idle session of `tenant`, or of any tenant if it has no session. Returns false if there is none. */
+static bool recycle_session(struct txn_sessions *sessions, uint64_t tenant)
+{
+    uint64_t now_ns = clock_coarse_ns(), generation;
+    bool has_session = false;
+    struct err err;
+    for (uint32_t i = 0; i < sessions->sessions && !has_session; i++)
+        has_session = tenant_of(sessions, i) == tenant;
+    uint32_t session = find_idle_session(sessions, has_session ? tenant : 0, now_ns);
+    if (session == UINT32_MAX || !segment_session_lock_try(sessions->segment, session))
+        return false;
+    bool done = is_idle(sessions, session, now_ns) && can_evict(sessions, session, &generation) &&
+                txn_sessions_close_session(sessions, session, generation, 0, &err) == MCOMP_OK;
+    segment_session_unlock(sessions->segment, session);
+    return done;
+}
+
 /** Opens the session in the segment and records its client. */
 static enum mcomp_status open_session(struct txn_sessions *sessions, const struct txn_client *client,
                                       const uint8_t name[SEGMENT_CLIENT_BYTES], uint32_t *session, uint64_t *generation,
@@ -297,11 +362,20 @@ enum mcomp_status txn_sessions_open_session(struct txn_sessions *sessions, const
     uint8_t name[SEGMENT_CLIENT_BYTES];
     encode_client_id(name, client->name, client->owner);
     enum mcomp_status code = open_session(sessions, client, name, session, generation, err);
-    if (code == MCOMP_RESOURCE_EXHAUSTED && evict_session_for(sessions, client->tenant))
+    if (code == MCOMP_RESOURCE_EXHAUSTED &&
+        (evict_session_for(sessions, client->tenant) || recycle_session(sessions, client->tenant)))
         code = open_session(sessions, client, name, session, generation, err);
-    if (code != MCOMP_OK)
-        atomic_store_explicit(&sessions->refused_ns, clock_coarse_ns(), memory_order_relaxed);
+    if (code == MCOMP_OK)
+        return MCOMP_OK;
+    atomic_store_explicit(&sessions->refused_ns, clock_coarse_ns(), memory_order_relaxed);
+    if (!atomic_exchange(&sessions->has_shortage, true) && sessions->prepared)
+        sessions->prepared(sessions->prepared_arg);
     return code;
+}
+
+bool txn_sessions_take_shortage(struct txn_sessions *sessions)
+{
+    return atomic_exchange(&sessions->has_shortage, false);
 }
 
 void txn_sessions_disconnect(struct txn_sessions *sessions, uint64_t conn, uint64_t now_ns)

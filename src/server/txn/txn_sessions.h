@@ -21,8 +21,8 @@ MUST_CHECK enum mcomp_status txn_sessions_open(struct txn_sessions **sessions, s
                                                uint32_t threads, struct err *err);
 /** Frees the table. No other call may be running. Accepts NULL. */
 void txn_sessions_close(struct txn_sessions *sessions);
-/** Sets the callback for when a transaction is prepared while no thread is watching. It runs with a session locked, so
- *  it must not lock one. Set it before any transaction runs. */
+/** Sets the callback for when a transaction is prepared while no thread is watching, or a session is refused. It may
+ *  run with a session locked, so it must not lock one. Set it before any transaction runs. */
 void txn_sessions_on_prepared(struct txn_sessions *sessions, void (*prepared)(void *arg), void *arg);
 
 /* ---- sessions ---- */
@@ -36,7 +36,7 @@ struct txn_client {
 };
 
 /** Opens the client's session. If all are in use, evicts the least active session of the tenant with the most, provided
- *  that this tenant has fewer.
+ *  that this tenant has fewer, or else an idle one.
  *  Errors: RESOURCE_EXHAUSTED if no session is free. */
 MUST_CHECK enum mcomp_status txn_sessions_open_session(struct txn_sessions *sessions, const struct txn_client *client,
                                                        uint32_t *session, uint64_t *generation, struct err *err);
@@ -56,6 +56,9 @@ bool txn_sessions_is_owner_unlocked(const struct txn_sessions *sessions, uint32_
  *  client sends.
  *  Others count only if they arrive on the client's known connection. */
 void txn_sessions_touch(struct txn_sessions *sessions, uint32_t session, uint64_t conn, bool client);
+
+/** Records that a take is waiting in a valid session. The session then counts as used, and may be evicted. */
+void txn_sessions_mark_waiting(struct txn_sessions *sessions, uint32_t session);
 
 /** Announces (`expected` true) or withdraws a Prepare that is being received or is waiting for a worker. While it is
  *  announced, a Resolve does not abort the transaction, unless a snapshot is waiting. Calls must be paired. Accepts any
@@ -122,6 +125,9 @@ MUST_CHECK enum segment_outcome txn_sessions_execute_once(struct txn_sessions *s
 /** Stops watching prepared transactions, which rearms the `prepared` callback. Returns false, and keeps watching, if
  *  there are any. */
 bool txn_sessions_unwatch(struct txn_sessions *sessions);
+
+/** Returns true if a client was refused a session since the last call. */
+bool txn_sessions_take_shortage(struct txn_sessions *sessions);
 
 /** Counts a resolved transaction or, if `collected` is set, a collected session, for thread `writer`. */
 void txn_sessions_count_cleanup(struct txn_sessions *sessions, uint32_t writer, bool collected);
