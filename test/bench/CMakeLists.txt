@@ -35,6 +35,9 @@ target_link_libraries(cache_hit_rate PRIVATE mcomp_client mcomp_base mcomp_flags
 # Jobs that are taken and done, one after the other; used by test/bench/dict.
 add_executable(job_latency job_latency.c)
 target_link_libraries(job_latency PRIVATE mcomp_client mcomp_base mcomp_flags)
+# Thousands of workers that wait for jobs; used by test/bench/scaling.
+add_executable(idle_workers idle_workers.c)
+target_link_libraries(idle_workers PRIVATE mcomp_shared Threads::Threads mcomp_flags)
 # Writes that a replica of Redis has, too; used by test/bench/copies.
 add_executable(replicated replicated.c)
 target_link_libraries(replicated PRIVATE mcomp_base mcomp_flags)
