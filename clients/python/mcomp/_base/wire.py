@@ -282,6 +282,7 @@ _OK = {kind: b"\x10\x01" + varint(kind << 3 | 2) for kind in RESULTS}  # status 
 _UNPARSED = {_OK[kind]: kind for kind in (DICT_GET, DICT_GET_MANY, TAKE, RELEASE)}  # results that decode() leaves to Answer.parse_result()
 _UNPARSED_HEAD = struct.Struct("4B4s")  # the id's field, and a key of _UNPARSED
 _COMMITTED = b"\x08\x01"  # TransactionResult.outcome
+_ABORTED_AS_TOLD = b"\x08\x03\x10\x05"  # TransactionResult.outcome and reason
 
 
 @functools.lru_cache(maxsize=1024)
@@ -305,6 +306,11 @@ def write_answer(number: int) -> bytes:
 def execute_answer(number: int, length: int) -> bytes:
     """What stands before the data that was read, if there is any, in the answer to an Execute that is committed, as nodes send it."""
     return _id(number).join(_around_id(TRANSACTION_RESULT, _COMMITTED, b"\x2a" if length else b"", length))
+
+
+def decide_answer(number: int, commit: bool) -> bytes:
+    """Returns the acknowledgement of a Decide without want_answer, as nodes send it."""
+    return _id(number).join(_around_id(TRANSACTION_RESULT, _COMMITTED if commit else _ABORTED_AS_TOLD, b"", 0))
 
 
 def take_step(data: bytearray, end: int, number: int) -> bytes | None:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, TypeVar
 from .._base.portable import POLLIN, POLLOUT, new_poll
 from .._base.threads import socket_pair
 from .._conn.engine import Watcher
+from .._data.fast_commit import FastCommit
 from .._data.fast_path import INTERRUPTED, ask, check_fork, exchange, execute
 from .._txn.transact import inherit
 
@@ -62,7 +63,9 @@ class _Session(Watcher):
         engine = self.engine
         engine.steady = False
         engine.tick()
-        if call.move:
+        if (engine.decisions or (call.plan and call.plan.takes_turns)) and (fast := self._commit(call, timeout)):
+            op = fast
+        elif call.move:
             op = exchange(engine, *call.move, timeout, self.wait)
         elif call.question:
             op = ask(engine, call.question, call.start, timeout, self.wait)
@@ -77,6 +80,12 @@ class _Session(Watcher):
             self.poll_once(math.inf)
         self.op, engine.steady = None, True
         return op
+
+    def _commit(self, call: Call[T], timeout: float) -> Op | None:
+        """Offers the call to the fast path for two-phase commit."""
+        if self.engine.internal and not self.engine.decisions:  # probably acknowledgements, which would disable it
+            self.poll_once(0)
+        return FastCommit(self.engine, self.wait, self.connections).run(call.plan, call.start, timeout)
 
     def poll_once(self, seconds: float) -> list[tuple[int, int]]:
         """Runs one iteration of the event loop, waiting at most `seconds`. Returns the events like select.poll()."""

@@ -24,6 +24,7 @@ from .ops import Op, Why
 if TYPE_CHECKING:
     from .._base.hooks import Hook
     from .._data.directory_guard import DirectoryGuard
+    from .._txn.decision import Decision
     from .._txn.transact import Run
     from .tls import Identity
 
@@ -71,6 +72,7 @@ class Engine:
         self.dirty: list[Connection] = []
         self.pending: set[Op] = set()  # with a caller
         self.internal: set[Op] = set()  # without
+        self.decisions: list[Decision] = []  # sent by the fast path, and unknown to the connections
         self.waiting_runs: dict[Run, None] = {}  # for lanes, in the order in which they came
         self.turns = turns or LineLocks()
         self.came: deque[Run] = deque()  # it is their turn
@@ -172,6 +174,12 @@ class Engine:
                 self.turns.leave(self.left[-1])
                 self.left.pop()
 
+    def adopt_decisions(self) -> None:
+        """Turns the decisions of the fast path into operations."""
+        while self.decisions:
+            self.decisions[0].adopt(self)
+            del self.decisions[0]
+
     def lanes_free(self) -> None:
         """Transactions that wait for a lane may have one now."""
         for run in list(self.waiting_runs):
@@ -183,6 +191,7 @@ class Engine:
         if self.closed:
             return
         self.closed = True
+        self.adopt_decisions()
         for op in list(self.pending):
             op.cancel(Why(Status.CANCELLED, text))
         for conn in self.connections.values():
@@ -207,6 +216,7 @@ class Engine:
         """In the child of a fork, where locks of other threads stay locked for ever, and sessions are the parent's."""
         self.drop_sockets()
         self.connections, self.pending, self.internal = {}, set(), set()
+        self.decisions = []
 
     def drop_sockets(self) -> None:
         """Close them."""

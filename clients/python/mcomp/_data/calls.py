@@ -178,6 +178,8 @@ class Swap(NamedTuple):
 
 def run_plan(plan: Plan, value: Callable[[Op], T], attempts: int = 0, need_found: bool = False) -> Call[T]:
     """A transaction. The last two are those of Run."""
+    if attempts:
+        plan.attempts_max = attempts
     return Call(plan.changed, lambda engine, timeout: Run(engine, timeout, plan, attempts, need_found).begin(), value, None, plan)
 
 

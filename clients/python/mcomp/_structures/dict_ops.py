@@ -34,6 +34,7 @@ VERSION_MAX = (1 << 64) - 1
 BACKOFF_FIRST_S, BACKOFF_LAST_S = 0.0005, 0.05  # range of the longest pause between two attempts of modify()
 PARTITIONED_NAME_MAX = 55  # limit for the name of a partitioned dictionary, in characters
 DictPut = wire.MESSAGES["mcomp.v1.DictPut"]
+DictAdd = wire.MESSAGES["mcomp.v1.DictAdd"]
 _jitter = random.SystemRandom()  # independent of the application's seed, and of fork()
 
 
@@ -88,6 +89,15 @@ def encode_delta(delta: float) -> dict[str, Any]:
     if not value.keys() & {"integer", "real"}:
         raise TypeError(f"{delta!r} is not a number")
     return value
+
+
+def pack_add(key: bytes, delta: float, expire_ms: int) -> bytes:
+    """Returns a serialized DictAdd. Raises TypeError."""
+    if type(delta) is not int or not -(1 << 63) <= delta < 1 << 63:  # pylint: disable=unidiomatic-typecheck
+        message: bytes = DictAdd(key=key, expire_ms=expire_ms, **encode_delta(delta)).SerializeToString()
+        return message
+    message = b"\x0a%b%b\x10%b" % (wire.varint(len(key)), key, wire.varint(delta << 1 ^ delta >> 63))
+    return message + b"\x20" + wire.varint(expire_ms) if expire_ms else message
 
 
 def _limit_fields(count: int, limit: int, per: Duration) -> dict[str, int]:

@@ -19,10 +19,10 @@ from .._txn.plan import Item, Plan, Share, compare_failed
 from .._data.retries import NO_RETRIES
 from ..errors import Error, InvalidArgument, NotFound, Outcome, StepRefused
 from .aio_dicts import AsyncDictionary
-from .dict_ops import check_version, encode_delta, put_condition
+from .dict_ops import check_version, pack_add, put_condition
 from .dicts import Dictionary
 from .layout import Layout, PartLocation
-from .parts import ABSENT, FULL, JOB_LOST, PRESENT, RANGE, TYPE, VERSION, Structure, Step, StepResult
+from .parts import ABSENT, FULL, JOB_LOST, PRESENT, RANGE, STEP_TAGS, TYPE, VERSION, Structure, Step, StepResult
 from .queue_ops import Key, retry_fields
 from .requests import explain_old_server
 from .values import decode
@@ -43,6 +43,7 @@ if TYPE_CHECKING:
 
 SelfT = TypeVar("SelfT", bound="TransactionItems")
 STEPS_MAX = 100  # maximum number of steps on one node
+SUCCESSES = Says.COMMITTED, Says.PREPARED
 REASONS = {
     PRESENT: ("present", "there is such a key"),
     ABSENT: ("absent", "there is no such key"),
@@ -55,6 +56,11 @@ REASONS = {
     ),
     RANGE: ("range", "the sum does not fit into 64 bits"),
 }
+
+
+def _decode_sum(result: Any) -> Any:
+    value = result.sum
+    return value.integer or decode(value)
 
 
 class StepItem(NamedTuple):
@@ -86,19 +92,22 @@ class StepsShare(Share):
         return wire.PREPARE_STEPS if self.steps else super().prepare
 
     def pack(self) -> list[wire.Buffer]:
-        return [*super().pack(), *[wire.field(b"\x2a", location.field + one.step) for _, one, location in self.steps]]
+        fields: list[wire.Buffer] = [wire.field(b"\x2a", location.field + one.step) for _, one, location in self.steps]
+        if self.parts:
+            fields[:0] = super().pack()
+        return [b"".join(fields)] if self.length < wire.LONG_BYTES else fields
 
     def take(self, outcome: Says, reason: Reason, result: Any) -> bool:
-        if outcome is Says.ABORTED and reason is Reason.COMPARE and result.refusal:
+        if outcome not in SUCCESSES:
+            if outcome is not Says.ABORTED or reason is not Reason.COMPARE or not result.refusal:
+                return super().take(outcome, reason, result)
             if result.refused_step >= len(self.steps):
                 return False
             number, step, _ = self.steps[result.refused_step]
             self.refused = step, number, result.refusal
             return True
-        if outcome not in (Says.COMMITTED, Says.PREPARED):
-            return super().take(outcome, reason, result)
-        if result.steps:
-            self.found = list(result.steps)
+        self.found = result.steps[:]
+        if self.found:
             return len(self.found) == len(self.steps) and self.take_data(result.answer)
         at = self.answer_length  # in the response to a Resolve, the step results follow the data that was read
         found = []
@@ -119,11 +128,16 @@ class StepsPlan(Plan):
     share_type = StepsShare
 
     def __init__(self, config: Config, items: list[Item], steps: list[StepItem], places: list[PartLocation]) -> None:
-        super().__init__(config, items)
-        shares = {share.node: cast(StepsShare, share) for share in self.shares}
+        shares: dict[int, StepsShare] = {}
+        if items:
+            super().__init__(config, items)
+            shares = {share.node: cast(StepsShare, share) for share in self.shares}
+        else:
+            self.config, self.changed, self.mismatches = config, [], {}
+        self.step_count = len(steps)
         for number, (step, location) in enumerate(zip(steps, places)):
             node = location.address // config.segment_size
-            share = shares.setdefault(node, StepsShare(node, self.mismatches))
+            share = shares.get(node) or shares.setdefault(node, StepsShare(node, self.mismatches))
             share.steps.append((number, step, location))
             share.length += len(location.field) + len(step.step)
             self.changed.append((location.address, location.length))
@@ -139,7 +153,8 @@ class StepsPlan(Plan):
     def ranges(self) -> Iterator[tuple[int, int, bool]]:
         """Yields the ranges to lock. A step stands for one byte of its region, chosen by its key, so transactions on
         the same key are serialized."""
-        yield from super().ranges()
+        if self.items:
+            yield from super().ranges()
         for share in cast("list[StepsShare]", self.shares):
             for _, step, location in share.steps:
                 yield location.address + zlib.crc32(step.key) % location.length, 1, True
@@ -160,12 +175,11 @@ class StepsPlan(Plan):
 
     def values(self) -> list[Any]:
         """Returns the results of the steps, in order."""
-        found = [
-            (number, step.value(result))
-            for share in cast("list[StepsShare]", self.shares)
-            for (number, step, _), result in zip(share.steps, share.found)
-        ]
-        return [value for _, value in sorted(found, key=lambda one: one[0])]
+        values = [None] * self.step_count
+        for share in cast("list[StepsShare]", self.shares):
+            for (number, step, _), result in zip(share.steps, share.found):
+                values[number] = step.value(result)
+        return values
 
 
 class TransactionItems(calls.Items):
@@ -292,14 +306,14 @@ class TransactionItems(calls.Items):
         if_present: bool = False,
     ) -> SelfT:
         entries = where._entries
-        fields = {"key": entries.key(key), "expire_ms": entries.resolve_expiry(expire), **encode_delta(delta)}
-        return self._step(
-            entries,
-            "dict_add_if_present" if if_present else "dict_add",
-            fields,
-            f"add to {key!r} of {entries.name}",
-            lambda found: decode(found.sum),
+        stored = entries.key(key)
+        step = wire.field(
+            STEP_TAGS["dict_add_if_present" if if_present else "dict_add"],
+            pack_add(stored, delta, entries.resolve_expiry(expire)),
         )
+        part = entries if entries.grid is self._grid else self._adopt(entries)
+        self._steps.append(StepItem(part, step, f"add to {key!r} of {entries.name}", _decode_sum, None, stored))
+        return self
 
     def remove(self: SelfT, where: AnyDictionary, key: Any, *, if_version: int | None = None) -> SelfT:
         """Remove a key from a dictionary, if it exists. ``if_version`` is a condition of the whole transaction, as in
@@ -365,9 +379,10 @@ class TransactionItems(calls.Items):
         retries = NO_RETRIES
         while True:
             layouts: list[Layout] = []
+            places = []
             for one in self._steps:
-                layouts.append((yield from one.part.get_layout()))
-            places = [layout.part_for(one.key) for layout, one in zip(layouts, self._steps)]
+                layouts.append(one.part.layout or (yield from one.part.get_layout()))
+                places.append(layouts[-1].part_for(one.key))
             plan = StepsPlan(self._config, self._items, self._steps, places)
             build_call = functools.partial(calls.run_plan, plan, calls.result, attempts)
             try:
@@ -393,4 +408,5 @@ class TransactionItems(calls.Items):
         for one in self._steps:
             if one.job is not None:
                 one.job._mark_ended()
-        return Committed.with_steps(plan.reads(), plan.adds(), plan.values())
+        reads, adds = (plan.reads(), plan.adds()) if self._items else ([], [])
+        return Committed.with_steps(reads, adds, plan.values())

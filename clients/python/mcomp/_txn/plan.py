@@ -53,6 +53,8 @@ class Plan:
     epochs: Epochs = NO_EPOCHS  # of the region that it is for
     name = b""  # on one node: the TransactionId under which it was sent last
     takes_late_answer = False  # the shares also get an answer that arrives after the call has failed
+    attempts_max = 0  # the limit that the caller has set, or 0
+    fast_attempts = 0  # attempts on the fast path that were aborted by conflicts
     is_abandoned = False  # no further attempt is made. May be set by another thread
 
     def __init__(self, config: Config, items: Sequence[Item]) -> None:

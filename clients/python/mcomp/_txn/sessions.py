@@ -79,6 +79,13 @@ class Session:
         """The node has been heard of it."""
         self.contact_at, self.epoch = self.conn.engine.now, self.conn.epoch
 
+    def take_lane(self) -> Lane:
+        """Reserves a free lane, and advances its sequence number."""
+        lane = self.free.pop()
+        self.busy += 1
+        lane.sequence += 1
+        return lane
+
     def move(self, conn: Connection, taken: set[Lane]) -> None:
         """Go on with it on the connection of another engine. Of its lanes these are taken."""
         self.conn, self.op, self.epoch = conn, None, -1
@@ -194,10 +201,7 @@ def take_lane(conn: Connection) -> Lane:
     """A lane of a session that find() gives, which takes its next sequence."""
     session = find(conn, False)
     assert session is not None
-    lane = session.free.pop()
-    session.busy += 1
-    lane.sequence += 1
-    return lane
+    return session.take_lane()
 
 
 def nobody_waits(conn: Connection) -> None:

@@ -50,13 +50,13 @@ class Run(Op):
         self.plan = plan
         self.attempts_max = attempts
         self.need_found = need_found
-        self.attempts = 0  # made
+        self.attempts = plan.fast_attempts  # made
         self.state = PAUSES
         self.turn = plan.turn  # while it has one, or waits for it
         self.attempt: Attempt | None = None
         self.why: Why | None = None  # what failed last, or a node's refusal
         self.refused = False  # a node refused it for good
-        self.aborted = Reason.NONE, 0  # of the last attempt: why, and by which node
+        self.aborted = Reason.BUSY if self.attempts else Reason.NONE, 0  # of the last attempt: why, and by which node
         self.conns = [engine.connection(share.node) for share in plan.shares]
         self.lane: sessions.Lane | None = None  # while it hopes, with the next two
         self.id = b""
@@ -552,6 +552,7 @@ def inherit(engine: Engine, old: Engine) -> None:
     """Go on with the sessions of an engine that was dropped in the middle of something. May be done again, if it was interrupted."""
     lost = [(op.plan, op.lanes, op.ids) for op in old.internal if isinstance(op, Attempt) and hasattr(op, "coordinator")]  # others have not sent anything yet
     lost += [(op.plan, [op.lane], [op.id]) for op in old.pending if isinstance(op, Run) and op.state == HOPES and op.lane is not None]
+    lost += [(one.plan, one.lanes, one.ids) for one in old.decisions if all(ids is not one.ids for _, _, ids in lost)]
     taken = {lane for _, lanes, _ in lost for lane in lanes}
     for node, conn in old.connections.items():
         for session in conn.sessions:
