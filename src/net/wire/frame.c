@@ -8,7 +8,8 @@ enum wire_frame wire_frame_peek_long(const uint8_t *bytes, size_t available, uin
     *body = 0;
     uint64_t length;
     int cut = 0;
-    const uint8_t *at = varint_get(bytes, bytes + available, &length, &cut);
+    const uint8_t *at = available >= 2 && bytes[0] >= 0x80 && bytes[1] < 0x80 ? fields_long_varint(bytes, bytes + 2, &length)
+                                                                              : varint_get(bytes, bytes + available, &length, &cut);
     if (!at)
         return cut ? WIRE_FRAME_PART : WIRE_FRAME_BAD;
     *body = length;

@@ -73,13 +73,20 @@ static ALWAYS_INLINE const uint8_t *parse_part(const uint8_t *at, const uint8_t 
     return inner;
 }
 
-static ALWAYS_INLINE const uint8_t *parse_lane(const uint8_t *at, const uint8_t *end, struct lane_id *lane)
+/** Returns the position after the field Execute.id. It is parsed later, so that transactions with several steps are
+ * rejected cheaply. */
+static ALWAYS_INLINE const uint8_t *skip_lane(const uint8_t *at, const uint8_t *end)
 {
-    const uint8_t *inner;
+    return at[0] == TAG_BYTES_1 && at[1] < 0x80 && at[1] < end - at - 2 ? at + 2 + at[1] : NULL;
+}
+
+/** Parses the field that skip_lane() has accepted. */
+static ALWAYS_INLINE const uint8_t *parse_lane(const uint8_t *at, struct lane_id *lane)
+{
+    const uint8_t *inner = at + 2 + at[1];
     uint64_t session = 0, number = 0;
     lane->sequence = 0;
-    if (*at != TAG_BYTES_1 || !(at = enter_field(at + 1, end, &inner)) ||
-        !(at = parse_optional_varint(at, inner, TAG_VARINT_1, &session)) ||
+    if (!(at = parse_optional_varint(at + 2, inner, TAG_VARINT_1, &session)) ||
         !(at = parse_optional_varint(at, inner, TAG_VARINT_2, &number)) || *at != TAG_FIXED64(3))
         return NULL;
     lane->generation = le64_get(at + 1);
@@ -153,8 +160,10 @@ static ALWAYS_INLINE const uint8_t *parse_condition(const uint8_t *at, struct wi
 
 static ALWAYS_INLINE bool parse_step(const uint8_t *at, const uint8_t *end, struct wire_key_request *key)
 {
-    if (!(at = parse_lane(at, end, &key->lane)) || *at != TAG_BYTES_2 || !(at = enter_last_field(at + 1, end)) ||
-        *at != TAG_BYTES_5 || !(at = enter_last_field(at + 1, end)) || !(at = parse_part(at, end, &key->part)))
+    const uint8_t *lane = at;
+    if (!(at = skip_lane(lane, end)) || *at != TAG_BYTES_2 || !(at = enter_last_field(at + 1, end)) ||
+        *at != TAG_BYTES_5 || !(at = enter_last_field(at + 1, end)) || !parse_lane(lane, &key->lane) ||
+        !(at = parse_part(at, end, &key->part)))
         return false;
     uint8_t tag = *at;
     key->expire_ms = 0;
@@ -219,18 +228,18 @@ static ALWAYS_INLINE const uint8_t *parse_job_fields(const uint8_t *at, const ui
 
 bool wire_decode_job_request(const uint8_t *body, const uint8_t *end, struct wire_job_request *job)
 {
-    const uint8_t *at = *body == TAG_ID ? word_varint(body + 1, &job->id) : NULL, *items_end;
+    const uint8_t *at = *body == TAG_ID ? word_varint(body + 1, &job->id) : NULL, *lane, *items_end;
     if (!at || at >= end)
         return false;
     job->common.id_bytes = (uint32_t)(at - body);
     job->number = job->token = job->after_ms = job->wait_ms = 0;
     job->refund_attempt = false;
     if ((*at == TAG_TIMEOUT && !(at = skip_varint(at + 1))) || at[0] != TAG_EXECUTE_STEPS_LOW ||
-        at[1] != TAG_EXECUTE_STEPS_HIGH || !(at = enter_last_field(at + 2, end)) ||
-        !(at = parse_lane(at, end, &job->common.lane)) || *at != TAG_BYTES_2 ||
-        !(at = enter_field(at + 1, end, &items_end)) ||
+        at[1] != TAG_EXECUTE_STEPS_HIGH || !(lane = enter_last_field(at + 2, end)) || !(at = skip_lane(lane, end)) ||
+        *at != TAG_BYTES_2 || !(at = enter_field(at + 1, end, &items_end)) ||
         parse_optional_varint(items_end, end, TAG_VARINT_3, &job->wait_ms) != end || *at != TAG_BYTES_5 ||
-        !(at = enter_last_field(at + 1, items_end)) || !(at = parse_part(at, items_end, &job->common.part)))
+        !(at = enter_last_field(at + 1, items_end)) || !parse_lane(lane, &job->common.lane) ||
+        !(at = parse_part(at, items_end, &job->common.part)))
         return false;
     unsigned field = *at >> 3;
     if (field < WIRE_JOB_PUT || field > WIRE_JOB_RETRY || *at != WIRE_TAG_BYTES(field) ||

@@ -14,9 +14,10 @@
 #include "server/structures/event_log.h"
 #include "server/structures/job_lookup.h"
 #include "server/structures/structure_clock.h"
+#include "storage/segment/layout.h"
 
 #define HEADER_BYTES (JOBS_HEADER_AT + sizeof(struct jobs_header))
-#define STACK_STEPS 4u /* The state of up to this many steps is on the stack. It has 5 KiB for each. */
+#define STACK_STEPS 4u
 #define SPANS_OF_STEP 4u
 /* A step on a job may also write a link to its details, a due time and the queue's header. */
 #define STORES_OF_STEP (DICT_STORES_MAX + 3)
@@ -76,6 +77,7 @@ enum {
 /** Execution state of one step. */
 struct step_state {
     struct access *access;
+    uint32_t access_count;
     struct step *step;
     struct region_state *region;
     struct dict_change *key_change; /* For a step with a job's key, the change of the key's record. */
@@ -105,6 +107,17 @@ struct txn_context {
     struct access *full; /* The access that found its block full, or NULL. */
 };
 
+/** The arrays of a txn_context, for up to STACK_STEPS steps without other items or keys of jobs. */
+struct stack_arrays {
+    struct region_state region[STACK_STEPS];
+    struct access access[STACK_STEPS];
+    struct block_state block[STACK_STEPS];
+    uint8_t *copy[STACK_STEPS];
+    struct step_span span[STACK_STEPS * SPANS_OF_STEP], held_span[STACK_STEPS * SPANS_OF_STEP];
+    struct step_store store[STACK_STEPS * STORES_OF_STEP];
+    struct step_state state[STACK_STEPS];
+};
+
 static bool is_job(const struct step_state *state)
 {
     return state->step->job.kind != 0;
@@ -113,11 +126,6 @@ static bool is_job(const struct step_state *state)
 static bool is_append(const struct step_state *state)
 {
     return !is_job(state) && state->step->dict.kind == DICT_APPEND;
-}
-
-static uint32_t access_count(const struct step *step)
-{
-    return step_has_job_key(step) ? ACCESSES_OF_KEY : 1;
 }
 
 static bool is_in_log(const struct access *access)
@@ -277,6 +285,17 @@ static void add_span(struct txn_context *context, uint64_t offset, uint64_t leng
         context->span[context->span_count++] = (struct step_span){offset, length, write};
 }
 
+/** Adds the span of an access's slot, or extends that of its region's header if this needs no other permit. */
+static void add_slot_span(struct txn_context *context, const struct access *access)
+{
+    struct step_span *header = &context->span[access->block->region - context->region];
+    uint64_t end = dict_slot_offset(access->lookup.slot) + DICT_WORD_BYTES;
+    if (header->write || header->offset % STRIPE_BYTES + end > STRIPE_BYTES)
+        add_span(context, header->offset + end - DICT_WORD_BYTES, DICT_WORD_BYTES, false);
+    else if (end > header->length)
+        header->length = end;
+}
+
 static void collect_spans(struct txn_context *context)
 {
     const struct step_txn *txn = context->txn;
@@ -287,8 +306,7 @@ static void collect_spans(struct txn_context *context)
                  region->is_queue);
     for (const struct access *access = context->access; access < context->access + context->access_count; access++)
         if (access->block && !is_in_log(access))
-            add_span(context, access->lookup.structure->offset + dict_slot_offset(access->lookup.slot), DICT_WORD_BYTES,
-                     false);
+            add_slot_span(context, access);
     for (const struct block_state *block = context->block; block < context->block + context->block_count; block++) {
         add_span(context, block->offset, DICT_BLOCK_BYTES, true);
         if (block->region->is_queue)
@@ -557,7 +575,7 @@ static bool lookups_are_current(const struct step_state *state, const uint8_t *b
 {
     if (is_append(state))
         return event_log_header_unchanged(&state->access->lookup, bytes);
-    for (struct access *access = state->access; access < state->access + access_count(state->step); access++)
+    for (struct access *access = state->access; access < state->access + state->access_count; access++)
         if (access->block && !dict_lookup_locked_block(&access->lookup, bytes))
             return false;
     return true;
@@ -677,9 +695,9 @@ static HOT_PATH enum step_result run_transaction(struct segment_step *step, cons
          region++)
         if (structure_is_sealed(region->structure, bytes))
             return STEP_SEALED;
-    if (!eval_compares(context, bytes, &step->refusal))
+    if (txn->item_count > 0 && !eval_compares(context, bytes, &step->refusal))
         return STEP_REFUSED;
-    uint8_t *answer = eval_items(context, bytes);
+    uint8_t *answer = txn->item_count > 0 ? eval_items(context, bytes) : txn->answer;
     for (uint32_t i = 0; i < txn->step_count; i++) {
         struct step_state *state = &context->state[i];
         uint32_t refusal = 0;
@@ -766,7 +784,8 @@ static bool init_accesses(struct txn_context *context, struct step_state *state)
 {
     const struct step *step = state->step;
     state->access = context->access + context->access_count;
-    context->access_count += access_count(step);
+    state->access_count = step_has_job_key(step) ? ACCESSES_OF_KEY : 1;
+    context->access_count += state->access_count;
     for (struct access *access = state->access; access < context->access + context->access_count; access++) {
         dict_lookup_init(&access->lookup, context->executor, step, context->err);
         access->block = NULL;
@@ -786,14 +805,16 @@ static bool init_accesses(struct txn_context *context, struct step_state *state)
     return state->key_change;
 }
 
-/** Allocates and initializes the state of all steps. Returns false if memory runs out. */
-static bool init_context(struct txn_context *context)
+/** Replaces the arrays on the stack if they are too small. Returns false if memory runs out. */
+static bool allocate_arrays(struct txn_context *context)
 {
     struct step_txn *txn = context->txn;
     struct arena *arena = context->executor->arena;
     uint32_t steps = txn->step_count, items = txn->item_count, keys = 0;
     for (uint32_t i = 0; i < steps; i++)
         keys += step_has_job_key(&txn->steps[i]);
+    if (steps <= STACK_STEPS && items == 0 && keys == 0)
+        return true;
     uint32_t accesses = steps + keys * (ACCESSES_OF_KEY - 1),
              spans = steps * SPANS_OF_STEP + keys * SPANS_OF_KEY + items;
     if (steps > STACK_STEPS)
@@ -811,7 +832,16 @@ static bool init_context(struct txn_context *context)
         !context->span || !context->held_span || !context->store)
         return false;
     memset(context->copy, 0, accesses * sizeof *context->copy);
-    for (uint32_t i = 0; i < steps; i++) {
+    return true;
+}
+
+/** Initializes the state of all steps. Returns false if memory runs out. */
+static bool init_context(struct txn_context *context)
+{
+    struct step_txn *txn = context->txn;
+    if (!allocate_arrays(context))
+        return false;
+    for (uint32_t i = 0; i < txn->step_count; i++) {
         struct step_state *state = &context->state[i];
         struct step *step = &txn->steps[i];
         state->step = step;
@@ -838,7 +868,7 @@ static enum segment_outcome read_clocks(struct txn_context *context)
     }
     for (struct step_state *state = context->state; state < context->state + context->txn->step_count; state++) {
         state->step->time = state->region->time;
-        for (uint32_t i = 0; i < access_count(state->step); i++)
+        for (uint32_t i = 0; i < state->access_count; i++)
             state->access[i].lookup.now_us = state->region->time.now_us;
     }
     return outcome;
@@ -846,8 +876,19 @@ static enum segment_outcome read_clocks(struct txn_context *context)
 
 HOT_PATH enum segment_outcome multi_step_execute(const struct executor *executor, struct step_txn *txn, struct err *err)
 {
-    struct step_state states[STACK_STEPS];
-    struct txn_context context = {.executor = executor, .txn = txn, .err = err, .state = states};
+    struct stack_arrays arrays;
+    memset(arrays.copy, 0, sizeof arrays.copy);
+    struct txn_context context = {.executor = executor,
+                                  .txn = txn,
+                                  .err = err,
+                                  .state = arrays.state,
+                                  .region = arrays.region,
+                                  .access = arrays.access,
+                                  .block = arrays.block,
+                                  .copy = arrays.copy,
+                                  .span = arrays.span,
+                                  .held_span = arrays.held_span,
+                                  .store = arrays.store};
     if (!init_context(&context)) {
         (void)err_set(err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
         return SEGMENT_UNDONE;

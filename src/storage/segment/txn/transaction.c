@@ -14,6 +14,7 @@
 #include <stddef.h>
 #include <string.h>
 
+#include "base/hot_path.h"
 #include "base/le.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/changes/recording.h"
@@ -497,8 +498,8 @@ static __attribute__((noinline, cold)) enum segment_outcome turned_back(struct s
 }
 
 /* how: EXECUTE_… */
-static enum segment_outcome execute(struct segment *segment, uint32_t writer, const struct lane_id *id, struct segment_items *items,
-                                    struct lane_view *view, uint32_t how)
+static HOT_PATH enum segment_outcome execute(struct segment *segment, uint32_t writer, const struct lane_id *id, struct segment_items *items,
+                                             struct lane_view *view, uint32_t how)
 {
     struct plan plan;
     plan_make(&plan, segment, writer, items);
