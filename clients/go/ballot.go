@@ -13,6 +13,7 @@ const (
 	voteTime    = 600 * time.Millisecond // who has not voted by then is asked for its vote no more, but what became of the transaction
 	repeatFirst = 200 * time.Millisecond // pauses before a message is repeated since its answer was of no help
 	repeatLast  = 2 * time.Second
+	voteBytes   = 192 // initial capacity for a Prepare
 )
 
 // A message is what a node can be told of a transaction.
@@ -93,6 +94,7 @@ func (g *Grid) ballot(ctx context.Context, t *transaction) (verdict, *Error) {
 		}
 	}
 	b := g.newBallot(ctx, t)
+	b.voters = make([]voter, 0, len(t.shares))
 	for i, s := range t.shares {
 		lane, id, fail := s.node.takeLane(ctx, conns[i], false)
 		if fail != nil {
@@ -150,40 +152,10 @@ func (b *ballot) giveLanes() {
 }
 
 func (b *ballot) encodeVotes() {
-	var participants []*pbParticipant
-	for i := range b.voters {
-		participants = append(participants, &pbParticipant{Node: uint32(b.voters[i].node.number), Id: b.voters[i].id.message()})
-	}
 	for i := range b.voters {
 		v := &b.voters[i]
-		prepare := &pbPrepare{Id: v.id.message(), Items: v.items(), Participants: participants}
-		request := &pbRequest{RegionEpoch: b.txn.epochs.forRequest(v.node.number), Op: &pbRequest_Prepare{Prepare: prepare}}
-		if v.hasSteps() {
-			request.Op = &pbRequest_PrepareSteps{PrepareSteps: prepare}
-		}
-		v.vote, _ = proto.Marshal(request) // only wrong text makes it fail
+		v.vote = appendVote(appendEpoch(make([]byte, 0, voteBytes), b.txn.epochs.forRequest(v.node.number)), v.id, &v.share, b.voters, 0)
 	}
-}
-
-// items are what a message that asks for a vote is about.
-func (s *share) items() *pbItems {
-	items := new(pbItems)
-	for _, p := range s.parts {
-		switch p.kind {
-		case compare:
-			items.Compares = append(items.Compares, &pbCompare{Address: p.address, Expected: p.data})
-		case read:
-			items.Reads = append(items.Reads, &pbRead{Address: p.address, Length: p.length()})
-		case write:
-			items.Writes = append(items.Writes, &pbWrite{Address: p.address, Data: p.data})
-		case add:
-			items.Adds = append(items.Adds, &pbFetchAdd{Address: p.address, Delta: p.delta})
-		}
-	}
-	for _, s := range s.steps {
-		items.Steps = append(items.Steps, s.step)
-	}
-	return items
 }
 
 // drive goes on until all nodes are through with the transaction, or ctx ends. As long as the caller is there it returns as soon as he can be told something.
@@ -275,10 +247,10 @@ func (b *ballot) tell(ctx context.Context, v *voter) {
 }
 
 func (v *voter) encode(to message, wantAnswer bool) []byte {
-	request := &pbRequest{Op: &pbRequest_Decide{Decide: &pbDecide{Id: v.id.message(), Commit: to == commit, WantAnswer: wantAnswer}}}
-	if to == resolve {
-		request.Op = &pbRequest_Resolve{Resolve: &pbResolve{Id: v.id.message(), WantAnswer: wantAnswer}}
+	if to != resolve {
+		return encodeDecide(v.id, to == commit, wantAnswer)
 	}
+	request := &pbRequest{Op: &pbRequest_Resolve{Resolve: &pbResolve{Id: v.id.message(), WantAnswer: wantAnswer}}}
 	op, _ := proto.Marshal(request) // only wrong text makes it fail
 	return op
 }

@@ -11,16 +11,22 @@ import (
 
 // Hand-written decoders for the most common responses. The generated code is several times slower and allocates more.
 
-// A stepResponse holds all messages of the response to a committed step, so that they need only one allocation.
+// A stepResponse holds all messages of the response to a transaction with steps, up to the first result, so that they need only one allocation.
 type stepResponse struct {
 	response pbResponse
 	has      pbResponse_Transaction
 	result   pbTransactionResult
-	steps    [1]*pbStepResult
+	steps    [2]*pbStepResult
 	step     pbStepResult
 }
 
-// An answerResponse holds all messages of the response to a committed transaction without steps, and its answer if that is short.
+// An integerSum holds the Value that an addition returns.
+type integerSum struct {
+	value   pbValue
+	integer pbValue_Integer
+}
+
+// An answerResponse holds all messages of the response to a transaction that has no step results, and its answer if that is short.
 type answerResponse struct {
 	response pbResponse
 	has      pbResponse_Transaction
@@ -102,43 +108,52 @@ func fastDecodeResponse(body []byte) *pbResponse {
 	case field == 10 && len(data) == 0:
 		return &pbResponse{Id: id, Status: pbStatus_STATUS_OK, Result: written}
 	case field == 26:
-		return fastDecodeCommit(id, fieldReader{rest: data})
+		return fastDecodeOutcome(id, fieldReader{rest: data})
 	case field == 64:
 		return fastDecodeEntry(id, fieldReader{rest: data})
 	}
 	return nil
 }
 
-func fastDecodeCommit(id uint64, f fieldReader) *pbResponse {
-	if f.varint(1) != uint64(pbTransactionResult_OUTCOME_COMMITTED) {
-		return nil
-	}
+func fastDecodeOutcome(id uint64, f fieldReader) *pbResponse {
+	outcome, reason := pbTransactionResult_Outcome(f.varint(1)), pbTransactionResult_Reason(f.varint(2))
 	switch field, _, data := f.next(); {
-	case len(f.rest) > 0:
-	case field == 0, field == 5 && data != nil:
+	case outcome == 0:
+	case len(f.rest) == 0 && (field == 0 || field == 5 && data != nil):
 		a := new(answerResponse)
-		a.result.Outcome, a.result.Answer = pbTransactionResult_OUTCOME_COMMITTED, append(a.short[:0], data...)
+		a.result.Outcome, a.result.Reason, a.result.Answer = outcome, reason, append(a.short[:0], data...)
 		a.has.Transaction = &a.result
 		a.response.Id, a.response.Status, a.response.Result = id, pbStatus_STATUS_OK, &a.has
 		return &a.response
-	case field == 7 && data != nil:
-		return fastDecodeStep(id, fieldReader{rest: data})
+	case field == 7:
+		a := new(stepResponse)
+		a.result.Outcome, a.result.Reason, a.result.Steps = outcome, reason, a.steps[:0]
+		a.has.Transaction = &a.result
+		a.response.Id, a.response.Status, a.response.Result = id, pbStatus_STATUS_OK, &a.has
+		for step := &a.step; field == 7 && data != nil && fastDecodeStep(step, fieldReader{rest: data}); step = new(pbStepResult) {
+			if a.result.Steps = append(a.result.Steps, step); len(f.rest) == 0 {
+				return &a.response
+			}
+			f.last = 0 // the field is repeated
+			field, _, data = f.next()
+		}
 	}
 	return nil
 }
 
-func fastDecodeStep(id uint64, step fieldReader) *pbResponse {
-	found, version, number := step.varint(1), step.varint(2), step.varint(6)
-	if len(step.rest) > 0 {
-		return nil
+func fastDecodeStep(step *pbStepResult, f fieldReader) bool {
+	step.Found, step.Version, step.Number = f.varint(1) != 0, f.varint(2), f.varint(6)
+	if len(f.rest) == 0 {
+		return true
 	}
-	a := new(stepResponse)
-	a.step.Found, a.step.Version, a.step.Number = found != 0, version, number
-	a.steps[0] = &a.step
-	a.result.Outcome, a.result.Steps = pbTransactionResult_OUTCOME_COMMITTED, a.steps[:]
-	a.has.Transaction = &a.result
-	a.response.Id, a.response.Status, a.response.Result = id, pbStatus_STATUS_OK, &a.has
-	return &a.response
+	value, isSum := f.lastMessage(4)
+	field, number, data := value.next()
+	if !isSum || field != 3 || data != nil || len(value.rest) > 0 {
+		return false
+	}
+	sum := &integerSum{integer: pbValue_Integer{Integer: protowire.DecodeZigZag(number)}}
+	sum.value.Value, step.Sum = &sum.integer, &sum.value
+	return true
 }
 
 func fastDecodeEntry(id uint64, f fieldReader) *pbResponse {

@@ -23,6 +23,10 @@ func TestFastDecoderMatchesGeneratedCode(t *testing.T) {
 	data, integer := &pbValue{Value: &pbValue_Data{Data: []byte("abc")}}, &pbValue{Value: &pbValue_Integer{Integer: -3}}
 	committed := pbTransactionResult_OUTCOME_COMMITTED
 	usual := []*pbResponse{
+		done(&pbTransactionResult{Outcome: committed, Steps: []*pbStepResult{{}, {}}}),
+		done(&pbTransactionResult{Outcome: committed, Steps: []*pbStepResult{{Found: true, Sum: integer}}}),
+		done(&pbTransactionResult{Outcome: pbTransactionResult_OUTCOME_PREPARED, Steps: []*pbStepResult{{Sum: integer}, {}, {Version: 3, Sum: integer}}}),
+		done(&pbTransactionResult{Outcome: pbTransactionResult_OUTCOME_ABORTED, Reason: pbTransactionResult_REASON_BUSY}),
 		done(&pbTransactionResult{Outcome: committed, Steps: []*pbStepResult{{Found: true, Version: 1 << 60}}}),
 		done(&pbTransactionResult{Outcome: committed, Steps: []*pbStepResult{{Number: 300}}}),
 		done(&pbTransactionResult{Outcome: committed, Steps: []*pbStepResult{{}}}),
@@ -36,9 +40,7 @@ func TestFastDecoderMatchesGeneratedCode(t *testing.T) {
 	}
 	others := []*pbResponse{
 		{}, {Id: 3, Status: pbStatus_STATUS_ABORTED, Message: "x"},
-		done(nil), done(&pbTransactionResult{Outcome: pbTransactionResult_OUTCOME_PREPARED}),
-		done(&pbTransactionResult{Outcome: committed, Steps: []*pbStepResult{{}, {}}}),
-		done(&pbTransactionResult{Outcome: committed, Steps: []*pbStepResult{{Found: true, Sum: integer}}}),
+		done(nil),
 		done(&pbTransactionResult{Outcome: committed, Steps: []*pbStepResult{{Found: true, Entry: &pbDictEntry{Value: data}}}}),
 		done(&pbTransactionResult{Outcome: committed, Answer: []byte{1}, Steps: []*pbStepResult{{}}}),
 		found(nil), found(&pbDictEntry{Value: integer, Version: 5}), found(&pbDictEntry{Key: []byte("k"), Value: data}), found(&pbDictEntry{Version: 5}),

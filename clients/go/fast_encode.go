@@ -86,15 +86,78 @@ func (p *part) encodedSize() int {
 	return sizeOfNumber(p.address) + sizeOfNumber(number) + sizeOfNumber(uint64(len(data))) + len(data)
 }
 
-// appendExecute encodes the field `execute` of a Request, for a transaction without steps.
-func appendExecute(b []byte, id transactionId, parts []part, waitMs uint32) []byte {
-	var buffer [40]byte
-	name, itemBytes := appendTransactionId(buffer[:0], id), 0
-	for i := range parts {
-		itemBytes += 1 + protowire.SizeBytes(parts[i].encodedSize())
+// An openMessage is a nested message whose length is not known yet. The bytes [lengthAt, start) are reserved for that.
+type openMessage struct{ lengthAt, start int }
+
+// beginMessage starts a nested message. If its size is far from the estimate, end has to move it.
+func beginMessage(b []byte, number protowire.Number, estimate int) ([]byte, openMessage) {
+	lengthAt := len(b) + protowire.SizeTag(number)
+	b = appendHeader(b, number, estimate)
+	return b, openMessage{lengthAt, len(b)}
+}
+
+// end completes the message, which reaches to the end of b.
+func (m openMessage) end(b []byte) []byte {
+	var buffer [10]byte
+	size := len(b) - m.start
+	length := protowire.AppendVarint(buffer[:0], uint64(size))
+	if start := m.lengthAt + len(length); start != m.start {
+		b = append(b, length...) // makes space
+		b = b[:start+copy(b[start:], b[m.start:m.start+size])]
 	}
-	b = appendHeader(b, 26, 1+protowire.SizeBytes(len(name))+1+protowire.SizeBytes(itemBytes)+sizeOfNumber(uint64(waitMs)))
-	b = appendHeader(appendBytes(b, 1, name), 2, itemBytes)
+	copy(b[m.lengthAt:], length)
+	return b
+}
+
+// appendVote encodes the field of a Request that executes a share or, if there are participants, prepares it.
+func appendVote(b []byte, id transactionId, s *share, participants []voter, waitMs uint32) []byte {
+	fields, estimate := [2]protowire.Number{26, 27}, 0 // execute and prepare
+	for i := range s.parts {
+		estimate += sizeOfBytes(s.parts[i].encodedSize())
+	}
+	for i := range s.steps {
+		fields = [2]protowire.Number{62, 68} // execute_steps and prepare_steps
+		estimate += valueBytes(valueOfStep(s.steps[i].step))
+	}
+	if len(participants) > 0 {
+		fields[0] = fields[1]
+	}
+	var name [40]byte
+	b, vote := beginMessage(b, fields[0], estimate)
+	b, items := beginMessage(appendBytes(b, 1, appendTransactionId(name[:0], id)), 2, estimate)
+	b = appendRanges(b, s.parts)
+	for i := range s.steps {
+		b = appendStepField(b, s.steps[i].step)
+	}
+	b = items.end(b)
+	for i := range participants {
+		node, there := uint64(participants[i].node.number), appendTransactionId(name[:0], participants[i].id)
+		b = appendBytes(appendNumber(appendHeader(b, 3, sizeOfNumber(node)+sizeOfBytes(len(there))), 1, node), 2, there)
+	}
+	return vote.end(appendNumber(b, 3, uint64(waitMs)))
+}
+
+// appendStepField encodes an element of Items.steps.
+func appendStepField(b []byte, step *pbStep) []byte {
+	length := valueBytes(valueOfStep(step))
+	b, message := beginMessage(b, 5, length)
+	if length < stepBytes {
+		return message.end(appendStep(b, step))
+	}
+	b, _ = proto.MarshalOptions{}.MarshalAppend(b, step) // copies the value only once, and can fail only on invalid UTF-8
+	return message.end(b)
+}
+
+// encodeDecide encodes the field `decide` of a Request.
+func encodeDecide(id transactionId, commit, wantAnswer bool) []byte {
+	var name [40]byte
+	b, message := beginMessage(make([]byte, 0, 48), 28, 0)
+	b = appendBytes(b, 1, appendTransactionId(name[:0], id))
+	return message.end(appendNumber(appendNumber(b, 2, protowire.EncodeBool(commit)), 3, protowire.EncodeBool(wantAnswer)))
+}
+
+// appendRanges encodes the fields of Items other than steps.
+func appendRanges(b []byte, parts []part) []byte {
 	for index, kind := range itemKinds {
 		for i := range parts {
 			if p := &parts[i]; p.kind == kind {
@@ -106,7 +169,7 @@ func appendExecute(b []byte, id transactionId, parts []part, waitMs uint32) []by
 			}
 		}
 	}
-	return appendNumber(b, 3, uint64(waitMs))
+	return b
 }
 
 // encodeRequest encodes a Request that has no id and no timeout.
@@ -151,6 +214,12 @@ func appendStep(b []byte, step *pbStep) []byte {
 	if put, is := step.Step.(*pbStep_DictPut); is {
 		var inner [stepBytes]byte
 		return appendBytes(b, 2, appendPut(inner[:0], put.DictPut))
+	}
+	add := step.GetDictAdd()
+	if delta, is := add.GetDelta().(*pbDictAdd_Integer); is && len(add.Key) > 0 {
+		b, message := beginMessage(b, 4, len(add.Key))
+		b = protowire.AppendTag(appendBytes(b, 1, add.Key), 2, protowire.VarintType)
+		return message.end(appendNumber(protowire.AppendVarint(b, protowire.EncodeZigZag(delta.Integer)), 4, add.ExpireMs))
 	}
 	rest, _ := proto.Marshal(&pbStep{Step: step.Step}) // can fail only on invalid UTF-8
 	return append(b, rest...)

@@ -42,6 +42,27 @@ func TestFastEncoderMatchesGeneratedCode(t *testing.T) {
 	}
 }
 
+// items returns the share as a message for the generated encoder.
+func (s *share) items() *pbItems {
+	items := new(pbItems)
+	for _, p := range s.parts {
+		switch p.kind {
+		case compare:
+			items.Compares = append(items.Compares, &pbCompare{Address: p.address, Expected: p.data})
+		case read:
+			items.Reads = append(items.Reads, &pbRead{Address: p.address, Length: p.length()})
+		case write:
+			items.Writes = append(items.Writes, &pbWrite{Address: p.address, Data: p.data})
+		case add:
+			items.Adds = append(items.Adds, &pbFetchAdd{Address: p.address, Delta: p.delta})
+		}
+	}
+	for _, s := range s.steps {
+		items.Steps = append(items.Steps, s.step)
+	}
+	return items
+}
+
 func TestFastEncoderOfRangesAndGetsMatchesGeneratedCode(t *testing.T) {
 	random := rand.New(rand.NewSource(1))
 	number := func() uint64 { return random.Uint64() >> random.Intn(70) }
@@ -55,7 +76,21 @@ func TestFastEncoderOfRangesAndGetsMatchesGeneratedCode(t *testing.T) {
 		id, waitMs := transactionId{uint32(number()), uint32(number()), number(), number()}, uint32(number())
 		expected, err := proto.Marshal(&pbRequest{Op: &pbRequest_Execute{Execute: &pbExecute{Id: id.message(), Items: s.items(), WaitMs: waitMs}}})
 		check(t, err)
-		expectEqual(t, appendExecute(nil, id, s.parts, waitMs), expected)
+		expectEqual(t, appendVote(nil, id, &s, nil, waitMs), expected)
+
+		key, location := bytes.Repeat([]byte("k"), round), &pbPart{Address: number(), Length: number(), Id: number()}
+		add := &pbDictAdd{Key: key, Delta: &pbDictAdd_Integer{Integer: -int64(number())}, ExpireMs: number()}
+		put := &pbDictPut{Key: key, Value: &pbValue{Value: &pbValue_Data{Data: make([]byte, number()%20000)}}}
+		s.steps = []numberedStep{{step: &pbStep{Part: location, Step: &pbStep_DictAdd{DictAdd: add}}}, {step: &pbStep{Part: location, Step: &pbStep_DictPut{DictPut: put}}}}
+		prepare := &pbPrepare{Id: id.message(), Items: s.items(), Participants: []*pbParticipant{{Node: uint32(round), Id: id.message()}}}
+		decoded := new(pbRequest)
+		check(t, proto.Unmarshal(appendVote(nil, id, &s, []voter{{share: share{node: &node{number: round}}, id: id}}, 0), decoded))
+		expectEqual(t, proto.Equal(decoded.GetPrepareSteps(), prepare), true)
+
+		decide := &pbDecide{Id: id.message(), Commit: round%2 == 0, WantAnswer: round%3 == 0}
+		expected, err = proto.Marshal(&pbRequest{Op: &pbRequest_Decide{Decide: decide}})
+		check(t, err)
+		expectEqual(t, encodeDecide(id, decide.Commit, decide.WantAnswer), expected)
 
 		get := &pbDictGet{Part: &pbPart{Address: number(), Length: number(), Id: number()}, Key: bytes.Repeat([]byte("k"), round)}
 		request := &pbRequest{RegionEpoch: number(), Op: &pbRequest_DictGet{DictGet: get}}

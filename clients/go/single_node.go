@@ -6,8 +6,6 @@ import (
 	"bytes"
 	"context"
 	"sync"
-
-	"google.golang.org/protobuf/proto"
 )
 
 // A singleNodeTxn is the first request of a single-node transaction. Its response usually decides the transaction, so no multi-node commit state is allocated.
@@ -79,14 +77,7 @@ func (v *voter) encodeExecute(t *transaction) {
 		v.vote = appendSteps(v.vote[:0], v.id, v.step, t.waitMs)
 		return
 	}
-	epoch := t.epochs.forRequest(v.node.number)
-	if len(v.steps) == 0 {
-		v.vote = appendExecute(appendEpoch(v.vote[:0], epoch), v.id, v.parts, t.waitMs)
-		return
-	}
-	execute := &pbExecute{Id: v.id.message(), Items: v.items(), WaitMs: t.waitMs}
-	request := &pbRequest{RegionEpoch: epoch, Op: &pbRequest_ExecuteSteps{ExecuteSteps: execute}}
-	v.vote, _ = proto.MarshalOptions{}.MarshalAppend(v.vote[:0], request) // can fail only on invalid UTF-8
+	v.vote = appendVote(appendEpoch(v.vote[:0], t.epochs.forRequest(v.node.number)), v.id, &v.share, nil, t.waitMs)
 }
 
 // hasSteps reports whether the share modifies a dictionary, queue or log.

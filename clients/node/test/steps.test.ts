@@ -5,9 +5,16 @@ import {BinaryWriter} from "@bufbuild/protobuf/wire";
 import assert from "node:assert/strict";
 import {test} from "node:test";
 import {encodeRequest, type Op} from "../src/wire/frame.js";
-import {DictPutSchema, ExecuteSchema, RequestSchema, ResponseSchema, Status} from "../src/gen/mcomp_pb.js";
-import {encodeExecute} from "../src/wire/items.js";
-import {decodeDictResponse, encodeGet, encodeLongPut, encodePut} from "../src/wire/steps.js";
+import {
+    DictPutSchema,
+    ExecuteSchema,
+    PrepareSchema,
+    RequestSchema,
+    ResponseSchema,
+    Status,
+} from "../src/gen/mcomp_pb.js";
+import {encodeVote} from "../src/wire/items.js";
+import {decodeDictResponse, encodeGet, encodeLongPut} from "../src/wire/steps.js";
 
 const part = {address: 1n << 40n, length: 1n << 20n, id: (1n << 63n) + 5n},
     id = {session: 4000000000, lane: 15, generation: 1n << 62n, sequence: 1n << 50n};
@@ -56,8 +63,7 @@ test("gets and puts are encoded as by the generated code", () => {
         ] as const) {
             const put = create(DictPutSchema, {key: Buffer.from("key"), value, expireMs: 100000n, only});
             const execute = create(ExecuteSchema, {id, items: {steps: [{part, step: {case: "dictPut", value: put}}]}});
-            const isSupported = value!.value!.case !== "integer" && only.case !== "ifVersion";
-            assert.equal(encodePut(1, 0, execute.id!, execute.items!.steps[0]!.part!, put) !== undefined, isSupported);
+            assert(encodeVote(1, 0, "executeSteps", execute, 0n));
             check({case: "executeSteps", value: execute});
             check({case: "executeSteps", value: {...execute, waitMs: 5}});
             for (const kind of value === values[0] ? (["dictPut", "dictPutKeepExpiry"] as const) : []) {
@@ -69,6 +75,33 @@ test("gets and puts are encoded as by the generated code", () => {
                 );
             }
         }
+    }
+});
+
+test("two-phase commits are encoded as by the generated code", () => {
+    const key = Buffer.from("key");
+    for (const value of [0n, 1n, -1n, 1n << 40n, (1n << 63n) - 1n, -(1n << 63n)]) {
+        const add = {key, delta: {case: "integer", value}, expireMs: value & 0xffffn} as const,
+            ifVersion = BigInt.asUintN(64, value);
+        const prepare = create(PrepareSchema, {
+            id,
+            participants: [
+                {node: 0, id},
+                {node: 200, id},
+            ],
+            items: {
+                reads: [{address: 5n, length: 1n}],
+                steps: [
+                    {part, step: {case: "dictAdd", value: add}},
+                    {part, step: {case: "dictAddIfPresent", value: add}},
+                    {part, step: {case: "dictCheck", value: {key, ifVersion}}},
+                    {part, step: {case: "dictRemove", value: {key, ifVersion, wantBefore: value > 0n}}},
+                ],
+            },
+        });
+        assert(encodeVote(1, 0, "prepareSteps", prepare, 0n));
+        check({case: "prepareSteps", value: prepare}, ifVersion);
+        check({case: "decide", value: {id, commit: value > 0n, wantAnswer: value === 1n}});
     }
 });
 
@@ -111,7 +144,7 @@ test("random transactions are encoded as by the generated code", () => {
         );
     }
     const supported = create(ExecuteSchema, {id, items: {adds: [{address: 1n << 63n, delta: (1n << 64n) - 1n}]}});
-    assert(encodeExecute(1, 0, supported, 5n));
+    assert(encodeVote(1, 0, "execute", supported, 5n));
 });
 
 test("transactions are encoded correctly at the limits of integers and of the buffer", () => {
@@ -153,6 +186,14 @@ test("responses are decoded as by the generated code", () => {
         leftMs: 5n,
     } as const;
     const supported = [
+        pack({case: "transaction", value: {outcome: 3, reason: 1}}),
+        pack({
+            case: "transaction",
+            value: {
+                outcome: 2,
+                steps: [0n, -1n, 300n, -(1n << 52n)].map((value) => ({sum: {value: {case: "integer", value}}})),
+            },
+        }),
         pack({case: "dictGet", value: {entry}}),
         pack({case: "dictGet", value: {}}),
         pack({case: "transaction", value: {outcome: 1, steps: [{found: true, version: 9n}]}}),
@@ -170,7 +211,7 @@ test("responses are decoded as by the generated code", () => {
     for (const body of [
         pack({case: "dictGet", value: {}}, Status.NOT_FOUND),
         pack({case: "transaction", value: {outcome: 3, reason: 2, refusal: 1}}),
-        pack({case: "dictGet", value: {entry: {value: {value: {case: "integer", value: 5n}}}}}),
+        pack({case: "dictGet", value: {entry: {value: {value: {case: "real", value: 5}}}}}),
         pack({case: "write", value: {}}),
     ])
         assert.equal(decodeDictResponse(body), undefined);

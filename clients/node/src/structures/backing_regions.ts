@@ -111,7 +111,7 @@ export abstract class BackingRegions {
     }
 
     /** Returns the cached location of a key or hash, or undefined if the structure is not open. */
-    protected cachedLocation(keyOrHash: Uint8Array | number): PartLocation | undefined {
+    cachedLocation(keyOrHash: Uint8Array | number): PartLocation | undefined {
         const {locations} = this;
         return locations.length <= 1
             ? locations[0]

@@ -14,7 +14,7 @@ import {
     type DictEntry,
     type DictGetResult,
     type DictPut,
-    DictAddSchema,
+    type DictAdd,
     DictAllowSchema,
     DictCheckSchema,
     DictRemoveSchema,
@@ -286,11 +286,12 @@ export class Dictionary<Value = unknown, K extends Key = string> {
         const amount = encode(delta);
         if (amount?.case !== "integer" && amount?.case !== "real")
             throw new TypeError(`${String(delta)} is not a number`);
-        const add = create(DictAddSchema, {
+        const add: DictAdd = {
+            $typeName: "mcomp.v1.DictAdd",
             key: encodeKey(this.store, key),
             delta: amount,
             expireMs: toDurationMs(expireMs),
-        });
+        };
         return this.toItem(key, {case: ifPresent ? "dictAddIfPresent" : "dictAdd", value: add}, ({sum}) => decode(sum));
     }
 
@@ -383,7 +384,7 @@ export class Dictionary<Value = unknown, K extends Key = string> {
             throw new TypeError(`${String(delta)} is not a number`);
         // retries as floating point, because servers before 0.5 do not add 1 to 0.5
         for (let amount = value; ; amount = {case: "real", value: Number(delta)}) {
-            const add = create(DictAddSchema, {key: encodedKey, delta: amount, expireMs: ttlMs});
+            const add: DictAdd = {$typeName: "mcomp.v1.DictAdd", key: encodedKey, delta: amount, expireMs: ttlMs};
             try {
                 return decode(
                     (await this.store.step({case: ifPresent ? "dictAddIfPresent" : "dictAdd", value: add}, options))

@@ -1,11 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // Transactions that include steps: changes to dictionaries, queues and logs.
-import {create} from "@bufbuild/protobuf";
-import type {Context} from "../base/context.js";
+import {type Context, now} from "../base/context.js";
 import {crc32} from "../base/crc32.js";
 import {hasStatus, McompError, type Outcome, type RangeOutcome} from "../base/errors.js";
 import {callOptions, Retries, withDeadline} from "../conn/retries.js";
-import {Refusal, StepSchema, type StepResult, type TransactionResult} from "../gen/mcomp_pb.js";
+import {Refusal, type Step, type StepResult, type TransactionResult} from "../gen/mcomp_pb.js";
 import {type Items, Plan, Share} from "../txn/plan.js";
 import {type CommitOptions, Run} from "../txn/run.js";
 import {parseStepResults} from "../wire/steps.js";
@@ -69,12 +68,17 @@ class StepPlan extends Plan {
         readonly locations: readonly PartLocation[],
     ) {
         super(items, context);
-        locations.forEach(({node, part}, number) => {
-            const share = this.shareOn(node, 0) as StepPlanShare;
-            share.steps.push(number);
-            const key = keyOf(steps[number]!.step); // without a key, all changes to a queue or log contend for one line
-            share.touched.push({address: part.address + (key ? BigInt(crc32(key)) % part.length : 0n), length: 1});
-        });
+        for (let number = 0; number < locations.length; number++)
+            (this.shareOn(locations[number]!.node, 0) as StepPlanShare).steps.push(number);
+        if (this.shares.length === 1) return; // only transactions on several nodes take line locks
+        for (const share of this.shares as StepPlanShare[]) {
+            for (const number of share.steps) {
+                // without a key, all changes to a queue or log contend for one line
+                const key = keyOf(steps[number]!.step),
+                    {part} = locations[number]!;
+                share.touched.push({address: part.address + (key ? BigInt(crc32(key)) % part.length : 0n), length: 1});
+            }
+        }
     }
 
     protected override makeShare(node: number): Share {
@@ -93,10 +97,15 @@ class StepPlan extends Plan {
     }
 
     override message(share: Share): ReturnType<Plan["message"]> {
-        const steps = (share as StepPlanShare).steps.map((number) =>
-            create(StepSchema, {part: this.locations[number]!.part, step: this.steps[number]!.step}),
+        const items = super.message(share);
+        items.steps = (share as StepPlanShare).steps.map(
+            (number): Step => ({
+                $typeName: "mcomp.v1.Step",
+                part: this.locations[number]!.part,
+                step: this.steps[number]!.step,
+            }),
         );
-        return {...super.message(share), steps};
+        return items;
     }
 
     override takeData(share: Share, result: TransactionResult): boolean {
@@ -106,7 +115,10 @@ class StepPlan extends Plan {
             result.steps.length > 0 ? result.steps : parseStepResults(result.answer.subarray(length), numbers.length);
         if (
             steps?.length !== numbers.length ||
-            !super.takeData(share, {...result, answer: result.answer.subarray(0, length)})
+            !super.takeData(
+                share,
+                result.answer.length === length ? result : {...result, answer: result.answer.subarray(0, length)},
+            )
         )
             return false;
         numbers.forEach((number, i) => (this.results[number] = steps[i]!));
@@ -136,9 +148,10 @@ export async function commitWithSteps(
     options: CommitOptions,
     defaultMs: number,
 ): Promise<StepCommitResult> {
-    options = withDeadline(options, defaultMs);
-    const timed = callOptions(options);
-    const retries = new Retries(context, options, defaultMs);
+    // Most transactions need one request, so the options get their deadline only when there are more.
+    const startedAt = now(),
+        timed = () => callOptions((options = withDeadline(options, defaultMs, startedAt)));
+    let retries: Retries | undefined;
     if (options.waitMs)
         throw new McompError({
             status: "INVALID_ARGUMENT",
@@ -146,7 +159,8 @@ export async function commitWithSteps(
         });
     for (;;) {
         const locations: PartLocation[] = [];
-        for (const {structure, step} of steps) locations.push(await structure.locate(keyOf(step), timed));
+        for (const {structure, step} of steps)
+            locations.push(structure.cachedLocation(keyOf(step)) ?? (await structure.locate(keyOf(step), timed())));
         for (const {structure} of steps) structure.shareNodesWith(context);
         const plan = new StepPlan(items, context, steps, locations);
         try {
@@ -168,7 +182,7 @@ export async function commitWithSteps(
             if (!hasStatus(error, "NOT_FOUND")) throw error;
             // a part has moved, been split or been replaced since it was opened
             steps.forEach(({structure}, i) => structure.invalidate(locations[i]!));
-            await retries.pause(error);
+            await (retries ??= new Retries(context, timed(), defaultMs)).pause(error);
             continue;
         }
         const {refused} = plan;
@@ -190,8 +204,8 @@ export async function commitWithSteps(
                 },
             };
         }
-        await structure.grow(location, timed);
+        await structure.grow(location, timed());
         structure.invalidate(location);
-        await retries.pause(`${structure.name} is full`);
+        await (retries ??= new Retries(context, timed(), defaultMs)).pause(`${structure.name} is full`);
     }
 }

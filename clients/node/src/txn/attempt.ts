@@ -87,6 +87,7 @@ export class Attempt implements TxnOwner, Listed<Attempt> {
     private readonly parts: Participant[];
     private readonly pieces = new Set<TxnPiece>();
     private timer: NodeJS.Timeout | undefined;
+    private timerAt = Infinity;
     private late: Work | undefined; // wants the answer though the user has left
     /** Called at its end. */
     onEnd: (() => void) | undefined;
@@ -205,12 +206,18 @@ export class Attempt implements TxnOwner, Listed<Attempt> {
         user?.concluded(this);
     }
 
+    /** Keeps a timer that fires early enough, because setting one is slow. */
     private setTimer(): void {
+        const at = this.coordinator.nextTime();
+        if (at >= this.timerAt)
+            return;
         clearTimeout(this.timer);
-        this.timer = callAt(this.coordinator.nextTime(), () => this.onTime()).unref(); // who does not wait for us need not live for us
+        this.timerAt = at;
+        this.timer = callAt(at, () => this.onTime()).unref(); // who does not wait for us need not live for us
     }
 
     onTime(): void {
+        this.timerAt = Infinity;
         if (!this.context.attempts.has(this))
             return;
         if (this.coordinator.phase === "voting" && now() >= this.coordinator.voteEnd)

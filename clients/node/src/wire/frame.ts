@@ -3,11 +3,11 @@
 // they are copied once, and short requests cost less.
 import {create, fromBinary, type MessageInitShape, toBinary} from "@bufbuild/protobuf";
 import {BinaryWriter, WireType} from "@bufbuild/protobuf/wire";
-import {type DictGet, type Execute, RequestSchema, type Response, ResponseSchema, Status, WriteResultSchema} from "../gen/mcomp_pb.js";
-import {encodeExecute} from "./items.js";
+import {type DictGet, RequestSchema, type Response, ResponseSchema, Status, WriteResultSchema} from "../gen/mcomp_pb.js";
+import {encodeDecide, encodeVote} from "./items.js";
 import {encodeRelease, encodeTake} from "./locks.js";
 import {packer, packHeader} from "./packer.js";
-import {decodeDictResponse, encodeGet, encodePut} from "./steps.js";
+import {decodeDictResponse, encodeGet} from "./steps.js";
 
 /** What a request asks for. */
 export type Op = MessageInitShape<typeof RequestSchema>["op"];
@@ -26,24 +26,22 @@ export function toTimeout(ms: number): number {
 
 /** The frame of any request. It is valid until the next call. */
 export function encodeRequest(id: number, timeoutMs: number, op: Op, regionEpoch = 0n): Uint8Array {
-    const packed = op?.case === "execute" ? encodeExecute(id, timeoutMs, op.value, regionEpoch)
-        : op?.case === "take" ? encodeTake(id, timeoutMs, op.value)
-        : op?.case === "release" ? encodeRelease(id, timeoutMs, op.value)
-        : regionEpoch === 0n ? encodeStep(id, timeoutMs, op) : undefined;
+    const packed = encodeByHand(id, timeoutMs, op, regionEpoch);
     if (packed)
         return packed;
     return new BinaryWriter().bytes(toBinary(RequestSchema, create(RequestSchema, {id: BigInt(id), timeoutMs, regionEpoch, op}))).finish();
 }
 
-/** A get of a dictionary, or a transaction that consists of one put. */
-function encodeStep(id: number, timeoutMs: number, op: Op): Uint8Array | undefined {
-    if (op?.case === "dictGet")
-        return encodeGet(id, timeoutMs, op.value as DictGet);
-    if (op?.case !== "executeSteps")
-        return undefined;
-    const {id: name, items, waitMs} = op.value as Execute, {compares, reads, writes, adds, steps} = items!, {part, step} = steps[0]!;
-    const isAlone = steps.length === 1 && compares.length + reads.length + writes.length + adds.length === 0;
-    return step.case === "dictPut" && isAlone && !waitMs ? encodePut(id, timeoutMs, name!, part!, step.value) : undefined;
+/** Returns undefined if the generated code must encode the request. */
+function encodeByHand(id: number, timeoutMs: number, op: Op, regionEpoch: bigint): Uint8Array | undefined {
+    switch (op?.case) {
+        case "execute": case "executeSteps": case "prepare": case "prepareSteps": return encodeVote(id, timeoutMs, op.case, op.value, regionEpoch);
+        case "decide": return encodeDecide(id, timeoutMs, op.value);
+        case "take": return encodeTake(id, timeoutMs, op.value);
+        case "release": return encodeRelease(id, timeoutMs, op.value);
+        case "dictGet": return regionEpoch === 0n ? encodeGet(id, timeoutMs, op.value as DictGet) : undefined;
+        default: return undefined;
+    }
 }
 
 /** The frame of a Read, or that of a Write up to its data, which is to follow. It is valid until the next call. */

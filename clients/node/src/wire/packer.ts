@@ -78,6 +78,16 @@ export class Packer {
         this.varint((field << 3) | VARINT);
     }
 
+    /** Writes a sint64 field of a oneof, even if the value is 0. */
+    signed(field: number, value: bigint): void {
+        if (value !== 0n) {
+            this.word(field, (value << 1n) ^ (value >> 63n));
+            return;
+        }
+        this.varint(0);
+        this.varint((field << 3) | VARINT);
+    }
+
     fixed(field: number, value: bigint): void {
         if (value === 0n) return;
         this.view.setBigUint64((this.at -= 8), value, true);
@@ -147,14 +157,14 @@ export function packPart(part: Part): void {
 /** The fields that identify a transaction. */
 export type TxnId = Pick<TransactionId, "session" | "lane" | "generation" | "sequence">;
 
-/** Writes the field Execute.id. */
-export function packTxnId(id: TxnId): void {
+/** Writes a TransactionId, by default as the field Execute.id. */
+export function packTxnId(id: TxnId, field = 1): void {
     const {end} = packer;
     packer.word(4, id.sequence);
     packer.fixed(3, id.generation);
     packer.number(2, id.lane);
     packer.number(1, id.session);
-    packer.message(1, end);
+    packer.message(field, end);
 }
 
 /** Reads a little-endian 64-bit integer at offset `at`. */

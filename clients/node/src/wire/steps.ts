@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Hand-written codec for dictionary gets and puts, the most frequent operations. Everything else uses the generated
-// code.
+// Hand-written codec for dictionary gets and the most frequent steps. Everything else uses the generated code.
 import {fromBinary} from "@bufbuild/protobuf";
 import {
     type DictBatchResult,
@@ -8,33 +7,24 @@ import {
     type DictGet,
     type DictPut,
     type Execute,
-    type Part,
     type Response,
     Status,
+    type Step,
     type StepResult,
     StepResultSchema,
-    TransactionResult_Outcome as TxnOutcome,
     TransactionResult_Reason as Reason,
     type Value,
 } from "../gen/mcomp_pb.js";
 import {BATCH_FIELDS, deferEntries} from "./batches.js";
 import {decodeReleaseResult, decodeTakeResult, RELEASE, TAKE} from "./locks.js";
-import {
-    packer,
-    packHeader,
-    packPart,
-    packTxnId,
-    type TxnId,
-    Unpacker,
-    unsupported,
-    UnsupportedEncoding,
-} from "./packer.js";
+import {packer, packHeader, packPart, packTxnId, Unpacker, unsupported, UnsupportedEncoding} from "./packer.js";
 import {AsciiValue, type Content, contentOf, copyBytes, decodeLongAscii, LONG_TEXT_BYTES} from "./text.js";
 
 const DICT_GET = 64,
     EXECUTE_STEPS = 62,
     TRANSACTION = 26; // field numbers in Request and Response
-const ANSWER = 5,
+const REASON = 2,
+    ANSWER = 5,
     STEPS = 7; // field numbers in TransactionResult
 const EMPTY = new Uint8Array();
 
@@ -52,47 +42,62 @@ export function encodeGet(id: number, timeoutMs: number, {part, key}: Partial<Di
 }
 
 const BYTES_FIELDS = {data: 1, text: 2, json: 5} as const; // field numbers in Value
-
-/** Like encodeGet(), for a put that runs as transaction `txnId`. */
-export function encodePut(
-    id: number,
-    timeoutMs: number,
-    txnId: TxnId,
-    part: Part,
-    {key, value, expireMs, only, wantBefore}: DictPut,
-): Uint8Array | undefined {
-    const kind = value?.value.case,
-        max = BigInt(Number.MAX_SAFE_INTEGER);
-    if (
-        (kind !== "data" && kind !== "text" && kind !== "json") ||
-        only.case === "ifVersion" ||
-        wantBefore ||
-        key.length === 0 ||
-        part.address + part.length > max ||
-        expireMs > max
-    )
-        return undefined;
-    const content = value!.value.value as Uint8Array;
-    packer.begin();
-    if (!packer.hasSpace(key.length + content.length)) return undefined;
-    const {end} = packer; // all enclosing messages end here
-    if (only.case) packer.number(only.case === "ifAbsent" ? 4 : 5, Number(only.value));
-    packer.number(3, Number(expireMs));
-    const valueEnd = packer.end;
-    packer.bytes(BYTES_FIELDS[kind], content);
-    packer.message(2, valueEnd);
-    packer.bytes(1, key);
-    packer.message(2, end); // Step.dict_put
-    packPart(part);
-    packer.message(5, end); // Items.steps
-    packer.message(2, end); // Execute.items
-    packTxnId(txnId);
-    packer.message(EXECUTE_STEPS, end);
-    return packHeader(id, timeoutMs);
-}
-
 const PUT_FIELDS = {dictPut: 2, dictPutKeepExpiry: 15} as const; // field numbers in Step
 const CONDITION_FIELDS = {ifAbsent: 4, ifPresent: 5, ifVersion: 6} as const; // field numbers in DictPut
+const ADD_FIELDS = {dictAdd: 4, dictAddIfPresent: 16} as const; // field numbers in Step
+const UINT64_MAX = (1n << 64n) - 1n;
+
+function packPut({key, value, expireMs, only, wantBefore}: DictPut): boolean {
+    const stored = value?.value;
+    if (!stored?.case || wantBefore || expireMs > UINT64_MAX || (only.case && !only.value)) return false;
+    if (!packer.hasSpace(key.length + (contentOf(stored)?.length ?? 0))) return false;
+    if (only.case) packer.word(CONDITION_FIELDS[only.case], BigInt(only.value));
+    packer.word(3, expireMs);
+    const {end} = packer;
+    if (stored.case === "integer") packer.signed(3, stored.value);
+    else if (stored.case === "real" || stored.case === "limitedUntil") return false;
+    else packer.bytes(BYTES_FIELDS[stored.case], stored.value);
+    packer.message(2, end);
+    return true;
+}
+
+/** Writes the fields that follow a step's key. Returns the step's field number, or 0 if it is not supported. */
+function packStepOptions(step: Step["step"]): number {
+    switch (step.case) {
+        case "dictPut":
+        case "dictPutKeepExpiry":
+            return packPut(step.value) ? PUT_FIELDS[step.case] : 0;
+        case "dictAdd":
+        case "dictAddIfPresent":
+            if (step.value.delta.case !== "integer" || step.value.expireMs > UINT64_MAX) return 0;
+            packer.word(4, step.value.expireMs);
+            packer.signed(2, step.value.delta.value);
+            return ADD_FIELDS[step.case];
+        case "dictRemove":
+            packer.number(3, Number(step.value.wantBefore));
+            packer.word(2, step.value.ifVersion);
+            return 3;
+        case "dictCheck":
+            packer.word(2, step.value.ifVersion);
+            return 7;
+        default:
+            return 0;
+    }
+}
+
+/** Writes an element of Items.steps. Returns false if the generated code must encode the request. */
+export function packStep({part, step}: Step): boolean {
+    const {end} = packer,
+        key = (step.value as {key?: Uint8Array} | undefined)?.key;
+    if (!part || !key?.length || !packer.hasSpace(key.length)) return false;
+    const field = packStepOptions(step);
+    if (field === 0) return false;
+    packer.bytes(1, key);
+    packer.message(field, end);
+    packPart(part);
+    packer.message(5, end);
+    return true;
+}
 
 /** Encodes a transaction that consists of one put of a long value, without copying the value. `head` is valid until the
  *  next frame is encoded. Returns undefined for any other transaction. */
@@ -140,7 +145,12 @@ function decodeValue(reader: Unpacker): Value {
               : reader.is(BYTES_FIELDS.json)
                 ? "json"
                 : undefined;
-        if (!kind) throw unsupported;
+        if (!kind) {
+            if (!reader.is(3)) throw unsupported;
+            const zigzag = reader.number();
+            decoded.value = {case: "integer", value: BigInt(zigzag % 2 === 0 ? zigzag / 2 : -(zigzag + 1) / 2)};
+            continue;
+        }
         const bytes = reader.bytes(),
             text = kind !== "data" && decodeLongAscii(bytes, 0, bytes.length);
         decoded.value = text ? new AsciiValue(kind, text) : {case: kind, value: copyBytes(bytes)};
@@ -171,6 +181,7 @@ function decodeStepResult(reader: Unpacker): StepResult {
     while (reader.next()) {
         if (reader.is(1)) decoded.found = reader.number() > 0;
         else if (reader.is(2)) decoded.version = BigInt(reader.number());
+        else if (reader.is(4)) decoded.sum = decodeValue(reader.message());
         else throw unsupported;
     }
     return decoded;
@@ -216,10 +227,13 @@ function decodeResult(reader: Unpacker): Response["result"] {
     if (!reader.is(TRANSACTION)) throw unsupported;
     const inner = reader.message(),
         steps: StepResult[] = [];
-    let answer = EMPTY;
-    if (!inner.next() || !inner.is(1) || inner.number() !== (TxnOutcome.COMMITTED as number)) throw unsupported;
+    let answer = EMPTY,
+        reason = Reason.UNSPECIFIED;
+    if (!inner.next() || !inner.is(1)) throw unsupported;
+    const outcome = inner.number();
     while (inner.next()) {
         if (inner.is(ANSWER)) answer = inner.bytes();
+        else if (inner.is(REASON)) reason = inner.number();
         else if (inner.is(STEPS)) steps.push(decodeStepResult(inner.message()));
         else throw unsupported;
     }
@@ -227,8 +241,8 @@ function decodeResult(reader: Unpacker): Response["result"] {
         case: "transaction",
         value: {
             $typeName: "mcomp.v1.TransactionResult",
-            outcome: TxnOutcome.COMMITTED,
-            reason: Reason.UNSPECIFIED,
+            outcome,
+            reason,
             failedCompares: [],
             found: [],
             answer,
@@ -240,7 +254,7 @@ function decodeResult(reader: Unpacker): Response["result"] {
     };
 }
 
-/** Decodes a successful response to a get or put of one or many keys. Returns undefined if the generated code must
+/** Decodes a successful response to a get, a batch, a lock or a transaction. Returns undefined if the generated code must
  *  decode it. */
 export function decodeDictResponse(body: Uint8Array): Response | undefined {
     try {
