@@ -74,7 +74,7 @@ type conn struct {
 	farewell   bool          // the node is stopping, and has begun nothing that it has not answered; belongs to read
 	wrote      chan struct{} // closed when write has ended
 	alone      frameList     // the frame of sendAlone
-	aloneAt    time.Time     // when sendAlone last ran
+	aloneAt    time.Time     // when sendAlone last ran; changed under mu
 	sender     sender        // sends it
 
 	mu       sync.Mutex
@@ -88,6 +88,7 @@ type conn struct {
 	sent     uint64              // id of the last request that the socket has taken whole
 	copied   bool                // what is being sent is nobody's memory
 	filling  *request            // whose memory is being read into
+	loan     inputLoan
 
 	stopSending, stopFilling bool // somebody wants his memory back
 }
@@ -107,6 +108,7 @@ func newConn(n *node, socket stream) *conn {
 	c.in = bufio.NewReaderSize(c.trackActivity(socket), inputBytes)
 	c.wrote, c.underWay, c.sending = make(chan struct{}), map[uint64]*request{}, true // until write has begun
 	c.wake.L, c.freed.L = &c.mu, &c.mu
+	c.loan.returned = make(chan *Error, 1)
 	c.sender.start(socket)
 	return c
 }
@@ -133,20 +135,29 @@ func (c *conn) interrupt(ctx context.Context) (stop func()) {
 func (c *conn) begin(r *request) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.submit(r)
+	if r.onFailure == nil { // otherwise the response is not urgent
+		c.loan.isWanted = false
+		c.loan.endIfVacant()
+	}
+}
+
+// submit sends or queues a request, and reports whether it was sent alone. The caller must hold c.mu, which may be released meanwhile.
+func (c *conn) submit(r *request) (isAlone bool) {
 	if c.closing {
 		r.fail, r.again = c.node.failf(Unavailable, nil, "the connection was closed"), true
 		c.finish(r, NotDone)
-		return
+		return false
 	}
 	if bytes, most := r.size(), c.theirs.MaxMessage; uint64(bytes+headBytes) > most+frameOverhead { // the node would close the connection
 		r.fail = c.node.failf(InvalidArgument, nil, "a request of %d bytes, and server.max_message is %d: make it smaller", bytes, most)
 		c.finish(r, NotDone)
-		return
+		return false
 	}
 	if c.watchdog != nil {
 		c.watchdog.arm()
 	}
-	if c.maySendAlone(r) {
+	if isAlone = c.maySendAlone(r); isAlone {
 		c.sendAlone(r)
 	} else {
 		c.queue = append(c.queue, r)
@@ -154,6 +165,7 @@ func (c *conn) begin(r *request) {
 	if len(c.queue) > 0 || c.closing {
 		c.wake.Signal()
 	}
+	return isAlone
 }
 
 // wait returns when the request was answered, when the connection is lost, or when ctx ends. From then on nobody touches the caller's memory.
@@ -254,6 +266,7 @@ func (c *conn) close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.closing = true
+	c.loan.endIfVacant()
 	c.wake.Signal()
 }
 
@@ -411,6 +424,11 @@ func (c *conn) read() *Error {
 			return fail
 		}
 		c.useful = true
+		if size <= inputBytes && c.in.Buffered() == 0 {
+			if fail = c.lendInput(); fail != nil {
+				return fail
+			}
+		}
 	}
 }
 

@@ -132,3 +132,31 @@ func TestDeadlineAtTheNode(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// A caller that reads its own response notices the end of its context within a frame, and the reader finishes that frame.
+func TestLeaveWhileReadingAlone(t *testing.T) { plainAndSecured(t, leaveWhileReadingAlone) }
+
+func leaveWhileReadingAlone(t *testing.T, secured *certificates) {
+	g, node, receive := dialSecured(t, secured)
+	d, ended := g.Dict("d"), make(chan error)
+	d.cache.parts = []*partRegion{{part: &pbPart{Length: 1 << 20, Id: 1}}}
+	for i := 1; i <= 51; i++ {
+		ctx, cancel := context.WithCancel(patient(t))
+		go func() { _, err := d.Get(ctx, "key", nil); ended <- err }()
+		var answer bytes.Buffer
+		protodelim.MarshalTo(&answer, &pbResponse{Id: receive().Id, Status: pbStatus_STATUS_OK, Result: &pbResponse_DictGet{DictGet: &pbDictGetResult{}}})
+		node.Write(answer.Next(3))
+		if i%10 == 0 {
+			cancel()
+			expectEqual(t, errors.Is(<-ended, context.Canceled), true)
+			node.Write(answer.Bytes())
+		} else {
+			node.Write(answer.Bytes())
+			check(t, <-ended)
+		}
+		cancel()
+	}
+	c := g.nodes[0].attempt.conn
+	node.Close()
+	<-c.wrote // the end of the connection is noticed without a call
+}

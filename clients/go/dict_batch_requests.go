@@ -191,7 +191,7 @@ func (b *batch) runShare(ctx context.Context, region *partRegion, items []*batch
 		} else {
 			err = n.grid.observed(ctx, b.op, n.number, func(ctx context.Context) (err error) {
 				done, needsStep, err = b.send(ctx, n, region.part, next)
-				if errors.Is(err, InvalidArgument) && acceptsLong && countShort(next) < len(next) { // an older server, which has changed nothing
+				if (errors.Is(err, InvalidArgument) || errors.Is(err, Unimplemented)) && acceptsLong && countShort(next) < len(next) { // an older server, which has changed nothing
 					acceptsLong, err = false, nil
 				}
 				return err
@@ -294,8 +294,7 @@ func (b *batch) send(ctx context.Context, n *node, part *pbPart, items []*batchI
 		if b.batchKind == getManyKind {
 			r.entries = items[0].responseBuffer()
 		}
-		c.begin(r)
-		c.wait(ctx, r)
+		c.exchange(ctx, r)
 		if b.changes && r.outcome == Maybe {
 			b.changed.Store(true)
 		}

@@ -129,8 +129,7 @@ func (k *lockOwner) acquire(ctx context.Context, take *pbTake) (*Lock, *Error) {
 		}
 		take.WaitedUs = uint64((sinceBoot() - begun).Microseconds())
 		s := newTimedRequest(&pbRequest{Op: &pbRequest_Take{Take: take}}, isTakeResponse)
-		c.begin(&s.request)
-		c.wait(ctx, &s.request)
+		c.exchange(ctx, &s.request)
 		sent = sent || s.outcome == Maybe
 		switch {
 		case s.outcome == Done && k.applyTakeResult(l, s):
@@ -342,8 +341,7 @@ func (k *lockOwner) renew() {
 	}
 	s := newTimedRequest(&pbRequest{Op: &pbRequest_KeepOwner{KeepOwner: &pbKeepOwner{Owner: k.id[:]}}},
 		func(r *pbResponse) bool { return r.GetKeepOwner() != nil })
-	c.begin(&s.request)
-	c.wait(ctx, &s.request)
+	c.exchange(ctx, &s.request)
 	if s.outcome != Done {
 		if s.refused {
 			pause(ctx, 1, renewRetryDelay, renewRetryDelay)

@@ -403,8 +403,7 @@ func (n *node) exchange(ctx context.Context, r *request) {
 		r.outcome, r.fail = NotDone, fail
 		return
 	}
-	c.begin(r)
-	c.wait(ctx, r)
+	c.exchange(ctx, r)
 }
 
 // ---- what went wrong ----

@@ -25,15 +25,16 @@ func (c *conn) sendAlone(r *request) {
 	c.last++
 	r.id = c.last
 	c.underWay[r.id] = r
-	c.mu.Unlock()
 	now := time.Now()
-	if r.once && c.mayHaveEnded(now) && c.sender.hasEnded() { // r is certainly not done, so it can be repeated
+	mustCheck := c.mustCheckForEnd(r, now.Sub(c.aloneAt))
+	c.aloneAt = now
+	c.mu.Unlock()
+	if mustCheck && c.sender.hasEnded() { // r is certainly not done, so it can be repeated
 		c.socket.CloseWrite()
 		c.mu.Lock()
 		c.endSendAlone(false)
 		return
 	}
-	c.aloneAt = now
 	c.alone.add(r, now)
 	rest, isSent := c.trySend(c.alone.finish())
 	c.mu.Lock()
@@ -76,9 +77,12 @@ func (c *conn) endSendAlone(isSent bool) {
 	c.freeSending(false)
 }
 
-// mayHaveEnded reports whether sendAlone must check for the end of the connection before it sends. On a Unix socket, the write itself fails if the node has
-// closed or exited, which leaves only a node that is evicting an idle connection.
-func (c *conn) mayHaveEnded(now time.Time) bool {
+// mustCheckForEnd reports whether sendAlone must check for the end of the connection before it sends. On a Unix socket, the write itself fails if the node has
+// closed or exited, which leaves only a node that is evicting an idle connection. The caller must hold c.mu.
+func (c *conn) mustCheckForEnd(r *request, sinceLast time.Duration) bool {
+	if sinceLast > time.Millisecond {
+		return r.once || (c.loan.state == inputVacant && len(c.underWay) == 1) // no goroutine has watched a vacant input
+	}
 	_, isUnix := c.socket.(*net.UnixConn)
-	return !isUnix || now.Sub(c.aloneAt) > time.Millisecond
+	return r.once && !isUnix
 }

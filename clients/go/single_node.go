@@ -53,8 +53,7 @@ func (g *Grid) executeOnOneNode(ctx context.Context, t *transaction) (verdict, *
 	}
 	v.votes, v.asked = 1, prepare
 	r.op, r.step, r.deadline = v.vote, v.hasSteps(), t.patience
-	c.begin(r)
-	c.wait(ctx, r)
+	c.exchange(ctx, r)
 	if result := r.response.GetTransaction(); r.outcome == Done && result.Outcome == pbTransactionResult_OUTCOME_COMMITTED {
 		v.lane.session.heard()
 		t.deliver(v, result)
