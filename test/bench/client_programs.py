@@ -25,6 +25,8 @@ from typing import NamedTuple
 from measure import TOP, tool
 
 FOLDER = os.path.join(TOP, "test", "bench", "clients")
+# By default, glibc may return a long value's memory after each call, or not, which changes a rate up to fourfold.
+STEADY_HEAP = {"MALLOC_TRIM_THRESHOLD_": str(128 << 20), "MALLOC_MMAP_THRESHOLD_": str(16 << 20)}
 
 
 def run(command: list[str], folder: str | None = None, **environment: str) -> str:
@@ -69,7 +71,11 @@ class Client:
 @contextlib.contextmanager
 def start_client(program: list[str], store: str, **environment: str) -> Iterator[Client]:
     with subprocess.Popen(
-        [*program, store], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env={**os.environ, **environment}
+        [*program, store],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        text=True,
+        env={**os.environ, **STEADY_HEAP, **environment},
     ) as process:
         yield Client(process)
 
