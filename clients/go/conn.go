@@ -52,6 +52,14 @@ type request struct {
 	renewed  bool        // the node has another region epoch, so the bytes may be another region's; nothing was done
 }
 
+var requestPool = sync.Pool{New: func() any { return &request{done: make(chan struct{}, 1)} }}
+
+// free returns r to requestPool. If r was begun, conn.wait must have returned.
+func (r *request) free() {
+	*r = request{done: r.done}
+	requestPool.Put(r)
+}
+
 func (r *request) size() int { return len(r.op) + len(r.data) + totalBytes(r.more) }
 
 // moved says whether the dictionary is elsewhere, or the region may be gone.

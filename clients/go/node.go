@@ -355,8 +355,10 @@ func (n *node) ask(ctx context.Context, message *pbRequest, accept func(*pbRespo
 	if waitMs := message.GetLogRead().GetWaitMs(); waitMs > 0 {
 		until = time.Now().Add(time.Duration(waitMs) * time.Millisecond)
 	}
+	r := requestPool.Get().(*request)
+	defer r.free()
 	for pauses := 0; ; {
-		r := &request{op: op, accept: accept, done: make(chan struct{}, 1)}
+		*r = request{op: op, accept: accept, done: r.done}
 		r.deadline, _ = ctx.Deadline()
 		n.exchange(ctx, r)
 		if r.refused && isFullError(message, r.fail) {
