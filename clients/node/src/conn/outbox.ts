@@ -3,14 +3,26 @@
 // still to be sent: he may change it as soon as his call has ended, and if he takes it away before, the frames stay whole, and with them the connection that
 // his call shares with others. That takes the memory of one request, until it is sent. Many short requests leave with one system call; and no more is handed
 // over than the socket takes soon, so that what it has not taken is known not to have been sent.
+import {writeSync} from "node:fs";
 import type {Socket} from "node:net";
 import type {Content} from "../wire/text.js";
-import {UnixSocket} from "./unix_socket.js";
 
 const BUFFER_BYTES = 128 * 1024;
 const BUFFERS = 4; // that the socket has at once
 const FREE = 33;   // that are kept to be used again: a frame of the usual max_message
 const NOTHING = Buffer.alloc(0);
+const HAS_DESCRIPTORS = process.platform === "linux" && !process.versions["bun"] && !process.versions["deno"];
+
+/** Writes the first `bytes` bytes without the stream machinery, which costs more than the rest of a call. Nothing may be queued. Returns how many were
+ *  accepted; the caller passes the rest to write(), which also reports any error. */
+function tryWrite(socket: Socket, buffer: Uint8Array, bytes: number): number {
+    const fd = (socket as {_handle?: {fd?: number} | null})._handle?.fd ?? -1; // not a documented property, so it may be missing
+    try {
+        return fd < 0 || !HAS_DESCRIPTORS ? 0 : writeSync(fd, buffer, 0, bytes);
+    } catch {
+        return 0;
+    }
+}
 
 interface Filled {
     readonly buffer: Buffer;
@@ -77,7 +89,7 @@ export class Outbox {
     private handOver(): void {
         while (this.held.length > 0 && this.inFlight < BUFFERS) {
             const {buffer, bytes} = this.held.shift()!, {socket} = this;
-            const written = this.inFlight === 0 && socket instanceof UnixSocket ? socket.tryWrite(buffer, bytes) : 0;
+            const written = this.inFlight === 0 && !this.isEncrypted ? tryWrite(socket, buffer, bytes) : 0;
             if (written === bytes) {
                 this.recycle(buffer);
                 continue;

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Connects to the Unix socket of a node on the same machine, which uses less CPU than TCP (docs/reference/protocol.md,
 // "Unix sockets").
-import {writeSync} from "node:fs";
 import {type OnReadOpts, Socket, type SocketConstructorOpts} from "node:net";
 import type {HelloResult} from "../gen/mcomp_pb.js";
 
@@ -41,19 +40,6 @@ export function mayUseUnixSocket(
  *  unread responses and the shutdown notice, which tell the outcome of each request. The reader reports the end of the
  *  connection after those. */
 export class UnixSocket extends Socket {
-    /** Writes the first `bytes` bytes without the stream machinery, which costs more than the rest of a call. Nothing
-     *  may be queued. Returns how many were accepted; the caller passes the rest to write(), which also reports any
-     *  error. */
-    tryWrite(buffer: Uint8Array, bytes: number): number {
-        // not a documented property, so it may be missing
-        const fd = (this as {_handle?: {fd?: number} | null})._handle?.fd ?? -1;
-        try {
-            return fd < 0 ? 0 : writeSync(fd, buffer, 0, bytes);
-        } catch {
-            return 0;
-        }
-    }
-
     override _write(chunk: unknown, encoding: BufferEncoding, done: WriteCallback): void {
         super._write(chunk, encoding, ignoringBrokenPipe(done));
     }
