@@ -228,5 +228,7 @@ describe("dictionaries", () => {
             const {status, message, isOutcomeUnknown} = await failure(grid.dict("d").setMany({a: 1}));
             assert.deepEqual([status, isOutcomeUnknown], ["UNIMPLEMENTED", false]);
             assert.match(message, /upgrade the servers first/);
+            await grid.dict("d").setMany({long: "x".repeat(4001)}); // falls back to a step
+            assert.equal(await grid.dict("d").get("long"), "x".repeat(4001));
         }));
 });

@@ -291,6 +291,7 @@ class Faults(unittest.TestCase):
             lambda: grid.limiter("l", 1).peek("a"),
         ):
             self.assertRaisesRegex(mcomp.Error, "upgrade the servers first", call)
+        entries.put_many({"a": bytes(5000)})
         entries.update(a=1, b=2)
         self.assertEqual(list(entries.scan("b")), [("b", 2)])
         entries.clear()

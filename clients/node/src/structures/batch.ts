@@ -174,7 +174,8 @@ export class Batch {
                         options,
                     );
             } catch (error) {
-                if (acceptsLong && this.items.longValues.size > 0 && hasStatus(error, "INVALID_ARGUMENT")) {
+                const isRefused = hasStatus(error, "INVALID_ARGUMENT") || hasStatus(error, "UNIMPLEMENTED");
+                if (isRefused && acceptsLong && this.items.longValues.size > 0) {
                     acceptsLong = false; // an older server, which has changed nothing
                     continue;
                 }

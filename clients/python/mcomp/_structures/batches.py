@@ -59,7 +59,7 @@ class _RoundOp(PlainOp):
         return self.value[piece.index] is not None
 
     def take_refusal(self, piece: Piece, answer: wire.Answer) -> bool:
-        if answer.status == Status.INVALID_ARGUMENT and self.questions[piece.index].tail:
+        if answer.status in (Status.INVALID_ARGUMENT, Status.UNIMPLEMENTED) and self.questions[piece.index].tail:
             self.value[piece.index] = LONG_VALUES_REFUSED
         elif answer.status != Status.NOT_FOUND:
             return False
