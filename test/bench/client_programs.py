@@ -97,7 +97,7 @@ def measure_together(clients: list[Client], work: Work, seconds: float) -> list[
 
 def warm_up(clients: list[Client], work: Work, program: list[str]) -> None:
     """Repeats a new kind of call until it has its full speed, for at most 3 s. V8 compiles it only after thousands."""
-    missing = (10000.0 if program[0] == "node" else 10.0) * len(clients)
+    missing = (15000.0 if program[0] == "node" else 10.0) * len(clients)
     for _ in range(30):
         missing -= sum(result["calls"] for result in measure_together(clients, work, 0.1))
         if missing <= 0:

@@ -44,12 +44,9 @@ def draw_bar(bar: Bar, top: int, pixels_per_unit: float) -> list[str]:
 
 
 def draw_chart(title: str, subtitle: str, groups: dict[str, list[Bar]]) -> str:
-    """Returns an SVG document. It has its own background, so that dark pages can show it."""
+    """Returns an SVG document."""
     pixels_per_unit = BAR_MAX / max(1, *(bar.ratio for bars in groups.values() for bar in bars))
-    shapes = [
-        draw_text(MARGIN, 30, title, 'font-size="17" font-weight="bold"'),
-        draw_text(MARGIN, 50, subtitle, f'fill="{GREY}"'),
-    ]
+    shapes = []
     top = TITLE_HEIGHT
     for heading, bars in groups.items():
         shapes.append(draw_text(MARGIN, top + BAR_HEIGHT, heading, 'font-weight="bold"'))
@@ -57,12 +54,19 @@ def draw_chart(title: str, subtitle: str, groups: dict[str, list[Bar]]) -> str:
         for bar in bars:
             shapes += draw_bar(bar, top, pixels_per_unit)
             top += ROW_HEIGHT
+    return draw_document(title, subtitle, shapes, top + 10)
+
+
+def draw_document(title: str, subtitle: str, shapes: list[str], height: int) -> str:
+    """Returns an SVG document. It has its own background, so that dark pages can show it."""
     return "\n".join(
         [
-            f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {top + 10}" width="{WIDTH}" role="img" font-family="sans-serif" '
+            f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" width="{WIDTH}" role="img" font-family="sans-serif" '
             f'font-size="14" fill="{INK}">',
             f"<title>{escape(title)}</title>",
             '<rect width="100%" height="100%" rx="6" fill="#ffffff"/>',
+            draw_text(MARGIN, 30, title, 'font-size="17" font-weight="bold"'),
+            draw_text(MARGIN, 50, subtitle, f'fill="{GREY}"'),
             *shapes,
             "</svg>\n",
         ]
