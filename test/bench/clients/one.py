@@ -145,7 +145,9 @@ class Redis:
         import redis.asyncio
 
         path = os.environ.get("REDIS_SOCKET")
-        options: dict[str, Any] = {"unix_socket_path": path} if path else {"port": int(os.environ["REDIS_PORT"])}
+        options: dict[str, Any] = (
+            {"unix_socket_path": path} if path else {"host": "127.0.0.1", "port": int(os.environ["REDIS_PORT"])}
+        )
         if IS_PRODUCTION:
             options.update(
                 ssl=True,
@@ -154,7 +156,7 @@ class Redis:
                 ssl_keyfile=os.environ["MCOMP_KEY"],
             )
         self.loop = loop
-        self.server: Any = (redis.asyncio if loop else redis).Redis("127.0.0.1", decode_responses=IS_TEXT, **options)
+        self.server: Any = (redis.asyncio if loop else redis).Redis(decode_responses=IS_TEXT, **options)
 
     def write_and_wait(self, *commands: tuple[Any, ...]) -> Any:
         pipeline = self.server.pipeline(transaction=False)
