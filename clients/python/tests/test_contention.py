@@ -9,15 +9,18 @@ import sys
 import threading
 import types
 import unittest
+from unittest import mock
 
-from support import PACKAGE
-from lib import case
+from support import PACKAGE, stopped
+from lib import case, txn, wire
 from lib import grid as real
 from lib.snapshots import take
 from lib.waiting import PATIENCE_S, wait_until
 
 import mcomp
 from mcomp._conn.line_locks import LineLockRequest, LineLocks
+from mcomp._data import fast_commit
+from mcomp._txn import transact
 
 K = 1 << 20
 ACCOUNTS = [i % 3 * K + 64 * i for i in range(20)]
@@ -98,6 +101,57 @@ class Contention(unittest.TestCase):
         ]
         self.assertEqual([program.wait() for program in programs], [0, 0])
         self.check(2 * TASKS * rounds, 1 << 30)
+
+
+class FastCommit(unittest.TestCase):
+    """Two-phase commit on idle connections, which bypasses the engine."""
+
+    def setUp(self):
+        self.real = self.enterContext(real.Grid(nodes=3, segment_size="1MiB"))
+        self.grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S))
+        self.enterContext(mock.patch.object(fast_commit, "REPEAT_S", PATIENCE_S))
+        for node in range(3):
+            self.grid.fetch_add(node * K, 0)  # opens the sessions
+
+    def add(self, **options):
+        return self.grid.transaction().add(0, 1).add(K, 1).commit(**options).adds
+
+    def test_lanes_are_reused_without_operations(self):
+        with mock.patch.object(transact.Run, "begin", side_effect=AssertionError):
+            self.assertEqual(self.add(), [0, 0])
+        for count in range(1, 60):
+            self.assertEqual(self.add(), [count, count])
+            if count % 3 == 0:
+                self.assertEqual(self.grid.fetch_add(K, 0), count + 1)
+            if count % 25 == 0:
+                self.assertEqual(self.grid.read(0, 1), bytes([count + 1]))
+        self.assertEqual(self.grid.status(0).sessions, 1)
+
+    def test_conflicts_are_retried_up_to_the_limit(self):
+        with wire.Connection(self.real.port(1)) as connection, stopped(self.real.servers[2]):
+            holder = txn.Session(connection)  # stays prepared, because its other participant does not respond
+            holder.prepare(1, [(1, holder.id(1)), (2, holder.id(1))], adds=[txn.add(K, 5)])
+            with mock.patch.object(fast_commit, "pause", side_effect=lambda *_: holder.decide(1, True) and 0):
+                self.assertEqual(self.add(), [0, 5])
+            holder.prepare(2, [(1, holder.id(2)), (2, holder.id(2))], adds=[txn.add(K, 5)])
+            with self.assertRaisesRegex(mcomp.Conflict, "attempts: 2"):
+                self.add(attempts=2)
+            holder.decide(2, False)
+        self.assertEqual(self.add(), [1, 6])
+
+    def test_decision_is_repeated_after_a_restart(self):
+        send = fast_commit.Decision.send
+
+        def kill_and_send(decision, conn, txn_id):
+            if conn.node == 1:
+                self.real.kill(1)
+            return send(decision, conn, txn_id)
+
+        with mock.patch.object(fast_commit.Decision, "send", kill_and_send):
+            self.assertEqual(self.add(), [0, 0])
+        self.assertEqual(self.grid.fetch_add(0, 0), 1)
+        self.real.start(1)
+        self.assertEqual(self.add(), [1, 1])
 
 
 class GrantOrder(unittest.TestCase):

@@ -3,7 +3,7 @@
  *  protocol's messages.
  *
  *  There are two executors. multi_step.h handles any transaction. A lone step goes to dictionary_execute(),
- *  job_queue_execute() or event_log_append(), which need about 2,600 instructions fewer. This header has what they
+ *  job_queue_execute() or event_log_append(), which need fewer instructions. This header has what they
  *  share: the types, the submission to the segment, and the retry loop. */
 #ifndef SERVER_STRUCTURES_STEP_H
 #define SERVER_STRUCTURES_STEP_H
