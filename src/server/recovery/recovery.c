@@ -63,6 +63,7 @@ struct recovery {
     uint64_t check_ns; /* monotonic time of the next check for changes on other nodes */
     bool unchanged;    /* the last check found no changes */
     bool any_serves;   /* at the last call of find_lost_nodes(), a node was serving its data */
+    uint32_t awaited;  /* one more than the number of the node that the last poll had to wait for, or 0 */
     bool is_at_mark;   /* at the last poll, the node had rolled back to a mark and was not serving yet */
 };
 
@@ -355,6 +356,7 @@ static void apply_decision(struct recovery *recovery, struct mcomp *grid, const 
         log_status(recovery, "%s", "");
         break;
     case DECIDE_WAIT:
+        recovery->awaited = decision.node + 1;
         if (survey->error.status == MCOMP_UNAVAILABLE || survey->error.status == MCOMP_DEADLINE_EXCEEDED)
             log_status(recovery, "it waits for node %" PRIu32 " (%s), which does not answer", decision.node,
                        mcomp_node_address(grid, decision.node));
@@ -542,6 +544,19 @@ static bool awaits_other_copy(struct recovery *recovery, struct mcomp *grid, str
     return true;
 }
 
+/** Returns true if the node that the last poll had to wait for still does not respond. No decision is possible then, so
+ *  the others are not asked: after a power cut, each poll would connect all nodes to each other. */
+static bool is_still_waiting(struct recovery *recovery, struct mcomp *grid, struct survey *survey)
+{
+    uint32_t awaited = recovery->awaited;
+    recovery->awaited = 0;
+    if (!awaited || awaited > survey->count || recovery->options.config->on_loss == CONFIG_ON_LOSS_EMPTY ||
+        recovery->options.config->on_loss == CONFIG_ON_LOSS_JOURNAL || survey_query_node(survey, awaited - 1))
+        return false;
+    apply_decision(recovery, grid, survey, (struct decision){DECIDE_WAIT, awaited - 1, 0});
+    return true;
+}
+
 static void poll_and_decide(struct recovery *recovery, struct mcomp *grid)
 {
     struct survey survey;
@@ -550,7 +565,9 @@ static void poll_and_decide(struct recovery *recovery, struct mcomp *grid)
         return;
     }
     survey.rollback = recovery->options.get_rollback(recovery->options.arg);
-    bool must_wait = other_process_has_journal(recovery->options.config) && awaits_other_copy(recovery, grid, &survey);
+    bool must_wait =
+        is_still_waiting(recovery, grid, &survey) ||
+        (other_process_has_journal(recovery->options.config) && awaits_other_copy(recovery, grid, &survey));
     /* a node that waits must not offer abandoned snapshots either */
     recovery->options.merge_rollback(recovery->options.arg, &survey.rollback);
     if (!must_wait && recovery->options.config->on_loss == CONFIG_ON_LOSS_EMPTY)

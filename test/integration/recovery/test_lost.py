@@ -24,7 +24,7 @@ from lib.grid import Grid, Port, program
 from lib.memory_loss import lose_memory, start_on_new_machine
 from lib.snapshots import Exchange, begin_collection, directory, files, take
 from lib.stalls import assert_answered, with_timeout_option
-from lib.waiting import wait_until
+from lib.waiting import idle, wait_until
 from lib.wire import Connection, frame, take_varint
 
 K = 1 << 20
@@ -116,6 +116,16 @@ class AllNodesLost(MemoryLossTestCase):
             lose_memory(grid, *range(NODES))
             grid.start()
             self.assertEqual(read_image(grid), expected)
+
+    def test_only_the_missing_node_is_polled(self) -> None:
+        with Grid(nodes=NODES, segment_size=K) as grid:
+            lose_memory(grid, *range(NODES))
+            grid.start(0, 1)
+            wait_until(lambda: all("waits for node 2" in refusal(grid, node) for node in (0, 1)))
+            with Connection(grid.port(0)) as connection:
+                before = connection.call("status")["node_status"]["connections_accepted"]
+                idle(1)
+                self.assertEqual(connection.call("status")["node_status"]["connections_accepted"], before)
 
     def test_nodes_lost_one_after_another_recover_together(self) -> None:
         """The first nodes wait for an operator, who might want to keep the others' newer data. Once that is lost too,
