@@ -11,8 +11,9 @@ import (
 )
 
 const (
-	workerGrace  = 8 * time.Second // default for Worker.Grace; Docker kills a process 10 s after SIGTERM
-	workerUnwind = time.Second     // time for a cancelled handler to return, before its job is requeued anyway
+	workerGrace     = 8 * time.Second // default for Worker.Grace; Docker kills a process 10 s after SIGTERM
+	workerUnwind    = time.Second     // time for a cancelled handler to return, before its job is requeued anyway
+	workerLongSleep = time.Second     // see workerRun.wasIdle
 )
 
 // workerNodeTimeout is how long a worker waits for a node before it turns to its other queues or, when it stops, returns.
@@ -83,6 +84,7 @@ type workerRun struct {
 	states    []queueState
 	wakeups   chan queueWakeup
 	current   int            // index of the queue of the last job
+	wasIdle   bool           // the last job ended a long sleep, so the queues are probably empty: sleep without trying them
 	unsettled sync.WaitGroup // background requests: cancelled takes, whose job must be requeued, and completions
 	settled   sync.Once
 	running   atomic.Pointer[Job] // the job that `do` is processing
@@ -104,6 +106,11 @@ func (r *workerRun) nextJob(ctx context.Context) (*Job, error) {
 	if len(r.queues) == 1 {
 		return r.queues[0].take(ctx, jobForever, &r.unsettled)
 	}
+	if r.wasIdle {
+		if err := r.sleep(ctx); err != nil {
+			return nil, err
+		}
+	}
 	for {
 		for len(r.wakeups) > 0 {
 			if err := r.recordWakeup(<-r.wakeups); err != nil {
@@ -116,17 +123,24 @@ func (r *workerRun) nextJob(ctx context.Context) (*Job, error) {
 				return job, err
 			}
 		}
-		for i := range r.queues {
-			r.watch(i)
+		if err := r.sleep(ctx); err != nil {
+			return nil, err
 		}
-		select {
-		case wakeup := <-r.wakeups:
-			if err := r.recordWakeup(wakeup); err != nil {
-				return nil, err
-			}
-		case <-ctx.Done():
-			return nil, takeCancelled(ctx)
-		}
+	}
+}
+
+// sleep blocks until a queue may have a job.
+func (r *workerRun) sleep(ctx context.Context) error {
+	started := time.Now()
+	for i := range r.queues {
+		r.watch(i)
+	}
+	select {
+	case wakeup := <-r.wakeups:
+		r.wasIdle = time.Since(started) >= workerLongSleep
+		return r.recordWakeup(wakeup)
+	case <-ctx.Done():
+		return takeCancelled(ctx)
 	}
 }
 

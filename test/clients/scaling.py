@@ -75,7 +75,7 @@ class Workers(shutdown.Base):
         meter = self.enterContext(Meter(self.servers))
         for language in shutdown.LANGUAGES:
             with self.subTest(language):
-                worker, steps = self.start_worker(language, "high", "middle", "low"), []
+                worker, steps = self.start_worker(language, "high", "low"), []
                 for value in 1, 2, 3:
                     before = meter.requests()
                     self.run_job("high", value)

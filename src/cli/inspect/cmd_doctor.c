@@ -47,7 +47,7 @@ struct doctor_settings {
 
 static const struct arg_spec options[] = {
     {.name = "all-links", .kind = ARG_FLAG, .offset = offsetof(struct doctor_settings, all_links),
-     .help = "test the network between all pairs of nodes, even if there are more than 16"},
+     .help = "test all pairs of nodes, even with more than 16 nodes"},
 };
 
 struct doctor {

@@ -2,7 +2,8 @@
 /** Takes a worker's jobs, and stops it.
  *
  *  With one job queue, the take itself waits on the node. With several, a waiting take could deliver a job from each,
- *  so the worker tries them in order without waiting, and then sleeps until a JobWait on one of them is answered. */
+ *  so the worker tries them in order without waiting, and then sleeps until a JobWait on one of them reports a job.
+ *  After a job that ended a long sleep, the queues are probably empty, so it goes back to sleep without trying them. */
 #include "client/structures/worker.h"
 
 #include <poll.h>
@@ -20,6 +21,7 @@
 #define SLOW_NODE_MS 5000u     /* how long a node that is connected but silent may hold up queues of lower priority */
 #define CONNECT_CHECK_MS 20u   /* how often a take checks whether its node has turned out to be unreachable */
 #define OUTAGE_PAUSE_MS 200u
+#define LONG_SLEEP_MS 1000u
 
 static uint64_t after_ms(uint64_t ms)
 {
@@ -74,11 +76,18 @@ static void on_take_done(void *arg, const struct mcomp_completion *completion)
         record_failure(source, completion->status, completion->error);
 }
 
+static bool store_wait_result(const struct query *query, const Mcomp__V1__Response *response)
+{
+    struct job_source *source = query->arg;
+    source->is_ready = response->job_wait->ready;
+    return true;
+}
+
 static void on_wait_done(void *arg, const struct mcomp_completion *completion)
 {
     struct job_source *source = arg;
+    source->worker->has_event |= completion->status != MCOMP_OK || source->is_ready || source->is_down;
     source->is_waiting = source->is_down = false;
-    source->worker->has_event = true;
     if (completion->status == MCOMP_NOT_FOUND) {
         location_mark_stale(&source->jobs->structure.location, &source->part, false);
         source->has_moved = true;
@@ -119,7 +128,7 @@ static void start_wait(struct job_source *source, uint32_t timeout_ms)
     source->wait = (Mcomp__V1__JobWait)MCOMP__V1__JOB_WAIT__INIT;
     source->wait.part = &source->part_message;
     source->wait.wait_ms = source->is_down ? 0 : long_wait_next_request_ms(NEVER);
-    source->query = query_create(WIRE_OP_JOB_WAIT, &source->wait, NULL, NULL);
+    source->query = query_create(WIRE_OP_JOB_WAIT, &source->wait, store_wait_result, source);
     struct submission submission = {.kind = WIRE_OP_JOB_WAIT,
                                     .node = split_node(&worker->grid->segment, source->part.address),
                                     .query = &source->query};
@@ -232,6 +241,7 @@ static bool are_all_down(const struct mcomp_worker *worker)
 /** Sleeps until a queue may have a job. Takes that are still in flight are awaited even after `until_ns`. */
 static void wait_for_event(struct mcomp_worker *worker, uint64_t until_ns, uint32_t timeout_ms)
 {
+    uint64_t idle_ns = after_ms(LONG_SLEEP_MS);
     while (!worker->has_event && !is_stopped(worker)) {
         bool is_over = clock_mono_ns() >= until_ns;
         uint64_t wake_ns = is_over ? NEVER : until_ns;
@@ -245,11 +255,15 @@ static void wait_for_event(struct mcomp_worker *worker, uint64_t until_ns, uint3
         }
         run_queue(worker, wake_ns);
     }
+    worker->was_idle = clock_mono_ns() >= idle_ns;
 }
 
 static void take_from_several(struct mcomp_worker *worker, uint64_t until_ns, uint32_t timeout_ms)
 {
     bool try_all = are_all_down(worker); /* there is no healthy queue to hold up */
+    worker->has_event = find_result(worker);
+    if (worker->was_idle && until_ns == NEVER)
+        wait_for_event(worker, until_ns, timeout_ms);
     do {
         worker->has_event = false;
         for (struct job_source *source = worker->sources;

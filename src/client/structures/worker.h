@@ -27,6 +27,7 @@ struct job_source {
     Mcomp__V1__Part part_message;
     Mcomp__V1__JobWait wait;
     struct query query;
+    bool is_ready; /* the JobWait has reported a job */
 };
 
 struct mcomp_worker {
@@ -37,6 +38,7 @@ struct mcomp_worker {
     int stop_fd;                   /* eventfd that stays readable once the worker is stopped */
     int watchdog_fd; /* eventfd that is signalled on each stop, and read by the watchdog of mcomp_worker_run() */
     bool has_event;  /* a response has arrived that calls for another look at the queues */
+    bool was_idle;   /* the last job ended a long sleep */
     size_t count;
     struct job_source sources[]; /* in order of priority */
 };

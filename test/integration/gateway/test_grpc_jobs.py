@@ -15,6 +15,7 @@ import zlib
 from lib import case
 from lib.gateway import Client, GatewayCase, Status, api, grpc, is_not_applied
 from lib.grid import Grid
+from lib.meter import Meter
 from lib.snapshots import crc32c
 from lib.stalls import Late, repeat_if_stalled, with_short_timeout
 from lib.waiting import wait_until
@@ -552,6 +553,20 @@ class SmallNodes(JobsCase):
             what="the waiting calls to get all jobs",
         )
         self.assertLessEqual(collections.Counter(taken()), collections.Counter(numbers))
+
+    def test_job_wakes_one_call_that_waits_for_three_queues(self):
+        fallbacks = [f"{self.queue}-b", f"{self.queue}-c"]
+        self.client.TakeJob(queue=self.queue, fallback_queues=fallbacks)
+        client, meter, costs = self.enterContext(Client(self.grid, 0)), self.enterContext(Meter(self.grid)), []
+        waiting = [self.start_take(client, fallback_queues=fallbacks) for _ in range(50)]
+        self.let_takes_sleep(client)
+        for _ in range(20):
+            before = meter.requests()
+            self.client.PutJob(queue=fallbacks[1], value=text("x"))
+            wait_until(lambda: sum(call.done() for call in waiting) > len(costs), what="a call to get the job")
+            self.let_takes_sleep(client)
+            costs.append((meter.requests() - before)["steps"])
+        self.assertLessEqual(min(costs), 4, costs)  # a put and three takes; a slow call causes others to be woken
 
     def test_tokens_survive_growth_and_migration(self):
         self.put()

@@ -5,8 +5,9 @@
 from typing import Any
 
 from lib import case
-from lib.job_queues import COMMITTED, HOUR_MS, LONG_MS, NO_JOB, JobQueueTestCase
-from lib.txn import Session
+from lib.grid import Grid
+from lib.job_queues import COMMITTED, HOUR_MS, LONG_MS, MIB, NO_JOB, JobQueueTestCase
+from lib.txn import Session, add
 from lib.waiting import idle
 from lib.wire import Connection
 
@@ -88,6 +89,19 @@ class IdleClients(JobQueueTestCase):
         self.assertEqual(Session(self.connection).number, sessions[7].number)
         self.assertEqual(self.step("job_put", sessions[7].id(1), value={"text": b"x"})["outcome"], NO_SESSION)
         self.assertEqual(self.counts()[0], 1)
+
+    def test_idle_session_with_a_commit_on_two_nodes_is_revoked(self) -> None:
+        grid = self.enterContext(Grid(nodes=2))
+        nodes = [self.enterContext(Connection(grid.port(node))) for node in range(2)]
+        pair = [Session(node) for node in nodes]
+        for node, session in enumerate(pair):
+            session.prepare(1, list(enumerate(one.id(1) for one in pair)), adds=[add(node * MIB, 1)])
+        for session in pair:
+            session.decide(1, True)
+        idle(0.6)  # such a session is kept for 0.5 s
+        for client in range(SESSIONS):
+            nodes[0].call("open_session", client=b"%16d" % client)
+        self.assertEqual(self.result(pair[0].execute(2, adds=[add(0, 1)]))["outcome"], NO_SESSION)
 
 
 if __name__ == "__main__":

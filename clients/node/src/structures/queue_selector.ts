@@ -4,6 +4,8 @@ import {type Interruption, type Job, takeJob} from "./job.js";
 import {isOutage, pauseForRetry, REQUEST_WAIT_MS} from "./long_poll.js";
 import type {QueueStore} from "./queue_store.js";
 
+const LONG_SLEEP_MS = 1000;
+
 /** A queue, and what the selector knows about it. */
 interface Source {
     readonly store: QueueStore;
@@ -19,6 +21,8 @@ export class QueueSelector<Value> {
     private readonly sources: Source[];
     private readonly closing = new AbortController();
     private failure: {readonly error: unknown} | undefined;
+    /** The last job ended a long sleep, so the queues are probably empty: sleep without trying them. */
+    private wasIdle = false;
     private wake = () => {};
     private readonly onStop = () => this.wake();
 
@@ -38,16 +42,14 @@ export class QueueSelector<Value> {
         const {sources, stop, interrupt} = this;
         if (sources.length === 1)
             return await takeJob(sources[0]!.store, {waitMs: Infinity, timeoutMs: Infinity, signal: stop}, interrupt);
+        if (this.wasIdle) await this.sleep();
         while (!stop.aborted) {
             if (this.failure) throw this.failure.error;
             for (const source of sources) {
                 const job = source.isDown || stop.aborted ? undefined : await this.tryTake(source);
                 if (job) return job;
             }
-            if (!stop.aborted && !this.failure) {
-                sources.forEach((source) => void this.watch(source));
-                await new Promise<void>((resolve) => (this.wake = resolve));
-            }
+            await this.sleep();
         }
         return undefined;
     }
@@ -56,6 +58,15 @@ export class QueueSelector<Value> {
     close(): void {
         this.stop.removeEventListener("abort", this.onStop);
         this.closing.abort();
+    }
+
+    /** Waits until a queue may have a job. */
+    private async sleep(): Promise<void> {
+        if (this.stop.aborted || this.failure) return;
+        const started = performance.now();
+        this.sources.forEach((source) => void this.watch(source));
+        await new Promise<void>((resolve) => (this.wake = resolve));
+        this.wasIdle = performance.now() - started >= LONG_SLEEP_MS;
     }
 
     private async tryTake(source: Source): Promise<Job<Value> | undefined> {

@@ -21,7 +21,7 @@ from .._data import regions
 from .._structures import shutdown
 from .._structures.jobs import Job, Queue
 from .._structures.leases import Lease, flush_leases
-from .._structures.workers import GRACE_S, BaseLoop, BaseWorker, Source, check_function, check_result
+from .._structures.workers import GRACE_S, LONG_SLEEP_S, BaseLoop, BaseWorker, Source, check_function, check_result
 from ..errors import Closed, Error
 from .session import WakeableSession
 
@@ -115,6 +115,9 @@ class _Loop(BaseLoop):
     def next_job(self) -> Job | None:
         """Waits for a job. Returns None if the worker has stopped."""
         try:
+            if self.was_idle:
+                self._poll(0)
+                self._sleep()
             while True:
                 job = self._search()
                 if job is not None:
@@ -135,11 +138,17 @@ class _Loop(BaseLoop):
             if source.is_down:
                 self._start_watch(source)
         if len(self.sources) > 1 and not self.has_wakeup:
-            for source in self.sources:
-                self._start_watch(source)
-            while not self.has_wakeup:
-                self._poll(POLL_S)
+            self._sleep()
         return None
+
+    def _sleep(self) -> None:
+        """Waits until a queue may have a job."""
+        started = time.monotonic()
+        for source in self.sources:
+            self._start_watch(source)
+        while not self.has_wakeup:
+            self._poll(POLL_S)
+        self.was_idle = time.monotonic() - started >= LONG_SLEEP_S
 
     def _take(self, source: Source) -> Job | None:
         wait, timeout = (

@@ -15,7 +15,7 @@ from ..errors import Error
 from . import shutdown
 from .aio_jobs import AsyncJob, AsyncQueue
 from .leases import Lease, flush_leases
-from .workers import GRACE_S, BaseLoop, BaseWorker, Source, check_function, check_result
+from .workers import GRACE_S, LONG_SLEEP_S, BaseLoop, BaseWorker, Source, check_function, check_result
 
 
 class _AsyncLoop(BaseLoop):
@@ -49,6 +49,8 @@ class _AsyncLoop(BaseLoop):
         return None if search.cancelled() and self.worker.stopping else search.result()
 
     async def _search(self) -> AsyncJob | None:
+        if self.was_idle and not self.worker.stopping:
+            await self._sleep()
         while not self.worker.stopping:
             for source in [source for source, watch in self.watches.items() if watch.done()]:
                 self.watches.pop(source).result()
@@ -59,10 +61,16 @@ class _AsyncLoop(BaseLoop):
                 if source.is_down:
                     self._start_watch(source)
             if len(self.sources) > 1:
-                for source in self.sources:
-                    self._start_watch(source)
-                await asyncio.wait(self.watches.values(), return_when=asyncio.FIRST_COMPLETED)
+                await self._sleep()
         return None
+
+    async def _sleep(self) -> None:
+        """Waits until a queue may have a job."""
+        started = self.event_loop.time()
+        for source in self.sources:
+            self._start_watch(source)
+        await asyncio.wait(self.watches.values(), return_when=asyncio.FIRST_COMPLETED)
+        self.was_idle = self.event_loop.time() - started >= LONG_SLEEP_S
 
     async def _take(self, source: Source) -> AsyncJob | None:
         wait, timeout = (

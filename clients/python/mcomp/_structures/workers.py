@@ -28,6 +28,7 @@ from .waits import Wait
 
 GRACE_S = 8.0  # with UNWIND_S, less than the 10 s after which Docker kills a container
 UNWIND_S = 1.0  # time for an interrupted job to leave its `with` block, before it is returned in any case
+LONG_SLEEP_S = 1.0  # see BaseLoop.was_idle
 INTERRUPT_INTERVAL_S = 0.05  # an interrupt is repeated, since the job may be about to enter its block
 
 
@@ -129,6 +130,8 @@ class BaseLoop:
         self.job: BaseJob | None = None  # the job that the application has now
         self.lease: Lease | None = None  # of the take in progress, until the application gets its job
         self.unsettled: list[Lease] = []  # leases that were handed to a renewer thread
+        # true if the last job ended a long sleep, so the queues are probably empty: sleep without trying them
+        self.was_idle = False
         self.is_woken = False
         self.return_at = math.inf  # monotonic time at which the monitor thread returns an overdue job
 
