@@ -146,6 +146,11 @@ func fastDecodeStep(step *pbStepResult, f fieldReader) bool {
 	if len(f.rest) == 0 {
 		return true
 	}
+	rest := f
+	if job, isJob := rest.lastMessage(7); isJob {
+		step.Jobs = []*pbJob{{}}
+		return proto.Unmarshal(job.rest, step.Jobs[0]) == nil
+	}
 	value, isSum := f.lastMessage(4)
 	field, number, data := value.next()
 	if !isSum || field != 3 || data != nil || len(value.rest) > 0 {

@@ -23,6 +23,7 @@ func TestFastDecoderMatchesGeneratedCode(t *testing.T) {
 	data, integer := &pbValue{Value: &pbValue_Data{Data: []byte("abc")}}, &pbValue{Value: &pbValue_Integer{Integer: -3}}
 	committed := pbTransactionResult_OUTCOME_COMMITTED
 	usual := []*pbResponse{
+		done(&pbTransactionResult{Outcome: committed, Steps: []*pbStepResult{{Jobs: []*pbJob{{Number: 1, Token: 1 << 63, Value: data}}}}}),
 		done(&pbTransactionResult{Outcome: committed, Steps: []*pbStepResult{{}, {}}}),
 		done(&pbTransactionResult{Outcome: committed, Steps: []*pbStepResult{{Found: true, Sum: integer}}}),
 		done(&pbTransactionResult{Outcome: pbTransactionResult_OUTCOME_PREPARED, Steps: []*pbStepResult{{Sum: integer}, {}, {Version: 3, Sum: integer}}}),

@@ -221,6 +221,17 @@ func appendStep(b []byte, step *pbStep) []byte {
 		b = protowire.AppendTag(appendBytes(b, 1, add.Key), 2, protowire.VarintType)
 		return message.end(appendNumber(protowire.AppendVarint(b, protowire.EncodeZigZag(delta.Integer)), 4, add.ExpireMs))
 	}
+	switch s := step.Step.(type) {
+	case *pbStep_JobPut:
+		if field, data := valuePayload(s.JobPut.Value); field != 0 {
+			b = appendHeader(b, 8, sizeOfBytes(sizeOfBytes(len(data)))+sizeOfNumber(s.JobPut.DelayMs))
+			return appendNumber(appendBytes(appendHeader(b, 1, sizeOfBytes(len(data))), field, data), 2, s.JobPut.DelayMs)
+		}
+	case *pbStep_JobTake:
+		return appendBytes(b, 9, appendNumber(buffer[:0], 2, uint64(s.JobTake.LeaseMs)))
+	case *pbStep_JobDone:
+		return appendBytes(b, 11, appendNumber(appendNumber(buffer[:0], 1, s.JobDone.Number), 2, s.JobDone.Token))
+	}
 	rest, _ := proto.Marshal(&pbStep{Step: step.Step}) // can fail only on invalid UTF-8
 	return append(b, rest...)
 }

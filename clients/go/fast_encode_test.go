@@ -16,9 +16,13 @@ import (
 // The fast encoder produces the same messages as the generated code.
 func TestFastEncoderMatchesGeneratedCode(t *testing.T) {
 	part := &pbPart{Address: 1 << 40, Length: 1 << 20, Id: 5}
-	var steps []*pbStep
+	steps := []*pbStep{
+		{Part: part, Step: &pbStep_JobTake{JobTake: &pbJobTake{LeaseMs: 500}}},
+		{Part: part, Step: &pbStep_JobDone{JobDone: &pbJobDone{Number: 3, Token: 1 << 63}}},
+	}
 	for _, value := range []*pbValue{{Value: &pbValue_Data{}}, {Value: &pbValue_Data{Data: make([]byte, 3000)}}, {Value: &pbValue_Text{Text: []byte("x")}},
 		{Value: &pbValue_Json{Json: []byte("[]")}}, {Value: &pbValue_Integer{Integer: -5}}, {Value: &pbValue_Real{Real: 0.5}}} {
+		steps = append(steps, &pbStep{Part: part, Step: &pbStep_JobPut{JobPut: &pbJobPut{Value: value, DelayMs: 500}}})
 		for _, put := range []*pbDictPut{{}, {Key: []byte("a"), ExpireMs: 1000}, {Key: make([]byte, 1000), Only: &pbDictPut_IfAbsent{IfAbsent: true}},
 			{Key: []byte("a"), Only: &pbDictPut_IfPresent{IfPresent: true}}} {
 			put.Value = value

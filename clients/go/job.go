@@ -146,6 +146,7 @@ type jobHold struct {
 	number, token uint64
 	life          context.Context // cancelled when the program no longer holds the job
 	stop          context.CancelFunc
+	firstRenewal  *time.Timer  // starts renewLoop, so that a short job needs no goroutine; guarded by Grid.mu
 	finished      atomic.Bool  // Done or Retry has succeeded
 	isDone        atomic.Bool  // Done was called, but may not have reached the node
 	finishing     atomic.Int32 // number of Done and Retry calls, or equivalent transactions, in flight
@@ -165,7 +166,7 @@ func (h *jobHold) start(job *Job) bool {
 	}
 	g.held[h] = struct{}{}
 	runtime.SetFinalizer(job, func(job *Job) { job.hold.release() })
-	go h.renewLoop()
+	h.firstRenewal = time.AfterFunc(h.renewalInterval(), h.renewLoop)
 	return true
 }
 
@@ -176,17 +177,23 @@ func (h *jobHold) release() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	delete(g.held, h)
+	if h.firstRenewal != nil {
+		h.firstRenewal.Stop()
+	}
+}
+
+func (h *jobHold) renewalInterval() time.Duration {
+	if interval := h.queue.lease / jobRenewals; interval < jobRenewalMax {
+		return interval
+	}
+	return jobRenewalMax
 }
 
 func (h *jobHold) renewLoop() {
 	defer h.release()
 	leaseMs, _ := h.queue.leaseMs()
 	keep := &pbStep{Step: &pbStep_JobKeep{JobKeep: &pbJobKeep{Number: h.number, Token: h.token, LeaseMs: leaseMs}}}
-	renewal := h.queue.lease / jobRenewals
-	if renewal > jobRenewalMax {
-		renewal = jobRenewalMax
-	}
-	timer := time.NewTimer(renewal)
+	renewal, timer := h.renewalInterval(), time.NewTimer(0)
 	defer timer.Stop()
 	for {
 		select {

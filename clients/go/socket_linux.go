@@ -64,8 +64,12 @@ type sender struct {
 func (s *sender) start(socket stream) {
 	s.socket, _ = socket.SyscallConn()
 	s.check = func(fd uintptr) { s.ended = isAtEnd(int(fd)) }
-	s.write = func(fd uintptr) { // the socket never blocks, so the scheduler need not be told
-		if n, _, err := syscall.RawSyscall(syscall.SYS_WRITEV, fd, uintptr(unsafe.Pointer(&s.vectors[0])), uintptr(len(s.vectors))); err == 0 {
+	s.write = func(fd uintptr) {
+		if len(s.vectors) == 1 { // unlike writev, Write orders memory accesses for the race detector
+			if n, err := syscall.Write(int(fd), unsafe.Slice(s.vectors[0].Base, s.vectors[0].Len)); err == nil {
+				s.sent = n
+			}
+		} else if n, _, err := syscall.Syscall(syscall.SYS_WRITEV, fd, uintptr(unsafe.Pointer(&s.vectors[0])), uintptr(len(s.vectors))); err == 0 {
 			s.sent = int(n)
 		}
 	}

@@ -105,6 +105,15 @@ test("two-phase commits are encoded as by the generated code", () => {
     }
 });
 
+test("job steps are encoded as by the generated code", () => {
+    for (const step of [
+        {case: "jobPut", value: {value: {value: {case: "text", value: Buffer.from("x")}}, delayMs: 500n}},
+        {case: "jobTake", value: {leaseMs: 500}},
+        {case: "jobDone", value: {number: 3n, token: 1n << 63n}},
+    ] as const)
+        check({case: "executeSteps", value: create(ExecuteSchema, {id, items: {steps: [{part, step}]}, waitMs: 5})});
+});
+
 test("locks are encoded and decoded as by the generated code", () => {
     for (let word = 0xfedcba9876543210n; word > 0n; word >>= 1n) {
         const fields = {address: word, owner: Buffer.alloc(16, 1), ticket: word, value: word - 1n, memory: word - 1n};

@@ -106,7 +106,7 @@ export class Job<Value = unknown> {
     /** Fires when this program no longer holds the job, because the job has finished or another worker may have it.
      *  Pass it to calls that must stop then. */
     get lost(): AbortSignal {
-        return this.#lease.lost.signal;
+        return this.#lease.lost;
     }
 
     /** @internal True once the job is done or released. */
@@ -191,19 +191,19 @@ export class Job<Value = unknown> {
 
     /** @internal Releases the job when its loop exits early. If the loop was stopped, the attempt does not count. */
     async abandon(stopped = this.#signal?.aborted === true): Promise<void> {
-        if (!this.#ended && !this.lost.aborted)
+        if (!this.#ended && !this.#lease.isLost)
             await this.#release(stopped, "the worker left its loop before it had finished the job");
     }
 
     /** @internal Fires `lost` to stop the running job, and releases the job without spending an attempt. Does nothing
      *  if it is already being completed. */
     async interrupt(): Promise<void> {
-        if (this.lost.aborted || this.#lease.isDone) return;
+        if (this.#lease.isLost || this.#lease.isDone) return;
         const reason = fail(
             "CANCELLED",
             "the worker was stopped and the job did not finish in time, so it goes back to its queue",
         );
-        this.#lease.lost.abort(reason);
+        this.#lease.markLost(reason);
         if ((await this.#release(true)) !== undefined) this.#store.onError(reason, this as Job);
     }
 

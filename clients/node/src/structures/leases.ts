@@ -39,14 +39,16 @@ const finalizer = new FinalizationRegistry<Lease>((lease) => {
 /** Tracks a take request and renews the lease of its job. It holds no reference to the Job, so a job that the program
  *  has dropped can be garbage collected, and its lease then expires. */
 export class Lease {
-    /** Fires when the program no longer holds the job. */
-    readonly lost = new AbortController();
+    /** True once the program no longer holds the job. */
+    isLost = false;
     /** True if the event loop was blocked during the take, so that the lease thread may have cancelled it. */
     wasBlocked = false;
     /** True once the program has called done(). The request may not have reached the node. */
     isDone = false;
     /** Number of times the job has been taken, or 0 while the take is in flight. */
     attempts = 0;
+    private lostController: AbortController | undefined;
+    private lostReason: unknown;
     private timer: NodeJS.Timeout | undefined;
     private releasing: Promise<unknown> | undefined;
     private slot: LeaseSlot | undefined;
@@ -60,6 +62,20 @@ export class Lease {
 
     get context(): Context {
         return this.queue.context;
+    }
+
+    /** Fires when the program no longer holds the job. It is created on first use, because firing it is slow. */
+    get lost(): AbortSignal {
+        this.lostController ??= new AbortController();
+        if (this.isLost) this.lostController.abort(this.lostReason);
+        return this.lostController.signal;
+    }
+
+    markLost(reason?: unknown): void {
+        if (this.isLost) return;
+        this.isLost = true;
+        this.lostReason = reason;
+        this.lostController?.abort(reason);
     }
 
     /** Records that the take is being sent as this transaction. */
@@ -127,7 +143,7 @@ export class Lease {
         this.slot = undefined;
         finalizer.unregister(this);
         if (held.delete(this) && held.size === 0) process.off("beforeExit", onExit);
-        this.lost.abort();
+        this.markLost();
     }
 
     /** Returns the job to its queue, because the program is exiting or does not want it. If `hasFailed` is set, the

@@ -10,16 +10,13 @@ import {withExplicitDeadline} from "../conn/retries.js";
 import {
     type Job as JobMessage,
     JobCancelSchema,
-    JobDoneSchema,
     type JobGet,
     type JobGetResult,
     JobKeepSchema,
     JobPhase,
-    JobPutSchema,
     JobPutUniqueSchema,
     JobRetrySchema,
     type JobScanResult,
-    JobTakeSchema,
     type JobWaitResult,
     type OpenPartResult,
     Refusal,
@@ -116,7 +113,7 @@ function encodeError(error: unknown): Uint8Array {
 
 /** Returns the step that removes a job. */
 export function doneStep({number, token}: JobHandle): StepOp {
-    return {case: "jobDone", value: create(JobDoneSchema, {number, token})};
+    return {case: "jobDone", value: {$typeName: "mcomp.v1.JobDone", number, token}};
 }
 
 /** Returns the step that puts a job back in its queue. */
@@ -201,10 +198,11 @@ export class QueueStore extends Structure implements LeaseQueue {
                 ? this.putUniqueStep(key, value, delayMs, 0)
                 : {
                       case: "jobPut",
-                      value: create(JobPutSchema, {
-                          value: {value: encode(value, this.strictValues)},
+                      value: {
+                          $typeName: "mcomp.v1.JobPut",
+                          value: {$typeName: "mcomp.v1.Value", value: encode(value, this.strictValues)},
                           delayMs: BigInt(toDurationMs(delayMs, "delayMs")),
-                      }),
+                      },
                   };
         return {structure: this, step, text: `a new job of ${this.name}`, value: ({number}) => Number(number)};
     }
@@ -245,18 +243,19 @@ export class QueueStore extends Structure implements LeaseQueue {
     }
 
     /** Takes a job, or returns undefined if there is none. A job that arrives after the call has failed is released. */
-    async take(lease: Lease, waitMs: number, options: CallOptions): Promise<JobMessage | undefined> {
+    async take(lease: Lease, waitMs: number, {timeoutMs, signal}: CallOptions): Promise<JobMessage | undefined> {
         const onLateResult = ({jobs}: StepResult) =>
             jobs.forEach((job) => {
                 const unwanted = new Lease(this);
                 unwanted.start(job);
                 void unwanted.release();
             });
-        const take: StepOp = {case: "jobTake", value: create(JobTakeSchema, {leaseMs: this.leaseMs})};
+        const take: StepOp = {case: "jobTake", value: {$typeName: "mcomp.v1.JobTake", leaseMs: this.leaseMs}};
         try {
             return (
                 await this.step(take, {
-                    ...options,
+                    timeoutMs,
+                    signal,
                     waitMs,
                     onLateResult,
                     onSend: (location, name) => lease.recordTake(location, name),

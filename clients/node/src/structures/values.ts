@@ -75,9 +75,10 @@ export function encode(value: unknown, strict = false): Stored["value"] {
 /** Like encode(), for a caller that copies the result at once. Bytes and ASCII text are returned as they are. */
 export function encodeInPlace(value: unknown, strict = false): ItemValue {
     if (value instanceof Uint8Array) return {case: "data", value: checkSize(value)};
-    return typeof value === "string" && value.length < LONG_TEXT_BYTES && isAscii(value)
-        ? {case: "text", value}
-        : encode(value, strict);
+    if (typeof value !== "string") return encode(value, strict);
+    return isAscii(value)
+        ? {case: "text", value: checkSize(value)}
+        : {case: "text", value: checkSize(encodeText(value, "the value", strict))};
 }
 
 /** Converts a stored value to JavaScript. Never fails: malformed text or JSON, which clients up to 0.3 could store, is

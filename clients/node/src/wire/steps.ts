@@ -7,6 +7,7 @@ import {
     type DictGet,
     type DictPut,
     type Execute,
+    type Job,
     type Response,
     Status,
     type Step,
@@ -48,16 +49,21 @@ const ADD_FIELDS = {dictAdd: 4, dictAddIfPresent: 16} as const; // field numbers
 const UINT64_MAX = (1n << 64n) - 1n;
 
 function packPut({key, value, expireMs, only, wantBefore}: DictPut): boolean {
-    const stored = value?.value;
-    if (!stored?.case || wantBefore || expireMs > UINT64_MAX || (only.case && !only.value)) return false;
-    if (!packer.hasSpace(key.length + (contentOf(stored)?.length ?? 0))) return false;
+    if (wantBefore || expireMs > UINT64_MAX || (only.case && !only.value)) return false;
     if (only.case) packer.word(CONDITION_FIELDS[only.case], BigInt(only.value));
     packer.word(3, expireMs);
+    return packValue(2, value, key.length);
+}
+
+/** Returns false if the value is not supported, or would leave no space for the key. */
+function packValue(field: number, value: Value | undefined, keyBytes: number): boolean {
+    const stored = value?.value;
+    if (!stored?.case || !packer.hasSpace(keyBytes + (contentOf(stored)?.length ?? 0))) return false;
     const {end} = packer;
     if (stored.case === "integer") packer.signed(3, stored.value);
     else if (stored.case === "real" || stored.case === "limitedUntil") return false;
     else packer.bytes(BYTES_FIELDS[stored.case], stored.value);
-    packer.message(2, end);
+    packer.message(field, end);
     return true;
 }
 
@@ -80,6 +86,18 @@ function packStepOptions(step: Step["step"]): number {
         case "dictCheck":
             packer.word(2, step.value.ifVersion);
             return 7;
+        case "jobPut":
+            if (step.value.delayMs > UINT64_MAX) return 0;
+            packer.word(2, step.value.delayMs);
+            return packValue(1, step.value.value, 0) ? 8 : 0;
+        case "jobTake":
+            if (step.value.leaseMs !== step.value.leaseMs >>> 0) return 0;
+            packer.number(2, step.value.leaseMs);
+            return 9;
+        case "jobDone":
+            packer.word(2, step.value.token);
+            packer.word(1, step.value.number);
+            return 11;
         default:
             return 0;
     }
@@ -88,11 +106,11 @@ function packStepOptions(step: Step["step"]): number {
 /** Writes an element of Items.steps. Returns false if the generated code must encode the request. */
 export function packStep({part, step}: Step): boolean {
     const {end} = packer,
-        key = (step.value as {key?: Uint8Array} | undefined)?.key;
-    if (!part || !key?.length || !packer.hasSpace(key.length)) return false;
+        key = (step.value as {key?: Uint8Array} | undefined)?.key ?? EMPTY;
+    if (!part || !packer.hasSpace(key.length)) return false;
     const field = packStepOptions(step);
     if (field === 0) return false;
-    packer.bytes(1, key);
+    if (key.length > 0) packer.bytes(1, key);
     packer.message(field, end);
     packPart(part);
     packer.message(5, end);
@@ -169,6 +187,28 @@ function decodeEntry(reader: Unpacker): DictEntry {
     return decoded;
 }
 
+function decodeJob(reader: Unpacker): Job {
+    const decoded: Job = {
+        $typeName: "mcomp.v1.Job",
+        number: reader.takeWord(1),
+        token: reader.takeWord(2),
+        attempts: 0,
+        phase: 0,
+        dueMs: 0n,
+        key: EMPTY,
+        error: EMPTY,
+        failedAtMs: 0n,
+    };
+    while (reader.next()) {
+        if (reader.is(3)) decoded.attempts = reader.number();
+        else if (reader.is(4)) decoded.value = decodeValue(reader.message());
+        else if (reader.is(5)) decoded.phase = reader.number();
+        else if (reader.is(6)) decoded.dueMs = BigInt(reader.number());
+        else throw unsupported;
+    }
+    return decoded;
+}
+
 function decodeStepResult(reader: Unpacker): StepResult {
     const decoded: StepResult = {
         $typeName: "mcomp.v1.StepResult",
@@ -182,6 +222,8 @@ function decodeStepResult(reader: Unpacker): StepResult {
         if (reader.is(1)) decoded.found = reader.number() > 0;
         else if (reader.is(2)) decoded.version = BigInt(reader.number());
         else if (reader.is(4)) decoded.sum = decodeValue(reader.message());
+        else if (reader.is(6)) decoded.number = BigInt(reader.number());
+        else if (reader.is(7)) decoded.jobs.push(decodeJob(reader.message()));
         else throw unsupported;
     }
     return decoded;

@@ -106,8 +106,8 @@ def _give_up(op: Op) -> None:
 
 
 def _find_session(engine: Engine, plan: Plan) -> sessions.Session | None:
-    """Of the only node, if that is free, and answers at once."""
-    conn = engine.connections.get(plan.shares[0].node) if len(plan.shares) == 1 and not plan.wait_ms else None
+    """Of the only node, if that is free, and probably answers at once, as it does to a busy worker."""
+    conn = engine.connections.get(plan.shares[0].node) if len(plan.shares) == 1 and (not plan.wait_ms or plan.request == wire.EXECUTE_STEPS) else None
     if conn is None or engine.pending or engine.internal or not conn.is_free() or not conn.sessions or plan.shares[0].length > conn.max_message:
         return None
     session = conn.sessions[0]  # which an operation would take, too
@@ -165,7 +165,8 @@ def execute(engine: Engine, plan: Plan, start: Start, timeout: float, wait: Call
     conn, sock, lane, begin = session.conn, session.conn.sock, session.free[-1], engine.now
     number = conn.take_id()
     name = wire.transaction_id(lane.id, lane.sequence + 1)
-    frame = wire.execute_request(number, milliseconds(vote_end(0.0, timeout)), name, plan.shares[0].pack(), 0, plan.request, plan.epochs.get(conn.node, 0))
+    frame = wire.execute_request(number, milliseconds(vote_end(0.0, timeout)), name, plan.shares[0].pack(), plan.wait_ms, plan.request,
+                                 plan.epochs.get(conn.node, 0))
     session.state = sessions.DEAD  # if an exception comes now, nobody knows what became of the transaction
     plan.name = name
     try:
