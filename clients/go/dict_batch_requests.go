@@ -191,8 +191,8 @@ func (b *batch) runShare(ctx context.Context, region *partRegion, items []*batch
 		} else {
 			err = n.grid.observed(ctx, b.op, n.number, func(ctx context.Context) (err error) {
 				done, needsStep, err = b.send(ctx, n, region.part, next)
-				if (errors.Is(err, InvalidArgument) || errors.Is(err, Unimplemented)) && acceptsLong && countShort(next) < len(next) { // an older server, which has changed nothing
-					acceptsLong, err = false, nil
+				if (errors.Is(err, InvalidArgument) || errors.Is(err, Unimplemented)) && acceptsLong && countShort(next) < len(next) {
+					acceptsLong, err = false, nil // an older server, which has changed nothing
 				}
 				return err
 			})

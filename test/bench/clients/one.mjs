@@ -5,6 +5,7 @@
 import {readFileSync, readSync, writeSync} from "node:fs";
 import {createRequire} from "node:module";
 import {performance} from "node:perf_hooks";
+import {setImmediate} from "node:timers/promises";
 
 const {env} = process,
     load = createRequire(`${env.MODULES}/`);
@@ -117,7 +118,7 @@ async function measure(call, seconds) {
         start = performance.now(),
         cpuStart = process.cpuUsage();
     await Promise.all(Array.from({length: work.inFlight}, () => repeat(call, start + seconds * 1e3, latencies)));
-    await new Promise(setImmediate); // sends the release of the last lock
+    await setImmediate(); // sends the release of the last lock
     const used = process.cpuUsage(cpuStart);
     return {
         calls: latencies.length,
