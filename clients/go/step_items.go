@@ -6,7 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
+	"hash/maphash"
 	"reflect"
 	"time"
 
@@ -244,6 +244,14 @@ func (g *Grid) transactSteps(ctx context.Context, op string, items []Item, epoch
 			return err
 		}
 		err = g.transactWith(ctx, op, placed, epochs)
+		if err == nil {
+			for i := range placed {
+				if s := placed[i].step; s != nil && s.job != nil {
+					s.job.markFinished()
+				}
+			}
+			return nil
+		}
 		var reason refusedStep
 		refused := errors.As(err, &reason)
 		switch {
@@ -262,11 +270,6 @@ func (g *Grid) transactSteps(ctx context.Context, op string, items []Item, epoch
 				}
 			}
 		default:
-			for i := range placed {
-				if s := placed[i].step; err == nil && s != nil && s.job != nil {
-					s.job.markFinished()
-				}
-			}
 			return withUpgradeAdvice(err)
 		}
 		if ctx, err = retry.next(ctx, 0, structureKeptMoving); err != nil {
@@ -275,9 +278,11 @@ func (g *Grid) transactSteps(ctx context.Context, op string, items []Item, epoch
 	}
 }
 
+var lockSeed = maphash.MakeSeed()
+
 // lockAddress hashes the key or job to an address in its region, so that this client's transactions on the same key are serialized.
 func (s *stepItem) lockAddress() uint64 {
-	return s.region.part.Address + uint64(crc32.ChecksumIEEE([]byte(s.text)))%s.region.part.Length
+	return s.region.part.Address + maphash.String(lockSeed, s.text)%s.region.part.Length
 }
 
 // toError converts a refusal to a StepError.
