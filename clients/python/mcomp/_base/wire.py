@@ -303,6 +303,11 @@ def write_answer(number: int) -> bytes:
     return b"\x08" + _id(number) + b"\x10\x01\x52\x00"
 
 
+def release_answer(number: int) -> bytes:
+    """Returns the response to the Release of a held lock, as nodes send it."""
+    return _id(number).join(_around_id(RELEASE, b"\x08\x01", b"", 0))
+
+
 def execute_answer(number: int, length: int) -> bytes:
     """What stands before the data that was read, if there is any, in the answer to an Execute that is committed, as nodes send it."""
     return _id(number).join(_around_id(TRANSACTION_RESULT, _COMMITTED, b"\x2a" if length else b"", length))

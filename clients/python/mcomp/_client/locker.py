@@ -65,13 +65,17 @@ class _Request(PlainOp):
     ) -> None:
         super().__init__(engine, timeout)
         self.node, self.fields, self.callback, self.begun = node, fields, done, begun
-        self.add_piece(node, kind)
+        piece = Piece(self, engine.connections[node], kind)
+        self.pieces[piece] = None
         self.begin()
+        piece.conn.send_at_once(piece)
 
     def encode(self, piece: Piece, timeout_ms: int) -> list[wire.Buffer]:
         self.sent_at = now()
         if self.begun is not None:
             self.fields["waited_us"] = int((self.sent_at - self.begun) * 1e6)
+        elif piece.kind == wire.RELEASE:
+            piece.head = wire.release_answer(piece.id)
         return [
             wire.ask_request(piece.id, timeout_ms, piece.kind, REQUESTS[piece.kind](**self.fields).SerializeToString())
         ]
@@ -79,7 +83,7 @@ class _Request(PlainOp):
     def take(self, piece: Piece, answer: wire.Answer) -> bool:
         if answer.kind != piece.kind:
             return False
-        self.value = piece.kind == wire.RELEASE or answer.parse_result()  # the result of a release is not used
+        self.value = answer.parse_result()
         return self.value is not None
 
     def note(self, piece: Piece, outcome: Outcome) -> None:
@@ -103,6 +107,8 @@ class NodeLockState:
 
     def set_lease(self, lease: float) -> None:
         """Changes the lease duration. A shorter one takes effect at once, since the node may already apply it."""
+        if lease == self.lease and self.renew < math.inf:
+            return
         at = now()
         self.lease, self.end, self.renew = lease, min(self.end, at + lease), min(self.renew, at + lease / RENEWALS)
 

@@ -612,6 +612,22 @@ class Connection(Receiver):
         self.put_under_way(piece, self.take_id())
         return piece.op.encode(piece, milliseconds(piece.op.send_deadline(piece) - self.engine.now))
 
+    def send_at_once(self, piece: Piece) -> None:
+        """Like append() for a short piece that may be repeated, but skips the queue if the connection is in use and nothing is ahead of the piece."""
+        sock = self.sock
+        if (self.state != READY or sock is None or self.waiting or self.rest or self.blocked or self.broken or self.refusals
+                or len(self.under_way) > 1 or self.engine.now > self.touched + PROBE_AFTER_S):
+            self.append(piece)
+            return
+        (frame,) = self._encode(piece)
+        try:
+            sent = sock.send(frame)
+        except OSError:
+            sent = 0  # _send() gets an error, too, and handles it
+        if sent < len(frame) or (self.secure is not None and self.secure.has_unsent):
+            self.settle([(piece, [frame])], sent)
+            self.mark_dirty()
+
     def _send(self) -> None:
         while not self.blocked and not self.broken and self.sock is not None:
             if self.secure is not None and self.secure.has_unsent and not self._flush_secure(self.secure):

@@ -20,6 +20,7 @@ TURNS_MAX = 64  # then others have their turn; the socket is still readable
 BEHIND_DIRECT_BYTES = 1024  # taken along behind it: the beginnings of the next answers
 PEEK_BYTES = 64  # what stands before the data of an answer to a read is shorter
 HELD_BYTES = 16384
+FIXED_ANSWERS = (wire.WRITE, wire.RELEASE)  # for these requests, Piece.head is the whole usual response
 SPARE_BYTES_MAX = 2 << 20  # the memory of a longer response is not kept for the next one
 
 
@@ -181,7 +182,7 @@ class Receiver:
         """False: the connection is at its end."""
         while at < end and self.sock is not None:
             piece = next(iter(self.under_way.values()), None)
-            if piece and piece.kind == wire.WRITE and piece is not self.partly and data.startswith(piece.head, at, end):
+            if piece and piece.kind in FIXED_ANSWERS and piece is not self.partly and data.startswith(piece.head, at, end):
                 at += len(piece.head)  # its answer, as nodes send it
                 self.piece_answered(piece)
             else:
