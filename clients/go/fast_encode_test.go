@@ -26,7 +26,8 @@ func TestFastEncoderMatchesGeneratedCode(t *testing.T) {
 		for _, put := range []*pbDictPut{{}, {Key: []byte("a"), ExpireMs: 1000}, {Key: make([]byte, 1000), Only: &pbDictPut_IfAbsent{IfAbsent: true}},
 			{Key: []byte("a"), Only: &pbDictPut_IfPresent{IfPresent: true}}} {
 			put.Value = value
-			steps = append(steps, &pbStep{Part: part, Step: &pbStep_DictPut{DictPut: put}}, &pbStep{Part: part, Step: &pbStep_DictPutKeepExpiry{DictPutKeepExpiry: put}})
+			steps = append(steps, &pbStep{Part: part, Step: &pbStep_DictPut{DictPut: put}},
+				&pbStep{Part: part, Step: &pbStep_DictPutKeepExpiry{DictPutKeepExpiry: put}})
 		}
 	}
 	steps = append(steps, &pbStep{Part: &pbPart{}, Step: &pbStep_DictRemove{DictRemove: &pbDictRemove{Key: []byte("a"), WantBefore: true}}})
@@ -85,7 +86,8 @@ func TestFastEncoderOfRangesAndGetsMatchesGeneratedCode(t *testing.T) {
 		key, location := bytes.Repeat([]byte("k"), round), &pbPart{Address: number(), Length: number(), Id: number()}
 		add := &pbDictAdd{Key: key, Delta: &pbDictAdd_Integer{Integer: -int64(number())}, ExpireMs: number()}
 		put := &pbDictPut{Key: key, Value: &pbValue{Value: &pbValue_Data{Data: make([]byte, number()%20000)}}}
-		s.steps = []numberedStep{{step: &pbStep{Part: location, Step: &pbStep_DictAdd{DictAdd: add}}}, {step: &pbStep{Part: location, Step: &pbStep_DictPut{DictPut: put}}}}
+		s.steps = []numberedStep{{step: &pbStep{Part: location, Step: &pbStep_DictAdd{DictAdd: add}}},
+			{step: &pbStep{Part: location, Step: &pbStep_DictPut{DictPut: put}}}}
 		prepare := &pbPrepare{Id: id.message(), Items: s.items(), Participants: []*pbParticipant{{Node: uint32(round), Id: id.message()}}}
 		decoded := new(pbRequest)
 		check(t, proto.Unmarshal(appendVote(nil, id, &s, []voter{{share: share{node: &node{number: round}}, id: id}}, 0), decoded))
