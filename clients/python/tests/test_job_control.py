@@ -88,7 +88,8 @@ class JobControl(unittest.TestCase):
         with self.assertLogs("mcomp", logging.ERROR), pickled.take() as job:
             self.assertIsNone(job.data)
         self.assertIn("FailedPrecondition: the serializer cannot load", pickled.failed()[0].error)
-        self.assertEqual(pickle.loads(pickle.dumps(pickled)).take().data, {1, 2})
+        job = pickle.loads(pickle.dumps(pickled)).take()
+        self.assertEqual((job.data, job.done()), ({1, 2}, True))
 
     def test_keys_and_errors_in_transactions(self):
         first = self.work.put("first", key="k")
