@@ -133,11 +133,28 @@ class FastCommit(unittest.TestCase):
             holder.prepare(1, [(1, holder.id(1)), (2, holder.id(1))], adds=[txn.add(K, 5)])
             with mock.patch.object(fast_commit, "pause", side_effect=lambda *_: holder.decide(1, True) and 0):
                 self.assertEqual(self.add(), [0, 5])
-            holder.prepare(2, [(1, holder.id(2)), (2, holder.id(2))], adds=[txn.add(K, 5)])
+            self.assertEqual(self.grid.fetch_add(K, 0), 6)  # waits until the decision has unlocked the line
+            vote = holder.prepare(2, [(1, holder.id(2)), (2, holder.id(2))], adds=[txn.add(K, 5)])
+            self.assertEqual(txn.said(vote), "PREPARED")
             with self.assertRaisesRegex(mcomp.Conflict, "attempts: 2"):
                 self.add(attempts=2)
             holder.decide(2, False)
         self.assertEqual(self.add(), [1, 6])
+
+    def test_interrupted_backoff_changes_nothing(self):
+        back_off = fast_commit.FastCommit._back_off
+
+        def interrupt(commit, until):
+            commit.wait = mock.Mock(side_effect=KeyboardInterrupt)
+            back_off(commit, until)
+
+        with wire.Connection(self.real.port(1)) as connection, stopped(self.real.servers[2]):
+            holder = txn.Session(connection)
+            holder.prepare(1, [(1, holder.id(1)), (2, holder.id(1))], adds=[txn.add(K, 5)])
+            with mock.patch.object(fast_commit.FastCommit, "_back_off", interrupt):
+                self.assertRaises(KeyboardInterrupt, self.add)
+            holder.decide(1, False)
+        self.assertEqual(self.add(), [0, 0])
 
     def test_decision_is_repeated_after_a_restart(self):
         send = fast_commit.Decision.send

@@ -58,7 +58,7 @@ bool txn_take_steps(struct wire_request *request, const Mcomp__V1__Request *full
 /** The last length-delimited field of this number in a message, as it stands there (dict.c). false: there is none. */
 bool dict_find_raw(const uint8_t *body, size_t bytes, unsigned number, struct wire_blob *found);
 
-/** Decode a DictGet, or an execute_steps or prepare_steps that has only steps, whose tag begins with `low` (dict_node.c). false: another shape, or no memory. */
+/** Decode a DictGet, or an execute_steps or prepare_steps with only steps, whose tag begins with `low` (dict_node.c). false: another shape, or no memory. */
 bool dict_decode(struct wire_request *request, uint8_t low, struct field_cursor in, struct arena *arena);
 
 /** Like dict_decode(), for DictGetMany, DictPutMany and DictRemoveMany. */

@@ -4,7 +4,6 @@ an operation take over if anything unusual happens. That also shortens the time 
 
 from __future__ import annotations
 
-import time
 from typing import TYPE_CHECKING, Callable
 
 from .._base import wire
@@ -36,9 +35,7 @@ class FastCommit:
         self.is_polling = False
         self.sessions: list[sessions.Session] = []  # of the participants
         self.requests: list[DirectRequest] = []  # the requests for votes that were sent in this attempt
-        self.received: dict[
-            Connection, bytes
-        ] = {}  # input other than acknowledgements; empty if the connection is lost
+        self.received: dict[Connection, bytes] = {}  # input other than acknowledgements; empty after a loss
 
     def run(self, plan: Plan | None, start: Start, timeout: float) -> Op | None:
         """Runs a transaction, which `start` would start as an operation. Returns None if the fast path does not apply.
@@ -67,12 +64,27 @@ class FastCommit:
                 op.done, op.value = True, plan
                 return op
             plan.fast_attempts += 1
-            time.sleep(max(0.0, min(pause(plan.fast_attempts, engine.random.random()), until - engine.now)))
-            check_fork(engine)
-            engine.now = time.monotonic()
+            self._back_off(min(engine.now + pause(plan.fast_attempts, engine.random.random()), until))
             if engine.now >= until or not self._find_sessions(plan):
                 break
         return self._start_operation(start, timeout)
+
+    def _back_off(self, until: float) -> None:
+        """Reads acknowledgements until that time. Any other event ends the wait."""
+        engine = self.engine
+        while engine.now < until and not self.received:
+            try:
+                events = self.wait(until - engine.now)
+            except BaseException:
+                if not engine.closed:  # a signal handler has raised it; keep the connections
+                    engine.steady = True
+                raise
+            check_fork(engine)
+            for descriptor, _ in events:
+                conn = self.polled.get(descriptor)
+                if conn is None or not conn.ready or not self._awaits_acknowledgement(conn):
+                    return
+                self._receive(conn)
 
     def _find_sessions(self, plan: Plan) -> bool:
         """Sets self.sessions, and returns true, if each participant has an idle connection and a free lane."""
