@@ -2,6 +2,7 @@
 #include "server/structures/long_value/long_value_block.h"
 
 #include "base/test_defects.h"
+#include "server/structures/long_value/piece_cursor.h"
 
 void long_block_init(struct long_block_op *block, const struct executor *executor,
                      const struct structure_ref *structure, const struct dict_piece *piece, struct err *err)
@@ -29,7 +30,7 @@ static enum step_result run_operation(struct segment_step *step, const uint8_t *
     if (block->status == DICT_DAMAGED || block->lookup.is_full)
         return STEP_NOTHING;
     if (block->writes && block->status == DICT_DONE)
-        step->store_count = long_block_list_stores((uint64_t)(at - bytes), &block->step, change, step->store);
+        step->store_count = piece_list_stores((uint64_t)(at - bytes), &block->step, change, step->store);
     return STEP_DONE;
 }
 

@@ -23,20 +23,6 @@ struct long_block_op {
     struct dict_long_ref released;
 };
 
-/** Converts a change of the block at this segment offset to stores, including the data of a piece that `step` puts.
- *  Returns their number, at most DICT_STORES_MAX + 1. */
-static inline uint32_t long_block_list_stores(uint64_t offset, const struct dict_step *step,
-                                              const struct dict_change *change, struct step_store *stores)
-{
-    uint32_t count = change->store_count + (step->kind == DICT_PUT);
-    for (uint32_t i = 0; i < count; i++) {
-        const struct dict_block_write write =
-            i < change->store_count ? change->store[i] : dict_piece_data_write(step, change);
-        stores[i] = (struct step_store){offset + write.at, write.bytes, write.data};
-    }
-    return count;
-}
-
 /** Initializes an operation on a piece's block. Afterwards set is_owner in the lookup to use the owning entry's block,
  *  and now_us for a change. */
 void long_block_init(struct long_block_op *block, const struct executor *executor,

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/structures/long_value/piece_cursor.h"
 
-#include "core/structures/dict_pieces.h"
-#include "server/structures/long_value/long_value_block.h"
+#include "core/structures/dict_layout.h"
+#include "server/structures/cache_reads.h"
 #include "storage/segment/txn/fast_step.h"
 
 #define LINE_BYTES 64u
@@ -25,8 +25,9 @@ static bool refresh_header(struct piece_cursor *cursor)
     optimistic_loads_end();
     cursor->is_sealed = dict_is_sealed(header);
     cursor->has_header = stripe_stamp_is_current(&cursor->header_stamp) &&
-                         dict_lookup_parse_header(cursor->structure, header, &cursor->dict, &ignored) == MCOMP_OK &&
-                         !cursor->dict.is_log && (offset + cursor->dict.first) % STRIPE_BYTES == 0;
+                         dict_parse_header(header, cursor->structure->length, &cursor->dict, &ignored) == MCOMP_OK &&
+                         (!cursor->structure->id || cursor->dict.id == cursor->structure->id) && !cursor->dict.is_log &&
+                         (offset + cursor->dict.first) % STRIPE_BYTES == 0;
     return cursor->has_header;
 }
 
@@ -162,7 +163,7 @@ bool piece_cursor_change(struct piece_cursor *cursor, struct dict_step *step, ui
                    dict_eval_piece_step(cursor->mapping.bytes + offset, cursor->dict.generation, step, now_us,
                                         &change) == DICT_DONE;
     if (is_done && change.store_count > 0) {
-        fast_step_store(&fast, stores, long_block_list_stores(offset, step, &change, stores));
+        fast_step_store(&fast, stores, piece_list_stores(offset, step, &change, stores));
         struct dict_read_bitmap *reads = cache_reads_of(executor->node, &cursor->dict, offset);
         if (reads && step->kind == DICT_PUT)
             dict_reads_clear(reads, change.store[change.store_count - 1].at);

@@ -8,8 +8,10 @@
 #define SERVER_STRUCTURES_LONG_VALUE_PIECE_CURSOR_H
 
 #include "core/structures/dict_long.h"
+#include "core/structures/dict_pieces.h"
 #include "server/structures/dictionary.h"
 #include "storage/segment/stripe_stamp.h"
+#include "storage/segment/txn/step.h"
 
 #define PIECE_WINDOW 12u /* Pieces that are prefetched together. */
 
@@ -30,7 +32,7 @@ struct piece_cursor {
     const uint8_t *predicted[PIECE_WINDOW + 1]; /* Where the window's pieces probably are, or NULL. */
 };
 
-/** Places the cursor before the first piece. */
+/** Places the cursor before the first piece. The caller has checked the structure's kind. */
 void piece_cursor_init(struct piece_cursor *cursor, const struct executor *executor,
                        const struct structure_ref *structure, uint64_t owner, const struct dict_long_ref *ref,
                        enum piece_access access);
@@ -43,5 +45,19 @@ bool piece_cursor_read(struct piece_cursor *cursor, uint8_t *to);
 
 /** Executes a put or removal of the current piece. Sets step->hash. */
 bool piece_cursor_change(struct piece_cursor *cursor, struct dict_step *step, uint64_t now_us);
+
+/** Converts a change of the block at this segment offset to stores, including the data of a piece that `step` puts.
+ *  Returns their number, at most DICT_STORES_MAX + 1. */
+static inline uint32_t piece_list_stores(uint64_t offset, const struct dict_step *step,
+                                         const struct dict_change *change, struct step_store *stores)
+{
+    uint32_t count = change->store_count + (step->kind == DICT_PUT);
+    for (uint32_t i = 0; i < count; i++) {
+        const struct dict_block_write write =
+            i < change->store_count ? change->store[i] : dict_piece_data_write(step, change);
+        stores[i] = (struct step_store){offset + write.at, write.bytes, write.data};
+    }
+    return count;
+}
 
 #endif
