@@ -261,7 +261,7 @@ static void wait_for_event(struct mcomp_worker *worker, uint64_t until_ns, uint3
 static void take_from_several(struct mcomp_worker *worker, uint64_t until_ns, uint32_t timeout_ms)
 {
     bool try_all = are_all_down(worker); /* there is no healthy queue to hold up */
-    worker->has_event = find_result(worker);
+    worker->has_event |= find_result(worker) != NULL;
     if (worker->was_idle && until_ns == NEVER)
         wait_for_event(worker, until_ns, timeout_ms);
     do {
@@ -277,6 +277,7 @@ static void take_from_several(struct mcomp_worker *worker, uint64_t until_ns, ui
         if (!find_result(worker))
             wait_for_event(worker, until_ns, timeout_ms);
     } while (!is_stopped(worker) && !find_result(worker) && (clock_mono_ns() < until_ns || has_take_in_flight(worker)));
+    worker->has_event = false;
 }
 
 /** Moves the source's job to the caller, who gets it with its lease being renewed. */

@@ -7,6 +7,7 @@ void job_wait_set_condition(struct wait_condition *wait, uint64_t location, cons
 {
     uint64_t delay_us = wakeup->due_us > wakeup->now_us ? wakeup->due_us - wakeup->now_us : 0;
     wait->kind = WAIT_JOB;
+    wait->is_offer = false;
     wait->location = location;
     wait->page_writes = wakeup->page_writes;
     wait->due_ns = wakeup->due_us == 0 ? 0 : clock_mono_ns() + delay_us * 1000;

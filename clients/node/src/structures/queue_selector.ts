@@ -106,6 +106,7 @@ export class QueueSelector<Value> {
             this.failure ??= {error};
         }
         source.isWatched = false;
+        this.wasIdle = false;
         this.wake();
     }
 }
