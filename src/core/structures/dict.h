@@ -479,7 +479,7 @@ struct dict_entry_summary {
  *  the server's memory, not in the region, so it may be lost. All zeros means that no entry was read. dict_reads.h has
  *  thread-safe accessors. */
 struct dict_read_bitmap {
-    _Atomic uint64_t swept;    /* Version of the entry at which the last eviction sweep stopped. */
+    _Atomic uint64_t hand;     /* Where the last eviction sweep stopped; see dict_eviction.c. */
     _Atomic uint64_t bits[31]; /* One bit per 32 bytes, except for the first 2 KiB, which hold no entries. */
 };
 _Static_assert(sizeof(struct dict_read_bitmap) * 8 == DICT_BLOCK_BYTES / DICT_BYTES_PER_READ_BIT, "they cover a block");
@@ -494,7 +494,7 @@ struct dict_compaction {
     bool was_cleared;              /* The block had an older generation, so it need not have been full at all. */
     uint32_t slot, words;          /* The first slot whose word changes, and the number of words. */
     struct dict_entry_summary listed[2][DICT_BLOCK_ENTRIES_MAX + DICT_PLANNED_MAX];
-    struct dict_read_bitmap reads; /* New read bitmap of the full block, valid if `from` is stored. */
+    struct dict_read_bitmap reads; /* New bitmap of the full block, if `from` is stored or pieces are evicted. */
     /* Number of pieces chosen for eviction that an entry still refers to. If nonzero, evict those entries and store
      * nothing. */
     uint32_t referenced_count;

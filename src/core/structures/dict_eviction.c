@@ -11,12 +11,15 @@
 #include "core/structures/job_records.h"
 
 #define UNITS_ALL (UNITS_END - UNITS_BEGIN)
-#define UNITS_FULL                                                                                    \
-    (UNITS_ALL / 8 * 7) /* Leave an eighth of a rewritten block free, or it would soon be full again. \
-                         */
+/* Leave an eighth of a rewritten block free, or it would soon be full again. */
+#define UNITS_FULL (UNITS_ALL / 8 * 7)
 
 /* Entries with more units than this are treated like the pieces of long values. */
 #define UNITS_LONG (DICT_PIECE_BYTES / 2 / UNIT)
+
+/* A stored hand is the version of the last entry visited. Its top byte counts the KiB evicted in the current lap. */
+#define HAND_KIB_SHIFT 56u
+#define LAP_KIB_MAX (3 * UNITS_ALL * UNIT / 1024)
 
 #define SAMPLED_BLOCKS 8u /* Number of blocks sampled to find one with free space. */
 
@@ -217,41 +220,61 @@ static bool is_pinned_piece(const struct dict_full_block *full, const uint8_t *b
     return full->is_pinned(piece.id);
 }
 
-static void evict(struct entry_list *list, struct dict_entry_summary *item, struct dict_compaction *compaction)
+/** Returns a lower bound for the units that the eviction frees in all blocks together. */
+static uint64_t evict(struct entry_list *list, struct dict_entry_summary *item, struct dict_compaction *compaction)
 {
     const struct entry_header entry = entry_at(list->block, item->at);
+    uint64_t units = item->units;
     list->units -= item->units;
     record_removal(list, item->version);
-    if (entry_is_piece(&entry))
-        memcpy(&compaction->referenced[compaction->referenced_count++], entry_key(list->block, item->at),
-               sizeof *compaction->referenced);
-    else
+    if (entry_is_piece(&entry)) {
+        struct dict_piece *piece = &compaction->referenced[compaction->referenced_count++];
+        memcpy(piece, entry_key(list->block, item->at), sizeof *piece);
+        units *= UINT64_C(1) + piece->number; /* The value's other pieces go too. */
+    } else {
         list->head.evicted++;
+    }
     item->at = 0;
+    return units;
 }
 
 /** Evicts entries from a cache until the rest fit into `units`. This is the SIEVE algorithm: a hand cycles from the
- *  oldest entry to the newest, and evicts those not read since its last pass. Returns the version of the last entry
- *  visited, where the next call resumes. */
-static uint64_t evict_until_fits(struct entry_list *list, const struct dict_full_block *full, uint64_t swept,
+ *  oldest entry to the newest, and evicts those not read since its last pass. Takes and returns the stored hand.
+ *
+ *  In plain SIEVE, the hand can stay among the newest entries for ever, evicting each before its first read, while
+ *  entries that were once popular fill the cache. So a lap also ends after LAP_KIB_MAX of evictions. */
+static uint64_t evict_until_fits(struct entry_list *list, const struct dict_full_block *full, uint64_t hand,
                                  uint32_t units, struct dict_compaction *compaction)
 {
+    const uint64_t version_mask = (UINT64_C(1) << HAND_KIB_SHIFT) - 1;
+    uint64_t version = hand & version_mask, lap_bytes = (hand >> HAND_KIB_SHIFT) * 1024;
     sort_entries(list, BY_VERSION, compaction->from);
     /* After two passes of the hand, only pieces that cannot be evicted remain. */
-    uint32_t hand = 0, visits = 2 * list->count;
+    uint32_t next = 0, visits = 2 * list->count;
     /* The entries of a batch can have the same version. */
-    while (hand < list->count && list->listed[hand].version < swept)
-        hand++;
+    while (next < list->count && list->listed[next].version < version)
+        next++;
     while (list->units > units && visits-- > 0) {
-        struct dict_entry_summary *item = &list->listed[hand++ % list->count];
+        if (next == list->count)
+            lap_bytes = next = 0;
+        struct dict_entry_summary *item = &list->listed[next++];
         if (!item->at || is_pinned_piece(full, list->block, item->at))
             continue;
         if (!item->was_read)
-            evict(list, item, compaction);
+            lap_bytes += evict(list, item, compaction) * UNIT;
         item->was_read = false;
-        swept = item->version;
+        version = item->version;
     }
-    return swept;
+    uint64_t lap_kib = (lap_bytes + 1023) / 1024;
+    return lap_kib < LAP_KIB_MAX ? lap_kib << HAND_KIB_SHIFT | (version & version_mask) : 0;
+}
+
+/** Sets the read marks for a block that is not rewritten. */
+static void copy_marks(const struct entry_list *list, struct dict_read_bitmap *reads)
+{
+    for (uint32_t i = 0; i < list->count; i++)
+        if (list->listed[i].was_read)
+            dict_reads_set(reads, list->listed[i].at * UNIT);
 }
 
 /** Sorts the entries by the distance of their slots from `origin`, which wraps around at the end of the table. Puts
@@ -327,7 +350,7 @@ enum dict_status dict_free_space(const struct dict *dict, const struct dict_full
     struct entry_list from, to;
     uint32_t needed = entry_units(full->entry_bytes);
     compaction->from_bytes = compaction->to_bytes = compaction->words = compaction->referenced_count = 0;
-    uint64_t swept = full->reads ? atomic_load_explicit(&full->reads->swept, memory_order_relaxed) : 0;
+    uint64_t hand = full->reads ? atomic_load_explicit(&full->reads->hand, memory_order_relaxed) : 0;
     if (!list_entries(&from, dict, full, full->from_block, compaction->listed[0], now_ms))
         return DICT_DAMAGED;
     uint32_t planned = add_planned(&from, full, dict->cache), kept = from.count;
@@ -346,19 +369,21 @@ enum dict_status dict_free_space(const struct dict *dict, const struct dict_full
         /* Evicting one piece loses the whole value, so evict as little as possible. */
         uint32_t max_units = needed > UNITS_LONG ? UNITS_ALL : UNITS_FULL;
         if (from.units + needed > max_units)
-            swept = evict_until_fits(&from, full, swept, max_units - needed, compaction);
+            hand = evict_until_fits(&from, full, hand, max_units - needed, compaction);
         kept = from.count;
     }
     if (kept == from.count && from.units + needed > UNITS_ALL)
         return DICT_REFUSED;
-    if (compaction->referenced_count > 0)
+    compaction->reads = (struct dict_read_bitmap){.hand = hand};
+    if (compaction->referenced_count > 0) {
+        copy_marks(&from, &compaction->reads);
         return DICT_DONE;
+    }
     if (kept < from.count) {
         write_table(dict, full, (uint32_t)(from.listed[kept].hash >> 32),
                     (uint32_t)(from.listed[from.count - 1].hash >> 32), compaction);
         compaction->to_bytes = write_block(compaction->to, &to, to.count, &from, kept, NULL);
     }
-    compaction->reads = (struct dict_read_bitmap){.swept = swept};
     compaction->from_bytes = write_block(compaction->from, &from, kept, NULL, 0, &compaction->reads);
     return DICT_DONE;
 }
@@ -369,7 +394,7 @@ enum dict_status dict_rewrite_block(const struct dict *dict, const struct dict_f
     struct entry_list list;
     if (!list_entries(&list, dict, full, full->from_block, compaction->listed[0], now_ms))
         return DICT_DAMAGED;
-    compaction->reads = (struct dict_read_bitmap){.swept = full->reads ? full->reads->swept : 0};
+    compaction->reads = (struct dict_read_bitmap){.hand = full->reads ? full->reads->hand : 0};
     compaction->from_bytes = write_block(compaction->from, &list, list.count, NULL, 0, &compaction->reads);
     return DICT_DONE;
 }

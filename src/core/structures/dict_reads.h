@@ -45,7 +45,7 @@ static inline void dict_reads_mark(struct dict_read_bitmap *reads, const uint8_t
 /** Replaces the bitmap of a rewritten block with the one that dict_free_space() computed. */
 static inline void dict_reads_replace(struct dict_read_bitmap *reads, const struct dict_read_bitmap *by)
 {
-    atomic_store_explicit(&reads->swept, by->swept, memory_order_relaxed);
+    atomic_store_explicit(&reads->hand, by->hand, memory_order_relaxed);
     for (uint32_t i = 0; i < sizeof by->bits / sizeof *by->bits; i++)
         atomic_store_explicit(&reads->bits[i], by->bits[i], memory_order_relaxed);
 }

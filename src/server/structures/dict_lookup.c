@@ -301,9 +301,10 @@ enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, cons
     outcome = find_garbage(state);
     if (outcome == SEGMENT_DONE)
         outcome = segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
-    if (outcome == SEGMENT_DONE && reads)
+    bool evicts_pieces = outcome == SEGMENT_UNDONE && state->compaction.referenced_count > 0;
+    if (reads && (outcome == SEGMENT_DONE || (evicts_pieces && state->status == DICT_DONE)))
         dict_reads_replace(reads, &state->compaction.reads);
-    if (outcome == SEGMENT_UNDONE && state->compaction.referenced_count > 0)
+    if (evicts_pieces)
         outcome = long_garbage_evict_owners(lookup, state->compaction.referenced, state->compaction.referenced_count);
     if (outcome == SEGMENT_UNDONE && state->status == DICT_DAMAGED)
         dict_lookup_set_damaged(executor, block_at, lookup->err);

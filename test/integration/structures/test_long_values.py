@@ -242,6 +242,31 @@ class Capacity(LongValueTestCase):
         for key, value in found.items():
             self.assertEqual(set(value["data"]), {int(key) % 256})
 
+    def count_hits(self, prefix: bytes, keys: int, length: int, gets: int = 1) -> int:
+        """Gets each key `gets` times, and puts it when it is missing."""
+        hits = 0
+        for number in range(keys * gets):
+            key = b"%s:%d" % (prefix, number // gets)
+            if self.get(key):
+                hits += 1
+            else:
+                self.commit("dict_put", key, value={"data": bytes(length)})
+        return hits
+
+    def check_cache_follows_new_keys(self, length: int) -> None:
+        self.open(length=MIB, cache=True)
+        capacity = MIB // length
+        self.count_hits(b"old", capacity * 3 // 4, length, gets=2)
+        self.count_hits(b"once", capacity, length)
+        hits = [self.count_hits(b"new", capacity // 2, length) for _ in range(24)]
+        self.assertGreater(hits[-1], capacity // 2 * 0.7, hits)
+
+    def test_cache_replaces_short_values_that_are_no_longer_read(self) -> None:
+        self.check_cache_follows_new_keys(3000)
+
+    def test_cache_replaces_long_values_that_are_no_longer_read(self) -> None:
+        self.check_cache_follows_new_keys(20000)
+
     def test_a_value_that_is_too_long_for_the_cache(self) -> None:
         self.open(length=MIB, cache=True)
         for key in b"a", b"b", b"c":
