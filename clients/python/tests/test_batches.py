@@ -101,6 +101,17 @@ class Batches(unittest.TestCase):
         self.assertRaises(TypeError, entries.put_many, {"new": 1, 5: 1})
         self.assertEqual(entries, items)
 
+    def test_generator_that_reuses_its_buffer(self):
+        entries, buffer = self.grid.dict("reused"), bytearray(1)
+
+        def generate_items():
+            for number in range(4):
+                buffer[0] = number
+                yield str(number), memoryview(buffer) if number % 2 else buffer
+
+        entries.put_many(generate_items())
+        self.assertEqual(entries, {str(number): bytes([number]) for number in range(4)})
+
     def test_long_values(self):
         """They share a request, and keep their content when the receive buffers are reused."""
         entries, rng = self.grid.dict("long", "12MiB"), random.Random(1)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import bisect
 import itertools
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Union
 
 from .._base import wire
@@ -280,9 +280,17 @@ def get_many(entries: DictOps, keys: Iterable[Any]) -> Steps[dict[Any, Any]]:
     return {name: load(values[name]) for name in names if name in values}
 
 
+def _copy_buffer(value: Any) -> Any:
+    if type(value) is bytearray:
+        return value.copy()
+    return value.tobytes() if type(value) is memoryview and value.format == "B" and value.ndim == 1 else value
+
+
 def put_many(entries: DictOps, items: Pairs, expire: Duration | None) -> Steps[None]:
     """Stores the items, after validating all of them."""
     expire_ms, codec = entries.resolve_expiry(expire), entries.codec
+    if isinstance(items, Iterator):  # it may refill one buffer for all values
+        items = ((key, _copy_buffer(value)) for key, value in items)
     unique = dict(items)  # keeps the last value of each key, so the order of the requests does not matter
     if not unique:
         return
