@@ -21,11 +21,15 @@
 #define HAND_KIB_SHIFT 56u
 #define LAP_KIB_MAX (3 * UNITS_ALL * UNIT / 1024)
 
+#define UNREAD_AGE_FACTOR 4u /* A long value that was never read ages this much faster. */
+
 #define SAMPLED_BLOCKS 8u /* Number of blocks sampled to find one with free space. */
 
 /** The entries that a block will hold after it is rewritten. */
 struct entry_list {
     const uint8_t *block;
+    const struct dict_read_bitmap *reads; /* Of `block`, or NULL. */
+    uint64_t now_ms;
     struct dict_entry_summary *listed;
     struct block_header head;
     uint32_t count, units;
@@ -38,6 +42,30 @@ static struct entry_header entry_at(const uint8_t *block, uint32_t at)
     struct entry_header entry;
     memcpy(&entry, block + at * UNIT, sizeof entry);
     return entry;
+}
+
+static bool is_full_piece(const struct entry_list *list, const struct dict_entry_summary *item)
+{
+    if (!item->at || item->units <= UNITS_LONG)
+        return false;
+    const struct entry_header entry = entry_at(list->block, item->at);
+    return entry_is_piece(&entry) && entry.value_bytes == DICT_PIECE_BYTES;
+}
+
+/** Returns when a piece of full length was last read. A time before its version belongs to an earlier piece. */
+static uint64_t get_read_time(const struct entry_list *list, const struct dict_entry_summary *item)
+{
+    return list->reads ? list->reads->piece_read_us[dict_reads_piece_index(item->at * UNIT)] : 0;
+}
+
+/** Carries an entry's reads over to a new bitmap, in which its position is `at`. */
+static void copy_reads(const struct entry_list *list, const struct dict_entry_summary *item, uint32_t at,
+                       struct dict_read_bitmap *reads)
+{
+    if (item->was_read)
+        dict_reads_set(reads, at * UNIT);
+    if (is_full_piece(list, item))
+        atomic_init(&reads->piece_read_us[dict_reads_piece_index(at * UNIT)], get_read_time(list, item));
 }
 
 /** Records that an entry with this version has left the block. */
@@ -87,7 +115,7 @@ static bool list_entries(struct entry_list *list, const struct dict *dict, const
                          const uint8_t *block, struct dict_entry_summary *listed, uint64_t now_ms)
 {
     const struct dict_read_bitmap *reads = block == full->from_block ? full->reads : NULL;
-    *list = (struct entry_list){.block = block, .listed = listed};
+    *list = (struct entry_list){.block = block, .reads = reads, .now_ms = now_ms, .listed = listed};
     if (!block_header_load(block, &list->head))
         return false;
     list->was_cleared = block_is_cleared(&list->head, dict->generation);
@@ -144,8 +172,8 @@ static void copy_entries(uint8_t *block, struct block_header *header, const stru
         memcpy(block + link, &header->end, sizeof header->end);
         memcpy(block + header->end * UNIT, &entry, sizeof entry);
         memcpy(block + header->end * UNIT + sizeof entry, entry_key(from->block, item->at), bytes);
-        if (reads && item->was_read)
-            dict_reads_set(reads, header->end * UNIT);
+        if (reads && from->reads)
+            copy_reads(from, item, header->end, reads);
         header->end = (uint16_t)(header->end + item->units);
         header->entries++;
         header->pieces = (uint16_t)(header->pieces + entry_is_piece(&entry));
@@ -220,6 +248,30 @@ static bool is_pinned_piece(const struct dict_full_block *full, const uint8_t *b
     return full->is_pinned(piece.id);
 }
 
+/** Returns the entry to evict when the hand has found `unread`. For a piece, that is the least recently used one.
+ *  Marks alone would not do: a long value meets the hands of many blocks, and the fastest of them would decide. */
+static struct dict_entry_summary *choose_victim(struct entry_list *list, const struct dict_full_block *full,
+                                                struct dict_entry_summary *unread)
+{
+    const struct entry_header entry = entry_at(list->block, unread->at);
+    if (!entry_is_piece(&entry))
+        return unread;
+    struct dict_entry_summary *victim = unread;
+    uint64_t now_us = (list->now_ms + 1) * 1000, max_age = 0;
+    for (struct dict_entry_summary *item = list->listed; item < list->listed + list->count; item++) {
+        if (!is_full_piece(list, item))
+            continue;
+        uint64_t read_us = get_read_time(list, item), used_us = read_us > item->version ? read_us : item->version;
+        uint64_t age = now_us > used_us ? now_us - used_us : used_us - now_us; /* The clock may have gone back. */
+        age *= read_us > item->version ? 1 : UNREAD_AGE_FACTOR;
+        if (age > max_age && !is_pinned_piece(full, list->block, item->at)) {
+            max_age = age;
+            victim = item;
+        }
+    }
+    return is_full_piece(list, unread) || !victim->was_read ? victim : unread; /* A value's last piece has no time. */
+}
+
 /** Returns a lower bound for the units that the eviction frees in all blocks together. */
 static uint64_t evict(struct entry_list *list, struct dict_entry_summary *item, struct dict_compaction *compaction)
 {
@@ -235,6 +287,7 @@ static uint64_t evict(struct entry_list *list, struct dict_entry_summary *item, 
         list->head.evicted++;
     }
     item->at = 0;
+    item->was_read = false;
     return units;
 }
 
@@ -260,21 +313,13 @@ static uint64_t evict_until_fits(struct entry_list *list, const struct dict_full
         struct dict_entry_summary *item = &list->listed[next++];
         if (!item->at || is_pinned_piece(full, list->block, item->at))
             continue;
-        if (!item->was_read)
-            lap_bytes += evict(list, item, compaction) * UNIT;
+        while (item->at && !item->was_read && list->units > units)
+            lap_bytes += evict(list, choose_victim(list, full, item), compaction) * UNIT;
         item->was_read = false;
         version = item->version;
     }
     uint64_t lap_kib = (lap_bytes + 1023) / 1024;
     return lap_kib < LAP_KIB_MAX ? lap_kib << HAND_KIB_SHIFT | (version & version_mask) : 0;
-}
-
-/** Sets the read marks for a block that is not rewritten. */
-static void copy_marks(const struct entry_list *list, struct dict_read_bitmap *reads)
-{
-    for (uint32_t i = 0; i < list->count; i++)
-        if (list->listed[i].was_read)
-            dict_reads_set(reads, list->listed[i].at * UNIT);
 }
 
 /** Sorts the entries by the distance of their slots from `origin`, which wraps around at the end of the table. Puts
@@ -376,7 +421,8 @@ enum dict_status dict_free_space(const struct dict *dict, const struct dict_full
         return DICT_REFUSED;
     compaction->reads = (struct dict_read_bitmap){.hand = hand};
     if (compaction->referenced_count > 0) {
-        copy_marks(&from, &compaction->reads);
+        for (uint32_t i = 0; i < from.count; i++) /* The block is not rewritten. */
+            copy_reads(&from, &from.listed[i], from.listed[i].at, &compaction->reads);
         return DICT_DONE;
     }
     if (kept < from.count) {

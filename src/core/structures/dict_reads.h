@@ -6,7 +6,7 @@
 
 #include <stdatomic.h>
 
-#include "core/structures/dict.h"
+#include "core/structures/dict_long.h"
 
 static inline bool dict_reads_is_marked(const struct dict_read_bitmap *reads, uint32_t at)
 {
@@ -42,12 +42,31 @@ static inline void dict_reads_mark(struct dict_read_bitmap *reads, const uint8_t
     dict_reads_set(reads, (uint32_t)(key - block) - DICT_ENTRY_HEADER_BYTES);
 }
 
+/** Returns the index in piece_read_us for the piece of full length whose entry is at offset `at`. */
+static inline uint32_t dict_reads_piece_index(uint32_t at)
+{
+    return at / DICT_PIECE_BYTES;
+}
+_Static_assert(DICT_BLOCK_BYTES / DICT_PIECE_BYTES == 16, "each piece that fits into a block has an index");
+
+/** Records that a piece with this data was read. */
+static inline void dict_reads_mark_piece(struct dict_read_bitmap *reads, const uint8_t *block,
+                                         const struct dict_value *piece, uint64_t now_us)
+{
+    uint32_t at = (uint32_t)(piece->data - sizeof(struct dict_piece) - block) - DICT_ENTRY_HEADER_BYTES;
+    dict_reads_set(reads, at);
+    if (piece->bytes == DICT_PIECE_BYTES)
+        atomic_store_explicit(&reads->piece_read_us[dict_reads_piece_index(at)], now_us, memory_order_relaxed);
+}
+
 /** Replaces the bitmap of a rewritten block with the one that dict_free_space() computed. */
 static inline void dict_reads_replace(struct dict_read_bitmap *reads, const struct dict_read_bitmap *by)
 {
     atomic_store_explicit(&reads->hand, by->hand, memory_order_relaxed);
     for (uint32_t i = 0; i < sizeof by->bits / sizeof *by->bits; i++)
         atomic_store_explicit(&reads->bits[i], by->bits[i], memory_order_relaxed);
+    for (uint32_t i = 0; i < sizeof by->piece_read_us / sizeof *by->piece_read_us; i++)
+        atomic_store_explicit(&reads->piece_read_us[i], by->piece_read_us[i], memory_order_relaxed);
 }
 
 #endif

@@ -92,13 +92,18 @@ MUST_CHECK enum segment_outcome dict_lookup_find(struct dict_lookup *lookup);
  *  moved or the lookup's `err` was set. */
 MUST_CHECK const uint8_t *dict_lookup_locked_block(struct dict_lookup *lookup, const uint8_t *bytes);
 
+/** Returns the read bitmap of the lookup's block, or NULL if the structure is no cache. */
+static inline struct dict_read_bitmap *dict_lookup_reads(const struct dict_lookup *lookup)
+{
+    return cache_reads_of(lookup->executor->node, &lookup->dict,
+                          lookup->structure->offset + dict_block_offset(&lookup->dict, lookup->block));
+}
+
 /** Records that an entry of a cache was read. `key` points to its key in the block. Does nothing for other
  *  dictionaries. */
 static inline void dict_lookup_mark_read(const struct dict_lookup *lookup, const uint8_t *block, const uint8_t *key)
 {
-    struct dict_read_bitmap *reads =
-        cache_reads_of(lookup->executor->node, &lookup->dict,
-                       lookup->structure->offset + dict_block_offset(&lookup->dict, lookup->block));
+    struct dict_read_bitmap *reads = dict_lookup_reads(lookup);
     if (reads)
         dict_reads_mark(reads, block, key);
 }

@@ -267,6 +267,14 @@ class Capacity(LongValueTestCase):
     def test_cache_replaces_long_values_that_are_no_longer_read(self) -> None:
         self.check_cache_follows_new_keys(20000)
 
+    def test_unread_long_values_do_not_displace_popular_ones(self) -> None:
+        self.open(length=3 * MIB, cache=True)
+        hits = []
+        for number in range(30):
+            hits.append(self.count_hits(b"popular", 6, 100000))
+            self.count_hits(b"once%d" % number, 10, 100000)
+        self.assertGreater(sum(hits[10:]), 20 * 6 * 0.8, hits)
+
     def test_a_value_that_is_too_long_for_the_cache(self) -> None:
         self.open(length=MIB, cache=True)
         for key in b"a", b"b", b"c":

@@ -140,7 +140,9 @@ static enum dict_status read_piece(struct long_block_op *block, const uint8_t *b
     if (value.bytes != block->to_bytes)
         return DICT_DAMAGED;
     memcpy(block->to, value.data, value.bytes);
-    dict_lookup_mark_read(&block->lookup, bytes, value.data - sizeof *block->lookup.piece);
+    struct dict_read_bitmap *reads = dict_lookup_reads(&block->lookup);
+    if (reads)
+        dict_reads_mark_piece(reads, bytes, &value, block->lookup.now_us);
     return status;
 }
 
@@ -149,14 +151,16 @@ enum segment_outcome long_value_read(const struct executor *executor, const stru
                                      uint8_t *bytes, bool *is_complete, struct err *err)
 {
     struct piece_cursor cursor;
-    enum segment_outcome outcome = SEGMENT_DONE;
-    *is_complete = true;
+    struct structure_time time = {0};
+    enum segment_outcome outcome = dict->cache ? structure_clock_read(executor, structure, &time) : SEGMENT_DONE;
+    *is_complete = outcome == SEGMENT_DONE;
     piece_cursor_init(&cursor, executor, structure, owner, ref, PIECE_READ);
     while (*is_complete && piece_cursor_next(&cursor)) {
-        if (piece_cursor_read(&cursor, bytes + cursor.offset))
+        if (piece_cursor_read(&cursor, bytes + cursor.offset, time.now_us))
             continue;
         struct long_block_op block;
         long_block_init(&block, executor, structure, &cursor.piece, err);
+        block.lookup.now_us = time.now_us;
         block.operate = read_piece;
         block.to = bytes + cursor.offset;
         block.to_bytes = cursor.bytes;

@@ -122,7 +122,7 @@ bool piece_cursor_next(struct piece_cursor *cursor)
     return true;
 }
 
-bool piece_cursor_read(struct piece_cursor *cursor, uint8_t *to)
+bool piece_cursor_read(struct piece_cursor *cursor, uint8_t *to, uint64_t now_us)
 {
     struct stripe_stamp slot_stamp, block_stamp;
     struct dict_value value;
@@ -142,7 +142,7 @@ bool piece_cursor_read(struct piece_cursor *cursor, uint8_t *to)
         return false;
     struct dict_read_bitmap *reads = cache_reads_of(cursor->executor->node, &cursor->dict, offset);
     if (reads)
-        dict_reads_mark(reads, block, value.data - sizeof cursor->piece);
+        dict_reads_mark_piece(reads, block, &value, now_us);
     return true;
 }
 

@@ -40,8 +40,8 @@ void piece_cursor_init(struct piece_cursor *cursor, const struct executor *execu
 /** Advances to the next piece. Returns false after the last. */
 bool piece_cursor_next(struct piece_cursor *cursor);
 
-/** Copies the current piece. May overwrite `to` even if it returns false. */
-bool piece_cursor_read(struct piece_cursor *cursor, uint8_t *to);
+/** Copies the current piece. May overwrite `to` even if it returns false. Only a cache needs `now_us`. */
+bool piece_cursor_read(struct piece_cursor *cursor, uint8_t *to, uint64_t now_us);
 
 /** Executes a put or removal of the current piece. Sets step->hash. */
 bool piece_cursor_change(struct piece_cursor *cursor, struct dict_step *step, uint64_t now_us);
