@@ -2,7 +2,7 @@
 /** Frames and messages of mcomp.proto in the form that loops work with.
  *
  *  The generated protobuf-c code defines what is right. Read, Write, FetchAdd and CompareAndSwap, and their results, also have a codec
- *  of their own here, because generated code took longer than the rest of the server for them (docs/reference/performance.md), and so have the messages about
+ *  of their own here, because generated code took longer than the rest of the server for them (docs/internals/speed.md), and so have the messages about
  *  minitransactions (txn.h), Multi and its result, and RestoreData, whose data it would copy; whatever does not have the plain shape goes to the generated
  *  code, and a fuzz target holds the two against each other. */
 #ifndef NET_WIRE_WIRE_H
