@@ -47,6 +47,8 @@ RENAMED = {
     "(0, [], True, False)": "(0, [], False, True)",  # programs of 0.4 rely on an empty dictionary being false
 }
 
+RENAMED_SINCE_0_4 = {"from mcomp._structures.batches import pack_items, parse_entries": ""}
+
 # Assertions that demand an error for an operation that now works. The rest of their tests still runs.
 NOW_ACCEPTED = {
     'self.assertRaisesRegex(mcomp.InvalidArgument, "in their order")': "self.subTest()",
@@ -66,7 +68,7 @@ class Python(unittest.TestCase):
         shutil.copytree(TOP / "clients" / "python" / "mcomp", client / "mcomp")
         for path in client.glob("tests/test_*.py"):
             source = path.read_text(encoding="utf-8")
-            for old, new in (NOW_ACCEPTED | (RENAMED if release == "0.3" else {})).items():
+            for old, new in (NOW_ACCEPTED | (RENAMED if release == "0.3" else RENAMED_SINCE_0_4)).items():
                 source = source.replace(old, new)
             source += "".join(
                 f"{name.partition('.')[2]} = None\n" for name in names if name.startswith(f"{path.stem}.")
