@@ -12,7 +12,7 @@ import inspect
 import logging
 import pickle
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 from asgiref.sync import sync_to_async
 from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
@@ -156,7 +156,7 @@ class GridCache(BaseCache):  # type: ignore[misc]
     def get(self, key: Any, default: Any = None, version: int | None = None) -> Any:
         key = self._key(key, version)
         try:
-            stored = self._call(lambda: self._entries.get(key), None)
+            stored: Any = self._call(lambda: cast(object, self._entries.get(key)), None)
         except Error as error:
             report_warning(f"cannot read from the cache: {error}")  # Django's sessions hide the exception
             raise
@@ -190,7 +190,7 @@ class GridCache(BaseCache):  # type: ignore[misc]
             raise ValueError(f"Key '{key}' not found")
         return total
 
-    def _increment(self, name: str, delta: int) -> Any:
+    def _increment(self, name: str, delta: int) -> object:
         """Returns the sum, or None if the key is missing."""
 
         def add(stored: Any) -> int | bytes:

@@ -77,7 +77,8 @@ class Flat(np.lib.mixins.NDArrayOperatorsMixin):
         return self._iterator
 
     def __iter__(self) -> Iterator[Any]:
-        return self if self.base.dtype.names else iter(self._start())
+        items: Iterator[Any] = self if self.base.dtype.names else iter(self._start())
+        return items
 
     def __next__(self) -> Any:
         iterator = self._start()

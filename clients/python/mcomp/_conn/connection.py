@@ -95,7 +95,7 @@ class Connection(Receiver):
         self.patience = math.inf  # seconds without an answer until that matters
         self.addresses: Sequence[tuple[Any, ...]] = ()
         self.address_at = 0
-        self.attempts = 0
+        self.attempts: int = 0
         self.told: Any = None  # the node's last answer to Hello
         self.near = False  # this is a Unix socket
         self.near_tried = 0  # the number of one that was of no use
@@ -103,13 +103,13 @@ class Connection(Receiver):
         self.retry_at = 0.0
         self.handshake_at = math.inf  # when the node accepted the connection, until it is ready
         self.refusal: Why | None = None  # "try again later", says the node
-        self.refusals = 0
+        self.refusals: int = 0
         self.resume_at = 0.0
         self.touched = 0.0
         self.timer: list[Any] | None = None  # the engine's, for on_time()
         self.sessions: list[Session] = []
-        self.session_failures = 0
-        self.session_retry_at = 0.0
+        self.session_failures: int = 0
+        self.session_retry_at: float = 0.0
 
     @property
     def ready(self) -> bool:

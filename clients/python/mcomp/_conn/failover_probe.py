@@ -35,7 +35,7 @@ class FailoverProbe(Connection):
         self.step = IDLE
         self.since = 0.0  # when the current step began
         self.tries = 0
-        self.switch_until = 0.0  # until then, a slow handshake of the main connection starts no probe
+        self.switch_until: float = 0.0  # until then, a slow handshake of the main connection starts no probe
 
     def _enter(self, step: int, when: float) -> None:
         self.step, self.since = step, self.engine.now
