@@ -17,7 +17,8 @@
 /* Entries with more units than this are treated like the pieces of long values. */
 #define UNITS_LONG (DICT_PIECE_BYTES / 2 / UNIT)
 
-/* A stored hand is the version of the last entry visited. Its top byte counts the KiB evicted in the current lap. */
+/* dict_read_bitmap.hand holds the version of the last entry that eviction visited. Its top byte counts the KiB evicted
+ * since eviction last started at the oldest entry, which begins a "lap". */
 #define HAND_KIB_SHIFT 56u
 #define LAP_KIB_MAX (3 * UNITS_ALL * UNIT / 1024)
 
@@ -58,7 +59,7 @@ static uint64_t get_read_time(const struct entry_list *list, const struct dict_e
     return list->reads ? list->reads->piece_read_us[dict_reads_piece_index(item->at * UNIT)] : 0;
 }
 
-/** Carries an entry's reads over to a new bitmap, in which its position is `at`. */
+/** Copies an entry's read mark and read time to a new bitmap. `at` is the entry's new position, in units. */
 static void copy_reads(const struct entry_list *list, const struct dict_entry_summary *item, uint32_t at,
                        struct dict_read_bitmap *reads)
 {
@@ -269,7 +270,8 @@ static struct dict_entry_summary *choose_victim(struct entry_list *list, const s
             victim = item;
         }
     }
-    return is_full_piece(list, unread) || !victim->was_read ? victim : unread; /* A value's last piece has no time. */
+    /* A short piece has no read time to compare, so only another unread piece may be evicted in its place. */
+    return is_full_piece(list, unread) || !victim->was_read ? victim : unread;
 }
 
 /** Returns a lower bound for the units that the eviction frees in all blocks together. */
@@ -421,7 +423,7 @@ enum dict_status dict_free_space(const struct dict *dict, const struct dict_full
         return DICT_REFUSED;
     compaction->reads = (struct dict_read_bitmap){.hand = hand};
     if (compaction->referenced_count > 0) {
-        for (uint32_t i = 0; i < from.count; i++) /* The block is not rewritten. */
+        for (uint32_t i = 0; i < from.count; i++) /* No block is stored, so entries keep their positions. */
             copy_reads(&from, &from.listed[i], from.listed[i].at, &compaction->reads);
         return DICT_DONE;
     }
