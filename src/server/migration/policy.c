@@ -176,9 +176,12 @@ static enum mcomp_status lengthen_parts(struct growth *growth, uint64_t bytes)
         if (!split_are_siblings(growth->part, entry) || !split_is_much_shorter(entry->info.bytes, bytes) ||
             migration_read_part(context, entry, &part) != MCOMP_OK)
             continue;
-        enum mcomp_status status = move(&step, bytes);
+        uint64_t share = split_quota_share(context, &part), new_bytes = share < bytes ? share : bytes;
+        if (!split_is_much_shorter(entry->info.bytes, new_bytes))
+            continue;
+        enum mcomp_status status = move(&step, new_bytes);
         if (status == MCOMP_RESOURCE_EXHAUSTED)
-            status = extend(&step, bytes, bytes);
+            status = extend(&step, new_bytes, new_bytes);
         if (status == MCOMP_RESOURCE_EXHAUSTED)
             status = migration_move_down(context, &part); /* It can then be extended into what it leaves. */
         if (status == MCOMP_OK && part.offset != growth->part->offset)

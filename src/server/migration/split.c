@@ -394,6 +394,20 @@ uint64_t split_even_length(const struct migration_context *context, const struct
     return split_is_much_shorter(bytes, low * DICT_BLOCK_BYTES) ? low * DICT_BLOCK_BYTES : 0;
 }
 
+uint64_t split_quota_share(const struct migration_context *context, const struct migration_part *part)
+{
+    uint64_t free_quota = migration_get_free_quota(context, part).bytes;
+    char base_name[MCOMP_REGION_NAME_BYTES];
+    struct region_parts parts;
+    struct err err;
+    find_base_name(part, base_name);
+    if (free_quota >= count_nodes(&context->directory) * context->directory.segment_bytes ||
+        region_list_parts(&context->directory, base_name, &parts, &err) != MCOMP_OK)
+        return UINT64_MAX;
+    double bytes = (double)(free_quota + sum_lengths(&parts)) * (double)count_hashes(part->dict.range) / 0x1p32;
+    return (uint64_t)(bytes - bytes / SPARE_DIVISOR) / DICT_BLOCK_BYTES * DICT_BLOCK_BYTES;
+}
+
 bool split_are_siblings(const struct migration_part *part, const struct region_entry *entry)
 {
     char base_name[MCOMP_REGION_NAME_BYTES];

@@ -55,6 +55,10 @@ MUST_CHECK bool split_plan(const struct migration_context *context, const struct
  *  gains little, or without ranges. */
 uint64_t split_even_length(const struct migration_context *context, const struct migration_part *part);
 
+/** Returns how much of its dictionary's quota the part may take ahead of need, or UINT64_MAX without a quota. This is
+ * in proportion to its range, and leaves some for the parts that fill first. */
+uint64_t split_quota_share(const struct migration_context *context, const struct migration_part *part);
+
 /** Returns true if a part of `bytes` bytes is worth a copy to get `longer_bytes`. */
 static inline bool split_is_much_shorter(uint64_t bytes, uint64_t longer_bytes)
 {

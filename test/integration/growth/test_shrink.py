@@ -236,6 +236,18 @@ class Rules(ShrinkTestCase):
         self.assertGreater(len(fill(second)), 0.8 * count)
         self.assertEqual(dict(first), {"kept": 1})
 
+    def test_parts_with_unequal_ranges_share_a_quota(self):
+        """The first split plans for three parts. With the freed quota, there is space for more."""
+        self.start(mib=32, kind=NamesGrid, users={"shop": 'names = "shop:*" quota = "11520KiB"'})
+        with self.grid.acting_as("shop"):
+            shop = self.connect()
+        values = shop.dict("shop:values")
+        shop.create_region("shop:other", 39 * 64 * KIB)
+        while self.held("shop:values") < 4 * MIB:
+            values[f"key:{len(values)}"] = VALUE
+        shop.drop_region("shop:other")
+        self.assertGreater(len(fill(values)) * len(VALUE), 0.76 * 11520 * KIB)
+
 
 class Gaps(ShrinkTestCase):
     def check_slide(self, prefix=""):
