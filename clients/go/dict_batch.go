@@ -14,7 +14,7 @@ import (
 const (
 	dictKeyMax      = 1024    // bytes of a key
 	batchKeysMax    = 1024    // keys in one request
-	batchValueMax   = 4000    // longer values are sent without a copy. Servers before 0.5 refuse them in a batch
+	batchValueMax   = 4000    // longer values go into transactions
 	batchRequestMax = 1 << 20 // a node hands much longer requests to a worker thread
 	batchPooledMax  = 2 << 20 // larger buffers are not reused
 )
@@ -216,6 +216,10 @@ func (b *batch) addEntry(key string, field protowire.Number, data []byte) *Error
 	if fail != nil {
 		return fail
 	}
+	if len(data) > batchValueMax {
+		b.addItem(key, b.encoded, newPayloadValue(field, data))
+		return nil
+	}
 	valueSize := len(data)
 	if field != 0 {
 		valueSize = 1 + protowire.SizeBytes(len(data))
@@ -225,10 +229,6 @@ func (b *batch) addEntry(key string, field protowire.Number, data []byte) *Error
 	if field != 0 {
 		out = appendHeader(out, field, len(data))
 	}
-	if len(data) > batchValueMax {
-		b.addItem(key, out, data)
-	} else {
-		b.addItem(key, append(out, data...), nil)
-	}
+	b.addItem(key, append(out, data...), nil)
 	return nil
 }

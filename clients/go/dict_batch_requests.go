@@ -42,8 +42,8 @@ type batch struct {
 
 type batchItem struct {
 	key      string
-	from, to int    // the item's bytes in batch.encoded
-	long     []byte // a long value, which follows these bytes and stays in the caller's memory
+	from, to int      // the item's bytes in batch.encoded
+	long     *pbValue // a long value, in the caller's memory. Such an item has no encoded bytes
 	done     bool
 	entry    []byte  // result of GetMany: an encoded DictEntry
 	response *[]byte // holds the entries of the request that started with this item
@@ -86,7 +86,7 @@ func (b *batch) free() {
 }
 
 // addItem adds the item that `encoded` has in addition to b.encoded.
-func (b *batch) addItem(key string, encoded []byte, long []byte) {
+func (b *batch) addItem(key string, encoded []byte, long *pbValue) {
 	b.items = append(b.items, batchItem{key: key, from: len(b.encoded), to: len(encoded), long: long})
 	b.encoded = encoded
 }
@@ -180,20 +180,14 @@ func (b *batch) failure(err error) error {
 // runShare processes the items of one part. It returns errMoved if the remaining ones have to be distributed again.
 func (b *batch) runShare(ctx context.Context, region *partRegion, items []*batchItem) error {
 	n := b.dict.grid.nodeAt(region.part.Address)
-	for needsStep, acceptsLong := false, true; len(items) > 0; {
-		done, next := 0, items
-		if !acceptsLong {
-			next = items[:countShort(items)]
-		}
+	for unbatched := 0; len(items) > 0; {
+		done := 0
 		var err error
-		if needsStep || len(next) == 0 {
-			done, needsStep, err = 1, false, b.runStep(ctx, items[0])
+		if unbatched > 0 {
+			done, unbatched, err = 1, unbatched-1, b.runStep(ctx, items[0])
 		} else {
 			err = n.grid.observed(ctx, b.op, n.number, func(ctx context.Context) (err error) {
-				done, needsStep, err = b.send(ctx, n, region.part, next)
-				if (errors.Is(err, InvalidArgument) || errors.Is(err, Unimplemented)) && acceptsLong && countShort(next) < len(next) {
-					acceptsLong, err = false, nil // an older server, which has changed nothing
-				}
+				done, unbatched, err = b.send(ctx, n, region.part, items)
 				return err
 			})
 		}
@@ -212,53 +206,23 @@ func (b *batch) runShare(ctx context.Context, region *partRegion, items []*batch
 	return nil
 }
 
-// countShort returns the number of items before the first long value.
-func countShort(items []*batchItem) (count int) {
-	for count < len(items) && items[count].long == nil {
-		count++
-	}
-	return count
-}
-
-// runStep puts or removes one key with a step, which also grows the part if it is full.
-func (b *batch) runStep(ctx context.Context, item *batchItem) error {
-	step := &pbStep{Step: &pbStep_DictRemove{DictRemove: &pbDictRemove{Key: []byte(item.key)}}}
-	if b.batchKind == putManyKind {
-		one := new(pbDictPutMany)
-		if err := proto.Unmarshal(append(b.encoded[item.from:item.to:item.to], item.long...), one); err != nil {
-			return failf(Internal, "the entry %q was encoded wrongly: %v", item.key, err).of(b.op, nil, nil)
-		}
-		step.Step = &pbStep_DictPut{DictPut: &pbDictPut{Key: one.Items[0].Key, Value: one.Items[0].Value, ExpireMs: b.expireMs}}
-	}
-	result, err := b.dict.step(ctx, b.op, item.key, step)
-	if err == nil {
-		b.changed.Store(true)
-	}
-	if result.GetFound() {
-		b.found.Add(1)
-	}
-	return err
-}
-
-// encodeRequest puts as many of the items as fit into r, at least one, and returns their number. It uses the buffer for all but long values.
+// encodeRequest puts the first items into r, as far as they fit and have no long value, and returns their number. The first one always fits.
 func (b *batch) encodeRequest(r *request, buffer *[]byte, part *pbPart, items []*batchItem, maxMessage uint64) (count int) {
 	size := 0
 	for _, item := range items {
-		grown := size + item.to - item.from + len(item.long)
-		if count > 0 && (count == batchKeysMax || grown > batchRequestMax || uint64(grown) > maxMessage) {
+		grown := size + item.to - item.from
+		if count > 0 && (item.long != nil || count == batchKeysMax || grown > batchRequestMax || uint64(grown) > maxMessage) {
 			break
 		}
 		count, size = count+1, grown
 	}
 	var first, second [64]byte
 	fields := appendNumber(appendBytes(second[:0], 1, appendPart(first[:0], part)), 3, b.expireMs)
-	out, listed := append(appendHeader((*buffer)[:0], b.field, len(fields)+size), fields...), 0
+	out := append(appendHeader((*buffer)[:0], b.field, len(fields)+size), fields...)
 	for _, item := range items[:count] {
-		if out = append(out, b.encoded[item.from:item.to]...); item.long != nil {
-			r.more, listed = append(r.more, out[listed:], item.long), len(out)
-		}
+		out = append(out, b.encoded[item.from:item.to]...)
 	}
-	r.more, *buffer = append(r.more, out[listed:]), out
+	r.data, *buffer = out, out
 	return count
 }
 
@@ -278,14 +242,18 @@ func (b *batch) resultOf(response *pbResponse) *pbDictBatchResult {
 	return response.GetDictPutMany()
 }
 
-// send sends one request with the first items, and repeats it as long as that is safe. It returns how many items the node has processed.
-func (b *batch) send(ctx context.Context, n *node, part *pbPart, items []*batchItem) (done int, needsStep bool, err error) {
+// send sends one request with the first items, and repeats it as long as that is safe. It returns how many items the node has processed, and how
+// many of the following ones each need a step.
+func (b *batch) send(ctx context.Context, n *node, part *pbPart, items []*batchItem) (done, unbatched int, err error) {
 	buffer := bufferPool.Get().(*[]byte)
 	defer freeBuffer(buffer)
 	for pauses := 0; ; {
 		c, fail := n.connect(ctx)
 		if fail != nil {
-			return 0, false, fail.within(ctx).of(b.op, nil, nil)
+			return 0, 0, fail.within(ctx).of(b.op, nil, nil)
+		}
+		if count := countTransactionItems(items, c.maxMessage); count > 0 {
+			return b.runTransaction(ctx, n, part, items[:count])
 		}
 		r := &request{once: b.changes, step: true, done: make(chan struct{}, 1)}
 		count := b.encodeRequest(r, buffer, part, items, c.maxMessage)
@@ -307,26 +275,26 @@ func (b *batch) send(ctx context.Context, n *node, part *pbPart, items []*batchI
 			pause(ctx, pauses, backoffFirst, backoffLast)
 		}
 		if !again || ctx.Err() != nil {
-			return 0, false, r.fail.within(ctx).of(b.op, nil, nil)
+			return 0, 0, r.fail.within(ctx).of(b.op, nil, nil)
 		}
 	}
 }
 
 // receive records the result of a request for these items.
-func (b *batch) receive(n *node, r *request, items []*batchItem) (done int, needsStep bool, err error) {
+func (b *batch) receive(n *node, r *request, items []*batchItem) (done, unbatched int, err error) {
 	if b.changes {
 		result := b.resultOf(r.response)
 		if b.found.Add(int64(result.Found)); result.Done > 0 {
 			b.changed.Store(true)
 		}
-		return int(result.Done), result.NeedsStep, nil
+		return int(result.Done), int(protowire.EncodeBool(result.NeedsStep)), nil
 	}
 	_, result := encodedEntries(*r.entries)
 	if r.response != nil { // the response had an unusual layout, and went through the generated decoder
 		result, _ = proto.Marshal(r.response.GetDictGetMany())
 	}
 	if done = splitEntries(result, items); done == 0 {
-		return 0, false, n.failf(Internal, nil, "invalid response: its entries do not match the keys").of(b.op, nil, nil)
+		return 0, 0, n.failf(Internal, nil, "invalid response: its entries do not match the keys").of(b.op, nil, nil)
 	}
-	return done, false, nil
+	return done, 0, nil
 }

@@ -87,24 +87,25 @@ func TestBatches(t *testing.T) {
 	expectEqual(t, found, len(keys))
 }
 
-// Long values share a request. If the server refuses that, each gets a step.
-func TestLongValuesInBatchOfOlderServer(t *testing.T) {
+// Long values share a transaction, which takes effect exactly once. If the part is too full for that, each gets a step.
+func TestLongValuesShareTransaction(t *testing.T) {
 	g, node, receive := dialFake(t)
 	d, ended := g.Dict("d"), make(chan error)
 	d.cache.parts = []*partRegion{{part: &pbPart{Length: 1 << 20, Id: 1}}}
 	_, entries := numberedEntries(2, batchValueMax+1)
 	go func() { ended <- d.PutMany(patient(t), entries) }()
-	respond := func(status pbStatus, response *pbResponse) *pbRequest {
+	respond := func(response *pbResponse) *pbRequest {
 		request := receive()
-		response.Id, response.Status = request.Id, status
+		response.Id, response.Status = request.Id, pbStatus_STATUS_OK
 		protodelim.MarshalTo(node, response)
 		return request
 	}
-	expectEqual(t, len(respond(pbStatus_STATUS_INVALID_ARGUMENT, &pbResponse{}).GetDictPutMany().GetItems()), 2)
-	respond(pbStatus_STATUS_OK, &pbResponse{Result: &pbResponse_OpenSession{OpenSession: &pbOpenSessionResult{Generation: 1, Lanes: lanesOfSession}}})
+	respond(&pbResponse{Result: &pbResponse_OpenSession{OpenSession: &pbOpenSessionResult{Generation: 1, Lanes: lanesOfSession}}})
+	full := &pbTransactionResult{Outcome: pbTransactionResult_OUTCOME_ABORTED, Reason: pbTransactionResult_REASON_COMPARE, Refusal: pbRefusal_REFUSAL_FULL}
+	expectEqual(t, len(respond(&pbResponse{Result: &pbResponse_Transaction{Transaction: full}}).GetExecuteSteps().Items.Steps), 2)
 	stored, committed := map[string]string{}, &pbTransactionResult{Outcome: pbTransactionResult_OUTCOME_COMMITTED, Steps: []*pbStepResult{{}}}
 	for range entries {
-		put := respond(pbStatus_STATUS_OK, &pbResponse{Result: &pbResponse_Transaction{Transaction: committed}}).GetExecuteSteps().Items.Steps[0].GetDictPut()
+		put := respond(&pbResponse{Result: &pbResponse_Transaction{Transaction: committed}}).GetExecuteSteps().Items.Steps[0].GetDictPut()
 		stored[string(put.Key)] = string(put.Value.GetText())
 	}
 	check(t, <-ended)

@@ -24,7 +24,7 @@ var singleNodePool = sync.Pool{New: func() any {
 // free returns s to the pool, keeping its message buffer unless that is unusually large.
 func (s *singleNodeTxn) free() {
 	vote := s.voter.vote[:0]
-	if cap(vote) > inlineBytes {
+	if cap(vote) > batchPooledMax {
 		vote = nil
 	}
 	s.voter = voter{vote: vote}

@@ -147,12 +147,12 @@ func (g *Grid) step(ctx context.Context, op string, step *pbStep, w *stepWait) (
 	t.one[0] = share{node: g.nodeAt(step.Part.Address), step: step}
 	t.shares, t.waitMs, t.wait = t.one[:], w.ms(), w
 	if g.hooks.Load() == nil {
-		err := g.attemptStep(ctx, op, &t.transaction)
+		err := g.attemptOnPart(ctx, op, &t.transaction, step.Part)
 		return t.result, err
 	}
 	noJob := false
 	err := g.observe(ctx, op, t.one[0].node.number, nil, func(ctx context.Context) error {
-		err := g.attemptStep(ctx, op, &t.transaction)
+		err := g.attemptOnPart(ctx, op, &t.transaction, step.Part)
 		if noJob = err == refusalError(pbRefusal_REFUSAL_NO_JOB); noJob { // do not report an empty queue to hooks as a failure
 			return nil
 		}
@@ -164,9 +164,10 @@ func (g *Grid) step(ctx context.Context, op string, step *pbStep, w *stepWait) (
 	return t.result, err
 }
 
-func (g *Grid) attemptStep(ctx context.Context, op string, t *transaction) error {
+// attemptOnPart commits a transaction that has only steps on this part.
+func (g *Grid) attemptOnPart(ctx context.Context, op string, t *transaction, part *pbPart) error {
 	return g.attempt(ctx, t, math.MaxUint64, conflictLast, func(reason *Error, outcome Outcome) error {
-		fail, part := reason.within(ctx).of(op, nil, nil), t.shares[0].step.Part
+		fail := reason.within(ctx).of(op, nil, nil)
 		fail.Spans, fail.changed = []Span{{part.Address, part.Length, outcome}}, outcome != NotDone
 		return fail
 	})

@@ -38,8 +38,9 @@ test("batches are encoded and decoded as by the generated code", () => {
     const part = create(PartSchema, {address: 1n << 60n, length: 1n << 20n, id: 1n << 63n}),
         items = new BatchItems();
     VALUES.forEach((value, i) => items.addItem("k".repeat(1 + 10 * i), encodeInPlace(value)));
-    for (const indexes of [[...VALUES.keys()], [1, 2, 3], [0, 7, 20]]) {
-        const data = Buffer.concat(items.select(indexes).map((content) => Buffer.from(content))),
+    for (const [i, value] of VALUES.entries()) assert.deepEqual(items.valueAt(i).value, encode(value));
+    for (const indexes of [[...VALUES.keys()].slice(0, -2), [1, 2, 3], [0, 7, 20]]) {
+        const data = Buffer.concat(items.select(indexes)),
             frame = Buffer.concat([encodeBatchHead(5, 9, "dictPutMany", part, 1n << 40n, data.length), data]);
         const {value: length, end} = getVarint(frame, 0, frame.length),
             {op} = fromBinary(RequestSchema, frame.subarray(end));
@@ -205,7 +206,11 @@ describe("dictionaries", () => {
             await servers.do("signal", node, "SIGSTOP");
             const reading = dict.getMany(["a"]),
                 writing = failure(dict.setMany({b: 2})),
-                repeating = again.setMany({c: 3});
+                long = new Map([
+                    ["x", "x".repeat(4001)],
+                    ["y", "y".repeat(9000)],
+                ]),
+                repeating = Promise.all([again.setMany({c: 3}), dict.setMany(long)]);
             await until(() =>
                 [grid, retrying].every(
                     (client) => client["conns"][node]!.hasRequestsInFlight && !client["conns"][node]!.hasQueuedRequests,
@@ -216,6 +221,7 @@ describe("dictionaries", () => {
             const {status, isOutcomeUnknown} = await writing;
             await repeating;
             await retrying.close();
+            assert.deepEqual(await dict.getMany(long.keys()), long);
             assert.deepEqual(
                 [await reading, status, isOutcomeUnknown, await dict.get("c")],
                 [new Map([["a", 1]]), "UNAVAILABLE", true, 3],
@@ -228,7 +234,7 @@ describe("dictionaries", () => {
             const {status, message, isOutcomeUnknown} = await failure(grid.dict("d").setMany({a: 1}));
             assert.deepEqual([status, isOutcomeUnknown], ["UNIMPLEMENTED", false]);
             assert.match(message, /upgrade the servers first/);
-            await grid.dict("d").setMany({long: "x".repeat(4001)}); // falls back to a step
+            await grid.dict("d").setMany({long: "x".repeat(4001)}); // needs no batch
             assert.equal(await grid.dict("d").get("long"), "x".repeat(4001));
         }));
 });

@@ -14,7 +14,7 @@ import {
     Status,
 } from "../src/gen/mcomp_pb.js";
 import {encodeVote} from "../src/wire/items.js";
-import {decodeDictResponse, encodeGet, encodeLongPut} from "../src/wire/steps.js";
+import {decodeDictResponse, encodeGet, encodeLongPuts} from "../src/wire/steps.js";
 
 const part = {address: 1n << 40n, length: 1n << 20n, id: (1n << 63n) + 5n},
     id = {session: 4000000000, lane: 15, generation: 1n << 62n, sequence: 1n << 50n};
@@ -67,8 +67,14 @@ test("gets and puts are encoded as by the generated code", () => {
             check({case: "executeSteps", value: execute});
             check({case: "executeSteps", value: {...execute, waitMs: 5}});
             for (const kind of value === values[0] ? (["dictPut", "dictPutKeepExpiry"] as const) : []) {
-                execute.items!.steps[0]!.step = {case: kind, value: put};
-                const {head, data} = encodeLongPut(1, 0, execute)!;
+                const {steps} = execute.items!;
+                steps[0]!.step = {case: kind, value: put};
+                if (kind !== "dictPut") {
+                    const short = create(DictPutSchema, {key: put.key, value: values[2]!});
+                    steps.unshift({...steps[0]!, step: {case: kind, value: short}});
+                    steps.push(steps[1]!, steps[0]!);
+                }
+                const {head, data} = encodeLongPuts(1, 0, execute)!;
                 assert.deepEqual(
                     Buffer.concat([head, ...(data as Uint8Array[])]),
                     Buffer.from(encodeRequest(1, 0, {case: "executeSteps", value: execute})),

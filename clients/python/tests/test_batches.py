@@ -5,6 +5,7 @@ and older servers."""
 import asyncio
 import contextlib
 import random
+import socket
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
@@ -14,7 +15,7 @@ from lib import grid as real
 from lib import wire as test_wire
 from lib.old_release import OldReleaseRelay
 from lib.relay import Relay
-from lib.waiting import PATIENCE_S
+from lib.waiting import PATIENCE_S, wait_until
 
 import mcomp
 from mcomp._base import wire
@@ -115,7 +116,7 @@ class Batches(unittest.TestCase):
     def test_long_values(self):
         """They share a request, and keep their content when the receive buffers are reused."""
         entries, rng = self.grid.dict("long", "12MiB"), random.Random(1)
-        items = {str(size): rng.randbytes(size) for size in (400000, 1, 4001, 300000)}
+        items = {str(size): rng.randbytes(size) for size in (200000, 4001, 100000)}
         items.update(text="ü" * 40000, json=["x" * 40000])
         entries.put("largest", rng.randbytes(1 << 20), expire=3600, if_absent=True)
         self.calls.operations.clear()
@@ -262,24 +263,40 @@ class Faults(unittest.TestCase):
         repeating.put_many({"key": 2})
         self.assertEqual((entries.get_many(["key"]), losses), ({"key": 2}, []))
 
-    def test_server_that_refuses_long_values_in_batches(self):
-        batches = []
+    def test_long_values_are_stored_once_despite_a_lost_response(self):
+        other = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S)).dict("d", "4MiB")
+        direct = self.enterContext(socket.create_connection(("127.0.0.1", self.real.port(0))))
+        losses = []
 
-        def invalidate(body):
+        def lose_response(body):
             request = wire.Request.FromString(body)
-            if request.HasField("dict_put_many"):
-                batches.append(len(request.dict_put_many.items))
-            for item in request.dict_put_many.items:
-                if len(item.value.data) > 4000:
-                    item.key = b""
-            return request.SerializeToString()
+            if request.HasField("hello") and not losses:
+                direct.sendall(test_wire.frame(body))
+            if len(body) > 8000 and not losses:
+                losses.append(body)
+                direct.sendall(test_wire.frame(body))
+                wait_until(lambda: "b" in other, what="the first attempt")
+                other["a"] = "later"
+                relay.cut()
+            return body
 
-        self.enterContext(Relay(self.real, invalidate))
-        entries = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S)).dict("d")
-        items = {str(size): bytes(size) for size in (1, 4001, 4000, 50000)}
-        entries.put_many(items, expire=3600)
-        self.assertEqual((entries, batches), (items, [4, 2]))
-        self.assertTrue(entries.ttl("4001"))
+        relay = self.enterContext(Relay(self.real, lose_response))
+        entries = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S)).dict("d", "4MiB")
+        entries.put_many({"a": bytes(4001), "b": bytes(9000), "c": 1}, expire=3600)
+        self.assertEqual(entries, {"a": "later", "b": bytes(9000), "c": 1})
+        self.assertTrue(entries.ttl("b") and entries.ttl("c"))
+
+    def test_long_values_fill_a_cache_and_a_dictionary(self):
+        grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S))
+        cache, entries = grid.cache("cache", "1MiB"), grid.dict("d")
+        items = {str(number): bytes(9000) for number in range(1000)}
+        cache.put_many(items)
+        self.assertEqual((grid.region("dict/cache").info.length, cache["999"]), (1 << 20, items["999"]))
+        self.assertRaises(mcomp.ResourceExhausted, entries.put_many, items)
+        items = dict.fromkeys(entries, b"x" * 9000)
+        entries.delete_many([items.popitem()[0] for _ in range(len(items) // 2)])
+        entries.put_many(items)
+        self.assertTrue(entries == items)
 
     def test_older_server(self):
         class OlderServer(OldReleaseRelay):

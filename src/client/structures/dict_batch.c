@@ -3,9 +3,12 @@
  *
  *  The keys are grouped by part, in their given order. In each round, every group sends one request with its first
  *  keys, so equal keys never overtake each other. Between rounds, a group's first key is changed with a step if a batch
- *  cannot do it, and the keys are grouped again if a part has moved. */
+ *  cannot do it, and the keys are grouped again if a part has moved.
+ *
+ *  A request with long values is a transaction, because programs rely on these being stored exactly once. */
 #include <stdlib.h>
 
+#include "client/conn/connect.h"
 #include "client/direct/direct_dict.h"
 #include "client/operation_functions.h"
 #include "client/queue.h"
@@ -14,18 +17,20 @@
 #include "client/structures/dict_operation.h"
 #include "client/structures/open.h"
 #include "client/submit.h"
+#include "client/txn/txn_steps.h"
 
 #define NO_KEY SIZE_MAX
 #define REQUEST_BYTES (1u << 20) /* Longer requests would leave the CPU caches, and go to a worker. */
+#define TXN_BYTES (512u << 10)   /* A transaction needs space for both the old and the new values. */
 
 /** The remaining keys of one part, as a list of indices that is linked by batch_call.next. */
 struct batch_group {
     struct batch_call *call;
     struct wire_part part;
     size_t first, last;
-    uint32_t sent;   /* number of keys in the request in flight */
-    bool has_long;   /* one of them has a long value */
-    bool needs_step; /* the node cannot change the first key in a batch */
+    uint32_t sent;         /* number of keys in the request in flight */
+    uint32_t unbatched;    /* number of first keys that each need a step */
+    struct mcomp_txn *txn; /* owned; NULL unless the request in flight is a transaction */
 };
 
 struct batch_call {
@@ -41,7 +46,6 @@ struct batch_call {
     struct batch_group *groups; /* owned */
     uint32_t group_count, in_flight;
     bool is_idle;              /* no request is in flight */
-    bool is_long_refused;      /* a server before 0.5 takes long values only in steps */
     bool has_moved;            /* the keys must be grouped again */
     enum mcomp_status status;  /* of the first failure */
     struct mcomp_error *error; /* borrowed */
@@ -64,9 +68,10 @@ static bool is_long(const struct batch_call *call, size_t index)
     return value_bytes(call, index) > WIRE_BATCH_VALUE_BYTES_MAX;
 }
 
-static bool needs_own_step(const struct batch_call *call, size_t index)
+static void remove_first_keys(struct batch_group *group, uint32_t count)
 {
-    return call->is_long_refused && is_long(call, index);
+    while (count-- > 0)
+        group->first = group->call->next[group->first];
 }
 
 /* ---- requests ---- */
@@ -88,15 +93,13 @@ static size_t select_keys(struct batch_group *group, uint64_t max_message)
     const struct batch_call *call = group->call;
     size_t bytes = WIRE_HEADER_BYTES;
     group->sent = 0;
-    group->has_long = false;
-    for (size_t i = group->first; i != NO_KEY && group->sent < WIRE_BATCH_KEYS_MAX && !needs_own_step(call, i);
+    for (size_t i = group->first; i != NO_KEY && group->sent < WIRE_BATCH_KEYS_MAX && !is_long(call, i);
          i = call->next[i]) {
         size_t item_bytes = WIRE_BATCH_ITEM_OVERHEAD + call->keys[i].bytes + value_bytes(call, i);
         if (group->sent > 0 && (bytes + item_bytes > max_message || bytes + item_bytes > REQUEST_BYTES))
             break;
         bytes += item_bytes;
         group->sent++;
-        group->has_long |= is_long(call, i);
     }
     return bytes;
 }
@@ -154,10 +157,9 @@ bool batch_handle_response(struct piece *piece, const struct wire_response *resp
         piece->kind == WIRE_OP_DICT_PUT_MANY ? response->full->dict_put_many : response->full->dict_remove_many;
     if (result->done > group->sent || result->found > result->done)
         return false;
-    for (uint32_t i = 0; i < result->done; i++)
-        group->first = group->call->next[group->first];
+    remove_first_keys(group, result->done);
     group->call->found += result->found;
-    group->needs_step = result->needs_step || result->done == 0;
+    group->unbatched = result->needs_step || result->done == 0;
     return true;
 }
 
@@ -169,13 +171,52 @@ static void on_request_done(void *arg, const struct mcomp_completion *completion
     if (completion->status == MCOMP_NOT_FOUND) {
         location_mark_stale(&call->dict->location, &group->part, false);
         call->has_moved = true;
-    } else if (group->has_long &&
-               (completion->status == MCOMP_INVALID_ARGUMENT || completion->status == MCOMP_UNIMPLEMENTED)) {
-        call->is_long_refused = true;
+    } else if (group->txn && completion->status == MCOMP_OK) {
+        remove_first_keys(group, group->sent);
+    } else if (group->txn && mcomp_txn_refused(group->txn, NULL) != MCOMP_OK) {
+        group->unbatched = group->sent;
     } else if (completion->status != MCOMP_OK && call->status == MCOMP_OK) {
         call->status = completion->status;
         *call->error = *completion->error;
     }
+}
+
+/** Returns how many of the group's first keys fit into a transaction, or 0 if none of those has a long value. */
+static uint32_t count_txn_keys(const struct batch_group *group, uint64_t max_message)
+{
+    const struct batch_call *call = group->call;
+    uint32_t count = 0;
+    bool has_long = false;
+    for (size_t i = group->first, bytes = 0; call->values && i != NO_KEY && count < TXN_STEPS_MAX; i = call->next[i]) {
+        bytes += call->keys[i].bytes + value_bytes(call, i);
+        if (count > 0 && (bytes > TXN_BYTES || bytes > max_message / 2))
+            break;
+        has_long |= is_long(call, i);
+        count++;
+    }
+    return has_long ? count : 0;
+}
+
+static enum mcomp_status submit_txn(struct mcomp_queue *queue, struct batch_group *group, uint32_t timeout_ms)
+{
+    const struct batch_call *call = group->call;
+    enum mcomp_status status = mcomp_txn_begin(queue->grid, &group->txn, call->error);
+    for (size_t i = group->first, left = group->sent; left > 0 && status == MCOMP_OK; i = call->next[i], left--)
+        status = mcomp_txn_dict_put(group->txn, call->dict, call->keys[i].data, call->keys[i].bytes, call->values[i],
+                                    call->expire_ms, MCOMP_PUT_ALWAYS, call->error);
+    return status == MCOMP_OK ? mcomp_queue_txn(queue, group->txn, timeout_ms, on_request_done, group, call->error)
+                              : status;
+}
+
+static enum mcomp_status submit_group(struct mcomp_queue *queue, struct batch_group *group, uint32_t timeout_ms)
+{
+    const struct batch_call *call = group->call;
+    struct submission submission = {
+        .kind = call->kind, .node = split_node(&queue->grid->segment, group->part.address), .batch = group};
+    const struct conn *conn = conn_get(queue, submission.node);
+    group->sent = count_txn_keys(group, conn && conn->state == CONN_READY ? conn->max_message : MESSAGE_BYTES_MIN);
+    return group->sent > 0 ? submit_txn(queue, group, timeout_ms)
+                           : submit_async(queue, &submission, timeout_ms, on_request_done, group, call->error);
 }
 
 /** Sends one request for each group that has keys, and waits for all responses. */
@@ -191,14 +232,16 @@ static void exchange(struct batch_call *call)
          group++) {
         if (group->first == NO_KEY)
             continue;
-        struct submission submission = {
-            .kind = call->kind, .node = split_node(&grid->segment, group->part.address), .batch = group};
-        call->status = submit_async(queue, &submission, timeout_ms, on_request_done, group, call->error);
+        call->status = submit_group(queue, group, timeout_ms);
         call->in_flight += call->status == MCOMP_OK;
     }
     call->is_idle = call->in_flight == 0;
     queue_run_until(queue, &call->is_idle);
     pool_release(queue);
+    for (struct batch_group *group = call->groups; group < call->groups + call->group_count; group++) {
+        mcomp_txn_end(group->txn);
+        group->txn = NULL;
+    }
 }
 
 /* ---- keys that need no batch ---- */
@@ -229,7 +272,7 @@ static void change_first_key(struct batch_group *group)
         call->status = status == MCOMP_NOT_FOUND ? MCOMP_OK : status;
     }
     group->first = call->next[group->first];
-    group->needs_step = false;
+    group->unbatched--;
     call->has_moved |= dict_has_moved(call->dict, &group->part);
 }
 
@@ -240,8 +283,7 @@ static bool advance_groups(struct batch_call *call)
     for (struct batch_group *group = call->groups; group < call->groups + call->group_count; group++) {
         if (call->results && call->dict->grid->local && !call->dict->cache)
             read_directly(group);
-        while (call->status == MCOMP_OK && group->first != NO_KEY &&
-               (group->needs_step || needs_own_step(call, group->first)))
+        while (call->status == MCOMP_OK && group->first != NO_KEY && group->unbatched > 0)
             change_first_key(group);
         has_keys |= group->first != NO_KEY;
     }

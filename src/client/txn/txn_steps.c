@@ -9,8 +9,6 @@
 #include "client/structures/dict_operation.h"
 #include "net/wire/wire.h"
 
-#define STEPS_MAX 100u
-
 /** Appends a step, taking ownership of its message even on failure. A NULL message means that its allocation failed. */
 static enum mcomp_status add_step(struct mcomp_txn *txn, const struct txn_step *step, struct mcomp_error *error)
 {
@@ -23,10 +21,10 @@ static enum mcomp_status add_step(struct mcomp_txn *txn, const struct txn_step *
     }
     if (!steps)
         steps = txn->steps = calloc(1, sizeof *steps);
-    if (steps && steps->count == STEPS_MAX) {
+    if (steps && steps->count == TXN_STEPS_MAX) {
         free(step->message);
         return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE,
-                         "a transaction changes dictionaries and queues at most %u times", STEPS_MAX);
+                         "a transaction changes dictionaries and queues at most %u times", TXN_STEPS_MAX);
     }
     if (steps && steps->count == steps->capacity) {
         uint32_t capacity = steps->capacity ? steps->capacity * 2 : 4;

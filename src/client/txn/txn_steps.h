@@ -8,6 +8,8 @@
 #include "client/txn/txn.h"
 #include "net/wire/arena.h"
 
+#define TXN_STEPS_MAX 100u
+
 /** One step of a transaction. */
 struct txn_step {
     struct structure_location *location; /* borrowed */

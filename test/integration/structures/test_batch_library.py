@@ -55,21 +55,19 @@ class Batches(LibraryCase):
             self.run_group(grid, "batch_user", "lost", MCOMP_LOCAL="no")
         self.assertEqual(len(seen), 4)
 
-    def test_long_values_need_steps_only_with_an_older_server(self):
-        def inspect(body):
-            request = wire.decode("Request", body)
-            steps.extend(request.get("execute_steps", {}).get("items", {}).get("steps", ()))
-            items = request.get("dict_put_many", {}).get("items", [])
-            if is_old and any(len(item["value"]["text"]) > 4000 for item in items):
-                items.clear()  # This gets INVALID_ARGUMENT, as a long value does from 0.4.
-                return wire.encode("Request", request)
+    def test_long_values_share_a_transaction_and_outlast_a_lost_connection(self):
+        puts = []
+
+        def cut_at_first_put(body):
+            if len(body) > 4000:
+                puts.append(wire.decode("Request", body))
+                if len(puts) == 1:
+                    relay.cut()
             return body
 
-        with Grid(segment_size="16MiB", tls=False) as grid, Relay(grid, inspect):
-            for is_old in False, True:
-                steps = []
-                self.run_group(grid, "batch_user", "long", MCOMP_LOCAL="no")
-                self.assertEqual(len(steps), 9 if is_old else 0)
+        with Grid(segment_size="16MiB", tls=False) as grid, Relay(grid, cut_at_first_put) as relay:
+            self.run_group(grid, "batch_user", "long", MCOMP_LOCAL="no")
+        self.assertEqual({len(request["execute_steps"]["items"]["steps"]) for request in puts}, {18})
 
     def test_old_server(self):
         with Grid(segment_size="16MiB", tls=False) as grid, Relay(grid, as_seen_by_release_0_3):

@@ -1,13 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 // Gets, puts or removes many keys of a dictionary. All parts are served concurrently, and each gets its keys in order.
+// A request with long values is a transaction, because programs rely on these being stored exactly once.
 import {create} from "@bufbuild/protobuf";
 import type {Context} from "../base/context.js";
-import {fail, type Failure, hasStatus} from "../base/errors.js";
+import {fail, type Failure} from "../base/errors.js";
 import {operationName} from "../base/hooks.js";
 import {type CallOptions, PlainCall} from "../conn/call.js";
 import {type Frame, Piece, type PieceOwner} from "../conn/piece.js";
 import {Retries, withExplicitDeadline} from "../conn/retries.js";
-import {DictPutSchema, DictRemoveSchema, type Part, type Response} from "../gen/mcomp_pb.js";
+import {DictRemoveSchema, type Part, type Response} from "../gen/mcomp_pb.js";
+import {Run} from "../txn/run.js";
 import {
     BatchItems,
     type BatchKind,
@@ -19,20 +21,22 @@ import {
 import {type Content, contentOf, totalLength} from "../wire/text.js";
 import type {PartLocation} from "./opener.js";
 import {findPart} from "./parts.js";
-import {awaitAll, type StepOp, type Structure} from "./structure.js";
+import {awaitAll, type StepOp, StepWork, type Structure} from "./structure.js";
 import {VALUE_DECODER} from "./values.js";
 
 const KEYS_MAX = 1024; // in one request
 const KEY_BYTES_MAX = 1024;
 const REQUEST_BYTES_MAX = 1 << 20; // a node hands much longer requests to a worker thread
+const TRANSACTION_KEYS_MAX = 100;
+const TRANSACTION_BYTES_MAX = 512 << 10; // it needs space for both the old and the new values
 const SAFE_BYTES = 60000; // a request of this length fits any node's max_message
 
 /** The progress that one request has made. */
 interface Progress {
     /** Number of keys that were processed. */
     readonly done: number;
-    /** The next key must be changed with a step. */
-    readonly needsStep: boolean;
+    /** Number of following keys that each need a step. */
+    readonly unbatched: number;
 }
 
 /** One batch request. A change is like a plain write: it has no session, so it is not repeated after a lost response
@@ -163,65 +167,78 @@ export class Batch {
         indexes: readonly number[],
         options: CallOptions,
     ): Promise<number[]> {
-        for (let at = 0, acceptsLong = true; at < indexes.length; ) {
-            const count = this.countFitting(location, indexes, at, acceptsLong);
-            let progress: Progress = {done: 0, needsStep: true};
+        for (let at = 0; at < indexes.length; ) {
+            let progress: Progress;
             try {
-                if (count > 0)
-                    progress = await this.send(
-                        location,
-                        count === indexes.length ? indexes : indexes.slice(at, at + count),
-                        options,
-                    );
+                progress = await this.sendFirst(
+                    location,
+                    indexes.length > KEYS_MAX || at > 0 ? indexes.slice(at, at + KEYS_MAX) : indexes,
+                    options,
+                );
             } catch (error) {
-                const isRefused = hasStatus(error, "INVALID_ARGUMENT") || hasStatus(error, "UNIMPLEMENTED");
-                if (isRefused && acceptsLong && this.items.longValues.size > 0) {
-                    acceptsLong = false; // an older server, which has changed nothing
-                    continue;
-                }
                 this.store.invalidateIfMoved(location, error);
                 this.lastError = error;
                 return indexes.slice(at);
             }
             at += progress.done;
-            if (
-                progress.needsStep &&
-                at < indexes.length &&
-                (await this.store.step(this.stepFor(indexes[at++]!), options)).found
-            )
-                this.found++;
+            for (const end = Math.min(indexes.length, at + progress.unbatched); at < end; at++)
+                if ((await this.store.step(this.stepFor(indexes[at]!), options)).found) this.found++;
         }
         return [];
     }
 
-    /** Returns how many items from position `from` on go into one request. Returns 0 only if the first has a long
-     *  value, and the node accepts none. */
-    private countFitting({node}: PartLocation, indexes: readonly number[], from: number, acceptsLong: boolean): number {
+    /** Sends one request with the first of these items. */
+    private sendFirst(location: PartLocation, indexes: readonly number[], options: CallOptions): Promise<Progress> {
         const {context} = this.store.access,
-            {items} = this,
-            end = Math.min(indexes.length, from + KEYS_MAX);
-        let at = from,
-            left = Math.min(
-                REQUEST_BYTES_MAX,
-                context.config.maxMessage,
-                Number(context.conn(node).hello?.maxMessage ?? SAFE_BYTES),
+            {longValues} = this.items;
+        this.store.access.checkOpen();
+        const maxMessage = Math.min(
+            context.config.maxMessage,
+            Number(context.conn(location.node).hello?.maxMessage ?? SAFE_BYTES),
+        );
+        const firstLong = longValues.size > 0 ? indexes.findIndex((index) => longValues.has(index)) : -1;
+        if (firstLong >= 0) {
+            const fitting = this.selectFitting(
+                indexes.slice(0, TRANSACTION_KEYS_MAX),
+                Math.min(TRANSACTION_BYTES_MAX, maxMessage / 2),
             );
-        for (; at < end && (acceptsLong || !items.longValues.has(indexes[at]!)); at++) {
-            left -= items.bytesOf(indexes[at]!);
-            if (left < 0 && at > from) break;
+            if (firstLong < fitting.length) return this.sendTransaction(location, fitting, options);
+            indexes = indexes.slice(0, firstLong);
         }
-        return at - from;
+        return this.sendBatch(location, this.selectFitting(indexes, Math.min(REQUEST_BYTES_MAX, maxMessage)), options);
     }
 
-    private async send(
+    /** Returns the first items that fit into so many bytes, at least one. */
+    private selectFitting(indexes: readonly number[], maxBytes: number): readonly number[] {
+        for (let at = 0; at < indexes.length; at++)
+            if ((maxBytes -= this.items.bytesOf(indexes[at]!)) < 0 && at > 0) return indexes.slice(0, at);
+        return indexes;
+    }
+
+    /** Puts all items or, if the part is full, none. */
+    private async sendTransaction(
+        location: PartLocation,
+        indexes: readonly number[],
+        options: CallOptions,
+    ): Promise<Progress> {
+        const {context, defaultMs} = this.store.access,
+            work = new StepWork(
+                location,
+                indexes.map((index) => this.stepFor(index)),
+                options,
+            );
+        return (await new Run(context, work, options, defaultMs, false, operationName(this.kind)).run())
+            ? {done: indexes.length, unbatched: 0}
+            : {done: 0, unbatched: indexes.length};
+    }
+
+    private async sendBatch(
         {node, part}: PartLocation,
         indexes: readonly number[],
         options: CallOptions,
     ): Promise<Progress> {
-        const {access} = this.store,
-            {context, defaultMs} = access,
+        const {context, defaultMs} = this.store.access,
             operation = operationName(this.kind);
-        access.checkOpen();
         const call =
             this.kind === "dictGetMany"
                 ? new PlainCall(context, options, defaultMs, [], operation)
@@ -238,18 +255,28 @@ export class Batch {
         if (result.case === "dictPutMany" || result.case === "dictRemoveMany") {
             const {done, found, needsStep} = result.value;
             this.found += found;
-            return done <= indexes.length && (done > 0 || needsStep) ? result.value : undefined;
+            return done <= indexes.length && (done > 0 || needsStep) ? {done, unbatched: Number(needsStep)} : undefined;
         }
         const values = result.case === "dictGetMany" ? decodeValues(result.value, VALUE_DECODER) : [];
         if (values.length === 0 || values.length > indexes.length) return undefined;
         for (let i = 0; i < values.length; i++) this.values[indexes[i]!] = values[i];
-        return {done: values.length, needsStep: false};
+        return {done: values.length, unbatched: 0};
     }
 
     private stepFor(index: number): StepOp {
         if (this.kind === "dictRemoveMany")
             return {case: "dictRemove", value: create(DictRemoveSchema, {key: this.items.keyOf(index)})};
-        const {key, value} = this.items.itemOf(index);
-        return {case: "dictPut", value: create(DictPutSchema, {key, value, expireMs: this.expireMs})};
+        const {items, expireMs} = this; // build a literal, because create() would convert long text
+        return {
+            case: "dictPut",
+            value: {
+                $typeName: "mcomp.v1.DictPut",
+                key: items.keyOf(index),
+                value: items.valueAt(index),
+                expireMs,
+                only: {case: undefined},
+                wantBefore: false,
+            },
+        };
     }
 }

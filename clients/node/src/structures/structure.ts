@@ -44,8 +44,8 @@ class StepShare extends Share {
     }
 }
 
-/** A transaction that consists of one step. */
-class StepWork extends Work {
+/** A transaction that consists of steps on one part. Its result is that of the first. */
+export class StepWork extends Work {
     override readonly request = "executeSteps";
     override readonly onLate: (() => void) | undefined;
     override readonly onSend: ((txnId: TxnId) => void) | undefined;
@@ -56,7 +56,7 @@ class StepWork extends Work {
 
     constructor(
         location: PartLocation,
-        private readonly step: StepOp,
+        private readonly steps: readonly StepOp[],
         {onLateResult, onSend}: StepOptions,
     ) {
         super();
@@ -71,14 +71,14 @@ class StepWork extends Work {
     }
 
     override message(): ReturnType<Work["message"]> {
-        const {part, step} = this; // build a literal, because create() would dominate the cost of this call
+        const {part, steps} = this; // build a literal, because create() would dominate the cost of this call
         return {
             $typeName: "mcomp.v1.Items",
             compares: [],
             reads: [],
             writes: [],
             adds: [],
-            steps: [{$typeName: "mcomp.v1.Step", part, step}],
+            steps: steps.map((step): Step => ({$typeName: "mcomp.v1.Step", part, step})),
         } satisfies Items;
     }
 
@@ -188,7 +188,7 @@ export abstract class Structure extends BackingRegions {
             }
             // opening the queue, or following it when it moves, counts toward the wait
             if (waitEnd) options = {...options, waitMs: Math.max(0, waitEnd - now())};
-            const work = new StepWork(location, step, options);
+            const work = new StepWork(location, [step], options);
             try {
                 if (await new Run(context, work, options, defaultMs, false, operation).run()) return work.result!;
             } catch (error) {

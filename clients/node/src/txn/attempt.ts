@@ -7,7 +7,7 @@ import {Coordinator, CoordinatorPart, type TxnAnswer, type TxnMessage, VOTE_TIME
 import type {Epochs} from "../base/epochs.js";
 import type {Why} from "../base/errors.js";
 import {encodeRequest, type Op} from "../wire/frame.js";
-import {encodeLongPut} from "../wire/steps.js";
+import {encodeLongPuts} from "../wire/steps.js";
 import {type Execute, type Response, type TransactionResult, TransactionResult_Outcome as Says, TransactionResult_Reason as Reason} from "../gen/mcomp_pb.js";
 import type {Listed} from "../base/lists.js";
 import {type Frame, Piece, type PieceOwner} from "../conn/piece.js";
@@ -50,7 +50,7 @@ export class TxnPiece extends Piece {
 
     encode(id: number, timeoutMs: number): Frame {
         const op = this.owner.request(this), epoch = this.owner.epoch(this);
-        const frame = op?.case === "executeSteps" && epoch === 0n ? encodeLongPut(id, timeoutMs, op.value as Execute) : undefined;
+        const frame = op?.case === "executeSteps" && epoch === 0n ? encodeLongPuts(id, timeoutMs, op.value as Execute) : undefined;
         return frame ?? {head: encodeRequest(id, timeoutMs, op, epoch)};
     }
 

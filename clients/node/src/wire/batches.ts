@@ -3,16 +3,9 @@
 // call.
 import {create, fromBinary} from "@bufbuild/protobuf";
 import {crc32} from "../base/crc32.js";
-import {
-    type DictGetManyResult,
-    DictGetManyResultSchema,
-    type DictItem,
-    DictItemSchema,
-    type Part,
-    type Value,
-} from "../gen/mcomp_pb.js";
+import {type DictGetManyResult, DictGetManyResultSchema, type Part, type Value, ValueSchema} from "../gen/mcomp_pb.js";
 import {packer, packHeader, packPart, Unpacker, unsupported} from "./packer.js";
-import {asBuffer, type Content, contentOf, copyBytes} from "./text.js";
+import {asBuffer, AsciiValue, type Content, contentOf, copyBytes} from "./text.js";
 
 /** The field numbers of the batch operations, in both Request and Response. */
 export const BATCH_FIELDS = {dictGetMany: 69, dictPutMany: 70, dictRemoveMany: 71} as const;
@@ -32,7 +25,7 @@ const VALUE_TAGS = {
 } as const;
 const PENDING_MAX = 1 << 20; // characters, far below the longest string that V8 allows
 const GROWTH_MAX = 1 << 26; // bytes by which the buffer grows at once
-/** Longer values are not joined with the other items. Servers before 0.5 refuse them in a batch. */
+/** Longer values go into transactions. */
 export const SHORT_BYTES_MAX = 4000;
 
 /** A value to be stored: as in the message Value, but text may be an ASCII string. */
@@ -63,8 +56,8 @@ export class BatchItems {
     private readonly starts = [0]; // offset of each item, and of the end
     private readonly keyStarts: number[] = [];
     private readonly keyEnds: number[] = [];
-    /** The long values, by index. Each follows its item's bytes in the buffer. */
-    readonly longValues = new Map<number, Content>();
+    /** The long values, by index. Of these items, the buffer has only the key. */
+    readonly longValues = new Map<number, Value["value"]>();
 
     get count(): number {
         return this.keyStarts.length;
@@ -119,6 +112,15 @@ export class BatchItems {
     addItem(key: Content, value: ItemValue): void {
         const isNumber = value.case === "integer" || value.case === "real",
             content = isNumber ? encodeNumber(value.value) : contentOf(value)!;
+        if (content.length > SHORT_BYTES_MAX) {
+            const kind = value.case as "text" | "json";
+            this.longValues.set(
+                this.count,
+                typeof content === "string" ? new AsciiValue(kind, content) : {case: kind, value: copyBytes(content)},
+            );
+            this.addKey(key);
+            return;
+        }
         const tag = VALUE_TAGS[value.case as keyof typeof VALUE_TAGS],
             typeHeader = isNumber ? String.fromCharCode(tag) : headerOf(tag, content.length);
         const keyHeader = headerOf(KEY_TAG, key.length),
@@ -128,14 +130,13 @@ export class BatchItems {
         );
         this.appendKey(key);
         this.append(valueHeader);
-        if (content.length <= SHORT_BYTES_MAX) this.append(content);
-        else this.longValues.set(this.count - 1, typeof content === "string" ? content : copyBytes(content));
+        this.append(content);
         this.endItem();
     }
 
     /** Returns the encoded length of an item. */
     bytesOf(index: number): number {
-        const longBytes = this.longValues.size > 0 ? (this.longValues.get(index)?.length ?? 0) : 0;
+        const longBytes = this.longValues.size > 0 ? (contentOf(this.longValues.get(index))?.length ?? 0) : 0;
         return this.starts[index + 1]! - this.starts[index]! + longBytes;
     }
 
@@ -147,24 +148,23 @@ export class BatchItems {
         return crc32(this.data, this.keyStarts[index], this.keyEnds[index]);
     }
 
-    /** Decodes an item that was added with addItem(). */
-    itemOf(index: number): DictItem {
-        const item = Buffer.concat(this.select([index]).map((content) => Buffer.from(content))),
-            reader = new Unpacker(item, 0, item.length);
+    /** Returns the value of an item that was added with addItem(). */
+    valueAt(index: number): Value {
+        const long = this.longValues.get(index);
+        if (long) return {$typeName: "mcomp.v1.Value", value: long};
+        const reader = new Unpacker(this.data, this.keyEnds[index]!, this.starts[index + 1]!);
         reader.next();
-        return fromBinary(DictItemSchema, reader.bytes());
+        return fromBinary(ValueSchema, reader.bytes());
     }
 
-    /** Returns the encoding of these items, in this order. */
-    select(indexes: readonly number[]): Content[] {
-        const {data, starts, longValues} = this,
-            selected: Content[] = [];
+    /** Returns the encoding of these items, in this order. None may have a long value. */
+    select(indexes: readonly number[]): Uint8Array[] {
+        const {data, starts} = this,
+            selected: Uint8Array[] = [];
         for (let i = 0, first = indexes[0]!; i < indexes.length; i++) {
-            const index = indexes[i]!,
-                long = longValues.size > 0 ? longValues.get(index) : undefined;
-            if (!long && indexes[i + 1] === index + 1) continue;
+            const index = indexes[i]!;
+            if (indexes[i + 1] === index + 1) continue;
             selected.push(data.subarray(starts[first], starts[index + 1]));
-            if (long) selected.push(long);
             first = indexes[i + 1]!;
         }
         return selected;

@@ -19,7 +19,7 @@ import {
 import {BATCH_FIELDS, deferEntries} from "./batches.js";
 import {decodeReleaseResult, decodeTakeResult, RELEASE, TAKE} from "./locks.js";
 import {packer, packHeader, packPart, packTxnId, Unpacker, unsupported, UnsupportedEncoding} from "./packer.js";
-import {AsciiValue, type Content, contentOf, copyBytes, decodeLongAscii, LONG_TEXT_BYTES} from "./text.js";
+import {AsciiValue, type Content, contentOf, copyBytes, decodeLongAscii, LONG_TEXT_BYTES, totalLength} from "./text.js";
 
 const DICT_GET = 64,
     EXECUTE_STEPS = 62,
@@ -117,22 +117,12 @@ export function packStep({part, step}: Step): boolean {
     return true;
 }
 
-/** Encodes a transaction that consists of one put of a long value, without copying the value. `head` is valid until the
- *  next frame is encoded. Returns undefined for any other transaction. */
-export function encodeLongPut(
-    id: number,
-    timeoutMs: number,
-    execute: Execute,
-): {head: Uint8Array; data: Content[]} | undefined {
-    const {compares, reads, writes, adds, steps} = execute.items!,
-        {part, step} = steps[0]!;
-    if (steps.length > 1 || (step.case !== "dictPut" && step.case !== "dictPutKeepExpiry")) return undefined;
+/** Writes a put of a long value up to that value, and returns what follows. Returns undefined for any other step. */
+function packLongPut({part, step}: Step): Content[] | undefined {
+    if (step.case !== "dictPut" && step.case !== "dictPutKeepExpiry") return undefined;
     const {key, value, expireMs, only, wantBefore} = step.value,
         content = contentOf(value?.value);
-    if (!content || content.length < LONG_TEXT_BYTES || wantBefore || execute.waitMs) return undefined;
-    packer.begin();
-    if (compares.length + reads.length + writes.length + adds.length > 0 || !packer.hasSpace(key.length))
-        return undefined;
+    if (!content || content.length < LONG_TEXT_BYTES || wantBefore || !packer.hasSpace(key.length)) return undefined;
     const {end} = packer;
     if (only.case) packer.word(CONDITION_FIELDS[only.case], BigInt(only.value));
     packer.word(3, expireMs);
@@ -145,6 +135,35 @@ export function encodeLongPut(
     packer.message(PUT_FIELDS[step.case], end, trailing);
     packPart(part!);
     packer.message(5, end, trailing); // Items.steps
+    return data;
+}
+
+function hasLongValue({step}: Step): boolean {
+    const isPut = step.case === "dictPut" || step.case === "dictPutKeepExpiry";
+    return isPut && (contentOf(step.value.value?.value)?.length ?? 0) >= LONG_TEXT_BYTES;
+}
+
+/** Encodes a transaction of steps that puts long values, without copying these. `head` is valid until the next frame is
+ *  encoded. Returns undefined for any other transaction. */
+export function encodeLongPuts(
+    id: number,
+    timeoutMs: number,
+    execute: Execute,
+): {head: Uint8Array; data: Content[]} | undefined {
+    const {compares, reads, writes, adds, steps} = execute.items!;
+    if (!steps.some(hasLongValue) || execute.waitMs || compares.length + reads.length + writes.length + adds.length > 0)
+        return undefined;
+    packer.begin();
+    const {end} = packer,
+        data: Content[] = []; // in reverse order
+    for (let i = steps.length - 1; i >= 0; i--) {
+        if (packer.end < end) data.push(packer.copySince(end));
+        packer.reset(end);
+        const rest = packLongPut(steps[i]!);
+        if (rest) data.push(...rest.reverse());
+        else if (!packStep(steps[i]!)) return undefined;
+    }
+    const trailing = totalLength(data.reverse());
     packer.message(2, end, trailing); // Execute.items
     packTxnId(execute.id!);
     packer.message(EXECUTE_STEPS, end, trailing);

@@ -398,12 +398,10 @@ class Question(NamedTuple):
     body: bytes  # its message, packed
     epoch: int  # Request.region_epoch
     parser: Callable[[wire.Buffer], Any] | None = None  # of the result, in place of the protobuf library. It must copy what it keeps
-    tail: Sequence[wire.Buffer] = ()  # the rest of the message, if it has long values
 
     def encode(self, number: int, timeout_ms: int) -> list[wire.Buffer]:
         """Returns the frame."""
-        _, kind, body, epoch, _, tail = self
-        return [wire.ask_request(number, timeout_ms, kind, body, epoch, sum(map(len, tail)) if tail else 0), *tail]
+        return [wire.ask_request(number, timeout_ms, self.kind, self.body, self.epoch)]
 
 
 class NodeOp(PlainOp):

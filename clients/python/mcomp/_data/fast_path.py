@@ -196,18 +196,18 @@ def execute(engine: Engine, plan: Plan, start: Start, timeout: float, wait: Call
 
 def ask(engine: Engine, question: Question, start: Start, timeout: float, wait: Callable[[float], object]) -> Op:
     """Ask a node something that changes nothing. start: as above."""
-    node, kind, _, _, parser, tail = question
+    node, kind, _, _, parser = question
     conn = engine.connections.get(node)
     if conn is None or engine.pending or engine.internal or not conn.is_free() or conn.sock is None:
         return start(engine, timeout)
     begin, number = engine.now, conn.take_id()
     frame = question.encode(number, milliseconds(timeout))
     try:
-        sent = conn.sock.sendmsg(frame[:BUFFERS_MAX]) if tail else conn.sock.send(frame[0])
+        sent = conn.sock.send(frame[0])
     except OSError:
         return start(engine, timeout)
     count = 0
-    if sent == (sum(map(len, frame)) if tail else len(frame[0])) and (conn.secure is None or not conn.secure.has_unsent):
+    if sent == len(frame[0]) and (conn.secure is None or not conn.secure.has_unsent):
         try:
             waited = wait(timeout if timeout < conn.patience else conn.patience)
         except BaseException:  # from a signal handler

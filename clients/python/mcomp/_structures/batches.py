@@ -10,11 +10,10 @@ from __future__ import annotations
 import bisect
 import itertools
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Union
+from typing import TYPE_CHECKING, Any, Union, cast
 
 from .._base import wire
 from .._base.units import Duration
-from .._conn.connection import MESSAGE_BYTES_MIN
 from .._conn.ops import Op, Piece, PlainOp, Question
 from .._data.calls import Call, result
 from .._data.regions import Steps
@@ -22,7 +21,7 @@ from .._data.retries import NO_RETRIES
 from ..errors import Error, Outcome, ProtocolError, Status
 from .dict_ops import KEY_BYTES_MAX, DictOps
 from .layout import Layout, PartLocation
-from .parts import pack_step
+from .long_puts import get_max_message, pack_put, put_long_items
 from .requests import REQUEST_NAMES, explain_old_server
 from .stored_values import parse_values
 from .values import DATA_TAG, TEXT_TAG, VALUE_BYTES_MAX, Value, decode, pack
@@ -33,8 +32,7 @@ if TYPE_CHECKING:
 Pairs = Union[Mapping[Any, Any], Iterable[tuple[Any, Any]]]
 KEYS_MAX = 1024  # per request
 REQUEST_BYTES_MAX = 1 << 20  # a node hands much longer requests to a worker thread
-SHORT_BYTES_MAX = 4000  # longer values are sent without a copy. Servers before 0.5 refuse them in a batch
-LONG_VALUES_REFUSED = object()  # the result of such a request
+SHORT_BYTES_MAX = 4000  # longer values go into transactions, without a copy
 HEADER_BYTES_MAX = 64  # of a request's fields other than its keys or items
 KEY_HEADERS = [b"\x12" + wire.varint(length) for length in range(KEY_BYTES_MAX + 1)]
 
@@ -48,7 +46,7 @@ class _RoundOp(PlainOp):
         super().__init__(engine, timeout)
         self.questions, self.ranges, self.value = questions, changed, [None] * len(questions)
         for index, question in enumerate(questions):
-            self.add_piece(question.node, question.kind, length=sum(map(len, question.tail))).index = index
+            self.add_piece(question.node, question.kind).index = index
 
     def encode(self, piece: Piece, timeout_ms: int) -> list[wire.Buffer]:
         return self.questions[piece.index].encode(piece.id, timeout_ms)
@@ -59,9 +57,7 @@ class _RoundOp(PlainOp):
         return self.value[piece.index] is not None
 
     def take_refusal(self, piece: Piece, answer: wire.Answer) -> bool:
-        if answer.status in (Status.INVALID_ARGUMENT, Status.UNIMPLEMENTED) and self.questions[piece.index].tail:
-            self.value[piece.index] = LONG_VALUES_REFUSED
-        elif answer.status != Status.NOT_FOUND:
+        if answer.status != Status.NOT_FOUND:
             return False
         self.note(piece, Outcome.NOT_DONE)
         self.piece_done(piece)
@@ -85,7 +81,7 @@ class _Batch:
 
     kind: int  # the number of Request.op
 
-    def __init__(self, entries: DictOps, keys: list[bytes], fields: Sequence[wire.Packed], suffix: bytes = b"") -> None:
+    def __init__(self, entries: DictOps, keys: list[bytes], fields: list[bytes], suffix: bytes = b"") -> None:
         self.entries, self.keys, self.fields, self.suffix = entries, keys, fields, suffix
 
     def consume(self, found: Any, indexes: list[int]) -> Steps[int]:
@@ -95,13 +91,6 @@ class _Batch:
     def change_one(self, index: int) -> Steps[Any]:
         """Changes a key with a step, which can also grow the part. Returns the StepResult."""
         raise NotImplementedError
-
-    def _put_long_values(self, indexes: list[int]) -> Steps[None]:
-        """Puts each long value with a step, and removes its key from `indexes`."""
-        for index in indexes:
-            if isinstance(self.fields[index], wire.Rope):
-                yield from self.change_one(index)
-        indexes[:] = [index for index in indexes if isinstance(self.fields[index], bytes)]
 
     def run(self) -> Steps[None]:
         """Sends rounds until all keys are done."""
@@ -120,9 +109,6 @@ class _Batch:
             for (part, indexes), (question, count), found in zip(queues, requests, results):
                 if found is None:
                     entries.forget(layout, part)
-                    continue
-                if found is LONG_VALUES_REFUSED:
-                    yield from self._put_long_values(indexes)
                     continue
                 done = yield from self.consume(found, indexes[:count])
                 if not 0 < done <= count:
@@ -147,20 +133,13 @@ class _Batch:
         """Returns a request for as many of the keys as fit, at least one, and their number."""
         grid, all_fields = self.entries.grid, self.fields
         node = part.address // grid.config.segment_size
-        hello = grid._options.hellos.get(node)
-        limit = (
-            min(grid.config.max_message, hello.max_message if hello else MESSAGE_BYTES_MIN, REQUEST_BYTES_MAX)
-            - HEADER_BYTES_MAX
-        )
-        fields: list[Any] = [all_fields[index] for index in indexes]
+        limit = min(get_max_message(grid, node), REQUEST_BYTES_MAX) - HEADER_BYTES_MAX
+        fields = [all_fields[index] for index in indexes]
         if sum(map(len, fields)) > limit:
             del fields[max(1, bisect.bisect_right(list(itertools.accumulate(map(len, fields))), limit)) :]
-        try:
-            body, tail = b"".join((part.field, *fields, self.suffix)), []
-        except TypeError:  # there is a Rope
-            body, tail = part.field + self.suffix, [buffer for field in fields for buffer in wire.to_buffers(field)]
+        body = b"".join((part.field, *fields, self.suffix))
         parser = parse_values if self.kind == wire.DICT_GET_MANY else None
-        return Question(node, self.kind, body, 0, parser, tail), len(fields)
+        return Question(node, self.kind, body, 0, parser), len(fields)
 
     def _send(self, questions: list[Question], parts: list[PartLocation]) -> Steps[list[Any]]:
         changed = [] if self.kind == wire.DICT_GET_MANY else [(part.address, part.length) for part in parts]
@@ -209,13 +188,8 @@ class _ChangeBatch(_Batch):
 class _PutBatch(_ChangeBatch):
     kind = wire.DICT_PUT_MANY
 
-    def pack_put(self, index: int) -> bytes:
-        """Returns the serialized DictPut of a key, which has the fields of DictItem, and expire_ms."""
-        field = b"".join(wire.to_buffers(self.fields[index] + self.suffix))
-        return field[wire.take_varint(field, 1, len(field))[1] :]
-
     def change_one(self, index: int) -> Steps[Any]:
-        return self.entries.step("dict_put", self.pack_put(index), key=self.keys[index])
+        return self.entries.step("dict_put", pack_put(self.fields[index], self.suffix), key=self.keys[index])
 
 
 class _RemoveBatch(_ChangeBatch):
@@ -296,12 +270,14 @@ def put_many(entries: DictOps, items: Pairs, expire: Duration | None) -> Steps[N
         return
     keys = _encode_keys(entries, unique)
     fields = pack_items(keys, unique.values() if codec.is_plain else map(codec.dump, unique.values()))
-    batch = _PutBatch(entries, keys, fields, b"\x18" + wire.varint(expire_ms) if expire_ms else b"")
-    if entries.grid.config.max_message < 2 * VALUE_BYTES_MAX:
-        for index, field in enumerate(fields):
-            if isinstance(field, wire.Rope):
-                pack_step(entries.grid.config, "dict_put", batch.pack_put(index))  # checks the size
-    yield from batch.run()
+    suffix = b"\x18" + wire.varint(expire_ms) if expire_ms else b""
+    if wire.Rope in set(map(type, fields)):
+        long_items = {key: field for key, field in zip(keys, fields) if isinstance(field, wire.Rope)}
+        yield from put_long_items(entries, long_items, suffix)
+        keys = [key for key, field in zip(keys, fields) if isinstance(field, bytes)]
+        fields = [field for field in fields if isinstance(field, bytes)]
+    if keys:
+        yield from _PutBatch(entries, keys, cast("list[bytes]", fields), suffix).run()
 
 
 def remove_many(entries: DictOps, keys: Iterable[Any]) -> Steps[int]:

@@ -32,6 +32,7 @@ if TYPE_CHECKING:
 
 SECONDS_MAX = (1 << 42) / 1000  # the nodes' limit for expiry times, periods and delays
 SIZE_MIN = 1000000  # "1MB" is accepted, and rounded up to LENGTH_MIN
+STEPS_MAX = 100  # of a transaction on one node
 PRESENT, ABSENT, VERSION = 1, 2, 3  # enum Refusal
 FULL, NO_JOB, JOB_LOST, TYPE, RANGE = 4, 5, 6, 7, 8
 Step, StepResult = wire.MESSAGES["mcomp.v1.Step"], wire.MESSAGES["mcomp.v1.StepResult"]

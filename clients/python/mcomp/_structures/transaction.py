@@ -22,7 +22,20 @@ from .aio_dicts import AsyncDictionary
 from .dict_ops import check_version, pack_add, put_condition
 from .dicts import Dictionary
 from .layout import Layout, PartLocation
-from .parts import ABSENT, FULL, JOB_LOST, PRESENT, RANGE, STEP_TAGS, TYPE, VERSION, Structure, Step, StepResult
+from .parts import (
+    ABSENT,
+    FULL,
+    JOB_LOST,
+    PRESENT,
+    RANGE,
+    STEP_TAGS,
+    STEPS_MAX,
+    TYPE,
+    VERSION,
+    Structure,
+    Step,
+    StepResult,
+)
 from .queue_ops import Key, retry_fields
 from .requests import explain_old_server
 from .values import decode
@@ -42,7 +55,6 @@ if TYPE_CHECKING:
     AnyLog = Union[Log, AsyncLog]
 
 SelfT = TypeVar("SelfT", bound="TransactionItems")
-STEPS_MAX = 100  # maximum number of steps on one node
 SUCCESSES = Says.COMMITTED, Says.PREPARED
 REASONS = {
     PRESENT: ("present", "there is such a key"),
