@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Any bytes as a snapshot file: no crash, no leak, no hang, no memory beyond the file's size; a file that verify finds sound can be read. Each input
  * is tried twice: as it is, and with all checksums made right, or nothing behind them would ever be reached. */
+#include <errno.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,14 +18,17 @@
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count);
 
 static int file = -1;
-static char path[64];
+static char path[sizeof BASE_DIRECTORY + 32]; /* a link to the file, next to the base of the corpus's differential */
 
 static void store(const uint8_t *bytes, size_t count)
 {
     if (file < 0) {
         file = memfd_create("fuzz", 0);
         MC_ASSERT(file >= 0);
-        snprintf(path, sizeof path, "/proc/self/fd/%d", file);
+        char target[32];
+        snprintf(target, sizeof target, "/proc/self/fd/%d", file);
+        snprintf(path, sizeof path, "%s/input-%d", BASE_DIRECTORY, file);
+        MC_ASSERT(symlink(target, path) == 0 || errno == EEXIST);
     }
     MC_ASSERT(ftruncate(file, 0) == 0 && pwrite(file, bytes, count, 0) == (ssize_t)count);
 }
@@ -117,6 +121,10 @@ static uint32_t repair_chunk(uint8_t *bytes, size_t count, uint64_t offset)
         const uint8_t *from = opener.unpacked ? opener.unpacked : chunk.data.data;
         if (opener.unpacked || chunk.data.len == stored)
             chunk.crc32c = crc32c(crc32c(0, key, sizeof key), from, stored);
+        le64_put(key, chunk.window_pages);
+        le64_put(key + 8, chunk.window_crc32c);
+        if (chunk.is_delta)
+            chunk.crc32c = crc32c(chunk.crc32c, key, 12);
     }
     if (format_chunk_head_put(head, &chunk) == head_bytes)
         memcpy(bytes + offset, head, head_bytes);
