@@ -410,7 +410,10 @@ static enum mcomp_status check_share(const struct mcomp_txn *txn, struct txn_sha
         return error_set(error, MCOMP_INVALID_ARGUMENT, 0, share->node,
                          "the transaction has %" PRIu64 " bytes on node %" PRIu32 "; the maximum is %" PRIu64 " (max_message)", share->bytes,
                          share->node, max_message);
-    if (share->changes < 2 || wire_check_changes(share_items(share), share->item_count, &err) == MCOMP_OK)
+    uint32_t count = share->item_count;
+    while (txn->steps && count > 0 && txn_is_mark(&share_items(share)[count - 1])) /* only the node knows if a step's region is current */
+        count--;
+    if (share->changes < 2 || wire_check_changes(share_items(share), count, &err) == MCOMP_OK)
         return MCOMP_OK;
     return error_from(error, MCOMP_NO_NODE, &err);
 }

@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "base/hot_path.h"
 #include "base/varint.h"
+#include "core/structures/stored_length.h"
 #include "server/migration/seal.h"
 #include "server/request/request.h"
 #include "server/structures/dict_message.h"
@@ -32,7 +33,7 @@ static bool overlaps(uint64_t address, uint64_t length, const Mcomp__V1__Part *p
 }
 
 /** Checks that a step's region is on this node, and is identical to or disjoint from the region of each earlier
- *  step. */
+ *  step. If two opened structures overlap, one has moved or shrunk since, and NOT_FOUND makes the client follow it. */
 static enum mcomp_status check_part(const struct node *node, const Mcomp__V1__Items *items, uint32_t step,
                                     struct err *err)
 {
@@ -47,11 +48,29 @@ static enum mcomp_status check_part(const struct node *node, const Mcomp__V1__It
         const Mcomp__V1__Part *other = items->steps[i]->part;
         if (overlaps(part->address, part->length, other) &&
             (part->address != other->address || part->length != other->length))
-            return err_set(err, MCOMP_INVALID_ARGUMENT,
+            return err_set(err, part->id && other->id ? MCOMP_NOT_FOUND : MCOMP_INVALID_ARGUMENT,
                            "the regions of steps %" PRIu32 " and %" PRIu32 " overlap: look their names up again", i,
                            step);
     }
     return code;
+}
+
+/** Returns true if the structure may have moved or shrunk since the client opened it. */
+static __attribute__((cold)) bool may_be_stale(const struct node *node, const Mcomp__V1__Part *part)
+{
+    uint64_t offset = part->address - node->base;
+    uint8_t header[DICT_HEADER_BYTES];
+    struct stored_length stored;
+    struct dict dict;
+    struct err ignored;
+    if (!part->id || part->length < STORED_LENGTH_AT + sizeof stored)
+        return false;
+    if (segment_read(node->segment, offset, sizeof header, header, false) != SEGMENT_DONE ||
+        segment_read(node->segment, offset + STORED_LENGTH_AT, sizeof stored, &stored, false) != SEGMENT_DONE ||
+        dict_parse_header(header, part->length, &dict, &ignored) != MCOMP_OK || dict.id != part->id)
+        return true;
+    uint64_t length = stored_length_get(&stored, part->address);
+    return length > 0 && length < part->length;
 }
 
 /** Checks that the address items are on this node, and that none writes to the region of a step. */
@@ -74,10 +93,10 @@ static enum mcomp_status check_address_items(const struct node *node, const stru
     for (uint32_t i = 0; code == MCOMP_OK && i < txn->item_count; i++)
         for (size_t step = 0; txn_item_changes(&txn->items[i]) && step < items->n_steps; step++)
             if (overlaps(txn->items[i].address, txn->items[i].length, items->steps[step]->part))
-                return err_set(err, MCOMP_INVALID_ARGUMENT,
-                               "the range at %#" PRIx64
-                               " is inside the structure of step %zu: change that only with steps",
-                               txn->items[i].address, step);
+                return err_set(
+                    err, may_be_stale(node, items->steps[step]->part) ? MCOMP_NOT_FOUND : MCOMP_INVALID_ARGUMENT,
+                    "the range at %#" PRIx64 " is inside the structure of step %zu: change that only with steps",
+                    txn->items[i].address, step);
     return code;
 }
 

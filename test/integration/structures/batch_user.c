@@ -7,6 +7,7 @@
 
 #include "library_user.h"
 #include "mcomp_jobs.h"
+#include "mcomp_region.h"
 #include "mcomp_txn.h"
 
 #define KEYS 6000u
@@ -94,6 +95,25 @@ static void test_long_values(void)
         mcomp_value_free(&found[i]);
     }
     mcomp_dict_close(dict);
+}
+
+/** An idle handle has a location that belongs to other structures by now. */
+static void test_reused_memory(void)
+{
+    struct mcomp_dict *idle;
+    struct mcomp_txn *txn;
+    EXPECT(MCOMP_OK, mcomp_dict_open(grid, "idle", &(struct mcomp_dict_options){.bytes = 8 << 20}, &idle, T, &error));
+    EXPECT(MCOMP_OK, mcomp_region_drop(grid, "dict/idle", T, &error));
+    struct mcomp_dict *dicts[] = {open_dict(grid, "first"), open_dict(grid, "second"), idle};
+    EXPECT(MCOMP_OK, mcomp_txn_begin(grid, &txn, &error));
+    for (size_t i = 3; i > 0; i--)
+        EXPECT(MCOMP_OK, mcomp_txn_dict_add(txn, dicts[i - 1], "n", 1, mcomp_integer(1), 0, NULL, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_commit(txn, T, NULL, &error));
+    mcomp_txn_end(txn);
+    for (size_t i = 0; i < 3; i++) {
+        CHECK(state_of(dicts[i]).entries == 1);
+        mcomp_dict_close(dicts[i]);
+    }
 }
 
 static void expect_success(void *arg, const struct mcomp_completion *completion)
@@ -315,13 +335,10 @@ static void test_old_server(void)
 int main(int argc, char **argv)
 {
     static const struct test_group groups[] = {
-        {"growth", test_growth},
-        {"queued", test_queued_growth},
-        {"updates", test_updates},
-        {"lost", test_lost_connections},
-        {"old", test_old_server},
-        {"long", test_long_values},
-        {0},
+        {"growth", test_growth},    {"queued", test_queued_growth},
+        {"updates", test_updates},  {"lost", test_lost_connections},
+        {"old", test_old_server},   {"reused", test_reused_memory},
+        {"long", test_long_values}, {0},
     };
     CHECK(argc >= 3);
     config = argv[1];

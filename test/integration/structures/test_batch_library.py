@@ -36,6 +36,10 @@ class Batches(LibraryCase):
         with Grid(nodes=4, segment_size="16MiB", migration="full") as grid:
             self.run_group(grid, "batch_user", "queued")
 
+    def test_transaction_follows_a_structure_whose_memory_was_reused(self):
+        with Grid(segment_size="16MiB") as grid:
+            self.run_group(grid, "batch_user", "reused")
+
     def test_updates(self):
         with Grid(segment_size="8MiB") as grid:
             self.run_group(grid, "batch_user", "updates")

@@ -383,6 +383,9 @@ class InvalidRequests(MultiStepTestCase):
         refused("step 1", put, {"part": self.parts[DICT]}, status="UNIMPLEMENTED")
         refused("is inside the structure of step 1", put, job, writes=[txn.write(JOBS + 5000, b"x")])
         refused("overlap", put, {**job, "part": {"address": DICT + 4096, "length": MIB}})
+        for stale in {"id": 1}, {"length": MIB + 65536}:
+            moved = {**job, "part": {**job["part"], **stale}}
+            refused("is inside the structure", put, moved, writes=[txn.write(JOBS + 5000, b"x")], status="NOT_FOUND")
         refused("the maximum is 400", put, reads=[txn.read(WORDS)] * 401)
         refused("max_message", *[put] * 2, reads=[txn.read(0, 4 * MIB)])
         refused("no job queue", put, {**job, "part": self.parts[OTHER]}, status="FAILED_PRECONDITION")
