@@ -186,7 +186,8 @@ class Doctor(unittest.TestCase):
             grid.authorities[grid.name].node(16, first_day=-9, last_day=-2)
             grid.servers[16].kill(signal.SIGHUP)
             wait_until(lambda: "op=reload" in grid.servers[16].log(), what="an expired certificate")
-            self.assertRegex(self.findings(grid)[1]["network"][0][1], "^nodes 0-15 cannot reach node 16")
+            texts = "\n".join(text for _, text in self.findings(grid)[1]["network"])  # slow handshakes add findings
+            self.assertRegex(texts, r"(?m)^nodes 0-15 cannot reach node 16")
 
     def test_memory_of_an_unreachable_node_is_not_called_intact(self):
         with Grid(nodes=2) as grid:

@@ -197,7 +197,8 @@ describe("a worker", () => {
         "shares one attempt to open its queue with calls that have other signals and timeouts",
         shared(async (grid) => {
             const queries = recordQueries(grid),
-                count = () => queries.splice(0).length,
+                // A slow lookup is also sent to other nodes, so the number of lookups varies.
+                count = () => queries.splice(0).filter((kind) => kind === "openPart").length,
                 stop = new AbortController();
             await grid.jobs("mails").put(0);
             count();

@@ -221,6 +221,8 @@ class Model(unittest.TestCase):
             statement = statement if is_live else statement.replace("'K'", "'C'")
             operands, before = random_operands(np.random.default_rng(seed), expected["a"]), bytes(memory)
             hypothesis.note(f"{statement}, with a={found['a']!r}, key={operands['key']}, axis={operands['axis']}")
+            if "shuffle" in statement and expected["a"].shape[:1] <= (1,) and not expected["a"].flags.writeable:
+                continue  # NumPy has nothing to assign, and checks the flag only of its own arrays
             for names in expected, found:
                 names.update(operands, x=0)
             with mock.patch.object(ArrayBase, "_block_size", block_size):
