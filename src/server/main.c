@@ -21,6 +21,7 @@
 #include "server/join/membership.h"
 #include "server/journal/salvage.h"
 #include "server/journal/startup.h"
+#include "server/process.h"
 #include "server/recovery/state_file.h"
 #include "server/replication/failover.h"
 #include "server/standalone.h"
@@ -211,6 +212,7 @@ int main(int argc, char **argv)
         .arg = &own,
     };
     struct daemon_options given;
+    process_limit_arenas();
     int code = daemon_parse(&program, argc, argv, &given);
     if (code != DAEMON_GO_ON)
         return code;

@@ -2,6 +2,8 @@
 #include "server/process.h"
 
 #include <malloc.h>
+#include <sched.h>
+#include <stdlib.h>
 
 #include "base/log.h"
 #include "net/daemon/notify.h"
@@ -72,6 +74,15 @@ static void trim_cb(struct ev_loop *loop UNUSED, ev_timer *watcher UNUSED, int e
 {
 #ifdef __GLIBC__
     (void)malloc_trim(0);
+#endif
+}
+
+void process_limit_arenas(void)
+{
+#ifdef __GLIBC__
+    cpu_set_t cpus;
+    if (!getenv("MALLOC_ARENA_MAX") && sched_getaffinity(0, sizeof cpus, &cpus) == 0)
+        (void)mallopt(M_ARENA_MAX, CPU_COUNT(&cpus));
 #endif
 }
 

@@ -28,4 +28,8 @@ void process_start(struct process *process);
 /** Stops the gateway and the watchdog, and tells the service manager that the process is stopping. */
 void process_stop(struct process *process);
 
+/** Limits malloc() to one arena per CPU. glibc would use eight, and malloc_trim() leaves the free megabytes at the end
+ *  of each. Call this before any thread starts. */
+void process_limit_arenas(void);
+
 #endif
