@@ -78,7 +78,7 @@ func countTransactionItems(items []*batchItem, maxMessage uint64) int {
 	return count
 }
 
-// runTransaction puts all items or, if the part is full, none. Its results are those of send.
+// runTransaction puts all items and counts them as done. If the part is full, it puts none and counts them as unbatched, so that each gets a step.
 func (b *batch) runTransaction(ctx context.Context, n *node, part *pbPart, items []*batchItem) (done, unbatched int, err error) {
 	steps := make([]numberedStep, len(items))
 	for i, item := range items {

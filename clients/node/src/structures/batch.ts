@@ -35,7 +35,7 @@ const SAFE_BYTES = 60000; // a request of this length fits any node's max_messag
 interface Progress {
     /** Number of keys that were processed. */
     readonly done: number;
-    /** Number of following keys that each need a step. */
+    /** Number of keys after the processed ones that must be changed one at a time. */
     readonly unbatched: number;
 }
 
@@ -208,7 +208,7 @@ export class Batch {
         return this.sendBatch(location, this.selectFitting(indexes, Math.min(REQUEST_BYTES_MAX, maxMessage)), options);
     }
 
-    /** Returns the first items that fit into so many bytes, at least one. */
+    /** Returns the first items that fit into `maxBytes`, at least one. */
     private selectFitting(indexes: readonly number[], maxBytes: number): readonly number[] {
         for (let at = 0; at < indexes.length; at++)
             if ((maxBytes -= this.items.bytesOf(indexes[at]!)) < 0 && at > 0) return indexes.slice(0, at);
