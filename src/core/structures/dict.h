@@ -479,11 +479,13 @@ struct dict_entry_summary {
  *  the server's memory, not in the region, so it may be lost. All zeros means that no entry was read. dict_reads.h has
  *  thread-safe accessors. */
 struct dict_read_bitmap {
-    _Atomic uint64_t hand;              /* Where the last eviction sweep stopped; see dict_eviction.c. */
-    _Atomic uint64_t bits[31];          /* One bit per 32 bytes, except for the first 2 KiB, which hold no entries. */
-    _Atomic uint64_t piece_read_us[16]; /* When each piece of full length was last read, by the structure's clock. */
+    _Atomic uint64_t hand;     /* Where the last eviction sweep stopped; see dict_eviction.c. */
+    _Atomic uint64_t bits[31]; /* One bit per 32 bytes, except for the first 2 KiB, which hold no entries. */
+    /* For each piece of full length, the time of its last read, in µs by the structure's clock. The lowest bits count
+     * its reads instead, up to DICT_READ_COUNT_MAX. */
+    _Atomic uint64_t piece_reads[16];
 };
-_Static_assert(offsetof(struct dict_read_bitmap, piece_read_us) * 8 == DICT_BLOCK_BYTES / DICT_BYTES_PER_READ_BIT,
+_Static_assert(offsetof(struct dict_read_bitmap, piece_reads) * 8 == DICT_BLOCK_BYTES / DICT_BYTES_PER_READ_BIT,
                "they cover a block");
 
 /** Scratch space and output of dict_free_space(): the new contents of both blocks, and new words for the table. Too

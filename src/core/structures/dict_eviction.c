@@ -22,7 +22,7 @@
 #define HAND_KIB_SHIFT 56u
 #define LAP_KIB_MAX (3 * UNITS_ALL * UNIT / 1024)
 
-#define UNREAD_AGE_FACTOR 4u /* A long value that was never read ages this much faster. */
+#define READ_WEIGHT 3u /* Each counted read of a long value adds this to the divisor of its age. */
 
 #define SAMPLED_BLOCKS 8u /* Number of blocks sampled to find one with free space. */
 
@@ -53,20 +53,21 @@ static bool is_full_piece(const struct entry_list *list, const struct dict_entry
     return entry_is_piece(&entry) && entry.value_bytes == DICT_PIECE_BYTES;
 }
 
-/** Returns when a piece of full length was last read. A time before its version belongs to an earlier piece. */
-static uint64_t get_read_time(const struct entry_list *list, const struct dict_entry_summary *item)
+/** Returns the element of piece_reads for a piece of full length. */
+static uint64_t get_piece_reads(const struct entry_list *list, const struct dict_entry_summary *item)
 {
-    return list->reads ? list->reads->piece_read_us[dict_reads_piece_index(item->at * UNIT)] : 0;
+    return list->reads ? list->reads->piece_reads[dict_reads_piece_index(item->at * UNIT)] : 0;
 }
 
-/** Copies an entry's read mark and read time to a new bitmap. `at` is the entry's new position, in units. */
+/** Copies an entry's read mark, and a piece's read time and count, to a new bitmap. `at` is the entry's new position,
+ * in units. */
 static void copy_reads(const struct entry_list *list, const struct dict_entry_summary *item, uint32_t at,
                        struct dict_read_bitmap *reads)
 {
     if (item->was_read)
         dict_reads_set(reads, at * UNIT);
     if (is_full_piece(list, item))
-        atomic_init(&reads->piece_read_us[dict_reads_piece_index(at * UNIT)], get_read_time(list, item));
+        atomic_init(&reads->piece_reads[dict_reads_piece_index(at * UNIT)], get_piece_reads(list, item));
 }
 
 /** Records that an entry with this version has left the block. */
@@ -249,28 +250,35 @@ static bool is_pinned_piece(const struct dict_full_block *full, const uint8_t *b
     return full->is_pinned(piece.id);
 }
 
-/** Returns the entry to evict when the hand has found `unread`. For a piece, that is the least recently used one.
- *  Marks alone would not do: a long value meets the hands of many blocks, and the fastest of them would decide. */
+/** Returns the time since a piece of full length was last used, divided by a weight that grows with its reads. */
+static uint64_t get_weighted_age(const struct entry_list *list, const struct dict_entry_summary *item)
+{
+    uint64_t reads = get_piece_reads(list, item), now_us = (list->now_ms + 1) * 1000;
+    bool was_read = reads > item->version; /* An earlier time belongs to an earlier piece. */
+    uint64_t used_us = was_read ? reads : item->version;
+    uint64_t age = now_us > used_us ? now_us - used_us : used_us - now_us; /* The clock may have gone back. */
+    return was_read ? age / (1 + READ_WEIGHT * (reads & DICT_READ_COUNT_MAX)) : age;
+}
+
+/** Returns the entry to evict when the hand has found `unread`. If that belongs to a long value, it is the piece with
+ *  the greatest weighted age. Marks alone would not do: a long value meets the hands of many blocks, and the fastest of
+ *  them would decide. */
 static struct dict_entry_summary *choose_victim(struct entry_list *list, const struct dict_full_block *full,
                                                 struct dict_entry_summary *unread)
 {
     const struct entry_header entry = entry_at(list->block, unread->at);
-    if (!entry_is_piece(&entry))
+    if (!entry_is_piece(&entry) && !entry_is_long(&entry))
         return unread;
     struct dict_entry_summary *victim = unread;
-    uint64_t now_us = (list->now_ms + 1) * 1000, max_age = 0;
+    uint64_t max_age = 0;
     for (struct dict_entry_summary *item = list->listed; item < list->listed + list->count; item++) {
-        if (!is_full_piece(list, item))
-            continue;
-        uint64_t read_us = get_read_time(list, item), used_us = read_us > item->version ? read_us : item->version;
-        uint64_t age = now_us > used_us ? now_us - used_us : used_us - now_us; /* The clock may have gone back. */
-        age *= read_us > item->version ? 1 : UNREAD_AGE_FACTOR;
+        uint64_t age = is_full_piece(list, item) ? get_weighted_age(list, item) : 0;
         if (age > max_age && !is_pinned_piece(full, list->block, item->at)) {
             max_age = age;
             victim = item;
         }
     }
-    /* A short piece has no read time to compare, so only another unread piece may be evicted in its place. */
+    /* A key's entry and a short piece have no age to compare, so only an unread piece may be evicted in their place. */
     return is_full_piece(list, unread) || !victim->was_read ? victim : unread;
 }
 

@@ -8,6 +8,8 @@
 
 #include "core/structures/dict_long.h"
 
+#define DICT_READ_COUNT_MAX 7u /* Also the mask of the count in an element of piece_reads. */
+
 static inline bool dict_reads_is_marked(const struct dict_read_bitmap *reads, uint32_t at)
 {
     uint32_t bit = at / DICT_BYTES_PER_READ_BIT;
@@ -28,21 +30,13 @@ static inline void dict_reads_set(struct dict_read_bitmap *reads, uint32_t at)
         atomic_fetch_or_explicit(&reads->bits[bit / 64 - 1], UINT64_C(1) << bit % 64, memory_order_relaxed);
 }
 
-/** Forgets the reads of an earlier entry at this offset. */
-static inline void dict_reads_clear(struct dict_read_bitmap *reads, uint32_t at)
-{
-    uint32_t bit = at / DICT_BYTES_PER_READ_BIT;
-    if (dict_reads_is_marked(reads, at))
-        atomic_fetch_and_explicit(&reads->bits[bit / 64 - 1], ~(UINT64_C(1) << bit % 64), memory_order_relaxed);
-}
-
 /** Records that an entry was read. `key` points to the entry's key in the block. */
 static inline void dict_reads_mark(struct dict_read_bitmap *reads, const uint8_t *block, const uint8_t *key)
 {
     dict_reads_set(reads, (uint32_t)(key - block) - DICT_ENTRY_HEADER_BYTES);
 }
 
-/** Returns the index in piece_read_us for the piece of full length whose entry is at offset `at`. */
+/** Returns the index in piece_reads for the piece of full length whose entry is at offset `at`. */
 static inline uint32_t dict_reads_piece_index(uint32_t at)
 {
     return at / DICT_PIECE_BYTES;
@@ -55,8 +49,22 @@ static inline void dict_reads_mark_piece(struct dict_read_bitmap *reads, const u
 {
     uint32_t at = (uint32_t)(piece->data - sizeof(struct dict_piece) - block) - DICT_ENTRY_HEADER_BYTES;
     dict_reads_set(reads, at);
-    if (piece->bytes == DICT_PIECE_BYTES)
-        atomic_store_explicit(&reads->piece_read_us[dict_reads_piece_index(at)], now_us, memory_order_relaxed);
+    if (piece->bytes != DICT_PIECE_BYTES)
+        return;
+    _Atomic uint64_t *record = &reads->piece_reads[dict_reads_piece_index(at)];
+    uint64_t count = atomic_load_explicit(record, memory_order_relaxed) & DICT_READ_COUNT_MAX;
+    count += count < DICT_READ_COUNT_MAX;
+    atomic_store_explicit(record, (now_us & ~(uint64_t)DICT_READ_COUNT_MAX) | count, memory_order_relaxed);
+}
+
+/** Forgets the reads of whatever was at offset `at` before a new piece with `bytes` of data. */
+static inline void dict_reads_reset_piece(struct dict_read_bitmap *reads, uint32_t at, uint32_t bytes)
+{
+    uint32_t bit = at / DICT_BYTES_PER_READ_BIT;
+    if (dict_reads_is_marked(reads, at))
+        atomic_fetch_and_explicit(&reads->bits[bit / 64 - 1], ~(UINT64_C(1) << bit % 64), memory_order_relaxed);
+    if (bytes == DICT_PIECE_BYTES)
+        atomic_store_explicit(&reads->piece_reads[dict_reads_piece_index(at)], 0, memory_order_relaxed);
 }
 
 /** Replaces the bitmap of a rewritten block with the one that dict_free_space() computed. */
@@ -65,8 +73,8 @@ static inline void dict_reads_replace(struct dict_read_bitmap *reads, const stru
     atomic_store_explicit(&reads->hand, by->hand, memory_order_relaxed);
     for (uint32_t i = 0; i < sizeof by->bits / sizeof *by->bits; i++)
         atomic_store_explicit(&reads->bits[i], by->bits[i], memory_order_relaxed);
-    for (uint32_t i = 0; i < sizeof by->piece_read_us / sizeof *by->piece_read_us; i++)
-        atomic_store_explicit(&reads->piece_read_us[i], by->piece_read_us[i], memory_order_relaxed);
+    for (uint32_t i = 0; i < sizeof by->piece_reads / sizeof *by->piece_reads; i++)
+        atomic_store_explicit(&reads->piece_reads[i], by->piece_reads[i], memory_order_relaxed);
 }
 
 #endif

@@ -166,7 +166,7 @@ bool piece_cursor_change(struct piece_cursor *cursor, struct dict_step *step, ui
         fast_step_store(&fast, stores, piece_list_stores(offset, step, &change, stores));
         struct dict_read_bitmap *reads = cache_reads_of(executor->node, &cursor->dict, offset);
         if (reads && step->kind == DICT_PUT)
-            dict_reads_clear(reads, change.store[change.store_count - 1].at);
+            dict_reads_reset_piece(reads, change.store[change.store_count - 1].at, step->value.bytes);
     }
     fast_step_end(&fast);
     return is_done;

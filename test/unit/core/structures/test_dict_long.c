@@ -227,6 +227,42 @@ static void test_a_cache_keeps_claimed_pieces(void **state)
         assert_int_equal(region.compaction->referenced[i].id, 1);
 }
 
+/** Reads value 1 `reads` times, and fills the cache with value 2, which is never read. Returns the value that is
+ *  evicted when the first has been idle for `idle_s` seconds, and the second for one. */
+static uint64_t find_evicted_value(uint32_t reads, uint64_t idle_s)
+{
+    const uint64_t second_us = 1000000, read_us = NOW_US + second_us, evict_us = read_us + idle_s * second_us;
+    region_close(&region);
+    region_open(&region, 1u << 20, true);
+    uint32_t stored = 0, read_pieces = 5 * region.dict.blocks;
+    for (uint32_t i = 0; i < read_pieces; i++)
+        assert_int_equal(execute_piece_step(DICT_PUT, 1, i, DICT_PIECE_BYTES, NOW_US), DICT_DONE);
+    while (execute_piece_step(DICT_PUT, 2, stored, DICT_PIECE_BYTES, evict_us - second_us) == DICT_DONE)
+        stored++;
+    region_track_reads(&region);
+    for (uint32_t i = 0; i < read_pieces * reads; i++) {
+        const struct dict_piece piece = {.id = 1, .number = i % read_pieces};
+        uint64_t hash = dict_piece_hash(&region.dict, &piece);
+        uint32_t block = region_find(&region, hash);
+        struct dict_value value;
+        assert_int_equal(dict_get_piece(region_block(&region, block), hash, &piece, &value), DICT_DONE);
+        dict_reads_mark_piece(&region.reads[block], region_block(&region, block), &value, read_us);
+    }
+    assert_int_equal(execute_piece_step(DICT_PUT, 2, stored, DICT_PIECE_BYTES, evict_us), DICT_REFUSED);
+    assert_int_equal(region.compaction->referenced_count, 1);
+    return region.compaction->referenced[0].id;
+}
+
+static void test_a_cache_keeps_popular_values_longer(void **state)
+{
+    (void)state;
+    assert_int_equal(find_evicted_value(0, 2), 1);
+    assert_int_equal(find_evicted_value(1, 3), 2);
+    assert_int_equal(find_evicted_value(1, 5), 1);
+    assert_int_equal(find_evicted_value(16, 21), 2);
+    assert_int_equal(find_evicted_value(16, 23), 1);
+}
+
 static void test_owning_entry(void **state)
 {
     const struct dict_long_ref named = {.id = 5, .bytes = 5000};
@@ -290,6 +326,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_unreferenced_pieces_are_discarded, open_region, close_region),
         cmocka_unit_test_setup_teardown(test_a_cache_drops_no_needed_piece, open_region, close_region),
         cmocka_unit_test_setup_teardown(test_a_cache_keeps_claimed_pieces, open_region, close_region),
+        cmocka_unit_test_setup_teardown(test_a_cache_keeps_popular_values_longer, open_region, close_region),
         cmocka_unit_test_setup_teardown(test_replacing_values_rarely_rewrites_a_block, open_region, close_region),
         cmocka_unit_test_setup_teardown(test_older_servers_keep_the_holes_valid, open_region, close_region),
         cmocka_unit_test_setup_teardown(test_owning_entry, open_region, close_region),
