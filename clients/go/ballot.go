@@ -393,7 +393,9 @@ func (b *ballot) conclude(outcome Outcome) {
 // explain is for who is told that nothing was done after so many attempts.
 func (v *verdict) explain(attempts uint64) *Error {
 	switch v.reason {
-	case pbTransactionResult_REASON_BUSY, pbTransactionResult_REASON_FROZEN, pbTransactionResult_REASON_FORCED:
+	case pbTransactionResult_REASON_FORCED:
+		return failf(Aborted, "a request was lost, or a node was too slow; attempts: %d", attempts)
+	case pbTransactionResult_REASON_BUSY, pbTransactionResult_REASON_FROZEN:
 		return failf(Aborted, "conflicts with other transactions or a snapshot; attempts: %d", attempts)
 	case pbTransactionResult_REASON_MEMORY:
 		return failf(ResourceExhausted, "no room for the transaction on a node; attempts: %d", attempts)

@@ -552,7 +552,8 @@ static void give_up(struct txn_run *run)
     if (run->refused) {
         finish(run, MCOMP_TXN_NOT_DONE);
     } else if (conflict) {
-        run_set_error(run, MCOMP_NO_NODE, MCOMP_ABORTED, "conflicts with other transactions or a snapshot; attempts: %" PRIu32, run->attempts);
+        const char *cause = run->reason == LANE_FORCED ? "a request was lost, or a node was too slow" : "conflicts with other transactions or a snapshot";
+        run_set_error(run, MCOMP_NO_NODE, MCOMP_ABORTED, "%s; attempts: %" PRIu32, cause, run->attempts);
         finish(run, MCOMP_TXN_CONFLICT);
     } else {
         if (run->reason == LANE_MEMORY)

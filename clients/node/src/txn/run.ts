@@ -158,7 +158,9 @@ export class Run extends Call<boolean> implements FastPathUser, LaneWaiter {
     /** Nothing was done, and there will be no other attempt. */
     private giveUp(): void {
         const {reason, node} = this.aborted, {title} = this.context.conn(node), tried = `attempts: ${this.attempts}`;
-        if (!this.refused && (reason === Reason.BUSY || reason === Reason.FROZEN || reason === Reason.FORCED))
+        if (!this.refused && reason === Reason.FORCED)
+            this.why = {status: "ABORTED", text: `a request was lost, or a node was too slow; nothing was changed; ${tried}`};
+        else if (!this.refused && (reason === Reason.BUSY || reason === Reason.FROZEN))
             this.why = {status: "ABORTED", text: `conflicts with other transactions or a snapshot; nothing was changed; ${tried}`};
         else if (!this.refused && reason === Reason.MEMORY)
             this.why = {status: "RESOURCE_EXHAUSTED", node, text: `${title}: no room for the transaction; ${tried}`};

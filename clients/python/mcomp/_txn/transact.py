@@ -266,7 +266,9 @@ class Run(Op):
     def _give_up(self) -> None:
         """Nothing was done, and there will be no other attempt."""
         reason, node = self.aborted
-        if not self.refused and reason in IN_THE_WAY:
+        if not self.refused and reason is Reason.FORCED:
+            self.why = Why(Status.ABORTED, f"a request was lost, or a node was too slow; attempts: {self.attempts}")
+        elif not self.refused and reason in IN_THE_WAY:
             self.why = Why(Status.ABORTED, f"conflicts with other transactions or a snapshot; attempts: {self.attempts}")
         elif not self.refused and reason is Reason.MEMORY:
             self.why = Why(Status.RESOURCE_EXHAUSTED, f"no room for the transaction; attempts: {self.attempts}", node)

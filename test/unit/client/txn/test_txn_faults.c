@@ -328,6 +328,7 @@ static void silence_that_ends_is_certain(void **state)
     SCRIPT(1, {.action = FAKE_IGNORE});
     assert_int_equal(mcomp_txn_commit(txn, 0, &result, &fixture.error), MCOMP_ABORTED);
     assert_int_equal(result.outcome, MCOMP_TXN_CONFLICT);
+    assert_non_null(strstr(fixture.error.text, "a request was lost"));
     wait_until_unprepared();
     assert_int_equal(peek_word(K), 2);
     mcomp_txn_end(txn);
