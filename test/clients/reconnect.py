@@ -4,6 +4,7 @@
 serve as clients: each prints five bytes of node 1."""
 
 import contextlib
+import itertools
 import pathlib
 import select
 import socket
@@ -90,10 +91,12 @@ class Reconnect(unittest.TestCase):
         self.commands |= {"asyncio": [*self.commands["python"], "asyncio"], "c": [program("default_grid")]}
 
     def start_client(self, grid: ReplicatedGrid, name: str, *ports: int) -> subprocess.Popen[str]:
-        """Starts a client that looks for the two processes of node 1 at these ports."""
+        """Starts a client that looks for the two processes of node 1 at these ports. It cannot reach the other nodes.
+        If it could, its search for a new address of node 1 would add a handshake every few seconds."""
         text = pathlib.Path(grid.config).read_text(encoding="utf-8")
-        for side, port in enumerate(ports):
-            text = text.replace(f':{grid.address(1, side)[1]}"', f':{port}"')
+        for node, side in itertools.product(range(grid.nodes), (HOME, SECOND)):
+            port = ports[side] if node == 1 else self.enterContext(contextlib.closing(Port())).number
+            text = text.replace(f':{grid.address(node, side)[1]}"', f':{port}"')
         config = grid.path(f"{name}.cfg")
         pathlib.Path(config).write_text(text, encoding="utf-8")
         client = self.enterContext(
