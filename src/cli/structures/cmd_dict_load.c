@@ -198,8 +198,8 @@ const struct command command_dict_load = {
                    "keys. If there is no such dictionary, it is created. FILE has an entry on each\n"
                    "line, as 'mcomp dict save' writes them, or it is one JSON object, or a table\n"
                    "with two columns: keys and values. At the first wrong line, the command stops\n"
-                   "and says what is wrong. The lines before it are stored, so correct the line\n"
-                   "and run the command again.",
+                   "and says what is wrong. The lines before it are stored, and some later ones if\n"
+                   "only the node refuses it. Correct the line and run the command again.",
     .examples = "  mcomp dict load sessions sessions.jsonl\n"
                 "  mcomp dict load prices prices.csv --header --type real\n"
                 "  jq -c '{key: .id, value: .}' users.json | mcomp dict load users -",
