@@ -21,6 +21,7 @@
  * since eviction last started at the oldest entry, which begins a "lap". */
 #define HAND_KIB_SHIFT 56u
 #define LAP_KIB_MAX (3 * UNITS_ALL * UNIT / 1024)
+#define LAP_CLEARING_BYTES (UNITS_ALL * UNIT)
 
 #define READ_WEIGHT 3u /* Each counted read of a long value adds this to the divisor of its age. */
 
@@ -305,15 +306,16 @@ static uint64_t evict(struct entry_list *list, struct dict_entry_summary *item, 
  *  oldest entry to the newest, and evicts those not read since its last pass. Takes and returns the stored hand.
  *
  *  In plain SIEVE, the hand can stay among the newest entries for ever, evicting each before its first read, while
- *  entries that were once popular fill the cache. So a lap also ends after LAP_KIB_MAX of evictions. */
+ *  entries that were once popular fill the cache. So a lap also ends after LAP_KIB_MAX of evictions. The hand
+ *  clears marks only during the first LAP_CLEARING_BYTES, so that entries have time to be read before that end. */
 static uint64_t evict_until_fits(struct entry_list *list, const struct dict_full_block *full, uint64_t hand,
                                  uint32_t units, struct dict_compaction *compaction)
 {
     const uint64_t version_mask = (UINT64_C(1) << HAND_KIB_SHIFT) - 1;
     uint64_t version = hand & version_mask, lap_bytes = (hand >> HAND_KIB_SHIFT) * 1024;
     sort_entries(list, BY_VERSION, compaction->from);
-    /* After two passes of the hand, only pieces that cannot be evicted remain. */
-    uint32_t next = 0, visits = 2 * list->count;
+    /* After the rest of this lap and two more, only pieces that cannot be evicted remain. */
+    uint32_t next = 0, visits = 3 * list->count;
     /* The entries of a batch can have the same version. */
     while (next < list->count && list->listed[next].version < version)
         next++;
@@ -325,7 +327,7 @@ static uint64_t evict_until_fits(struct entry_list *list, const struct dict_full
             continue;
         while (item->at && !item->was_read && list->units > units)
             lap_bytes += evict(list, choose_victim(list, full, item), compaction) * UNIT;
-        item->was_read = false;
+        item->was_read &= lap_bytes >= LAP_CLEARING_BYTES;
         version = item->version;
     }
     uint64_t lap_kib = (lap_bytes + 1023) / 1024;

@@ -77,4 +77,15 @@ static inline void dict_reads_replace(struct dict_read_bitmap *reads, const stru
         atomic_store_explicit(&reads->piece_reads[i], by->piece_reads[i], memory_order_relaxed);
 }
 
+/** Clears a bitmap. One that was never used is not written, so that it still takes no memory. */
+static inline void dict_reads_reset(struct dict_read_bitmap *reads)
+{
+    static const struct dict_read_bitmap empty;
+    uint64_t used = atomic_load_explicit(&reads->hand, memory_order_relaxed);
+    for (uint32_t i = 0; i < sizeof reads->bits / sizeof *reads->bits; i++)
+        used |= atomic_load_explicit(&reads->bits[i], memory_order_relaxed);
+    if (used)
+        dict_reads_replace(reads, &empty);
+}
+
 #endif

@@ -88,7 +88,11 @@ enum segment_outcome dictionary_create(const struct executor *executor, const st
                                            : stored_length_fits(&dict)  ? 4
                                                                         : 2,
                                   .base = node->base};
-    return segment_execute(node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
+    enum segment_outcome outcome =
+        segment_execute(node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
+    if (outcome == SEGMENT_DONE)
+        cache_reads_reset(node, &dict, structure->offset);
+    return outcome;
 }
 
 struct feature_context {

@@ -275,6 +275,17 @@ class Capacity(LongValueTestCase):
             self.count_hits(b"once%d" % number, 10, 100000)
         self.assertGreater(sum(hits[10:]), 20 * 6 * 0.8, hits)
 
+    def test_only_a_new_cache_forgets_reads(self) -> None:
+        self.open(length=MIB, cache=True)
+        self.count_hits(b"dropped", 210, 3900, gets=2)
+        self.connection.call("write", address=self.part["address"], data=bytes(MIB))
+        del self.part["id"]
+        self.part["id"] = self.open_part(True)["id"]
+        self.count_hits(b"popular", 30, 3900, gets=2)
+        self.open_part(True)
+        self.count_hits(b"once", MIB // 3900, 3900)
+        self.assertEqual(self.count_hits(b"popular", 30, 3900), 30)
+
     def test_a_value_that_is_too_long_for_the_cache(self) -> None:
         self.open(length=MIB, cache=True)
         for key in b"a", b"b", b"c":

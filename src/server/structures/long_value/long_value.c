@@ -111,7 +111,7 @@ enum segment_outcome long_value_store(const struct executor *executor, const str
     if (dict.cache && value->bytes > structure->length / 2) {
         (void)err_set(err, MCOMP_FAILED_PRECONDITION,
                       "the value has %" PRIu32 " bytes, and this cache takes values of up to %" PRIu64
-                      ", half of its size: enlarge the cache with mcomp region grow",
+                      ", half of its size on this node: enlarge the cache with mcomp region grow",
                       value->bytes, structure->length / 2);
         return SEGMENT_UNDONE;
     }

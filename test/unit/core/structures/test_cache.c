@@ -64,6 +64,24 @@ static void test_keeps_entries_that_are_read(void **state)
     region_close(&region);
 }
 
+/** The hand may pass a new entry just before it starts over. That must not evict an entry that is read regularly. */
+static void test_keeps_entries_that_become_popular(void **state)
+{
+    (void)state;
+    struct region region;
+    open_cache(&region);
+    const uint32_t rounds = 50, per_round = 10, unread_per_round = 2000; /* The cache holds about 7,000. */
+    for (uint32_t round = 0; round < rounds; round++) {
+        for (uint32_t i = 0; i < per_round; i++)
+            put(&region, round * per_round + i);
+        for (uint32_t i = 0; i < (round + 1) * per_round; i++)
+            assert_true(get(&region, i));
+        for (uint32_t i = 0; i < unread_per_round; i++)
+            put(&region, (round + 1) * unread_per_round + i);
+    }
+    region_close(&region);
+}
+
 /** Entries that were read long ago are evicted in favor of those that are read now. */
 static void test_evicts_entries_read_long_ago(void **state)
 {
@@ -159,8 +177,8 @@ static void test_hit_ratio(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_keeps_entries_that_are_read), cmocka_unit_test(test_evicts_entries_read_long_ago),
-        cmocka_unit_test(test_drops_the_oldest_if_none_is_read), cmocka_unit_test(test_keeps_overwritten_entries),
-        cmocka_unit_test(test_hit_ratio)};
+        cmocka_unit_test(test_keeps_entries_that_are_read),       cmocka_unit_test(test_evicts_entries_read_long_ago),
+        cmocka_unit_test(test_drops_the_oldest_if_none_is_read),  cmocka_unit_test(test_keeps_overwritten_entries),
+        cmocka_unit_test(test_keeps_entries_that_become_popular), cmocka_unit_test(test_hit_ratio)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
