@@ -134,6 +134,8 @@ class Doctor(unittest.TestCase):
                 self.assertEqual(found.get("clocks"), [("ok", "synchronized")])
                 self.assertEqual((code, found["servers"][0][0]), (1, "bad"))
                 self.assertNotIn("network", found)
+                self.assertIn("read its log", found["servers"][0][1])
+                self.assertRegex(found["skipped"][0][1], "^capacity, dictionaries, .* not checked")
             with_timeout_option(self, check)
 
     def test_one_cause_makes_one_finding(self) -> None:

@@ -306,7 +306,8 @@ static uint32_t check_answers(struct doctor *doctor, const struct patient *patie
             find_at(doctor, i, GRADE_BAD, "servers", "%s. The other process has not taken over: check both machines for disks that hang, and run "
                     "'mcomp copies', which shows failed journals", patients[i].error.text);
         else if (patients[i].status != MCOMP_OK && !(is_down(&patients[i]) && process_survey_explain_outage(&doctor->survey, i, &doctor->findings)))
-            find_at(doctor, i, GRADE_BAD, "servers", "%s", patients[i].error.text);
+            find_at(doctor, i, GRADE_BAD, "servers", "%s%s", patients[i].error.text,
+                    is_down(&patients[i]) ? ". Check that mcompd runs there, and read its log" : "");
     }
     if (well + denied == count)
         find(doctor, GRADE_OK, "servers", "%" PRIu32 " of %" PRIu32 " answer", count, count);
@@ -859,9 +860,13 @@ static void take_structure(void *arg, enum structure_grade grade, const char *ch
 /** Only if all nodes serve their bytes: each question to another one would take until its time-out. */
 static void check_structures(struct doctor *doctor, const struct patient *patients, uint32_t count, bool sees_all_regions)
 {
+    uint32_t serving = 0;
     for (uint32_t i = 0; i < count; i++)
-        if (!is_serving(&patients[i]))
-            return;
+        serving += is_serving(&patients[i]);
+    if (serving > 0 && serving < count)
+        find(doctor, GRADE_HINT, "skipped", "capacity, dictionaries, queues and logs are not checked until all nodes serve their data");
+    if (serving < count)
+        return;
     const char *refusals[GRID_NODES_MAX] = {NULL};
     for (uint32_t i = 0; i < count; i++)
         refusals[i] = doctor->growth[i].problem[0] ? doctor->growth[i].problem : NULL;

@@ -247,9 +247,9 @@ static enum mcomp_status check_jobs(struct checker *checker, const struct mcomp_
         return status == MCOMP_DATA_LOSS ? MCOMP_OK : status;
     if (opening.jobs.failed)
         report(checker, STRUCTURE_GRADE_HINT, STRUCTURE_QUEUE,
-               "%s has %" PRIu64 " failed jobs: 'mcomp jobs list %s' shows them, and 'mcomp jobs retry %s' "
+               "%s has %" PRIu64 " failed job%s: 'mcomp jobs list %s' shows such jobs, and 'mcomp jobs retry %s' "
                "queues them again",
-               region->name, opening.jobs.failed, name, name);
+               region->name, opening.jobs.failed, opening.jobs.failed == 1 ? "" : "s", name, name);
     return MCOMP_OK;
 }
 
