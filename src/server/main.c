@@ -212,7 +212,7 @@ int main(int argc, char **argv)
         .arg = &own,
     };
     struct daemon_options given;
-    process_limit_arenas();
+    process_tune_malloc();
     int code = daemon_parse(&program, argc, argv, &given);
     if (code != DAEMON_GO_ON)
         return code;

@@ -12,6 +12,7 @@
 /* Maximum ping interval, so that a server resumed after `docker pause` pings before it is declared hung. */
 #define PING_INTERVAL_S 5.
 #define TRIM_INTERVAL_S 10.
+#define ARENA_SPARE_BYTES (8u << 20)
 
 static void gateway_stopped_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
 {
@@ -77,12 +78,17 @@ static void trim_cb(struct ev_loop *loop UNUSED, ev_timer *watcher UNUSED, int e
 #endif
 }
 
-void process_limit_arenas(void)
+void process_tune_malloc(void)
 {
 #ifdef __GLIBC__
     cpu_set_t cpus;
     if (!getenv("MALLOC_ARENA_MAX") && sched_getaffinity(0, sizeof cpus, &cpus) == 0)
         (void)mallopt(M_ARENA_MAX, CPU_COUNT(&cpus));
+    /* Freeing a mapped block raises M_TRIM_THRESHOLD to twice its size. Setting that with mallopt() would keep glibc
+     * from raising the thresholds further for longer messages. */
+    void *block = malloc(ARENA_SPARE_BYTES / 2);
+    __asm__("" : : "r"(block) : "memory"); /* The compiler would otherwise omit both calls. */
+    free(block);
 #endif
 }
 

@@ -29,7 +29,8 @@ void process_start(struct process *process);
 void process_stop(struct process *process);
 
 /** Limits malloc() to one arena per CPU. glibc would use eight, and malloc_trim() leaves the free megabytes at the end
- *  of each. Call this before any thread starts. */
-void process_limit_arenas(void);
+ *  of each. Lets each arena keep enough free memory for several long messages, which would otherwise cause page
+ *  faults. Call this before any thread starts. */
+void process_tune_malloc(void);
 
 #endif
