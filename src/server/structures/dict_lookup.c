@@ -186,6 +186,23 @@ _Static_assert(2 * DICT_BLOCK_BYTES + DICT_MOVED_SLOTS_MAX * DICT_WORD_BYTES + D
                    DICTIONARY_MESSAGE_BYTES_MIN,
                "all of it fits into one record");
 
+/** Lists what run_free_space() needs locked, and returns the number of spans. Without a target block `to`, as in a full
+ *  cache, no slot moves. Locking the table would then stop all other keys, at a cost that grows with the region. */
+static uint32_t list_compaction_spans(const struct dict_lookup *lookup, uint32_t to, struct step_span *span)
+{
+    const struct dict *dict = &lookup->dict;
+    uint64_t offset = lookup->structure->offset;
+    if (to == DICT_NO_BLOCK) {
+        /* Every change to a queue excludes the others through its header. */
+        span[0] = (struct step_span){offset, DICT_HEADER_BYTES, dict->attempts != 0};
+        return 1 + dict_lookup_spans(lookup, span + 1, true);
+    }
+    span[0] = (struct step_span){offset, dict_table_end(dict), true};
+    span[1] = (struct step_span){offset + dict_block_offset(dict, lookup->block), DICT_BLOCK_BYTES, true};
+    span[2] = (struct step_span){offset + dict_block_offset(dict, to), DICT_BLOCK_BYTES, true};
+    return 3;
+}
+
 /** Collects the unreferenced long values and the removed jobs that have pieces in the full block or in the destination
  *  block. */
 static enum segment_outcome find_garbage(struct compaction_state *state)
@@ -283,17 +300,10 @@ enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, cons
     state->to = stays_in_block
                     ? DICT_NO_BLOCK
                     : dict_choose_target_block(&lookup->dict, lookup->block, lookup->hash, read_candidate, state);
-    uint64_t offset = lookup->structure->offset, block_at = offset + dict_block_offset(&lookup->dict, lookup->block);
+    uint64_t block_at = lookup->structure->offset + dict_block_offset(&lookup->dict, lookup->block);
     struct dict_read_bitmap *reads = cache_reads_of(executor->node, &lookup->dict, block_at);
-    struct segment_step step = {
-        .span = {{offset, dict_table_end(&lookup->dict), true}, {block_at, DICT_BLOCK_BYTES, true}},
-        .span_count = 2,
-        .store_bytes = DICTIONARY_MESSAGE_BYTES_MIN,
-        .run = run_free_space,
-        .arg = state};
-    if (state->to != DICT_NO_BLOCK)
-        step.span[step.span_count++] =
-            (struct step_span){offset + dict_block_offset(&lookup->dict, state->to), DICT_BLOCK_BYTES, true};
+    struct segment_step step = {.store_bytes = DICTIONARY_MESSAGE_BYTES_MIN, .run = run_free_space, .arg = state};
+    step.span_count = list_compaction_spans(lookup, state->to, step.span);
     struct segment_items items = {.step = &step};
     struct lane_view view;
     state->compaction.referenced_count = 0;

@@ -317,6 +317,25 @@ class Failures(MultiStepTestCase):
                 self.assertEqual(self.call_ok("execute_steps", **last)["steps"][0]["sum"], {"integer": 200})
                 self.assert_applied(200)
 
+    def test_eviction_does_not_lock_the_table(self) -> None:
+        """A prepared transaction has read the table of slots, so whatever locks that for writing waits for ever."""
+        grid = self.enterContext(Grid(nodes=2, segment_size=4 * MIB, start=False))
+        grid.start(0)
+        self.open(grid, cache=True)
+
+        def fill(prefix: bytes, length: int) -> None:
+            for number in range(3 * MIB // length):
+                self.commit(self.step(DICT, "dict_put", key=b"%s %d" % (prefix, number), value={"data": bytes(length)}))
+
+        fill(b"first", 3000)
+        session = txn.Session(self.connection)
+        vote = session.prepare(1, [(0, session.id(1)), (1, session.id(1))], reads=[txn.read(DICT + 8 * KIB)])
+        self.assertEqual(txn.said(vote), "PREPARED")
+        for prefix, length in (b"short", 3000), (b"long", 20000):
+            fill(prefix, length)
+            self.assertEqual({key.split()[0] for key in self.scan(DICT)} & {b"first", prefix}, {prefix})
+        self.assertEqual(txn.said(session.resolve(1)), "PREPARED")
+
     def test_steps_wait_for_a_prepared_transaction(self) -> None:
         """The prepared transaction has locked lines in the structure of a later step."""
         grid = self.enterContext(Grid(nodes=2, segment_size=4 * MIB, start=False))
