@@ -35,6 +35,8 @@ REQUEST_BYTES_MAX = 1 << 20  # a node hands much longer requests to a worker thr
 SHORT_BYTES_MAX = 4000  # longer values go into transactions, without a copy
 HEADER_BYTES_MAX = 64  # of a request's fields other than its keys or items
 KEY_HEADERS = [b"\x12" + wire.varint(length) for length in range(KEY_BYTES_MAX + 1)]
+KEY_LENGTHS = frozenset(range(1, KEY_BYTES_MAX + 1))
+KEY_FIELD_BYTES_MAX = len(KEY_HEADERS[-1]) + KEY_BYTES_MAX
 
 
 class _RoundOp(PlainOp):
@@ -75,6 +77,11 @@ def _round_results(op: Op) -> list[Any]:
     return results
 
 
+def _select(items: list[Any], indexes: list[int]) -> list[Any]:
+    """Returns the items at these indexes, which must ascend. The result may be `items` itself."""
+    return items if len(indexes) == len(items) else [items[index] for index in indexes]
+
+
 class _Batch:
     """One call. `fields` has the serialized field of each key in `keys`, and `suffix` ends each request. Keys are
     identified by their index."""
@@ -99,9 +106,7 @@ class _Batch:
         retries = NO_RETRIES
         while layout is None or queues:
             if layout is None or layout is not entries.layout:
-                pending = (
-                    [index for _, indexes in queues for index in indexes] if layout else list(range(len(self.keys)))
-                )
+                pending = sorted(i for _, indexes in queues for i in indexes) if layout else list(range(len(self.keys)))
                 layout = entries.layout or (yield from entries.get_layout())
                 queues = self._split(layout, pending)
             requests = [self._build_request(part, indexes[:KEYS_MAX]) for part, indexes in queues]
@@ -131,12 +136,13 @@ class _Batch:
 
     def _build_request(self, part: PartLocation, indexes: list[int]) -> tuple[Question, int]:
         """Returns a request for as many of the keys as fit, at least one, and their number."""
-        grid, all_fields = self.entries.grid, self.fields
+        grid = self.entries.grid
         node = part.address // grid.config.segment_size
         limit = min(get_max_message(grid, node), REQUEST_BYTES_MAX) - HEADER_BYTES_MAX
-        fields = [all_fields[index] for index in indexes]
-        if sum(map(len, fields)) > limit:
-            del fields[max(1, bisect.bisect_right(list(itertools.accumulate(map(len, fields))), limit)) :]
+        fields = _select(self.fields, indexes)
+        may_exceed = self.kind == wire.DICT_PUT_MANY or len(fields) * KEY_FIELD_BYTES_MAX > limit
+        if may_exceed and sum(map(len, fields)) > limit:
+            fields = fields[: max(1, bisect.bisect_right(list(itertools.accumulate(map(len, fields))), limit))]
         body = b"".join((part.field, *fields, self.suffix))
         parser = parse_values if self.kind == wire.DICT_GET_MANY else None
         return Question(node, self.kind, body, 0, parser), len(fields)
@@ -166,10 +172,10 @@ class _GetBatch(_Batch):
 
     def consume(self, found: Any, indexes: list[int]) -> Steps[int]:
         yield from ()
-        names, values = self.names, self.values
-        for index, value in zip(indexes, found):
+        values = self.values
+        for name, value in zip(_select(self.names, indexes), found):
             if value is not None:
-                values[names[index]] = decode(value) if type(value) is Value else value
+                values[name] = decode(value) if type(value) is Value else value
         return len(found)
 
 
@@ -233,7 +239,7 @@ def _encode_keys(entries: DictOps, names: Iterable[Any]) -> list[bytes]:
     if entries.keys is str:
         try:
             keys = list(map(str.encode, names))
-            if all(keys) and max(map(len, keys)) <= KEY_BYTES_MAX:
+            if KEY_LENGTHS.issuperset(map(len, keys)):
                 return keys
         except TypeError:
             pass

@@ -4,6 +4,7 @@ library would copy each value three times, and spend more on a short one than th
 
 from __future__ import annotations
 
+import struct
 from typing import Any
 
 from .._base import wire
@@ -12,6 +13,7 @@ from .values import DATA_TAG, TEXT_TAG
 
 COPIED_BYTES_MAX = 32768  # a shorter result is copied first, since bytes are faster to slice than a memoryview
 DictEntry = wire.MESSAGES["mcomp.v1.DictEntry"]
+_unpack_four_bytes = struct.Struct("4B").unpack_from
 
 
 def parse_values(result: wire.Buffer) -> list[Any]:
@@ -26,28 +28,33 @@ def parse_values(result: wire.Buffer) -> list[Any]:
             size, begin = data[at + 1], at + 2
             if size > 0x7F:
                 size, begin = take_varint(data, at + 1, end)
+                if begin < 0:
+                    raise wire.Malformed("truncated entry")
             at = begin + size
-            if not 0 < at <= end:
+            if at > end:
                 raise wire.Malformed("truncated entry")
-            if size < 4 or data[begin] != 0x12:
+            if size < 4:
                 values.append(_parse_entry(data[begin:at]) if size else None)
                 continue
-            value_size, tag_at = data[begin + 1], begin + 2
-            if value_size < 0x80:
-                length, start = data[begin + 3], begin + 4
+            field, value_size, tag, length = _unpack_four_bytes(data, begin)
+            if value_size < 0x80 or field != 0x12:
+                start, header_size = begin + 4, 2
             else:
                 value_size, tag_at = take_varint(data, begin + 1, at)
                 length, start = take_varint(data, tag_at + 1, at)
-            tag, stop = data[tag_at], start + length
-            if not stop == tag_at + value_size <= at or (tag != TEXT_TAG and tag != DATA_TAG):
-                values.append(_parse_entry(data[begin:at]))
-            elif tag == DATA_TAG:
-                values.append(data[start:stop] if is_copy else bytes(data[start:stop]))
-            else:
+                tag, header_size = data[tag_at], start - tag_at
+            stop = start + length
+            if field != 0x12 or header_size + length != value_size or stop > at:
+                tag = 0
+            if tag == TEXT_TAG:
                 try:
                     values.append(data[start:stop].decode() if is_copy else str(data[start:stop], "utf-8"))
                 except UnicodeDecodeError:
                     values.append(bytes(data[start:stop]))
+            elif tag == DATA_TAG:
+                values.append(data[start:stop] if is_copy else bytes(data[start:stop]))
+            else:
+                values.append(_parse_entry(data[begin:at]))
     except IndexError:
         raise wire.Malformed("truncated entry") from None
     return values
