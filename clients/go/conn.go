@@ -178,6 +178,10 @@ func (c *conn) submit(r *request) (isAlone bool) {
 
 // wait returns when the request was answered, when the connection is lost, or when ctx ends. From then on nobody touches the caller's memory.
 func (c *conn) wait(ctx context.Context, r *request) {
+	if ctx.Done() == nil { // a receive is much cheaper than a select
+		<-r.done
+		return
+	}
 	select {
 	case <-r.done:
 	case <-ctx.Done():

@@ -108,7 +108,8 @@ func (g *Grid) transactWith(ctx context.Context, op string, items []Item, epochs
 
 func (g *Grid) transactItems(ctx context.Context, op string, items []Item, epochs epochs) error {
 	most, waitMs := uint64(math.MaxUint64), uint32(0)
-	for _, item := range items {
+	for i := range items {
+		item := &items[i]
 		if item.kind == attempts {
 			most = item.delta
 		}
@@ -128,7 +129,12 @@ func (g *Grid) transactItems(ctx context.Context, op string, items []Item, epoch
 	if wrong := g.check(items); wrong != nil {
 		return fail(wrong, NotDone)
 	}
-	t := &transaction{items: items, shares: g.addSteps(g.split(nil, items), items), waitMs: waitMs, epochs: epochs}
+	memory := new(struct { // one allocation, since most transactions have one share
+		transaction
+		first [1]share
+	})
+	t := &memory.transaction
+	t.items, t.shares, t.waitMs, t.epochs = items, g.addSteps(g.split(memory.first[:0], items), items), waitMs, epochs
 	if wrong := t.check(g.config.MaxMessage); wrong != nil {
 		return fail(wrong, NotDone)
 	}
@@ -197,19 +203,17 @@ func (g *Grid) attempt(ctx context.Context, t *transaction, most uint64, longest
 }
 
 func (t *transaction) check(maxMessage uint64) *Error {
-	for _, s := range t.shares {
-		bytes := uint64(0)
-		for _, p := range s.parts {
-			bytes += p.length()
+	steps := 0
+	for i := range t.shares {
+		s, bytes := &t.shares[i], uint64(0)
+		steps += len(s.steps)
+		for j := range s.parts {
+			bytes += s.parts[j].length()
 		}
 		if len(s.parts) > rangesMax || bytes > maxMessage {
 			return s.node.failf(InvalidArgument, nil, "the transaction has %d ranges and %d bytes on one node; the maximum is %d and %d", len(s.parts), bytes,
 				rangesMax, maxMessage)
 		}
-	}
-	steps := 0
-	for _, s := range t.shares {
-		steps += len(s.steps)
 	}
 	if steps > 0 && t.waitMs > 0 {
 		return failf(InvalidArgument, "a transaction that changes dictionaries, queues or logs cannot wait: leave out Wait, or those")
