@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Detects unknown and misplaced options. Programs may pass objects that have other properties too, so these cause only
 // a warning, unless ignoring them would store or return the wrong data.
+import {Epochs} from "./epochs.js";
 import {editDistance} from "./suggest.js";
 import {warnOnce} from "./warnings.js";
 
@@ -124,17 +125,17 @@ function reportUnknown(call: string, options: Record<string, unknown>, name: str
     }
 }
 
+/** Returns true for an object that is the value of an option, rather than a set of options. */
+function isMisplacedValue(value: object): boolean {
+    if (value.constructor === Object) return false; // the usual case, for which the tests below are slow
+    return Array.isArray(value) || value instanceof AbortSignal || value instanceof Date || value instanceof RegExp;
+}
+
 /** Checks that a call's options are an object with only these properties. `next` is the argument after them, if
  *  any: a collection there means that the method is a callback of map() or forEach(). Errors: TypeError. */
 export function checkOptions(call: string, options: unknown, names: readonly string[] = CALL, next?: unknown): void {
     if (typeof next === "object" && Symbol.iterator in Object(next)) return;
-    if (
-        typeof options !== "object" ||
-        Array.isArray(options) ||
-        options instanceof AbortSignal ||
-        options instanceof Date ||
-        options instanceof RegExp
-    ) {
+    if (typeof options !== "object" || (options !== null && isMisplacedValue(options))) {
         const type = typeof options === "object" ? options.constructor.name : typeof options;
         report(
             (BULK_CALLS.test(call) && type !== "AbortSignal") ||
@@ -144,6 +145,7 @@ export function checkOptions(call: string, options: unknown, names: readonly str
         );
         return;
     }
+    if ((options as {epochs?: unknown} | null)?.epochs instanceof Epochs) return; // a region has checked these
     for (const name in options) {
         // the last two are internal
         if (!names.includes(name) && name !== "epochs" && name !== "releaseMs")

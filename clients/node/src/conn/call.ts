@@ -92,6 +92,11 @@ export abstract class Call<Result> implements Timed<Call<unknown>> {
         this.signal = options.signal;
     }
 
+    /** Returns the time from which its timeout counts, or undefined if it has none. */
+    getStartTime(): number | undefined {
+        return this.timeoutMs === Infinity ? undefined : this.deadline - this.timeoutMs;
+    }
+
     /** Do it. Errors: McompError. */
     run(): Promise<Result> {
         return this.operation && isTraced() ? trace(this.describe(this.operation), () => this.make()) : this.make();

@@ -83,14 +83,14 @@ export class Session implements PieceOwner {
     }
 
     /** The node has answered about it. */
-    touch(): void {
-        this.contactAt = now();
+    touch(at = now()): void {
+        this.contactAt = at;
         this.epoch = this.conn.epoch;
     }
 
     /** The node may have forgotten it. */
-    get isDoubtful(): boolean {
-        const idle = now() - this.contactAt;
+    isDoubtful(time: number): boolean {
+        const idle = time - this.contactAt;
         return idle > IDLE || (idle > LOST && (this.epoch !== this.conn.epoch || this.conn.state !== "ready"));
     }
 }
@@ -111,11 +111,11 @@ export class SessionPool {
     }
 
     /** One with a free lane. Doubtful ones that nothing is under way in are asked for anew. */
-    private findOpen(): Session | undefined {
+    private findOpen(time = now()): Session | undefined {
         for (const session of this.sessions) {
             if (session.state !== "open" || session.free.length === 0)
                 continue;
-            if (!session.isDoubtful)
+            if (!session.isDoubtful(time))
                 return session;
             if (session.busy === 0)
                 session.ask();
@@ -146,8 +146,8 @@ export class SessionPool {
     }
 
     /** A free lane at its next sequence; undefined: there is none now. */
-    find(): Lane | undefined {
-        const session = this.findOpen(), lane = session?.free.pop();
+    find(time = now()): Lane | undefined {
+        const session = this.findOpen(time), lane = session?.free.pop();
         if (lane) {
             session!.busy++;
             lane.sequence++;

@@ -177,28 +177,28 @@ export abstract class Structure extends BackingRegions {
         const {context, defaultMs} = this.access,
             operation = operationName(step.case!),
             key = options.hash ?? keyOf(step);
-        const startedAt = now(),
-            waitEnd = options.waitMs ? startedAt + options.waitMs : 0;
+        const waitEnd = options.waitMs ? now() + options.waitMs : 0;
         // Most calls need one request, so the options get their deadline only when there are more.
         for (let retries: Retries | undefined; ; ) {
             let location = this.cachedLocation(key);
             if (!location) {
-                options = withDeadline(options, defaultMs, startedAt);
+                options = withDeadline(options, defaultMs);
                 location = await this.locate(key, options);
             }
             // opening the queue, or following it when it moves, counts toward the wait
             if (waitEnd) options = {...options, waitMs: Math.max(0, waitEnd - now())};
-            const work = new StepWork(location, [step], options);
+            const work = new StepWork(location, [step], options),
+                run = new Run(context, work, options, defaultMs, false, operation);
             try {
-                if (await new Run(context, work, options, defaultMs, false, operation).run()) return work.result!;
+                if (await run.run()) return work.result!;
             } catch (error) {
                 this.invalidateIfMoved(location, error);
-                options = withDeadline(options, defaultMs, startedAt);
+                options = withDeadline(options, defaultMs, run.getStartTime());
                 await (retries ??= new Retries(context, options, defaultMs)).pause(error);
                 continue;
             }
             if (work.refusal !== Refusal.FULL) throw new StepRefusedError(work.refusal);
-            options = withDeadline(options, defaultMs, startedAt);
+            options = withDeadline(options, defaultMs, run.getStartTime());
             await this.grow(location, options);
             this.invalidate(location);
             await (retries ??= new Retries(context, options, defaultMs)).pause(`${this.name} is full`);

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Fast path for a single-node transaction that commits at once. On any other outcome, an Attempt takes over the request
 // as if it had sent it.
-import {now} from "../base/context.js";
 import type {Why} from "../base/errors.js";
 import type {Connection} from "../conn/connection.js";
 import type {Piece} from "../conn/piece.js";
@@ -26,8 +25,9 @@ export class FastPath implements TxnOwner {
         private readonly user: FastPathUser,
         private readonly conn: Connection,
         private readonly lane: Lane,
+        startedAt: number,
     ) {
-        this.deadline = executeEnd(now(), user.deadline);
+        this.deadline = executeEnd(startedAt, user.deadline);
         this.piece = new TxnPiece(this, 0, "EXECUTE", user.plan.shares[0]!.bytes);
         this.piece.deadline = this.deadline;
         conn.append(this.piece);
@@ -55,7 +55,7 @@ export class FastPath implements TxnOwner {
     }
 
     pieceDone(): void {
-        this.lane.session.touch();
+        this.lane.session.touch(this.conn.touchedAt); // saves reading the clock for each response
         this.conn.sessions.give(this.lane, true);
         this.user.executed();
     }

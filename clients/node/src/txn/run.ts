@@ -72,14 +72,15 @@ export class Run extends Call<boolean> implements FastPathUser, LaneWaiter {
     // ---- attempts ----
 
     private try(): void {
-        const {shares} = this.plan, conn = shares.length === 1 ? this.context.conn(shares[0]!.node) : undefined, lane = conn?.sessions.find();
+        const {shares} = this.plan, conn = shares.length === 1 ? this.context.conn(shares[0]!.node) : undefined;
+        const time = now(), lane = conn?.sessions.find(time);
         if (lane) {
             this.waitsAt = undefined;
             this.attempts++;
             this.plan.forget();
             if (this.waitMs > 0)
                 conn!.sessions.park(lane);
-            this.fast = new FastPath(this, conn!, lane);
+            this.fast = new FastPath(this, conn!, lane, time);
             this.wakeBy(this.fast.deadline);
         } else {
             this.tryAll();

@@ -28,9 +28,11 @@ export class AsciiValue {
 }
 
 /** Returns the content of a Value without converting it, or undefined for a number. */
-export function contentOf(stored: {readonly value?: unknown} | undefined): Content | undefined {
-    const content = stored instanceof AsciiValue ? stored.text : stored?.value;
-    return typeof content === "string" || content instanceof Uint8Array ? content : undefined;
+export function contentOf(
+    stored: {readonly text?: string; readonly value?: Content | bigint | number | undefined} | undefined,
+): Content | undefined {
+    const content = stored?.text ?? stored?.value;
+    return typeof content === "string" || typeof content === "object" ? content : undefined;
 }
 
 export function totalLength(contents: readonly Content[]): number {
