@@ -145,4 +145,8 @@ static ALWAYS_INLINE enum segment_outcome step_retry_loop(const struct executor 
     return SEGMENT_BUSY;
 }
 
+/** Prefixes an error with the key of a dictionary step, and returns its code. The step's index would not help the user,
+ *  because clients split a batch into several transactions. */
+enum mcomp_status step_wrap_error(const struct step *step, struct err *err);
+
 #endif

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/hot_path.h"
+#include "base/text.h"
 #include "base/varint.h"
 #include "net/wire/key.h"
 #include "server/request/request.h"
@@ -300,8 +301,18 @@ HOT_PATH enum mcomp_status step_parse(const struct node *node, const Mcomp__V1__
     if (value_bytes <= DICT_VALUE_BYTES_MAX || step->dict.kind == DICT_APPEND ||
         value_bytes <= long_value_max_bytes(node))
         return MCOMP_OK;
-    return err_set(err, MCOMP_INVALID_ARGUMENT,
-                   "a value of %" PRIu32 " bytes: with server.max_message = %" PRIu64 ", values have up to %" PRIu64
-                   ". Use 2MiB or more",
-                   value_bytes, node->max_message, long_value_max_bytes(node));
+    (void)err_set(err, MCOMP_INVALID_ARGUMENT,
+                  "a value of %" PRIu32 " bytes: with server.max_message = %" PRIu64 ", values have up to %" PRIu64
+                  ". Use 2MiB or more",
+                  value_bytes, node->max_message, long_value_max_bytes(node));
+    return step_wrap_error(step, err);
+}
+
+enum mcomp_status step_wrap_error(const struct step *step, struct err *err)
+{
+    char key[TEXT_QUOTE_BYTES];
+    if (step->job.kind)
+        return err->code;
+    text_escape(key, sizeof key, (const char *)step->dict.key, step->dict.key_bytes);
+    return err_wrap(err, err->code, "key \"%s\"", key);
 }

@@ -296,6 +296,19 @@ class Capacity(LongValueTestCase):
         self.assertEqual(response["status"], "FAILED_PRECONDITION")
         self.assertIn("region grow", response["message"])
 
+    def test_error_names_the_key_of_a_value_that_is_too_long(self) -> None:
+        self.open(length=MIB, cache=True, server='max_message = "768KiB"')
+        for length, status in (MIB // 2 + 1, "FAILED_PRECONDITION"), (765 * KIB, "INVALID_ARGUMENT"):
+            for key, shown in (b"page:7", "page:7"), (b"\x1b\0\xff", r"\\x1b\\x00\\xff"), (b"k" * 1024, r"k+\.\.\."):
+                steps = [
+                    {"part": self.part, "dict_put": {"key": name, "value": {"data": bytes(size)}}}
+                    for name, size in ((b"short", 1), (key, length))
+                ]
+                response = self.connection.call("execute_steps", items={"steps": steps})
+                self.assertEqual(response["status"], status)
+                self.assertRegex(response["message"], f'key "{shown}": .* {length} bytes')
+        self.assertEqual(self.scan(), {})
+
     def test_value_must_fit_into_max_message(self) -> None:
         self.open(server='max_message = "256KiB"')
         step = {"part": self.part, "dict_put": {"key": b"x", "value": {"data": bytes(253 * KIB)}}}

@@ -147,8 +147,11 @@ static enum segment_outcome store_pieces(const struct executor *executor, struct
     struct dict_value *value = value_of(step);
     uint64_t owner;
     enum segment_outcome outcome = choose_owner(executor, step, &owner, err);
-    if (outcome == SEGMENT_DONE)
-        outcome = long_value_store(executor, &step->structure, id, owner, value, stored, &step->is_full, err);
+    if (outcome != SEGMENT_DONE)
+        return outcome;
+    outcome = long_value_store(executor, &step->structure, id, owner, value, stored, &step->is_full, err);
+    if (outcome == SEGMENT_UNDONE && err->code == MCOMP_FAILED_PRECONDITION)
+        (void)step_wrap_error(step, err);
     if (outcome != SEGMENT_DONE)
         return outcome;
     if (step->is_full)
