@@ -32,6 +32,13 @@ static int undo_log = -1;
 static int delay_ms;
 static int controls = -1; /* the directory $MCOMP_TEST_DISK */
 
+/** Reports errno first, because a silent abort would look like a crash of the server under test. */
+static _Noreturn void abort_on_undo_error(void)
+{
+    perror("weak_disk: cannot update the undo log in $MCOMP_TEST_DISK; check its free space");
+    abort();
+}
+
 __attribute__((constructor)) static void open_undo_log(void)
 {
     const char *directory = getenv("MCOMP_TEST_DISK");
@@ -68,12 +75,12 @@ static void save_old_bytes(int journal, uint64_t offset, uint64_t length)
     int fd = open(link, O_RDONLY | O_CLOEXEC); /* the journal's descriptor may be write-only */
     uint64_t *record = malloc(2 * sizeof *record + length);
     if (!record)
-        abort();
+        abort_on_undo_error();
     record[0] = offset;
     record[1] = length;
     if (pread(fd, record + 2, length, (off_t)offset) != (ssize_t)length ||
         write(undo_log, record, 2 * sizeof *record + length) != (ssize_t)(2 * sizeof *record + length))
-        abort();
+        abort_on_undo_error();
     close(fd);
     free(record);
 }
@@ -111,7 +118,7 @@ static int sync_file(long call, int fd)
         (void)poll(NULL, 0, delay_ms);
     int rc = (int)syscall(call, fd);
     if (journal && rc == 0 && ftruncate(undo_log, 0) != 0)
-        abort();
+        abort_on_undo_error();
     return rc;
 }
 
