@@ -164,7 +164,9 @@ class MigrationTrigger:
 
 
 @contextlib.contextmanager
-def start_mcomp(threads: int, disk: str | None, is_lazy: bool = False) -> Iterator[Server]:
+def start_mcomp(
+    threads: int, disk: str | None, is_lazy: bool = False, cache_size: str = CACHE_SIZE
+) -> Iterator[Server]:
     """Starts three nodes. With `disk`, this is the production setup, or with `is_lazy` just a journal that is synced
     once a second.
     Each structure is on one node, as the peers have one server."""
@@ -180,7 +182,7 @@ def start_mcomp(threads: int, disk: str | None, is_lazy: bool = False) -> Iterat
         grid = stack.enter_context(
             kind(stack.enter_context(tempfile.TemporaryDirectory(dir=disk)), **options) if disk else Grid(**options)
         )
-        grid.mcomp("dict", "create", "cache", CACHE_SIZE, "--cache")
+        grid.mcomp("dict", "create", "cache", cache_size, "--cache")
         migration = MigrationTrigger(grid)
         server = Server(
             "mcomp",
