@@ -271,6 +271,11 @@ uint64_t dict_piece_hash(const struct dict *dict, const struct dict_piece *piece
     return (uint64_t)half << 32 | (uint32_t)(piece->id + piece->number);
 }
 
+uint64_t dict_place_long_id(uint64_t id, uint32_t position)
+{
+    return (uint64_t)(uint32_t)(position * GOLDEN_RATIO_32) << 32 | (uint32_t)id;
+}
+
 /* ---- entries ---- */
 
 /** Result of searching a block for a key. */

@@ -176,6 +176,9 @@ void dict_next_generation(uint8_t header[DICT_HEADER_BYTES]);
 uint64_t dict_hash(const struct dict *dict, const void *key, size_t bytes);
 /** Returns the hash of a piece's key. The pieces of one value are spread evenly over all blocks. */
 uint64_t dict_piece_hash(const struct dict *dict, const struct dict_piece *piece);
+/** Replaces the upper half of a long value's id, so that its pieces have the positions from `position` on. Any range of
+ *  positions is spread evenly over all blocks, even if it covers many values. */
+uint64_t dict_place_long_id(uint64_t id, uint32_t position);
 
 /** Returns the slot of a hash. The low bits of its upper half select one of the original slots, and each doubling
  *  appends one of the top bits. */

@@ -13,6 +13,7 @@
 struct slot {
     _Atomic uint64_t id, offset, length, refused, epoch;
     _Atomic uint64_t was_shortened; /* A lookup has lowered `length`, so only another lookup may raise it. */
+    _Atomic uint32_t next_piece;    /* See structure_table_reserve_pieces(). 0 until its first call. */
 };
 
 struct structure_table {
@@ -68,6 +69,7 @@ static struct slot *find_or_add_slot(struct structure_table *table, uint64_t id,
     store_relaxed(&slot->refused, 0);
     store_relaxed(&slot->epoch, 0);
     store_relaxed(&slot->was_shortened, false);
+    atomic_store_explicit(&slot->next_piece, 0, memory_order_relaxed);
     store_relaxed(&slot->id, id);
     atomic_fetch_add_explicit(&table->additions, 1, memory_order_relaxed);
     return slot;
@@ -126,6 +128,17 @@ void structure_table_count_refusal(struct structure_table *table, uint64_t id, u
     struct slot *slot = table && id ? find_slot(table, id, offset, id) : NULL;
     if (slot)
         atomic_fetch_add_explicit(&slot->refused, 1, memory_order_relaxed);
+}
+
+uint32_t structure_table_reserve_pieces(struct structure_table *table, uint64_t id, uint64_t offset, uint32_t count,
+                                        uint32_t seed)
+{
+    struct slot *slot = table && id ? find_slot(table, id, offset, id) : NULL;
+    if (!slot)
+        return seed;
+    if (atomic_load_explicit(&slot->next_piece, memory_order_relaxed) == 0)
+        atomic_store_explicit(&slot->next_piece, seed, memory_order_relaxed);
+    return atomic_fetch_add_explicit(&slot->next_piece, count, memory_order_relaxed);
 }
 
 bool structure_table_begin_sweep(struct structure_table *table)

@@ -39,6 +39,11 @@ uint64_t structure_table_first_queue_use(struct structure_table *table, uint64_t
 /** Counts a change that the structure refused for lack of space. */
 void structure_table_count_refusal(struct structure_table *table, uint64_t id, uint64_t offset);
 
+/** Reserves `count` consecutive positions for dict_place_long_id(), and returns the first. A structure's positions
+ *  start at `seed`, which should be random. Returns `seed` if `table` is NULL or the structure is not registered. */
+uint32_t structure_table_reserve_pieces(struct structure_table *table, uint64_t id, uint64_t offset, uint32_t count,
+                                        uint32_t seed);
+
 /** Returns true after every so many additions. The caller then removes the structures that no longer exist. Accepts
  *  NULL. */
 bool structure_table_begin_sweep(struct structure_table *table);

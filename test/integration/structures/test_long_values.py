@@ -242,6 +242,24 @@ class Capacity(LongValueTestCase):
         for key, value in found.items():
             self.assertEqual(set(value["data"]), {int(key) % 256})
 
+    def test_long_values_fill_a_cache_evenly(self) -> None:
+        self.open(length=3 * MIB, cache=True)
+        for lengths, batch in ((8000,), 1), ((8000,), 20), ((20000, 50000), 1), ((100000,), 2):
+            with self.subTest(lengths=lengths, batch=batch):
+                self.recreate_cache(3 * MIB)
+                count = 3 * MIB * 3 // 4 * len(lengths) // sum(lengths)
+                values = {b"%d" % key: {"data": bytes(lengths[key % len(lengths)])} for key in range(count)}
+                steps = [{"part": self.part, "dict_put": {"key": key, "value": value}} for key, value in values.items()]
+                for first in range(0, count, batch):
+                    self.call_ok("execute_steps", items={"steps": steps[first : first + batch]})
+                self.assertEqual(values.keys() - self.scan().keys(), set())
+
+    def recreate_cache(self, length: int) -> None:
+        for offset in range(0, length, MIB):
+            self.connection.call("write", address=self.part["address"] + offset, data=bytes(MIB))
+        del self.part["id"]
+        self.part["id"] = self.open_part(True)["id"]
+
     def count_hits(self, prefix: bytes, keys: int, length: int, gets: int = 1) -> int:
         """Gets each key `gets` times, and puts it when it is missing."""
         hits = 0
@@ -278,9 +296,7 @@ class Capacity(LongValueTestCase):
     def test_only_a_new_cache_forgets_reads(self) -> None:
         self.open(length=MIB, cache=True)
         self.count_hits(b"dropped", 210, 3900, gets=2)
-        self.connection.call("write", address=self.part["address"], data=bytes(MIB))
-        del self.part["id"]
-        self.part["id"] = self.open_part(True)["id"]
+        self.recreate_cache(MIB)
         self.count_hits(b"popular", 30, 3900, gets=2)
         self.open_part(True)
         self.count_hits(b"once", MIB // 3900, 3900)

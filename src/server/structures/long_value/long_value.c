@@ -11,6 +11,7 @@
 #include "server/structures/long_value/long_value_refs.h"
 #include "server/structures/long_value/piece_cursor.h"
 #include "server/structures/structure_clock.h"
+#include "server/structures/structure_table.h"
 
 #define REDO_OVERHEAD_BYTES (4u << 10) /* Space that a record needs in addition to the value. */
 
@@ -99,6 +100,17 @@ void long_value_remove(const struct executor *executor, const struct structure_r
     (void)change_pieces(executor, structure, &(struct long_value){*removed, owner}, NULL, 0, &is_full, &ignored);
 }
 
+/** Returns an id that places a value's pieces after those of the cache's previous value. A cache evicts a whole value
+ *  as soon as one block is full, so with random ids it would leave about a third of its space unused. */
+static uint64_t place_in_cache(const struct executor *executor, const struct structure_ref *structure,
+                               const struct dict *dict, uint64_t id, uint32_t bytes)
+{
+    uint32_t count = (bytes + DICT_PIECE_BYTES / 2) / DICT_PIECE_BYTES; /* A short last piece shares its position. */
+    uint32_t position = structure_table_reserve_pieces(executor->node->structures, dict->id, structure->offset, count,
+                                                       (uint32_t)(id >> 32));
+    return dict_place_long_id(id, position);
+}
+
 enum segment_outcome long_value_store(const struct executor *executor, const struct structure_ref *structure,
                                       uint64_t id, uint64_t owner, const struct dict_value *value,
                                       struct long_value *stored, bool *is_full, struct err *err)
@@ -117,6 +129,8 @@ enum segment_outcome long_value_store(const struct executor *executor, const str
     }
     if (!dict.has_pieces)
         outcome = dictionary_require_features(executor, structure, DICT_NEEDS_PIECES, err);
+    if (dict.cache)
+        id = place_in_cache(executor, structure, &dict, id, value->bytes);
     *stored = (struct long_value){{.id = id, .bytes = value->bytes}, owner};
     *is_full = room < value->bytes;
     if (*is_full && outcome == SEGMENT_DONE)

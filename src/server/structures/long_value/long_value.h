@@ -17,8 +17,8 @@ struct long_value {
     uint64_t owner;           /* Hash of the entry's key. */
 };
 
-/** Stores the pieces of a value under a claimed id. Sets *is_full if they do not all fit. Sets *stored before the first
- *  piece, so that the caller can clean up. */
+/** Stores the pieces of a value under a claimed id, whose upper half a cache replaces. Sets *is_full if they do not all
+ *  fit. Sets *stored before the first piece, so that the caller can clean up. */
 MUST_CHECK enum segment_outcome long_value_store(const struct executor *executor, const struct structure_ref *structure,
                                                  uint64_t id, uint64_t owner, const struct dict_value *value,
                                                  struct long_value *stored, bool *is_full, struct err *err);

@@ -20,7 +20,7 @@ static _Atomic uint32_t used_slots;         /* Higher slots have never had a cla
 
 static bool has_id(uint64_t first, uint64_t id)
 {
-    return (id - first) * ID_STRIDE_INVERSE < LONG_CLAIM_IDS;
+    return (uint32_t)((id - first) * ID_STRIDE_INVERSE) < LONG_CLAIM_IDS;
 }
 
 /** Returns a random number. One system call serves many. */

@@ -20,7 +20,8 @@ void long_claim_release(const struct long_claim *claim);
 /** Returns one of the claim's ids. index is below LONG_CLAIM_IDS. */
 uint64_t long_claim_id(const struct long_claim *claim, uint32_t index);
 
-/** Returns true if the id is claimed. A released id is never claimed again. */
+/** Returns true if the id is claimed. Only its lower half counts, so that dict_place_long_id() keeps the claim.
+ *  Another value with the same lower half is merely kept a little longer. */
 bool long_id_is_claimed(uint64_t id);
 
 #endif
