@@ -209,12 +209,11 @@ func (b *batch) addValue(key string, value any) *Error {
 
 // addEntry encodes a DictItem whose Value has `data` in the given field. If the field is 0, data is the encoded Value.
 func (b *batch) addEntry(key string, field protowire.Number, data []byte) *Error {
-	fail := checkKey(key)
-	if fail == nil {
-		fail = b.dict.grid.checkValueBytes(len(data))
-	}
-	if fail != nil {
+	if fail := checkKey(key); fail != nil {
 		return fail
+	}
+	if fail := b.dict.grid.checkValueBytes(len(data)); fail != nil {
+		return failf(fail.Status, "key %q: %s", key, fail.Text)
 	}
 	if len(data) > batchValueMax {
 		b.addItem(key, b.encoded, newPayloadValue(field, data))

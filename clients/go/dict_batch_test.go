@@ -58,6 +58,9 @@ func TestBatches(t *testing.T) {
 			t.Error(i, err)
 		}
 	}
+	if err := d.PutMany(ctx, map[string][]byte{"a": nil, "b": make([]byte, valueBytesMax+1)}); err == nil || !strings.Contains(err.Error(), `key "b"`) {
+		t.Error(err)
+	}
 	if count, err := d.Len(ctx); count != 1 || texts != nil {
 		t.Error(count, texts, err)
 	}

@@ -138,6 +138,17 @@ function encodeBatchKey(entries: DictionaryStore, key: Key): Content {
     return typeof key === "string" && !entries.binary && isAscii(key) ? key : encodeKey(entries, key);
 }
 
+/** Encodes the value of a batch's item. An INVALID_ARGUMENT error names its key. */
+function encodeBatchValue(entries: DictionaryStore, key: Key, value: unknown): ReturnType<typeof encodeInPlace> {
+    try {
+        return encodeInPlace(value, entries.strictValues);
+    } catch (error) {
+        if (!(error instanceof Error) || !hasStatus(error, "INVALID_ARGUMENT")) throw error;
+        const text = typeof key === "string" ? key : new TextDecoder().decode(key);
+        throw fail("INVALID_ARGUMENT", `key ${JSON.stringify(text)}: ${error.message}`);
+    }
+}
+
 /** A single key is iterable too, and would be taken for a list of characters or bytes. */
 function listKeys<K extends Key>(keys: Iterable<K>): K[] {
     if (typeof keys === "string" || keys instanceof Uint8Array || typeof keys?.[Symbol.iterator] !== "function")
@@ -476,7 +487,8 @@ export class Dictionary<Value = unknown, K extends Key = string> {
             throw new TypeError("pass the entries as a Map, an array of [key, value] pairs, or an object");
         for (const entry of (Symbol.iterator in entries ? entries : Object.entries(entries)) as Iterable<unknown>) {
             if (!Array.isArray(entry)) throw new TypeError("each entry must be a pair [key, value]");
-            batch.add(encodeBatchKey(this.store, entry[0] as Key), encodeInPlace(entry[1], this.store.strictValues));
+            const key = entry[0] as Key;
+            batch.add(encodeBatchKey(this.store, key), encodeBatchValue(this.store, key, entry[1]));
         }
         await batch.run(options);
     }

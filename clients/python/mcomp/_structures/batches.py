@@ -18,10 +18,10 @@ from .._conn.ops import Op, Piece, PlainOp, Question
 from .._data.calls import Call, result
 from .._data.regions import Steps
 from .._data.retries import NO_RETRIES
-from ..errors import Error, Outcome, ProtocolError, Status
+from ..errors import Error, InvalidArgument, Outcome, ProtocolError, Status
 from .dict_ops import KEY_BYTES_MAX, DictOps
 from .layout import Layout, PartLocation
-from .long_puts import get_max_message, pack_put, put_long_items
+from .long_puts import get_max_message, name_key, pack_put, put_long_items
 from .requests import REQUEST_NAMES, explain_old_server
 from .stored_values import parse_values
 from .values import DATA_TAG, TEXT_TAG, VALUE_BYTES_MAX, Value, decode, pack
@@ -213,9 +213,11 @@ def pack_items(keys: list[bytes], values: Iterable[Any]) -> list[wire.Packed]:
         kind = type(value)
         content = value if kind is bytes else value.encode() if kind is str else None
         if content is None or (length := len(content)) > VALUE_BYTES_MAX:
-            fields.append(
-                wire.field(b"\x12", wire.field(b"\x0a", key) + wire.field(b"\x12", pack(value, SHORT_BYTES_MAX)))
-            )
+            try:
+                packed = pack(value, SHORT_BYTES_MAX)
+            except InvalidArgument as error:
+                raise name_key(key, error) from None
+            fields.append(wire.field(b"\x12", wire.field(b"\x0a", key) + wire.field(b"\x12", packed)))
             continue
         tag = DATA_TAG if kind is bytes else TEXT_TAG
         if (size := len(key) + length + 6) < 0x80:

@@ -10,7 +10,7 @@ from .._base import wire
 from .._conn.connection import MESSAGE_BYTES_MIN
 from .._data.calls import result, run_plan
 from .._data.regions import Steps
-from ..errors import NotFound
+from ..errors import InvalidArgument, NotFound
 from .dict_ops import DictOps
 from .layout import Layout, PartLocation
 from .parts import STEPS_MAX, Refused, StepPlan, StepShare, pack_step
@@ -83,11 +83,20 @@ def _pop_keys(keys: list[bytes], items: dict[bytes, wire.Rope], max_bytes: int) 
     return popped
 
 
+def name_key(key: bytes, error: InvalidArgument) -> InvalidArgument:
+    """Returns an error that says which item of a batch is invalid."""
+    return InvalidArgument(f"key {key.decode(errors='backslashreplace')!r}: {error}")
+
+
 def put_long_items(entries: DictOps, items: dict[bytes, wire.Rope], suffix: bytes) -> Steps[None]:
     """Stores the items, after checking their sizes. `suffix` has the other fields of each DictPut."""
     config = entries.grid.config
     if config.max_message < 2 * VALUE_BYTES_MAX:
-        pack_step(config, "dict_put", pack_put(max(items.values(), key=len), suffix))
+        longest = max(items, key=lambda key: len(items[key]))
+        try:
+            pack_step(config, "dict_put", pack_put(items[longest], suffix))
+        except InvalidArgument as error:
+            raise name_key(longest, error) from None
     pending = list(reversed(items))
     while pending:
         layout = entries.layout or (yield from entries.get_layout())
