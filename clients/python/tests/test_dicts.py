@@ -207,6 +207,32 @@ class Dictionaries(unittest.TestCase):
         self.assertEqual(list(one), [b"\xff"])
         self.assertRaises(TypeError, one.get, "x")
 
+    def test_open_cache_follows_growth(self) -> None:
+        self.open(segment_size=16 * MIB)
+        for length, batch in (1000, 1), (1000, 500), (20000, 1), (20000, 25), (600000, 1):
+            with self.subTest(length=length, batch=batch):
+                name = f"cache-{length}-{batch}"
+                cache = self.grid.cache(name, MIB)
+                cache["first"] = 1
+                address = self.grid.region(f"dict/{name}").info.address
+                self.real.mcomp("region", "grow", f"dict/{name}", 8 * MIB)
+                items = [(str(key), bytes(length)) for key in range(2 * MIB // length)]
+                for first in range(0, len(items), batch):
+                    if batch == 1:
+                        cache.put(*items[first])
+                    else:
+                        cache.put_many(items[first : first + batch])
+                self.assertEqual(len(cache), len(items) + 1)
+                self.assertEqual(self.grid.region(f"dict/{name}").info.address, address)
+                self.grid.drop_region(f"dict/{name}")
+
+    def test_put_many_names_a_value_that_is_too_long(self) -> None:
+        self.open(server='max_message = "256KiB"')
+        pages = self.grid.dict("pages")
+        for length in 255 * 1024, 300000, MIB + 1:
+            with self.assertRaisesRegex(mcomp.InvalidArgument, "key .big.: a value of"):
+                pages.put_many({"small": bytes(5000), "big": bytes(length)})
+
     def test_dictionary_grows_and_cache_evicts(self) -> None:
         """Without migration, the client extends the region itself."""
         self.open(nodes=1, migration="off")

@@ -10,6 +10,7 @@
 #include "client/regions/remote.h"
 #include "core/regions/entry_copy.h"
 #include "core/structures/dict.h"
+#include "core/structures/stored_length.h"
 #include "mcomp_txn.h"
 
 #define SCAN_BYTES_MAX (UINT64_C(64) << 20)
@@ -112,11 +113,24 @@ static enum mcomp_status finish_grow(const struct region_call *call, const struc
     return is_log ? region_renew_epochs(call, info->address, 1) : MCOMP_OK;
 }
 
-/** Updates the entry copy of a structure, so that its new length survives the loss of the directory. This is optional:
- *  errors are ignored. */
+/** Adds a write of a cache's stored length to `txn`. A cache never reports that it is full, so only this makes its
+ *  clients notice the new size. The write requires that the directory still has the entry, which a restore may undo. */
+static enum mcomp_status write_cache_length(struct mcomp_txn *txn, const struct mcomp *grid,
+                                            const struct region_entry *entry, const uint8_t encoded[REGION_ENTRY_BYTES],
+                                            const struct stored_length *length)
+{
+    enum mcomp_status status =
+        mcomp_txn_compare(txn, region_entry_address(mcomp_size(grid), entry->slot), encoded, REGION_ENTRY_BYTES, NULL);
+    return status == MCOMP_OK ? mcomp_txn_write(txn, length->address + STORED_LENGTH_AT, length, sizeof *length, NULL)
+                              : status;
+}
+
+/** Updates the entry copy of a structure, so that its new length survives the loss of the directory, and the stored
+ *  length of a cache. This is optional: errors are ignored. */
 static void update_entry_copy_after_growth(const struct region_call *call, const struct region_entry *entry)
 {
     const struct mcomp_region_info *info = &entry->info;
+    const struct stored_length length = {info->address, info->bytes};
     uint8_t header[DICT_HEADER_BYTES], copy[REGION_ENTRY_BYTES];
     struct mcomp_txn *txn;
     struct dict dict;
@@ -129,6 +143,7 @@ static void update_entry_copy_after_growth(const struct region_call *call, const
     region_entry_encode(entry, copy);
     /* it may have migrated by now */
     if (mcomp_txn_compare(txn, info->address, header, DICT_RANGE_FIELDS_BYTES, NULL) == MCOMP_OK &&
+        (!dict.cache || write_cache_length(txn, call->grid, entry, copy, &length) == MCOMP_OK) &&
         mcomp_txn_write(txn, info->address + REGION_ENTRY_COPY_AT, copy, sizeof copy, NULL) == MCOMP_OK)
         (void)!mcomp_txn_commit(txn, call->timeout_ms, NULL, NULL);
     mcomp_txn_end(txn);

@@ -86,6 +86,20 @@ bool bounds_has_block(const struct dict_lookup *lookup, const uint8_t *region, u
                stored_length_get(&stored, lookup->executor->node->base + lookup->structure->offset);
 }
 
+enum segment_outcome bounds_check_growth(const struct executor *executor, const struct structure_ref *structure,
+                                         const struct dict *dict, struct err *err)
+{
+    const struct node *node = executor->node;
+    struct stored_length stored;
+    enum segment_outcome outcome =
+        segment_read(node->segment, structure->offset + STORED_LENGTH_AT, sizeof stored, &stored, executor->may_sleep);
+    if (outcome != SEGMENT_DONE ||
+        stored_length_get(&stored, node->base + structure->offset) < dict_block_offset(dict, dict->blocks + 1))
+        return outcome;
+    (void)err_set(err, MCOMP_NOT_FOUND, "the region is longer by now: look its name up, and open it again");
+    return SEGMENT_UNDONE;
+}
+
 uint32_t bounds_count_blocks(const struct executor *executor, uint64_t offset, const struct dict *dict)
 {
     const struct node *node = executor->node;

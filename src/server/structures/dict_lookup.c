@@ -278,8 +278,11 @@ enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, cons
         return report_growth(lookup, SEGMENT_DONE);
     }
     bool is_held = migration_holds_blocks(executor->node->migration, lookup->dict.id);
-    enum segment_outcome outcome =
-        lookup->dict.used < lookup->dict.blocks && !is_held ? bounds_admit_block(lookup) : SEGMENT_DONE;
+    enum segment_outcome outcome = SEGMENT_DONE;
+    if (lookup->dict.used < lookup->dict.blocks && !is_held)
+        outcome = bounds_admit_block(lookup);
+    else if (lookup->dict.cache)
+        outcome = bounds_check_growth(executor, lookup->structure, &lookup->dict, lookup->err);
     /* The directory's node may be down, and discarding the block's removed entries may be enough. */
     bool stays_in_block = is_held || (outcome == SEGMENT_MIGRATING && executor->received_ns &&
                                       clock_mono_ns() - executor->received_ns > ADMISSION_WAIT_NS);

@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "base/spin.h"
 #include "core/structures/dict_pieces.h"
+#include "server/migration/bounds.h"
 #include "server/structures/long_value/long_value_block.h"
 #include "server/structures/long_value/long_value_refs.h"
 #include "server/structures/long_value/piece_cursor.h"
@@ -121,6 +122,9 @@ enum segment_outcome long_value_store(const struct executor *executor, const str
         return outcome;
     uint64_t room = (uint64_t)dict.blocks * DICT_BLOCK_BYTES;
     if (dict.cache && value->bytes > structure->length / 2) {
+        outcome = bounds_check_growth(executor, structure, &dict, err);
+        if (outcome != SEGMENT_DONE)
+            return outcome;
         (void)err_set(err, MCOMP_FAILED_PRECONDITION,
                       "the value has %" PRIu32 " bytes, and this cache takes values of up to %" PRIu64
                       ", half of its size on this node: enlarge the cache with mcomp region grow",
