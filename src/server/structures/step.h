@@ -8,6 +8,7 @@
 #ifndef SERVER_STRUCTURES_STEP_H
 #define SERVER_STRUCTURES_STEP_H
 
+#include "base/text.h"
 #include "core/structures/jobs.h"
 #include "server/structures/dictionary.h"
 #include "server/structures/long_value/long_value_refs.h"
@@ -147,6 +148,13 @@ static ALWAYS_INLINE enum segment_outcome step_retry_loop(const struct executor 
 
 /** Prefixes an error with the key of a dictionary step, and returns its code. The step's index would not help the user,
  *  because clients split a batch into several transactions. */
-enum mcomp_status step_wrap_error(const struct step *step, struct err *err);
+static inline enum mcomp_status step_wrap_error(const struct step *step, struct err *err)
+{
+    char key[TEXT_QUOTE_BYTES];
+    if (step->job.kind)
+        return err->code;
+    text_escape(key, sizeof key, (const char *)step->dict.key, step->dict.key_bytes);
+    return err_wrap(err, err->code, "key \"%s\"", key);
+}
 
 #endif

@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "base/hot_path.h"
-#include "base/text.h"
 #include "base/varint.h"
 #include "net/wire/key.h"
 #include "server/request/request.h"
@@ -306,13 +305,4 @@ HOT_PATH enum mcomp_status step_parse(const struct node *node, const Mcomp__V1__
                   ". Use 2MiB or more",
                   value_bytes, node->max_message, long_value_max_bytes(node));
     return step_wrap_error(step, err);
-}
-
-enum mcomp_status step_wrap_error(const struct step *step, struct err *err)
-{
-    char key[TEXT_QUOTE_BYTES];
-    if (step->job.kind)
-        return err->code;
-    text_escape(key, sizeof key, (const char *)step->dict.key, step->dict.key_bytes);
-    return err_wrap(err, err->code, "key \"%s\"", key);
 }
