@@ -19,6 +19,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/inotify.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -103,6 +104,20 @@ EXPORTED ssize_t pwritev(int fd, const struct iovec *parts, int count, off_t off
     return syscall(SYS_pwritev, fd, parts, count, offset, 0);
 }
 
+/** Blocks without using CPU time, as a thread does on a real disk. Falls back to polling if inotify is exhausted. */
+static void wait_while_stuck(void)
+{
+    char events[4096], directory[64];
+    int fd = inotify_init1(IN_CLOEXEC);
+    snprintf(directory, sizeof directory, "/proc/self/fd/%d", controls);
+    int is_watched = fd >= 0 && inotify_add_watch(fd, directory, IN_DELETE) >= 0;
+    while (has_fault("stuck"))
+        if (!is_watched || read(fd, events, sizeof events) < 0)
+            (void)poll(NULL, 0, 10);
+    if (fd >= 0)
+        close(fd);
+}
+
 static int sync_file(long call, int fd)
 {
     int journal = is_journal(fd), affected = journal ? !has_fault("spared") : has_fault("shared");
@@ -110,8 +125,8 @@ static int sync_file(long call, int fd)
         errno = has_fault("broken") ? EIO : ENOSPC;
         return -1;
     }
-    while (affected && has_fault("stuck"))
-        (void)poll(NULL, 0, 10);
+    if (affected && has_fault("stuck"))
+        wait_while_stuck();
     if (affected && has_fault("slow"))
         (void)poll(NULL, 0, SLOW_MS);
     if (journal && delay_ms > 0)

@@ -14,6 +14,7 @@
 #define IDLE_NS UINT64_C(60000000000)          /* idle time after which the cached data is dropped */
 #define CONTENDED_IDLE_NS UINT64_C(5000000000) /* shorter idle limit while a request for another time is waiting */
 #define PROGRESS_NS UINT64_C(1000000000)       /* delay before a waiting client gets a progress response */
+#define CANCEL_POLL_NS UINT64_C(1000000000)    /* interval for checking whether an abandoned rebuild has stopped */
 #define CHUNK_OVERHEAD_BYTES 44u               /* typical size of a chunk's fields and index entry in a file */
 #define WRITTEN_BY "mcomp-snapd " MCOMP_VERSION
 
@@ -192,6 +193,8 @@ static bool ensure_rebuild(struct past_cache *cache, struct timeline_query query
         bool is_ready = rebuild_is_done(cache->rebuild, percent);
         if (now_ns < cache->used_ns + CONTENDED_IDLE_NS && !(is_ready && cache->fully_read))
             return false;
+        if (!rebuild_cancel(cache->rebuild))
+            return false;
         drop_cache(cache);
     }
     cache->used_ns = now_ns;
@@ -217,9 +220,11 @@ static bool try_reply(struct past_cache *cache, struct task *task, uint64_t now_
         reply_with_result(cache, task, time_ns, &ranges);
         return true;
     }
-    if (!ready && !must_reply)
+    /* Progress responses restart the client's timeout, so they must end if the rebuild hangs. */
+    bool has_failed = ready || rebuild_check_progress(cache->rebuild, now_ns, &err) != MCOMP_OK;
+    if (!has_failed && !must_reply)
         return false;
-    if (ready)
+    if (has_failed)
         task_answer(task, err.code, err.text);
     else
         task->reply = build_progress_reply(task->id, percent);
@@ -247,8 +252,12 @@ void past_cache_on_timer(struct past_cache *cache, uint64_t now_ns)
             task_list_put(&cache->waiting, task);
     if (!cache->waiting.first)
         cache->progress_ns = UINT64_MAX;
-    if (cache->rebuild && now_ns >= cache->used_ns + IDLE_NS)
+    if (!cache->rebuild || now_ns < cache->used_ns + IDLE_NS)
+        return;
+    if (rebuild_cancel(cache->rebuild))
         drop_cache(cache);
+    else
+        cache->used_ns = now_ns - IDLE_NS + CANCEL_POLL_NS;
 }
 
 uint64_t past_cache_next_ns(const struct past_cache *cache)

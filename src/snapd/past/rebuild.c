@@ -23,6 +23,8 @@
 #define MARK_LAG_NS (JOURNAL_MARK_NS + LAG_NS)
 #define MARK_POLL_NS UINT64_C(1250000000)    /* interval for checking whether a mark has reached the disk */
 #define NEW_MARK_POLL_NS UINT64_C(250000000) /* interval for checking whether a wait for marks can stop early */
+#define STALL_SAMPLE_NS UINT64_C(1000000000) /* interval between samples of the thread's CPU time */
+#define STALL_SAMPLES 30u                    /* far longer than any of the thread's own sleeps */
 
 _Static_assert(PAST_SEGMENT_PART_BYTES == SNAPSHOT_CHUNK_BYTES, "a chunk for each part");
 
@@ -36,9 +38,11 @@ struct rebuild {
     void (*ended_cb)(void *arg);
     void *arg;
     pthread_t thread;
-    pthread_mutex_t lock; /* protects `stop` */
+    pthread_mutex_t lock; /* protects `stop`, which only the owner writes */
     pthread_cond_t changed;
     bool stop;
+    uint64_t cpu_ns, sampled_ns; /* the last sample of the thread's CPU time, and when it was taken */
+    uint32_t equal_samples;      /* earlier samples with the same CPU time */
     _Atomic uint32_t percent;
     _Atomic bool ended;
     /* The fields below belong to the thread until `ended` is set. */
@@ -327,6 +331,8 @@ static void *rebuild_main(void *arg)
 
 bool rebuild_matches(const struct rebuild *rebuild, struct timeline_query query)
 {
+    if (rebuild->stop)
+        return false;
     if (rebuild->query.utc_ns == query.utc_ns && rebuild->query.relative == query.relative)
         return true;
     if (!atomic_load(&rebuild->ended) || rebuild->err.code != MCOMP_OK || rebuild->time.has_steps)
@@ -345,6 +351,29 @@ bool rebuild_is_done(const struct rebuild *rebuild, uint32_t *percent)
 {
     *percent = atomic_load(&rebuild->percent);
     return atomic_load(&rebuild->ended);
+}
+
+/* A thread that hangs in any system call or page fault uses no CPU time. Samples are counted instead of seconds, so
+ * that a suspended process does not look stalled when it resumes. */
+enum mcomp_status rebuild_check_progress(struct rebuild *rebuild, uint64_t now_ns, struct err *err)
+{
+    clockid_t clock;
+    struct timespec used;
+    if (atomic_load(&rebuild->ended) || pthread_getcpuclockid(rebuild->thread, &clock) != 0 ||
+        clock_gettime(clock, &used) != 0)
+        return MCOMP_OK;
+    uint64_t cpu_ns = (uint64_t)used.tv_sec * 1000000000u + (uint64_t)used.tv_nsec;
+    if (cpu_ns != rebuild->cpu_ns || now_ns >= rebuild->sampled_ns + STALL_SAMPLE_NS) {
+        rebuild->equal_samples = cpu_ns == rebuild->cpu_ns ? rebuild->equal_samples + 1 : 0;
+        rebuild->cpu_ns = cpu_ns;
+        rebuild->sampled_ns = now_ns;
+    }
+    if (rebuild->equal_samples < STALL_SAMPLES)
+        return MCOMP_OK;
+    return err_set(err, MCOMP_UNAVAILABLE,
+                   "it has waited for a disk for over %u s: check the disks of journal_directory and "
+                   "snapshot.directory on that machine",
+                   STALL_SAMPLES);
 }
 
 enum mcomp_status rebuild_result(const struct rebuild *rebuild, const struct window_store **store, struct err *err)
@@ -394,14 +423,20 @@ enum mcomp_status rebuild_start(struct rebuild **out, struct snapd *snapd, struc
     return MCOMP_OK;
 }
 
-void rebuild_free(struct rebuild *rebuild)
+bool rebuild_cancel(struct rebuild *rebuild)
 {
-    if (!rebuild)
-        return;
     pthread_mutex_lock(&rebuild->lock);
     rebuild->stop = true;
     pthread_cond_signal(&rebuild->changed);
     pthread_mutex_unlock(&rebuild->lock);
+    return atomic_load(&rebuild->ended);
+}
+
+void rebuild_free(struct rebuild *rebuild)
+{
+    if (!rebuild)
+        return;
+    (void)rebuild_cancel(rebuild);
     pthread_join(rebuild->thread, NULL);
     close_store(rebuild);
     pthread_cond_destroy(&rebuild->changed);

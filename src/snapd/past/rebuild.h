@@ -25,7 +25,10 @@ MUST_CHECK enum mcomp_status rebuild_start(struct rebuild **rebuild, struct snap
 /** Returns the ranges that were given to rebuild_start(). */
 const struct snapshot_ranges *rebuild_ranges(const struct rebuild *rebuild);
 
-/** Frees the rebuild, cancelling it if it is still running. Accepts NULL. */
+/** Tells the thread to stop, without waiting. Returns true if it has finished. The rebuild then matches no query. */
+bool rebuild_cancel(struct rebuild *rebuild);
+
+/** Cancels the rebuild, waits for its thread, and frees it. Accepts NULL. */
 void rebuild_free(struct rebuild *rebuild);
 
 /** Returns true if the rebuild satisfies the query. A finished rebuild also matches other times at which the data was
@@ -34,6 +37,9 @@ bool rebuild_matches(const struct rebuild *rebuild, struct timeline_query query)
 
 /** Returns true if the thread has finished. Otherwise sets *percent to its progress, from 1 to 99. */
 bool rebuild_is_done(const struct rebuild *rebuild, uint32_t *percent);
+
+/** Call this at least once a second while a client waits. Errors: UNAVAILABLE if the thread hangs. */
+MUST_CHECK enum mcomp_status rebuild_check_progress(struct rebuild *rebuild, uint64_t now_ns, struct err *err);
 
 /** Sets *store to the result of a finished rebuild. Errors: FAILED_PRECONDITION if there is no journal or the node had
  *  no data at that time; INVALID_ARGUMENT if the time is in the future; RESOURCE_EXHAUSTED if the disk is full; those

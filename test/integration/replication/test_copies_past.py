@@ -3,7 +3,9 @@
 """With two copies and a journal, @TIME shows moments from before and after a takeover, and never a write that was not
 acknowledged."""
 
+import os
 import re
+import shutil
 import signal
 import time
 import unittest
@@ -147,6 +149,8 @@ class Past(unittest.TestCase):
     def test_unconfirmed_write_gets_no_mark(self) -> None:
         """The backup of node 0 is suspended, and the council cannot remove it, because two of its disks hang."""
         with DurableGrid(snapd=True) as grid:
+            for machine in (1, 2):  # the first read would create it, which needs a sync
+                os.makedirs(grid.disk(machine, "snapshots"), 0o700, exist_ok=True)
             write_and_wait_for_mark(grid, "first")
             wait_until(lambda: grid.primary(0) == HOME)
             with (
@@ -163,6 +167,24 @@ class Past(unittest.TestCase):
                 grid.mcomp("write", MIB, "--text", "later")
                 wait_until(lambda: read_at(grid, time.time_ns(), MIB)[0] == b"later", what="a mark after that write")
                 self.assertEqual(read_at(grid, time.time_ns(), MIB - 5)[0], b"first")
+
+    def test_hung_disk_does_not_hang_the_reader(self) -> None:
+        """A snapshot process hangs in the sync that follows the creation of its directory."""
+        with DurableGrid(snapd=True) as grid:
+            moment = write_and_wait_for_mark(grid, "first")
+            wait_until(lambda: grid.primary(1) == HOME)
+            grid.kill_snapshot_process(1, SECOND)
+            grid.kill_snapshot_process(1, HOME)  # drops the cached moment
+            grid.start_snapshot_processes((1, HOME))
+            shutil.rmtree(grid.disk(1, "snapshots"), ignore_errors=True)
+            with grid.disk_fault(1, "spared", "shared", "stuck"):
+                self.assertIn(b"has waited for a disk", read_at(grid, moment, MIB)[1])
+                idle(6)  # after which a request for another time cancels the rebuild
+                self.assertIn(b"has waited for a disk", read_at(grid, moment + 1, MIB)[1])
+                grid.start_snapshot_processes((1, SECOND))
+                self.assertEqual(read_at(grid, moment, MIB)[0], b"first")
+                grid.kill_snapshot_process(1, SECOND)
+            wait_until(lambda: read_at(grid, moment, MIB)[0] == b"first", what="a read from the recovered disk")
 
 
 if __name__ == "__main__":
