@@ -84,6 +84,10 @@ static enum mcomp_status refuse_ambiguous(const struct timeline *timeline, uint6
             err, MCOMP_OUT_OF_RANGE,
             "the clock was set back, and showed this time before and after a restart: choose another time, or write a time "
             "after the restart as in @-5min");
+    if (earlier_s == later_s)
+        return err_set(err, MCOMP_OUT_OF_RANGE,
+                       "the clock was set back, and showed this time twice within a second: write @-%" PRIu64 "s",
+                       earlier_s);
     return err_set(err, MCOMP_OUT_OF_RANGE,
                    "the clock was set back, and showed this time twice, %" PRIu64 " s ago and %" PRIu64
                    " s ago: write @-%" PRIu64 "s or @-%" PRIu64 "s",
@@ -130,9 +134,14 @@ enum mcomp_status timeline_resolve(const struct timeline *timeline, struct timel
         uint64_t candidate_ns = query.utc_ns + span->shift_ns;
         if (query.utc_ns < span_first_utc(span) || query.utc_ns > span_last_utc(span, now_utc_ns))
             continue;
-        if (found && !steady_clock_is_near(candidate_ns, *steady_ns))
+        /* After a short step forward, a time can be in two spans only because they overlap. No data changed from the
+         * step to the end of the older span, so that one is right whichever side of the step the time was on. */
+        if (!found)
+            *steady_ns = candidate_ns;
+        else if (candidate_ns > *steady_ns)
+            *steady_ns = candidate_ns < span->until_ns ? candidate_ns : span->until_ns - 1;
+        else if (!steady_clock_is_near(candidate_ns, *steady_ns))
             return refuse_ambiguous(timeline, candidate_ns, *steady_ns, now_utc_ns, err);
-        *steady_ns = found ? *steady_ns : candidate_ns;
         found = true;
     }
     return found ? MCOMP_OK : resolve_outside(timeline, query.utc_ns, now_utc_ns, steady_ns, err);

@@ -21,7 +21,7 @@ from lib.grid import program
 from lib.journaled import Journaled
 from lib.restorer import Restorer
 from lib.snapshots import take
-from lib.waiting import PATIENCE, wait_until
+from lib.waiting import PATIENCE, idle, wait_until
 
 ASYNC_JOURNAL = 'journal = "1s" on_loss = "ask"'
 
@@ -32,7 +32,7 @@ class ClockedGrid(Journaled):
 
     def __init__(self, nodes: int, root: str = 'journal = "always"') -> None:
         super().__init__(nodes=nodes, root=root, snapd=True, clocks=[WallClock() for _ in range(nodes)])
-        self.offset_s = 0
+        self.offset_s = 0.0
         self.address = nodes - 1 << 20
 
     def __exit__(self, *reason: object) -> None:
@@ -41,7 +41,7 @@ class ClockedGrid(Journaled):
                 clocks.enter_context(clock)
             super().__exit__(*reason)
 
-    def set_clocks(self, offset_s: int) -> None:
+    def set_clocks(self, offset_s: float) -> None:
         self.offset_s = offset_s
         for clock in self.clocks:
             clock.set(offset_s)
@@ -160,6 +160,18 @@ class Clocks(unittest.TestCase):
             wait_until(lambda: grid.now() > timestamp)
             self.assertIn("showed this time twice", grid.read(timestamp))
             self.assertGreater(wait_until(grid.listed_since), timestamp)
+
+    def test_short_step_forward_keeps_nearby_times_readable(self) -> None:
+        for nodes in (1, 2):
+            with self.subTest(nodes=nodes), ClockedGrid(nodes) as grid:
+                grid.store("old")
+                idle(0.2)
+                before = grid.now()
+                grid.set_clocks(0.05)
+                after = grid.now()
+                idle(0.2)
+                new = grid.store("new")
+                self.assertEqual([grid.read(moment) for moment in (before, after, new)], ["old", "old", "new"])
 
     def test_relative_time_counts_across_a_step(self) -> None:
         """The clock step is longer than the journal's age, so a relative time that ignored the step would be

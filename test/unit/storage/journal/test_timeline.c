@@ -64,6 +64,36 @@ static void skipped_time_is_rejected(void **state)
     assert_int_equal(resolve(&timeline, 900, false, 1200), 900);
 }
 
+/** The step is shorter than the time between two observations, as when a virtual machine resumes. */
+static void short_step_forward_makes_nothing_ambiguous(void **state)
+{
+    const uint64_t tick_ns = S / 10, step_ns = 4 * tick_ns, last_ns = T0 + 999 * S, next_ns = last_ns + S;
+    struct timeline timeline = {0};
+    (void)state;
+    observe(&timeline, 0, 0, 0, false);
+    timeline_observe(&timeline, last_ns, next_ns, -step_ns, true);
+    for (uint64_t stepped_ns = last_ns + tick_ns; stepped_ns < next_ns; stepped_ns += tick_ns) {
+        for (uint64_t ns = last_ns - S, found_ns; ns < next_ns + S; ns += tick_ns) {
+            const struct timeline_query query = {.utc_ns = ns < stepped_ns ? ns : ns + step_ns};
+            assert_int_equal(timeline_resolve(&timeline, query, T0 + 2000 * S, &found_ns, &err), MCOMP_OK);
+            if (ns < stepped_ns || ns >= next_ns)
+                assert_int_equal(found_ns, ns);
+            else
+                assert_true(stepped_ns <= found_ns && found_ns < next_ns);
+        }
+    }
+}
+
+static void short_step_back_gets_one_suggestion(void **state)
+{
+    struct timeline timeline = {0};
+    (void)state;
+    observe(&timeline, 0, 0, 0, false);
+    timeline_observe(&timeline, T0 + 999 * S, T0 + 1001 * S, S / 10, true);
+    assert_int_equal(resolve(&timeline, 1000, false, 1030), REFUSED);
+    assert_non_null(strstr(err.text, "within a second: write @-30s"));
+}
+
 /** The clock appears to have run for the whole hour, but the server never observed those times. */
 static void clock_that_boots_an_hour_ahead_makes_nothing_ambiguous(void **state)
 {
@@ -111,6 +141,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(ambiguous_time_is_rejected),
         cmocka_unit_test(skipped_time_is_rejected),
+        cmocka_unit_test(short_step_forward_makes_nothing_ambiguous),
+        cmocka_unit_test(short_step_back_gets_one_suggestion),
         cmocka_unit_test(clock_that_boots_an_hour_ahead_makes_nothing_ambiguous),
         cmocka_unit_test(random_clock_steps_never_resolve_wrongly),
     };
