@@ -24,7 +24,7 @@
 #define MARK_POLL_NS UINT64_C(1250000000)    /* interval for checking whether a mark has reached the disk */
 #define NEW_MARK_POLL_NS UINT64_C(250000000) /* interval for checking whether a wait for marks can stop early */
 #define STALL_SAMPLE_NS UINT64_C(1000000000) /* interval between samples of the thread's CPU time */
-#define STALL_SAMPLES 30u                    /* far longer than any of the thread's own sleeps */
+#define STALL_SAMPLES 30u                    /* samples without CPU use after which the thread counts as hung */
 
 _Static_assert(PAST_SEGMENT_PART_BYTES == SNAPSHOT_CHUNK_BYTES, "a chunk for each part");
 
@@ -38,11 +38,11 @@ struct rebuild {
     void (*ended_cb)(void *arg);
     void *arg;
     pthread_t thread;
-    pthread_mutex_t lock; /* protects `stop`, which only the owner writes */
+    pthread_mutex_t lock; /* protects `stop`; the thread that sets it may read it without the lock */
     pthread_cond_t changed;
     bool stop;
     uint64_t cpu_ns, sampled_ns; /* the last sample of the thread's CPU time, and when it was taken */
-    uint32_t equal_samples;      /* earlier samples with the same CPU time */
+    uint32_t equal_samples;      /* consecutive samples in which the CPU time has not advanced */
     _Atomic uint32_t percent;
     _Atomic bool ended;
     /* The fields below belong to the thread until `ended` is set. */

@@ -25,7 +25,7 @@ MUST_CHECK enum mcomp_status rebuild_start(struct rebuild **rebuild, struct snap
 /** Returns the ranges that were given to rebuild_start(). */
 const struct snapshot_ranges *rebuild_ranges(const struct rebuild *rebuild);
 
-/** Tells the thread to stop, without waiting. Returns true if it has finished. The rebuild then matches no query. */
+/** Tells the thread to stop, and returns true if it has already finished. A cancelled rebuild matches no query. */
 bool rebuild_cancel(struct rebuild *rebuild);
 
 /** Cancels the rebuild, waits for its thread, and frees it. Accepts NULL. */
