@@ -169,6 +169,7 @@ mcomp_integration_test(differentials 1800 address)
 add_executable(migrating_user migration/migrating_user.c)
 target_link_libraries(migrating_user PRIVATE mcomp_client mcomp_flags Threads::Threads)
 mcomp_integration_test(log_growth 1800 address)
+mcomp_integration_test(cache_growth 1800 address thread)
 mcomp_integration_test(migration 1800 address)
 mcomp_integration_test(migration_load 1800 thread)
 
@@ -278,7 +279,8 @@ endif()
 
 mcomp_long_under(address integration shrink migration reshaped regions names_client rights restore_part endings serve clients jobs_library grpc_rights)
 # production_bank runs the threads of the journal, replication, the council, migration and TLS.
-mcomp_long_under(thread integration shrink journal durable_grid council migration_load split join tls restart long_values prepared_steps jobs_library
+mcomp_long_under(thread integration cache_growth shrink journal durable_grid council migration_load split join tls restart long_values prepared_steps
+  jobs_library
   web grpc_rights)
 
 foreach(name snapd restart transactions_hostile split split_large migration migration_large)

@@ -45,7 +45,7 @@ struct dict {
     uint64_t first;     /* Offset of block 0 in the region. */
     uint32_t slots;     /* Number of slots, a power of 2. */
     uint32_t doublings; /* How often migrations have doubled the slots (dict_layout.h). */
-    uint32_t initial;   /* Number of blocks over which a new dictionary spreads its slots. */
+    uint32_t initial;   /* Number of blocks over which the slots were last distributed evenly. */
     uint32_t used;      /* Number of blocks in use. Higher blocks have no entries. */
     uint32_t blocks;    /* Number of blocks that fit into the region. */
     bool cache;         /* Entries are evicted when the dictionary is full. */
@@ -140,6 +140,8 @@ void dict_set_used(uint8_t header[DICT_HEADER_BYTES], uint32_t block);
 #define DICT_SLOTS_AT 36u /* Offset of the 4-byte number of slots in the header. */
 #define DICT_FIRST_AT 48u /* Offset of the 8-byte dict.first. */
 #define DICT_SLOTS_MAX (UINT32_C(1) << 31)
+#define DICT_SLOTS_PER_BLOCK_MIN 16u /* With fewer, blocks fill unevenly, and a single slot may overflow its block. */
+#define DICT_SLOTS_PER_BLOCK_GROWN 128u /* An enlarged table lasts until the region is eight times as long. */
 
 /** Returns the number of slots that a new dictionary or queue of `bytes` bytes gets. */
 uint32_t dict_default_slots(uint64_t bytes);
@@ -158,6 +160,27 @@ static inline bool dict_is_sealed(const uint8_t header[DICT_HEADER_BYTES])
 static inline bool dict_is_short_of_space(const struct dict *dict)
 {
     return !dict->cache && !dict->is_log && dict->blocks - dict->used < (dict->blocks + UINT64_C(3)) / 4;
+}
+
+/** Returns the number of blocks that a cache can use. Each needs a slot. */
+static inline uint32_t dict_cache_blocks(const struct dict *dict)
+{
+    return dict->blocks < dict->slots ? dict->blocks : dict->slots;
+}
+
+/** Returns true for a cache that has grown by over 3 % since its blocks last had equal shares of the slots. */
+static inline bool dict_is_uneven(const struct dict *dict)
+{
+    return dict->cache && dict_cache_blocks(dict) - dict->initial > dict->initial / 32;
+}
+
+/** Returns true if a step may take another block. A grown cache with too few slots leaves space for a larger table. */
+static inline bool dict_has_unused_block(const struct dict *dict)
+{
+    bool needs_slots =
+        dict->cache && dict->slots / DICT_SLOTS_PER_BLOCK_MIN < dict->blocks + dict->first / DICT_BLOCK_BYTES;
+    uint32_t table_blocks = 1 + dict->blocks / (DICT_BLOCK_BYTES / DICT_WORD_BYTES / (2 * DICT_SLOTS_PER_BLOCK_GROWN));
+    return dict->blocks - dict->used > (needs_slots ? table_blocks : 0);
 }
 
 /** Size of the prefix of the header that contains all fields that the next three functions change. */
@@ -501,7 +524,8 @@ struct dict_compaction {
     bool was_cleared;              /* The block had an older generation, so it need not have been full at all. */
     uint32_t slot, words;          /* The first slot whose word changes, and the number of words. */
     struct dict_entry_summary listed[2][DICT_BLOCK_ENTRIES_MAX + DICT_PLANNED_MAX];
-    struct dict_read_bitmap reads; /* New bitmap of the full block, if `from` is stored or pieces are evicted. */
+    struct dict_read_bitmap reads;    /* New bitmap of the full block, if `from` is stored or pieces are evicted. */
+    struct dict_read_bitmap to_reads; /* From dict_move_slots(): new bitmap of the receiving block. */
     /* Number of pieces chosen for eviction that an entry still refers to. If nonzero, evict those entries and store
      * nothing. */
     uint32_t referenced_count;
@@ -525,6 +549,7 @@ struct dict_full_block {
     const struct dict_read_bitmap *reads; /* For a cache, the read bitmap of the full block. May be NULL. */
     /* For a cache: returns true if this long value is still being stored. May be NULL. */
     bool (*is_pinned)(uint64_t id);
+    const struct dict_read_bitmap *to_reads; /* Like `reads`, for the block `to`. */
 };
 
 /** Frees space in a full block. It discards expired, cleared and removed entries, moves slots to the other block, and
@@ -549,7 +574,8 @@ MUST_CHECK bool dict_count_live_bytes(const struct dict *dict, const struct dict
 
 struct dict_slot_move {
     uint32_t slot, end_slot; /* At most DICT_MOVED_SLOTS_MAX apart. `slot` is below dict.slots. */
-    uint32_t fill_percent;   /* How full the receiving block may get. */
+    uint32_t fill_percent;   /* How full the receiving block may get. A cache ignores this. */
+    bool may_evict;          /* A cache makes space in the receiving block, and may set referenced_count. */
 };
 
 /** Moves consecutive slots from move->slot on to the block blocks->to, as far as they are in blocks->from and fit. If

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Frees space in a full block of a dictionary: drops expired entries, evicts those of a cache, or moves some to
- *  another block. Also empties blocks, for a part that shrinks. */
+ *  another block. Also moves slots, for a part that shrinks or a cache that has grown. */
 #include <stdlib.h>
 
 #include "base/le.h"
@@ -117,7 +117,7 @@ static bool is_garbage(const struct dict_full_block *full, const uint8_t *block,
 static bool list_entries(struct entry_list *list, const struct dict *dict, const struct dict_full_block *full,
                          const uint8_t *block, struct dict_entry_summary *listed, uint64_t now_ms)
 {
-    const struct dict_read_bitmap *reads = block == full->from_block ? full->reads : NULL;
+    const struct dict_read_bitmap *reads = block == full->from_block ? full->reads : full->to_reads;
     *list = (struct entry_list){.block = block, .reads = reads, .now_ms = now_ms, .listed = listed};
     if (!block_header_load(block, &list->head))
         return false;
@@ -184,7 +184,7 @@ static void copy_entries(uint8_t *block, struct block_header *header, const stru
 }
 
 /** Rewrites a block with the first `own_count` entries of `own`, followed by the entries of `more` from index `begin`.
- *  `reads` receives the read marks of the entries from `own`. Returns the block's length in bytes. */
+ *  `reads` receives their read marks. Returns the block's length in bytes. */
 static uint32_t write_block(uint8_t *block, const struct entry_list *own, uint32_t own_count,
                             const struct entry_list *more, uint32_t begin, struct dict_read_bitmap *reads)
 {
@@ -196,7 +196,7 @@ static uint32_t write_block(uint8_t *block, const struct entry_list *own, uint32
     copy_entries(block, &header, own, 0, own_count, reads);
     if (more) {
         header.removed = more->head.removed > header.removed ? more->head.removed : header.removed;
-        copy_entries(block, &header, more, begin, more->count, NULL);
+        copy_entries(block, &header, more, begin, more->count, reads);
     }
     memcpy(block, &header, sizeof header);
     return header.end * UNIT;
@@ -384,11 +384,17 @@ uint32_t dict_choose_target_block(const struct dict *dict, uint32_t from, uint64
                                   dict_header_reader *read_header, void *arg)
 {
     uint32_t best = DICT_NO_BLOCK, minimum = UNITS_ALL * UNIT;
-    if (dict->used < dict->blocks)
+    if (dict_has_unused_block(dict))
         return dict->used;
     /* A step of 0 would sample the same block every time. */
     uint64_t first = seed >> 32, step = dict->used > 1 ? 1 + (seed & UINT32_MAX) % (dict->used - 1) : 0;
-    for (uint32_t i = 0; i < SAMPLED_BLOCKS && !dict->cache; i++) {
+    if (dict->cache) {
+        if (!dict_is_uneven(dict))
+            return DICT_NO_BLOCK;
+        step = (dict->used + SAMPLED_BLOCKS - 1) / SAMPLED_BLOCKS; /* Its empty blocks are next to each other. */
+        minimum = UNITS_ALL * UNIT / 4 * 3;
+    }
+    for (uint32_t i = 0; i < SAMPLED_BLOCKS; i++) {
         uint8_t header[DICT_BLOCK_HEADER_BYTES];
         struct dict_counts counts;
         uint32_t block = (uint32_t)((first + i * step) % dict->used);
@@ -468,7 +474,7 @@ enum dict_status dict_discard_foreign_keys(const struct dict *dict, const struct
     return DICT_DONE;
 }
 
-/* ---- emptying blocks ---- */
+/* ---- moving slots ---- */
 
 _Static_assert(DICT_EMPTY_BLOCK_BYTES == UNITS_BEGIN * UNIT, "format");
 
@@ -495,11 +501,20 @@ static uint32_t choose_moved(const struct entry_list *from, uint32_t free_units,
     return count;
 }
 
+/** Returns the size of the sorted entries that are in the first `slots` slots. */
+static uint32_t count_moved_units(const struct entry_list *from, uint32_t slots)
+{
+    uint32_t units = 0;
+    for (uint32_t i = 0; i < from->count && from->listed[i].hash >> 32 < slots; i++)
+        units += from->listed[i].units;
+    return units;
+}
+
 enum dict_status dict_move_slots(const struct dict *dict, const struct dict_full_block *blocks,
                                  const struct dict_slot_move *move, uint64_t now_ms, struct dict_compaction *compaction)
 {
     struct entry_list from, to;
-    uint32_t run = 0, max_units = UNITS_ALL * move->fill_percent / 100;
+    uint32_t run = 0, max_units = dict->cache ? UNITS_ALL : UNITS_ALL * move->fill_percent / 100;
     for (uint32_t slot = move->slot; slot < move->end_slot && slot < dict->slots; slot++) {
         if (dict_block_of_slot(dict, slot, le32_get(blocks->table + (uint64_t)slot * DICT_WORD_BYTES)) != blocks->from)
             break;
@@ -507,7 +522,7 @@ enum dict_status dict_move_slots(const struct dict *dict, const struct dict_full
     }
     compaction->slot = move->slot;
     compaction->words = run;
-    compaction->from_bytes = compaction->to_bytes = 0;
+    compaction->from_bytes = compaction->to_bytes = compaction->referenced_count = 0;
     compaction->was_full = false;
     if (run == 0 || blocks->from == blocks->to)
         return DICT_DONE;
@@ -515,18 +530,24 @@ enum dict_status dict_move_slots(const struct dict *dict, const struct dict_full
         !list_entries(&to, dict, blocks, blocks->to_block, compaction->listed[1], now_ms))
         return DICT_DAMAGED;
     /* Rewriting both blocks for a few entries is not worth it, unless that empties one. */
-    if (to.units >= max_units - max_units / 8 && to.units + from.units > max_units) {
+    if (!dict->cache && to.units >= max_units - max_units / 8 && to.units + from.units > max_units) {
         compaction->words = 0;
         compaction->was_full = true;
         return DICT_DONE;
     }
     sort_by_slot(dict, &from, move->slot, compaction->from);
+    uint64_t hand = blocks->reads ? blocks->reads->hand : 0;
+    if (dict->cache && move->may_evict)
+        (void)evict_until_fits(&to, blocks, hand, max_units - count_moved_units(&from, run), compaction);
+    if (compaction->referenced_count > 0)
+        compaction->words = 0;
     struct entry_list moved = from;
     moved.count = choose_moved(&from, max_units - to.units, &compaction->words);
     compaction->was_full = compaction->words < run;
     if (compaction->words == 0)
         return DICT_DONE;
-    compaction->to_bytes = write_block(compaction->to, &to, to.count, &moved, 0, NULL);
-    compaction->from_bytes = write_block(compaction->from, &from, 0, &from, moved.count, NULL);
+    compaction->reads = compaction->to_reads = (struct dict_read_bitmap){.hand = hand};
+    compaction->to_bytes = write_block(compaction->to, &to, to.count, &moved, 0, &compaction->to_reads);
+    compaction->from_bytes = write_block(compaction->from, &from, 0, &from, moved.count, &compaction->reads);
     return DICT_DONE;
 }

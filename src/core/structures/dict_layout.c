@@ -11,9 +11,6 @@
 #define MAGIC_BYTES 8u
 #define INITIAL_AT (DICT_USED_AT - DICT_USED_BYTES) /* Offset of dict.initial in the header. */
 
-#define SLOTS_PER_BLOCK_MIN 16u    /* With fewer, blocks fill unevenly, and a single slot may overflow its block. */
-#define SLOTS_PER_BLOCK_GROWN 128u /* An enlarged table lasts until the region is eight times as long. */
-
 #define DEFAULT_BYTES_MIN (UINT64_C(1) << 20)
 #define DEFAULT_BYTES_MAX (UINT64_C(256) << 20)
 #define FREE_DIVISOR 16u /* By default, a structure gets 1/16 of its node's free memory. */
@@ -76,7 +73,7 @@ void dict_expect_length(uint8_t header[DICT_HEADER_BYTES], uint64_t bytes, uint6
 bool dict_table_is_too_small(const struct dict *dict, uint64_t bytes)
 {
     return !dict->is_log && dict->slots < DICT_SLOTS_MAX &&
-           dict->slots < bytes / DICT_BLOCK_BYTES * SLOTS_PER_BLOCK_MIN;
+           dict->slots < bytes / DICT_BLOCK_BYTES * DICT_SLOTS_PER_BLOCK_MIN;
 }
 
 struct dict dict_layout_of_copy(const struct dict *dict, uint64_t bytes)
@@ -84,10 +81,10 @@ struct dict dict_layout_of_copy(const struct dict *dict, uint64_t bytes)
     struct dict layout = with_slots(dict, dict->slots, bytes);
     if (!dict_table_is_too_small(dict, bytes))
         return layout;
-    while (layout.slots < DICT_SLOTS_MAX && layout.slots < bytes / DICT_BLOCK_BYTES * SLOTS_PER_BLOCK_GROWN) {
+    while (layout.slots < DICT_SLOTS_MAX && layout.slots < bytes / DICT_BLOCK_BYTES * DICT_SLOTS_PER_BLOCK_GROWN) {
         const struct dict doubled = with_slots(&layout, 2 * layout.slots, bytes);
         /* The table must not take space that the entries need. */
-        if (doubled.blocks < dict->blocks && doubled.blocks / 2 < dict->used)
+        if (doubled.blocks < dict->blocks && doubled.blocks / (dict->cache ? 1 : 2) < dict->used)
             break;
         layout = doubled;
         layout.doublings++;

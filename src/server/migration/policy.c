@@ -482,3 +482,9 @@ enum mcomp_status policy_meet_demand(struct migration_context *context, const st
                ? status
                : migration_fail(context, status, "%s: %s", part.entry.info.name, context->call.error->text);
 }
+
+enum mcomp_status policy_enlarge_table(struct migration_context *context, const struct migration_part *part)
+{
+    struct growth growth = {.context = context, .part = part};
+    return move(&growth, part->entry.info.bytes);
+}

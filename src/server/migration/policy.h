@@ -26,4 +26,8 @@ struct space_lack {
 MUST_CHECK enum mcomp_status policy_meet_demand(struct migration_context *context, const struct space_demand *demand,
                                                 struct space_lack *lack);
 
+/** Migrates a part to a region of the same length, where it gets enough slots. Errors: RESOURCE_EXHAUSTED if there is
+ *  no such gap; as migration_run(). */
+MUST_CHECK enum mcomp_status policy_enlarge_table(struct migration_context *context, const struct migration_part *part);
+
 #endif

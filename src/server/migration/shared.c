@@ -178,6 +178,11 @@ void migration_forget_demands(struct migration_shared *shared, uint64_t id)
     waiting_notify_migration(shared->node->waiting);
 }
 
+static bool is_waited_for(enum space_need need)
+{
+    return need != SPACE_SHORT && need != SPACE_UNEVEN;
+}
+
 /** Returns the record to work on now, or NULL. Lowers *wake_ns to when the next one is due. */
 static struct demand_record *choose_record_locked(struct migration_shared *shared, uint64_t now_ns, uint64_t *wake_ns)
 {
@@ -185,8 +190,8 @@ static struct demand_record *choose_record_locked(struct migration_shared *share
     for (struct demand_record *record = shared->record; record < shared->record + DEMANDS_MAX; record++) {
         if (record->state != RECORD_QUEUED)
             continue;
-        bool has_waiters = record->demand.need != SPACE_SHORT,
-             best_has_waiters = best && best->demand.need != SPACE_SHORT;
+        bool has_waiters = is_waited_for(record->demand.need),
+             best_has_waiters = best && is_waited_for(best->demand.need);
         if (record->due_ns > now_ns)
             *wake_ns = record->due_ns < *wake_ns ? record->due_ns : *wake_ns;
         else if (!best || has_waiters > best_has_waiters ||

@@ -19,11 +19,12 @@ void migration_shared_close(struct migration_shared *shared); /* Accepts NULL. *
 
 /* ---- demands for space ---- */
 
-/** Why a part needs space, in order of urgency. */
+/** Why a part needs space. */
 enum space_need {
     SPACE_SHORT,     /* a block is full, and less than a quarter of the blocks are unused */
     SPACE_FULL,      /* a step does not fit */
     SPACE_REQUESTED, /* a client asks for a length */
+    SPACE_UNEVEN,    /* a block of a grown cache is full (redistribute.h). No step waits for the verdict */
     SPACE_CLAIMED    /* a step needs a block beyond the stored length (bounds.h); CHANGED means that it may take it */
 };
 

@@ -10,6 +10,7 @@
 #include "server/migration/worker_call.h"
 #include "server/recovery/restore_gate.h"
 #include "server/request/feed.h"
+#include "server/structures/long_value/long_value_claims.h"
 #include "server/structures/structure_clock.h"
 
 #define MS UINT64_C(1000000)
@@ -79,6 +80,12 @@ static void move_due_time(struct segment_step *step, const struct dict *dict, co
     add_store(step, dict_due_offset(dict, mover->to), sizeof mover->due_us[1], &mover->due_us[1]);
 }
 
+static struct dict_read_bitmap *get_reads(const struct slot_mover *mover, uint32_t block)
+{
+    const struct dict *dict = &mover->lookup.dict;
+    return cache_reads_of(mover->lookup.executor->node, dict, mover->structure.offset + dict_block_offset(dict, block));
+}
+
 static enum step_result run_move(struct segment_step *step, const uint8_t *bytes)
 {
     struct slot_mover *mover = step->arg;
@@ -94,8 +101,11 @@ static enum step_result run_move(struct segment_step *step, const uint8_t *bytes
                                            .to_block = region + dict_block_offset(&dict, mover->to),
                                            .table = region + DICT_TABLE_AT,
                                            .released_ids = mover->garbage.id,
-                                           .released_count = mover->garbage.count};
-    const struct dict_slot_move move = {mover->slot, mover->end_slot, mover->fill_percent};
+                                           .released_count = mover->garbage.count,
+                                           .reads = get_reads(mover, mover->from),
+                                           .is_pinned = long_id_is_claimed,
+                                           .to_reads = get_reads(mover, mover->to)};
+    const struct dict_slot_move move = {mover->slot, mover->end_slot, mover->fill_percent, mover->may_evict};
     if (mover->from >= dict.used || mover->to >= dict.used ||
         dict_move_slots(&dict, &blocks, &move, mover->lookup.now_us / 1000, moved) != DICT_DONE)
         return STEP_NOTHING;
@@ -132,9 +142,15 @@ enum segment_outcome slot_mover_move(struct slot_mover *mover, uint32_t fill_per
     }
     if (outcome == SEGMENT_DONE)
         outcome = worker_execute_step(mover->lookup.executor, &step);
-    if (outcome == SEGMENT_DONE)
-        mover->slot += mover->compaction.words;
-    return outcome;
+    if (outcome != SEGMENT_DONE)
+        return outcome;
+    const struct dict_compaction *moved = &mover->compaction;
+    mover->slot += moved->words;
+    if (moved->to_bytes > 0 && get_reads(mover, mover->from)) {
+        dict_reads_replace(get_reads(mover, mover->from), &moved->reads);
+        dict_reads_replace(get_reads(mover, mover->to), &moved->to_reads);
+    }
+    return long_garbage_evict_owners(&mover->lookup, moved->referenced, moved->referenced_count);
 }
 
 static enum step_result run_set_counts(struct segment_step *step, const uint8_t *bytes)

@@ -17,6 +17,7 @@ struct slot_mover {
     /* The next move, which the owner sets: */
     uint32_t slot, end_slot; /* as in struct dict_slot_move */
     uint32_t from, to;       /* block numbers */
+    bool may_evict;          /* as in struct dict_slot_move */
     /* The part: */
     struct region_entry entry;
     struct structure_ref structure;

@@ -13,6 +13,7 @@
 #include "server/migration/bounds.h"
 #include "server/migration/compact.h"
 #include "server/migration/reclaim/shortage.h"
+#include "server/migration/redistribute.h"
 #include "server/recovery/restore_gate.h"
 #include "server/recovery/survey.h"
 
@@ -33,7 +34,8 @@ struct migration_thread {
     uint64_t restore_id;  /* migration_restore_id() at that check */
     uint64_t clean_up_ns; /* no clean-up is retried before this time */
     struct compactor compactor;
-    struct shrinker *shrinker; /* owned */
+    struct shrinker *shrinker;             /* owned */
+    struct redistribution *redistribution; /* owned; NULL if none is in progress */
     struct shortage_history shortages;
     uint64_t balance_ns;     /* time of the next check of the balance */
     uint32_t balanced_nodes; /* node count at the last check of the balance */
@@ -115,6 +117,16 @@ static void serve_claim(struct migration_context *context, const struct space_de
     if (verdict == SPACE_PENDING)
         log_line(LOG_DEBUG, "migration", "verify", "", "%s", context->call.error->text);
     (void)migration_answer_demand(context->shared, verdict, "", false);
+}
+
+/** Starts on the cache, unless another is in progress. Its writers repeat the demand for as long as it is uneven. */
+static void serve_uneven_cache(struct migration_thread *thread, const struct space_demand *demand)
+{
+    struct migration_context *context = &thread->context;
+    if (!thread->redistribution && (begin_work(context) != MCOMP_OK ||
+                                    redistribution_start(context, demand->offset, &thread->redistribution) != MCOMP_OK))
+        log_line(LOG_DEBUG, "migration", "redistribute", "", "%s", thread->error.text);
+    (void)migration_answer_demand(context->shared, SPACE_REFUSED, "", false);
 }
 
 static void serve_demand(struct migration_thread *thread, const struct space_demand *demand)
@@ -200,6 +212,17 @@ static bool shrink_if_due(struct migration_thread *thread)
     return true;
 }
 
+/** Does a slice of a cache's redistribution. Returns true if there is more to do. */
+static bool redistribute_if_started(struct migration_thread *thread)
+{
+    if (thread->redistribution && (ensure_connected(&thread->context) != MCOMP_OK ||
+                                   !redistribution_continue(&thread->context, thread->redistribution))) {
+        free(thread->redistribution);
+        thread->redistribution = NULL;
+    }
+    return thread->redistribution != NULL;
+}
+
 /** Sends structures to added nodes. Returns true if there may be more to send. */
 static bool balance_if_due(struct migration_thread *thread)
 {
@@ -240,10 +263,13 @@ static void *migration_main(void *arg)
             notice_new_memory(thread);
         if (has_demand && demand.need == SPACE_CLAIMED)
             serve_claim(context, &demand);
+        else if (has_demand && demand.need == SPACE_UNEVEN)
+            serve_uneven_cache(thread, &demand);
         else if (has_demand)
             serve_demand(thread, &demand);
         bool is_shrinking = migrates && shrink_if_due(thread); /* also between demands, since other nodes may wait */
-        is_busy = has_demand || is_shrinking || (migrates && (compact_if_needed(thread) || balance_if_due(thread)));
+        is_busy = has_demand || is_shrinking || redistribute_if_started(thread) ||
+                  (migrates && (compact_if_needed(thread) || balance_if_due(thread)));
         clean_up_if_needed(thread);
         clear_outdated_problem(thread);
         if (!is_busy && !was_busy && !thread->awaits_node)
@@ -259,6 +285,7 @@ static void free_thread(struct migration_thread *thread)
 {
     region_directory_free(&thread->context.directory);
     shrinker_close(thread->shrinker);
+    free(thread->redistribution);
     free(thread->context.zero_writes);
     free(thread);
 }

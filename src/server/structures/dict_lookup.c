@@ -160,7 +160,8 @@ static enum step_result run_free_space(struct segment_step *step, const uint8_t 
                                          state->garbage.id,
                                          state->garbage.count,
                                          cache_reads_of(lookup->executor->node, dict, (uint64_t)(from - bytes)),
-                                         long_id_is_claimed};
+                                         long_id_is_claimed,
+                                         NULL};
     state->status = dict_free_space(dict, &full, lookup->now_us / US_PER_MS, room);
     if (state->status != DICT_DONE || room->referenced_count > 0)
         return STEP_NOTHING;
@@ -221,8 +222,9 @@ static enum space_verdict demand_space(const struct executor *executor, const st
 {
     const struct space_demand demand = {
         .id = dict->id, .offset = structure->offset, .length = structure->length, .need = need};
-    return dict->cache ? SPACE_REFUSED
-                       : migration_demand_space_cached(executor->node->migration, &demand, executor->received_ns);
+    return dict->cache && need != SPACE_UNEVEN
+               ? SPACE_REFUSED
+               : migration_demand_space_cached(executor->node->migration, &demand, executor->received_ns);
 }
 
 enum segment_outcome dict_lookup_report_full(const struct executor *executor, const struct structure_ref *structure,
@@ -238,6 +240,8 @@ enum segment_outcome dict_lookup_report_full(const struct executor *executor, co
  *  for more space. */
 static enum segment_outcome report_shortage(struct dict_lookup *lookup, bool is_full_of_live_entries)
 {
+    if (is_full_of_live_entries && dict_is_uneven(&lookup->dict))
+        (void)demand_space(lookup->executor, lookup->structure, &lookup->dict, SPACE_UNEVEN);
     if (lookup->is_out_of_space)
         return dict_lookup_report_full(lookup->executor, lookup->structure, &lookup->dict);
     if ((is_full_of_live_entries && dict_is_short_of_space(&lookup->dict)) || DEFECT(EXPIRED_ENTRIES_COUNT))
@@ -279,7 +283,7 @@ enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, cons
     }
     bool is_held = migration_holds_blocks(executor->node->migration, lookup->dict.id);
     enum segment_outcome outcome = SEGMENT_DONE;
-    if (lookup->dict.used < lookup->dict.blocks && !is_held)
+    if (dict_has_unused_block(&lookup->dict) && !is_held)
         outcome = bounds_admit_block(lookup);
     else if (lookup->dict.cache)
         outcome = bounds_check_growth(executor, lookup->structure, &lookup->dict, lookup->err);

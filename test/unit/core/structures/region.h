@@ -108,7 +108,8 @@ static inline enum dict_status region_free_space(struct region *region, uint32_t
                                          region->unreferenced,
                                          region->unreferenced_count,
                                          region->reads ? &region->reads[from] : NULL,
-                                         region->is_held};
+                                         region->is_held,
+                                         NULL};
     enum dict_status status = dict_free_space(dict, &full, now_us / 1000, compaction);
     if (status != DICT_DONE || compaction->referenced_count > 0)
         return status == DICT_DONE ? DICT_REFUSED : status;

@@ -189,7 +189,7 @@ static void empty_last_block(struct model *model, uint64_t seed)
                                                .to_block = region_block(region, to),
                                                .table = region->bytes + DICT_TABLE_AT};
         const struct dict_slot_move move = {slot, slot + 1 + rng_below(&model->rng, 2000),
-                                            50 + rng_below(&model->rng, 51)};
+                                            50 + rng_below(&model->rng, 51), false};
         CHECK(dict_move_slots(dict, &blocks, &move, model->now_us / 1000, region->compaction) == DICT_DONE);
         CHECK(moved->words > 0 || moved->was_full);
         memcpy(region_block(region, from), moved->from, moved->from_bytes);

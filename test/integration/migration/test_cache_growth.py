@@ -1,0 +1,157 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""A cache that has grown redistributes its entries while it is in use, and then holds as much as a new one."""
+
+import itertools
+import struct
+import unittest
+
+from lib import case
+from lib.grid import Grid
+from lib.python_client import mcomp
+from lib.waiting import PATIENCE_S, wait_until
+
+MIB = 1 << 20
+BLOCK = 1 << 16
+COUNTS_AT = 36  # offset in the header of the slots, the initial and used blocks, and the first block's offset
+LONG, SHORT = 48000, 1000
+
+
+def value_of(key, length):
+    return b"%08d" % int(key) * (length // 8)
+
+
+class CacheGrowth(unittest.TestCase):
+    def start(self, mib, **options):
+        self.grid = self.enterContext(Grid(segment_size="96MiB", **options))
+        self.client = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S))
+        self.cache = self.client.cache("pages", mib * MIB)
+        self.keys = map(str, itertools.count())
+
+    def put(self, total, length):
+        """Puts about `total` bytes under new keys, and returns the entries."""
+        entries = {key: value_of(key, length) for key in itertools.islice(self.keys, int(total // length))}
+        self.cache.put_many(entries)
+        return entries
+
+    def grow(self, mib):
+        self.client.grow_region("dict/pages", mib * MIB)
+
+    def read_layout(self):
+        """Returns the numbers of slots, of initial and used blocks, and of all blocks. A migrating cache gives zeros."""
+        (region,) = (info for info in self.client.regions() if info.name == "dict/pages")
+        slots, initial, used, first = struct.unpack("<IIIQ", self.client.read(region.address + COUNTS_AT, 20))
+        return slots, initial, used, (region.length - first) // BLOCK
+
+    def is_even(self):
+        _, initial, _, blocks = self.read_layout()
+        return initial == blocks
+
+    def put_until_a_block_splits(self, length):
+        entries, used = {}, self.read_layout()[2]
+        while self.read_layout()[2] == used:
+            entries |= self.put(LONG, length)
+        return entries
+
+    def assert_full_capacity(self, mib):
+        wait_until(lambda: self.put(MIB, LONG) and self.is_even(), what="the cache to become even")
+        self.put(2 * mib * MIB, LONG)
+        entries = dict(self.cache.items())
+        self.assertTrue(all(value == value_of(key, len(value)) for key, value in entries.items()))
+        self.assertGreater(sum(map(len, entries.values())), 0.8 * mib * MIB)
+
+    def test_it_holds_as_much_as_a_new_one_after_each_growth(self):
+        self.start(4)
+        self.put(6 * MIB, LONG)
+        for mib in 6, 7, 20:
+            self.grow(mib)
+            self.assert_full_capacity(mib)
+
+    def test_it_gets_more_slots(self):
+        self.start(1)
+        self.put(MIB, LONG)
+        self.grow(40)
+        self.assert_full_capacity(40)
+        slots, _, _, blocks = self.read_layout()
+        self.assertGreaterEqual(slots, 64 * blocks)
+
+    def test_it_keeps_its_table_if_no_gap_is_free(self):
+        self.start(1)
+        self.put(MIB, LONG)
+        self.grow(64)
+        self.assert_full_capacity(64)
+
+    def test_readers_miss_no_entry_while_it_moves(self):
+        self.start(8)
+        self.put(6 * MIB, LONG)
+        self.put(3 * MIB, SHORT)
+        entries = dict(self.cache.items())
+        self.grow(30)
+        entries |= self.put_until_a_block_splits(SHORT)
+
+        def check_entries():
+            was_even = self.is_even()
+            self.assertEqual(len(self.cache), len(entries))
+            self.assertTrue(sorted(self.cache.items()) == sorted(entries.items()))
+            return was_even
+
+        wait_until(check_entries, what="the cache to become even")
+
+    def test_entries_keep_their_read_marks(self):
+        self.start(2)
+        popular = self.put(MIB // 4, SHORT)
+        self.cache.get_many(list(popular))
+        self.grow(6)
+        unread = self.put(MIB // 4, SHORT)
+        self.put_until_a_block_splits(SHORT)
+        wait_until(self.is_even, what="the cache to become even")
+        self.put(7 * MIB, SHORT)
+        keys = set(self.cache.keys())
+        self.assertLess(len(keys & unread.keys()), 0.1 * len(unread))
+        self.assertGreater(len(keys & popular.keys()), 0.8 * len(popular))
+
+    def test_it_resumes_after_a_crash(self):
+        self.start(8)
+        self.put(9 * MIB, LONG)
+        entries = dict(self.cache.items())
+        self.grow(24)
+        entries |= self.put_until_a_block_splits(LONG)
+        self.grid.kill()
+        self.grid.restart()
+        self.assertTrue(dict(self.cache.items()) == entries)
+        self.assert_full_capacity(24)
+
+    def test_a_full_cache_that_grew_without_migration_becomes_even(self):
+        self.start(4, migration="off")
+        self.put(5 * MIB, SHORT)
+        self.grow(12)
+        self.put(24 * MIB, SHORT)
+        self.assertFalse(self.is_even())
+        before = len(self.cache)
+        self.grid.kill()
+        self.grid.migration = "compatible"
+        self.grid.write_config()
+        self.grid.restart()
+        self.assertEqual(len(self.cache), before)
+        self.put(MIB // 4, SHORT)
+        wait_until(self.is_even, what="the cache to become even")
+        self.assertGreater(len(self.cache), 0.75 * before)
+        self.assert_full_capacity(12)
+
+    def test_a_drop_in_between_leaves_zeros(self):
+        self.start(8)
+        self.put(9 * MIB, SHORT)
+        self.grow(30)
+        address = self.client.region("dict/pages").info.address
+        self.put_until_a_block_splits(SHORT)
+        self.client.drop_region("dict/pages")
+        self.client.create_region("next", 30 * MIB, at=address)
+        self.cache = self.client.cache("pages", 2 * MIB)
+        self.put(MIB, LONG)
+        self.grow(6)
+        self.assert_full_capacity(6)  # The node works on one cache at a time, so it has left the first.
+        self.assertTrue(self.client.read(address, 30 * MIB) == bytes(30 * MIB))
+
+
+if __name__ == "__main__":
+    case.main()
