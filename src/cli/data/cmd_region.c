@@ -302,6 +302,7 @@ const struct command command_region_create = {
 struct grow_settings {
     const char *name;
     uint64_t bytes;
+    bool all_parts;
 };
 
 static const struct arg_spec grow_operands[] = {
@@ -309,16 +310,72 @@ static const struct arg_spec grow_operands[] = {
     {.name = "SIZE", .kind = ARG_BYTES, .offset = offsetof(struct grow_settings, bytes), .help = "its new size"},
 };
 
+static const struct arg_spec grow_options[] = {
+    {.name = "all-parts",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct grow_settings, all_parts),
+     .help = "divide SIZE among all parts of a dictionary or cache"},
+};
+
+static enum mcomp_status grow_region(const struct region_call *call, const char *name, uint64_t bytes)
+{
+    enum mcomp_status status = mcomp_region_grow(call->grid, name, bytes, call->timeout_ms, call->error);
+    /* This fails if the region holds no structure yet, or its node is older. Neither would shrink. */
+    if (status == MCOMP_OK && region_is_structure_name(name))
+        (void)!maintain_keep_length(call, name, bytes);
+    return status;
+}
+
+/** Gives each part at least an equal share of `bytes`. */
+static enum mcomp_status grow_parts(const struct region_call *call, const struct region_parts *parts, uint64_t bytes)
+{
+    uint64_t share = bytes / parts->count / REGION_PART_ALIGNMENT * REGION_PART_ALIGNMENT, smallest = UINT64_MAX;
+    enum mcomp_status status = MCOMP_OK;
+    for (uint32_t i = 0; i < parts->count && status == MCOMP_OK; i++) {
+        const struct mcomp_region_info *info = &parts->entry[i]->info;
+        smallest = info->bytes < smallest ? info->bytes : smallest;
+        if (info->bytes <= share)
+            status = grow_region(call, info->name, share);
+    }
+    if (smallest <= share)
+        return status;
+    struct err err;
+    (void)err_set(&err, MCOMP_INVALID_ARGUMENT,
+                  "its %" PRIu32 " parts have at least %" PRIu64 " bytes each: give a larger total size", parts->count,
+                  smallest);
+    return region_set_error(call, &err);
+}
+
+static enum mcomp_status grow_dictionary(const struct cli *cli, const struct region_call *call,
+                                         const struct grow_settings *settings)
+{
+    struct region_directory directory;
+    struct region_parts parts;
+    struct err ignored;
+    enum mcomp_status status = region_load_directory(call, &directory);
+    if (status != MCOMP_OK)
+        return settings->all_parts ? status : grow_region(call, settings->name, settings->bytes);
+    bool has_parts = region_list_parts(&directory, settings->name, &parts, &ignored) == MCOMP_OK && parts.count > 1;
+    if (has_parts && !settings->all_parts)
+        cli_message(cli,
+                    "warning: %s is only the first of %" PRIu32
+                    " parts: add --all-parts to divide the size among all of them",
+                    settings->name, parts.count);
+    status = has_parts && settings->all_parts ? grow_parts(call, &parts, settings->bytes)
+                                              : grow_region(call, settings->name, settings->bytes);
+    region_directory_free(&directory);
+    return status;
+}
+
 static enum cli_exit run_grow(const struct cli *cli, struct mcomp *grid, const void *opaque)
 {
     const struct grow_settings *settings = opaque;
     struct mcomp_error error;
-    if (mcomp_region_grow(grid, settings->name, settings->bytes, cli_timeout_ms(cli), &error) != MCOMP_OK)
-        return cli_fail(cli, &error, false);
-    /* This fails if the region holds no structure yet, or its node is older. Neither would shrink. */
     const struct region_call call = {.grid = grid, .timeout_ms = cli_timeout_ms(cli), .error = &error};
-    if (region_is_structure_name(settings->name))
-        (void)!maintain_keep_length(&call, settings->name, settings->bytes);
+    bool is_dictionary = strncmp(settings->name, REGION_DICT_PREFIX, sizeof REGION_DICT_PREFIX - 1) == 0;
+    if ((is_dictionary ? grow_dictionary(cli, &call, settings) : grow_region(&call, settings->name, settings->bytes)) !=
+        MCOMP_OK)
+        return cli_fail(cli, &error, false);
     return cli->json ? run_show(cli, grid, &(struct name_settings){settings->name}) : CLI_DONE;
 }
 
@@ -330,6 +387,7 @@ const struct command command_region_grow = {
                    "message says how large the region can become. Of an array, the first dimension\n"
                    "grows. A dictionary, queue or log migrates if it cannot grow in place.",
     .examples = "  mcomp region grow jobs 2MiB",
+    .options = ARG_TABLE(grow_options),
     .operands = ARG_TABLE(grow_operands),
     .settings_bytes = sizeof(struct grow_settings),
     .run_on_grid = run_grow,

@@ -436,6 +436,25 @@ static enum cli_exit recreate_dict(const struct cli *cli, struct dict_restore *r
 
 /* ---- main steps ---- */
 
+/** Gives the parts of a cache at least their lengths in the snapshot. A shorter one would evict the restored entries.
+ */
+static enum cli_exit grow_cache(const struct cli *cli, const struct dict_restore *restore)
+{
+    for (const struct old_region *old = restore->old_regions; old < restore->old_regions + restore->old_count; old++) {
+        struct live_region live;
+        struct mcomp_error error;
+        enum cli_exit code = restore_find_live(cli, restore->part->grid, old->info.name, &live);
+        if (code != CLI_DONE)
+            return code;
+        if (live.header_status == MCOMP_OK && live.info.bytes < old->info.bytes &&
+            mcomp_region_grow(restore->part->grid, old->info.name, old->info.bytes, cli_timeout_ms(cli), &error) !=
+                MCOMP_OK)
+            cli_message(cli, "warning: the cache is smaller than in the snapshot, so it may evict restored entries: %s",
+                        error.text);
+    }
+    return CLI_DONE;
+}
+
 /** Compares the snapshot with the live dictionary, and counts the updates needed. */
 static enum cli_exit plan_updates(const struct cli *cli, struct dict_restore *restore)
 {
@@ -531,6 +550,8 @@ static enum cli_exit run(const struct cli *cli, struct dict_restore *restore)
     }
     if (code == CLI_DONE && needs_new_dict(restore))
         code = recreate_dict(cli, restore);
+    else if (code == CLI_DONE && restore->live.dict.cache)
+        code = grow_cache(cli, restore);
     if (code == CLI_DONE)
         code = apply_updates(cli, restore);
     return code == CLI_DONE ? report(cli, restore) : code;

@@ -474,7 +474,10 @@ enum mcomp_status policy_meet_demand(struct migration_context *context, const st
     if (status == MCOMP_RESOURCE_EXHAUSTED)
         describe_lack(&growth, demand, lack);
     if (status == MCOMP_RESOURCE_EXHAUSTED && !report_quota(&growth, demand))
-        status = report_no_space(&growth);
+        status = demand->need == SPACE_REQUESTED && part.dict.cache && demand->min_bytes > context->node->size
+                     ? migration_fail(context, status,
+                                      "a part cannot be larger than its node: recreate the cache on several nodes")
+                     : report_no_space(&growth);
     if (status == MCOMP_UNAVAILABLE && demand->need != SPACE_SHORT) /* A step waits for that node. */
         peers_retry_now(context);
     context->has_grown = status == MCOMP_OK;

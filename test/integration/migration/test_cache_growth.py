@@ -9,6 +9,7 @@ import unittest
 from lib import case
 from lib.grid import Grid
 from lib.python_client import mcomp
+from lib.snapshots import take
 from lib.waiting import PATIENCE_S, wait_until
 
 MIB = 1 << 20
@@ -151,6 +152,38 @@ class CacheGrowth(unittest.TestCase):
         self.grow(6)
         self.assert_full_capacity(6)  # The node works on one cache at a time, so it has left the first.
         self.assertTrue(self.client.read(address, 30 * MIB) == bytes(30 * MIB))
+
+    def test_the_command_grows_one_part_or_all(self):
+        self.start(1, nodes=3)
+        self.cache = self.client.cache("spread", 6 * MIB, nodes="all")
+        self.put(MIB, SHORT)
+
+        def grow(*arguments):
+            done = self.grid.mcomp("region", "grow", "dict/spread", *arguments, check=False)
+            return done.returncode != 0, sorted(info.length / MIB for info in self.client.regions()), done.stderr
+
+        for arguments, fails, lengths, message in (
+            (["4MiB"], False, [2, 2, 4], b"first of 3 parts: add --all-parts"),
+            (["9MiB", "--all-parts"], False, [3, 3, 4], b"^$"),
+            (["24MiB", "--all-parts"], False, [8, 8, 8], b"^$"),
+            (["12MiB", "--all-parts"], True, [8, 8, 8], b"larger total size"),
+            (["1GiB", "--all-parts"], True, [8, 8, 8], b"larger than its node"),
+        ):
+            result = grow(*arguments)
+            self.assertEqual(result[:2], (fails, lengths))
+            self.assertRegex(result[2], message)
+
+    def test_a_restore_gives_it_the_size_that_it_had(self):
+        self.start(1, snapd=True)
+        self.put(MIB // 2, SHORT)
+        small = take(self.grid)["take_snapshot"]["file"]
+        self.grow(12)
+        self.put(4 * MIB, SHORT)
+        entries = dict(self.cache.items())
+        large = take(self.grid)["take_snapshot"]["file"]
+        self.grid.mcomp("snapshot", "restore", "--yes", small)
+        self.grid.mcomp("snapshot", "restore", "--yes", large, "dict/pages")
+        self.assertTrue(dict(self.cache.items()) == entries)
 
 
 if __name__ == "__main__":
