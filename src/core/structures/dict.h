@@ -168,6 +168,9 @@ static inline uint32_t dict_cache_blocks(const struct dict *dict)
     return dict->blocks < dict->slots ? dict->blocks : dict->slots;
 }
 
+/** dict.initial of an uneven cache whose steps no longer move slots to used blocks. A new cache has at least 2. */
+#define DICT_INITIAL_SETTLING 1u
+
 /** Returns true for a cache that has grown by over 3 % since its blocks last had equal shares of the slots. */
 static inline bool dict_is_uneven(const struct dict *dict)
 {

@@ -389,7 +389,7 @@ uint32_t dict_choose_target_block(const struct dict *dict, uint32_t from, uint64
     /* A step of 0 would sample the same block every time. */
     uint64_t first = seed >> 32, step = dict->used > 1 ? 1 + (seed & UINT32_MAX) % (dict->used - 1) : 0;
     if (dict->cache) {
-        if (!dict_is_uneven(dict))
+        if (!dict_is_uneven(dict) || dict->initial == DICT_INITIAL_SETTLING)
             return DICT_NO_BLOCK;
         step = (dict->used + SAMPLED_BLOCKS - 1) / SAMPLED_BLOCKS; /* Its empty blocks are next to each other. */
         minimum = UNITS_ALL * UNIT / 4 * 3;

@@ -12,14 +12,16 @@
 #include "server/migration/slot_mover.h"
 #include "server/migration/update.h"
 
-#define LOSSLESS_PASSES_MAX 24u
-#define PASSES_MAX 32u       /* Writers can displace slots during every pass. */
-#define PROGRESS_DIVISOR 16u /* Passes evict once one has moved less than this fraction of what it skipped. */
-#define EVICTIONS_MAX 4u     /* Attempts to make space for one move. Writers may take that space first. */
+#define LOSSLESS_PASSES_MAX 12u
+#define PASSES_MAX 16u      /* Writers may keep a block too full for its share. */
+#define PROGRESS_DIVISOR 8u /* A pass has stalled if the misplaced slots fell by less than this fraction. */
+#define STALLED_PASSES_MAX 2u
+#define EVICTIONS_MAX 4u /* Attempts to make space for one move. Writers may take that space first. */
 
 enum redistribution_phase {
     PHASE_WIDEN,  /* count all blocks as used */
     PHASE_MOVE,   /* give each block its share, from the last to the first, so that it has been vacated by then */
+    PHASE_SETTLE, /* before passes start to evict, stop writers from displacing slots */
     PHASE_FINISH, /* mark the cache as even */
     PHASE_DONE
 };
@@ -28,7 +30,8 @@ struct redistribution {
     enum redistribution_phase phase;
     uint32_t slots, blocks;
     uint32_t block; /* the block that is receiving its share */
-    uint32_t passes;
+    uint32_t passes, stalled_passes;
+    uint32_t misplaced_slots;            /* moved or skipped in the previous pass */
     uint32_t moved_slots, skipped_slots; /* in the current pass */
     uint32_t evictions;                  /* for the current move */
     struct slot_mover mover;
@@ -48,10 +51,17 @@ static void select_block(struct redistribution *work, uint32_t block)
 
 static void finish_pass(struct redistribution *work)
 {
-    if (++work->passes == PASSES_MAX || work->moved_slots + work->skipped_slots == 0)
+    uint32_t misplaced = work->moved_slots + work->skipped_slots;
+    bool has_stalled = work->passes > 0 && misplaced > work->misplaced_slots - work->misplaced_slots / PROGRESS_DIVISOR;
+    work->stalled_passes += has_stalled;
+    if (++work->passes == PASSES_MAX || misplaced == 0) {
         work->phase = PHASE_FINISH;
-    work->mover.may_evict |=
-        work->passes == LOSSLESS_PASSES_MAX || (uint64_t)work->moved_slots * PROGRESS_DIVISOR < work->skipped_slots;
+    } else if (!work->mover.may_evict &&
+               (work->passes == LOSSLESS_PASSES_MAX || work->stalled_passes == STALLED_PASSES_MAX)) {
+        work->phase = PHASE_SETTLE;
+        work->mover.may_evict = true;
+    }
+    work->misplaced_slots = misplaced;
     work->moved_slots = work->skipped_slots = 0;
     select_block(work, work->blocks - 1);
 }
@@ -87,13 +97,13 @@ static bool use_all_blocks(void *owner, struct dict *dict, const uint8_t *region
 }
 
 /* The block of a slot whose word is 0 depends on dict->initial. A restore can bring such words back. */
-static bool mark_as_even(void *owner, struct dict *dict, const uint8_t *region)
+static bool update_initial(void *owner, struct dict *dict, const uint8_t *region)
 {
     const struct redistribution *work = owner;
     for (uint32_t slot = 0; slot < dict->slots; slot++)
         if (le32_get(region + dict_slot_offset(slot)) == 0)
             return false;
-    dict->initial = work->blocks;
+    dict->initial = work->phase == PHASE_SETTLE ? DICT_INITIAL_SETTLING : work->blocks;
     return dict->initial <= dict->used;
 }
 
@@ -104,9 +114,9 @@ static enum segment_outcome advance(void *owner, bool *ends_slice)
         return SEGMENT_UNDONE;
     if (work->phase != PHASE_MOVE) {
         enum segment_outcome outcome =
-            slot_mover_set_counts(&work->mover, work->phase == PHASE_WIDEN ? use_all_blocks : mark_as_even);
+            slot_mover_set_counts(&work->mover, work->phase == PHASE_WIDEN ? use_all_blocks : update_initial);
         if (outcome == SEGMENT_DONE)
-            work->phase = work->phase == PHASE_WIDEN ? PHASE_MOVE : PHASE_DONE;
+            work->phase = work->phase == PHASE_FINISH ? PHASE_DONE : PHASE_MOVE;
         *ends_slice = true;
         return outcome;
     }

@@ -16,6 +16,8 @@
 
 #define US_PER_MS 1000u
 #define ADMISSION_WAIT_NS UINT64_C(250000000) /* After this, a step tries to do without another block. */
+/* A slot that fills a block could move from one to the next. After this many attempts, a cache evicts instead. */
+#define CACHE_MOVE_ATTEMPTS 4u
 #define ROOM_ATTEMPTS 16u /* In a nearly full region, each attempt frees about half of the missing space. */
 
 void dict_lookup_set_damaged(const struct executor *executor, uint64_t offset, struct err *err)
@@ -304,7 +306,7 @@ enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, cons
     state->status = DICT_DONE;
     state->skipped_block = false;
     state->garbage.count = 0;
-    state->to = stays_in_block
+    state->to = stays_in_block || (lookup->dict.cache && lookup->attempts >= CACHE_MOVE_ATTEMPTS)
                     ? DICT_NO_BLOCK
                     : dict_choose_target_block(&lookup->dict, lookup->block, lookup->hash, read_candidate, state);
     uint64_t block_at = lookup->structure->offset + dict_block_offset(&lookup->dict, lookup->block);

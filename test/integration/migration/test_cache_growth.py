@@ -7,7 +7,7 @@ import struct
 import unittest
 
 from lib import case
-from lib.grid import Grid
+from lib.grid import Grid, sanitized
 from lib.python_client import mcomp
 from lib.snapshots import take
 from lib.waiting import PATIENCE_S, wait_until
@@ -55,8 +55,10 @@ class CacheGrowth(unittest.TestCase):
         return entries
 
     def assert_full_capacity(self, mib):
-        wait_until(lambda: self.put(MIB, LONG) and self.is_even(), what="the cache to become even")
-        self.put(2 * mib * MIB, LONG)
+        self.put(mib * MIB, LONG)
+        wait_until(lambda: self.put(LONG, LONG) and self.is_even(), what="the cache to become even")
+        self.put(1.5 * mib * MIB, LONG)
+        self.assertEqual(len(self.client.region("dict/pages")), mib * MIB)
         entries = dict(self.cache.items())
         self.assertTrue(all(value == value_of(key, len(value)) for key, value in entries.items()))
         self.assertGreater(sum(map(len, entries.values())), 0.8 * mib * MIB)
@@ -68,6 +70,7 @@ class CacheGrowth(unittest.TestCase):
             self.grow(mib)
             self.assert_full_capacity(mib)
 
+    @unittest.skipIf(sanitized(), "too large for a sanitizer")
     def test_it_gets_more_slots(self):
         self.start(1)
         self.put(MIB, LONG)
@@ -76,6 +79,7 @@ class CacheGrowth(unittest.TestCase):
         slots, _, _, blocks = self.read_layout()
         self.assertGreaterEqual(slots, 64 * blocks)
 
+    @unittest.skipIf(sanitized(), "too large for a sanitizer")
     def test_it_keeps_its_table_if_no_gap_is_free(self):
         self.start(1)
         self.put(MIB, LONG)
@@ -138,6 +142,17 @@ class CacheGrowth(unittest.TestCase):
         wait_until(self.is_even, what="the cache to become even")
         self.assertGreater(len(self.cache), 0.75 * before)
         self.assert_full_capacity(12)
+
+    def test_slots_that_fill_a_block_do_not_make_it_full(self):
+        """A client would respond by growing the cache. Few slots and two initial blocks imitate a pass in progress."""
+        self.start(1, migration="off")
+        for _ in range(8):
+            self.cache["first"] = 1
+            del self.cache["first"]
+            self.client.region("dict/pages").write(COUNTS_AT, struct.pack("<II", 16, 2))
+            self.put(4 * MIB, LONG)
+            self.assertEqual(len(self.client.region("dict/pages")), MIB)
+            self.client.drop_region("dict/pages")
 
     def test_a_drop_in_between_leaves_zeros(self):
         self.start(8)
