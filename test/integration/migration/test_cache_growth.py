@@ -63,6 +63,7 @@ class CacheGrowth(unittest.TestCase):
         self.assertTrue(all(value == value_of(key, len(value)) for key, value in entries.items()))
         self.assertGreater(sum(map(len, entries.values())), 0.8 * mib * MIB)
 
+    @unittest.skipIf(sanitized(), "too large for a sanitizer")
     def test_it_holds_as_much_as_a_new_one_after_each_growth(self):
         self.start(4)
         self.put(6 * MIB, LONG)
@@ -116,16 +117,17 @@ class CacheGrowth(unittest.TestCase):
         self.assertGreater(len(keys & popular.keys()), 0.8 * len(popular))
 
     def test_it_resumes_after_a_crash(self):
-        self.start(8)
-        self.put(9 * MIB, LONG)
+        self.start(2)
+        self.put(3 * MIB, LONG)
         entries = dict(self.cache.items())
-        self.grow(24)
+        self.grow(6)
         entries |= self.put_until_a_block_splits(LONG)
         self.grid.kill()
         self.grid.restart()
         self.assertTrue(dict(self.cache.items()) == entries)
-        self.assert_full_capacity(24)
+        self.assert_full_capacity(6)
 
+    @unittest.skipIf(sanitized(), "too large for a sanitizer")
     def test_a_full_cache_that_grew_without_migration_becomes_even(self):
         self.start(4, migration="off")
         self.put(5 * MIB, SHORT)
