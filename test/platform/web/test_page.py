@@ -440,11 +440,13 @@ class Page(unittest.TestCase):
         page.wait(f"{BODY}.includes('2 of 2 up')", "both nodes")
         self.grid.kill(1)
         page.wait(f"{BODY}.includes('1 of 2 up')", "the loss")
-        self.assertEqual(page.run(TEXT.format("health")), "▲ 1 node down")
+        # The page rightly says "no data" and "Not live" whenever a sample is late.
+        page.wait(f"{TEXT.format('health')} === '▲ 1 node down'", "the warning")
         self.grid.kill(0)
         page.wait(f"{BODY}.includes('0 of 2 up')", "the loss of all")
-        self.assertEqual(
-            [page.run(TEXT.format(name)) for name in ("health", "live")], ["▲ all nodes down", "▲ Grid down"]
+        page.wait(
+            f"{TEXT.format('health')} === '▲ all nodes down' && {TEXT.format('live')} === '▲ Grid down'",
+            "both warnings",
         )
         page.wait(
             "document.querySelector('.check.bad').textContent.includes('servers: ')", "a finding with its subject"
