@@ -66,7 +66,7 @@ static void finish_pass(struct redistribution *work)
     select_block(work, work->blocks - 1);
 }
 
-/** Moves the next slots of the current share that are in one block, or skips them if they do not fit. */
+/** Moves the next run of slots from their current block to work->block. Skips those that do not fit. */
 static enum segment_outcome move_next_slots(struct redistribution *work, uint32_t end_slot)
 {
     struct slot_mover *mover = &work->mover;

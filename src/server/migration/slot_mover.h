@@ -23,12 +23,12 @@ struct slot_mover {
     struct structure_ref structure;
     uint32_t blocks;
     uint64_t restore_id;
-    uint64_t epoch_stamp; /* of the part's pages, when `entry` was last found in the directory; 0 before that */
+    uint64_t epoch_stamp; /* the first page's epoch when `entry` was last verified, or 0 */
     /* The current slice: */
     void *owner; /* argument of the callbacks */
     slice_function *advance;
     block_count_updater *update_counts;
-    uint32_t blocked_slices; /* consecutive slices that met a lock */
+    uint32_t blocked_slices; /* consecutive slices that a lock or seal has blocked */
     uint32_t fill_percent;
     uint64_t stored_bytes;
     struct dict_lookup lookup;
