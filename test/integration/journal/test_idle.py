@@ -10,7 +10,6 @@ import struct
 import time
 import unittest
 from collections.abc import Iterable
-from pathlib import Path
 
 from lib import case, releases
 from lib.durable import DurableGrid
@@ -55,14 +54,8 @@ def wait_for_mark(grid: Grid) -> None:
 
 
 def start_version_0_4(grid: Grid, node: int) -> None:
-    config = Path(grid.path("old.cfg"))
-    config.write_bytes(grid.mcomp("config", "check", "--for", "0.4").stdout)
-    for daemons, launch, build in (
-        (grid.servers, grid.launch, releases.server),
-        (grid.snapds, grid.launch_snapd, releases.snapshot_process),
-    ):
-        daemons[node] = launch(node, launcher=["sh", "-c", f"exec {build('d98959e8')} --config {config} --node {node}"])
-        daemons[node].wait_notice("READY=1")
+    releases.start_server_0_4(grid, node)
+    releases.start_snapd_0_4(grid, node)
 
 
 class Idle(unittest.TestCase):

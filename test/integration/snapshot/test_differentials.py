@@ -388,27 +388,20 @@ class Release(ModelTest):
         self.model.assert_equals(subprocess.run(read, check=True, capture_output=True).stdout, "its read")
 
         # Neither its snapshot process nor its server reports a token, so every snapshot is a full file.
-        Path(self.grid.path("old.cfg")).write_bytes(self.grid.mcomp("config", "check", "--for", "0.4").stdout)
         self.grid.kill_snapd(1)
-        self.grid.snapds[1] = self.start_old(self.grid.launch_snapd, releases.snapshot_process, 1)
+        releases.start_snapd_0_4(self.grid, 1)
         self.assert_full_rounds()
         self.grid.kill_snapd(1)
         self.grid.start_snapd(1)
         self.grid.kill(1)
-        self.grid.servers[1] = self.start_old(self.grid.launch, releases.server, 1)
+        releases.start_server_0_4(self.grid, 1)
         self.assert_full_rounds()
 
         # After a downgrade, it recovers from the last full file, although the directory has differentials.
         lose_memory(self.grid, 0, 1)
         for node in (0, 1):
-            self.grid.servers[node] = self.start_old(self.grid.launch, releases.server, node)
+            releases.start_server_0_4(self.grid, node)
         self.model.check_grid()
-
-    def start_old(self, launch, build, node):
-        command = f"exec {build('d98959e8')} --config {self.grid.path('old.cfg')} --node {node}"
-        daemon = launch(node, launcher=["sh", "-c", command])
-        daemon.wait_notice("READY=1")
-        return daemon
 
     def assert_full_rounds(self):
         for _ in range(2):
