@@ -3,10 +3,11 @@
 """A cache that has grown redistributes its entries while it is in use, and then holds as much as a new one."""
 
 import itertools
+import signal
 import struct
 import unittest
 
-from lib import case
+from lib import case, releases
 from lib.grid import Grid, sanitized
 from lib.python_client import mcomp
 from lib.snapshots import take
@@ -25,9 +26,12 @@ def value_of(key, length):
 class CacheGrowth(unittest.TestCase):
     def start(self, mib, **options):
         self.grid = self.enterContext(Grid(segment_size="96MiB", **options))
+        self.connect(mib)
+        self.keys = map(str, itertools.count())
+
+    def connect(self, mib):
         self.client = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S))
         self.cache = self.client.cache("pages", mib * MIB)
-        self.keys = map(str, itertools.count())
 
     def put(self, total, length):
         """Puts about `total` bytes under new keys, and returns the entries."""
@@ -53,6 +57,31 @@ class CacheGrowth(unittest.TestCase):
         while self.read_layout()[2] == used:
             entries |= self.put(LONG, length)
         return entries
+
+    def start_a_pass(self, mib, length):
+        """Grows the cache, and returns the entries that it took to start a pass."""
+        self.grow(mib)
+        entries = self.put_until_a_block_splits(length)
+
+        def uses_all_blocks():
+            _, _, used, blocks = self.read_layout()
+            return used == blocks
+
+        wait_until(uses_all_blocks, what="a pass to start")
+        return entries
+
+    def crash_during_a_pass(self):
+        """Returns False, and drops the cache, if it became even before the crash. Reads do not resume the work."""
+        self.cache = self.client.cache("pages", 4 * MIB)
+        self.put(5 * MIB, LONG)
+        entries = dict(self.cache.items()) | self.start_a_pass(12, LONG)
+        self.grid.kill()
+        self.grid.restart()
+        self.assertTrue(dict(self.cache.items()) == entries)
+        was_late = self.is_even()
+        if was_late:
+            self.client.drop_region("dict/pages")
+        return not was_late
 
     def assert_full_capacity(self, mib):
         self.put(mib * MIB, LONG)
@@ -117,15 +146,34 @@ class CacheGrowth(unittest.TestCase):
         self.assertGreater(len(keys & popular.keys()), 0.8 * len(popular))
 
     def test_it_resumes_after_a_crash(self):
-        self.start(2)
-        self.put(3 * MIB, LONG)
-        entries = dict(self.cache.items())
-        self.grow(6)
-        entries |= self.put_until_a_block_splits(LONG)
-        self.grid.kill()
-        self.grid.restart()
-        self.assertTrue(dict(self.cache.items()) == entries)
-        self.assert_full_capacity(6)
+        self.start(4)
+        wait_until(self.crash_during_a_pass, what="a crash during a pass")
+        self.assert_full_capacity(12)
+
+    @case.only_in_full_runs
+    def test_version_0_4_serves_it_in_each_phase(self):
+        def replace_server(start):
+            entries = dict(self.cache.items())
+            self.client.close()
+            self.grid.kill(0, signal.SIGTERM)
+            start(self.grid)
+            self.connect(12)
+            self.assertTrue(dict(self.cache.items()) == entries)
+            self.assertTrue(self.cache.get_many(list(entries)) == entries)
+
+        def go_back_and_upgrade_again():
+            replace_server(releases.start_server_0_4)
+            self.put(6 * MIB, LONG)
+            replace_server(Grid.restart)
+            self.assert_full_capacity(12)
+
+        self.start(4)
+        wait_until(self.crash_during_a_pass, what="a crash during a pass")
+        go_back_and_upgrade_again()
+        self.assertTrue(self.is_even())
+        go_back_and_upgrade_again()
+        self.client.region("dict/pages").write(COUNTS_AT + 4, struct.pack("<I", 1))  # as while passes evict
+        go_back_and_upgrade_again()
 
     @unittest.skipIf(sanitized(), "too large for a sanitizer")
     def test_a_full_cache_that_grew_without_migration_becomes_even(self):
@@ -156,19 +204,25 @@ class CacheGrowth(unittest.TestCase):
             self.assertEqual(len(self.client.region("dict/pages")), MIB)
             self.client.drop_region("dict/pages")
 
-    def test_a_drop_in_between_leaves_zeros(self):
-        self.start(8)
-        self.put(9 * MIB, SHORT)
-        self.grow(30)
-        address = self.client.region("dict/pages").info.address
-        self.put_until_a_block_splits(SHORT)
-        self.client.drop_region("dict/pages")
-        self.client.create_region("next", 30 * MIB, at=address)
-        self.cache = self.client.cache("pages", 2 * MIB)
-        self.put(MIB, LONG)
-        self.grow(6)
-        self.assert_full_capacity(6)  # The node works on one cache at a time, so it has left the first.
-        self.assertTrue(self.client.read(address, 30 * MIB) == bytes(30 * MIB))
+    def test_a_drop_during_a_pass_leaves_zeros(self):
+        def drop_during_a_pass():
+            """Returns False if the cache became even before the drop."""
+            self.start(8)
+            self.put(9 * MIB, SHORT)
+            self.start_a_pass(30, SHORT)
+            address = self.client.region("dict/pages").info.address
+            self.client.drop_region("dict/pages")
+            self.client.create_region("next", 30 * MIB, at=address)
+            self.cache = self.client.cache("pages", 2 * MIB)
+            self.put(MIB, LONG)
+            self.grow(6)
+            self.assert_full_capacity(6)  # The node works on one cache at a time, so it has left the first.
+            self.assertTrue(self.client.read(address, 30 * MIB) == bytes(30 * MIB))
+            was_late = self.grid.servers[0].log().count("now uses its added space evenly") > 1
+            self.doCleanups()
+            return not was_late
+
+        wait_until(drop_during_a_pass, what="a drop during a pass")
 
     def test_the_command_grows_one_part_or_all(self):
         self.start(1, nodes=3)
