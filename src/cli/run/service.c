@@ -293,8 +293,9 @@ static void signal_children(const struct service *self, int number)
 static void stop_children(struct service *self)
 {
     self->is_stopping = true;
-    signal_children(self, SIGTERM);
+    /* SIGCONT comes first, because it would discard the SIGSTOP that LeakSanitizer waits for in an exiting daemon. */
     signal_children(self, SIGCONT);
+    signal_children(self, SIGTERM);
     if (self->lookup_pid)
         kill(self->lookup_pid, SIGKILL);
     for (uint32_t i = 0; i < DAEMONS_MAX; i++)
