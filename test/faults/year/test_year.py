@@ -29,6 +29,7 @@ DAYS = int(os.environ.get("MCOMP_YEAR_DAYS") or "365")
 SEED = int(os.environ.get("MCOMP_YEAR_SEED") or "1")
 NODES, SEGMENT_BYTES = 3, 32 << 20
 DIRECTORY_BYTES = 256 << 10
+KEPT_SNAPSHOTS = 5
 PERCENT = NODES * SEGMENT_BYTES // 100
 
 # Percentages of the grid: the backlog, the tenant, and all live data, of which sessions are the remainder. One day of
@@ -55,7 +56,7 @@ class ProductionGrid(NamesGrid, ReplicatedGrid):
             migration="full",
             server='shrink_after = "1s"',
             snapd=True,
-            snapshot='interval = "3s"  full_interval = "10s"  keep = 5  compression = "zstd"',
+            snapshot=f'interval = "3s"  full_interval = "10s"  keep = {KEPT_SNAPSHOTS}  compression = "zstd"',
         )
 
     def config_files(self, text: str) -> dict[str, str]:
@@ -110,6 +111,12 @@ class Year(unittest.TestCase):
         os.unlink(backup)
         self.shop.model = model
 
+    def replace_snapshots(self) -> None:
+        """Displaces the large snapshots of the last peak. Periodic ones follow the real clock, so on a fast machine
+        they would not do that before the next peak."""
+        for _ in range(KEPT_SNAPSHOTS):
+            self.grid.mcomp("snapshot", "now")
+
     def run_day(self, day: int) -> None:
         shop, user = self.shop, f"tenant{day}"
         backlog, imported, live = PEAK_DAYS[day // 7 % len(PEAK_DAYS)] if day % 7 == 0 else ORDINARY_DAY
@@ -141,6 +148,8 @@ class Year(unittest.TestCase):
         samples, start = [], time.monotonic()
         for day in range(DAYS):
             self.run_day(day)
+            if day % 7 == 6:
+                self.replace_snapshots()
             samples.append(gauges.measure(self.grid, self.list_region_lengths()))
             totals = ", ".join(f"{gauges.total(samples[-1], name)} {name}" for name in gauges.TOLERANCES)
             print(f"day {day + 1}, {time.monotonic() - start:.0f} s: {totals}", flush=True)
