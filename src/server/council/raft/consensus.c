@@ -399,7 +399,7 @@ static bool receive(void *arg, uint32_t node, uint64_t id, const uint8_t *body, 
             rejoin_as_new_voter(consensus, "this voter was outvoted by one with an old disk");
     }
     if (in.is_empty || !consensus->engine.running) {
-        message_free(&in);
+        message_discard(&in);
         return true;
     }
     engine_receive(&consensus->engine, node, id, &in);

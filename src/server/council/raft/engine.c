@@ -446,9 +446,22 @@ static void receive_vote_request(struct engine *engine, struct raft_event *event
     }
 }
 
+/** Returns true if both this voter and the sender lead the current term. That takes a voter whose disk was rolled back,
+ *  and which voted twice. libraft rules it out with an assertion, and without that corrupts its own state. */
+static bool is_from_rival_leader(const struct engine *engine, const struct raft_message *message)
+{
+    return engine_is_leader(engine) &&
+           ((message->type == RAFT_APPEND_ENTRIES && message->append_entries.term == engine->store.term) ||
+            (message->type == RAFT_INSTALL_SNAPSHOT && message->install_snapshot.term == engine->store.term));
+}
+
 void engine_receive(struct engine *engine, uint32_t node, uint64_t id, struct message_in *in)
 {
     char name[NAME_BYTES];
+    if (is_from_rival_leader(engine, &in->message)) {
+        message_discard(in);
+        return;
+    }
     snprintf(name, sizeof name, "%u", node);
     in->message.server_id = id;
     in->message.server_address = name;

@@ -295,3 +295,12 @@ void message_free(struct message_in *in)
     mcomp__council__v1__message__free_unpacked(in->unpacked, NULL);
     *in = (struct message_in){0};
 }
+
+void message_discard(struct message_in *in)
+{
+    if (in->message.type == RAFT_INSTALL_SNAPSHOT) {
+        raft_free(in->message.install_snapshot.data.base);
+        raft_configuration_close(&in->message.install_snapshot.conf);
+    }
+    message_free(in);
+}

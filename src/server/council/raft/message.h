@@ -43,6 +43,9 @@ MUST_CHECK bool raft_message_decode(struct message_in *in, uint64_t self, const 
 /** Frees a decoded message after libraft has processed it. */
 void message_free(struct message_in *in);
 
+/** Frees a message that was not passed to libraft, including the buffers that libraft would have taken over. */
+void message_discard(struct message_in *in);
+
 /** Returns true if the bytes are a well-formed libraft configuration. libraft does not validate them itself. */
 MUST_CHECK bool message_is_configuration(const void *bytes, size_t count);
 
