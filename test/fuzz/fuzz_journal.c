@@ -92,8 +92,10 @@ static void exercise_journal(struct journal *journal)
     info.base_end = info.base.position;
     MC_ASSERT(journal_write_info(journal, &info, &err) == MCOMP_OK);
     MC_ASSERT(journal_append(journal, 0, records, sizeof records, &err) == MCOMP_OK);
-    MC_ASSERT(journal_resume(journal, journal_synced_offset(journal), &err) == MCOMP_OK ||
-              journal_synced_offset(journal) == 0);
+    /* The new base has freed all earlier blocks, so writing can resume only after a later one. */
+    MC_ASSERT(journal_sync(journal, &err) == MCOMP_OK);
+    MC_ASSERT(journal_append(journal, 0, records, sizeof records, &err) == MCOMP_OK);
+    MC_ASSERT(journal_resume(journal, journal_synced_offset(journal), &err) == MCOMP_OK);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count)
