@@ -293,7 +293,7 @@ static void signal_children(const struct service *self, int number)
 static void stop_children(struct service *self)
 {
     self->is_stopping = true;
-    /* SIGCONT comes first, because it would discard the SIGSTOP that LeakSanitizer waits for in an exiting daemon. */
+    /* Send SIGCONT first. If it reached an exiting daemon, it could cancel LeakSanitizer's SIGSTOP and hang it. */
     signal_children(self, SIGCONT);
     signal_children(self, SIGTERM);
     if (self->lookup_pid)

@@ -446,8 +446,8 @@ static void receive_vote_request(struct engine *engine, struct raft_event *event
     }
 }
 
-/** Returns true if both this voter and the sender lead the current term. That takes a voter whose disk was rolled back,
- *  and which voted twice. libraft rules it out with an assertion, and without that corrupts its own state. */
+/** Returns true if both this voter and the sender lead the current term. This can happen if a voter votes twice after
+ *  its disk was rolled back. Given such a message, libraft fails an assertion or corrupts its state. */
 static bool is_from_rival_leader(const struct engine *engine, const struct raft_message *message)
 {
     return engine_is_leader(engine) &&
