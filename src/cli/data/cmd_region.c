@@ -326,17 +326,25 @@ static enum mcomp_status grow_region(const struct region_call *call, const char 
     return status;
 }
 
-/** Gives each part at least an equal share of `bytes`. */
-static enum mcomp_status grow_parts(const struct region_call *call, const struct region_parts *parts, uint64_t bytes)
+/** Gives each part at least an equal share of `bytes`. Stops at the first part that cannot grow. */
+static enum mcomp_status grow_parts(const struct cli *cli, const struct region_call *call,
+                                    const struct region_parts *parts, uint64_t bytes)
 {
-    uint64_t share = bytes / parts->count / REGION_PART_ALIGNMENT * REGION_PART_ALIGNMENT, smallest = UINT64_MAX;
+    uint64_t unit = parts->count * REGION_PART_ALIGNMENT, smallest = UINT64_MAX;
+    uint64_t share = (bytes / unit + (bytes % unit != 0)) * REGION_PART_ALIGNMENT;
+    uint32_t grown = 0;
     enum mcomp_status status = MCOMP_OK;
     for (uint32_t i = 0; i < parts->count && status == MCOMP_OK; i++) {
         const struct mcomp_region_info *info = &parts->entry[i]->info;
         smallest = info->bytes < smallest ? info->bytes : smallest;
         if (info->bytes <= share)
             status = grow_region(call, info->name, share);
+        grown += status == MCOMP_OK && info->bytes < share;
     }
+    char size[UNITS_TEXT_BYTES];
+    if (status != MCOMP_OK && grown > 0)
+        cli_message(cli, "%" PRIu32 " of %" PRIu32 " parts grew to %s: fix the error below, and repeat the command",
+                    grown, parts->count, units_format_bytes(share, size));
     if (smallest <= share)
         return status;
     struct err err;
@@ -346,22 +354,33 @@ static enum mcomp_status grow_parts(const struct region_call *call, const struct
     return region_set_error(call, &err);
 }
 
+/** Lists the parts of the dictionary that region `name` belongs to. Returns false unless there are several. */
+static bool find_parts(const struct region_directory *directory, const char *name, struct region_parts *parts)
+{
+    char base_name[MCOMP_REGION_NAME_BYTES];
+    const struct region_entry *entry;
+    struct err ignored;
+    if (region_lookup(directory, name, &entry, &ignored) != MCOMP_OK)
+        return false;
+    const char *first = region_part_number(&entry->info, base_name) ? base_name : entry->info.name;
+    return region_list_parts(directory, first, parts, &ignored) == MCOMP_OK && parts->count > 1;
+}
+
 static enum mcomp_status grow_dictionary(const struct cli *cli, const struct region_call *call,
                                          const struct grow_settings *settings)
 {
     struct region_directory directory;
     struct region_parts parts;
-    struct err ignored;
     enum mcomp_status status = region_load_directory(call, &directory);
     if (status != MCOMP_OK)
         return settings->all_parts ? status : grow_region(call, settings->name, settings->bytes);
-    bool has_parts = region_list_parts(&directory, settings->name, &parts, &ignored) == MCOMP_OK && parts.count > 1;
+    bool has_parts = find_parts(&directory, settings->name, &parts);
     if (has_parts && !settings->all_parts)
         cli_message(cli,
                     "warning: %s is only the first of %" PRIu32
                     " parts: add --all-parts to divide the size among all of them",
                     settings->name, parts.count);
-    status = has_parts && settings->all_parts ? grow_parts(call, &parts, settings->bytes)
+    status = has_parts && settings->all_parts ? grow_parts(cli, call, &parts, settings->bytes)
                                               : grow_region(call, settings->name, settings->bytes);
     region_directory_free(&directory);
     return status;
@@ -372,8 +391,9 @@ static enum cli_exit run_grow(const struct cli *cli, struct mcomp *grid, const v
     const struct grow_settings *settings = opaque;
     struct mcomp_error error;
     const struct region_call call = {.grid = grid, .timeout_ms = cli_timeout_ms(cli), .error = &error};
-    bool is_dictionary = strncmp(settings->name, REGION_DICT_PREFIX, sizeof REGION_DICT_PREFIX - 1) == 0;
-    if ((is_dictionary ? grow_dictionary(cli, &call, settings) : grow_region(&call, settings->name, settings->bytes)) !=
+    bool needs_parts =
+        settings->all_parts || strncmp(settings->name, REGION_DICT_PREFIX, sizeof REGION_DICT_PREFIX - 1) == 0;
+    if ((needs_parts ? grow_dictionary(cli, &call, settings) : grow_region(&call, settings->name, settings->bytes)) !=
         MCOMP_OK)
         return cli_fail(cli, &error, false);
     return cli->json ? run_show(cli, grid, &(struct name_settings){settings->name}) : CLI_DONE;

@@ -361,12 +361,13 @@ static enum mcomp_status report_no_space(struct growth *growth)
         return migration_fail(
             context, MCOMP_RESOURCE_EXHAUSTED,
             "no initial node has space for more than its %s, and " DICT_PINNED_TEXT ". Nothing stored is lost", size);
-    return migration_fail(
-        context, MCOMP_RESOURCE_EXHAUSTED,
-        "the grid has no space for more than its %s%s: %sadd a node, drop a region, or remove its own "
-        "entries. Nothing stored is lost. 'mcomp doctor' names structures that could shrink",
-        size, growth->has_met_reserve ? ", except a reserve for other structures" : "",
-        context->node->config->migration == CONFIG_MIGRATION_FULL ? "" : "set migration = \"full\" and ");
+    return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED,
+                          "the grid has no space for more than its %s%s: %sadd a node, %s. "
+                          "Nothing stored is lost. 'mcomp doctor' names structures that could shrink",
+                          size, growth->has_met_reserve ? ", except a reserve for other structures" : "",
+                          context->node->config->migration == CONFIG_MIGRATION_FULL ? ""
+                                                                                    : "set migration = \"full\" and ",
+                          growth->part->dict.cache ? "or drop a region" : "drop a region, or remove its own entries");
 }
 
 /** Zeroes and frees a dropped region on a node that responds. It may be what another node's migration has left, and is
@@ -476,7 +477,7 @@ enum mcomp_status policy_meet_demand(struct migration_context *context, const st
     if (status == MCOMP_RESOURCE_EXHAUSTED && !report_quota(&growth, demand))
         status = demand->need == SPACE_REQUESTED && part.dict.cache && demand->min_bytes > context->node->size
                      ? migration_fail(context, status,
-                                      "a part cannot be larger than its node: recreate the cache on several nodes")
+                                      "a part cannot be larger than its node: recreate the cache on more nodes")
                      : report_no_space(&growth);
     if (status == MCOMP_UNAVAILABLE && demand->need != SPACE_SHORT) /* A step waits for that node. */
         peers_retry_now(context);
