@@ -59,6 +59,7 @@ struct dict_restore {
     uint64_t stores, removes;         /* Number of updates needed. */
     uint64_t old_limits, live_limits; /* Number of rate limiter entries. */
     uint64_t discarded;               /* Newer entries that were dropped along with their dictionary. */
+    uint64_t evicted;                 /* Snapshot entries that a cache lacks after the restore. */
     struct mcomp_error limit_error; /* First error from restoring a rate limiter. Its status is 0 if there was none. */
     uint64_t number;                /* Sequence number of the last update sent. */
     struct arena arena;             /* Holds the current entry's value if it is a long value. */
@@ -317,6 +318,16 @@ static enum cli_exit scan_live_dict(const struct cli *cli, struct dict_restore *
     return status == MCOMP_OK ? CLI_DONE : report_live_error(cli, restore, &error);
 }
 
+/** Replaces restore->live_entries with the entries that the live dictionary has now. */
+static enum cli_exit index_live_dict(const struct cli *cli, struct dict_restore *restore)
+{
+    restore->live_entries.count = 0;
+    restore->live_limits = 0;
+    enum cli_exit code = scan_live_dict(cli, restore, index_live_entry);
+    sort_fingerprints(&restore->live_entries);
+    return code == CLI_DONE && restore->live_entries.out_of_memory ? cli_quit(cli, CLI_FAILED, "out of memory") : code;
+}
+
 /** Opens the live dictionary with this name, if there is one. */
 static enum cli_exit open_live_dict(const struct cli *cli, struct dict_restore *restore)
 {
@@ -458,15 +469,14 @@ static enum cli_exit grow_cache(const struct cli *cli, const struct dict_restore
 /** Compares the snapshot with the live dictionary, and counts the updates needed. */
 static enum cli_exit plan_updates(const struct cli *cli, struct dict_restore *restore)
 {
-    enum cli_exit code = restore->dict ? scan_live_dict(cli, restore, index_live_entry) : CLI_DONE;
-    sort_fingerprints(&restore->live_entries);
+    enum cli_exit code = restore->dict ? index_live_dict(cli, restore) : CLI_DONE;
     if (code == CLI_DONE)
         code = visit_old_entries(cli, restore, index_old_entry);
     sort_fingerprints(&restore->old_entries);
     for (size_t i = 0; i < restore->live_entries.count; i++)
         restore->removes += !restore->live_entries.item[i].is_limit &&
                             !find_fingerprint(&restore->old_entries, restore->live_entries.item[i].key);
-    if (code == CLI_DONE && (restore->old_entries.out_of_memory || restore->live_entries.out_of_memory))
+    if (code == CLI_DONE && restore->old_entries.out_of_memory)
         code = cli_quit(cli, CLI_FAILED, "out of memory");
     return code;
 }
@@ -506,6 +516,19 @@ static enum cli_exit apply_updates(const struct cli *cli, struct dict_restore *r
     return code == CLI_DONE && restore->old_entries.out_of_memory ? cli_quit(cli, CLI_FAILED, "out of memory") : code;
 }
 
+static void count_if_missing(void *arg, uint64_t hash, const struct dict_entry *old)
+{
+    struct dict_restore *restore = arg;
+    restore->evicted += old->value.type != DICT_LIMIT && !find_fingerprint(&restore->live_entries, hash);
+}
+
+/** Counts the restored entries that a cache has not kept. Its puts succeed even if they evict each other. */
+static enum cli_exit count_evicted(const struct cli *cli, struct dict_restore *restore)
+{
+    enum cli_exit code = index_live_dict(cli, restore);
+    return code == CLI_DONE ? visit_old_entries(cli, restore, count_if_missing) : code;
+}
+
 static enum cli_exit report(const struct cli *cli, const struct dict_restore *restore)
 {
     const struct entry_sender_stats *sent = entry_sender_result(restore->sender);
@@ -516,12 +539,18 @@ static enum cli_exit report(const struct cli *cli, const struct dict_restore *re
         cli_message(cli, "%" PRIu64 " entries of limiters were restored", restore->old_limits);
     else if (restore->live_limits)
         cli_message(cli, "%" PRIu64 " entries of limiters were left as they are", restore->live_limits);
+    if (restore->evicted)
+        cli_message(cli,
+                    "warning: the cache has already evicted %" PRIu64 " of the %" PRIu64 " entries: to keep all, run "
+                    "'mcomp region grow --all-parts %s SIZE', and repeat the restore",
+                    restore->evicted, entries, restore->region_name);
     if (cli->json)
-        return cli_json_done(cli, output_json(json_pack(
-                                      "{s:o, s:o, s:o, s:o, s:o, s:o}", "file", output_json_text(restore->part->name),
-                                      "cut_utc_ns", output_json_number(cut_utc_ns), "dictionary",
-                                      output_json_text(restore->name), "entries", output_json_number(entries), "stored",
-                                      output_json_number(sent->stored), "removed", output_json_number(removed))));
+        return cli_json_done(
+            cli, output_json(json_pack(
+                     "{s:o, s:o, s:o, s:o, s:o, s:o, s:o}", "file", output_json_text(restore->part->name), "cut_utc_ns",
+                     output_json_number(cut_utc_ns), "dictionary", output_json_text(restore->name), "entries",
+                     output_json_number(entries), "stored", output_json_number(sent->stored), "removed",
+                     output_json_number(removed), "evicted", output_json_number(restore->evicted))));
     printf("dictionary %s is as of %s: %" PRIu64 " entries, of which %" PRIu64 " were stored again; %" PRIu64
            " newer ones were removed\n",
            restore->name, snapshot_format_time(cut_utc_ns, when), entries, sent->stored, removed);
@@ -554,6 +583,8 @@ static enum cli_exit run(const struct cli *cli, struct dict_restore *restore)
         code = grow_cache(cli, restore);
     if (code == CLI_DONE)
         code = apply_updates(cli, restore);
+    if (code == CLI_DONE && restore->live.dict.cache)
+        code = count_evicted(cli, restore);
     return code == CLI_DONE ? report(cli, restore) : code;
 }
 

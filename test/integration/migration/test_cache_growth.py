@@ -3,6 +3,7 @@
 """A cache that has grown redistributes its entries while it is in use, and then holds as much as a new one."""
 
 import itertools
+import json
 import signal
 import struct
 import unittest
@@ -224,25 +225,55 @@ class CacheGrowth(unittest.TestCase):
 
         wait_until(drop_during_a_pass, what="a drop during a pass")
 
-    def test_the_command_grows_one_part_or_all(self):
+    def assert_command_grows(self, arguments, lengths, message="^$", fails=False):
+        done = self.grid.mcomp("region", "grow", *arguments.split(), check=False)
+        found = sorted(info.length / MIB for info in self.client.regions() if info.name.endswith("/spread"))
+        self.assertEqual((done.returncode != 0, found), (fails, lengths))
+        self.assertRegex(done.stderr.decode(), message)
+
+    def start_spread(self):
         self.start(1, nodes=3)
         self.cache = self.client.cache("spread", 6 * MIB, nodes="all")
         self.put(MIB, SHORT)
 
-        def grow(*arguments):
-            done = self.grid.mcomp("region", "grow", "dict/spread", *arguments, check=False)
-            return done.returncode != 0, sorted(info.length / MIB for info in self.client.regions()), done.stderr
+    def test_the_command_grows_one_part_or_all(self):
+        self.start_spread()
+        self.assert_command_grows("dict/spread 4MiB", [2, 2, 4], "first of 3 parts: add --all-parts")
+        self.assert_command_grows("dict/spread 8MiB --all-parts", [2.6875, 2.6875, 4])
+        self.assert_command_grows("dict-1/spread 3MiB", [2.6875, 3, 4])
+        self.assert_command_grows("dict-1/spread 24MiB --all-parts", [8, 8, 8])
+        self.assert_command_grows("dict-7/spread 48MiB --all-parts", [8, 8, 8], "dict-7/spread", fails=True)
+        self.assert_command_grows("dict/spread 12MiB --all-parts", [8, 8, 8], "larger total size", fails=True)
+        self.assert_command_grows("dict/spread 1GiB --all-parts", [8, 8, 8], "larger than its node", fails=True)
 
-        for arguments, fails, lengths, message in (
-            (["4MiB"], False, [2, 2, 4], b"first of 3 parts: add --all-parts"),
-            (["9MiB", "--all-parts"], False, [3, 3, 4], b"^$"),
-            (["24MiB", "--all-parts"], False, [8, 8, 8], b"^$"),
-            (["12MiB", "--all-parts"], True, [8, 8, 8], b"larger total size"),
-            (["1GiB", "--all-parts"], True, [8, 8, 8], b"larger than its node"),
-        ):
-            result = grow(*arguments)
-            self.assertEqual(result[:2], (fails, lengths))
-            self.assertRegex(result[2], message)
+    def test_the_command_reports_partial_growth_and_resumes(self):
+        self.start_spread()
+        node = self.client.region("dict-2/spread").info.address // (96 * MIB)
+        self.client.create_region("wall", 80 * MIB, node=node)
+        message = r"2 of 3 parts grew to 60 MiB.*\n.*add a node, or drop a region"
+        self.assert_command_grows("dict/spread 180MiB --all-parts", [2, 60, 60], message, fails=True)
+        self.client.drop_region("wall")
+        self.assert_command_grows("dict/spread 180MiB --all-parts", [60, 60, 60])
+
+    def test_a_restore_reports_evicted_entries(self):
+        def restore():
+            done = self.grid.mcomp("--json", "snapshot", "restore", "--yes", snapshot, "dict/pages")
+            return json.loads(done.stdout)["evicted"], done.stderr.decode()
+
+        self.start(8, snapd=True)
+        entries = self.put(2 * MIB, SHORT)
+        snapshot = take(self.grid)["take_snapshot"]["file"]
+        self.client.drop_region("dict/pages")
+        self.connect(1)
+        self.put(SHORT, SHORT)
+        self.client.create_region("wall", 90 * MIB)
+        evicted, warnings = restore()
+        self.assertEqual(evicted, len(entries) - len(self.cache))
+        self.assertIn(f"evicted {evicted} of the {len(entries)} entries", warnings)
+        self.client.drop_region("wall")
+        self.grow(8)
+        self.assertEqual(restore(), (0, ""))
+        self.assertTrue(dict(self.cache.items()) == entries)
 
     def test_a_restore_gives_it_the_size_that_it_had(self):
         self.start(1, snapd=True)
