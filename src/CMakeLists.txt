@@ -10,3 +10,11 @@ foreach(program server/mcompd snapd/mcomp-snapd cli/mcomp)
   get_filename_component(name ${program} NAME)
   file(CREATE_LINK ../src/${program} ${CMAKE_BINARY_DIR}/bin/${name} SYMBOLIC)
 endforeach()
+
+# Tests start these programs thousands of times. Loading gcc's shared sanitizer runtimes, and searching their data for leaks, nearly doubles the cost of that.
+if(MCOMP_SANITIZE MATCHES address AND CMAKE_C_COMPILER_ID STREQUAL GNU)
+  set_property(TARGET mcomp_command mcompd mcomp-snapd APPEND PROPERTY LINK_OPTIONS -static-libasan -static-libubsan)
+endif()
+if(MCOMP_SANITIZE) # Tests spend less time in this code than the optimizer would.
+  target_compile_options(mcomp_cli PRIVATE -O0)
+endif()

@@ -60,7 +60,7 @@ mcomp_client_test(node-install node ${CMAKE_SOURCE_DIR}/clients/node/test/run pl
 mcomp_client_test(node-takeover node ${CMAKE_SOURCE_DIR}/clients/node/test/run takeover)
 
 set(go_test go test -count=1 -timeout=1700s)
-mcomp_client_test(go go ${go_test} -race -vet=off .)
+mcomp_client_test(go go ${go_test} -race -vet=off "-gcflags=all=-l -dwarf=false" .) # compiling takes longer than the tests
 # Tests that only run Go's tools, or have one goroutine, are built without the race detector, for which all their dependencies would be compiled again.
 # Their files have the constraint !race. They use the default compiler flags, and so share Go's build cache with scripts/lint and the other tests.
 mcomp_client_test(go-install go ${go_test} -vet=off -short
