@@ -277,10 +277,11 @@ elseif(MCOMP_SANITIZE STREQUAL thread)
   mcomp_some_integration_tests(durable_grid durable_grid 0 rolling_restart)
 endif()
 
-mcomp_long_under(address integration shrink migration reshaped regions names_client rights restore_part endings serve clients jobs_library grpc_rights)
+mcomp_long_under(address integration shrink migration reshaped regions names_client rights restore_part endings serve clients jobs_library grpc_rights
+  differentials durable_pair)
 # production_bank runs the threads of the journal, replication, the council, migration and TLS.
 mcomp_long_under(thread integration cache_growth shrink journal durable_grid council migration_load split join tls restart long_values prepared_steps
-  jobs_library web grpc_rights)
+  jobs_library web grpc_rights damaged_files logs)
 
 foreach(name snapd restart transactions_hostile split split_large migration migration_large)
   if(TEST integration-${name})
