@@ -29,6 +29,15 @@ esac
 exec tail -f /dev/null
 """
 
+SUSPENDING_SERVER = """#!/usr/bin/env python3
+import signal, sys
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+sys.stderr.write("waiting for SIGTERM\\n")
+signal.sigwait([signal.SIGTERM])
+signal.raise_signal(signal.SIGSTOP)
+sys.stderr.write("resumed\\n")
+"""
+
 
 def has_exited(pid: int) -> bool:
     try:
@@ -77,10 +86,10 @@ class Run(unittest.TestCase):
         self.addCleanup(service.kill)
         return service
 
-    def install_fakes(self) -> str:
+    def install_fakes(self, script: str = FAKE_SERVER) -> str:
         """Returns the path of an mcomp whose children are scripts."""
         for name in ("mcompd", "mcomp-snapd"):
-            (self.directory / name).write_text(FAKE_SERVER)
+            (self.directory / name).write_text(script)
             (self.directory / name).chmod(0o755)
         return str(shutil.copy(program("mcomp"), self.directory))
 
@@ -189,6 +198,14 @@ class Run(unittest.TestCase):
         self.wait_for_log("Waiting for it")
         probes = [self.mcomp("run", "--host", "pod-3", "--check", probe).returncode for probe in ("alive", "ready")]
         self.assertEqual(probes, [0, 1])
+
+    def test_a_child_that_is_suspended_during_shutdown_is_resumed(self) -> None:
+        self.configure("127.0.0.1")
+        service = self.start(executable=self.install_fakes(SUSPENDING_SERVER))
+        wait_until(lambda: self.log.read_text().count("waiting for SIGTERM") == 2, what="both children")
+        service.terminate()
+        self.assertEqual(service.wait(PATIENCE_S), 0)
+        self.assertEqual(self.log.read_text().count("resumed"), 2)
 
 
 if __name__ == "__main__":

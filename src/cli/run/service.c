@@ -269,11 +269,17 @@ static void handle_exit(struct service *self, uint32_t index, int status)
         log_line(status == 0 ? LOG_INFO : LOG_WARN, "run", "exit", "", "%s", err.text);
 }
 
-/** Collects all children that have exited, including the orphans that process 1 of a container inherits. */
+/** Collects all children that have exited, including the orphans that process 1 of a container inherits.
+ *  Resumes those that are suspended during shutdown. */
 static void reap_children(struct service *self)
 {
     int status;
-    for (pid_t pid; (pid = waitpid(-1, &status, WNOHANG)) > 0;) {
+    for (pid_t pid; (pid = waitpid(-1, &status, WNOHANG | WUNTRACED)) > 0;) {
+        if (WIFSTOPPED(status)) {
+            if (self->is_stopping)
+                kill(pid, SIGCONT);
+            continue;
+        }
         if (pid == self->lookup_pid)
             finish_lookup(self);
         for (uint32_t i = 0; i < DAEMONS_MAX; i++)
