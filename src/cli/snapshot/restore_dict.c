@@ -59,7 +59,8 @@ struct dict_restore {
     uint64_t stores, removes;         /* Number of updates needed. */
     uint64_t old_limits, live_limits; /* Number of rate limiter entries. */
     uint64_t discarded;               /* Newer entries that were dropped along with their dictionary. */
-    uint64_t evicted;                 /* Snapshot entries that a cache lacks after the restore. */
+    uint64_t evicted;                 /* Snapshot entries that a cache evicted during the restore. */
+    bool is_evicted_unknown;
     struct mcomp_error limit_error; /* First error from restoring a rate limiter. Its status is 0 if there was none. */
     uint64_t number;                /* Sequence number of the last update sent. */
     struct arena arena;             /* Holds the current entry's value if it is a long value. */
@@ -319,13 +320,17 @@ static enum cli_exit scan_live_dict(const struct cli *cli, struct dict_restore *
 }
 
 /** Replaces restore->live_entries with the entries that the live dictionary has now. */
-static enum cli_exit index_live_dict(const struct cli *cli, struct dict_restore *restore)
+static enum mcomp_status index_live_dict(const struct cli *cli, struct dict_restore *restore, struct mcomp_error *error)
 {
     restore->live_entries.count = 0;
     restore->live_limits = 0;
-    enum cli_exit code = scan_live_dict(cli, restore, index_live_entry);
+    enum mcomp_status status =
+        mcomp_dict_scan(restore->dict, false, index_live_entry, restore, cli_timeout_ms(cli), error);
     sort_fingerprints(&restore->live_entries);
-    return code == CLI_DONE && restore->live_entries.out_of_memory ? cli_quit(cli, CLI_FAILED, "out of memory") : code;
+    if (status != MCOMP_OK || !restore->live_entries.out_of_memory)
+        return status;
+    *error = (struct mcomp_error){.status = MCOMP_RESOURCE_EXHAUSTED, .text = "out of memory"};
+    return error->status;
 }
 
 /** Opens the live dictionary with this name, if there is one. */
@@ -469,9 +474,10 @@ static enum cli_exit grow_cache(const struct cli *cli, const struct dict_restore
 /** Compares the snapshot with the live dictionary, and counts the updates needed. */
 static enum cli_exit plan_updates(const struct cli *cli, struct dict_restore *restore)
 {
-    enum cli_exit code = restore->dict ? index_live_dict(cli, restore) : CLI_DONE;
-    if (code == CLI_DONE)
-        code = visit_old_entries(cli, restore, index_old_entry);
+    struct mcomp_error error;
+    if (restore->dict && index_live_dict(cli, restore, &error) != MCOMP_OK)
+        return report_live_error(cli, restore, &error);
+    enum cli_exit code = visit_old_entries(cli, restore, index_old_entry);
     sort_fingerprints(&restore->old_entries);
     for (size_t i = 0; i < restore->live_entries.count; i++)
         restore->removes += !restore->live_entries.item[i].is_limit &&
@@ -522,11 +528,36 @@ static void count_if_missing(void *arg, uint64_t hash, const struct dict_entry *
     restore->evicted += old->value.type != DICT_LIMIT && !find_fingerprint(&restore->live_entries, hash);
 }
 
-/** Counts the restored entries that a cache has not kept. Its puts succeed even if they evict each other. */
-static enum cli_exit count_evicted(const struct cli *cli, struct dict_restore *restore)
+/** Reads how many entries the live cache has evicted since it was created. */
+static enum mcomp_status read_evictions(const struct cli *cli, const struct dict_restore *restore, uint64_t *count,
+                                        struct mcomp_error *error)
 {
-    enum cli_exit code = index_live_dict(cli, restore);
-    return code == CLI_DONE ? visit_old_entries(cli, restore, count_if_missing) : code;
+    struct mcomp_dict_state state;
+    enum mcomp_status status = mcomp_dict_status(restore->dict, &state, cli_timeout_ms(cli), error);
+    *count = status == MCOMP_OK ? state.dropped : 0;
+    return status;
+}
+
+/** Applies the updates to a cache, whose puts succeed even if they evict each other, and counts the entries lost that
+ *  way. Clients may delete restored entries or cause other evictions meanwhile, so it takes the smaller count. */
+static enum cli_exit update_cache(const struct cli *cli, struct dict_restore *restore)
+{
+    struct mcomp_error error;
+    uint64_t before, after;
+    if (read_evictions(cli, restore, &before, &error) != MCOMP_OK)
+        return report_live_error(cli, restore, &error);
+    enum cli_exit code = apply_updates(cli, restore);
+    if (code != CLI_DONE)
+        return code;
+    if (read_evictions(cli, restore, &after, &error) != MCOMP_OK ||
+        (after != before && index_live_dict(cli, restore, &error) != MCOMP_OK)) {
+        cli_message(cli, "warning: all entries were stored, but evictions cannot be counted: %s", error.text);
+        restore->is_evicted_unknown = true;
+    } else if (after != before) {
+        code = visit_old_entries(cli, restore, count_if_missing);
+        restore->evicted = restore->evicted < after - before ? restore->evicted : after - before;
+    }
+    return code;
 }
 
 static enum cli_exit report(const struct cli *cli, const struct dict_restore *restore)
@@ -546,11 +577,12 @@ static enum cli_exit report(const struct cli *cli, const struct dict_restore *re
                     restore->evicted, entries, restore->region_name);
     if (cli->json)
         return cli_json_done(
-            cli, output_json(json_pack(
-                     "{s:o, s:o, s:o, s:o, s:o, s:o, s:o}", "file", output_json_text(restore->part->name), "cut_utc_ns",
-                     output_json_number(cut_utc_ns), "dictionary", output_json_text(restore->name), "entries",
-                     output_json_number(entries), "stored", output_json_number(sent->stored), "removed",
-                     output_json_number(removed), "evicted", output_json_number(restore->evicted))));
+            cli,
+            output_json(json_pack("{s:o, s:o, s:o, s:o, s:o, s:o, s:o}", "file", output_json_text(restore->part->name),
+                                  "cut_utc_ns", output_json_number(cut_utc_ns), "dictionary",
+                                  output_json_text(restore->name), "entries", output_json_number(entries), "stored",
+                                  output_json_number(sent->stored), "removed", output_json_number(removed), "evicted",
+                                  restore->is_evicted_unknown ? json_null() : output_json_number(restore->evicted))));
     printf("dictionary %s is as of %s: %" PRIu64 " entries, of which %" PRIu64 " were stored again; %" PRIu64
            " newer ones were removed\n",
            restore->name, snapshot_format_time(cut_utc_ns, when), entries, sent->stored, removed);
@@ -582,9 +614,7 @@ static enum cli_exit run(const struct cli *cli, struct dict_restore *restore)
     else if (code == CLI_DONE && restore->live.dict.cache)
         code = grow_cache(cli, restore);
     if (code == CLI_DONE)
-        code = apply_updates(cli, restore);
-    if (code == CLI_DONE && restore->live.dict.cache)
-        code = count_evicted(cli, restore);
+        code = restore->live.dict.cache ? update_cache(cli, restore) : apply_updates(cli, restore);
     return code == CLI_DONE ? report(cli, restore) : code;
 }
 
