@@ -386,6 +386,26 @@ static enum mcomp_status grow_dictionary(const struct cli *cli, const struct reg
     return status;
 }
 
+/** Prints region `name` and the other parts of its dictionary in the format of `region list`. */
+static enum cli_exit print_parts(const struct cli *cli, const struct region_call *call, const char *name)
+{
+    struct region_directory directory;
+    struct region_parts parts;
+    struct err err;
+    if (region_load_directory(call, &directory) != MCOMP_OK)
+        return cli_fail(cli, call->error, false);
+    if (!find_parts(&directory, name, &parts))
+        parts.count = region_lookup(&directory, name, &parts.entry[0], &err) == MCOMP_OK;
+    struct mcomp_region_info *list = calloc(parts.count + 1, sizeof *list);
+    for (uint32_t i = 0; list && i < parts.count; i++)
+        list[i] = parts.entry[i]->info;
+    region_directory_free(&directory);
+    enum cli_exit code =
+        list ? print_list(cli, call->grid, list, parts.count, NULL) : cli_quit(cli, CLI_FAILED, "out of memory");
+    free(list);
+    return code;
+}
+
 static enum cli_exit run_grow(const struct cli *cli, struct mcomp *grid, const void *opaque)
 {
     const struct grow_settings *settings = opaque;
@@ -396,6 +416,8 @@ static enum cli_exit run_grow(const struct cli *cli, struct mcomp *grid, const v
     if ((needs_parts ? grow_dictionary(cli, &call, settings) : grow_region(&call, settings->name, settings->bytes)) !=
         MCOMP_OK)
         return cli_fail(cli, &error, false);
+    if (cli->json && settings->all_parts)
+        return print_parts(cli, &call, settings->name);
     return cli->json ? run_show(cli, grid, &(struct name_settings){settings->name}) : CLI_DONE;
 }
 

@@ -246,6 +246,13 @@ class CacheGrowth(unittest.TestCase):
         self.assert_command_grows("dict/spread 12MiB --all-parts", [8, 8, 8], "larger total size", fails=True)
         self.assert_command_grows("dict/spread 1GiB --all-parts", [8, 8, 8], "larger than its node", fails=True)
 
+    def test_the_command_lists_all_parts_as_json(self):
+        self.start_spread()
+        self.client.cache("single", MIB)["key"] = 1
+        for name, lengths in ("dict-1/spread", [4 * MIB] * 3), ("dict/single", [12 * MIB]):
+            done = self.grid.mcomp("--json", "region", "grow", "--all-parts", name, "12MiB")
+            self.assertEqual([region["length"] for region in json.loads(done.stdout)["regions"]], lengths)
+
     def test_the_command_reports_partial_growth_and_resumes(self):
         self.start_spread()
         node = self.client.region("dict-2/spread").info.address // (96 * MIB)
@@ -255,13 +262,19 @@ class CacheGrowth(unittest.TestCase):
         self.client.drop_region("wall")
         self.assert_command_grows("dict/spread 180MiB --all-parts", [60, 60, 60])
 
-    def test_a_restore_reports_evicted_entries(self):
+    def test_a_restore_reports_evicted_short_entries(self):
+        self.assert_restore_reports_evictions(SHORT)
+
+    def test_a_restore_reports_evicted_long_entries(self):
+        self.assert_restore_reports_evictions(LONG)
+
+    def assert_restore_reports_evictions(self, length):
         def restore():
             done = self.grid.mcomp("--json", "snapshot", "restore", "--yes", snapshot, "dict/pages")
             return json.loads(done.stdout)["evicted"], done.stderr.decode()
 
         self.start(8, snapd=True)
-        entries = self.put(2 * MIB, SHORT)
+        entries = self.put(2 * MIB, length)
         snapshot = take(self.grid)["take_snapshot"]["file"]
         self.client.drop_region("dict/pages")
         self.connect(1)
