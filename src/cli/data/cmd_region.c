@@ -348,9 +348,8 @@ static enum mcomp_status grow_parts(const struct cli *cli, const struct region_c
     if (smallest <= share)
         return status;
     struct err err;
-    (void)err_set(&err, MCOMP_INVALID_ARGUMENT,
-                  "its %" PRIu32 " parts have at least %" PRIu64 " bytes each: give a larger total size", parts->count,
-                  smallest);
+    (void)err_set(&err, MCOMP_INVALID_ARGUMENT, "%s has %" PRIu32 " parts of at least %s: give a larger total size",
+                  parts->entry[0]->info.name, parts->count, units_format_bytes(smallest, size));
     return region_set_error(call, &err);
 }
 

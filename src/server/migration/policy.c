@@ -331,15 +331,17 @@ static void find_raw_data(struct growth *growth)
 }
 
 /** Replaces the last error with one that says why the part cannot grow, and what to do. */
-static enum mcomp_status report_no_space(struct growth *growth)
+static enum mcomp_status report_no_space(struct growth *growth, uint64_t requested_bytes)
 {
     struct migration_context *context = growth->context;
     const struct mcomp_region_info *info = &growth->part->entry.info;
-    char size[UNITS_TEXT_BYTES];
+    char size[UNITS_TEXT_BYTES], requested[UNITS_TEXT_BYTES];
     if (growth->obstacle.status == MCOMP_OK && may_split(growth))
         find_raw_data(growth);
     if (growth->obstacle.status != MCOMP_OK)
         return migration_fail(context, growth->obstacle.status, "%s", growth->obstacle.text);
+    const char *setting =
+        context->node->config->migration == CONFIG_MIGRATION_FULL ? "" : "set migration = \"full\" and ";
     (void)units_format_bytes(info->bytes, size);
     if (growth->part->dict.is_log && !context->has_other_rights)
         return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED,
@@ -361,12 +363,16 @@ static enum mcomp_status report_no_space(struct growth *growth)
         return migration_fail(
             context, MCOMP_RESOURCE_EXHAUSTED,
             "no initial node has space for more than its %s, and " DICT_PINNED_TEXT ". Nothing stored is lost", size);
+    /* Only a user asks for this much. By themselves, clients at most double a part, and never grow a cache. */
+    if (requested_bytes > (growth->part->dict.cache ? 0 : 2 * info->bytes))
+        return migration_fail(
+            context, MCOMP_RESOURCE_EXHAUSTED,
+            "the grid has no space to grow this part from %s to %s: give a smaller size, %sadd a node, or drop a region",
+            size, units_format_bytes(requested_bytes, requested), setting);
     return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED,
                           "the grid has no space for more than its %s%s: %sadd a node, %s. "
                           "Nothing stored is lost. 'mcomp doctor' names structures that could shrink",
-                          size, growth->has_met_reserve ? ", except a reserve for other structures" : "",
-                          context->node->config->migration == CONFIG_MIGRATION_FULL ? ""
-                                                                                    : "set migration = \"full\" and ",
+                          size, growth->has_met_reserve ? ", except a reserve for other structures" : "", setting,
                           growth->part->dict.cache ? "or drop a region" : "drop a region, or remove its own entries");
 }
 
@@ -478,7 +484,7 @@ enum mcomp_status policy_meet_demand(struct migration_context *context, const st
         status = demand->need == SPACE_REQUESTED && part.dict.cache && demand->min_bytes > context->node->size
                      ? migration_fail(context, status,
                                       "a part cannot be larger than its node: recreate the cache on more nodes")
-                     : report_no_space(&growth);
+                     : report_no_space(&growth, demand->min_bytes);
     if (status == MCOMP_UNAVAILABLE && demand->need != SPACE_SHORT) /* A step waits for that node. */
         peers_retry_now(context);
     context->has_grown = status == MCOMP_OK;
