@@ -14,6 +14,7 @@
 #include "cli/snapshot/snapshot.h"
 #include "cli/structures/entry_sender.h"
 #include "cli/structures/overrun.h"
+#include "cli/structures/redistribution.h"
 #include "client/regions/replace.h"
 #include "core/regions/format.h"
 #include "core/structures/dict_clock.h"
@@ -549,7 +550,9 @@ static enum cli_exit update_cache(const struct cli *cli, struct dict_restore *re
     enum cli_exit code = apply_updates(cli, restore);
     if (code != CLI_DONE)
         return code;
-    if (read_evictions(cli, restore, &after, &error) != MCOMP_OK ||
+    if (redistribution_wait(restore->part->grid, restore->region_name, restore->live.dict.parts, cli_timeout_ms(cli),
+                            &error) != MCOMP_OK ||
+        read_evictions(cli, restore, &after, &error) != MCOMP_OK ||
         (after != before && index_live_dict(cli, restore, &error) != MCOMP_OK)) {
         cli_message(cli, "warning: all entries were stored, but evictions cannot be counted: %s", error.text);
         restore->is_evicted_unknown = true;
@@ -558,6 +561,13 @@ static enum cli_exit update_cache(const struct cli *cli, struct dict_restore *re
         restore->evicted = restore->evicted < after - before ? restore->evicted : after - before;
     }
     return code;
+}
+
+/** Returns twice the cache's size now or in the snapshot, whichever is larger. */
+static uint64_t suggest_cache_mib(const struct dict_restore *restore)
+{
+    uint64_t old = snapshot_dict_options(restore).bytes, live = restore->live.info.bytes * restore->live.dict.parts;
+    return 2 * (old > live ? old : live) >> 20;
 }
 
 static enum cli_exit report(const struct cli *cli, const struct dict_restore *restore)
@@ -572,9 +582,9 @@ static enum cli_exit report(const struct cli *cli, const struct dict_restore *re
         cli_message(cli, "%" PRIu64 " entries of limiters were left as they are", restore->live_limits);
     if (restore->evicted)
         cli_message(cli,
-                    "warning: the cache has already evicted %" PRIu64 " of the %" PRIu64 " entries: to keep all, run "
-                    "'mcomp region grow --all-parts %s SIZE', and repeat the restore",
-                    restore->evicted, entries, restore->region_name);
+                    "warning: the cache has already evicted %" PRIu64 " of the %" PRIu64 " entries: to keep more, run "
+                    "'mcomp region grow --all-parts %s %" PRIu64 "MiB', and repeat the restore",
+                    restore->evicted, entries, restore->region_name, suggest_cache_mib(restore));
     if (cli->json)
         return cli_json_done(
             cli,
@@ -584,8 +594,11 @@ static enum cli_exit report(const struct cli *cli, const struct dict_restore *re
                                   output_json_number(sent->stored), "removed", output_json_number(removed), "evicted",
                                   restore->is_evicted_unknown ? json_null() : output_json_number(restore->evicted))));
     printf("dictionary %s is as of %s: %" PRIu64 " entries, of which %" PRIu64 " were stored again; %" PRIu64
-           " newer ones were removed\n",
+           " newer ones were removed",
            restore->name, snapshot_format_time(cut_utc_ns, when), entries, sent->stored, removed);
+    if (restore->evicted)
+        printf("; the cache evicted %" PRIu64, restore->evicted);
+    putchar('\n');
     return CLI_DONE;
 }
 

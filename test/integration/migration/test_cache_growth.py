@@ -257,7 +257,7 @@ class CacheGrowth(unittest.TestCase):
         self.start_spread()
         node = self.client.region("dict-2/spread").info.address // (96 * MIB)
         self.client.create_region("wall", 80 * MIB, node=node)
-        message = r"2 of 3 parts grew to 60 MiB.*\n.*add a node, or drop a region"
+        message = r"2 of 3 parts grew to 60 MiB.*\n.*from 2 MiB to 60 MiB: give a smaller size.*drop a region"
         self.assert_command_grows("dict/spread 180MiB --all-parts", [2, 60, 60], message, fails=True)
         self.client.drop_region("wall")
         self.assert_command_grows("dict/spread 180MiB --all-parts", [60, 60, 60])
@@ -287,6 +287,20 @@ class CacheGrowth(unittest.TestCase):
         self.grow(8)
         self.assertEqual(restore(), (0, ""))
         self.assertTrue(dict(self.cache.items()) == entries)
+
+    def test_a_restore_counts_what_redistribution_evicts(self):
+        self.start(4, snapd=True)
+        self.put(6 * MIB, 3000)
+        count = len(self.cache)
+        snapshot = take(self.grid)["take_snapshot"]["file"]
+        self.client.drop_region("dict/pages")
+        done = self.grid.mcomp("snapshot", "restore", "--yes", snapshot, "dict/pages")
+        self.assertIn(b"'mcomp region grow --all-parts dict/pages 8MiB'", done.stderr)
+        self.assertIn(b"the cache evicted %d\n" % (count - len(self.cache)), done.stdout)
+        self.grow(5)
+        done = self.grid.mcomp("--json", "snapshot", "restore", "--yes", snapshot, "dict/pages")
+        self.assertTrue(self.is_even())
+        self.assertEqual(json.loads(done.stdout)["evicted"], count - len(self.cache))
 
     def test_a_restore_gives_it_the_size_that_it_had(self):
         self.start(1, snapd=True)
