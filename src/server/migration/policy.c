@@ -367,7 +367,8 @@ static enum mcomp_status report_no_space(struct growth *growth, uint64_t request
     if (requested_bytes > (growth->part->dict.cache ? 0 : 2 * info->bytes))
         return migration_fail(
             context, MCOMP_RESOURCE_EXHAUSTED,
-            "the grid has no space to grow this part from %s to %s: give a smaller size, %sadd a node, or drop a region",
+            "this part cannot grow from %s to %s: try a smaller size. If the grid has no space for more, "
+            "%sadd a node, or drop a region",
             size, units_format_bytes(requested_bytes, requested), setting);
     return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED,
                           "the grid has no space for more than its %s%s: %sadd a node, %s. "

@@ -257,7 +257,7 @@ class CacheGrowth(unittest.TestCase):
         self.start_spread()
         node = self.client.region("dict-2/spread").info.address // (96 * MIB)
         self.client.create_region("wall", 80 * MIB, node=node)
-        message = r"2 of 3 parts grew to 60 MiB.*\n.*from 2 MiB to 60 MiB: give a smaller size.*drop a region"
+        message = r"2 of 3 parts grew to 60 MiB.*\n.*from 2 MiB to 60 MiB: try a smaller size.*drop a region"
         self.assert_command_grows("dict/spread 180MiB --all-parts", [2, 60, 60], message, fails=True)
         self.client.drop_region("wall")
         self.assert_command_grows("dict/spread 180MiB --all-parts", [60, 60, 60])
