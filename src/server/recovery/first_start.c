@@ -15,6 +15,9 @@
 #define LATER_S 2. /* response timeout while the node is serving */
 #define RETRY_NS UINT64_C(1000000000)
 #define QUERIES_PER_RETRY 4u /* each further group of this many unanswered queries delays the retry by RETRY_NS */
+#define STALL_NS UINT64_C(300000000)         /* a query that connects, and fails later than this, has stalled */
+#define STALL_RETRY_NS UINT64_C(15000000000) /* mean delay for each group of stalled queries */
+#define STALLED_GROUPS_MAX 4u
 #define RECHECK_NS UINT64_C(60000000000) /* interval for checking whether the snapshots with the lost data are gone */
 #define QUERY_ID 1u
 
@@ -28,6 +31,7 @@ struct snapshot_evidence {
     uint32_t newest_round;          /* round of the newest usable snapshot, or 0 */
     uint64_t newest_ns;             /* that snapshot's time */
     uint32_t missing;               /* number of nodes that have not responded */
+    uint32_t stalled;               /* number of those that accepted the connection, but were too slow */
     bool responded[GRID_NODES_MAX]; /* indexed by node; includes responses to earlier queries */
 };
 
@@ -35,6 +39,7 @@ struct snapshot_query {
     struct dialler dialler;
     struct ev_loop *loop; /* owned */
     ev_timer limit;
+    uint64_t started_ns;
     struct snapshot_evidence *history; /* borrowed */
     uint32_t waiting;                  /* number of nodes still pending */
     bool *is_done;                     /* owned; indexed by node */
@@ -47,6 +52,8 @@ static void finish_node(struct snapshot_query *survey, uint32_t node, bool respo
     survey->is_done[node] = true;
     survey->history->responded[node] = responded;
     survey->history->missing -= responded;
+    survey->history->stalled +=
+        !responded && dialler_connect_ns(&survey->dialler, node) && clock_mono_ns() - survey->started_ns > STALL_NS;
     if (--survey->waiting == 0)
         ev_break(survey->loop, EVBREAK_ALL);
 }
@@ -128,6 +135,7 @@ static void timeout_cb(struct ev_loop *loop, ev_timer *watcher UNUSED, int event
 static void send_queries(struct snapshot_query *survey, uint32_t self, uint32_t nodes, double seconds)
 {
     survey->waiting = survey->history->missing;
+    survey->started_ns = clock_mono_ns();
     for (uint32_t i = 0; i < nodes; i++) {
         struct outgoing *query = survey->history->responded[i] ? NULL : build_query(self);
         if (query)
@@ -136,6 +144,9 @@ static void send_queries(struct snapshot_query *survey, uint32_t self, uint32_t 
     ev_timer_init(&survey->limit, timeout_cb, seconds, 0.);
     ev_timer_start(survey->loop, &survey->limit);
     ev_run(survey->loop, 0);
+    for (uint32_t i = 0; i < nodes; i++)
+        if (!survey->history->responded[i])
+            finish_node(survey, i, false);
 }
 
 /** Queries the home processes of the nodes that have not confirmed this node's start yet. Blocks for up to `seconds`,
@@ -265,6 +276,16 @@ static void check_replayed_journal(struct lost_memory *lost, uint64_t replayed_n
              evidence->newest_round);
 }
 
+/** Returns the delay before the missing nodes are queried again. Many stalled queries indicate busy processors, which
+ *  more abandoned TLS handshakes would keep busy. The nodes then wait longer, and take turns. */
+static uint64_t choose_retry_ns(const struct lost_memory *lost, const struct snapshot_evidence *evidence)
+{
+    uint32_t groups = evidence->stalled / QUERIES_PER_RETRY;
+    uint64_t stall_ns = STALL_RETRY_NS * (groups < STALLED_GROUPS_MAX ? groups : STALLED_GROUPS_MAX);
+    return RETRY_NS * (1 + evidence->missing / QUERIES_PER_RETRY) + stall_ns / 2 +
+           stall_ns * lost->node / config_node_count(lost->config);
+}
+
 uint64_t first_start_recheck(struct lost_memory *lost)
 {
     struct snapshot_evidence evidence;
@@ -280,7 +301,7 @@ uint64_t first_start_recheck(struct lost_memory *lost)
         record_confirmations(lost, &evidence);
         if (!evidence.missing)
             node_state_resolve_empty_start(&lost->state, false);
-        return evidence.missing ? RETRY_NS * (1 + evidence.missing / QUERIES_PER_RETRY) : 0;
+        return evidence.missing ? choose_retry_ns(lost, &evidence) : 0;
     }
     if (lost->state.hides_old_data)
         return RECHECK_NS;

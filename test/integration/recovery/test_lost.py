@@ -10,6 +10,7 @@ import glob
 import json
 import os
 import shutil
+import signal
 import socket
 import socketserver
 import struct
@@ -760,6 +761,20 @@ class NewMachine(MemoryLossTestCase):
             grid.kill(1)
             start_on_new_machine(grid, 2)
             grid.start(0, 1)
+            wait_until(lambda: read_image(grid) == expected)
+
+    @case.only_in_full_runs
+    def test_new_machine_asks_again_after_many_nodes_have_stalled(self) -> None:
+        with Grid(nodes=5, segment_size=K, snapd=True) as grid:
+            expected = self.fill(grid, b"saved")
+            self.snapshot(grid)
+            lose_memory(grid, 4)
+            for node in range(4):
+                os.kill(grid.servers[node].pid, signal.SIGSTOP)
+            start_on_new_machine(grid, 4)
+            idle(3)  # lets the first repeated query time out
+            for node in range(4):
+                os.kill(grid.servers[node].pid, signal.SIGCONT)
             wait_until(lambda: read_image(grid) == expected)
 
     def test_clock_of_the_new_machine_may_be_earlier_than_the_snapshots(self) -> None:
