@@ -6,11 +6,12 @@ changed since the newest snapshot."""
 
 from __future__ import annotations
 
+import contextlib
 import glob
 import json
 import os
+import select
 import shutil
-import signal
 import socket
 import socketserver
 import struct
@@ -18,6 +19,7 @@ import subprocess
 import threading
 import unittest
 import urllib.request
+from collections.abc import Iterable
 
 from lib import case
 from lib.clock import DAY_NS, ClockGrid
@@ -81,6 +83,21 @@ class FirstReleaseProxy(socketserver.ThreadingTCPServer):
     def forward_responses(node: socket.socket, client: socket.socket) -> None:
         while data := node.recv(1 << 16):
             client.sendall(data)
+
+
+class StalledNodes(contextlib.ExitStack):
+    """Listeners that accept connections, keep them open, and never respond."""
+
+    def __init__(self, ports: Iterable[int]) -> None:
+        super().__init__()
+        self.listeners = [self.enter_context(socket.create_server(("127.0.0.1", port))) for port in ports]
+
+    def accept_within(self, seconds: float) -> bool:
+        """Returns false if no connection arrives in that time."""
+        ready = select.select(self.listeners, [], [], seconds)[0]
+        for listener in ready:
+            self.enter_context(listener.accept()[0])
+        return bool(ready)
 
 
 class MemoryLossTestCase(unittest.TestCase):
@@ -764,17 +781,21 @@ class NewMachine(MemoryLossTestCase):
             wait_until(lambda: read_image(grid) == expected)
 
     @case.only_in_full_runs
-    def test_new_machine_asks_again_after_many_nodes_have_stalled(self) -> None:
+    def test_new_machine_backs_off_while_many_nodes_stall_and_then_asks_again(self) -> None:
         with Grid(nodes=5, segment_size=K, snapd=True) as grid:
             expected = self.fill(grid, b"saved")
             self.snapshot(grid)
             lose_memory(grid, 4)
-            for node in range(4):
-                os.kill(grid.servers[node].pid, signal.SIGSTOP)
-            start_on_new_machine(grid, 4)
-            idle(3)  # lets the first repeated query time out
-            for node in range(4):
-                os.kill(grid.servers[node].pid, signal.SIGCONT)
+            others = range(4)
+            for node in others:
+                grid.kill_snapd(node)
+                grid.kill(node)
+            with StalledNodes(map(grid.port, others)) as stalled:
+                start_on_new_machine(grid, 4)
+                # Without the back-off, a query arrives every four seconds.
+                wait_until(lambda: stalled.accept_within(10), what="a query")
+                wait_until(lambda: not stalled.accept_within(10), what="a pause between queries")
+            grid.start(*others)
             wait_until(lambda: read_image(grid) == expected)
 
     def test_clock_of_the_new_machine_may_be_earlier_than_the_snapshots(self) -> None:
