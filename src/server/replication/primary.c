@@ -669,7 +669,8 @@ static void health_check_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int 
     if (primary->unresponsive_checks > 0 && record_sender_state(&primary->sender) == DIAL_OPEN)
         /* the thread that was polling for the response may have stopped */
         record_sender_resume_reading(&primary->sender);
-    if (atomic_load(&primary->stopped))
+    /* HOLDING may wait for a checkpoint of our own journal, whose completion does not wake this thread. */
+    if (atomic_load(&primary->stopped) || atomic_load(&primary->mode) == PARTNER_HOLDING)
         run_state_machine(primary);
     if (!primary->recording)
         return;

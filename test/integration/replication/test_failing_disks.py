@@ -146,6 +146,13 @@ class FailingDisks(unittest.TestCase):
             self.assertEqual(read_after_power_cut(grid, 0, 2), b"first")
             self.assertEqual(grid.mcomp("read", MIB + 100, 5, "--raw").stdout, b"other")
 
+    def test_idle_node_gets_its_backup_if_the_primary_has_the_slower_disk(self) -> None:
+        """The primary completes its checkpoint after the partner's last message, and no client sends a request."""
+        grid = DurableGrid()
+        grid.set_disk_fault(0, "slow", True)
+        with grid:
+            wait_until(lambda: grid.status(0, HOME).get("disks") == 2, what="node 0 to have its data on two disks")
+
     def test_stall_of_both_disks_removes_neither(self) -> None:
         def keeps_both_copies() -> bool:  # a busy machine may remove a backup for other reasons, so this is repeated
             wait_until(lambda: grid.primary(0) == HOME)
