@@ -238,6 +238,8 @@ class Examples(unittest.TestCase):
             line = line.replace("mcomp jobs work", f"mcomp --timeout {PATIENCE} jobs work")
             line = re.sub(r"mcomp dev(?! --free-ports)", "mcomp dev --free-ports", line)
             line = re.sub(r"(mcomp dev .*--data) \S+", rf"\1 {self.disk} --nodes 1", line)
+            if case.is_short_run() and "--seconds" not in line:
+                line = line.replace("mcomp bench", "mcomp bench --seconds 0.1")
             with self.subTest(where=where, example=line):
                 if "serve" not in line:
                     self.run_example(line)
