@@ -137,7 +137,13 @@ class Alerts(unittest.TestCase):
         with tempfile.NamedTemporaryFile("w", suffix=".yaml") as file:
             json.dump(document, file)
             file.flush()
-            done = subprocess.run([promtool(), "test", "rules", file.name], capture_output=True, text=True, check=False)
+            done = subprocess.run(
+                [promtool(), "test", "rules", file.name],
+                env={**os.environ, "GOGC": "800"},  # spends less time on garbage collection
+                capture_output=True,
+                text=True,
+                check=False,
+            )
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
 
     def test_nothing_is_told_of_a_grid_that_is_well(self):
