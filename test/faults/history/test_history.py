@@ -35,8 +35,12 @@ def turn_back(path):
 @unittest.skipUnless(shutil.which("go"), "the checker is written in Go, which is not installed: scripts/install-deps clients")
 class History(unittest.TestCase):
     def test_checker(self):
+        history.go("test", "-vet=off", ".")
+
+    @case.only_in_full_runs
+    def test_checker_passes_vet(self):
+        """Costly with an empty cache, because vet analyzes the standard library too."""
         history.go("vet", ".")
-        history.go("test", ".")
 
     def one_wrong_value(self, checker, logs):
         self.assertTrue(any(turn_back(os.path.join(logs, name)) for name in sorted(os.listdir(logs)) if name.startswith("client")))
