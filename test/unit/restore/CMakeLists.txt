@@ -6,3 +6,4 @@ mcomp_unit_test(placement test_placement.c model_grid.c ${planner} LINK mcomp_re
 target_compile_definitions(test_placement PRIVATE MCOMP_TEST_DEFECTS)
 mcomp_unit_test(placement_owners test_owners.c model_grid.c ${planner} LINK mcomp_regions mcomp_structures)
 target_compile_definitions(test_placement_owners PRIVATE MCOMP_TEST_DEFECTS)
+mcomp_long_under(address unit placement)
