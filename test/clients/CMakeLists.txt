@@ -74,6 +74,9 @@ mcomp_client_test(python-install-long python ${MCOMP_PYTHON} tests test_package.
 mcomp_client_test(packages node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/packages.py)
 set_property(TEST clients-go-install-long clients-node-install-long clients-python-install-long clients-packages APPEND PROPERTY LABELS long)
 
+# These download or compile a framework.
+set_property(TEST clients-python-django clients-node-install clients-go-otel APPEND PROPERTY LABELS long)
+
 # Stock gRPC clients. Those that must be compiled run only in `scripts/test long`.
 foreach(language Python Go Java Rust Grpcurl)
   string(TOLOWER clients-grpc-${language} name)

@@ -95,6 +95,7 @@ class Page(unittest.TestCase):
         page.wait(f"{BODY}.includes('jello')", "the change")
         self.assertEqual(page.errors, [])
 
+    @case.only_in_full_runs
     def test_an_added_node_appears(self):
         page = self.open()
         node = self.grid.list_node()
@@ -124,6 +125,7 @@ class Page(unittest.TestCase):
         page.wait("document.querySelectorAll('#body tbody tr').length === 1", "the entry by its key")
         self.assertEqual(page.errors, [])
 
+    @case.only_in_full_runs
     def test_an_array_shows_its_elements(self):
         with mcomp.Grid(self.grid.config, timeout=PATIENCE_S) as grid:
             grid.create_region("prices", shape=(1000, 30), dtype="f4", node=0).array()[500, 20] = 0.1
@@ -142,6 +144,7 @@ class Page(unittest.TestCase):
         self.grid.kill(0)
         page.wait("document.querySelectorAll('.elements td')[1]?.textContent === '?'", "that it is unknown")
 
+    @case.only_in_full_runs
     def test_keys_that_differ_in_spaces_look_different(self):
         for key in ("a b", "a  b"):
             self.grid.mcomp("dict", "put", "sessions", key, "1")
@@ -163,6 +166,7 @@ class Page(unittest.TestCase):
         self.press(page, "Exact key")
         page.wait(f"{BODY}.includes('no such key')", "the search for the whole key")
 
+    @case.only_in_full_runs
     def test_a_failed_job_is_read_and_retried_through_a_proxy(self):
         with mcomp.Grid(self.grid.config, timeout=PATIENCE_S) as grid:
             mails = grid.jobs("mails", attempts=1)
@@ -203,6 +207,7 @@ class Page(unittest.TestCase):
         page.wait(f"{BODY}.includes('2 waiting') && {BODY}.includes('0 failed')", "the new counts")
         self.assertEqual(page.errors, [])
 
+    @case.only_in_full_runs
     def test_breadcrumbs_name_the_opened_region(self):
         for name, size in (("first", "128KiB"), ("second", "640KiB")):
             self.grid.mcomp("region", "create", name, size, "--node", "0")
@@ -243,6 +248,7 @@ class Page(unittest.TestCase):
         page.wait(f"{BODY}.includes('behind')", "the bytes of now again")
         self.assertEqual(page.errors, [])
 
+    @case.only_in_full_runs
     def test_any_second_of_a_grid_with_a_journal(self):
         self.grid = self.enterContext(Journaled(segment_size="4MiB", snapd=True))
         self.grid.mcomp("write", "0x1000", "--text", "before")
@@ -268,6 +274,7 @@ class Page(unittest.TestCase):
         self.assertNotIn("dict/young", page.run(BODY))
         self.assertIn("No data for", page.run(BODY))
 
+    @case.only_in_full_runs
     def test_restore_from_the_journal_lists_writes_outside_of_regions(self):
         self.grid = self.enterContext(Journaled(segment_size="4MiB", snapd=True))
         page = self.open("--write")
@@ -289,6 +296,7 @@ class Page(unittest.TestCase):
     def wait_for_snapshots(self, page, count):
         page.wait(f"document.getElementById('line').getAttribute('aria-valuemax') === '{count}'", f"{count} snapshots")
 
+    @case.only_in_full_runs
     def test_two_moments_are_compared(self):
         for name in ("busy", "cleared"):
             self.grid.mcomp("region", "create", name, "64KiB")
@@ -374,6 +382,7 @@ class Page(unittest.TestCase):
         self.wait_for_snapshots(page, 2)  # with that of what was lost
         self.assertEqual(page.errors, [])
 
+    @case.only_in_full_runs
     def test_one_dictionary_comes_back(self):
         self.grid.mcomp("dict", "put", "sessions", "ana", "before")
         take(self.grid)
@@ -458,6 +467,7 @@ class Page(unittest.TestCase):
             "document.querySelector('table[aria-label=Events]').textContent.includes('2 of 2 nodes down')", "the event"
         )
 
+    @case.only_in_full_runs
     def test_a_page_outlasts_its_server(self) -> None:
         page, port = self.enterContext(browser.Browser()), self.enterContext(contextlib.closing(Port()))
         with Web(self.grid, port=port) as first:
@@ -505,6 +515,7 @@ class Page(unittest.TestCase):
         self.press(page, "dict/shop:cart")
         page.wait(f"{BODY}.includes('apples')", "the entry")
 
+    @case.only_in_full_runs
     def test_the_clock_and_the_names_of_regions_fit(self) -> None:
         self.grid.mcomp("region", "create", "a-region-with-a-rather-long-name", "512KiB")
         page = self.open(width=390, height=844)
@@ -519,6 +530,7 @@ class Page(unittest.TestCase):
                 )
             )
 
+    @case.only_in_full_runs
     def test_a_search_that_fails_says_so_on_a_phone(self):
         page = self.open(width=390, height=844)
         for text, why in (("nowhere", "There is no region with nowhere"), ("@25:61", "Write a time as")):
