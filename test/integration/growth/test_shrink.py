@@ -2,8 +2,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """Dictionaries and queues return their memory to the grid, and make way for each other, while they are in use."""
 
+import collections
 import concurrent.futures
 import contextlib
+import functools
 import json
 import os
 import random
@@ -294,6 +296,34 @@ class Gaps(ShrinkTestCase):
     def test_structures_slide_with_rights_by_name(self):
         self.start(kind=NamesGrid, users={"shop": 'names = "shop:*" quota = "15MiB"'})
         self.check_slide("shop:")
+
+    def test_dictionary_slides_up_while_writers_fill_its_blocks(self):
+        """Once a dictionary has been full, each block has slots in several places, and so moves in several steps."""
+        self.start(mib=80)
+        client = self.client
+        client.create_region("dict/low", 19 * MIB, alignment=64 * KIB)
+        client.create_region("dict/values", 20 * MIB, alignment=64 * KIB)
+        client.create_region("middle", 20 * MIB)
+        client.create_region("top", 20 * MIB + MIB // 2)
+        client.dict("low")["key"] = 1
+        values = client.dict("values")
+        values.delete_many(fill(values)[::8])
+        client.drop_region("middle")
+        self.grid.mcomp("region", "grow", "dict/values", "40MiB")
+        client.drop_region("top")
+        keys = collections.deque(values)
+        numbers = iter(range(5000))  # too few to make the dictionary grow
+
+        def replace_key(values):
+            if (number := next(numbers, None)) is not None:
+                values[f"new:{number}"] = VALUE
+                keys.append(f"new:{number}")
+                del values[keys.popleft()]
+
+        with self.repeating(*(functools.partial(replace_key, self.connect().dict("values")) for _ in range(16))):
+            self.grid.mcomp("region", "grow", "dict/low", "39MiB")
+        self.assertIn("dict/values has moved to close a gap", self.grid.servers[0].log())
+        self.assertCountEqual(list(values), keys)
 
     def test_queue_displaces_the_parts_of_a_dictionary(self):
         self.start(nodes=3)

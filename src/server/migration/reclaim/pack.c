@@ -19,11 +19,11 @@
 #define SAMPLED_BLOCKS 32u
 
 enum pack_phase {
-    PACK_WIDEN,    /* count options.first_block more blocks as used */
     PACK_MERGE,    /* let each block absorb the slots that follow its own, so that scans still read it only once */
     PACK_SURVEY,   /* find the blocks that have slots */
-    PACK_RELOCATE, /* move them into the gaps between the lowest ones */
-    PACK_HOLD,     /* stop writers from taking blocks, and repeat those two phases */
+    PACK_WIDEN,    /* count the blocks up to `end_block` as used */
+    PACK_RELOCATE, /* move the blocks that have slots into the gaps before `end_block` */
+    PACK_HOLD,     /* stop writers from taking blocks, and survey and relocate once more */
     PACK_TRUNCATE, /* count the blocks after them as unused */
     PACK_DONE
 };
@@ -32,6 +32,7 @@ struct pack {
     struct pack_options options;
     enum pack_phase phase;
     uint32_t merge_passes, relocate_passes;
+    uint32_t end_block; /* the planned relocation leaves this block and all later ones empty */
     bool is_last_pass;
     uint32_t *new_block;     /* owned; for each block, 1 + the block to which its slots go, or 0 if it has none */
     struct slot_mover mover; /* while merging, `to` is DICT_NO_BLOCK once that block is full */
@@ -47,7 +48,7 @@ struct pack *pack_open(const struct migration_context *context, const struct mig
         return NULL;
     }
     pack->options = options;
-    pack->phase = options.first_block ? PACK_WIDEN : options.fill_percent ? PACK_MERGE : PACK_SURVEY;
+    pack->phase = options.fill_percent ? PACK_MERGE : PACK_SURVEY;
     pack->new_block = new_block;
     slot_mover_init(&pack->mover, context->node, part, pack);
     return pack;
@@ -161,7 +162,9 @@ static bool plan_relocation(struct pack *pack)
     uint32_t first = pack->options.first_block, end = first, spare = first;
     for (uint32_t block = 0; block < pack->mover.blocks; block++)
         end += pack->new_block[block] != 0;
-    end = end < pack->mover.lookup.dict.used ? end : pack->mover.lookup.dict.used;
+    /* Writers can overfill a block that has moved in part. Its rest then needs a block of its own in the next pass. */
+    uint32_t limit = first > 0 ? pack->mover.blocks : pack->mover.lookup.dict.used;
+    pack->end_block = end = end < limit ? end : limit;
     bool has_moves = false;
     for (uint32_t block = 0; block < pack->mover.blocks; block++) {
         if (pack->new_block[block] == 0 || (first <= block && block < end))
@@ -183,7 +186,7 @@ static void finish_pass(struct pack *pack)
     if (pack->phase == PACK_MERGE) {
         pack->phase = ++pack->merge_passes < MERGE_PASSES ? PACK_MERGE : PACK_SURVEY;
     } else if (pack->phase == PACK_SURVEY && plan_relocation(pack)) {
-        pack->phase = PACK_RELOCATE;
+        pack->phase = pack->end_block > pack->mover.lookup.dict.used ? PACK_WIDEN : PACK_RELOCATE;
     } else {
         bool repeats = pack->phase == PACK_RELOCATE && ++pack->relocate_passes < OPEN_RELOCATE_PASSES;
         memset(pack->new_block, 0, pack->mover.blocks * sizeof *pack->new_block);
@@ -214,8 +217,8 @@ static bool update_used_blocks(void *owner, struct dict *dict, const uint8_t *re
     const struct pack *pack = owner;
     if (pack->phase == PACK_TRUNCATE)
         dict_drop_unmapped_blocks(dict, region + DICT_TABLE_AT);
-    else if (pack->options.first_block <= dict->blocks - dict->used)
-        dict->used += pack->options.first_block;
+    else if (pack->end_block <= dict->blocks)
+        dict->used = pack->end_block > dict->used ? pack->end_block : dict->used;
     else
         return false;
     return true;
@@ -227,7 +230,7 @@ static enum segment_outcome advance(void *owner, bool *ends_slice)
     if (pack->phase == PACK_WIDEN || pack->phase == PACK_TRUNCATE) {
         enum segment_outcome outcome = slot_mover_set_counts(&pack->mover, update_used_blocks);
         if (outcome == SEGMENT_DONE)
-            pack->phase = pack->phase == PACK_WIDEN ? PACK_SURVEY : PACK_DONE;
+            pack->phase = pack->phase == PACK_WIDEN ? PACK_RELOCATE : PACK_DONE;
         *ends_slice = true;
         return outcome;
     }
