@@ -363,7 +363,8 @@ class Page(unittest.TestCase):
         self.wait_for_snapshots(page, 1)
         page.call("Page.setDownloadBehavior", behavior="allow", downloadPath=folder)
         self.press(page, "Download")
-        wait_until(lambda: [name for name in os.listdir(folder) if name.endswith(".mcsnap")], what="the file")
+        # The file's name can appear before Chromium has renamed its partial download to it.
+        wait_until(lambda: [name.rpartition(".")[2] for name in os.listdir(folder)] == ["mcsnap"], what="the file")
         self.assertEqual(
             self.grid.mcomp("snapshot", "read", os.path.join(folder, os.listdir(folder)[0]), "0x1000", "6").stdout,
             b"before",
