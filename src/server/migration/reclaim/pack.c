@@ -21,7 +21,7 @@
 enum pack_phase {
     PACK_MERGE,    /* let each block absorb the slots that follow its own, so that scans still read it only once */
     PACK_SURVEY,   /* find the blocks that have slots */
-    PACK_WIDEN,    /* count the blocks up to `end_block` as used */
+    PACK_WIDEN,    /* raise the header's count of used blocks to `end_block` */
     PACK_RELOCATE, /* move the blocks that have slots into the gaps before `end_block` */
     PACK_HOLD,     /* stop writers from taking blocks, and survey and relocate once more */
     PACK_TRUNCATE, /* count the blocks after them as unused */
@@ -162,7 +162,8 @@ static bool plan_relocation(struct pack *pack)
     uint32_t first = pack->options.first_block, end = first, spare = first;
     for (uint32_t block = 0; block < pack->mover.blocks; block++)
         end += pack->new_block[block] != 0;
-    /* Writers can overfill a block that has moved in part. Its rest then needs a block of its own in the next pass. */
+    /* A block's slots may move in several steps. If writers fill the target block in between, the remaining slots need
+     * another one. With `first` > 0 there may be no empty block among the used ones, so unused blocks qualify too. */
     uint32_t limit = first > 0 ? pack->mover.blocks : pack->mover.lookup.dict.used;
     pack->end_block = end = end < limit ? end : limit;
     bool has_moves = false;
