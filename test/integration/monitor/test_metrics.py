@@ -77,6 +77,8 @@ class Metrics(Scraped):
     def test_counters_and_histograms(self):
         for _ in range(3):
             self.grid.mcomp("write", 100, stdin=b"12345678")
+        # A duration includes sending the response, so the server records it after the client may have exited.
+        wait_until(lambda: self.samples()["mcomp_operation_duration_seconds_count", 'operation="write"'] >= 3, what="the duration of the last write")
         found = self.samples()
         self.assertEqual(found["mcomp_operations_total", 'operation="write"'], 3)
         self.assertEqual(found["mcomp_operation_bytes_total", 'operation="write"'], 24)
