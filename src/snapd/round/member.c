@@ -96,8 +96,13 @@ static void finish(struct member *member, struct task *task)
 
 static void answer_err(struct member *member, struct task *task, const struct err *err)
 {
-    /* That there is nothing to freeze yet is like a server that does not run: it may come. */
-    task_answer(task, err->code == MCOMP_NOT_FOUND ? MCOMP_UNAVAILABLE : err->code, err->text);
+    if (err->code == MCOMP_ABORTED && !snapd_acts(member->snapd)) {
+        /* A server that becomes the backup ends its capture. UNAVAILABLE makes the leader retry with the new primary. */
+        task_answer(task, MCOMP_UNAVAILABLE, "its server stopped serving the node during the snapshot");
+    } else {
+        /* That there is nothing to freeze yet is like a server that does not run: it may come. */
+        task_answer(task, err->code == MCOMP_NOT_FOUND ? MCOMP_UNAVAILABLE : err->code, err->text);
+    }
     finish(member, task);
 }
 

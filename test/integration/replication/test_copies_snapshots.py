@@ -63,6 +63,26 @@ class Snapshots(unittest.TestCase):
                 grid.processes[node, side].kill(signal.SIGCONT)
                 grid.wait_for_two_copies()
 
+    def check_snapshots_until_failback(self, grid: ReplicatedGrid, node: int, address: int) -> None:
+        grid.wait_for_two_copies()
+        grid.kill_process(node, HOME)
+        grid.mcomp("write", address, stdin=b"kept")
+        grid.start_processes((node, HOME))
+
+        def has_failed_back() -> bool:
+            self.assertEqual(grid.mcomp("snapshot", "read", take_snapshot(grid), address, 4).stdout, b"kept")
+            return grid.primary(node) == HOME
+
+        wait_until(has_failed_back, what="the failback")
+
+    def test_snapshot_is_retried_after_a_failback(self) -> None:
+        """Each round takes two seconds, so one is usually collecting pages when the node fails back."""
+        size = 8 * K
+        with ReplicatedGrid(snapd=True, segment_size=size, snapshot='rate_limit = "4MiB"') as grid:
+            for node in (1, 0):  # node 0 also hands over the leadership
+                with self.subTest(node=node):
+                    self.check_snapshots_until_failback(grid, node, node * size)
+
     def test_sums_are_exact_while_processes_are_killed(self) -> None:
         """Runs the transfers of test/faults/bank/bank.h, and checks that each snapshot shows a single instant."""
         rng = random.Random(SEED)
