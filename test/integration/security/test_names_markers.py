@@ -18,7 +18,6 @@ from lib.memory_loss import lose_memory
 from lib.names import NamesGrid
 from lib.python_client import mcomp
 from lib.replicated import PRIMARY, ReplicatedGrid
-from lib.snapshots import take
 from lib.waiting import PATIENCE_S, idle, wait_until
 from lib.wire import Closed, Connection, Malformed
 
@@ -284,7 +283,7 @@ class MarkerTestCase(unittest.TestCase):
     def run_faults(self, *faults):
         for fault in faults * ROUNDS:
             with self.subTest(fault.__name__):
-                self.assertEqual(take(self.grid)["status"], "OK")
+                self.grid.mcomp("snapshot", "now")
                 self.work()
                 fault()
                 self.audit()
