@@ -17,7 +17,7 @@ from typing import Any, ClassVar
 
 from lib import case
 from lib.grid import Grid, program
-from lib.waiting import PATIENCE, PATIENCE_S, wait_until
+from lib.waiting import PATIENCE, PROGRAM_S, wait_until
 from lib.wire import Closed, Connection
 
 HERE, ELSEWHERE = "127.0.0.1", "127.0.0.2"  # client source addresses
@@ -27,7 +27,6 @@ LONG = 256 << 10  # size of a long read in bytes
 PAGE = 4096
 SEEN = [1] * 1024  # page versions for unwritten pages; 1024 is also the maximum that one request can watch
 RANGES = 8  # maximum watch requests per connection
-CROWD = 316  # total connections of the programs in Starvation.LOADS
 WATCHED = 65536  # maximum watched pages per I/O thread
 SECONDS = float(os.environ.get("MCOMP_FAIRNESS_S") or 3)
 RESERVED = 8  # connections reserved for administrators beyond max_connections
@@ -194,20 +193,21 @@ class Starvation(unittest.TestCase):
     """One user generates the heaviest load that ordinary calls allow, for $MCOMP_FAIRNESS_S seconds. The latencies of
     other users are printed, not checked."""
 
+    # The connections and options of each benchmark. Each slows the handshakes of the next, so the largest starts first.
     LOADS: ClassVar = [
-        ("--size", "256KiB", "--connections", "16", "--depth", "16"),
-        ("--size", "64", "--connections", "100", "--depth", "16"),
-        ("--size", "4MiB", "--connections", "4", "--depth", "4"),
-        ("--op", "write", "--size", "2MiB", "--connections", "16", "--depth", "16"),
-        ("--op", "txn", "--connections", "130"),
-        ("--op", "txn2", "--connections", "50"),
+        (130, "--op txn"),
+        (100, "--size 64 --depth 16"),
+        (50, "--op txn2"),
+        (16, "--size 256KiB --depth 16"),
+        (16, "--op write --size 2MiB --depth 16"),
+        (4, "--size 4MiB --depth 4"),
     ]
 
-    def start_load(self, users: UserGrid) -> list[subprocess.Popen]:
+    def start_load(self, users: UserGrid, admin: Connection) -> list[subprocess.Popen]:
         """Starts benchmarks, which it returns, and opens connections with requests that block for ever."""
-        benchmarks = []
+        benchmarks, total = [], 0
         environment = {**os.environ, **users.certificates["greedy"]}
-        for arguments in self.LOADS:
+        for connections, options in self.LOADS:
             command = [
                 program("mcomp"),
                 "-c",
@@ -218,13 +218,20 @@ class Starvation(unittest.TestCase):
                 "--span",
                 "4MiB",
                 "--seconds",
-                str(int(SECONDS) + PATIENCE_S),
-                *arguments,
+                str(int(SECONDS) + PROGRAM_S),
+                "--connections",
+                str(connections),
+                *options.split(),
             ]
-            process = subprocess.Popen(command, env=environment, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+            process = subprocess.Popen(command, env=environment, stdout=subprocess.DEVNULL)
             users.callback(process.wait)
             users.callback(process.kill)
             benchmarks.append(process)
+            total += connections
+            wait_until(
+                lambda total=total: admin.call("status")["node_status"]["connections"] > total,
+                what=f"the connections of bench {options}",
+            )
         for number in range(WATCHED // (RANGES * len(SEEN)) + 2):
             client = users.connect("greedy")
             for _ in range(RANGES):
@@ -239,12 +246,12 @@ class Starvation(unittest.TestCase):
     def test_others_are_served(self) -> None:
         with UserGrid("greedy", "poor", nodes=2, segment_size="16MiB", server="max_connections = 1000") as users:
             poor = users.connect("poor")
-            benchmarks = self.start_load(users)
             status = users.connect("admin")
+            benchmarks = self.start_load(users, status)
 
             def is_fully_loaded() -> bool:
                 now = status.call("status")["node_status"]
-                return bool(now["connections"] > CROWD and now["bytes_in"] > 16 * MIB and now["bytes_out"] > 16 * MIB)
+                return bool(now["bytes_in"] > 16 * MIB and now["bytes_out"] > 16 * MIB)
 
             wait_until(is_fully_loaded, what="all that the greedy user wants")
             # lower the priority only now: on a busy machine, low-priority processes would never connect
