@@ -49,7 +49,7 @@ spec:
                 matchLabels: { app.kubernetes.io/name: mcomp }
       containers:
         - name: mcomp
-          image: mcomp:0.5.0
+          image: mcomp:0.6.0
           command: [mcomp, run, --listen, 0.0.0.0]
           env:
             - name: MCOMP_HOST
