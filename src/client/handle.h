@@ -34,6 +34,7 @@ struct mcomp {
     uint32_t timeout_ms, connect_timeout_ms, max_sessions;
     bool retry_writes;
     bool strict_values;            /* see mcomp_set_strict_values() */
+    bool protect_structures;       /* see mcomp_set_protect_structures() */
     uint8_t end_use;               /* enum grid_end_usage */
     _Atomic uint64_t *segment_ids; /* owned; memory id of each node, 0 until contacted. NULL if not tracked */
 

@@ -4,12 +4,26 @@
 
 #include "client/queue.h"
 
-void pool_close(struct mcomp *grid)
+static void close_idle_queues(struct mcomp *grid)
 {
     for (struct mcomp_queue *queue = grid->idle, *next; queue; queue = next) {
         next = queue->next_idle;
         mcomp_queue_close(queue);
+        grid->pooled--;
     }
+    grid->idle = NULL;
+}
+
+void mcomp_set_protect_structures(struct mcomp *grid, int protect)
+{
+    if (grid->protect_structures != (protect != 0))
+        close_idle_queues(grid); /* A connection states its choice once, in Hello. */
+    grid->protect_structures = protect;
+}
+
+void pool_close(struct mcomp *grid)
+{
+    close_idle_queues(grid);
     pthread_cond_destroy(&grid->queue_returned);
     pthread_mutex_destroy(&grid->lock);
 }

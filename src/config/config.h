@@ -117,6 +117,7 @@ struct config {
     char state[CONFIG_PATH_BYTES];      /* folder for what a node must remember across a reboot; absolute; need not exist. Default: config_parse() */
     enum config_on_loss on_loss; /* default ask */
     enum config_migration migration; /* default compatible */
+    bool protect_structures;     /* refuse changes and locks by address inside structures; default false */
     uint32_t copies;             /* of each byte, 1 … 2; default 1 */
     struct {
         enum config_journal mode;          /* default off */
