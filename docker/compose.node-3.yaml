@@ -3,7 +3,7 @@
 #
 #     sed s/3/4/g docker/compose.node-3.yaml >docker/compose.node-4.yaml
 #
-# See docs/run/containers.md, "Upgrades".
+# See docs/reference/older-versions.md, "Upgrades".
 services:
   memory-3:
     image: ${MCOMP_BASE:-debian:bookworm-slim}

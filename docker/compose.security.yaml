@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # TLS for the grid of compose.yaml, with the certificates as secrets: each node gets its own, and cli that of the administrator $MCOMP_ADMIN.
-# docs/run/containers.md#tls has the commands that make them.
+# docs/reference/older-versions.md#tls has the commands that make them.
 
 x-ca: &ca { source: ca.crt, target: /etc/mcomp/tls/ca.crt }
 

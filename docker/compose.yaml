@@ -11,7 +11,7 @@
 # When all containers were stopped, as by `down`, the memory is gone. state-N tells the server so, and snapshots-N has what the grid comes back with, by itself.
 #
 # This directory is mounted in place of its mcomp.cfg, and the programs read the file from it. So running servers see an added node, with any editor.
-# docs/run/containers.md tells the rest. Valid for docker-compose 1.28 and later and for compose v2.
+# docs/reference/older-versions.md tells the rest. Valid for docker-compose 1.28 and later and for compose v2.
 
 x-common: &common
   image: ${MCOMP_IMAGE:-mcomp}

@@ -3,7 +3,7 @@
 #
 #     kubectl create namespace grid && kubectl --namespace grid apply --kustomize docker/k8s-production
 #
-# See docs/run/containers.md, "A container for each process".
+# See docs/reference/older-versions.md, "A container for each process".
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [../k8s]

@@ -4,7 +4,7 @@
 #     kubectl create namespace grid && kubectl --namespace grid apply --kustomize docker/k8s
 #
 # Each pod has the home processes of one node and the second processes of another. So the bytes survive the loss of any one pod, and pods may be
-# evicted one after the other. docs/run/two-copies.md, and docs/run/containers.md, "A container for each process"
+# evicted one after the other. docs/run/two-copies.md, and docs/reference/older-versions.md, "A container for each process"
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [mcomp.yaml]

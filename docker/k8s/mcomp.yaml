@@ -4,8 +4,8 @@
 #     kubectl create namespace grid && kubectl --namespace grid apply --filename docker/k8s/mcomp.yaml
 #
 # A node is a pod: a memory server and a snapshot process that share the pod's memory. The bytes stay when a container ends, however it ends, and are
-# gone with the pod. So pods are replaced when somebody deletes them, and at no other time. docs/run/containers.md tells how to upgrade, and what to change
-# here.
+# gone with the pod. So pods are replaced when somebody deletes them, and at no other time. docs/reference/older-versions.md tells how to upgrade,
+# and what to change here.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -157,7 +157,7 @@ spec:
         - { name: memory, emptyDir: { medium: Memory, sizeLimit: 128Mi } }
         # Files that `mcomp snapshot restore newest` and its like get from other nodes.
         - { name: fetched, emptyDir: {} }
-        # With the certificates, if there are any: docs/run/containers.md, "TLS".
+        # With the certificates, if there are any: docs/reference/older-versions.md, "TLS".
         - name: config
           projected:
             defaultMode: 0440
@@ -182,7 +182,7 @@ spec:
         resources: { requests: { storage: 2Gi } }
 ---
 # There is one copy of each byte, so no pod may be evicted. This holds up `kubectl drain`, upgrades of machines and autoscalers until somebody deletes the
-# pod by hand: docs/run/containers.md, "What keeps a pod". Where the bytes may be lost, as those of a cache, write 1.
+# pod by hand: docs/reference/older-versions.md, "What keeps a pod". Where the bytes may be lost, as those of a cache, write 1.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

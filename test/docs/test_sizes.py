@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""The size of a segment is what the formula of docs/run/install.md gives."""
+"""The size of a segment is what the formula of docs/reference/machines.md gives."""
 import os
 import unittest
 

@@ -30,8 +30,8 @@ class Units(unittest.TestCase):
             )
 
     def test_servers_get_enough_file_descriptors(self):
-        """The formula is that of docs/run/install.md, for the default max_connections, TLS, and 256 nodes with two
-        copies."""
+        """The formula is that of docs/reference/machines.md, for the default max_connections, TLS, and 256 nodes with
+        two copies."""
         gateway = 4096 + 104 + 8 * (4 + 5 * 256)
         for unit in ("mcomp", "mcompd@", "mcompd-second@"):
             limit = re.search(r"^LimitNOFILE=(\d+)$", text_of(unit), re.M).group(1)
