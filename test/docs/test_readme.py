@@ -59,9 +59,10 @@ def session(page, *headings):
 
 
 @contextlib.contextmanager
-def dev_grid():
+def dev_grid(*options):
     """Runs `mcomp dev`, and yields its connection string."""
-    with subprocess.Popen([program("mcomp"), "dev", "--free-ports", "--size", "64MiB", "--no-web", "--json"], stdout=subprocess.PIPE, text=True) as process:
+    command = [program("mcomp"), "dev", "--free-ports", "--size", "64MiB", "--no-web", "--json", *options]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         try:
             yield json.loads(process.stdout.readline())["url"]
         finally:
@@ -120,8 +121,15 @@ class Readme(unittest.TestCase):
 
     @needs_protobuf
     def test_readme(self):
-        self.check_on_dev_grid(session("README.md", "Try it"), 2)
-        self.assertEqual(self.read("python.log"), "mail to ana\nb'Jello'\n")
+        write, note_time, *undo = session("README.md", "Try it")
+        # The README says "a few seconds later": the current second must already show the program's last write.
+        in_past = 'mcomp snapshot read --raw "@$(date -Is)" dict/sessions 2>>past.log | grep -qa cart'
+        wait = f"until {in_past} || ((SECONDS > {PATIENCE_S:.0f})); do sleep 0.2; done"
+        undo.insert(1, ("mcomp dict list sessions | grep -c ana", "0\n"))
+        on_disk = self.enterContext(tempfile.TemporaryDirectory(dir="/var/tmp"))
+        with dev_grid("--data", on_disk) as url:
+            self.run_session([write, (wait, ""), note_time, *undo, ("mcomp read 64MiB 3 | cat", "llo\n")], url)
+        self.assertEqual(self.read("python.log"), "b'hello'\n")
 
     @needs_protobuf
     def test_guide(self):

@@ -57,7 +57,7 @@ class Shipped(ProjectCase):
         self.assertEqual(len(project.running()), 4)
         (program,) = re.findall(r"```python\n(.*?)```", pathlib.Path(TOP, "README.md").read_text(), re.S)
         for in_container in (False, True):
-            self.assertEqual(run(*project.python_command(program, in_container)).stdout, "mail to ana\nb'Jello'\n")
+            self.assertEqual(run(*project.python_command(program, in_container)).stdout, "b'hello'\n")
         with browser.Browser() as page:
             page.open(self.find_page(project))
             page.wait(
@@ -86,7 +86,7 @@ class Shipped(ProjectCase):
             for node in range(3):
                 project.compose("up", "--detach", "--no-build", "--force-recreate", f"node-{node}")
                 project.mcomp("copies", "--wait", PATIENCE, service=f"node-{node}")
-            self.assertEqual(project.mcomp("read", "--raw", "note", 5), "Jello")
+            self.assertEqual(project.mcomp("read", "--raw", f"table+{64 * MIB - 2}", 5), "hello")
 
 
 class Conversion(ProjectCase):
