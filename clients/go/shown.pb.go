@@ -152,6 +152,7 @@ type OperationCount = pbOperationCount
 //	CouncilMembers             uint32 // the council consists of the home processes of this many first nodes; 0 = there is none, or unknown
 //	CouncilProblem             string // why this process knows no leader of the council; human-readable; empty if it knows one
 //	OldDiskMarker              string // if this process was found to have started with an old disk: the file that records it, until that is deleted
+//	UnprotectedStructures      bool // the server knows the setting protect_structures, and it is off
 type StatusResult = pbStatusResult
 
 // A MigrationStatus . Its fields:
