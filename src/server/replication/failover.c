@@ -356,7 +356,7 @@ static void row_changed_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int e
                 "both processes of node %" PRIu32 " have bytes that the other one never saw: 'mcomp copies 1' "
                 "was left out when copies were switched off. To keep those of the second process, run 'mcompd --node %" PRIu32
                 " --reset' here; for "
-                "the others see docs/run/two-copies.md",
+                "the others see docs/reference/recovery.md",
                 node, node));
         return;
     }
