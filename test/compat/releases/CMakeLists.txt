@@ -15,10 +15,12 @@ set_tests_properties(releases-job_records PROPERTIES TIMEOUT 3600 LABELS "compat
 # The client tests of earlier releases, for each language that has a module here: see released_tests.py.
 file(GLOB modules CONFIGURE_DEPENDS test_released_*.py)
 foreach(module ${modules})
-  string(REGEX REPLACE ".*test_released_(.*)\\.py$" "released-tests-\\1" name ${module})
-  mcomp_add_test(${name} ${MCOMP_PYTHON} ${module})
-  set_tests_properties(${name} PROPERTIES TIMEOUT 3600 LABELS "compat/releases;released-tests;long" SKIP_RETURN_CODE 77
-    ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=3570;${python_environment}")
+  string(REGEX REPLACE ".*test_released_(.*)\\.py$" "\\1" language ${module})
+  mcomp_add_test(released-sample-${language} ${MCOMP_PYTHON} ${module} -k test_sample)
+  mcomp_add_test(released-tests-${language} ${MCOMP_PYTHON} ${module} -k test_all)
+  set_tests_properties(released-sample-${language} released-tests-${language} PROPERTIES TIMEOUT 3600 LABELS compat/releases SKIP_RETURN_CODE 77
+    COST 100 ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=3570;${python_environment}")
+  set_property(TEST released-tests-${language} APPEND PROPERTY LABELS released-tests long)
 endforeach()
 
 mcomp_add_test(releases-stale_handles ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_stale_handles.py)

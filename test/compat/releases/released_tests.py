@@ -3,7 +3,12 @@
 
 Each language has a module test_released_LANGUAGE.py, and a list excluded/LANGUAGE.txt of the tests that cannot pass.
 A line of that list has the releases (0.3 or 0.3,0.4), the test's name and the reason, separated by two or more spaces.
-A test may be excluded for its wording or for a private name, but not for behaviour that programs rely on."""
+A test may be excluded for its wording or for a private name, but not for behaviour that programs rely on.
+
+CI runs a sample of the last release's test files. $MCOMP_SAMPLE chooses others:
+
+    MCOMP_SAMPLE="test_array test_logs" PYTHONPATH=test python3 test/compat/releases/test_released_python.py -k sample
+"""
 
 from __future__ import annotations
 
@@ -17,10 +22,32 @@ import unittest
 from pathlib import Path
 
 from lib import releases
+from lib.releases import COMMITS
 
-COMMITS = {"0.3": "5ace7b0", "0.4": "d98959e8"}
 TOP = Path(releases.TOP)
 BUILD = Path(os.environ.get("MCOMP_BUILD") or TOP / "build" / "release").resolve()
+
+
+class ReleasedTests:
+    """The cases of each language's TestCase."""
+
+    sample: str  # names of test files, separated by spaces
+
+    def check(self, release: str, *files: str) -> None:
+        """Runs these test files of a release, or all of them."""
+        raise NotImplementedError
+
+    def test_sample(self) -> None:
+        self.check("0.5", *(os.environ.get("MCOMP_SAMPLE") or self.sample).split())
+
+    def test_all_of_0_3(self) -> None:
+        self.check("0.3")
+
+    def test_all_of_0_4(self) -> None:
+        self.check("0.4")
+
+    def test_all_of_0_5(self) -> None:
+        self.check("0.5")
 
 
 def excluded(language: str, release: str) -> list[str]:

@@ -20,11 +20,11 @@ from lib.grid import Grid
 from lib.memory_loss import lose_memory
 from lib.pairs import Pairs
 from lib.python_client import mcomp
+from lib.releases import COMMITS
 from lib.snapshots import directory, take
 from lib.waiting import PATIENCE_S, wait_until
 
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or random.randrange(1 << 32))
-COMMITS = {"0.2": "4d9c154", "0.3": "5ace7b0", "0.4": "d98959e8"}
 CELLS = 512  # in the lock table of a 1 MiB node
 
 

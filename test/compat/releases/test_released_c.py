@@ -10,7 +10,7 @@ import sys
 import unittest
 from pathlib import Path
 
-from released_tests import BUILD, checkout, excluded, run
+from released_tests import BUILD, ReleasedTests, checkout, excluded, run
 
 from lib import case
 
@@ -37,11 +37,13 @@ def build_programs(tree: Path) -> Path:
     return build
 
 
-class C(unittest.TestCase):
-    def check(self, release: str) -> None:
+class C(ReleasedTests, unittest.TestCase):
+    sample = "test_dict_library test_log_library"
+
+    def check(self, release: str, *files: str) -> None:
         tree = checkout(self, release)
         build = build_programs(tree)
-        for path in find(tree, TESTS):
+        for path in find(tree, tuple(f"{name}.py" for name in files) or TESTS):
             source = path.read_text(encoding="utf-8")
             for name in excluded("c", release):
                 module, test = name.split(".")
@@ -51,12 +53,6 @@ class C(unittest.TestCase):
             path.write_text(source, encoding="utf-8")
             with self.subTest(path.stem):
                 run(tree, ".", sys.executable, path, MCOMP_BUILD=str(build))
-
-    def test_0_3(self) -> None:
-        self.check("0.3")
-
-    def test_0_4(self) -> None:
-        self.check("0.4")
 
 
 if __name__ == "__main__":

@@ -9,11 +9,11 @@ import re
 import shutil
 import unittest
 
-from released_tests import TOP, checkout, excluded, run
+from released_tests import TOP, ReleasedTests, checkout, excluded, run
 
 from lib import case
 
-GO_TEST = ("go", "test", "-v", "-count=1", "-vet=off", "-timeout=1700s", ".", "./examples", "./otelmcomp")
+GO_TEST = ("go", "test", "-v", "-count=1", "-vet=off", "-timeout=1700s")
 
 # Private names with which tests of the public API shorten or extend a timeout.
 RENAMED = {"watchPatience": "watchTimeout", "snapdLook": "snapdPollInterval"}
@@ -29,8 +29,10 @@ def without_functions(source: str, names: list[str]) -> str:
     return source
 
 
-class Go(unittest.TestCase):
-    def check(self, release: str) -> None:
+class Go(ReleasedTests, unittest.TestCase):
+    sample = "dict lock regions worker"
+
+    def check(self, release: str, *files: str) -> None:
         tree = checkout(self, release)
         package = tree / "clients" / "go"
         tests = {path: path.read_text(encoding="utf-8") for path in package.rglob("*_test.go")}
@@ -39,13 +41,11 @@ class Go(unittest.TestCase):
         for path, source in tests.items():
             renamed = re.sub("|".join(RENAMED), lambda match: RENAMED[match[0]], source)
             path.write_text(without_functions(renamed, excluded("go", release)), encoding="utf-8")
-        run(tree, "clients/go", *GO_TEST, MCOMP_TEST_INSTALL="0")
-
-    def test_0_3(self) -> None:
-        self.check("0.3")
-
-    def test_0_4(self) -> None:
-        self.check("0.4")
+        selection = [".", "./examples", "./otelmcomp"]
+        if files:
+            names = re.findall(r"(?m)^func (Test\w+)", "".join(tests[package / f"{name}_test.go"] for name in files))
+            selection = ["-run", f"^({'|'.join(names)})$", "."]
+        run(tree, "clients/go", *GO_TEST, *selection, MCOMP_TEST_INSTALL="0")
 
 
 if __name__ == "__main__":

@@ -8,7 +8,7 @@ import re
 import shutil
 import unittest
 
-from released_tests import BUILD, TOP, checkout, excluded, run
+from released_tests import BUILD, TOP, ReleasedTests, checkout, excluded, run
 
 from lib import case
 
@@ -46,8 +46,10 @@ def with_current_names(source: str) -> str:
     return re.sub(r"src/(\w+)\.js", lambda match: str(paths.get(MOVED.get(match[1], match[1]), match[0])), source)
 
 
-class JavaScript(unittest.TestCase):
-    def check(self, release: str) -> None:
+class JavaScript(ReleasedTests, unittest.TestCase):
+    sample = "dictionary locks regions worker"
+
+    def check(self, release: str, *files: str) -> None:
         tree = checkout(self, release)
         run(TOP, ".", "clients/node/test/run", "--build")
         package = tree / "clients" / "node"
@@ -64,14 +66,8 @@ class JavaScript(unittest.TestCase):
         # esbuild checks no types, so a private name that is gone fails only the tests that use it.
         options = ["--format=cjs", "--target=es2022", "--log-level=error", "--outdir=dist/test"]
         run(tree, "clients/node", "node_modules/.bin/esbuild", *options, *sources)
-        tests = sorted(package.glob("dist/test/*.test.js"))
+        tests = [f"dist/test/{name}.test.js" for name in files] or sorted(package.glob("dist/test/*.test.js"))
         run(tree, "clients/node", "node", "--test", "--test-concurrency=4", *tests, MCOMP_SOURCE=str(tree))
-
-    def test_0_3(self) -> None:
-        self.check("0.3")
-
-    def test_0_4(self) -> None:
-        self.check("0.4")
 
 
 if __name__ == "__main__":

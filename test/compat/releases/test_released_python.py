@@ -9,7 +9,7 @@ import sys
 import unittest
 from pathlib import Path
 
-from released_tests import TOP, checkout, excluded, run
+from released_tests import TOP, ReleasedTests, checkout, excluded, run
 
 from lib import case
 
@@ -58,8 +58,12 @@ NOW_ACCEPTED = {
     '"mixed", shape=3, dtype=[("a", "u1"), ("b", "f8")]': '"mixed", shape=3, dtype=[("a", "u1"), ("b", "O")]',
 }
 
+REPLACEMENTS = {"0.3": NOW_ACCEPTED | RENAMED, "0.4": NOW_ACCEPTED | RENAMED_SINCE_0_4, "0.5": {}}
 
-class Python(unittest.TestCase):
+
+class Python(ReleasedTests, unittest.TestCase):
+    sample = "test_dicts test_locks test_regions test_workers"
+
     def prepare(self, release: str) -> Path:
         """Returns a checkout with today's package, and without the excluded tests."""
         tree, names = checkout(self, release), excluded("python", release)
@@ -68,7 +72,7 @@ class Python(unittest.TestCase):
         shutil.copytree(TOP / "clients" / "python" / "mcomp", client / "mcomp")
         for path in client.glob("tests/test_*.py"):
             source = path.read_text(encoding="utf-8")
-            for old, new in (NOW_ACCEPTED | (RENAMED if release == "0.3" else RENAMED_SINCE_0_4)).items():
+            for old, new in REPLACEMENTS[release].items():
                 source = source.replace(old, new)
             source += "".join(
                 f"{name.partition('.')[2]} = None\n" for name in names if name.startswith(f"{path.stem}.")
@@ -76,11 +80,8 @@ class Python(unittest.TestCase):
             path.write_text("" if path.stem in names else source, encoding="utf-8")
         return tree
 
-    def test_0_3(self) -> None:
-        run(self.prepare("0.3"), "clients/python", sys.executable, "tests")
-
-    def test_0_4(self) -> None:
-        run(self.prepare("0.4"), "clients/python", sys.executable, "tests")
+    def check(self, release: str, *files: str) -> None:
+        run(self.prepare(release), "clients/python", sys.executable, "tests", *files)
 
 
 if __name__ == "__main__":

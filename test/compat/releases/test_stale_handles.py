@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Programs of this version, 0.4 and 0.3 keep their dictionaries, queues and logs open while these grow, go back in time
+"""Programs of each version since 0.3 keep their dictionaries, queues and logs open while these grow, go back in time
 and are dropped. The memory around the structures then gets new owners, whose bytes must never change."""
 
 import os
@@ -11,14 +11,15 @@ from lib import case
 from lib.grid import Grid
 from lib.memory_loss import lose_memory
 from lib.python_client import mcomp
+from lib.releases import COMMITS
 from lib.snapshots import take
 from lib.waiting import PATIENCE_S, wait_until
 from python_program import PythonProgram, Refused
 
-RELEASES = {"current": None, "v4": "d98959e8", "v3": "5ace7b0"}
+RELEASES = {"current": None, "v5": COMMITS["0.5"], "v4": COMMITS["0.4"], "v3": COMMITS["0.3"]}
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or "1")
 MIB, BLOCK = 1 << 20, 1 << 16
-K = 32 * MIB
+K = 40 * MIB
 DATA_NODE, DIRECTORY_NODE = 0, 1
 SPACING = 2 * MIB  # between the structures' addresses, so that each can grow in place
 STORED_LENGTH_AT = 4032

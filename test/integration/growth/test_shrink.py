@@ -188,7 +188,7 @@ class Rules(ShrinkTestCase):
 
     @case.only_in_full_runs
     def test_idle_clients_of_earlier_releases_follow(self):
-        for commit in "5ace7b0", "d98959e8":
+        for commit in "5ace7b0", "d98959e8", "f06ecd02":
             self.start()
             environment = {**os.environ, "PYTHONPATH": f"{releases.sources(commit)}/clients/python"}
             command = [sys.executable, "-c", IDLE_CLIENT, self.grid.config]
