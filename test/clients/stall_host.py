@@ -4,7 +4,8 @@
 
 Runs repeat_if_stalled() of test/lib/stalls.py for a test case in another language. Each line of standard output is
 JSON: {"scale": N} requests an attempt, and {"error": TEXT} fails the case. If the attempt was late, send the reason as
-one line with a JSON string. Otherwise close standard input.
+one line with a JSON string. Otherwise close standard input. Stalls are measured in the parent process and its
+descendants.
 """
 
 import json
@@ -23,6 +24,6 @@ def attempt(scale: int) -> None:
 
 if __name__ == "__main__":
     try:
-        repeat_if_stalled(sys.argv[1], int(sys.argv[2]) / 1000, attempt)
+        repeat_if_stalled(sys.argv[1], int(sys.argv[2]) / 1000, attempt, root_pid=os.getppid())
     except AssertionError as error:
         print(json.dumps({"error": str(error)}), flush=True)

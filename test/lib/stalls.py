@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Repeats a test case that missed a time limit because the machine stalled.
+"""Repeats a test case that missed a time limit because its own processes were delayed.
 
 A case is repeated only if it raises Late and a stall was measured during that attempt. Any other failure is final.
 Each repeat is printed, and appended to the file $MCOMP_TEST_REPEATS if that is set."""
@@ -8,16 +8,15 @@ import contextlib
 import os
 import re
 import sys
-import threading
-import time
 import unittest
 from collections.abc import Callable, Iterator
 from typing import TypeVar
 
+from lib.stall_meter import StallMeter
+
 T = TypeVar("T")
 
 SCALE_MAX = 64
-SAMPLE_S = 0.02
 # Client messages for a timeout that expired before the node had either answered or refused the connection.
 NO_ANSWER = re.compile(
     r"no answer within|still waiting for an answer|accepted no requests|no connection within"
@@ -46,42 +45,6 @@ def assert_answered(output: object) -> None:
             raise Late(line)
 
 
-def is_congested() -> bool:
-    """Returns true if some other thread of the machine is waiting for a CPU or a disk."""
-    with open("/proc/stat", encoding="ascii") as file:
-        counts = dict(line.split() for line in file if line.startswith("procs_"))
-    return int(counts["procs_running"]) - 1 > len(os.sched_getaffinity(0)) or int(counts["procs_blocked"]) > 0
-
-
-class StallMeter:
-    """Adds up the time in its block during which the machine was congested or this process could not run.
-
-    The result is an upper bound for the delay of any one program. Oversleep alone would miss most of that delay,
-    because the scheduler prefers a thread that mostly sleeps."""
-
-    def __init__(self) -> None:
-        self.seconds = 0.0
-        self._stop = threading.Event()
-        self._thread = threading.Thread(target=self._sample, args=(time.monotonic(),), daemon=True)
-
-    def __enter__(self) -> "StallMeter":
-        self._thread.start()
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._stop.set()
-        self._thread.join()
-
-    def _sample(self, previous: float) -> None:
-        is_last = False
-        while not is_last:
-            is_last = self._stop.wait(SAMPLE_S)
-            now = time.monotonic()
-            if now - previous > 2 * SAMPLE_S or is_congested():
-                self.seconds += now - previous
-            previous = now
-
-
 def report_repeat(line: str) -> None:
     print(f"repeating {line}", file=sys.stderr, flush=True)
     if path := os.environ.get("MCOMP_TEST_REPEATS"):
@@ -89,14 +52,22 @@ def report_repeat(line: str) -> None:
             file.write(line + "\n")
 
 
-def repeat_if_stalled(case: unittest.TestCase | str, margin_s: float, attempt: Callable[[int], T]) -> T:
+def repeat_if_stalled(
+    case: unittest.TestCase | str,
+    margin_s: float,
+    attempt: Callable[[int], T],
+    *,
+    root_pid: int = 0,
+    margin_scales: bool = False,
+) -> T:
     """Returns attempt(scale). The scale starts at 1 and doubles with each repeat, for stretching time limits.
 
-    `margin_s` is the shortest delay that can make the case fail. Since stalls are sampled, half of it is enough."""
+    `margin_s` is the shortest delay that can make the case fail. Since stalls are sampled, half of it is enough.
+    With `margin_scales`, it grows with the scale. `root_pid` is the test's process, if that is not the caller."""
     name = case if isinstance(case, str) else case.id().replace("__main__", os.path.basename(sys.argv[0]))
     scale = 1
     while True:
-        meter = StallMeter()
+        meter = StallMeter(root_pid or os.getpid())
         try:
             with meter:
                 return attempt(scale)
@@ -108,11 +79,13 @@ def repeat_if_stalled(case: unittest.TestCase | str, margin_s: float, attempt: C
                 raise AssertionError(f"{late} (late in every attempt: {stall})") from late
             report_repeat(f"{name}: {' '.join(str(late).split())[:200]} ({stall})")
         scale *= 2
+        if margin_scales:
+            margin_s *= 2
 
 
 def with_short_timeout(case: unittest.TestCase, check: Callable[[float], T], seconds: float = 0.3) -> T:
     """Returns check(timeout in seconds), where the timeout must expire for some requests but not for others."""
-    return repeat_if_stalled(case, seconds / 2, lambda scale: check(seconds * scale))
+    return repeat_if_stalled(case, seconds / 2, lambda scale: check(seconds * scale), margin_scales=True)
 
 
 def with_timeout_option(case: unittest.TestCase, check: Callable[[str], T], seconds: float = 0.3) -> T:

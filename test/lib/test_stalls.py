@@ -15,6 +15,7 @@ import unittest
 from unittest import mock
 
 from lib import case, stalls
+from lib.stall_meter import ProcessTree, read_stat
 from lib.waiting import idle, wait_until
 
 HOST = pathlib.Path(__file__).resolve().parents[1] / "clients" / "stall_host.py"
@@ -51,14 +52,26 @@ class Repeats(unittest.TestCase):
         stalls.assert_answered("cannot be reached within 300 ms; attempts: 6, last error: connect: Connection refused")
         self.assertRaises(stalls.Late, stalls.assert_answered, b"node 0: no answer within 300 ms")
 
-    def test_meter_counts_congestion_and_oversleep(self):
-        for step_s, congested, is_stall in (0.02, False, False), (0.02, True, True), (1, False, True):
-            clock = mock.Mock()
-            clock.monotonic.side_effect = lambda clock=clock, step_s=step_s: clock.monotonic.call_count * step_s
-            with mock.patch.multiple(stalls, time=clock, is_congested=mock.Mock(return_value=congested)):
-                with stalls.StallMeter() as meter:
-                    wait_until(lambda clock=clock: clock.monotonic.call_count > 2)
-            self.assertEqual(meter.seconds > 0, is_stall)
+    def test_longer_timeout_needs_a_longer_stall(self) -> None:
+        check = mock.Mock(side_effect=stalls.Late())
+        with mock.patch.object(stalls, "StallMeter", return_value=mock.MagicMock(seconds=0.3)):
+            self.assertRaisesRegex(AssertionError, "no stall", stalls.with_short_timeout, self, check, 1)
+        self.assertEqual(check.call_args_list, [mock.call(1), mock.call(2)])
+
+    def start(self, *command: str) -> subprocess.Popen[bytes]:
+        process = self.enterContext(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+        self.addCleanup(process.kill)
+        return process
+
+    def test_only_delays_of_own_processes_count(self) -> None:
+        sleeper = self.start("sh", "-c", "echo; read line")
+        sleeper.stdout.readline()
+        wait_until(lambda: read_stat(f"/proc/{sleeper.pid}")[0] == b"S")
+        bystander, owner = ProcessTree(sleeper.pid), ProcessTree(os.getpid())
+        cpu = str(min(os.sched_getaffinity(0)))
+        rivals = [self.start("taskset", "-c", cpu, "sh", "-c", "while :; do :; done").pid for _ in range(2)]
+        wait_until(lambda: all(owner.sample(1).get(pid) for pid in rivals), what="delays of both busy processes")
+        self.assertEqual(bystander.sample(1), {sleeper.pid: 0})
 
     def test_host_repeats_after_it_was_suspended(self):
         with subprocess.Popen(

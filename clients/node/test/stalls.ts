@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Repeats a test case that missed a time limit, if test/clients/stall_host.py has measured a stall of the machine.
+// Repeats a test case that missed a time limit, if test/clients/stall_host.py has measured a stall of its processes.
 import assert from "node:assert/strict";
 import {Program} from "./lib.js";
 
