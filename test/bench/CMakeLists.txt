@@ -20,27 +20,15 @@ target_link_libraries(writer PRIVATE mcomp_client mcomp_base mcomp_flags)
 # Compare and set of two keys with Redis's WATCH; used by test/bench/transactions.
 add_executable(watcher watcher.c)
 target_link_libraries(watcher PRIVATE mcomp_base mcomp_flags)
-# Locks of mcomp and of Redis; used by test/bench/locks.
+# Hands a lock from one client to another; used by test/bench/locks.
 add_executable(locker locker.c)
 target_link_libraries(locker PRIVATE mcomp_client mcomp_base mcomp_flags)
-# The queue of docs/examples and lists of Redis; used by test/bench/queue.
-add_executable(queue_throughput queue_throughput.c)
-target_link_libraries(queue_throughput PRIVATE mcomp_shared mcomp_flags)
 # Gets, puts and adds in a dictionary, and entries of a log; used by test/bench/dict.
 add_executable(dict_bench dict_bench.c)
 target_link_libraries(dict_bench PRIVATE mcomp_client mcomp_base mcomp_flags)
-
-add_executable(cache_hit_rate cache_hit_rate.c)
-target_link_libraries(cache_hit_rate PRIVATE mcomp_client mcomp_base mcomp_flags m)
-# Jobs that are taken and done, one after the other; used by test/bench/dict.
-add_executable(job_latency job_latency.c)
-target_link_libraries(job_latency PRIVATE mcomp_client mcomp_base mcomp_flags)
 # Thousands of workers that wait for jobs; used by test/bench/scaling.
 add_executable(idle_workers idle_workers.c)
 target_link_libraries(idle_workers PRIVATE mcomp_shared Threads::Threads mcomp_flags)
-# Writes that a replica of Redis has, too; used by test/bench/copies.
-add_executable(replicated replicated.c)
-target_link_libraries(replicated PRIVATE mcomp_base mcomp_flags)
 # Puts to etcd; used by test/bench/copies --journal.
 add_executable(etcd_puts etcd_puts.c)
 target_link_libraries(etcd_puts PRIVATE mcomp_base mcomp_flags)
@@ -49,3 +37,13 @@ add_executable(local_bench local_bench.c)
 target_include_directories(local_bench PRIVATE ${PROJECT_SOURCE_DIR}/src)
 target_link_libraries(local_bench PRIVATE mcomp_shared mcomp_flags)
 add_subdirectory(workloads)
+
+pkg_check_modules(HIREDIS QUIET IMPORTED_TARGET hiredis) # from `scripts/install-deps bench`
+if(HIREDIS_FOUND)
+  # The hit rate of a cache in mcomp or Redis; used by test/bench/dict.
+  add_executable(cache_hit_rate cache_hit_rate.c)
+  target_link_libraries(cache_hit_rate PRIVATE mcomp_client mcomp_base mcomp_flags m PkgConfig::HIREDIS)
+  # Writes that wait for a replica of Redis; used by test/bench/copies.
+  add_executable(replicated replicated.c)
+  target_link_libraries(replicated PRIVATE mcomp_base mcomp_flags PkgConfig::HIREDIS)
+endif()

@@ -6,16 +6,12 @@
  * is requested with a probability proportional to 1 / k^EXPONENT. SCANS is the fraction of gets, from 0 to 1, for keys
  * that never recur. 64 gets are in flight at a time. The key sequence is deterministic.
  * Prints the hit rate of the second million of two million gets. */
-#include <errno.h>
+#include <hiredis.h>
 #include <inttypes.h>
 #include <math.h>
-#include <netinet/in.h>
-#include <netinet/tcp.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
-#include <sys/socket.h>
 #include <unistd.h>
 
 #include "mcomp_dict.h"
@@ -135,56 +131,41 @@ static void use_cache(struct lookup *lookups)
 
 /* ---- Redis ---- */
 
-static FILE *replies;
-static int redis = -1;
+static redisContext *redis;
 
 static void connect_to(uint16_t port)
 {
-    struct sockaddr_in address = {
-        .sin_family = AF_INET, .sin_port = htons(port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
-    redis = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    if (redis < 0 || connect(redis, (const struct sockaddr *)&address, sizeof address) != 0 ||
-        setsockopt(redis, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int)) != 0 || !(replies = fdopen(redis, "r")))
-        fail(strerror(errno));
+    redis = redisConnect("127.0.0.1", port);
+    if (!redis || redis->err)
+        fail(redis ? redis->errstr : "out of memory");
 }
 
-static void send_commands(const char *commands, size_t bytes)
+/** Sends the pending commands, and reads one reply. Returns false if it is nil. */
+static bool read_reply(void)
 {
-    if (send(redis, commands, bytes, MSG_NOSIGNAL) != (ssize_t)bytes)
-        fail("Redis does not take the commands");
-}
-
-/** Reads a reply line and checks its prefix. Returns true if the line is $-1. */
-static bool read_reply(char prefix)
-{
-    char line[256];
-    if (!fgets(line, sizeof line, replies) || line[0] != prefix)
-        fail("that is not the answer that was expected of Redis");
-    return line[0] == '$' && line[1] == '-';
+    redisReply *reply;
+    if (redisGetReply(redis, (void **)&reply) != REDIS_OK)
+        fail(redis->errstr);
+    if (reply->type == REDIS_REPLY_ERROR)
+        fail(reply->str);
+    bool has_value = reply->type != REDIS_REPLY_NIL;
+    freeReplyObject(reply);
+    return has_value;
 }
 
 static void use_redis(struct lookup *lookups)
 {
-    char commands[DEPTH * (VALUE_BYTES + 64)], line[VALUE_BYTES + 2];
-    size_t bytes = 0;
+    static const char value[VALUE_BYTES];
     for (uint32_t i = 0; i < DEPTH; i++)
-        bytes += (size_t)snprintf(commands + bytes, sizeof commands - bytes, "*2\r\n$3\r\nGET\r\n$16\r\n%s\r\n",
-                                  lookups[i].key);
-    send_commands(commands, bytes);
-    for (uint32_t i = 0; i < DEPTH; i++) {
-        lookups[i].found = !read_reply('$');
-        if (lookups[i].found && fread(line, 1, sizeof line, replies) != sizeof line)
-            fail("Redis has sent half a value");
-    }
-    bytes = 0;
+        redisAppendCommand(redis, "GET %s", lookups[i].key);
+    for (uint32_t i = 0; i < DEPTH; i++)
+        lookups[i].found = read_reply();
     for (uint32_t i = 0; i < DEPTH; i++)
         if (!lookups[i].found)
-            bytes += (size_t)snprintf(commands + bytes, sizeof commands - bytes,
-                                      "*3\r\n$3\r\nSET\r\n$16\r\n%s\r\n$100\r\n%0100d\r\n", lookups[i].key, 0);
-    send_commands(commands, bytes);
+            redisAppendCommand(redis, "SET %s %b", lookups[i].key, value, sizeof value);
     for (uint32_t i = 0; i < DEPTH; i++)
         if (!lookups[i].found)
-            (void)read_reply('+');
+            (void)read_reply();
 }
 
 int main(int argc, char **argv)
@@ -204,7 +185,7 @@ int main(int argc, char **argv)
     for (; gets < GETS; gets += DEPTH) {
         for (uint32_t i = 0; i < DEPTH; i++)
             next_lookup(&lookups[i]);
-        (redis < 0 ? use_cache : use_redis)(lookups);
+        (redis ? use_redis : use_cache)(lookups);
         for (uint32_t i = 0; i < DEPTH; i++)
             found += gets >= WARM && lookups[i].found;
     }

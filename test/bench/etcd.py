@@ -17,9 +17,10 @@ from typing import Any, Self
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from measure import READY_S, tool  # noqa: E402
-from sentinel import REPLY_TIMEOUT_S  # noqa: E402
 from lib.grid import Port  # noqa: E402
 from lib.waiting import wait_until  # noqa: E402
+
+REPLY_TIMEOUT_S = 0.4  # time until a client tries another member, as in mcomp's client
 
 
 def etcd_server() -> str:

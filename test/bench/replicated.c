@@ -7,16 +7,13 @@
  * also waits for both disks. It does so after the replies to the SETs: in the same packet, the replica is asked before
  * it has synced, and answers again only up to a second later. */
 #include <errno.h>
+#include <hiredis.h>
 #include <inttypes.h>
-#include <netinet/in.h>
-#include <netinet/tcp.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
-#include <sys/socket.h>
-#include <unistd.h>
 
 #include "base/clock.h"
 #include "base/histogram.h"
@@ -25,29 +22,17 @@
 #define CONNECTIONS_MAX 64u
 #define DEPTH_MAX 256u
 
-/* All writes go to one key, as those of redis-benchmark do. */
-#define EIGHT "01234567"
-#define WRITE \
-    "*3\r\n$3\r\nSET\r\n$16\r\nkey:__rand_int__\r\n$64\r\n" EIGHT EIGHT EIGHT EIGHT EIGHT EIGHT EIGHT EIGHT "\r\n"
-#define WRITTEN "+OK\r\n"
-#define WAIT "*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$1\r\n0\r\n"
-#define WAITED ":1\r\n"
-#define WAIT_AOF "*4\r\n$7\r\nWAITAOF\r\n$1\r\n1\r\n$1\r\n1\r\n$1\r\n0\r\n"
-#define WAITED_AOF "*2\r\n:1\r\n:1\r\n"
-
 struct connection {
-    int fd;
-    size_t got;       /* reply bytes of the current batch */
-    uint64_t sent_ns; /* when it was sent */
+    redisContext *redis;
+    uint64_t replies; /* received for the current batch */
+    uint64_t sent_ns; /* when that batch was sent */
 };
 
 static struct connection connections[CONNECTIONS_MAX];
-static char requests[DEPTH_MAX * sizeof WRITE + sizeof WAIT_AOF],
-    replies[DEPTH_MAX * sizeof WRITTEN + sizeof WAITED_AOF];
 static struct histogram latency;
-static size_t requests_bytes, replies_bytes;
-/* length of the WAITAOF at the end of `requests`, and of its reply; 0 with WAIT */
-static size_t late_request_bytes, late_reply_bytes;
+static bool waits_for_disks;
+static char *set_command; /* formatted once, to leave the CPUs to the servers */
+static int set_command_bytes;
 
 static _Noreturn void fail(const char *what, const char *reason)
 {
@@ -55,72 +40,49 @@ static _Noreturn void fail(const char *what, const char *reason)
     _Exit(1);
 }
 
-/** Copies the text to `to`, which must have enough space. Returns its length. */
-static size_t append_text(char *to, const char *text)
+static void check(const redisContext *redis)
 {
-    size_t length = strlen(text);
-    memcpy(to, text, length);
-    return length;
+    if (!redis || redis->err)
+        fail("Redis", redis ? redis->errstr : "out of memory");
 }
 
-static void build_batch(uint64_t depth, bool waits_for_disks)
+static void flush_commands(redisContext *redis)
 {
-    for (uint64_t i = 0; i < depth; i++) {
-        requests_bytes += append_text(requests + requests_bytes, WRITE);
-        replies_bytes += append_text(replies + replies_bytes, WRITTEN);
-    }
-    requests_bytes += append_text(requests + requests_bytes, waits_for_disks ? WAIT_AOF : WAIT);
-    replies_bytes += append_text(replies + replies_bytes, waits_for_disks ? WAITED_AOF : WAITED);
-    late_request_bytes = waits_for_disks ? sizeof WAIT_AOF - 1 : 0;
-    late_reply_bytes = waits_for_disks ? sizeof WAITED_AOF - 1 : 0;
+    for (int done = 0; !done; check(redis))
+        redisBufferWrite(redis, &done);
 }
 
-static int connect_to(uint16_t port)
+static void send_batch(struct connection *connection, uint64_t depth)
 {
-    struct sockaddr_in address = {
-        .sin_family = AF_INET, .sin_port = htons(port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
-    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    if (fd < 0 || connect(fd, (const struct sockaddr *)&address, sizeof address) != 0 ||
-        setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int)) != 0)
-        fail("connect", strerror(errno));
-    return fd;
-}
-
-static void send_requests(const struct connection *connection, size_t from, size_t to)
-{
-    for (size_t at = from; at < to;) {
-        ssize_t n = send(connection->fd, requests + at, to - at, MSG_NOSIGNAL);
-        if (n < 0 && errno != EINTR)
-            fail("send", strerror(errno));
-        at += n > 0 ? (size_t)n : 0;
-    }
-}
-
-static void send_all(struct connection *connection)
-{
+    for (uint64_t i = 0; i < depth; i++)
+        redisAppendFormattedCommand(connection->redis, set_command, (size_t)set_command_bytes);
+    if (!waits_for_disks)
+        redisAppendCommand(connection->redis, "WAIT 1 0");
+    connection->replies = 0;
     connection->sent_ns = clock_mono_ns();
-    send_requests(connection, 0, requests_bytes - late_request_bytes);
+    flush_commands(connection->redis);
 }
 
 /** Receives replies, and sends the next batch once all have arrived. Returns the number of completed writes. */
 static uint64_t handle_replies(struct connection *connection, uint64_t depth)
 {
-    char in[sizeof replies];
-    ssize_t n = recv(connection->fd, in, replies_bytes - connection->got, 0);
-    if (n < 0 && errno == EINTR)
+    redisContext *redis = connection->redis;
+    redisReply *reply;
+    redisBufferRead(redis);
+    while (redisGetReplyFromReader(redis, (void **)&reply) == REDIS_OK && reply) {
+        if (reply->type == REDIS_REPLY_ERROR)
+            fail("Redis", reply->str);
+        freeReplyObject(reply);
+        if (++connection->replies == depth && waits_for_disks) {
+            redisAppendCommand(redis, "WAITAOF 1 1 0");
+            flush_commands(redis);
+        }
+    }
+    check(redis);
+    if (connection->replies <= depth)
         return 0;
-    if (n <= 0)
-        fail("receive", n < 0 ? strerror(errno) : "the server closed the connection");
-    if (memcmp(in, replies + connection->got, (size_t)n) != 0)
-        fail("an answer", "it is not what was expected: has the server one replica?");
-    connection->got += (size_t)n;
-    if (connection->got == replies_bytes - late_reply_bytes)
-        send_requests(connection, requests_bytes - late_request_bytes, requests_bytes);
-    if (connection->got < replies_bytes)
-        return 0;
-    connection->got = 0;
     histogram_record(&latency, clock_mono_ns() - connection->sent_ns);
-    send_all(connection);
+    send_batch(connection, depth);
     return depth;
 }
 
@@ -148,7 +110,7 @@ static uint64_t number(const char *text, uint64_t max)
 
 int main(int argc, char **argv)
 {
-    bool waits_for_disks = argc == 6 && strcmp(argv[5], "waitaof") == 0;
+    waits_for_disks = argc == 6 && strcmp(argv[5], "waitaof") == 0;
     argc -= waits_for_disks;
     uint64_t port = argc == 5 ? number(argv[1], UINT16_MAX) : 0,
              count = argc == 5 ? number(argv[2], CONNECTIONS_MAX) : 0;
@@ -158,14 +120,18 @@ int main(int argc, char **argv)
         fprintf(stderr, "usage: replicated PORT CONNECTIONS DEPTH SECONDS [waitaof]\n");
         return 2;
     }
-    build_batch(depth, waits_for_disks);
+    /* All writes go to one key, as those of redis-benchmark do. */
+    set_command_bytes = redisFormatCommand(&set_command, "SET key:__rand_int__ %064d", 0);
+    if (set_command_bytes < 0)
+        fail("Redis", "out of memory");
     int epoll_fd = epoll_create1(EPOLL_CLOEXEC);
     for (uint64_t i = 0; i < count; i++) {
         struct epoll_event event = {.events = EPOLLIN, .data.ptr = &connections[i]};
-        connections[i].fd = connect_to((uint16_t)port);
-        if (epoll_ctl(epoll_fd, EPOLL_CTL_ADD, connections[i].fd, &event) != 0)
+        connections[i].redis = redisConnect("127.0.0.1", (int)port);
+        check(connections[i].redis);
+        if (epoll_ctl(epoll_fd, EPOLL_CTL_ADD, connections[i].redis->fd, &event) != 0)
             fail("epoll_ctl", strerror(errno));
-        send_all(&connections[i]);
+        send_batch(&connections[i], depth);
     }
     (void)run(epoll_fd, depth, clock_mono_ns() + WARM_UP_NS);
     uint64_t begin_ns = clock_mono_ns(), done = run(epoll_fd, depth, begin_ns + (uint64_t)(seconds * 1e9));
