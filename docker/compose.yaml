@@ -1,4 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
+# Frozen layout, for existing grids. docker/README.md says what to use for a new one.
 # A grid of three nodes. From the top of the tree:
 #
 #     docker compose --file docker/compose.yaml up --detach

@@ -1,4 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
+# Frozen layout, for existing grids. docker/README.md says what to use for a new one.
 # The grid for production: the two copies of ../k8s, each with a journal. No acknowledged write is lost, even if all machines lose power and one never returns.
 #
 #     kubectl create namespace grid && kubectl --namespace grid apply --kustomize docker/k8s-production

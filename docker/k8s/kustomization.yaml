@@ -1,4 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
+# Frozen layout, for existing grids. docker/README.md says what to use for a new one.
 # The grid of mcomp.yaml with two copies of each byte, on three machines or more:
 #
 #     kubectl create namespace grid && kubectl --namespace grid apply --kustomize docker/k8s
