@@ -53,36 +53,32 @@ set(python_waits test_array test_interrupts test_pair test_snapshots) # for half
 mcomp_client_test(python python ${MCOMP_PYTHON} tests --except test_django ${python_waits})
 mcomp_client_test(python-waits python ${MCOMP_PYTHON} tests ${python_waits})
 mcomp_client_test(python-django python ${MCOMP_PYTHON} tests test_django)
-mcomp_client_test(python-install python ${MCOMP_PYTHON} tests test_package.Sources)
+mcomp_client_test(python-install python ${MCOMP_PYTHON} tests test_package.Sources test_package.OtherSystems.test_pip_installs_it_without_a_registry)
 mcomp_client_test(python-takeover python ${MCOMP_PYTHON} tests test_takeover)
 mcomp_client_test(node node ${CMAKE_SOURCE_DIR}/clients/node/test/run)
-mcomp_client_test(node-install node ${CMAKE_SOURCE_DIR}/clients/node/test/run plugins)
+mcomp_client_test(node-install node ${CMAKE_SOURCE_DIR}/clients/node/test/run package plugins)
 mcomp_client_test(node-takeover node ${CMAKE_SOURCE_DIR}/clients/node/test/run takeover)
+mcomp_client_test(packages node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/packages.py)
 
 set(go_test go test -count=1 -timeout=1700s)
 mcomp_client_test(go go ${go_test} -race -vet=off "-gcflags=all=-l -dwarf=false" .) # compiling takes longer than the tests
 # Tests that only run Go's tools, or have one goroutine, are built without the race detector, for which all their dependencies would be compiled again.
 # Their files have the constraint !race. They use the default compiler flags, and so share Go's build cache with scripts/lint and the other tests.
 mcomp_client_test(go-install go ${go_test} -vet=off -short
-  -run "^Test(OldPath|Examples|GeneratedCode|Format|Documentation|FastDecoder.*)$" .)
+  -run "^Test(FromGit|OldPath|Examples|GeneratedCode|Format|Documentation|FastDecoder.*)$" .)
 mcomp_client_test(go-otel go ${go_test} -vet=off ./otelmcomp)
 
 # These build or analyze a whole client again. The one for Go also vets all packages.
 mcomp_client_test(go-install-long go ${go_test} -run "^Test(FromGit|OldPath|OwnMessages)$" ./...)
-mcomp_client_test(node-install-long node ${CMAKE_SOURCE_DIR}/clients/node/test/run package git_install)
+mcomp_client_test(node-install-long node ${CMAKE_SOURCE_DIR}/clients/node/test/run git_install)
 mcomp_client_test(python-install-long python ${MCOMP_PYTHON} tests test_package.Package test_package.OtherSystems)
-mcomp_client_test(packages node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/packages.py)
-set_property(TEST clients-go-install-long clients-node-install-long clients-python-install-long clients-packages APPEND PROPERTY LABELS long)
+set_property(TEST clients-go-install-long clients-node-install-long clients-python-install-long APPEND PROPERTY LABELS long)
 
-# These download or compile a framework.
-set_property(TEST clients-python-django clients-node-install clients-go-otel APPEND PROPERTY LABELS long)
-
-# Stock gRPC clients. Those that must be compiled run only in `scripts/test long`.
+# Stock gRPC clients.
 foreach(language Python Go Java Rust Grpcurl)
   string(TOLOWER clients-grpc-${language} name)
   mcomp_add_test(${name} ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/grpc/stock.py ${language})
   set_tests_properties(${name} PROPERTIES TIMEOUT 1800 LABELS clients SKIP_RETURN_CODE 77
     ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=1770;${python_environment}")
 endforeach()
-set_property(TEST clients-grpc-go clients-grpc-java clients-grpc-rust clients-grpc-grpcurl APPEND PROPERTY LABELS long)
-mcomp_test_costs(clients-node:500)
+mcomp_test_costs(clients-node:500 clients-grpc-rust:400 clients-grpc-grpcurl:200 clients-grpc-java:200 clients-grpc-go:100)

@@ -249,7 +249,6 @@ class TwoCopies(Scenario):
         self.add()
         self.close()
 
-    @case.only_in_full_runs
     def test_tunnels(self) -> None:
         grid = self.start(ReplicatedGrid, hidden=True)
         tunnels = [self.forward(grid.address(node, side)[1]).address for side in (HOME, SECOND) for node in range(3)]
@@ -260,7 +259,6 @@ class TwoCopies(Scenario):
         self.add()
         self.close()
 
-    @case.only_in_full_runs
     def test_replaced_machine(self) -> None:
         """The other servers are only reloaded."""
         grid = self.start(ReplicatedGrid, tls=True)

@@ -13,7 +13,6 @@ function(mcomp_docs_test name script)
 endfunction()
 
 mcomp_docs_test(alerts test_alerts.py)
-set_property(TEST docs-alerts APPEND PROPERTY LABELS long) # depends only on the rules file
 mcomp_docs_test(links check_links.py)
 mcomp_docs_test(claims check_claims.py)
 mcomp_docs_test(checks-themselves test_checks.py)

@@ -105,7 +105,6 @@ class FullGrid(ShrinkTestCase):
     def test_cleared(self):
         self.check(lambda values: values.clear())
 
-    @case.only_in_full_runs
     def test_emptied(self):
         self.check(lambda values: values.delete_many(list(values)))
 
@@ -186,7 +185,6 @@ class Rules(ShrinkTestCase):
         self.assertEqual(len(fill(values, 2)) + 1, len(values))
         self.assertEqual(neighbour.read(0, 2 * MIB), bytes(2 * MIB))
 
-    @case.only_in_full_runs
     def test_idle_clients_of_earlier_releases_follow(self):
         for commit in "5ace7b0", "d98959e8", "f06ecd02":
             self.start()

@@ -95,7 +95,6 @@ class Past(unittest.TestCase):
             self.assertIn(b"the journals lack this moment", refused.stderr)
             self.assertEqual(grid.mcomp("read", MIB - 5, 10, "--raw").stdout, b"thirdthird")
 
-    @case.only_in_full_runs
     def test_past_survives_the_loss_of_a_machine(self) -> None:
         with DurableGrid(snapd=True) as grid:
 

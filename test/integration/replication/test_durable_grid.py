@@ -125,7 +125,6 @@ class PowerCuts(unittest.TestCase):
                 grid.start_machines(*MACHINES)
                 self.assert_nothing_is_lost(grid, writers)
 
-    @case.only_in_full_runs
     def test_added_node(self):
         with DurableGrid() as grid:
             node = grid.add_node()
@@ -490,7 +489,6 @@ class Switching(unittest.TestCase):
         grid.start_machines(*MACHINES)
         self.cut_all()
 
-    @case.only_in_full_runs
     def test_copies_off_and_on(self):
         grid = self.grid
         self.end_copies()

@@ -125,7 +125,6 @@ class Page(unittest.TestCase):
         page.wait("document.querySelectorAll('#body tbody tr').length === 1", "the entry by its key")
         self.assertEqual(page.errors, [])
 
-    @case.only_in_full_runs
     def test_an_array_shows_its_elements(self):
         with mcomp.Grid(self.grid.config, timeout=PATIENCE_S) as grid:
             grid.create_region("prices", shape=(1000, 30), dtype="f4", node=0).array()[500, 20] = 0.1
@@ -248,7 +247,6 @@ class Page(unittest.TestCase):
         page.wait(f"{BODY}.includes('behind')", "the bytes of now again")
         self.assertEqual(page.errors, [])
 
-    @case.only_in_full_runs
     def test_any_second_of_a_grid_with_a_journal(self):
         self.grid = self.enterContext(Journaled(segment_size="4MiB", snapd=True))
         self.grid.mcomp("write", "0x1000", "--text", "before")
@@ -296,7 +294,6 @@ class Page(unittest.TestCase):
     def wait_for_snapshots(self, page, count):
         page.wait(f"document.getElementById('line').getAttribute('aria-valuemax') === '{count}'", f"{count} snapshots")
 
-    @case.only_in_full_runs
     def test_two_moments_are_compared(self):
         for name in ("busy", "cleared"):
             self.grid.mcomp("region", "create", name, "64KiB")
@@ -383,7 +380,6 @@ class Page(unittest.TestCase):
         self.wait_for_snapshots(page, 2)  # with that of what was lost
         self.assertEqual(page.errors, [])
 
-    @case.only_in_full_runs
     def test_one_dictionary_comes_back(self):
         self.grid.mcomp("dict", "put", "sessions", "ana", "before")
         take(self.grid)
