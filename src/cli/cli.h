@@ -12,6 +12,7 @@
 #include "config/url.h"
 #include "mcomp.h"
 
+struct config;
 struct table;
 
 enum cli_exit {
@@ -80,6 +81,9 @@ MUST_CHECK enum cli_exit cli_choose_grid(struct cli *cli, bool wants_file);
 
 /** Learn the configuration from the nodes at cli->connect, if that is set, once. From then on it is at cli->config_path. */
 MUST_CHECK enum cli_exit cli_connect(const struct cli *cli);
+
+/** Loads the default file if MCOMP_URL has selected the grid, and the file lists all its addresses. Returns true if so, and the caller frees *file. */
+MUST_CHECK bool cli_load_matching_file(const struct cli *cli, struct config *file);
 
 /** Reports that the command needs the whole configuration file, which the nodes do not provide. */
 enum cli_exit cli_refuse_connect(const struct cli *cli);

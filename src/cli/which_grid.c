@@ -1,12 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Selects the grid for a command from --config, --connect, MCOMP_URL, the default files or the default address, in
  *  that order. */
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
+#include "cli/admin/cert_files.h"
 #include "cli/cli.h"
 #include "client/conn/default_grid.h"
 #include "client/conn/discover.h"
 #include "config/config.h"
+#include "config/endpoint.h"
+#include "net/tls/files.h"
 
 #define DISCOVERED_PATH "the grid" /* Pseudo-path of the configuration fetched from the nodes. */
 
@@ -38,6 +43,7 @@ static enum cli_exit apply_url(struct cli *cli, const char *name)
 enum cli_exit cli_choose_grid(struct cli *cli, bool wants_file)
 {
     const char *variable = cli->connect || cli->config_path ? NULL : url_from_env();
+    tls_files_set_fallback(cert_files_find_node_certificate);
     if (cli->config_path && !cli->connect && is_url(cli->config_path)) {
         cli->connect = cli->config_path;
         cli->config_path = NULL;
@@ -60,21 +66,88 @@ enum cli_exit cli_choose_grid(struct cli *cli, bool wants_file)
     return variable || is_url(cli->connect) ? apply_url(cli, variable ? "MCOMP_URL" : "connection string") : CLI_DONE;
 }
 
+static enum mcomp_status discover(const struct cli *cli, char **text, struct mcomp_error *error)
+{
+    const struct mcomp_options options = {.client_name = "mcomp/" MCOMP_VERSION,
+                                          .timeout_ms = cli_timeout_ms(cli),
+                                          .connect_timeout_ms = cli->url.connect_timeout_ms};
+    return cli->is_default_grid ? default_grid_discover(&options, text, error)
+                                : discover_config(&cli->url, &options, text, error);
+}
+
 enum cli_exit cli_connect(const struct cli *cli)
 {
     static bool connected;
-    struct mcomp_options options = {.client_name = "mcomp/" MCOMP_VERSION,
-                                    .timeout_ms = cli_timeout_ms(cli),
-                                    .connect_timeout_ms = cli->url.connect_timeout_ms};
     struct mcomp_error error = {0};
     struct err err;
     char *text;
     if (!cli->connect || connected)
         return CLI_DONE;
-    if ((cli->is_default_grid ? default_grid_discover(&options, &text, &error)
-                              : discover_config(&cli->url, &options, &text, &error)) != MCOMP_OK)
+    if (discover(cli, &text, &error) != MCOMP_OK)
         return cli_fail(cli, &error, false);
     connected = config_keep(DISCOVERED_PATH, text, &err) == MCOMP_OK;
     free(text);
     return connected ? CLI_DONE : cli_fail_err(cli, &err);
+}
+
+static const char *canonical_host(const struct config_endpoint *address)
+{
+    return strcmp(address->host, "localhost") == 0 ? "127.0.0.1" : address->host;
+}
+
+static bool is_same_address(const struct config_endpoint *a, const struct config_endpoint *b)
+{
+    return a->port == b->port && strcmp(canonical_host(a), canonical_host(b)) == 0;
+}
+
+static bool lists_server(const struct config *file, const struct config_endpoint *address)
+{
+    for (uint32_t i = 0; i < config_listed_nodes(file); i++)
+        if (is_same_address(address, &file->node[i].address) || is_same_address(address, &file->node[i].second_address))
+            return true;
+    return false;
+}
+
+static bool lists_all_servers(const struct config *file, const char *addresses)
+{
+    struct config_endpoint address;
+    char text[sizeof address.text];
+    for (const char *at = addresses; *at; at += strspn(at, ",")) {
+        size_t bytes = strcspn(at, ",");
+        snprintf(text, sizeof text, "%.*s", (int)bytes, at);
+        if (endpoint_parse(&address, text, NULL) != MCOMP_OK || !lists_server(file, &address))
+            return false;
+        at += bytes;
+    }
+    return true;
+}
+
+/** Returns true if the connection string, or a node that responds there, names another grid than `file`. */
+static bool has_other_name(const struct cli *cli, const struct config *file)
+{
+    struct config found;
+    struct err err;
+    char *text;
+    if (cli->url.grid)
+        return strcmp(cli->url.grid, file->grid) != 0;
+    if (discover(cli, &text, NULL) != MCOMP_OK)
+        return false;
+    bool differs = config_parse_client(&found, DISCOVERED_PATH, text, strlen(text), &err) == MCOMP_OK &&
+                   strcmp(found.grid, file->grid) != 0;
+    config_free(&found);
+    free(text);
+    return differs;
+}
+
+bool cli_load_matching_file(const struct cli *cli, struct config *file)
+{
+    struct err err;
+    if (!cli->connect || cli->connect != url_from_env() ||
+        config_load_client(file, config_default_path(), &err) != MCOMP_OK)
+        return false;
+    /* The name alone proves nothing: grids that come from one template share it. */
+    if (lists_all_servers(file, cli->url.addresses) && !has_other_name(cli, file))
+        return true;
+    config_free(file);
+    return false;
 }

@@ -2,12 +2,16 @@
 # SPDX-License-Identifier: Apache-2.0
 """How a command selects its grid: the precedence of options, MCOMP_URL and configuration files."""
 
+import contextlib
 import os
+import shutil
+import subprocess
 import unittest
 from unittest import mock
 
 from cli import run
 from lib import case
+from lib.forwarder import Forwarder
 from lib.grid import Grid
 from lib.waiting import PATIENCE, PATIENCE_S
 
@@ -40,6 +44,37 @@ class ConnectionStrings(unittest.TestCase):
         self.assertEqual(self.read(**files, MCOMP_URL=urls[1]), "b")
         for first in (("--connect", urls[0]), ("--config", urls[0]), ("--config", grids[0].config)):
             self.assertEqual(self.read("--timeout", PATIENCE, *first, **files, MCOMP_URL=urls[1]), "a")
+
+    def test_snapshot_commands_ignore_the_file_of_a_grid_with_the_same_name(self) -> None:
+        production = self.start(snapd=True)
+        staging = self.start(snapd=True, name=production.name, start=False)
+        production.mcomp("snapshot", "now")
+        for path in "", f"/{production.name}":
+            env = {
+                "MCOMP_URL": f"mcomp://127.0.0.1:{production.port()}{path}?timeout={PATIENCE}&connect_timeout={PATIENCE}"
+            }
+            for command in ["list"], ["status"], ["fetch", "newest", "-"], ["restore", "--yes", "newest"]:
+                done = run("snapshot", *command, env={**production.become, **env}, cwd=staging.directory)
+                self.assertEqual(done.returncode, 0, done.stderr)
+        production.stop()  # both grids remove the same segments
+        for node in range(production.nodes):
+            production.kill_snapd(node)
+
+    def test_snapshot_commands_do_not_leave_a_tunnel_for_a_local_grid(self) -> None:
+        launcher = ["unshare", "-m", "sh", "-c", 'mount -t tmpfs shm /dev/shm && exec "$@"', "sh"]
+        if subprocess.run([*launcher, "true"], capture_output=True, check=False).returncode:
+            self.skipTest("needs root, for a second /dev/shm")
+        local = self.enterContext(Grid(snapd=True, tls=False))
+        local.mcomp("snapshot", "now")
+        remote = self.enterContext(Grid(start=False, tls=False))
+        shutil.copy(local.config, remote.config)
+        address = f"127.0.0.1:{remote.port()}"
+        remote.launch(arguments=["--listen", address], launcher=launcher).wait_notice("READY=1")
+        tunnel = self.enterContext(contextlib.closing(Forwarder(local.port())))
+        for target, status in (address, 1), (tunnel.address, 0):
+            url = f"mcomp://{target}?timeout={PATIENCE}&connect_timeout={PATIENCE}"
+            done = run("--connect", url, "snapshot", "restore", "--yes", "newest")
+            self.assertEqual((done.returncode, "another grid" in done.stderr), (status, bool(status)), done.stderr)
 
     def test_secured(self):
         grid = self.start(tls=True)

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <glob.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -74,6 +75,63 @@ enum mcomp_status cert_files_default_paths(const char *grid, struct cert_paths *
     int cert = snprintf(paths->cert, sizeof paths->cert, "%s%s/mcomp/%s.crt", base, below, grid);
     int key = snprintf(paths->key, sizeof paths->key, "%s%s/mcomp/%s.key", base, below, grid);
     return (size_t)cert < sizeof paths->cert && (size_t)key < sizeof paths->key ? MCOMP_OK : fail_path_too_long(err);
+}
+
+static bool locate_node(const struct config *config, uint32_t node, struct cert_paths *paths)
+{
+    return cert_files_identity_paths(config, &(struct identity){.role = IDENTITY_NODE, .node = node}, paths, NULL) ==
+           MCOMP_OK;
+}
+
+bool cert_files_find_node_certificate(const struct config *config, struct tls_context_files *files)
+{
+    struct cert_paths paths;
+    struct certificate_info info;
+    bool is_found = false;
+    if (cert_files_ca_paths(config, &paths, NULL) != MCOMP_OK || access(paths.key, F_OK) == 0)
+        return false;
+    for (uint32_t node = 0; node < config_listed_nodes(config); node++) {
+        if (!locate_node(config, node, &paths) || access(paths.key, R_OK) != 0 ||
+            certificate_inspect(paths.cert, files->ca, config->grid, &info, NULL) != MCOMP_OK)
+            continue;
+        memcpy(files->cert, paths.cert, sizeof files->cert);
+        memcpy(files->key, paths.key, sizeof files->key);
+        is_found = true;
+        if (!info.problem[0] && identity_check_revoked(&info.identity, config->security.revoked, NULL) == MCOMP_OK)
+            break;
+    }
+    return is_found;
+}
+
+/** Returns true if the file with the formatted name exists in the configuration's directory. */
+static bool PRINTF_LIKE(2, 3) exists_beside(const struct config *config, const char *format, ...)
+{
+    char path[2 * CONFIG_PATH_BYTES];
+    int used = snprintf(path, sizeof path, "%.*s", dirname_length(config->path), config->path);
+    va_list args;
+    va_start(args, format);
+    vsnprintf(path + used, sizeof path - (size_t)used, format, args);
+    va_end(args);
+    return access(path, F_OK) == 0;
+}
+
+enum mcomp_status cert_files_check_lost_ca(const struct config *config, struct err *err)
+{
+    struct cert_paths paths;
+    bool had_ca = false;
+    if (access(config->security.ca, F_OK) == 0 || errno != ENOENT)
+        return MCOMP_OK;
+    for (uint32_t node = 0; node < config_listed_nodes(config); node++)
+        had_ca |= (locate_node(config, node, &paths) && access(paths.cert, F_OK) == 0) ||
+                  exists_beside(config, "machines/%s/tls/ca.crt", config->node[node].address.host);
+    for (size_t i = 0; i < config->users; i++)
+        had_ca |= exists_beside(config, "users/%s/ca.crt", config->user[i].name);
+    if (!had_ca)
+        return MCOMP_OK;
+    return err_set(err, MCOMP_FAILED_PRECONDITION,
+                   "%s is missing, but the grid already has certificates: put it back, or invalidate them all with "
+                   "'mcomp cert init --replace'",
+                   config->security.ca);
 }
 
 uint32_t cert_files_daemon_uid(const struct config *config)

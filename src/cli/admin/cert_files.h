@@ -7,6 +7,7 @@
 #include <stdint.h>
 
 #include "config/config.h"
+#include "net/tls/context.h"
 #include "net/tls/issue.h"
 
 /** Paths of a certificate and its private key. */
@@ -28,6 +29,14 @@ MUST_CHECK enum mcomp_status cert_files_identity_paths(const struct config *conf
 /** Returns the default paths where the current user's clients look for their certificate. Errors: FAILED_PRECONDITION
  *  if HOME is not set. */
 MUST_CHECK enum mcomp_status cert_files_default_paths(const char *grid, struct cert_paths *paths, struct err *err);
+
+/** A tls_files_fallback_fn that selects a node certificate whose key is readable, preferably a valid one. Selects none
+ *  where the CA's key is, because users can issue their own there. */
+bool cert_files_find_node_certificate(const struct config *config, struct tls_context_files *files);
+
+/** Checks that creating a missing CA would not replace one. Errors: FAILED_PRECONDITION if the CA's certificate is
+ *  missing, but a node's certificate or an exported copy shows that the grid has a CA. */
+MUST_CHECK enum mcomp_status cert_files_check_lost_ca(const struct config *config, struct err *err);
 
 /** Writes a certificate (mode 0644) and its key (mode 0600), each atomically and durably, creating directories as
  *  needed. If `key` is NULL, writes only the certificate. With `replace`, overwrites existing files and preserves their

@@ -665,7 +665,8 @@ static bool check_own(struct doctor *doctor)
 {
     struct cert_paths own;
     struct certificate_info facts;
-    const char *cert = getenv("MCOMP_CERT"), *ca = doctor->config->security.ca, *grid = doctor->config->grid;
+    const char *cert = getenv("MCOMP_CERT"), *ca = getenv("MCOMP_CA"), *grid = doctor->config->grid;
+    ca = ca && *ca ? ca : doctor->config->security.ca;
     bool given = cert && *cert, found = false;
     if (certificate_inspect(ca, ca, grid, &facts, NULL) == MCOMP_OK)
         found = certificate_check_expiry(&doctor->findings, MCOMP_NO_NODE, "the authority", (uint64_t)facts.identity.not_after_s,

@@ -1,45 +1,39 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** The configuration for commands that talk to snapshot processes. Their addresses come from mcomp.cfg, or else from a
  *  node. */
-#include <stdlib.h>
 #include <string.h>
 
 #include "cli/grid_nodes.h"
 #include "cli/snapshot/snapshot.h"
-#include "client/conn/discover.h"
+#include "client/conn/identify.h"
+#include "cli/admin/init_plan.h"
 #include "client/conn/discover_snapd.h"
 
-/** Returns true if the nodes of the connection string respond, and belong to another grid than `file`. */
-static bool is_other_grid(const struct cli *cli, const struct config *file)
+/** Fails if the grid is reached through a forwarded port, and another server is at the address that it reports for
+ *  itself. The snapshot addresses that it reports would then lead to that server's grid. */
+static enum cli_exit check_reported_addresses(const struct cli *cli, const struct mcomp *grid,
+                                              const struct config *config)
 {
-    const struct mcomp_options options = {.client_name = "mcomp/" MCOMP_VERSION,
-                                          .timeout_ms = cli_timeout_ms(cli),
-                                          .connect_timeout_ms = cli->url.connect_timeout_ms};
-    struct config found;
+    const struct identify_query query = {.grid = grid, .cancel_fd = -1};
+    struct identified_process chosen, other;
     struct err err;
-    char *text;
-    if (cli->url.grid)
-        return strcmp(cli->url.grid, file->grid) != 0;
-    if (discover_config(&cli->url, &options, &text, NULL) != MCOMP_OK)
-        return false;
-    bool differs = config_parse_client(&found, "the grid", text, strlen(text), &err) == MCOMP_OK &&
-                   strcmp(found.grid, file->grid) != 0;
-    config_free(&found);
-    free(text);
-    return differs;
-}
-
-/** Loads the default file in place of MCOMP_URL, unless that leads to another grid. The file also works while the
- *  servers are down, with old servers, and with forwarded ports. Returns true if it was loaded. */
-static bool load_file_for_variable(const struct cli *cli, struct config *config)
-{
-    struct err err;
-    if (cli->connect != url_from_env() || config_load_client(config, config_default_path(), &err) != MCOMP_OK)
-        return false;
-    if (!is_other_grid(cli, config))
-        return true;
-    config_free(config);
-    return false;
+    for (uint32_t i = 0; i < config_listed_nodes(config); i++) {
+        const struct config_node *node = &config->node[i];
+        bool may_be_forwarded =
+            strstr(cli->url.addresses, node->address.text) &&
+            (init_is_loopback(&node->address) || strcmp(node->address.host, node->snapshot_address.host) != 0);
+        if (!may_be_forwarded || !identify_process(&query, &node->address, &chosen))
+            continue;
+        if (strcmp(node->address.text, chosen.own_address.text) == 0 ||
+            !identify_process(&query, &chosen.own_address, &other) || other.segment_id == chosen.segment_id)
+            break;
+        (void)err_set(&err, MCOMP_FAILED_PRECONDITION,
+                      "the node at %s calls itself %s, which is another grid from here: forward its snapshot port too, "
+                      "and name both ports in a file for --config",
+                      node->address.text, chosen.own_address.text);
+        return cli_fail_err(cli, &err);
+    }
+    return CLI_DONE;
 }
 
 static enum cli_exit load_snapd_config(const struct cli *cli, struct config *config)
@@ -48,19 +42,22 @@ static enum cli_exit load_snapd_config(const struct cli *cli, struct config *con
     struct mcomp *grid;
     if (!cli->connect)
         return snapshot_configure(cli, config) == MCOMP_OK ? CLI_DONE : CLI_FAILED;
-    if (load_file_for_variable(cli, config))
+    /* A file also works while the servers are down, with old servers, and with forwarded ports. */
+    if (cli_load_matching_file(cli, config))
         return CLI_DONE;
     enum cli_exit code = cli_connect(cli);
     if (code != CLI_DONE)
         return code;
     if (cli_open(cli, 1, &grid) != MCOMP_OK)
         return CLI_FAILED;
-    if (snapshot_configure(cli, config) != MCOMP_OK) {
+    if (snapshot_configure(cli, config) != MCOMP_OK)
         code = CLI_FAILED;
-    } else if (discover_snapd_addresses(grid, config, &error) != MCOMP_OK) {
+    else if (discover_snapd_addresses(grid, config, &error) != MCOMP_OK)
         code = cli_fail(cli, &error, false);
+    else
+        code = check_reported_addresses(cli, grid, config);
+    if (code != CLI_DONE)
         config_free(config);
-    }
     mcomp_close(grid);
     return code;
 }

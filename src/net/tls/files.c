@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 static enum mcomp_status report_path_too_long(struct err *err)
 {
@@ -80,6 +81,13 @@ static enum mcomp_status set_default_paths(struct tls_context_files *files, cons
     return cert < sizeof files->cert && key < sizeof files->key ? MCOMP_OK : report_path_too_long(err);
 }
 
+static tls_files_fallback_fn *find_fallback;
+
+void tls_files_set_fallback(tls_files_fallback_fn *find)
+{
+    find_fallback = find;
+}
+
 enum mcomp_status tls_files_open_client(struct tls_context **context, const struct config *config,
                                         const struct url *url, struct err *err)
 {
@@ -100,5 +108,7 @@ enum mcomp_status tls_files_open_client(struct tls_context **context, const stru
         return report_path_too_long(err);
     copy_settings(&files, config);
     enum mcomp_status code = cert ? MCOMP_OK : set_default_paths(&files, config->grid, err);
+    if (!cert && find_fallback && (code != MCOMP_OK || access(files.cert, F_OK) != 0) && find_fallback(config, &files))
+        code = MCOMP_OK;
     return code == MCOMP_OK ? tls_context_open(context, &files, config->grid, err) : code;
 }

@@ -22,4 +22,11 @@ MUST_CHECK enum mcomp_status tls_files_open_node(struct tls_context **context, c
 MUST_CHECK enum mcomp_status tls_files_open_client(struct tls_context **context, const struct config *config,
                                                    const struct url *url, struct err *err);
 
+/** Fills in files->cert and files->key and returns true, or changes nothing. */
+typedef bool tls_files_fallback_fn(const struct config *config, struct tls_context_files *files);
+
+/** Sets where this process's clients get a certificate if none is named, and the default one does not exist. Call it
+ *  before starting threads. Unlike MCOMP_CERT, it is not inherited by other programs. */
+void tls_files_set_fallback(tls_files_fallback_fn *find);
+
 #endif
