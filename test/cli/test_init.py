@@ -358,6 +358,16 @@ class NextSteps(InitCase):
         wait_until(lambda: not is_ready(services[1]), what="a partner that is not ready")
         self.assertEqual(count(), first + len(children) + 1)
 
+        # The machine returns with both copies, but cannot write the council's log.
+        self.daemons[0].stdout.read()  # until its children have exited
+        (council,) = glob.glob(f"{self.directory}/lab/machines/{MACHINES[0]}/data/*.0.council")
+        fill = f"cd {council}; mount -t tmpfs -o size=1m full $PWD; cp -a . $PWD; cat /dev/zero >$PWD/filler"
+        self.daemons.append(self.shell(f"unshare -m sh -c '({fill}); exec {services[0]}'", stdout=subprocess.PIPE))
+        for gate in f"{services[0]} --check ready", "mcomp -c lab/mcomp.cfg copies --wait 1ms":
+            words = gate.split()[1:]
+            wait_until(lambda words=words: "node 0 cannot vote" in self.mcomp(*words).stderr, what="the missing vote")
+            self.assertEqual(self.mcomp(*words).returncode, 1)
+
 
 if __name__ == "__main__":
     case.main()

@@ -240,37 +240,81 @@ static bool all_in_sync(const struct process_report *processes, uint32_t count)
     return true;
 }
 
+/** Checks that the grid can afford to lose a machine, which takes both copies and all votes. */
+static enum mcomp_status check_redundancy(const struct process_report *processes, uint32_t count, struct err *err)
+{
+    if (!all_in_sync(processes, count))
+        return err_set(err, MCOMP_UNAVAILABLE, "some nodes still do not have two copies");
+    enum mcomp_status code = MCOMP_OK;
+    for (uint32_t i = 0; code == MCOMP_OK && i < count; i += 2)
+        code = process_check_vote(processes[i].grid, processes[i].node, processes[i].timeout_ms, err);
+    return code;
+}
+
+/** Sleeps until the next poll. Returns false instead if `wait_ns` have passed since `start_ns`. */
+static bool pause_for_poll(uint64_t start_ns, uint64_t wait_ns)
+{
+    if (clock_mono_ns() - start_ns >= wait_ns)
+        return false;
+    (void)poll(NULL, 0, POLL_INTERVAL_MS);
+    return true;
+}
+
 static enum cli_exit poll_and_show(const struct cli *cli, struct process_report *processes, uint32_t count,
                                    uint64_t wait_ns)
 {
     uint64_t start_ns = clock_mono_ns();
-    run_parallel(query_process, processes, sizeof *processes, count);
-    while (!all_in_sync(processes, count) && clock_mono_ns() - start_ns < wait_ns) {
-        (void)poll(NULL, 0, POLL_INTERVAL_MS);
+    struct err err;
+    bool is_done;
+    do {
         run_parallel(query_process, processes, sizeof *processes, count);
-    }
+        is_done = wait_ns == 0 || check_redundancy(processes, count, &err) == MCOMP_OK;
+    } while (!is_done && pause_for_poll(start_ns, wait_ns));
     enum cli_exit code = print_processes(cli, processes, count);
-    if (wait_ns == 0 || all_in_sync(processes, count))
-        return code;
-    return cli_quit(cli, CLI_FAILED, "some nodes still do not have two copies");
+    return is_done ? code : cli_quit(cli, CLI_FAILED, "%s", err.text);
+}
+
+/** Checks that all nodes respond, and agree with the configuration that they have one copy. */
+static enum mcomp_status check_unreplicated(struct mcomp *grid, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    enum mcomp_status status = mcomp_refresh_nodes(grid, timeout_ms, error);
+    for (uint32_t node = 0; status == MCOMP_OK && node < mcomp_total_nodes(grid); node++) {
+        struct mcomp_copy_state state;
+        status = mcomp_node_copy(grid, node, &state, timeout_ms, error);
+        if (status == MCOMP_OK && state.role != MCOMP_COPY_ROLE_NONE)
+            status = error_set(error, MCOMP_FAILED_PRECONDITION, 0, node,
+                               "node %" PRIu32
+                               " runs with copies = 2, but this command has no address of its second process: "
+                               "name the grid's mcomp.cfg with --config",
+                               node);
+    }
+    return status;
 }
 
 /** Reports that the grid is not replicated, which is not an error. */
-static enum cli_exit show_unreplicated(const struct cli *cli)
+static enum cli_exit show_unreplicated(const struct cli *cli, struct mcomp *grid, uint64_t wait_ns)
 {
+    uint64_t start_ns = clock_mono_ns();
+    struct mcomp_error error;
+    while (check_unreplicated(grid, cli_timeout_ms(cli), &error) != MCOMP_OK)
+        if (!pause_for_poll(start_ns, wait_ns) ||
+            (error.status != MCOMP_UNAVAILABLE && error.status != MCOMP_DEADLINE_EXCEEDED))
+            return cli_fail(cli, &error, false);
     if (cli->json)
         return cli_json_done(cli, output_json(json_array()));
     puts("the grid keeps one copy of each byte: mcomp.cfg does not say copies = 2");
+    if (wait_ns)
+        cli_message(cli, "warning: grid \"%s\" at %s has no second copies to wait for", mcomp_name(grid),
+                    mcomp_node_address(grid, 0));
     return CLI_DONE;
 }
 
 /** Gives both handles the added nodes, and returns the node count. Nodes that have yet to join count too if
  *  `includes_pending` is set. Processes that do not respond are reported later. */
-static uint32_t count_nodes(const struct cli *cli, struct mcomp *const grid[2], bool includes_pending)
+static uint32_t count_nodes(const struct cli *cli, struct mcomp *serving, struct mcomp *const grid[2],
+                            bool includes_pending)
 {
-    struct mcomp *serving = NULL;
-    if (cli_open(cli, 1, &serving) == MCOMP_OK &&
-        mcomp_refresh_nodes(serving,
+    if (mcomp_refresh_nodes(serving,
                             cli_timeout_ms(cli) < REFRESH_TIMEOUT_MS ? cli_timeout_ms(cli) : REFRESH_TIMEOUT_MS,
                             NULL) == MCOMP_OK) {
         processes_add_nodes(grid[0], &serving->config);
@@ -278,26 +322,19 @@ static uint32_t count_nodes(const struct cli *cli, struct mcomp *const grid[2], 
     } else {
         includes_pending = true; /* it is unknown which nodes have joined */
     }
-    mcomp_close(serving);
     return includes_pending ? config_listed_nodes(&grid[0]->config) : mcomp_total_nodes(grid[0]);
 }
 
-static enum cli_exit show_copies(const struct cli *cli, uint64_t wait_ns)
+static enum cli_exit show_replicated(const struct cli *cli, struct mcomp *serving, uint64_t wait_ns)
 {
     const struct mcomp_options default_options = {0};
     struct mcomp *grid[2] = {NULL, NULL};
     struct mcomp_error error;
     enum cli_exit code = CLI_DONE;
-    /* Open the second processes first, since they may not exist. */
-    for (int second = 1; second >= 0 && code == CLI_DONE; second--) {
-        enum mcomp_status status =
-            mcomp_open_processes(&grid[second], cli->config_path, second, &default_options, &error);
-        if (status == MCOMP_NOT_FOUND && second)
-            return show_unreplicated(cli);
-        if (status != MCOMP_OK)
+    for (int second = 0; second < 2 && code == CLI_DONE; second++)
+        if (mcomp_open_processes(&grid[second], cli->config_path, second, &default_options, &error) != MCOMP_OK)
             code = cli_fail(cli, &error, false);
-    }
-    uint32_t count = code == CLI_DONE ? 2 * count_nodes(cli, grid, wait_ns > 0) : 0;
+    uint32_t count = code == CLI_DONE ? 2 * count_nodes(cli, serving, grid, wait_ns > 0) : 0;
     struct process_report *processes = calloc(count + 1, sizeof *processes);
     if (!processes)
         code = cli_quit(cli, CLI_FAILED, "out of memory");
@@ -308,6 +345,18 @@ static enum cli_exit show_copies(const struct cli *cli, uint64_t wait_ns)
     free(processes);
     mcomp_close(grid[0]);
     mcomp_close(grid[1]);
+    return code;
+}
+
+static enum cli_exit show_copies(const struct cli *cli, uint64_t wait_ns)
+{
+    struct mcomp *grid;
+    if (cli_open(cli, 1, &grid) != MCOMP_OK)
+        return CLI_FAILED;
+    bool has_second_processes = grid->address_cache != NULL;
+    enum cli_exit code =
+        has_second_processes ? show_replicated(cli, grid, wait_ns) : show_unreplicated(cli, grid, wait_ns);
+    mcomp_close(grid);
     return code;
 }
 

@@ -79,6 +79,18 @@ static void *query_process(void *arg)
     return NULL;
 }
 
+enum mcomp_status process_check_vote(struct mcomp *homes, uint32_t node, uint32_t timeout_ms, struct err *err)
+{
+    struct process_query query = {.grid = homes, .node = node, .timeout_ms = timeout_ms};
+    (void)query_process(&query);
+    if (!query.state.has_responded)
+        return err_set(err, query.state.error.status, "%s", query.state.error.text);
+    if (node < query.state.council_members && query.state.council_problem[0])
+        return err_set(err, MCOMP_UNAVAILABLE, "node %" PRIu32 " cannot vote in the council: %s. See 'mcomp doctor'",
+                       node, query.state.council_problem);
+    return MCOMP_OK;
+}
+
 struct node_task {
     struct process_survey *survey;
     struct mcomp *grid; /* NULL if no process serves the node. */

@@ -38,6 +38,11 @@ void processes_add_nodes(struct mcomp *handle, const struct config *config);
 /** Formats "node 1" for a home process that serves its node, and otherwise a name like "node 1's second process". */
 const char *process_format_name(uint32_t node, bool second, bool is_serving, char name[PROCESS_NAME_BYTES]);
 
+/** Checks that a node's home process can vote, if it is a council member. `homes` is from mcomp_open_processes().
+ *  Errors: UNAVAILABLE if it cannot; those of the query. */
+MUST_CHECK enum mcomp_status process_check_vote(struct mcomp *homes, uint32_t node, uint32_t timeout_ms,
+                                                struct err *err);
+
 /** Explains why a node is not served, if exactly one of its processes responds. Returns false, and reports nothing, in
  *  other cases. */
 bool process_survey_explain_outage(const struct process_survey *survey, uint32_t node, struct findings *findings);

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/crc32c.h"
+#include "cli/admin/processes.h"
 #include "cli/run/placement.h"
 #include "mcomp_look.h"
 #include "net/tls/files.h"
@@ -138,6 +139,8 @@ static enum mcomp_status check_daemon(const struct config *config, struct daemon
     if (code != MCOMP_OK)
         return err_set(err, code, "%s", error.text);
     code = health_check_server(grid, config, daemon.node, timeout_ms, err);
+    if (code == MCOMP_OK && config->copies > 1 && !daemon.is_second)
+        code = process_check_vote(grid, daemon.node, timeout_ms, err);
     mcomp_close(grid);
     return code;
 }
