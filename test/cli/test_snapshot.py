@@ -351,6 +351,21 @@ class OnAGrid(unittest.TestCase):
             done = run("snapshot", "list", env={"MCOMP_URL": url.replace("?", f"/{other.name}?")}, cwd=other.directory)
             self.assertIn(other.name, done.stdout, done.stderr)
 
+    def test_a_backup_can_be_piped_back(self):
+        with Grid(snapd=True) as grid:
+            grid.mcomp("write", 0, "--text", "before")
+            take(grid)
+            backup = grid.mcomp("snapshot", "fetch", "newest", "-").stdout
+            for command in ("show", "-"), ("verify", "/dev/stdin"), ("diff", "-", "newest"), ("read", "-", 0, 6):
+                grid.mcomp("snapshot", *command, stdin=backup)
+            for part in (), (0, 6):
+                grid.mcomp("write", 0, "--text", "after!")
+                done = grid.mcomp("snapshot", "restore", "--yes", "-", *part, stdin=backup[:-1], check=False)
+                self.assertEqual((done.returncode, b"standard input" in done.stderr), (1, True), done.stderr)
+                self.assertEqual(grid.mcomp("read", 0, 6).stdout, b"after!")
+                grid.mcomp("snapshot", "restore", "--yes", "-", *part, stdin=backup)
+                self.assertEqual(grid.mcomp("read", 0, 6).stdout, b"before")
+
     def test_the_address_of_one_node_is_enough(self):
         with Grid(snapd=True) as grid:
             take(grid)

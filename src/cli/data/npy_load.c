@@ -2,16 +2,12 @@
 #include "cli/data/npy_load.h"
 
 #include <errno.h>
-#include <fcntl.h>
-#include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
 #include "cli/data/array_region.h"
-#include "cli/data/local_file.h"
-#include "cli/output/out.h"
+#include "cli/data/temp_file.h"
 #include "core/regions/format.h"
 
 /** Reads an array that is stored in Fortran order, in C order. */
@@ -42,27 +38,6 @@ static enum mcomp_status transpose_piece(void *arg, uint8_t *bytes, size_t *leng
     return MCOMP_OK;
 }
 
-/** Replaces a pipe with a temporary file of its contents, so that truncated input is detected before the first write.
- */
-static enum mcomp_status spool(struct source *source, struct err *err)
-{
-    static uint8_t buffer[256 << 10];
-    char path[PATH_MAX];
-    const char *directory = getenv("TMPDIR");
-    directory = directory && *directory ? directory : "/tmp";
-    snprintf(path, sizeof path, "%s/mcomp-XXXXXX", directory);
-    int fd = mkostemp(path, O_CLOEXEC), reason = fd < 0 || unlink(path) != 0 ? errno : 0;
-    source->length = 0;
-    for (size_t length = sizeof buffer; reason == 0 && length == sizeof buffer; source->length += length) {
-        reason = transfer_read_all(source->fd, buffer, &length);
-        reason = reason ? reason : out_write_all(fd, buffer, length);
-    }
-    input_file_close(source->fd);
-    source->fd = fd;
-    return reason ? err_sys(err, reason, "cannot copy %s to a temporary file in %s (TMPDIR)", source->name, directory)
-                  : MCOMP_OK;
-}
-
 /** Loads the source, whose contents are mapped at `file`. */
 static enum cli_exit load_mapped(const struct cli *cli, struct mcomp *grid, struct source source, const uint8_t *file,
                                  struct arg_place at)
@@ -85,8 +60,9 @@ static enum cli_exit load_mapped(const struct cli *cli, struct mcomp *grid, stru
 enum cli_exit npy_load(const struct cli *cli, struct mcomp *grid, struct source *source, struct arg_place at)
 {
     struct err err;
+    /* Copy a pipe first, so that truncated input is detected before the first write. */
     if ((source->length == TRANSFER_UNTIL_END || lseek(source->fd, 0, SEEK_CUR) != 0) &&
-        spool(source, &err) != MCOMP_OK)
+        temp_file_spool(&source->fd, source->name, &source->length, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
     if (source->length == 0)
         return cli_quit(cli, CLI_FAILED, "%s is empty, so it is not a .npy file", source->name);

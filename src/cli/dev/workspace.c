@@ -13,6 +13,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "cli/data/temp_file.h"
 #include "base/clock.h"
 #include "cli/dev/journals.h"
 #include "cli/dev/remedy.h"
@@ -232,7 +233,7 @@ static enum mcomp_status create_owner_file(struct workspace *workspace, struct e
 
 static enum mcomp_status create_directory(struct workspace *workspace, struct err *err)
 {
-    const char *variable = getenv("TMPDIR"), *parent = variable && variable[0] ? variable : "/tmp";
+    const char *parent = temp_file_directory("/tmp");
     char absolute[PATH_MAX], path[PATH_MAX + 32];
     if (!realpath(parent, absolute) || snprintf(path, sizeof path, "%s/" DIRECTORY_PREFIX "XXXXXX", absolute) < 0 ||
         !mkdtemp(path))

@@ -3,9 +3,12 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/text.h"
+#include "cli/data/local_file.h"
+#include "cli/data/temp_file.h"
 #include "cli/grid_nodes.h"
 #include "cli/snapshot/file_fetch.h"
 #include "cli/snapshot/snapshot.h"
@@ -65,10 +68,35 @@ static enum cli_exit open_remote(const struct cli *cli, const char *text, const 
     return status == MCOMP_OK ? CLI_DONE : cli_fail_err(cli, &err);
 }
 
+/** Copies a pipe or the standard input to a temporary file, since readers seek. It stays until the process exits. */
+static enum cli_exit open_stream(const struct cli *cli, const char *text, struct snapshot_argument *argument)
+{
+    struct err err;
+    uint64_t length;
+    int fd;
+    bool is_stdin = strcmp(text, "-") == 0;
+    *argument = (struct snapshot_argument){.fd = -1};
+    (void)snprintf(argument->name, sizeof argument->name, "%s", is_stdin ? "standard input" : text);
+    if (is_stdin && isatty(STDIN_FILENO))
+        return cli_quit(cli, CLI_USAGE, "standard input is a terminal: redirect it from a snapshot file");
+    if (input_file_open(text, &fd, &length, &err) != MCOMP_OK)
+        return cli_fail_err(cli, &err);
+    if (temp_file_spool(&fd, argument->name, &length, &err) != MCOMP_OK) {
+        input_file_close(fd);
+        return cli_fail_err(cli, &err);
+    }
+    snprintf(argument->path, sizeof argument->path, "/proc/%d/fd/%d", (int)getpid(), fd);
+    return CLI_DONE;
+}
+
 static enum cli_exit open_local_or_remote(const struct cli *cli, const char *text, const struct snapshot_part *part,
                                           struct snapshot_argument *argument)
 {
-    if (access(text, F_OK) != 0 && (text[0] == '@' || strcmp(text, FILE_FETCH_NEWEST) == 0 || is_snapshot_name(text)))
+    struct stat info;
+    bool exists = stat(text, &info) == 0;
+    if (exists ? S_ISFIFO(info.st_mode) : strcmp(text, "-") == 0)
+        return open_stream(cli, text, argument);
+    if (!exists && (text[0] == '@' || strcmp(text, FILE_FETCH_NEWEST) == 0 || is_snapshot_name(text)))
         return open_remote(cli, text, part, argument);
     *argument = (struct snapshot_argument){.fd = -1};
     (void)snprintf(argument->name, sizeof argument->name, "%s", text);
@@ -106,7 +134,7 @@ enum cli_exit snapshot_argument_open_reader(const struct cli *cli, const char *t
 enum cli_exit snapshot_argument_fail(const struct cli *cli, const struct snapshot_argument *argument,
                                      const struct err *err)
 {
-    const char *at = argument->fd >= 0 ? strstr(err->text, argument->path) : NULL;
+    const char *at = strstr(err->text, argument->path);
     if (!at)
         return cli_fail_err(cli, err);
     struct err renamed = *err;

@@ -10,6 +10,7 @@
 
 #include <jansson.h>
 
+#include "cli/data/temp_file.h"
 #include "base/clock.h"
 #include "base/limits.h"
 
@@ -126,11 +127,11 @@ enum mcomp_status past_state_cache_open(struct past_state_cache *moments, const 
                                         const char *const *grid_args, struct err *err)
 {
     *moments = (struct past_state_cache){.program = program, .grid_args = grid_args};
-    const char *directory = getenv("TMPDIR");
+    const char *directory = temp_file_directory("/tmp");
     int n = snprintf(moments->directory, sizeof moments->directory, "%s/mcomp-web-XXXXXX",
-                     directory && directory[0] == '/' && strlen(directory) < 32 ? directory : "/tmp");
+                     directory[0] == '/' && strlen(directory) < 32 ? directory : "/tmp");
     if (n < 0 || !mkdtemp(moments->directory)) /* created with mode 0700 */
-        return err_sys(err, errno, "cannot create a directory in %s", directory ? directory : "/tmp");
+        return err_sys(err, errno, "cannot create a directory in %s", directory);
     object_cache_open(&moments->cache, &(struct object_callbacks){
                                            .create = create_past_state, .destroy = destroy_past_state, .arg = moments});
     return MCOMP_OK;
