@@ -277,6 +277,22 @@ enum mcomp_status config_load(struct config *config, const char *path, FILE *pro
     return load(config, path, &(struct purpose){.problems = problems}, err);
 }
 
+enum mcomp_status config_load_from(struct config *config, const char *path, const char *source, FILE *copy, struct err *err)
+{
+    size_t bytes = 0;
+    memset(config, 0, sizeof *config);
+    char *text = malloc(CONFIG_FILE_BYTES_MAX + 1);
+    if (!text)
+        return err_sys(err, ENOMEM, "%s", path);
+    enum mcomp_status status = read_file(source, false, text, &bytes, err);
+    if (status == MCOMP_OK && copy && (fwrite(text, 1, bytes, copy) != bytes || fflush(copy) != 0))
+        status = err_sys(err, errno, "cannot keep a copy of %s", path);
+    if (status == MCOMP_OK)
+        status = config_parse(config, path, text, bytes, NULL, err);
+    free(text);
+    return status;
+}
+
 enum mcomp_status config_load_first_nodes(struct config *config, const char *path, uint32_t nodes, struct err *err)
 {
     return load(config, path, &(struct purpose){.nodes = nodes}, err);

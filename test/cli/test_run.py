@@ -79,9 +79,11 @@ class Run(unittest.TestCase):
         self.write(text)
         return text
 
-    def start(self, *options: str, executable: str = "", **variables: str) -> subprocess.Popen[bytes]:
+    def start(
+        self, *options: str, executable: str = "", launcher: tuple[str, ...] = (), **variables: str
+    ) -> subprocess.Popen[bytes]:
         with self.log.open("ab") as log:
-            command = [executable or program("mcomp"), "-c", str(self.config), "run", *options]
+            command = [*launcher, executable or program("mcomp"), "-c", str(self.config), "run", *options]
             service = self.enterContext(subprocess.Popen(command, stderr=log, env=environment(**variables)))
         self.addCleanup(service.kill)
         return service
@@ -140,6 +142,34 @@ class Run(unittest.TestCase):
         self.wait_until_ready()
         self.assertIn("2 of 2 nodes up", self.mcomp("status").stdout)
         self.assertEqual(len(self.pids(".*-0")), 2)
+
+    def test_a_crashed_process_restarts_with_the_last_usable_file(self) -> None:
+        text = self.configure("127.0.0.1")
+        usable = shutil.copy(self.config, self.directory / "usable.cfg")
+        self.start()
+        self.wait_until_ready()
+        self.mcomp("write", 0, "--text", "kept")
+        for starts, mistake in enumerate((text + "server { metrics_prot = 1 }", text.replace("1MiB", "2MiB")), 2):
+            self.write(mistake)
+            for name in ("mcompd-0", "mcomp-snapd-0"):
+                os.kill(self.pids(name)[-1], signal.SIGKILL)
+                self.wait_for_log(f"started {name}", starts)
+            self.assertEqual(run("read", 0, 4, config=usable).stdout, "kept")
+            self.assertEqual(run("snapshot", "status", config=usable).returncode, 0)
+
+    def test_a_name_on_loopback_is_bypassed_only_with_tls(self) -> None:
+        if subprocess.run(["unshare", "-m", "true"], capture_output=True, check=False).returncode:
+            self.skipTest("needs root, to replace /etc/hosts")
+        (self.directory / "hosts").write_text("127.0.0.1 here\n::1 here\n")
+        mcomp = self.install_fakes('#!/bin/sh\necho "arguments: $3 $4" >&2\nexec tail -f /dev/null\n')
+        launcher = ("unshare", "-m", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', f"{self.directory}/hosts")
+        for more, arguments in ("", "--node 0"), ("security { }", "--listen 0.0.0.0:"):
+            self.configure("here", "192.0.2.1", more=more)
+            service = self.start(executable=mcomp, launcher=launcher)
+            self.wait_for_log(f"arguments: {arguments}", 2)
+            service.terminate()
+            wait_for_end(service)
+        self.assertEqual(self.log.read_text().count("correct /etc/hosts"), 1)
 
     def test_servers_of_one_host_get_their_own_metrics_ports(self) -> None:
         ports = neighbours(2)

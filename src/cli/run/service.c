@@ -33,8 +33,9 @@ struct child {
     pid_t pid;                     /* 0 if not running */
     int notify_fd;                 /* receives its sd_notify(3) messages while it runs */
     bool has_started, is_stopping; /* it has sent READY=1, STOPPING=1 */
-    uint64_t start_at_ms;          /* time of its last start, or of the next if it is not running */
-    uint64_t kill_at_ms;           /* watchdog or shutdown deadline, or NEVER */
+    bool has_ever_started;
+    uint64_t start_at_ms; /* time of its last start, or of the next if it is not running */
+    uint64_t kill_at_ms;  /* watchdog or shutdown deadline, or NEVER */
     uint64_t watchdog_ms, backoff_ms;
 };
 
@@ -43,7 +44,9 @@ struct service {
     const char *listen_host;
     struct daemon_programs programs;
     struct config config; /* the last usable version of the file */
-    struct stat file;     /* the file's status before it was last read */
+    FILE *config_copy;    /* its text, in memory */
+    bool is_file_usable;
+    struct stat file; /* the file's status before it was last read */
     int signal_fd, health_fd;
     /* The clock of all deadlines. It skips the time in which this process was frozen, as by `docker pause`, because
      * the children were then frozen too. */
@@ -88,20 +91,34 @@ static enum mcomp_status check_memory(const struct service *self, struct daemon_
     return others ? memory_check(own + others, "creating this machine's segments", err) : MCOMP_OK;
 }
 
-static _Noreturn void exec_child(const struct service *self, struct daemon_id daemon, int notify_fd)
+/** Makes the daemon that replaces this process start with the last usable configuration. Returns false on failure. */
+static bool pass_config_copy(const struct service *self)
 {
+    char path[32];
+    snprintf(path, sizeof path, "/proc/self/fd/%d", fileno(self->config_copy));
+    return fcntl(fileno(self->config_copy), F_SETFD, 0) == 0 && setenv(CONFIG_COPY_VARIABLE, path, 1) == 0;
+}
+
+static _Noreturn void exec_child(const struct service *self, uint32_t index, int notify_fd)
+{
+    struct daemon_id daemon = process_get_daemon(index);
+    /* A daemon that has never started gets the file, whose change may be the remedy. */
+    bool needs_copy = !self->is_file_usable && self->child[index].has_ever_started;
     char fd[16], usec[32], listen[SERVICE_LISTEN_BYTES];
     snprintf(fd, sizeof fd, "%d", notify_fd);
     snprintf(usec, sizeof usec, "%" PRIu64, self->watchdog_ms * 1000);
     /* In its own process group, the daemon gets a terminal's Ctrl-C only once, from the supervisor. */
     if (setpgid(0, 0) != 0 || fcntl(notify_fd, F_SETFD, 0) != 0 || setenv(NOTIFY_FD_VARIABLE, fd, 1) != 0 ||
-        setenv("WATCHDOG_USEC", usec, 1) != 0) {
+        setenv("WATCHDOG_USEC", usec, 1) != 0 || (needs_copy && !pass_config_copy(self))) {
         perror("cannot prepare a child process");
         _exit(EXIT_FAILURE);
     }
     uint16_t port = process_get_address(&self->config, daemon)->port;
+    const char *host = self->listen_host;
+    if (!host && self->placement.is_isolated && self->config.security.on)
+        host = "0.0.0.0";
     process_exec_daemon(&self->programs, self->instance->config_path, daemon,
-                        self->listen_host ? service_format_listen(self->listen_host, port, listen) : NULL);
+                        host ? service_format_listen(host, port, listen) : NULL);
 }
 
 static enum mcomp_status fork_child(struct service *self, uint32_t index, struct err *err)
@@ -111,7 +128,7 @@ static enum mcomp_status fork_child(struct service *self, uint32_t index, struct
         return err_sys(err, errno, "cannot create a socket");
     pid_t pid = process_fork();
     if (pid == 0)
-        exec_child(self, process_get_daemon(index), fds[1]);
+        exec_child(self, index, fds[1]);
     int reason = errno;
     close(fds[1]);
     if (pid < 0) {
@@ -120,6 +137,7 @@ static enum mcomp_status fork_child(struct service *self, uint32_t index, struct
     }
     self->child[index] = (struct child){.pid = pid,
                                         .notify_fd = fds[0],
+                                        .has_ever_started = self->child[index].has_ever_started,
                                         .start_at_ms = self->now_ms,
                                         .kill_at_ms = NEVER,
                                         .watchdog_ms = self->watchdog_ms,
@@ -169,24 +187,50 @@ static bool poll_file(struct service *self)
            now->st_ctim.tv_sec != before.st_ctim.tv_sec || now->st_ctim.tv_nsec != before.st_ctim.tv_nsec;
 }
 
+static bool has_same_layout(const struct config *a, const struct config *b)
+{
+    return strcmp(a->grid, b->grid) == 0 && a->segment_size == b->segment_size && a->nodes == b->nodes &&
+           a->copies == b->copies;
+}
+
+/** Replaces self->config and its copy, if the file is usable. */
+static enum mcomp_status load_config(struct service *self, struct err *err)
+{
+    const char *path = self->instance->config_path;
+    struct config fresh;
+    int fd = memfd_create("mcomp.cfg", MFD_CLOEXEC);
+    FILE *copy = fd < 0 ? NULL : fdopen(fd, "w");
+    if (!copy) {
+        (void)err_sys(err, errno, "cannot keep a copy of %s", path);
+        if (fd >= 0)
+            close(fd);
+        return err->code;
+    }
+    enum mcomp_status code = config_load_from(&fresh, path, path, copy, err);
+    if (code == MCOMP_OK && !placement_is_empty(&self->placement) && !has_same_layout(&fresh, &self->config))
+        code = err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "%s has another grid, segment_size, nodes or copies: restart 'mcomp run' to apply it", path);
+    self->is_file_usable = code == MCOMP_OK;
+    if (code != MCOMP_OK) {
+        config_free(&fresh);
+        fclose(copy);
+        return code;
+    }
+    config_free(&self->config);
+    if (self->config_copy)
+        fclose(self->config_copy);
+    self->config = fresh;
+    self->config_copy = copy;
+    self->lookup_at_ms = 0;
+    return MCOMP_OK;
+}
+
 static void reread_config(struct service *self)
 {
-    const struct config *old = &self->config;
-    struct config fresh;
     struct err err;
-    if (config_load(&fresh, self->instance->config_path, NULL, &err) != MCOMP_OK) {
-        log_line(LOG_WARN, "run", "config", "", "%s. All processes keep running, but none could restart", err.text);
-    } else if (!placement_is_empty(&self->placement) &&
-               (strcmp(fresh.grid, old->grid) != 0 || fresh.segment_size != old->segment_size ||
-                fresh.nodes != old->nodes || fresh.copies != old->copies)) {
-        log_line(LOG_WARN, "run", "config", "",
-                 "%s has another grid, segment_size, nodes or copies: restart 'mcomp run' to apply it", fresh.path);
-        config_free(&fresh);
-    } else {
-        config_free(&self->config);
-        self->config = fresh;
-        self->lookup_at_ms = 0;
-    }
+    if (load_config(self, &err) != MCOMP_OK)
+        log_line(LOG_WARN, "run", "config", "", "%s. All processes keep the previous settings, even if they crash",
+                 err.text);
 }
 
 static void start_lookup(struct service *self)
@@ -197,6 +241,8 @@ static void start_lookup(struct service *self)
     if (pid == 0) {
         close(self->health_fd);
         placement_update(self->lookup, &self->config, self->instance->host);
+        if (!self->listen_host)
+            placement_check_isolation(self->lookup, &self->config);
         _exit(EXIT_SUCCESS);
     }
     self->lookup_pid = pid > 0 ? pid : 0;
@@ -215,6 +261,12 @@ static void finish_lookup(struct service *self)
             log_line(LOG_WARN, "run", "config", "",
                      "%s no longer belongs on this machine: restart 'mcomp run' to stop it",
                      process_format_daemon(process_get_daemon(i), name));
+    if (self->lookup->is_isolated && !self->placement.is_isolated)
+        log_line(LOG_WARN, "run", "listen", "",
+                 "this machine's name resolves to a loopback address, which the other machines cannot reach: %s",
+                 self->config.security.on
+                     ? "its processes will listen on all addresses instead"
+                     : "correct /etc/hosts, or set MCOMP_LISTEN=0.0.0.0 if only trusted machines can reach the ports");
     self->placement = *self->lookup;
     bool is_empty = placement_is_empty(&self->placement);
     if (is_empty && !self->has_reported_empty) {
@@ -246,6 +298,7 @@ static void read_notifications(struct service *self, uint32_t index)
         if (period)
             child->watchdog_ms = strtoull(period + strlen(period_key), NULL, 10) / 1000;
         child->has_started |= strstr(text, "READY=1") != NULL;
+        child->has_ever_started |= child->has_started;
         if (strstr(text, "STOPPING=1"))
             expect_exit(self, child);
         if (child->has_started && !child->is_stopping)
@@ -258,6 +311,7 @@ static void handle_exit(struct service *self, uint32_t index, int status)
     struct child *child = &self->child[index];
     char name[DAEMON_NAME_BYTES];
     struct err err;
+    read_notifications(self, index);
     close(child->notify_fd);
     child->pid = 0;
     if (self->now_ms - child->start_at_ms >= STABLE_MS)
@@ -372,8 +426,6 @@ static void supervise(struct service *self)
     while (check_children(self) || self->lookup_pid || !self->is_stopping) {
         if (fds[1].revents)
             report_health(self);
-        if (poll_file(self))
-            reread_config(self);
         if (!self->is_stopping && !self->lookup_pid && self->now_ms >= self->lookup_at_ms)
             start_lookup(self);
         if (self->now_ms >= ping_at_ms) {
@@ -386,6 +438,8 @@ static void supervise(struct service *self)
         self->now_ms += elapsed_ms < TICK_MS ? elapsed_ms : TICK_MS;
         read_signals(self);
         reap_children(self);
+        if (poll_file(self))
+            reread_config(self);
     }
 }
 
@@ -408,8 +462,8 @@ static enum mcomp_status open_service(struct service *self, struct err *err)
         return err_set(err, MCOMP_INVALID_ARGUMENT,
                        "%s is not a regular file, which each process must read: name one with --config",
                        self->instance->config_path);
-    if (config_load(&self->config, self->instance->config_path, NULL, err) != MCOMP_OK ||
-        process_find_programs(&self->programs, err) != MCOMP_OK || log_open("mcomp", LOG_INFO, NULL, err) != MCOMP_OK)
+    if (load_config(self, err) != MCOMP_OK || process_find_programs(&self->programs, err) != MCOMP_OK ||
+        log_open("mcomp", LOG_INFO, NULL, err) != MCOMP_OK)
         return err->code;
     return health_listen(self->instance, &self->health_fd, err);
 }
@@ -425,6 +479,8 @@ enum mcomp_status service_run(const struct run_instance *instance, const char *l
     enum mcomp_status code = open_service(self, err);
     if (code == MCOMP_OK)
         supervise(self);
+    if (self->config_copy)
+        fclose(self->config_copy);
     config_free(&self->config);
     free(self);
     return code;

@@ -19,6 +19,7 @@
 #include "base/units.h"
 #include "config/compare.h"
 #include "config/endpoint.h"
+#include "config/file_status.h"
 #include "net/daemon/outside_port.h"
 #include "net/tls/files.h"
 
@@ -143,7 +144,8 @@ int daemon_parse(const struct daemon_program *program, int argc, char **argv, st
 
 static enum mcomp_status load(const struct daemon_options *options, struct config *config, uint32_t *node, struct err *err)
 {
-    enum mcomp_status code = config_load(config, options->config_path, stderr, err);
+    const char *path = options->config_path, *copy = getenv(CONFIG_COPY_VARIABLE);
+    enum mcomp_status code = path && copy ? config_load_from(config, path, copy, NULL, err) : config_load(config, path, stderr, err);
     if (code != MCOMP_OK)
         return code;
     if (options->has_node) {
