@@ -209,8 +209,9 @@ static enum mcomp_status issue_and_write(struct cert_context *context, const str
 static enum mcomp_status run_init(struct cert_context *context, struct err *err)
 {
     struct pem_buffer cert = {0}, key = {0};
-    enum mcomp_status code =
-        issue_ca_certificate(context->config.grid, (uint32_t)context->settings->days, &cert, &key, err);
+    enum mcomp_status code = context->settings->replace ? MCOMP_OK : cert_files_check_lost_ca(&context->config, err);
+    if (code == MCOMP_OK)
+        code = issue_ca_certificate(context->config.grid, (uint32_t)context->settings->days, &cert, &key, err);
     if (code == MCOMP_OK)
         code = cert_files_write(&context->authority, &cert, &key, context->settings->replace, UINT32_MAX, err);
     pem_buffer_free(&cert);
@@ -421,7 +422,7 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     if (code == MCOMP_OK && settings->action != run_init) {
         code = issuer_open(&context.issuer, context.authority.cert, context.authority.key, &err);
         if (code == MCOMP_NOT_FOUND)
-            err_append(&err, ". Run this where 'mcomp cert init' created the CA, or run that first");
+            err_append(&err, ". Run this where 'mcomp cert init' created the CA, or run that first if the grid is new");
     }
     if (code == MCOMP_OK)
         code = settings->action(&context, &err);

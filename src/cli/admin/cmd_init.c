@@ -292,13 +292,29 @@ static void print_production_steps(const struct config *config, const char *dire
 
 /* ---- the command ---- */
 
+/** Calls init_export(), and warns if that creates a CA for an existing file, whose grid may be running with another. */
+static enum mcomp_status export_directory(const struct cli *cli, const char *directory, const struct config *config,
+                                          bool had_config, struct err *err)
+{
+    bool had_ca = access(config->security.ca, F_OK) == 0;
+    enum mcomp_status code = init_export(directory, config, err);
+    if (had_config && !had_ca && access(config->security.ca, F_OK) == 0)
+        cli_message(
+            cli,
+            "warning: created a new CA, because %s/tls had none. If the grid already runs with TLS, do not apply "
+            "these files, which would lock out all its clients: replace that directory with the original, and run "
+            "this again",
+            directory);
+    return code;
+}
+
 /** Writes the text of a checked configuration and reports the result. */
 static enum cli_exit save_config(const struct cli *cli, const struct init_settings *settings,
                                  const struct init_plan *plan, const struct config *config, const char *text)
 {
     char advice[ERR_TEXT_BYTES], url[URL_BYTES];
     struct err err;
-    bool to_stdout = strcmp(settings->output, "-") == 0;
+    bool to_stdout = strcmp(settings->output, "-") == 0, had_config = access(settings->output, F_OK) == 0;
     if (settings->production && init_check_export(settings->production, config, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
     if (settings->production && mkdir(settings->production, 0700) != 0 && errno != EEXIST)
@@ -307,7 +323,7 @@ static enum cli_exit save_config(const struct cli *cli, const struct init_settin
         return cli_fail_err(cli, &err);
     if (!to_stdout && (settings->force ? replace_file : create_file)(settings->output, text, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
-    if (settings->production && init_export(settings->production, config, &err) != MCOMP_OK)
+    if (settings->production && export_directory(cli, settings->production, config, had_config, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
     if (settings->production)
         init_warn_outdated(cli, settings->production, config);
@@ -367,8 +383,9 @@ static enum cli_exit update_directory(const struct cli *cli, const struct init_s
     struct config config;
     struct err err;
     enum cli_exit code = CLI_DONE;
-    if (config_load(&config, settings->output, NULL, &err) != MCOMP_OK ||
-        init_export(settings->production, &config, &err) != MCOMP_OK) {
+    if (config_load(&config, settings->output, NULL, &err) != MCOMP_OK)
+        return cli_fail_err(cli, &err);
+    if (export_directory(cli, settings->production, &config, true, &err) != MCOMP_OK) {
         code = cli_fail_err(cli, &err);
     } else if (cli->json) {
         format_url(&config, url);

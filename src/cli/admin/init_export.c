@@ -143,20 +143,6 @@ static enum mcomp_status check_paths(const struct config *config, struct err *er
     return code;
 }
 
-/** Fails if the CA is missing, although a certificate shows that the grid has one. */
-static enum mcomp_status check_ca(const char *directory, const struct config *config, struct err *err)
-{
-    const struct cert_paths ca = locate_pair(directory, "tls/ca");
-    const struct cert_paths copy = locate_pair(directory, "machines/%s/tls/ca", config->node[0].address.host);
-    const struct cert_paths node = locate_pair(directory, "tls/node-0");
-    if (is_missing(ca.cert) && (!is_missing(copy.cert) || !is_missing(node.cert)))
-        return err_set(
-            err, MCOMP_FAILED_PRECONDITION,
-            "%s is missing, but the grid already has certificates: put it back, or start over in a new directory",
-            ca.cert);
-    return MCOMP_OK;
-}
-
 /** Creates the CA unless it exists. */
 static enum mcomp_status create_ca(const char *directory, const struct config *config, struct err *err)
 {
@@ -317,7 +303,7 @@ enum mcomp_status init_check_export(const char *directory, const struct config *
         return MCOMP_OK;
     enum mcomp_status code = check_paths(config, err);
     if (code == MCOMP_OK)
-        code = check_ca(directory, config, err);
+        code = cert_files_check_lost_ca(config, err);
     return code == MCOMP_OK ? visit_identities(directory, config, check_identity, err) : code;
 }
 
@@ -365,19 +351,22 @@ static bool has_user(const struct config *config, const char *name)
     return false;
 }
 
+/** Warns of the unused directories in `directory`/`kind`. Only those with the file `marker` come from init_export(). */
 static void warn_unused(const struct cli *cli, const char *directory, const struct config *config, const char *kind,
-                        bool (*is_used)(const struct config *, const char *))
+                        const char *marker, bool (*is_used)(const struct config *, const char *))
 {
-    char path[CONFIG_PATH_BYTES], quoted[TEXT_QUOTE_BYTES];
+    char path[CONFIG_PATH_BYTES], name[NAME_BYTES], quoted[TEXT_QUOTE_BYTES];
     snprintf(path, sizeof path, "%s/%s", directory, kind);
     DIR *entries = opendir(path);
     if (!entries)
         return;
-    for (const struct dirent *entry; (entry = readdir(entries));)
-        if (entry->d_name[0] != '.' && !is_used(config, entry->d_name))
+    for (const struct dirent *entry; (entry = readdir(entries));) {
+        snprintf(name, sizeof name, "%s/%s", entry->d_name, marker);
+        if (entry->d_name[0] != '.' && !is_used(config, entry->d_name) && faccessat(dirfd(entries), name, F_OK, 0) == 0)
             cli_message(
                 cli, "warning: %s still has %s, which is not in mcomp.cfg: delete it once you no longer need its keys",
                 path, text_quote(entry->d_name, quoted));
+    }
     closedir(entries);
 }
 
@@ -418,8 +407,8 @@ static void warn_missing_host(const struct cli *cli, const char *directory, cons
 
 void init_warn_outdated(const struct cli *cli, const char *directory, const struct config *config)
 {
-    warn_unused(cli, directory, config, "machines", has_host);
-    warn_unused(cli, directory, config, "users", has_user);
+    warn_unused(cli, directory, config, "machines", "shm-mib", has_host);
+    warn_unused(cli, directory, config, "users", "ca.crt", has_user);
     for (uint32_t node = 0; config->security.on && node < config_listed_nodes(config); node++)
         warn_missing_host(cli, directory, config, node);
 }

@@ -1,0 +1,85 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""mcomp-setup, with a directory in place of /etc. test/platform/package runs it under systemd."""
+
+import os
+import pathlib
+import shutil
+import subprocess
+import tempfile
+import unittest
+
+from cli import RUN_S, TOP, environment, run
+from lib import case
+from lib.grid import program
+
+FAKES = """
+id() { echo 0; }
+systemctl() { :; }
+df() { printf '\\nshm 0 0\\n'; }
+install() { shift 3; command install -D "$@"; }
+getent() { echo "$ADDRESS STREAM $2"; }
+"""
+
+
+class Setup(unittest.TestCase):
+    def setUp(self) -> None:
+        self.top = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory(prefix="mcomp-test-")))
+        for name in "etc/default", "etc/systemd/system", "checkout":
+            (self.top / name).mkdir(parents=True)
+        self.assertNotIn("new CA", self.mcomp("init", "--production", "lab", *"abc"))
+
+    def mcomp(self, *arguments: str, status: int = 0) -> str:
+        done = run(*arguments, cwd=self.top, env={"XDG_CONFIG_HOME": str(self.top)})
+        self.assertEqual(done.returncode, status, done.stderr)
+        return done.stderr
+
+    def install(self, *arguments: str, status: int = 0, address: str = "192.0.2.1") -> str:
+        script = pathlib.Path(TOP, "src/cli/run/mcomp-setup").read_text().replace("/etc/", f"{self.top}/etc/")
+        path = os.pathsep.join([os.path.dirname(program("mcomp")), os.environ["PATH"]])
+        env = environment(PATH=path, MCOMP_HOST="a", ADDRESS=address)
+        command = ["sh", "-c", FAKES + script, "mcomp-setup", *arguments]
+        done = subprocess.run(
+            command, cwd=self.top, env=env, capture_output=True, text=True, timeout=RUN_S, check=False
+        )
+        self.assertEqual(done.returncode, status, done.stderr)
+        return done.stderr
+
+    def assert_has_ca_of(self, name: str) -> None:
+        self.assertEqual((self.top / "etc/mcomp/tls/ca.crt").read_text(), (self.top / name / "tls/ca.crt").read_text())
+
+    def test_another_ca_needs_confirmation(self) -> None:
+        self.install("lab/machines/a")
+        shutil.copy(self.top / "lab/mcomp.cfg", self.top / "checkout")
+        self.assertIn("created a new CA", self.mcomp("init", "--production", "checkout"))
+        self.assertIn("--replace-ca", self.install("checkout/machines/a", status=1))
+        self.assert_has_ca_of("lab")
+        self.install("--replace-ca", "checkout/machines/a")
+        self.assert_has_ca_of("checkout")
+
+    def test_a_renewed_ca_needs_none(self) -> None:
+        self.install("lab/machines/a")
+        self.mcomp("-c", "lab/mcomp.cfg", "cert", "renew", "--all")
+        (self.top / "lab/machines/web").mkdir()  # as in docker/production
+        self.assertEqual(self.mcomp("init", "--production", "lab"), "")
+        self.install("lab/machines/a")
+        self.assert_has_ca_of("lab")
+
+    def test_a_lost_ca_is_replaced_only_on_request(self) -> None:
+        for name in "tls", "machines":
+            shutil.rmtree(self.top / "lab" / name)
+            self.assertIn("put it back", self.mcomp("init", "--production", "lab", status=1))
+            self.assertIn("put it back", self.mcomp("-c", "lab/mcomp.cfg", "cert", "init", status=1))
+        self.mcomp("-c", "lab/mcomp.cfg", "cert", "init", "--replace")
+        self.mcomp("init", "--production", "lab")
+
+    def test_a_name_on_loopback_makes_the_servers_listen_everywhere(self) -> None:
+        defaults = self.top / "etc/default/mcomp"
+        for address in "127.0.1.1", "127.0.0.1", "::1", "192.0.2.1":
+            defaults.write_text("")
+            self.install("lab/machines/a", address=address)
+            self.assertEqual("MCOMP_LISTEN=0.0.0.0" in defaults.read_text(), address != "192.0.2.1")
+
+
+if __name__ == "__main__":
+    case.main()
