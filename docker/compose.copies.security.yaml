@@ -6,7 +6,7 @@
 x-ca: &ca { source: ca.crt, target: /etc/mcomp/tls/ca.crt }
 
 # This directory now holds all keys, so containers get only the file.
-x-config: &config ["${MCOMP_CONFIG_FILE:-./copies.cfg}:/etc/mcomp/copies.cfg:ro"]
+x-config: &config ["${MCOMP_CONFIG_FILE:-./copies.cfg}:/etc/mcomp/copies.cfg:ro,z"]
 
 services:
   second-0: &node-0

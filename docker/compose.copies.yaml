@@ -8,7 +8,7 @@
 
 x-config: &config
   environment: { MCOMP_CONFIG: /etc/mcomp/copies.cfg }
-  volumes: ["${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/copies.cfg:ro"]
+  volumes: ["${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/copies.cfg:ro,z"]
 
 x-second: &second
   image: ${MCOMP_IMAGE:-mcomp}
@@ -54,7 +54,7 @@ services:
     environment: { MCOMP_NODE: "0", MCOMP_CONFIG: /etc/mcomp/copies.cfg }
     ports: ["127.0.0.1:${MCOMP_SECOND_PORT_0:-7110}:7100"]
     volumes:
-      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/copies.cfg:ro
+      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/copies.cfg:ro,z
       - { type: volume, source: memory-1, target: /dev/shm, volume: { nocopy: true } }
       - state-1:/var/lib/mcomp
       - snapshots-1:/var/lib/mcomp/snapshots
@@ -62,7 +62,7 @@ services:
     <<: *snapd
     command: ["mcomp-snapd", "--node", "0", "--second", "--listen", "0.0.0.0:7200"]
     volumes:
-      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/copies.cfg:ro
+      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/copies.cfg:ro,z
       - { type: volume, source: memory-1, target: /dev/shm, volume: { nocopy: true } }
       - state-1:/var/lib/mcomp # the journal
       - snapshots-1:/var/lib/mcomp/snapshots
@@ -73,7 +73,7 @@ services:
     environment: { MCOMP_NODE: "1", MCOMP_CONFIG: /etc/mcomp/copies.cfg }
     ports: ["127.0.0.1:${MCOMP_SECOND_PORT_1:-7111}:7100"]
     volumes:
-      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/copies.cfg:ro
+      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/copies.cfg:ro,z
       - { type: volume, source: memory-2, target: /dev/shm, volume: { nocopy: true } }
       - state-2:/var/lib/mcomp
       - snapshots-2:/var/lib/mcomp/snapshots
@@ -81,7 +81,7 @@ services:
     <<: *snapd
     command: ["mcomp-snapd", "--node", "1", "--second", "--listen", "0.0.0.0:7200"]
     volumes:
-      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/copies.cfg:ro
+      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/copies.cfg:ro,z
       - { type: volume, source: memory-2, target: /dev/shm, volume: { nocopy: true } }
       - state-2:/var/lib/mcomp # the journal
       - snapshots-2:/var/lib/mcomp/snapshots
@@ -92,7 +92,7 @@ services:
     environment: { MCOMP_NODE: "2", MCOMP_CONFIG: /etc/mcomp/copies.cfg }
     ports: ["127.0.0.1:${MCOMP_SECOND_PORT_2:-7112}:7100"]
     volumes:
-      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/copies.cfg:ro
+      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/copies.cfg:ro,z
       - { type: volume, source: memory-0, target: /dev/shm, volume: { nocopy: true } }
       - state-0:/var/lib/mcomp
       - snapshots-0:/var/lib/mcomp/snapshots
@@ -100,7 +100,7 @@ services:
     <<: *snapd
     command: ["mcomp-snapd", "--node", "2", "--second", "--listen", "0.0.0.0:7200"]
     volumes:
-      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/copies.cfg:ro
+      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/copies.cfg:ro,z
       - { type: volume, source: memory-0, target: /dev/shm, volume: { nocopy: true } }
       - state-0:/var/lib/mcomp # the journal
       - snapshots-0:/var/lib/mcomp/snapshots

@@ -6,9 +6,9 @@ x-ca: &ca { source: ca.crt, target: /etc/mcomp/tls/ca.crt }
 services:
   second-3: &node
     environment: { MCOMP_CERT: /etc/mcomp/tls/node-3.crt, MCOMP_KEY: /etc/mcomp/tls/node-3.key } # for health checks
-    volumes: ["${MCOMP_CONFIG_FILE:-./copies.cfg}:/etc/mcomp/copies.cfg:ro"] # only the file, because this directory holds all keys
+    volumes: ["${MCOMP_CONFIG_FILE:-./copies.cfg}:/etc/mcomp/copies.cfg:ro,z"] # only the file, because this directory holds all keys
     secrets: [*ca, { source: node-3.crt, target: /etc/mcomp/tls/node-3.crt }, { source: node-3.key, target: /etc/mcomp/tls/node-3.key }]
   second-snapd-3: *node
   mcompd-3: &home
-    volumes: ["${MCOMP_CONFIG_FILE:-./copies.cfg}:/etc/mcomp/copies.cfg:ro"]
+    volumes: ["${MCOMP_CONFIG_FILE:-./copies.cfg}:/etc/mcomp/copies.cfg:ro,z"]
   snapd-3: *home

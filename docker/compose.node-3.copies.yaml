@@ -16,7 +16,7 @@ x-locked: &locked
 services:
   mcompd-3: &home
     environment: { MCOMP_CONFIG: /etc/mcomp/copies.cfg }
-    volumes: ["${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/copies.cfg:ro"]
+    volumes: ["${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/copies.cfg:ro,z"]
   snapd-3: *home
 
   second-memory-3:
@@ -34,7 +34,7 @@ services:
     environment: { MCOMP_NODE: "3", MCOMP_CONFIG: /etc/mcomp/copies.cfg }
     ports: ["127.0.0.1:${MCOMP_SECOND_PORT_3:-7113}:7100"]
     volumes:
-      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/copies.cfg:ro
+      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/copies.cfg:ro,z
       - { type: volume, source: second-memory-3, target: /dev/shm, volume: { nocopy: true } }
       - second-state-3:/var/lib/mcomp
       - second-snapshots-3:/var/lib/mcomp/snapshots

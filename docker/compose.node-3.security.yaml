@@ -6,7 +6,7 @@ x-ca: &ca { source: ca.crt, target: /etc/mcomp/tls/ca.crt }
 services:
   mcompd-3: &node
     environment: { MCOMP_CERT: /etc/mcomp/tls/node-3.crt, MCOMP_KEY: /etc/mcomp/tls/node-3.key } # for health checks
-    volumes: ["${MCOMP_CONFIG_FILE:-./mcomp.cfg}:/etc/mcomp/mcomp.cfg:ro"] # only the file, because this directory holds all keys
+    volumes: ["${MCOMP_CONFIG_FILE:-./mcomp.cfg}:/etc/mcomp/mcomp.cfg:ro,z"] # only the file, because this directory holds all keys
     secrets: [*ca, { source: node-3.crt, target: /etc/mcomp/tls/node-3.crt }, { source: node-3.key, target: /etc/mcomp/tls/node-3.key }]
   snapd-3: *node
 

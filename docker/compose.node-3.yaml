@@ -25,7 +25,7 @@ services:
     environment: { MCOMP_NODE: "3" }
     ports: ["127.0.0.1:${MCOMP_PORT_3:-7103}:7100"]
     volumes:
-      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/mcomp.cfg:ro
+      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/mcomp.cfg:ro,z
       - { type: volume, source: memory-3, target: /dev/shm, volume: { nocopy: true } }
       - state-3:/var/lib/mcomp
       - snapshots-3:/var/lib/mcomp/snapshots

@@ -5,7 +5,7 @@
 x-ca: &ca { source: ca.crt, target: /etc/mcomp/tls/ca.crt }
 
 # This directory now holds all keys, so containers get only the file.
-x-config: &config ["${MCOMP_CONFIG_FILE:-./mcomp.cfg}:/etc/mcomp/mcomp.cfg:ro"]
+x-config: &config ["${MCOMP_CONFIG_FILE:-./mcomp.cfg}:/etc/mcomp/mcomp.cfg:ro,z"]
 
 services:
   mcompd-0: &node-0

@@ -76,7 +76,7 @@ services:
     environment: { MCOMP_NODE: "0" }
     ports: ["127.0.0.1:${MCOMP_PORT_0:-7100}:7100"]
     volumes:
-      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/mcomp.cfg:ro
+      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/mcomp.cfg:ro,z
       - { type: volume, source: memory-0, target: /dev/shm, volume: { nocopy: true } }
       - state-0:/var/lib/mcomp
       - snapshots-0:/var/lib/mcomp/snapshots
@@ -85,7 +85,7 @@ services:
     environment: { MCOMP_NODE: "1" }
     ports: ["127.0.0.1:${MCOMP_PORT_1:-7101}:7100"]
     volumes:
-      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/mcomp.cfg:ro
+      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/mcomp.cfg:ro,z
       - { type: volume, source: memory-1, target: /dev/shm, volume: { nocopy: true } }
       - state-1:/var/lib/mcomp
       - snapshots-1:/var/lib/mcomp/snapshots
@@ -94,7 +94,7 @@ services:
     environment: { MCOMP_NODE: "2" }
     ports: ["127.0.0.1:${MCOMP_PORT_2:-7102}:7100"]
     volumes:
-      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/mcomp.cfg:ro
+      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/mcomp.cfg:ro,z
       - { type: volume, source: memory-2, target: /dev/shm, volume: { nocopy: true } }
       - state-2:/var/lib/mcomp
       - snapshots-2:/var/lib/mcomp/snapshots
@@ -104,7 +104,7 @@ services:
     environment: { MCOMP_NODE: "0" }
     depends_on: [mcompd-0]
     volumes:
-      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/mcomp.cfg:ro
+      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/mcomp.cfg:ro,z
       - { type: volume, source: memory-0, target: /dev/shm, volume: { nocopy: true } }
       - state-0:/var/lib/mcomp # the journal
       - snapshots-0:/var/lib/mcomp/snapshots
@@ -113,7 +113,7 @@ services:
     environment: { MCOMP_NODE: "1" }
     depends_on: [mcompd-1]
     volumes:
-      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/mcomp.cfg:ro
+      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/mcomp.cfg:ro,z
       - { type: volume, source: memory-1, target: /dev/shm, volume: { nocopy: true } }
       - state-1:/var/lib/mcomp # the journal
       - snapshots-1:/var/lib/mcomp/snapshots
@@ -122,7 +122,7 @@ services:
     environment: { MCOMP_NODE: "2" }
     depends_on: [mcompd-2]
     volumes:
-      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/mcomp.cfg:ro
+      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/mcomp.cfg:ro,z
       - { type: volume, source: memory-2, target: /dev/shm, volume: { nocopy: true } }
       - state-2:/var/lib/mcomp # the journal
       - snapshots-2:/var/lib/mcomp/snapshots
@@ -134,7 +134,7 @@ services:
     command: ["mcomp", "status"]
     healthcheck: { disable: true }
     volumes:
-      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/mcomp.cfg:ro
+      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/mcomp.cfg:ro,z
       - { type: volume, source: snapshots-0, target: /snapshots/0, read_only: true, volume: { nocopy: true } }
       - { type: volume, source: snapshots-1, target: /snapshots/1, read_only: true, volume: { nocopy: true } }
       - { type: volume, source: snapshots-2, target: /snapshots/2, read_only: true, volume: { nocopy: true } }
