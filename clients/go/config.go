@@ -63,6 +63,9 @@ type Config struct {
 	// else writes meanwhile: a repetition may undo what others have written since, and the first one may still happen after it.
 	RetryWrites bool
 
+	// UnprotectStructures allows writes by address inside dictionaries, queues and logs, in a grid with the setting protect_structures.
+	UnprotectStructures bool `json:",omitempty"`
+
 	// With StrictValues, dictionaries, queues and logs refuse a value that would not be read back unchanged in every language, such as a string that is not
 	// UTF-8, or a struct without exported fields. Otherwise values are converted as by encoding/json.
 	StrictValues bool `json:",omitempty"`

@@ -63,7 +63,8 @@ func (g *Grid) advanceEpochs(ctx context.Context, from, to uint64) error {
 	ctx, cancel := g.withTimeout(ctx)
 	defer cancel()
 	for n := from / g.config.SegmentSize; from < to && n <= (to-1)/g.config.SegmentSize; n++ {
-		response, fail := g.node(int(n)).ask(ctx, &pbRequest{Op: &pbRequest_NewRegionEpoch{NewRegionEpoch: &pbNewRegionEpoch{}}},
+		span := &pbNewRegionEpoch{Address: from, Length: to - from}
+		response, fail := g.node(int(n)).ask(ctx, &pbRequest{Op: &pbRequest_NewRegionEpoch{NewRegionEpoch: span}},
 			func(r *pbResponse) bool { return r.GetNewRegionEpoch() != nil })
 		if fail != nil && fail.Status != Unimplemented {
 			return fail.of("region", nil, nil)

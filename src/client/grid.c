@@ -39,6 +39,7 @@ static enum mcomp_status take_options(struct mcomp *grid, const struct mcomp_opt
     grid->connect_timeout_ms = from->connect_timeout_ms ? from->connect_timeout_ms : CONNECT_TIMEOUT_MS_DEFAULT;
     grid->max_sessions = from->max_sessions ? from->max_sessions : SESSIONS_DEFAULT;
     grid->retry_writes = from->retry_writes;
+    grid->protect_structures = true;
     return MCOMP_OK;
 }
 
@@ -159,6 +160,7 @@ void grid_follow_server(struct mcomp *grid, const struct config *server)
 {
     config_follow_addresses(&grid->config, server);
     grid->follows_server = true;
+    mcomp_set_protect_structures(grid, false);
 }
 
 void grid_select_process(const struct mcomp *grid, struct config_node *node)

@@ -7,7 +7,8 @@
 
 struct mcomp;
 
-/** Makes a new handle use the addresses that the server reloads, instead of searching for moved nodes itself. */
+/** Makes a new handle use the addresses that the server reloads, instead of searching for moved nodes itself.
+ *  Also lets it write into structures. */
 void grid_follow_server(struct mcomp *grid, const struct config *server);
 
 #endif

@@ -38,6 +38,7 @@
 #include "server/request/lock_service.h"
 #include "server/snapshot_agent.h"
 #include "server/structures/job_queue.h"
+#include "server/structures/structure_map.h"
 #include "server/structures/structure_table.h"
 #include "server/txn/txn_cleanup.h"
 #include "storage/segment/changes/changes.h"
@@ -424,6 +425,9 @@ enum mcomp_status server_start(struct server *server, struct err *err)
         code = txn_sessions_open(&server->node.sessions, server->node.segment, actor_count(&server->config), err);
     if (code == MCOMP_OK && !(server->node.structures = structure_table_open()))
         code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for counts of dictionaries");
+    if (code == MCOMP_OK && server->config.protect_structures && !(server->node.structure_map = structure_map_create(&server->node)))
+        code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for protect_structures");
+    structure_map_scan(&server->node);
     if (code == MCOMP_OK && !(server->node.cache_reads = calloc(server->node.size / DICT_BLOCK_BYTES + 1, sizeof *server->node.cache_reads)))
         code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for reads of caches"); /* the kernel provides memory only for blocks of caches */
     if (code == MCOMP_OK && !(server->node.job_caches = job_queue_create_caches(server->node.size)))
@@ -493,6 +497,7 @@ void server_stop(struct server *server)
     name_fetcher_free(server->node.names);
     migration_shared_close(server->node.migration);
     structure_table_close(server->node.structures);
+    free(server->node.structure_map);
     free(server->node.cache_reads);
     free(server->node.job_caches);
     membership_detach();

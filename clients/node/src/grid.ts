@@ -72,6 +72,8 @@ export interface GridOptions extends Certificates {
     /** {@link Grid.write}, and {@link Grid.multi} without reads, send again what was not answered when a connection is lost. What others wrote there in the
      *  meantime is then overwritten, so use it for bytes that only you write. {@link Grid.writeAtomic} needs no such option. Default: they fail. */
     retryWrites?: boolean | undefined;
+    /** Pass false to allow writes by address inside dictionaries, queues and logs, in a grid with the setting `protect_structures`. */
+    protectStructures?: boolean | undefined;
     /** Refuse values that would come back changed, such as NaN within an object, a Map, or text with an unpaired surrogate. Default: convert them as
      *  JSON.stringify() and Buffer.from() do. */
     strictValues?: boolean | undefined;
@@ -157,7 +159,7 @@ export class Grid extends EventEmitter {
         /** Name of the grid, its nodes, bytes of each. */
         readonly config: GridConfig, options: GridOptions, files: CertificateFiles = {}) {
         const {timeoutMs = TIMEOUT, connectTimeoutMs = CONNECT_TIMEOUT, clientName = "mcomp-node", sameMemory, retryWrites = false,
-            strictValues = false, ...certificates} = options;
+            strictValues = false, protectStructures = true, ...certificates} = options;
         super();
         this.#options = options;
         this.#files = files;
@@ -169,7 +171,7 @@ export class Grid extends EventEmitter {
             identity: Identity.of(config, certificates, files),
             connectTimeoutMs: checkTimeout(connectTimeoutMs, "connectTimeoutMs"), firstMemory: sameMemory ? new Map() : undefined, retryWrites,
             segmentSize: config.segmentSize, initialSize: this.size, epochs: new Epochs(), calls: new TimedList(), attempts: new List(),
-            turns: new LineLocks(), nodes, strictValues,
+            turns: new LineLocks(), nodes, strictValues, protectStructures,
             get size() {
                 return nodes.addressLimit;
             },
@@ -664,10 +666,10 @@ export class Grid extends EventEmitter {
     }
 
     /** @internal Errors: as {@link nodeStatus}. */
-    async renewEpoch(node: number, options: CallOptions): Promise<void> {
+    async renewEpoch(node: number, options: CallOptions, range: {address?: bigint; length?: bigint} = {}): Promise<void> {
         const take = ({regionEpoch}: ResultOf<"newRegionEpoch">) => regionEpoch;
         try {
-            this.context.epochs.set(node, (await this.ask(node, {case: "newRegionEpoch", value: {}}, "newRegionEpoch", take, options)).value);
+            this.context.epochs.set(node, (await this.ask(node, {case: "newRegionEpoch", value: range}, "newRegionEpoch", take, options)).value);
         } catch (error) {
             if (!(error instanceof McompError) || error.status !== "UNIMPLEMENTED") // it is older
                 throw error;

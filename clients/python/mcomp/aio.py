@@ -314,8 +314,9 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncWorkerMixin, AsyncLogMixin):
     def __init__(self, config: ConfigSource = None, *, timeout: Duration | None = None, connect_timeout: Duration | None = None,
                  client_name: str | None = None, ca: File = None, cert: File = None, key: File = None, same_memory: bool = False,
                  retry_writes: bool = False, hooks: Iterable[Hook] = (), strict_values: bool = False,
-                 wait: Duration | None = None) -> None:
-        self._options = Options(config, timeout, connect_timeout, client_name, (ca, cert, key), same_memory, retry_writes, hooks, strict_values, wait)
+                 wait: Duration | None = None, protect_structures: bool = True) -> None:
+        self._options = Options(config, timeout, connect_timeout, client_name, (ca, cert, key), same_memory, retry_writes, hooks, strict_values, wait,
+                                protect_structures)
         self._begin()
 
     @classmethod

@@ -12,6 +12,7 @@
 #include "cli/commands.h"
 #include "cli/output/output.h"
 #include "cli/place.h"
+#include "cli/protection.h"
 
 #define DEPTH_MAX 65536u
 #define CONNECTIONS_MAX 4096u
@@ -24,6 +25,7 @@ struct bench_settings {
     unsigned op;
     uint64_t size, depth, connections, threads, duration_ns, span;
     struct arg_place at;
+    bool force;
 };
 
 static const struct bench_settings defaults = {
@@ -54,6 +56,7 @@ static const struct arg_spec options[] = {
      .help = "length of the range; default all: to the end of the\n"
              "grid or region. Equal to --size: always the same\n"
              "address"},
+    PROTECTION_FORCE_OPTION(struct bench_settings),
 };
 
 static const char *const op_names[] = {"read", "write", "add", "mixed", "txn", "txn2", "mcas"};
@@ -241,7 +244,9 @@ static enum cli_exit bench_grid(const struct cli *cli, struct mcomp *grid, const
     struct bench_plan plan;
     struct mcomp_error error;
     enum cli_exit code = CLI_DONE;
-    if (!make_plan(cli, grid, settings, &plan) || !have_descriptors(cli, grid, &plan))
+    mcomp_set_protect_structures(grid, !settings->force);
+    if (!make_plan(cli, grid, settings, &plan) || !have_descriptors(cli, grid, &plan) ||
+        (plan.op != BENCH_READ && !plan.region && !settings->force && !protection_check_range(cli, grid, plan.address, plan.places * plan.size, NULL)))
         code = CLI_FAILED;
     else if (bench_run(grid, &plan, report, &error) != MCOMP_OK)
         code = cli_fail(cli, &error, false);

@@ -7,11 +7,15 @@
 #include "cli/grid_nodes.h"
 #include "cli/output/output.h"
 #include "cli/place.h"
+#include "cli/protection.h"
 
 struct add_settings {
     struct arg_place at;
     uint64_t delta;
+    bool force;
 };
+
+static const struct arg_spec options[] = {PROTECTION_FORCE_OPTION(struct add_settings)};
 
 static const struct arg_spec operands[] = {
     {.name = "ADDR", .kind = ARG_PLACE, .offset = offsetof(struct add_settings, at), .help = "address, or NAME or NAME+OFFSET of a region"},
@@ -25,6 +29,7 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     struct arg_place at = settings->at;
     uint64_t before = 0;
     struct mcomp_region *region = NULL;
+    mcomp_set_protect_structures(grid, !settings->force);
     enum cli_exit placed = at.region ? place_open(cli, grid, &at, &(uint64_t){8}, &region) : CLI_DONE;
     if (placed != CLI_DONE)
         return placed;
@@ -52,6 +57,7 @@ const struct command command_add = {
     .examples = "  mcomp add 4096 1                   # take a ticket\n"
                 "  mcomp add 4096 -5\n"
                 "  mcomp add 4096 0                   # print the number",
+    .options = ARG_TABLE(options),
     .operands = ARG_TABLE(operands),
     .settings_bytes = sizeof(struct add_settings),
     .run_on_grid = run,

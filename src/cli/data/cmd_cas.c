@@ -7,11 +7,15 @@
 #include "cli/grid_nodes.h"
 #include "cli/output/output.h"
 #include "cli/place.h"
+#include "cli/protection.h"
 
 struct cas_settings {
     struct arg_place at;
     uint64_t expected, desired;
+    bool force;
 };
+
+static const struct arg_spec options[] = {PROTECTION_FORCE_OPTION(struct cas_settings)};
 
 static const struct arg_spec operands[] = {
     {.name = "ADDR", .kind = ARG_PLACE, .offset = offsetof(struct cas_settings, at), .help = "address, or NAME or NAME+OFFSET of a region"},
@@ -26,6 +30,7 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     struct arg_place at = settings->at;
     uint64_t found = 0;
     struct mcomp_region *region = NULL;
+    mcomp_set_protect_structures(grid, !settings->force);
     enum cli_exit placed = at.region ? place_open(cli, grid, &at, &(uint64_t){8}, &region) : CLI_DONE;
     if (placed != CLI_DONE)
         return placed;
@@ -55,6 +60,7 @@ const struct command command_cas = {
                    "All 8 bytes must be on one node; they need not be aligned.",
     .examples = "  mcomp cas 4096 0 1 && echo 'the lock is mine'\n"
                 "  mcomp cas 4096 1 0",
+    .options = ARG_TABLE(options),
     .operands = ARG_TABLE(operands),
     .settings_bytes = sizeof(struct cas_settings),
     .run_on_grid = run,

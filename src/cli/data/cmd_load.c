@@ -8,17 +8,20 @@
 #include "cli/data/source.h"
 #include "cli/grid_nodes.h"
 #include "cli/place.h"
+#include "cli/protection.h"
 #include "client/regions/directory_access.h"
 
 struct load_settings {
     const char *file;
     struct arg_place at;
     bool npy;
+    bool force;
 };
 
 static const struct arg_spec options[] = {
     {.name = "npy", .kind = ARG_FLAG, .offset = offsetof(struct load_settings, npy),
      .help = "FILE is a NumPy array: load it into a region of its\ntype and shape, which is created if needed"},
+    PROTECTION_FORCE_OPTION(struct load_settings),
 };
 
 static const struct arg_spec operands[] = {
@@ -36,6 +39,16 @@ static enum cli_exit adopt_regions(const struct cli *cli, struct mcomp *grid, ui
     if (status == MCOMP_OK || status == MCOMP_PERMISSION_DENIED) /* who may not see names has loaded bytes */
         return CLI_DONE;
     return cli_quit(cli, CLI_FAILED, "the data is in the grid, but its named regions are not: %s", error.text);
+}
+
+/** Applies protect_structures to a load by address, unless the file is a whole grid. Returns false after reporting a refusal. */
+static bool check_structures(const struct cli *cli, struct mcomp *grid, struct source *source, uint64_t address)
+{
+    bool is_allowed = address == 0 && (source->length == mcomp_size(grid) || larger_file_has_directory(source));
+    if (!is_allowed && !protection_check_range(cli, grid, address, source->length, &is_allowed))
+        return false;
+    mcomp_set_protect_structures(grid, !is_allowed); /* structures in the file must not stop its later pieces */
+    return true;
 }
 
 /** Loads a file at address 0, where it may hold a whole grid. */
@@ -65,8 +78,11 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
         return cli_fail_err(cli, &err);
     enum cli_exit code = CLI_FAILED;
     if (cli_open(cli, settings->npy ? 1 : 0, &grid) == MCOMP_OK) {
+        mcomp_set_protect_structures(grid, !settings->force);
         if (settings->npy)
             code = npy_load(cli, grid, &source, settings->at);
+        else if (!settings->at.region && !settings->force && !check_structures(cli, grid, &source, settings->at.address))
+            code = CLI_FAILED;
         else if (!settings->at.region && settings->at.address == 0)
             code = load_grid(cli, grid, &source, settings->at);
         else

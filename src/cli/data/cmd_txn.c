@@ -16,6 +16,7 @@
 #include "cli/grid_nodes.h"
 #include "cli/output/output.h"
 #include "cli/place.h"
+#include "cli/protection.h"
 #include "client/regions/handle.h"
 #include "mcomp_txn.h"
 
@@ -26,6 +27,7 @@
 struct txn_settings {
     const char *items; /* NULL: standard input */
     uint64_t attempts;
+    bool force;
 };
 
 enum verb { VERB_COMPARE, VERB_READ, VERB_WRITE, VERB_ADD };
@@ -434,6 +436,7 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
         cli_message(cli, "%s", err.text);
         code = err.code == MCOMP_INVALID_ARGUMENT ? CLI_USAGE : CLI_FAILED;
     } else if (cli_open(cli, 1, &grid) == MCOMP_OK) {
+        mcomp_set_protect_structures(grid, !settings->force);
         code = find_places(cli, grid, &script);
         code = code == CLI_DONE ? perform(cli, grid, &script, (uint32_t)settings->attempts) : code;
         for (size_t i = 0; i < script.count; i++)
@@ -449,6 +452,7 @@ static const struct arg_spec options[] = {
     {.name = "attempts", .kind = ARG_COUNT, .value = "N", .offset = offsetof(struct txn_settings, attempts), .min = 1, .max = 1000000,
      .help = "give up after N attempts if there are conflicts;\n"
              "default: retry until the time-out"},
+    PROTECTION_FORCE_OPTION(struct txn_settings),
 };
 
 static const struct arg_spec operands[] = {

@@ -9,11 +9,12 @@
 #include "cli/data/source.h"
 #include "cli/data/transfer.h"
 #include "cli/output/output.h"
-#include "cli/place.h"
+#include "cli/protection.h"
 
 struct write_settings {
     struct arg_place at;
     const char *text, *hex, *file;
+    bool force;
 };
 
 static const struct arg_spec options[] = {
@@ -22,6 +23,7 @@ static const struct arg_spec options[] = {
      .help = "store these bytes: pairs of hexadecimal digits, with\n"
              "optional spaces between them"},
     {.name = "file", .kind = ARG_FILE, .value = "FILE", .offset = offsetof(struct write_settings, file), .help = "store the contents of FILE"},
+    PROTECTION_FORCE_OPTION(struct write_settings),
 };
 
 static const struct arg_spec operands[] = {
@@ -46,6 +48,7 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
         return cli_fail_err(cli, &err);
     enum cli_exit code = CLI_FAILED;
     if (cli_open(cli, 0, &grid) == MCOMP_OK) {
+        mcomp_set_protect_structures(grid, !settings->force);
         code = source_to_grid(cli, grid, &source, settings->at, transfer_piece_atomic(grid), NULL);
         mcomp_close(grid);
     }

@@ -38,20 +38,34 @@ static enum mcomp_status apply_move(void *arg, uint8_t *bytes, size_t *length, s
     return region_move_apply(&file->move, &file->old, file->address - *length, *length, bytes, err);
 }
 
-enum mcomp_status larger_file_fit(struct larger_file *file, struct source *source, struct mcomp *grid, struct err *err)
+static struct region_source view_as_grid(struct source *source)
+{
+    return (struct region_source){.grid_bytes = source->length,
+                                  .segment_bytes = source->length,
+                                  .atomic_bytes = UINT64_MAX,
+                                  .read = read_file,
+                                  .find_used = find_used,
+                                  .self = source};
+}
+
+bool larger_file_has_directory(struct source *source)
 {
     struct region_directory directory;
-    uint64_t bytes = source->length;
-    file->old = (struct region_source){.grid_bytes = bytes,
-                                       .segment_bytes = bytes,
-                                       .atomic_bytes = UINT64_MAX,
-                                       .read = read_file,
-                                       .find_used = find_used,
-                                       .self = source};
-    if (bytes == TRANSFER_UNTIL_END || bytes <= mcomp_total_size(grid) || bytes % REGION_PAGE_BYTES ||
-        region_directory_read(&directory, &file->old, err) != MCOMP_OK)
-        return MCOMP_OK;
+    struct region_source file = view_as_grid(source);
+    struct err ignored;
+    if (source->length == TRANSFER_UNTIL_END || source->length == 0 || source->length % REGION_PAGE_BYTES ||
+        region_directory_read(&directory, &file, &ignored) != MCOMP_OK)
+        return false;
     region_directory_free(&directory);
+    return true;
+}
+
+enum mcomp_status larger_file_fit(struct larger_file *file, struct source *source, struct mcomp *grid, struct err *err)
+{
+    uint64_t bytes = source->length;
+    file->old = view_as_grid(source);
+    if (bytes <= mcomp_total_size(grid) || !larger_file_has_directory(source))
+        return MCOMP_OK;
     if (region_move_plan_smaller(&file->move, &file->old, bytes, mcomp_size(grid), mcomp_segment_size(grid),
                                  mcomp_total_nodes(grid) - mcomp_nodes(grid), err) != MCOMP_OK)
         return err_wrap(err, err->code, "cannot load %s", source->name);

@@ -14,6 +14,9 @@ struct larger_file {
     uint64_t end;     /* size of the grid */
 };
 
+/** Returns true if the source is a file that ends with a region directory. */
+bool larger_file_has_directory(struct source *source);
+
 /** If the source is longer than the grid and ends with a region directory, makes it yield the data in the grid's shape.
  *  Otherwise leaves it unchanged. Errors: OUT_OF_RANGE if the data does not fit; DATA_LOSS; those of read(2). */
 MUST_CHECK enum mcomp_status larger_file_fit(struct larger_file *file, struct source *source, struct mcomp *grid,

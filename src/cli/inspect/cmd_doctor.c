@@ -55,6 +55,7 @@ struct doctor {
     const struct config *config;
     struct mcomp *grid;
     bool all_links;                 /* each node probes all others, however many there are */
+    bool has_structures;            /* there is a finding about a dictionary, queue or log */
     struct findings findings;
     struct patient *patients;       /* owned; one for each node, followed by one for each standby that responds */
     struct process_survey survey;
@@ -855,7 +856,9 @@ static bool check_names(struct doctor *doctor, const struct patient *patients, u
 static void take_structure(void *arg, enum structure_grade grade, const char *check, const char *text)
 {
     static const enum grade grades[] = {[STRUCTURE_GRADE_OK] = GRADE_OK, [STRUCTURE_GRADE_HINT] = GRADE_HINT, [STRUCTURE_GRADE_BAD] = GRADE_BAD};
-    find(arg, grades[grade], check, "%s", text);
+    struct doctor *doctor = arg;
+    doctor->has_structures = true;
+    find(doctor, grades[grade], check, "%s", text);
 }
 
 /** Only if all nodes serve their bytes: each question to another one would take until its time-out. */
@@ -872,6 +875,8 @@ static void check_structures(struct doctor *doctor, const struct patient *patien
     for (uint32_t i = 0; i < count; i++)
         refusals[i] = doctor->growth[i].problem[0] ? doctor->growth[i].problem : NULL;
     structure_check(doctor->grid, growth_common_mode(doctor->growth, count), refusals, sees_all_regions, cli_timeout_ms(doctor->cli), take_structure, doctor);
+    if (doctor->has_structures)
+        growth_check_protection(&doctor->findings, doctor->growth, count);
 }
 
 /* ---- the command ---- */

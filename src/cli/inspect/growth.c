@@ -48,6 +48,7 @@ static bool handle_status(const struct query *query, const Mcomp__V1__Response *
         reason = JOINING_NOW;
     *growth = (struct node_growth){.node_count = status->node_count, .is_joining = status->joining};
     text_show(growth->join_text, sizeof growth->join_text, reason, strlen(reason));
+    growth->is_unprotected = status->unprotected_structures;
     if (status->migration)
         copy_migration(growth, status->migration);
     return true;

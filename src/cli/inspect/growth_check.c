@@ -129,6 +129,16 @@ static void check_legacy_clients(struct findings *findings, struct mcomp *grid, 
     findings_add(findings, MCOMP_NO_NODE, GRADE_HINT, "old clients", text);
 }
 
+void growth_check_protection(struct findings *findings, const struct node_growth *nodes, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (!nodes[i].is_unprotected)
+            return;
+    findings_add(findings, MCOMP_NO_NODE, GRADE_HINT, "raw access",
+                 "a write or lock by address can destroy a dictionary, queue or log: set protect_structures = true in "
+                 "mcomp.cfg, and restart the servers one at a time");
+}
+
 void growth_check(struct findings *findings, struct mcomp *grid, const struct node_growth *nodes, uint32_t count,
                   uint32_t timeout_ms)
 {

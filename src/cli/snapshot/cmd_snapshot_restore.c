@@ -291,6 +291,7 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
         return cli_quit(cli, CLI_USAGE, "LEN is missing: write how many bytes from ADDR on go back");
     if (cli_open(cli, 0, &grid) != MCOMP_OK)
         return CLI_FAILED;
+    mcomp_set_protect_structures(grid, false);
     enum cli_exit code = !settings->at.region && settings->at.address == WHOLE ? run_whole(cli, settings, grid) : run_part(cli, settings, grid);
     mcomp_close(grid);
     return code;

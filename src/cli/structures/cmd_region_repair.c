@@ -155,6 +155,7 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     struct mcomp_error error;
     struct repair repair = {.cli = cli, .call = {.grid = grid, .timeout_ms = cli_timeout_ms(cli), .error = &error}};
     struct region_entry entry;
+    mcomp_set_protect_structures(grid, false);
     if (region_read_entry(&repair.call, settings->name, &entry) != MCOMP_OK ||
         region_check_reachable(&repair.call, &entry) != MCOMP_OK ||
         overrun_find(&repair.call, &entry.info, &repair.overrun) != MCOMP_OK)

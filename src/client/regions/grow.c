@@ -113,11 +113,13 @@ static enum mcomp_status finish_grow(const struct region_call *call, const struc
     return is_log ? region_renew_epochs(call, info->address, 1) : MCOMP_OK;
 }
 
-/** Adds a write of a cache's stored length to `txn`. A cache never reports that it is full, so only this makes its
- *  clients notice the new size. The write requires that the directory still has the entry, which a restore may undo. */
-static enum mcomp_status write_cache_length(struct mcomp_txn *txn, const struct mcomp *grid,
-                                            const struct region_entry *entry, const uint8_t encoded[REGION_ENTRY_BYTES],
-                                            const struct stored_length *length)
+/** Adds a write of a structure's stored length to `txn`. Only this makes the clients of a cache notice the new size,
+ * and the node guard the added bytes. The write requires that the directory still has the entry, which a restore may
+ * undo. */
+static enum mcomp_status write_stored_length(struct mcomp_txn *txn, const struct mcomp *grid,
+                                             const struct region_entry *entry,
+                                             const uint8_t encoded[REGION_ENTRY_BYTES],
+                                             const struct stored_length *length)
 {
     enum mcomp_status status =
         mcomp_txn_compare(txn, region_entry_address(mcomp_size(grid), entry->slot), encoded, REGION_ENTRY_BYTES, NULL);
@@ -125,8 +127,8 @@ static enum mcomp_status write_cache_length(struct mcomp_txn *txn, const struct 
                               : status;
 }
 
-/** Updates the entry copy of a structure, so that its new length survives the loss of the directory, and the stored
- *  length of a cache. This is optional: errors are ignored. */
+/** Updates the entry copy of a structure, so that its new length survives the loss of the directory, and its stored
+ *  length. This is optional: errors are ignored. */
 static void update_entry_copy_after_growth(const struct region_call *call, const struct region_entry *entry)
 {
     const struct mcomp_region_info *info = &entry->info;
@@ -143,7 +145,7 @@ static void update_entry_copy_after_growth(const struct region_call *call, const
     region_entry_encode(entry, copy);
     /* it may have migrated by now */
     if (mcomp_txn_compare(txn, info->address, header, DICT_RANGE_FIELDS_BYTES, NULL) == MCOMP_OK &&
-        (!dict.cache || write_cache_length(txn, call->grid, entry, copy, &length) == MCOMP_OK) &&
+        (!stored_length_fits(&dict) || write_stored_length(txn, call->grid, entry, copy, &length) == MCOMP_OK) &&
         mcomp_txn_write(txn, info->address + REGION_ENTRY_COPY_AT, copy, sizeof copy, NULL) == MCOMP_OK)
         (void)!mcomp_txn_commit(txn, call->timeout_ms, NULL, NULL);
     mcomp_txn_end(txn);

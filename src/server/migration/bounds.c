@@ -6,6 +6,7 @@
 #include "core/structures/stored_length.h"
 #include "server/migration/engine.h"
 #include "server/structures/dict_lookup.h"
+#include "server/structures/structure_map.h"
 
 /* ---- on the threads that execute requests ---- */
 
@@ -44,7 +45,10 @@ static enum segment_outcome store_length(const struct dict_lookup *lookup, const
     struct lane_view view;
     if (dict_is_sealed(lookup->header))
         return SEGMENT_MIGRATING;
-    return segment_execute(node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
+    enum segment_outcome outcome =
+        segment_execute(node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
+    structure_map_add(node, lookup->structure->offset, stored.bytes);
+    return outcome;
 }
 
 enum segment_outcome bounds_admit_block(const struct dict_lookup *lookup)

@@ -353,6 +353,16 @@ void name_fetcher_unlock_table(struct name_fetcher *fetcher)
     pthread_mutex_unlock(&fetcher->lock);
 }
 
+bool name_fetcher_find_entry(struct name_fetcher *fetcher, uint64_t address, struct region_entry *entry)
+{
+    LOCK_GUARD(&fetcher->lock);
+    const struct listed_region *region =
+        fetcher->table && !fetcher->is_discarded ? name_table_find_region(fetcher->table, address, address + 1) : NULL;
+    if (region)
+        *entry = region->entry;
+    return region && entry->state == REGION_IN_USE && entry->info.address == address;
+}
+
 bool name_fetcher_is_needed(struct name_fetcher *fetcher)
 {
     if (!fetcher)

@@ -50,6 +50,10 @@ void name_fetcher_unlock_table(struct name_fetcher *fetcher);
  *  last read. */
 const struct name_table *name_fetcher_lock_fallback(struct name_fetcher *fetcher, uint64_t *region_epoch);
 
+/** Copies the entry of the region that started at `address` in the last fetch, for a message. Returns false if there
+ *  was none. */
+bool name_fetcher_find_entry(struct name_fetcher *fetcher, uint64_t address, struct region_entry *entry);
+
 /** Returns false if no table grants rights, and any later one will come from a fetch that has not started yet. Accepts
  *  NULL. */
 bool name_fetcher_is_needed(struct name_fetcher *fetcher);

@@ -12,6 +12,7 @@
 #include "server/request/feed.h"
 #include "server/request/lock_service.h"
 #include "server/request/legacy_guard.h"
+#include "server/structures/structure_map.h"
 #include "storage/segment/changes/journaled.h"
 
 enum execute_result run_restore_begin(const struct executor *executor, const struct wire_request *request,
@@ -74,6 +75,8 @@ enum execute_result run_new_region_epoch(const struct executor *executor, const 
     legacy_guard_stop_direct_reads(node); /* a client renews the epoch just before it creates the placeholder */
     const Mcomp__V1__NewRegionEpoch *range = request->full->new_region_epoch;
     uint64_t offset, length = node_clip_range(node, range->address, range->length, &offset);
+    if (reply->caller->guarded && length >= DICT_BLOCK_BYTES) /* A client that drops a structure zeroes it next. */
+        structure_map_remove(node, offset);
     if (length)
         restore_gate_renew_range(node->gate, offset, length);
     else
@@ -116,6 +119,7 @@ static enum mcomp_status start_serving(const struct node *node, uint32_t writer,
         lock_service_revoke_all(node->locks, writer);
         migration_forget_verdicts(node->migration);
         name_fetcher_discard(node->names);
+        structure_map_scan(node);
         raise_round(node, restore.round);
     }
     enum mcomp_status code = restore_gate_serve(node->gate, id, &manual, &restore, err);

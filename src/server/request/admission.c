@@ -72,6 +72,29 @@ static bool check_legacy(const struct wire_request *request, struct reply *reply
     }
 }
 
+static bool check_structures(const struct wire_request *request, struct reply *reply, struct admission_verdict *verdict)
+{
+    for (;;) {
+        enum segment_outcome outcome =
+            structure_guard_check(&verdict->executor, reply->caller, request, &verdict->refusal);
+        if (outcome == SEGMENT_DONE)
+            return true;
+        if (outcome == SEGMENT_UNDONE)
+            break;
+        /* A Prepare must not wait for a lock, since that could close a deadlock across nodes. */
+        if (outcome != SEGMENT_BUSY && (request->op == WIRE_OP_PREPARE || request->op == WIRE_OP_PREPARE_STEPS)) {
+            (void)err_set(&verdict->refusal, MCOMP_UNAVAILABLE, STRUCTURE_GUARD_BUSY_TEXT);
+            break;
+        }
+        if (try_defer(reply, verdict, outcome))
+            return false;
+    }
+    if (!(server_operations[request->op].flags & OP_CLIENT))
+        return deny(request, reply, verdict, verdict->refusal.code, verdict->refusal.text);
+    verdict->executor.refusal = &verdict->refusal; /* A repeated transaction keeps its recorded result. */
+    return true;
+}
+
 bool admission_check(const struct admission *admission, const struct wire_request *request, struct reply *reply,
                      struct admission_verdict *verdict)
 {
@@ -83,6 +106,8 @@ bool admission_check(const struct admission *admission, const struct wire_reques
     if (is_by_name && !check_names(request, reply, verdict))
         return false;
     if (admission->rules & RULE_DIRECTORY && !verdict->executor.refusal && !check_directory(request, reply, verdict))
+        return false;
+    if (admission->rules & RULE_STRUCTURES && !verdict->executor.refusal && !check_structures(request, reply, verdict))
         return false;
     if (is_by_name)
         verdict->executor.filter =

@@ -13,11 +13,13 @@
 #include "server/names/name_rights.h"
 #include "server/request/execute.h"
 #include "server/request/legacy_guard.h"
+#include "server/request/structure_guard.h"
 
 enum admission_rule {
     RULE_RIGHTS = 1 << 0,    /* Rights by range and by name. */
     RULE_DIRECTORY = 1 << 1, /* See directory_guard.h. */
-    RULE_LEGACY = 1 << 2     /* See legacy_guard.h. */
+    RULE_LEGACY = 1 << 2,    /* See legacy_guard.h. */
+    RULE_STRUCTURES = 1 << 3 /* See structure_guard.h. Selected for each request, by admission_add_rules(). */
 };
 
 /** The admission of one request, or of one batch on a fast path. */
@@ -81,6 +83,13 @@ static inline enum mcomp_status admission_validate(const struct node *node, cons
     if (code != MCOMP_OK || !caller->rights || admission_is_by_name(caller, operation))
         return code;
     return op_check_rights(node, caller->rights, request, err);
+}
+
+/** Selects the rules that depend on a validated request, so that other requests do not pay for them. */
+static ALWAYS_INLINE void admission_add_rules(struct admission *admission, const struct wire_request *request)
+{
+    if (admission->caller->guarded && structure_guard_may_deny(admission->executor->node, request))
+        admission->rules |= RULE_STRUCTURES;
 }
 
 /** The result of admission_check(). It points into itself, so it must not be moved. */
@@ -150,6 +159,19 @@ static ALWAYS_INLINE bool admission_allows(struct admission *admission, enum adm
     if (pending & RULE_DIRECTORY && (access == ACCESS_READ_BYTES || !directory_guard_is_near(node, end)))
         pending ^= RULE_DIRECTORY;
     return !pending;
+}
+
+/** Like admission_allows(), for a Read or Write at this offset of the segment. */
+static ALWAYS_INLINE bool admission_allows_plain(struct admission *admission, const struct request *request,
+                                                 uint64_t offset)
+{
+    const struct wire_request *message = &request->message;
+    if (message->op == WIRE_OP_READ)
+        return admission_allows(admission, ACCESS_READ_BYTES, message->address, message->length);
+    if (admission->caller->guarded && structure_map_may_overlap(admission->caller->guarded, offset, message->length) &&
+        (request->id_bytes || !message->region_epoch))
+        return false;
+    return admission_allows(admission, ACCESS_WRITE_BYTES, message->address, message->length);
 }
 
 #endif

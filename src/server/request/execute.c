@@ -353,8 +353,11 @@ enum execute_result execute(const struct executor *executor, const struct wire_r
     uint64_t payload = operation->payload(request);
     uint8_t *begin = reply->at;
     bool may_reply = true;
+    admission_add_rules(&admission, request);
     enum execute_result executed = admission.rules ? run_checked(&admission, request, payload, reply)
                                                    : run_operation(executor, request, payload, reply);
+    if (!reply->caller->guarded && node->structure_map && executed == EXECUTED_DONE && reply->status == MCOMP_OK)
+        structure_guard_track_writes(node, request);
     if (__builtin_expect(node->journal != NULL, 0)) {
         reply->needs_disk = rights_use_patterns() && changes_owners(node, request);
         reply->position = reply->needs_disk ? UINT64_MAX : journal_position_of(node, request, reply);
@@ -458,7 +461,7 @@ unsigned execute_short(const struct executor *executor, const struct request *re
         if (!request->id_bytes && has_stale_region_epoch(node, caller, message))
             break;
         bool is_read = message->op == WIRE_OP_READ;
-        if (!admission_allows(&admission, is_read ? ACCESS_READ_BYTES : ACCESS_WRITE_BYTES, message->address, length))
+        if (!admission_allows_plain(&admission, request, offset))
             break;
         uint8_t *data = put_reply_header(request, out);
         if ((is_read ? segment_read(node->segment, offset, length, data, false)

@@ -17,6 +17,7 @@
 #include "server/names/region_service.h"
 #include "server/recovery/lost_memory.h"
 #include "server/replication/partner_version.h"
+#include "server/request/structure_guard.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/changes/journaled.h"
 
@@ -324,6 +325,16 @@ static enum mcomp_status find_word(const struct executor *executor, const struct
     return lock_resolve_name(locks->cells, executor, caller, request, &args->address, err);
 }
 
+/** Refuses a new lock inside a structure. The caller holds the mutex. */
+static enum mcomp_status check_new_lock(const struct executor *executor, const struct caller *caller,
+                                        const struct lockmgr_request *args, struct err *err)
+{
+    const struct node *node = executor->node;
+    if (!node->structure_map || lockmgr_has_ticket(node->locks->owners, &args->id, args->ticket, args->address))
+        return MCOMP_OK;
+    return structure_guard_check_lock(executor, caller, args->address, err);
+}
+
 enum execute_result run_take(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
     struct lock_service *locks = executor->node->locks;
@@ -346,7 +357,8 @@ enum execute_result run_take(const struct executor *executor, const struct wire_
     uint64_t now_ns = clock_mono_ns();
     struct err err;
     acquire_service(locks, executor->writer);
-    if (find_word(executor, caller, request, &args, &err) != MCOMP_OK) {
+    if (find_word(executor, caller, request, &args, &err) != MCOMP_OK ||
+        check_new_lock(executor, caller, &args, &err) != MCOMP_OK) {
         release_service(locks);
         return reply_fail(executor->node, request, reply, err.code, err.text);
     }

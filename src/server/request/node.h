@@ -15,6 +15,7 @@ struct journal_writer;
 struct migration_shared;
 struct region_service;
 struct name_fetcher;
+struct structure_map;
 struct structure_table;
 struct waiting;
 
@@ -45,6 +46,7 @@ struct node {
     struct buffers *buffers;
     struct waiting *waiting;
     struct structure_table *structures;   /* NULL if structures are not tracked. */
+    struct structure_map *structure_map;  /* NULL without protect_structures. */
     struct migration_shared *migration;   /* NULL if structures never migrate. */
     struct region_service *regions;       /* NULL on nodes that do not hold the region directory. */
     struct name_fetcher *names;           /* Keeps the name table. */

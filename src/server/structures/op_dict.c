@@ -26,6 +26,7 @@
 #include "server/structures/long_value/long_value_step.h"
 #include "server/structures/structure_clock.h"
 #include "server/structures/structure_count.h"
+#include "server/structures/structure_map.h"
 
 #define SCAN_BYTES (48u << 10) /* A DictScan stops after this many bytes of matching entries. */
 #define SCAN_RUNS 4096u        /* Maximum runs of hash table slots that one DictScan visits. */
@@ -321,6 +322,8 @@ enum execute_result run_open_part(const struct executor *executor, const struct 
     if ((open->count || open->maintenance) && dict_reader_must_wait(executor->node, &structure, reply))
         return EXECUTED_WAIT;
     enum segment_outcome outcome = open_or_create(executor, &structure, open, reply->caller, &dict, &err);
+    if (outcome == SEGMENT_DONE)
+        structure_map_add(executor->node, structure.offset, structure.length);
     /* A legacy client gets this error also if the id differs: after NOT_FOUND, it would advise dropping the region. */
     if (hash_range_is_set(dict.range) && !reply->caller->supports_growth && !DEFECT(LEGACY_OPENS_SPLIT_PART))
         return reply_fail(executor->node, request, reply, MCOMP_FAILED_PRECONDITION, REGION_NEEDS_NEWER_TEXT);

@@ -149,6 +149,11 @@ bool structure_table_begin_sweep(struct structure_table *table)
     return true;
 }
 
+bool structure_table_has(struct structure_table *table, uint64_t id, uint64_t offset)
+{
+    return id && find_slot(table, id, offset, id);
+}
+
 bool structure_table_get(struct structure_table *table, uint32_t index, struct structure_record *record)
 {
     struct slot *slot = &table->slots[index];

@@ -48,6 +48,9 @@ uint32_t structure_table_reserve_pieces(struct structure_table *table, uint64_t 
  *  NULL. */
 bool structure_table_begin_sweep(struct structure_table *table);
 
+/** Returns true if the structure is registered. */
+bool structure_table_has(struct structure_table *table, uint64_t id, uint64_t offset);
+
 /** Copies the entry at `index`, which is below STRUCTURES_MAX. Returns false if it is unused. */
 bool structure_table_get(struct structure_table *table, uint32_t index, struct structure_record *record);
 

@@ -116,7 +116,7 @@ class Player:
         while True:
             request_id, message = self.pending.pop(0) if self.pending else self.connection.receive()
             self.play.go_on()
-            for about_program in ("program", "library", "processId"):  # clients may say what they like
+            for about_program in ("program", "library", "processId", "protectStructures"):  # clients may say what they like
                 message.get("hello", {}).pop(about_program, None)
             wrong = self.play.lanes.on_request(self.node, message)
             if wrong:

@@ -33,6 +33,7 @@ export interface Context extends Shape {
     readonly epochs: Epochs;
     /** Writes are sent again, too, when a connection is lost. */
     readonly retryWrites: boolean;
+    readonly protectStructures: boolean;
     /** Values that would come back changed are refused instead of converted. */
     readonly strictValues: boolean;
     /** Calls under way, which the end of the grid ends. */

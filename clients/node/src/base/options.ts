@@ -14,6 +14,7 @@ const CONNECT = [
     "clientName",
     "sameMemory",
     "retryWrites",
+    "protectStructures",
     "strictValues",
     "ca",
     "cert",

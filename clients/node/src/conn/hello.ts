@@ -25,6 +25,7 @@ export function encodeHello(context: Context, node: number | undefined, unixKey 
         ...self,
         takesFarewell: true,
         supportsGrowth: true,
+        protectStructures: context.protectStructures,
         unixKey,
         ...(isKnown && ours),
     };

@@ -623,7 +623,7 @@ export class Regions {
     private async renewEpochs(from: bigint, to: bigint): Promise<void> {
         const k = this.context.segmentSize;
         for (let node = from / k; from < to && node <= (to - 1n) / k; node++)
-            await this.grid.renewEpoch(Number(node), this.options);
+            await this.grid.renewEpoch(Number(node), this.options, {address: from, length: to - from});
     }
 
     // ---- scanning for data ----

@@ -81,6 +81,8 @@ class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
     ``retry_writes``: :meth:`write` and :meth:`multi` send again what was not answered when a connection is lost. What others wrote there in the meantime is
     then overwritten, so use it for bytes that only you write. :meth:`write_atomic` needs no such option.
 
+    ``protect_structures``: pass False to allow writes by address inside dictionaries, queues and logs, in a grid that protects them.
+
     ``strict_values``: refuse values with keys that JSON would turn into strings, or with more than 512 levels of nesting.
 
     ``wait``: with a connection string, how long to wait here for a grid that is down, by default ``timeout``.
@@ -99,10 +101,11 @@ class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
     def __init__(self, config: ConfigSource = None, *, timeout: Duration | None = None, connect_timeout: Duration | None = None,
                  max_sessions: int = SESSIONS_MAX, client_name: str | None = None, ca: File = None, cert: File = None, key: File = None,
                  same_memory: bool = False, retry_writes: bool = False, hooks: Iterable[Hook] = (), strict_values: bool = False,
-                 wait: Duration | None = None) -> None:
+                 wait: Duration | None = None, protect_structures: bool = True) -> None:
         if max_sessions < 1:
             raise InvalidArgument(f"max_sessions {max_sessions} is less than 1")
-        self._options = Options(config, timeout, connect_timeout, client_name, (ca, cert, key), same_memory, retry_writes, hooks, strict_values, wait)
+        self._options = Options(config, timeout, connect_timeout, client_name, (ca, cert, key), same_memory, retry_writes, hooks, strict_values, wait,
+                                protect_structures)
         self.config = self._options.config  #: name, size, nodes
         self._max_sessions = max_sessions
         self._begin()

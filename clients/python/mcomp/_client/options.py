@@ -59,6 +59,7 @@ class Options:
         grid_hooks: Iterable[Hook] = (),
         strict_values: bool = False,
         wait: Duration | None = None,
+        protect_structures: bool = True,
     ) -> None:
         url = find_url(config)
         if url is not None:
@@ -87,6 +88,7 @@ class Options:
         self.hellos: dict[int, NodeHello] = {}
         self.first_memory: dict[int, int] | None = {} if same_memory else None
         self.retry_writes, self.strict_values = retry_writes, strict_values
+        self.protect_structures = bool(protect_structures)
         self.warnings: set[str] = set()  # those already reported
         self.origin = os.urandom(16)  # identifies the Grid object, and all copies of it, across processes
         self.end = DirectoryGuard(self.config) if self.config.segment_size else None
@@ -104,7 +106,7 @@ class Options:
         return {name: value for name, value in vars(self).items() if name not in ("hooks", "locator")}
 
     def __setstate__(self, state: dict[str, Any]) -> None:
-        vars(self).update(state)
+        vars(self).update({"protect_structures": True, **state})  # pickles of earlier versions lack the option
         self.hooks = tuple(hooks)
         self.locator = Locator(self.config, self.identity, self.connect_timeout)
 
@@ -137,7 +139,7 @@ class Options:
         """Creates an engine with these options."""
         engine = Engine(self.config, watcher, self.connect_timeout, self.client_name, turns, self.identity)
         engine.locator, engine.region_epochs = self.locator, self.region_epochs
-        engine.program = self.program
+        engine.program, engine.protect_structures = self.program, self.protect_structures
         engine.hellos, engine.first_memory, engine.retry_writes, engine.hooks = (
             self.hellos,
             self.first_memory,

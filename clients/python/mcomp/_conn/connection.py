@@ -327,6 +327,7 @@ class Connection(Receiver):
             hello.grid, hello.segment_size, hello.nodes, hello.node_plus_one = config.grid, config.segment_size, config.nodes, self.node + 1
         hello.program, hello.library, hello.process_id = self.engine.program, f"python-mcomp/{VERSION}", os.getpid()
         hello.takes_farewell, hello.supports_growth, hello.unix_key = True, True, unix_key
+        hello.protect_structures = self.engine.protect_structures
         if self.engine.end is not None and self.engine.end.is_claimed:
             hello.end_use = END_USE_OWN
         self.rest = [memoryview(wire.frame(request))]

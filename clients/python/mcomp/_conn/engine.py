@@ -67,6 +67,7 @@ class Engine:
         self.region_epochs: dict[int, int] = {}  # of each node, as last told (_epochs.py); 0: it is older, and has none
         self.first_memory: dict[int, int] | None = None  # id of the memory that each node had when it was first reached; None: another will do
         self.retry_writes = False
+        self.protect_structures = True
         self.end: DirectoryGuard | None = None  # of the grid; None: this is not known yet
         self.hooks: tuple[Hook, ...] = ()
         self.dirty: list[Connection] = []

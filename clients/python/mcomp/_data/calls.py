@@ -350,11 +350,11 @@ def status(config: Config, node: int) -> Call[NodeStatus]:
     return _ask(config, node, wire.STATUS, lambda op: NodeStatus.of(result(op), op.round_trip))
 
 
-def new_region_epoch(config: Config, node: int) -> Call[None]:
-    """Its bytes may belong to other regions from now on."""
+def new_region_epoch(config: Config, node: int, address: int = 0, length: int = 0) -> Call[None]:
+    """The node's bytes in this range, or all of them, may belong to other regions from now on."""
     def take(op: Op) -> None:
         op.engine.region_epochs[node] = result(op).region_epoch
-    return _ask(config, node, wire.NEW_REGION_EPOCH, take)
+    return _ask(config, node, wire.NEW_REGION_EPOCH, take, {"address": address, "length": length})
 
 
 def prepared(config: Config, node: int) -> Call[list[PreparedTransaction]]:

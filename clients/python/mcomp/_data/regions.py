@@ -481,7 +481,7 @@ def advance_epochs(config: Config, begin: int, end: int) -> Steps[None]:
     range."""
     for node, _, _ in config.by_node(begin, end - begin):
         try:
-            yield new_region_epoch(config, node)
+            yield new_region_epoch(config, node, begin, end - begin)
         except Error as error:
             if error.status is not Status.UNIMPLEMENTED:  # older servers have no epochs
                 raise

@@ -1,0 +1,21 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mcomp
+
+import (
+	"errors"
+	"testing"
+)
+
+func TestProtectedStructures(t *testing.T) {
+	s, g := serveWith(t, `{"nodes": 1, "segment_size": "16MiB", "protect_structures": true}`)
+	ctx := patient(t)
+	check(t, g.Dict("d").Put(ctx, "a", 1))
+	err := g.Write(ctx, 0, []byte("hello"))
+	if fail := new(Error); !errors.As(err, &fail) || fail.Status != FailedPrecondition || !fail.Unchanged() {
+		t.Errorf("a write into a dictionary returned %v", err)
+	}
+	unprotected := open(t, s.Config)
+	unprotected.config.UnprotectStructures = true
+	check(t, unprotected.Write(ctx, 0, []byte("hello")))
+}

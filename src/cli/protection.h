@@ -1,0 +1,21 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Support for the setting protect_structures, in commands that change bytes by address. */
+#ifndef CLI_PROTECTION_H
+#define CLI_PROTECTION_H
+
+#include "cli/cli.h"
+
+/** The option --force of a command that changes bytes by address. Its settings need the member `bool force`. */
+#define PROTECTION_FORCE_OPTION(settings) \
+    {.name = "force",                     \
+     .kind = ARG_FLAG,                    \
+     .offset = offsetof(settings, force), \
+     .help = "allow addresses inside a dictionary, queue, log or\nthe region directory, which may destroy it"}
+
+/** Checks a range before it is written in many pieces, so that a refusal changes nothing. `length` is UINT64_MAX if it
+ *  is unknown. Sets *is_plain, unless that is NULL, to whether the range is known to have no structure.
+ *  Returns false after reporting a refusal. */
+MUST_CHECK bool protection_check_range(const struct cli *cli, struct mcomp *grid, uint64_t address, uint64_t length,
+                                       bool *is_plain);
+
+#endif
