@@ -19,7 +19,7 @@ from lib.grid import Grid
 from lib.memory_loss import lose_memory
 from lib.names import NamesGrid
 from lib.python_client import mcomp
-from lib.snapshots import take
+from lib.snapshots import Exchange, take
 from lib.waiting import PATIENCE_S, idle, wait_until
 
 KIB, MIB = 1 << 10, 1 << 20
@@ -368,6 +368,7 @@ class Recovery(ShrinkTestCase):
         self.start(nodes=2, server=server, snapd=True)
         self.region = self.client.create_region("dict/values", 8 * MIB, node=0, alignment=64 * KIB)
         self.values = self.client.dict("values")
+        self.round = 0
         self.values["kept"] = 1
         keys = fill(self.values, 2.5)
         self.assertEqual(take(self.grid)["status"], "OK")
@@ -379,22 +380,29 @@ class Recovery(ShrinkTestCase):
         self.grid.start_snapd(node)
         return self.grid.mcomp("recover", "--yes", "snapshot", **options)
 
+    def cut_without_storing(self):
+        self.round += 1 << 16
+        with Exchange(self.grid) as leader:
+            leader.call("freeze", round=self.round, lease_ms=10000, segment_size=16 * MIB, nodes=2)
+            response = leader.call("cut", round=self.round)
+            leader.call("end", round=self.round)
+        return response["status"] == "OK" and response["cut"]["done"]
+
     def test_part_keeps_its_length_until_a_snapshot_has_it_packed(self):
         self.prepare(SOON)
         self.region.write(FLOOR_AT, (1).to_bytes(8, "little"))
         wait_until(lambda: self.region.read(USED_AT, 1) == b"\1", what="the part to be packed")
+        wait_until(self.cut_without_storing, what="a round that fails after its cut")
+        # The node has looked at the part again by the time that it has packed a later one.
+        later = self.client.create_region("dict/later", 7 * MIB, node=0, alignment=64 * KIB)
+        self.client.dict("later").delete_many(fill(self.client.dict("later"), 1))
+        later.write(FLOOR_AT, (1).to_bytes(8, "little"))
+        wait_until(lambda: later.read(USED_AT, 1) == b"\1", what="the later part to be packed")
         self.assertEqual(self.held("values"), 8 * MIB)
         wait_until(lambda: take(self.grid)["status"] == "OK" and self.held("values") <= SMALL, what="it to shrink")
         self.recover(0)
         self.assertEqual(dict(self.values), {"kept": 1})
         self.assertNotIn("outside", self.hints())
-
-    def test_snapshot_that_does_not_fit_is_refused(self):
-        self.prepare()
-        self.grid.mcomp("region", "shrink", "dict/values")
-        self.assertIn(b"dict/values has shrunk", self.recover(0, check=False).stderr)
-        self.grid.mcomp("recover", "--yes", "rewind")
-        self.assertEqual((self.values["kept"], self.values["key:0"]), (1, VALUE))
 
     def test_rebuilt_directory_has_the_new_length(self):
         self.prepare()

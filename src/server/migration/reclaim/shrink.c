@@ -7,7 +7,10 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/units.h"
+#include "core/snapshot/number.h"
 #include "core/structures/dict_layout.h"
+#include "mcomp_recover.h"
+#include "server/migration/peers.h"
 #include "server/migration/reclaim/gaps.h"
 #include "server/migration/reclaim/pack.h"
 #include "server/migration/reclaim/resize.h"
@@ -31,8 +34,8 @@ static const struct shrink_rule tight_rule = {82, 2, 75};   /* from 60 % to 80 %
 /** A part that all surveys since some time have found sparse. */
 struct sparse_part {
     uint64_t id, offset, since_ns;
-    bool is_packed;      /* it only waits for a snapshot */
-    uint32_t packed_cut; /* segment_last_cut() when it was packed */
+    bool is_packed;        /* it only waits for a snapshot */
+    uint32_t packed_round; /* segment_max_round() when it was packed */
 };
 
 struct sparse_list {
@@ -47,6 +50,8 @@ struct shrinker {
     /* The current round: */
     const struct shrink_rule *rule; /* NULL if there is none */
     struct reclaim_request request; /* its ticket is 0 unless the round was requested */
+    bool has_asked_leader;
+    uint32_t stored_round; /* with has_asked_leader: the round of its newest snapshot, or 0 */
     uint64_t next_address;
     struct migration_part part;
     struct pack *pack; /* owned; NULL unless `part` is being packed */
@@ -103,18 +108,34 @@ static struct sparse_part *find_sparse(struct sparse_list *list, const struct mi
     return NULL;
 }
 
-/** Returns true unless the newest snapshot may have the part as it was before it was packed. A recovery of this node
- *  alone could not fit that into a shorter region. */
-static bool is_in_snapshot(const struct node *node, const struct sparse_part *sparse)
+/** Returns true if a round has cut this node since the part was packed. That round may have failed later. */
+static bool was_cut(const struct node *node, const struct sparse_part *sparse)
 {
     bool is_capturing;
-    uint32_t cut = segment_last_cut(node->segment, &is_capturing);
-    return segment_max_round(node->segment) == 0 || cut - sparse->packed_cut > (is_capturing ? 1u : 0u);
+    return segment_last_cut(node->segment, &is_capturing) > sparse->packed_round;
+}
+
+/** Returns true if the leader of the last round has stored a snapshot in which the part is packed. With an earlier one,
+ *  a recovery of this node would need the memory back. */
+static bool is_in_snapshot(struct shrinker *shrinker, const struct sparse_part *sparse)
+{
+    struct migration_context *context = shrinker->context;
+    struct mcomp_recovery report;
+    bool is_capturing;
+    uint32_t leader = round_leader(segment_last_cut(context->node->segment, &is_capturing));
+    if (!shrinker->has_asked_leader) {
+        bool has_report =
+            leader < context->node_count && peers_probe(context, leader * context->node->size) == MCOMP_OK &&
+            mcomp_node_recovery(context->call.grid, leader, 1, &report, context->call.timeout_ms, NULL) == MCOMP_OK;
+        shrinker->stored_round = has_report ? report.saved_round : 0;
+        shrinker->has_asked_leader = true;
+    }
+    return shrinker->stored_round > sparse->packed_round;
 }
 
 static bool is_due(const struct node *node, const struct sparse_part *sparse)
 {
-    return sparse->is_packed ? is_in_snapshot(node, sparse)
+    return sparse->is_packed ? was_cut(node, sparse)
                              : clock_mono_ns() - sparse->since_ns >= node->config->server.shrink_after_ns;
 }
 
@@ -164,6 +185,7 @@ static void start_round(struct shrinker *shrinker, const struct shrink_rule *rul
     pack_close(shrinker->pack);
     shrinker->pack = NULL;
     shrinker->rule = rule;
+    shrinker->has_asked_leader = false;
     shrinker->next_address = 0;
 }
 
@@ -217,7 +239,7 @@ static enum mcomp_status trim_part(struct shrinker *shrinker)
 static enum mcomp_status continue_packing(struct shrinker *shrinker)
 {
     struct migration_context *context = shrinker->context;
-    bool is_done, is_capturing;
+    bool is_done;
     pacer_start(&context->pacer);
     enum mcomp_status status = pack_slice(context, shrinker->pack, &is_done);
     if (status == MCOMP_OK && !is_done) {
@@ -230,8 +252,8 @@ static enum mcomp_status continue_packing(struct shrinker *shrinker)
     if (status != MCOMP_OK)
         return status;
     if (sparse && !shrinker->request.ticket) {
-        sparse->packed_cut = segment_last_cut(context->node->segment, &is_capturing);
-        sparse->is_packed = !is_in_snapshot(context->node, sparse);
+        sparse->packed_round = segment_max_round(context->node->segment);
+        sparse->is_packed = sparse->packed_round != 0;
         if (sparse->is_packed)
             return MCOMP_OK;
     }
@@ -254,6 +276,8 @@ static bool select_part(struct shrinker *shrinker, bool *is_packed)
             !is_worth_shrinking(context, part, shrinker->rule))
             continue;
         *is_packed = !is_requested && sparse->is_packed;
+        if (*is_packed && !is_in_snapshot(shrinker, sparse))
+            continue;
         if (sparse) /* If the part stays sparse, the next attempt waits for the whole delay. */
             *sparse = (struct sparse_part){.id = sparse->id, .offset = sparse->offset, .since_ns = clock_mono_ns()};
         shrinker->next_address = entry->info.address + 1;
