@@ -475,18 +475,44 @@ static enum cli_exit recover_from_journals(struct grid_state *state)
         (void)poll(NULL, 0, POLL_INTERVAL_MS);
         query_nodes(state);
     } while (state->serving < expected && clock_mono_ns() < end_ns);
+    enum cli_exit code = state->serving < expected ? CLI_UNREACHABLE : CLI_DONE;
     if (state->cli->json)
-        return cli_json_done(state->cli, output_json(state_json(state)));
+        return cli_json_done(state->cli, output_json(state_json(state))) == CLI_DONE ? code : CLI_FAILED;
     printf("%s: %" PRIu32 " of %" PRIu32 " nodes serve\n",
            state->serving < expected ? "nodes are still reading their journals" : "done", state->serving, state->count);
-    return CLI_DONE;
+    return code;
+}
+
+/** Has the coordinator restore its snapshot. If that proves to be damaged, and another process has a copy of the same
+ *  snapshot, continues with that one. An older snapshot would lose more than the user has agreed to. */
+static enum mcomp_status order_recovery(struct grid_state *state, unsigned choice, uint32_t *coordinator,
+                                        struct mcomp_error *error)
+{
+    uint32_t timeout_ms = cli_other_timeout_ms(state->cli, CLI_TIMEOUT_DEFAULT_MS);
+    for (uint32_t copies = 2 * state->count;; copies--) {
+        const struct mcomp_recovery *now = &state->nodes[*coordinator].recovery, before = *now;
+        enum mcomp_status status =
+            mcomp_node_recover(state->grid, *coordinator, (enum mcomp_recover_choice)choice,
+                               choice == MCOMP_RECOVER_EMPTY ? 0 : before.saved_file, timeout_ms, error);
+        if (status == MCOMP_OK)
+            status = wait_for_recovery(state, *coordinator, error);
+        query_nodes(state);
+        bool was_rejected =
+            state->nodes[*coordinator].health != NODE_UNREACHABLE &&
+            (now->saved_file != before.saved_file || strcmp(now->saved_problem, before.saved_problem) != 0);
+        if (status == MCOMP_OK || choice == MCOMP_RECOVER_EMPTY || !was_rejected || copies == 1 || !state->lost ||
+            state->snapshot_node == state->count ||
+            state->nodes[state->snapshot_node].recovery.saved_round != before.saved_round)
+            return status;
+        *coordinator = state->snapshot_node;
+        cli_message(state->cli, "warning: trying the copy of node %" PRIu32 ", because %s", *coordinator, error->text);
+    }
 }
 
 static enum cli_exit run_recovery(struct grid_state *state, unsigned choice)
 {
     struct mcomp_error error;
     uint32_t coordinator = state->snapshot_node;
-    uint64_t file = 0;
     if (choice == MCOMP_RECOVER_JOURNAL)
         return recover_from_journals(state);
     if (choice == MCOMP_RECOVER_EMPTY && state->nodes[mcomp_nodes(state->grid) - 1].health == NODE_LOST)
@@ -494,19 +520,13 @@ static enum cli_exit run_recovery(struct grid_state *state, unsigned choice)
     else if (choice == MCOMP_RECOVER_EMPTY)
         for (coordinator = 0; state->nodes[coordinator].health != NODE_LOST;)
             coordinator++;
-    else if (coordinator < state->count)
-        file = state->nodes[coordinator].recovery.saved_file;
     if (coordinator == state->count)
         return cli_quit(
             state->cli, CLI_FAILED,
             "no node has a usable snapshot: 'mcomp snapshot restore FILE' restores any intact file, and 'mcomp recover "
             "empty' lets the nodes start with zeros");
-    uint32_t timeout_ms = cli_other_timeout_ms(state->cli, CLI_TIMEOUT_DEFAULT_MS);
-    if (mcomp_node_recover(state->grid, coordinator, (enum mcomp_recover_choice)choice, file, timeout_ms, &error) !=
-            MCOMP_OK ||
-        wait_for_recovery(state, coordinator, &error) != MCOMP_OK)
+    if (order_recovery(state, choice, &coordinator, &error) != MCOMP_OK)
         return cli_fail(state->cli, &error, false);
-    query_nodes(state);
     const char *report = state->nodes[coordinator].recovery.doing;
     if (state->nodes[coordinator].health == NODE_SERVING &&
         strncmp(report, RESTORE_WARNING_PREFIX, strlen(RESTORE_WARNING_PREFIX)) == 0)
@@ -570,10 +590,13 @@ static enum cli_exit recover_council(struct grid_state *state, bool is_confirmed
 }
 
 /** Reports the state of a grid in which no node's data is to be replaced. */
-static enum cli_exit report_state(const struct grid_state *state)
+static enum cli_exit report_state(const struct grid_state *state, unsigned choice)
 {
     enum cli_exit code =
         (state->council.problem[0] || state->council.missing[0]) && state->unreachable ? CLI_FAILED : CLI_DONE;
+    /* A node that does not answer may be the one to recover. */
+    if (code == CLI_DONE && state->unreachable && choice != CHOICE_COUNCIL)
+        code = CLI_UNREACHABLE;
     if (state->cli->json)
         return cli_json_done(state->cli, output_json(state_json(state))) == CLI_DONE ? code : CLI_FAILED;
     if (state->unreachable || state->lost)
@@ -586,8 +609,10 @@ static enum cli_exit report_state(const struct grid_state *state)
         printf("run 'mcomp recover' to choose how the lost nodes continue\n");
     else if (state->council.problem[0] && state->unreachable)
         printf("start or replace the missing members, and run this command again\n");
-    else if (state->has_recovered_council)
+    else if (state->has_recovered_council && code == CLI_DONE)
         printf("done: %" PRIu32 " of %" PRIu32 " nodes serve\n", state->serving, state->count);
+    else if (code != CLI_DONE)
+        printf("start the nodes that do not answer, and run this command again\n");
     else
         printf("no node that answers has lost its memory: there is nothing to recover\n");
     return code;
@@ -612,7 +637,7 @@ static enum cli_exit choose_and_recover(struct grid_state *state, const struct r
     state->count = mcomp_total_nodes(state->grid);
     query_nodes(state);
     if (state->lost == 0 || choice == CHOICE_COUNCIL)
-        return report_state(state);
+        return report_state(state, choice);
     count_changes(state);
     if (!cli->json) {
         explain_state(state);
