@@ -3,6 +3,10 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define PLANS_MAX 8u /* attempts while clients keep taking the planned memory */
 
 struct live_grid {
     const struct restore_plan *plan;
@@ -54,6 +58,12 @@ static enum mcomp_status read_words(void *self, uint64_t address, uint64_t strid
     return read_ranges(self, ranges, count, err);
 }
 
+static enum mcomp_status find_used(void *self, uint64_t from, uint64_t to, uint64_t *at, struct err *err)
+{
+    const struct live_grid *live = self;
+    return live->plan->relocator->find_used(live->plan, from, to, at, err);
+}
+
 /** Fetches a surviving node's name table, and records its state. */
 static enum mcomp_status load_table(const struct restore_plan *plan, uint32_t node, struct name_tables *tables,
                                     struct err *err)
@@ -92,7 +102,8 @@ static enum mcomp_status adjust_with_tables(const struct restore_plan *plan, str
     return status;
 }
 
-enum mcomp_status live_grid_adjust_image(const struct restore_plan *plan, struct image *image, struct err *err)
+static enum mcomp_status plan_placement(const struct restore_plan *plan, struct image *image,
+                                        struct placement_changes *changes, struct err *err)
 {
     struct live_grid live = {.plan = plan};
     const struct placement_input input = {
@@ -101,11 +112,14 @@ enum mcomp_status live_grid_adjust_image(const struct restore_plan *plan, struct
                  .segment_bytes = mcomp_segment_size(plan->grid),
                  .atomic_bytes = mcomp_max_message(plan->grid),
                  .read = read_bytes,
+                 .find_used = find_used,
                  .self = &live},
         .read_words = read_words,
         .nodes = plan->nodes,
         .lost = plan->only,
         .rights = plan->rights,
+        .uses_added_nodes = plan->uses_added_nodes,
+        .changes = changes,
     };
     if (plan->load_table)
         return adjust_with_tables(plan, input, image, err);
@@ -121,5 +135,32 @@ enum mcomp_status live_grid_adjust_image(const struct restore_plan *plan, struct
                  "queues and logs that have migrated since the snapshot",
                  live.node);
     overlay_free(&image->overlay);
+    changes->count = 0;
     return MCOMP_OK;
+}
+
+enum mcomp_status live_grid_adjust_image(const struct restore_plan *plan, struct image *image, struct err *err)
+{
+    size_t reported = strlen(image->problem);
+    bool has_reclaimed = false;
+    for (uint32_t plans = 1;; plans++) {
+        struct placement_changes changes = {0};
+        enum mcomp_status status = plan_placement(plan, image, &changes, err);
+        /* A file that proves to be damaged must leave nothing on the surviving nodes. */
+        if (status == MCOMP_OK && changes.count && plan->reader) {
+            status = restore_verify(plan, err);
+            image->file_is_damaged |= status == MCOMP_DATA_LOSS;
+        }
+        if (status == MCOMP_OK && changes.count)
+            status = plan->relocator->apply(plan, image, &changes, err);
+        free(changes.items);
+        if (changes.missing_bytes && !has_reclaimed) {
+            plan->relocator->reclaim(plan, changes.missing_bytes);
+            has_reclaimed = true;
+        } else if (status != MCOMP_ABORTED || plans >= PLANS_MAX) {
+            return status;
+        }
+        overlay_free(&image->overlay);
+        image->problem[reported] = 0;
+    }
 }

@@ -7,11 +7,10 @@
 #include <string.h>
 
 #include "core/regions/entry_copy.h"
-#include "core/structures/shrink_record.h"
+#include "core/structures/dict_pin.h"
 #include "core/structures/stored_length.h"
 
 #define FIRST_CAPACITY 16u
-#define MIGRATION_PREFIX "migration/"
 
 void placement_report(const struct placement *placement, const char *format, ...)
 {
@@ -23,6 +22,18 @@ void placement_report(const struct placement *placement, const char *format, ...
     va_end(args);
     if (!strstr(placement->problem, sentence))
         (void)!snprintf(placement->problem + length, ERR_TEXT_BYTES - length, "%s%s", length ? "; " : "", sentence);
+}
+
+enum mcomp_status placement_add_change(const struct placement *placement, const struct region_entry *before,
+                                       const struct region_entry *after, struct err *err)
+{
+    struct placement_changes *changes = placement->input->changes;
+    struct entry_change *larger = realloc(changes->items, (changes->count + 1) * sizeof *larger);
+    if (!larger)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the list of structures");
+    changes->items = larger;
+    changes->items[changes->count++] = (struct entry_change){*before, *after};
+    return MCOMP_OK;
 }
 
 bool part_get_base_name(const struct region_entry *entry, uint64_t segment_bytes,
@@ -40,7 +51,8 @@ bool part_get_base_name(const struct region_entry *entry, uint64_t segment_bytes
 
 bool part_is_migration_entry(const struct region_entry *entry)
 {
-    return entry->is_protected && strncmp(entry->info.name, MIGRATION_PREFIX, sizeof MIGRATION_PREFIX - 1) == 0;
+    return entry->is_protected &&
+           strncmp(entry->info.name, PART_MIGRATION_PREFIX, sizeof PART_MIGRATION_PREFIX - 1) == 0;
 }
 
 enum mcomp_status part_read(const struct region_source *source, const struct region_directory *directory,
@@ -56,6 +68,7 @@ enum mcomp_status part_read(const struct region_source *source, const struct reg
     if (!*found)
         return status;
     memcpy(part->header, page, sizeof part->header);
+    part->is_pinned = dict_is_pinned(&part->dict, page);
     part->has_copy = part->dict.first >= sizeof page &&
                      region_entry_decode(page + REGION_ENTRY_COPY_AT, region_directory_start(directory), &part->entry,
                                          &ignored) == MCOMP_OK &&

@@ -5,7 +5,11 @@
 #define RESTORE_PARTS_H
 
 #include "core/structures/dict.h"
+#include "core/structures/shrink_record.h"
 #include "restore/placement.h"
+
+#define PART_MIGRATION_PREFIX "migration/"
+#define PART_EMPTY_BYTES_MIN (UINT64_C(256) << 10) /* least length of a part that starts empty */
 
 /** One region of a structure, with a valid header. */
 struct part {
@@ -15,6 +19,7 @@ struct part {
     struct dict dict;
     struct hash_range keys; /* the keys that the part owns, even if it has no explicit range; unset if unknown */
     bool has_copy;          /* its first page has an entry copy that names its address */
+    bool is_pinned;         /* see core/structures/dict_pin.h */
     bool has_outgrown;      /* it is longer than its last known entry */
     uint64_t shortenings;   /* as in struct shrink_record */
     uint64_t stored_bytes;  /* its stored length, or 0 */
@@ -52,6 +57,15 @@ static inline bool placement_is_lost(const struct placement *placement, uint64_t
     return node < placement->input->nodes && placement->input->lost[node];
 }
 
+static inline bool placement_has_lost_directory(const struct placement *placement)
+{
+    return placement_is_lost(placement, placement->input->live.grid_bytes - 1);
+}
+
+/** Appends to input->changes. Errors: RESOURCE_EXHAUSTED. */
+MUST_CHECK enum mcomp_status placement_add_change(const struct placement *placement, const struct region_entry *before,
+                                                  const struct region_entry *after, struct err *err);
+
 /** Returns the state of the name table of the node with this address. Without rights by name, no node has one. */
 static inline enum table_state placement_table_state(const struct placement *placement, uint64_t address)
 {
@@ -80,6 +94,27 @@ MUST_CHECK enum mcomp_status part_read(const struct region_source *source, const
 static inline uint64_t part_used_bytes(const struct part *part)
 {
     return dict_block_offset(&part->dict, part->dict.used);
+}
+
+/** Returns true if a region of this length can hold the part's data. */
+static inline bool part_fits(const struct part *part, uint64_t bytes)
+{
+    return part_used_bytes(part) <= bytes || part->entry.info.bytes <= bytes;
+}
+
+/** Returns the least length with which the part keeps its data and, if it is a cache or log, its capacity. */
+static inline uint64_t part_least_bytes(const struct part *part)
+{
+    uint64_t used = part_used_bytes(part);
+    return shrink_record_applies(&part->dict) && used < part->entry.info.bytes ? used : part->entry.info.bytes;
+}
+
+/** Returns true if the region's clients can follow it to an added node. `source` is its data, or NULL. */
+static inline bool part_may_use_added_nodes(const struct placement *placement, const struct region_entry *entry,
+                                            const struct part *source)
+{
+    return entry->is_extended || hash_range_is_set(entry->range) ||
+           (placement->input->uses_added_nodes && source && !source->is_pinned);
 }
 
 /** Returns the length up to which the part's node lets it take blocks without asking the directory. */

@@ -9,6 +9,7 @@
 #include "core/structures/shrink_record.h"
 #include "core/structures/stored_length.h"
 #include "restore/parts.h"
+#include "restore/rearrange.h"
 #include "restore/rebuild.h"
 #include "restore/scrub.h"
 
@@ -126,6 +127,68 @@ static enum mcomp_status check_siblings(const struct placement *placement, const
     return MCOMP_OK;
 }
 
+/** What the snapshot has for a current region. */
+struct match {
+    char base_name[MCOMP_REGION_NAME_BYTES]; /* empty if the region cannot hold a part */
+    const struct part *old;                  /* the part that has its keys, or NULL */
+    bool is_usable;                          /* `old` fits the region's siblings */
+    bool is_same_structure;                  /* the structure was not dropped and created again */
+};
+
+static enum mcomp_status match_region(const struct placement *placement, const struct region_directory *current,
+                                      const struct region_entry *entry, struct match *match, struct err *err)
+{
+    *match = (struct match){0};
+    if (!part_get_base_name(entry, current->segment_bytes, match->base_name)) {
+        match->base_name[0] = 0;
+        return MCOMP_OK;
+    }
+    const struct part *old = find_source(placement, entry, match->base_name);
+    match->is_same_structure =
+        entry_is_same_region(region_find(current, match->base_name), region_find(&placement->old, match->base_name));
+    /* If it was dropped instead of trusted, its data may be another user's. */
+    if (!old || (old->entry.is_suspect && !entry->is_suspect && !match->is_same_structure))
+        return MCOMP_OK;
+    match->old = old;
+    return check_siblings(placement, current, old, &match->is_usable, err);
+}
+
+/** Rearranges the surviving directory if a part on a lost node has become too short for the snapshot's data. */
+static enum mcomp_status make_space(const struct placement *placement, struct region_directory *current,
+                                    struct err *err)
+{
+    const struct part **sources = calloc(current->count + 1, sizeof(const struct part *));
+    if (!sources)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the list of structures");
+    enum mcomp_status status = MCOMP_OK;
+    bool needs_space = false;
+    for (size_t i = 0; i < current->count && status == MCOMP_OK; i++) {
+        const struct region_entry *entry = &current->entries[i];
+        struct match match = {0};
+        if (placement_is_lost(placement, entry->info.address))
+            status = match_region(placement, current, entry, &match, err);
+        if (!match.is_usable)
+            continue;
+        bool fits = part_fits(match.old, entry->info.bytes);
+        sources[i] = fits || match.is_same_structure ? match.old : NULL;
+        needs_space |= !fits && match.is_same_structure;
+    }
+    if (status == MCOMP_OK && needs_space)
+        status = rearrange_parts(placement, current, sources, err);
+    free(sources);
+    return status;
+}
+
+/** Returns true if the recovery has chosen the region's address or length. */
+static bool is_changed(const struct placement *placement, const struct region_entry *entry)
+{
+    const struct placement_changes *changes = placement->input->changes;
+    for (size_t i = 0; i < changes->count; i++)
+        if (changes->items[i].after.slot == entry->slot)
+            return true;
+    return false;
+}
+
 /* ---- patches ---- */
 
 /** Gives the region of `entry` the data of the snapshot's part `old`, with its current hash range. */
@@ -174,42 +237,28 @@ static void report_unused_data(const struct placement *placement, const struct r
                          entry->info.name, base_name);
 }
 
-/** Adds the patches for one region that is on a lost node now. Sets *source to the snapshot's part from which it gets
+/** Adds the patches for one region that has lost its data. Sets *source to the snapshot's part from which it gets
  *  its data, or to NULL. */
 static enum mcomp_status restore_region(const struct placement *placement, const struct region_directory *current,
                                         const struct region_entry *entry, const struct part **source,
                                         struct overlay *overlay, struct err *err)
 {
-    char base_name[MCOMP_REGION_NAME_BYTES];
+    struct match match;
     *source = NULL;
-    if (!part_get_base_name(entry, current->segment_bytes, base_name))
-        return MCOMP_OK;
-    const struct part *old = find_source(placement, entry, base_name);
-    bool is_same_structure =
-        entry_is_same_region(region_find(current, base_name), region_find(&placement->old, base_name));
-    /* It was dropped instead of trusted, so its data may be another user's. */
-    if (old && old->entry.is_suspect && !entry->is_suspect && !is_same_structure)
-        old = NULL;
-    const struct region_entry *same_place =
-        region_find_overlap(&placement->old, entry->info.address, entry->info.address + 1, NULL);
-    bool fits = false;
-    enum mcomp_status status = old ? check_siblings(placement, current, old, &fits, err) : MCOMP_OK;
-    if (status != MCOMP_OK)
+    enum mcomp_status status = match_region(placement, current, entry, &match, err);
+    if (status != MCOMP_OK || !match.base_name[0])
         return status;
-    if (fits && (part_used_bytes(old) <= entry->info.bytes || old->entry.info.bytes <= entry->info.bytes)) {
-        *source = old;
-        fill_part(old, entry, overlay);
+    if (match.is_usable && part_fits(match.old, entry->info.bytes)) {
+        *source = match.old;
+        fill_part(match.old, entry, overlay);
         return MCOMP_OK;
     }
-    if (fits && is_same_structure && !placement_is_lost(placement, current->grid_bytes - 1))
-        return err_set(err, MCOMP_FAILED_PRECONDITION,
-                       "%s has shrunk since the snapshot, whose data no longer fits: use a newer one, choose 'rewind', "
-                       "or drop %s now and restore it by name afterwards",
-                       entry->info.name, base_name);
-    if (!old || fits)
-        report_unused_data(placement, current, entry, base_name, fits);
+    if (!match.old || match.is_usable)
+        report_unused_data(placement, current, entry, match.base_name, match.is_usable);
+    const struct region_entry *same_place =
+        region_find_overlap(&placement->old, entry->info.address, entry->info.address + 1, NULL);
     /* Unless it holds an application's own data, the region was created or first opened after the snapshot. */
-    if (!entry->info.in_place && (!entry_is_same_region(same_place, entry) ||
+    if (!entry->info.in_place && (!entry_is_same_region(same_place, entry) || is_changed(placement, entry) ||
                                   part_list_find_address(&placement->old_parts, entry->info.address)))
         overlay_add_zeros(overlay, entry->info.address, entry->info.bytes);
     return MCOMP_OK;
@@ -227,7 +276,8 @@ static enum mcomp_status follow_directory(const struct placement *placement, con
     enum mcomp_status status = MCOMP_OK;
     for (size_t i = 0; i < current->count && status == MCOMP_OK; i++) {
         const struct part *source = NULL;
-        if (placement_is_lost(placement, current->entries[i].info.address))
+        if (placement_is_lost(placement, current->entries[i].info.address) ||
+            is_changed(placement, &current->entries[i]))
             status = restore_region(placement, current, &current->entries[i], &source, overlay, err);
         if (source && source->entry.info.address == current->entries[i].info.address)
             stays[source - parts->items] = true;
@@ -256,10 +306,12 @@ enum mcomp_status placement_adjust(const struct placement_input *input, struct o
         status = load_old_parts(&placement, err);
     if (status == MCOMP_OK && old_state != DIRECTORY_UNUSABLE && placement.old.header.slots > 0) {
         state = DIRECTORY_VALID;
-        status = placement_is_lost(&placement, input->live.grid_bytes - 1)
+        status = placement_has_lost_directory(&placement)
                      ? rebuild_directory(&placement, &current, overlay, err)
                      : read_directory(&placement, &input->live, &current, &state, err);
     }
+    if (status == MCOMP_OK && state == DIRECTORY_VALID && !placement_has_lost_directory(&placement))
+        status = make_space(&placement, &current, err);
     if (status == MCOMP_OK && state == DIRECTORY_VALID)
         status = follow_directory(&placement, &current, overlay, err);
     region_directory_free(&current);

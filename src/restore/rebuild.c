@@ -3,7 +3,7 @@
  *   1. the parts on surviving nodes;
  *   2. the snapshot's parts on lost nodes, at their old address, for keys that no survivor has;
  *   3. the snapshot's other regions;
- *   4. regions in gaps of lost nodes, for the keys that are still missing.
+ *   4. regions in gaps of lost nodes, or else of survivors, for the keys that are still missing.
  * With rights by name, the survivors' name tables replace the snapshot's entries for their memory. Their plain regions
  * are added before all these, and their regions that should hold a part but do not, after them.
  * Clients refuse a dictionary whose ranges have a hole. So if a surviving part's dictionary is left with one, the steps
@@ -19,13 +19,13 @@
 #include "base/test_defects.h"
 #include "core/regions/lock_table.h"
 #include "core/regions/move.h"
+#include "restore/gaps.h"
 #include "restore/survivors.h"
 
 #define NO_SLOT UINT32_MAX
 #define ID_MAX (UINT64_C(1) << 62) /* higher ids in an entry copy are replaced, so that next_id cannot overflow */
 #define EMPTY_PART_BYTES (UINT64_C(1) << 20) /* length of a part that starts empty */
-#define EMPTY_PART_BYTES_MIN (UINT64_C(256) << 10)
-#define LISTED_NODES_MAX 4u /* node numbers in one warning */
+#define LISTED_NODES_MAX 4u                  /* node numbers in one warning */
 #define ALL_KEYS ((struct hash_range){0, UINT32_MAX})
 
 /** Selects structures by whether they have a part on a surviving node. */
@@ -34,6 +34,7 @@ enum selection { WITH_SURVIVOR = 1, WITHOUT_SURVIVOR = 2, ALL_STRUCTURES = 3 };
 struct rebuild {
     const struct placement *placement;
     struct part_list survivors;
+    struct gap_finder gaps;
     struct region_directory *directory; /* its entries are not sorted; room for header.slots of them */
 };
 
@@ -219,62 +220,36 @@ static enum mcomp_status add_spare_blocks(struct rebuild *rebuild, struct err *e
 
 /* ---- gaps ---- */
 
-/** Finds the first byte in [from, to) that is not zero after the recovery, apart from the new directory's regions.
- *  Yields `to` if there is none. */
-static enum mcomp_status find_used(const struct placement *placement, uint64_t from, uint64_t to, uint64_t *at,
-                                   struct err *err)
-{
-    const struct region_source *snapshot = &placement->input->snapshot;
-    for (*at = from; *at < to;) {
-        enum mcomp_status status = snapshot->find_used(snapshot->self, *at, to, at, err);
-        const struct region_entry *owner =
-            status == MCOMP_OK && *at < to ? region_find_overlap(&placement->old, *at, *at + 1, NULL) : NULL;
-        if (!owner || owner->info.in_place ||
-            !(part_is_migration_entry(owner) || part_list_find_address(&placement->old_parts, owner->info.address)))
-            return status;
-        *at = entry_span(owner).to;
-    }
-    *at = to;
-    return MCOMP_OK;
-}
-
-/** Finds free memory on one node, or yields UINT64_MAX. Each user must have the same rights to it as to the region
- *  `like`, unless that is NULL. */
-static enum mcomp_status find_gap_on_node(const struct rebuild *rebuild, const struct region_spec *spec,
-                                          const struct region_entry *like, uint64_t *address, struct err *err)
-{
-    const struct placement_rights *rights = rebuild->placement->input->rights;
-    const struct region_span area = region_node_area(rebuild->directory, spec->node);
-    *address = UINT64_MAX;
-    for (uint64_t from = area.from;;) {
-        uint64_t at = (from + spec->alignment - 1) & ~(spec->alignment - 1), used = at;
-        if (at > area.to || area.to - at < spec->bytes)
-            return MCOMP_OK;
-        const struct region_span span = {at, at + spec->bytes};
-        const struct region_entry *other = region_find_overlap(rebuild->directory, span.from, span.to, NULL);
-        if (other) {
-            used = entry_span(other).to - 1;
-        } else if (!rights || !like || rights->are_equal(entry_span(like), span)) {
-            enum mcomp_status status = find_used(rebuild->placement, span.from, span.to, &used, err);
-            *address = status == MCOMP_OK && used == span.to ? at : UINT64_MAX;
-            if (status != MCOMP_OK || used == span.to)
-                return status;
-        }
-        from = used + 1;
-    }
-}
-
-/** Like find_gap_on_node(), for the lowest lost node that has a gap. */
-static enum mcomp_status find_gap(const struct rebuild *rebuild, uint64_t bytes, const struct region_entry *like,
-                                  uint64_t *address, struct err *err)
+/** Sets the address of `entry` to a gap of its length on the lowest lost node that has one, or to GAP_NONE. `like` is
+ *  as in gap_find(). */
+static enum mcomp_status find_gap(struct rebuild *rebuild, const struct region_entry *like, struct region_entry *entry,
+                                  struct err *err)
 {
     const struct placement_input *input = rebuild->placement->input;
+    struct region_spec spec = {entry->info.bytes, REGION_PART_ALIGNMENT, 0};
     enum mcomp_status status = MCOMP_OK;
-    *address = UINT64_MAX;
-    for (uint32_t node = 0; node < input->nodes && status == MCOMP_OK && *address == UINT64_MAX; node++)
-        if (input->lost[node])
-            status = find_gap_on_node(rebuild, &(struct region_spec){bytes, REGION_PART_ALIGNMENT, node}, like, address,
-                                      err);
+    entry->info.address = GAP_NONE;
+    for (; spec.node < input->nodes && status == MCOMP_OK && entry->info.address == GAP_NONE; spec.node++)
+        if (input->lost[spec.node])
+            status = gap_find(&rebuild->gaps, &spec, 0, like, &entry->info.address, err);
+    return status;
+}
+
+/** Looks for a gap on the surviving nodes, after find_gap() has found none for the snapshot's part `old`. */
+static enum mcomp_status find_gap_on_survivor(struct rebuild *rebuild, const struct part *old,
+                                              struct region_entry *entry, struct err *err)
+{
+    const struct placement_input *input = rebuild->placement->input;
+    uint32_t nodes =
+        input->nodes - (part_may_use_added_nodes(rebuild->placement, entry, old) ? 0 : rebuild->directory->added_nodes);
+    struct region_spec spec = {entry->info.bytes, REGION_PART_ALIGNMENT, 0};
+    enum mcomp_status status = MCOMP_OK;
+    /* One of several parts without hash ranges never changes its node, so it was dropped. */
+    if (!hash_range_is_set(entry->range) && !hash_range_equals(old->keys, ALL_KEYS))
+        return MCOMP_OK;
+    for (; spec.node < nodes && status == MCOMP_OK && entry->info.address == GAP_NONE; spec.node++)
+        if (!input->lost[spec.node])
+            status = gap_find(&rebuild->gaps, &spec, 0, &old->entry, &entry->info.address, err);
     return status;
 }
 
@@ -289,8 +264,8 @@ static enum mcomp_status add_placeholder(struct rebuild *rebuild, struct err *er
     entry.info.created_ns = region_newest_creation_ns(directory);
     if (region_find_placeholder(directory) || !region_find_overlap(directory, directory->grid_bytes, UINT64_MAX, NULL))
         return MCOMP_OK;
-    enum mcomp_status status = find_gap_on_node(rebuild, &spec, NULL, &entry.info.address, err);
-    if (status != MCOMP_OK || (entry.info.address != UINT64_MAX && add_entry(rebuild, &entry)))
+    enum mcomp_status status = gap_find(&rebuild->gaps, &spec, 0, NULL, &entry.info.address, err);
+    if (status != MCOMP_OK || (entry.info.address != GAP_NONE && add_entry(rebuild, &entry)))
         return status;
     return err_set(
         err, MCOMP_RESOURCE_EXHAUSTED,
@@ -301,24 +276,32 @@ static enum mcomp_status add_placeholder(struct rebuild *rebuild, struct err *er
 static void report_no_space(const struct rebuild *rebuild, const char *base_name)
 {
     placement_report(rebuild->placement,
-                     "the recovered nodes have no space for %s, so it lacks data: restore it by name from the snapshot",
-                     base_name);
+                     "the grid has no space for %s, so it lacks data: restore it by name from the snapshot", base_name);
 }
 
-/** Adds a part in a gap: with the length of `entry` if possible, or else with `least_bytes`. */
+/** Adds a part in a gap, with the length of `entry` if possible. `old` has its data, or is NULL if it starts empty. */
 static enum mcomp_status add_part_in_gap(struct rebuild *rebuild, const char *base_name, struct region_entry entry,
-                                         uint64_t least_bytes, struct err *err)
+                                         const struct part *old, struct err *err)
 {
     const struct region_entry like = entry;
-    enum mcomp_status status = find_gap(rebuild, entry.info.bytes, &like, &entry.info.address, err);
-    if (status == MCOMP_OK && entry.info.address == UINT64_MAX && least_bytes < entry.info.bytes) {
+    uint64_t least_bytes = old ? part_used_bytes(old) : PART_EMPTY_BYTES_MIN;
+    enum mcomp_status status = find_gap(rebuild, &like, &entry, err);
+    if (status == MCOMP_OK && entry.info.address == GAP_NONE && least_bytes < entry.info.bytes) {
         entry.info.bytes = least_bytes;
-        status = find_gap(rebuild, least_bytes, &like, &entry.info.address, err);
+        status = find_gap(rebuild, &like, &entry, err);
     }
+    if (status == MCOMP_OK && entry.info.address == GAP_NONE && old) {
+        entry.info.bytes = part_least_bytes(old);
+        status = find_gap_on_survivor(rebuild, old, &entry, err);
+    }
+    if (status != MCOMP_OK)
+        return status;
     entry.info.alignment = REGION_PART_ALIGNMENT;
     entry.info.in_place = false;
-    if (status == MCOMP_OK && (entry.info.address == UINT64_MAX || !add_part(rebuild, base_name, entry)))
+    if (entry.info.address == GAP_NONE || !add_part(rebuild, base_name, entry))
         report_no_space(rebuild, base_name);
+    else if (!placement_is_lost(rebuild->placement, entry.info.address))
+        status = placement_add_change(rebuild->placement, &like, &entry, err);
     return status == MCOMP_OK ? add_placeholder(rebuild, err) : status;
 }
 
@@ -397,7 +380,7 @@ static enum mcomp_status add_parts_in_gaps(struct rebuild *rebuild, enum selecti
         if (!is_selected(rebuild, parts->items[i].base_name, selection) || DEFECT(NO_GAP))
             continue;
         for (uint64_t next = 0; status == MCOMP_OK && next_missing_entry(rebuild, &parts->items[i], &next, &entry);)
-            status = add_part_in_gap(rebuild, parts->items[i].base_name, entry, part_used_bytes(&parts->items[i]), err);
+            status = add_part_in_gap(rebuild, parts->items[i].base_name, entry, &parts->items[i], err);
     }
     return status;
 }
@@ -417,7 +400,7 @@ static enum mcomp_status add_empty_parts(struct rebuild *rebuild, struct err *er
         entry.info.bytes = EMPTY_PART_BYTES;
         for (uint64_t next = 0;
              status == MCOMP_OK && next_missing_range(rebuild, base_name, ALL_KEYS, &next, &entry.range);)
-            status = add_part_in_gap(rebuild, base_name, entry, EMPTY_PART_BYTES_MIN, err);
+            status = add_part_in_gap(rebuild, base_name, entry, NULL, err);
     }
     return status;
 }
@@ -462,6 +445,7 @@ static enum mcomp_status fill_gaps(struct rebuild *rebuild, enum selection selec
 static enum mcomp_status add_all_entries(struct rebuild *rebuild, enum selection preferred, struct err *err)
 {
     rebuild->directory->count = 0;
+    rebuild->placement->input->changes->count = 0;
     add_listed_plain_regions(rebuild);
     add_survivors(rebuild);
     add_parts_in_place(rebuild, preferred);
@@ -551,6 +535,19 @@ static void number_entries(const struct placement *placement, struct region_dire
     }
 }
 
+/** Gives the changes their final entries, and removes those of dictionaries that were left out. */
+static void update_changes(struct placement_changes *changes, const struct region_directory *directory)
+{
+    for (size_t i = changes->count; i-- > 0;) {
+        uint64_t address = changes->items[i].after.info.address;
+        const struct region_entry *entry = region_find_overlap(directory, address, address + 1, NULL);
+        if (entry)
+            changes->items[i].after = *entry;
+        else
+            changes->items[i] = changes->items[--changes->count];
+    }
+}
+
 /** Reports the surviving nodes without a name table, since nothing else shows that regions are missing there. */
 static void report_missing_tables(const struct placement *placement)
 {
@@ -603,7 +600,8 @@ static enum mcomp_status add_to_overlay(const struct region_directory *old, stru
 enum mcomp_status rebuild_directory(const struct placement *placement, struct region_directory *directory,
                                     struct overlay *overlay, struct err *err)
 {
-    struct rebuild rebuild = {.placement = placement, .directory = directory};
+    struct rebuild rebuild = {
+        .placement = placement, .directory = directory, .gaps = {.placement = placement, .directory = directory}};
     char base_name[MCOMP_REGION_NAME_BYTES];
     *directory = placement->old;
     directory->count = 0;
@@ -627,6 +625,7 @@ enum mcomp_status rebuild_directory(const struct placement *placement, struct re
     if (status != MCOMP_OK)
         return status;
     number_entries(placement, directory);
+    update_changes(placement->input->changes, directory);
     report_suspects(placement, directory);
     return add_to_overlay(&placement->old, directory, overlay, err);
 }

@@ -5,7 +5,7 @@
 
 #include "restore/parts.h"
 
-/** Builds a directory that names the parts on the surviving nodes, and has a region on a lost node for all keys that
+/** Builds a directory that names the parts on the surviving nodes, and has a new region for all keys that
  *  are in none of them. If it differs from the snapshot's, adds it to `overlay`. Owns: the caller calls
  *  region_directory_free(), even on failure.
  *  Errors: RESOURCE_EXHAUSTED; those of the callbacks. */

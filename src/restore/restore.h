@@ -18,6 +18,21 @@ enum restore_mode {
     RESTORE_FINISH /* an earlier run sent this file to every node, but some nodes still await the order to serve */
 };
 
+struct image;
+struct restore_plan;
+
+/** Callbacks that work on the surviving nodes, for structures that no longer fit where they are. They block. */
+struct relocator {
+    /** Like region_source.find_used. */
+    enum mcomp_status (*find_used)(const struct restore_plan *plan, uint64_t from, uint64_t to, uint64_t *at,
+                                   struct err *err);
+    /** Has the nodes give up unused memory, and try to open a gap of this length. */
+    void (*reclaim)(const struct restore_plan *plan, uint64_t gap_bytes);
+    /** Applies the changes. Errors: ABORTED if they need a new plan; those of the image and the connection. */
+    enum mcomp_status (*apply)(const struct restore_plan *plan, struct image *image,
+                               const struct placement_changes *changes, struct err *err);
+};
+
 struct restore_plan {
     struct mcomp *grid;                   /* borrowed */
     uint32_t nodes;                       /* the grid's node count, including added nodes */
@@ -28,6 +43,8 @@ struct restore_plan {
     bool follows_migrations;              /* needs `only`; put the structures' data where they are now (placement.h) */
     /* with follows_migrations: if a needed node does not respond, restore the bytes as they are, and warn */
     bool skips_silent_nodes;
+    bool uses_added_nodes;                 /* as in placement_input */
+    const struct relocator *relocator;     /* required with follows_migrations */
     const struct placement_rights *rights; /* borrowed; for follows_migrations on a secured grid, else NULL */
     /** Set only if users have rights by name. Adds a serving node's name table to `tables`. Errors: NOT_FOUND if it has
      *  none; those of the connection. */

@@ -7,7 +7,7 @@ else()
 endif()
 
 # The part of recovery that is a client of the other nodes. Its tests link it without the server.
-set(recovery_client decide.c describe.c local_snapshots.c other_process.c partial_restore.c recovery.c saved_names.c state_file.c survey.c)
+set(recovery_client decide.c describe.c local_snapshots.c other_process.c partial_restore.c recovery.c relocate.c saved_names.c state_file.c survey.c)
 list(TRANSFORM recovery_client PREPEND recovery/)
 mcomp_part(recovery ${recovery_client} LINK mcomp_restore mcomp_daemon)
 

@@ -20,6 +20,7 @@
 #include "server/recovery/describe.h"
 #include "server/recovery/other_process.h"
 #include "server/recovery/partial_restore.h"
+#include "server/recovery/relocate.h"
 #include "server/recovery/saved_names.h"
 #include "server/recovery/survey.h"
 #include "storage/snapshot/damage.h"
@@ -29,6 +30,7 @@
 #define SNAPSHOT_PAUSE_NS UINT64_C(60000000000) /* interval for checking for the first snapshot */
 /* interval for checking others for changes, which scans their directories */
 #define CHECK_PAUSE_NS UINT64_C(5000000000)
+#define QUICK_RETRIES 3u /* after this many failures, on_loss repeats its order only every CHECK_PAUSE_NS */
 #define STEP_TIMEOUT_MS 20000u
 #define WATCH_MS 100 /* interval for polling the node's other process */
 
@@ -50,7 +52,7 @@ struct recovery {
     pthread_cond_t changed; /* uses the monotonic clock */
     bool woken;
     struct recovery_order order; /* the running or pending order */
-    struct recovery_order next;  /* an operator's order queued after an automatic UNCHANGED order */
+    struct recovery_order next;  /* an operator's order queued after an automatic one */
     struct bad_snapshots bad;
     char failure[RECOVERY_TEXT_BYTES]; /* why the last order failed */
     char activity[RECOVERY_TEXT_BYTES];
@@ -61,6 +63,8 @@ struct recovery {
     const char *description; /* description of the running restore */
     const struct restore_plan *plan;
     uint64_t check_ns; /* monotonic time of the next check for changes on other nodes */
+    uint64_t retry_ns; /* monotonic time at which on_loss may repeat an order that keeps failing */
+    uint32_t failures; /* consecutive failures of such orders */
     bool unchanged;    /* the last check found no changes */
     bool any_serves;   /* at the last call of find_lost_nodes(), a node was serving its data */
     uint32_t awaited;  /* one more than the number of the node that the last poll had to wait for, or 0 */
@@ -213,6 +217,8 @@ static bool run_plan(struct recovery *recovery, struct restore_plan *plan, const
     char keys[64];
     plan->nodes = survey_count_nodes(plan->grid);
     partial_restore_protect_users(plan, recovery->options.config);
+    plan->relocator = &live_relocator;
+    plan->uses_added_nodes = recovery->options.config->migration == CONFIG_MIGRATION_FULL;
     plan->timeout_ms = STEP_TIMEOUT_MS;
     plan->stop_fd = recovery->stop_fd;
     plan->stopped = is_stopped;
@@ -409,13 +415,17 @@ static void apply_decision(struct recovery *recovery, struct mcomp *grid, const 
 static bool apply_loss_policy(struct recovery *recovery, struct mcomp *grid, struct survey *survey)
 {
     struct mcomp_error error;
+    struct mcomp_recovery report;
     uint32_t first = 0;
     if (recovery->options.config->on_loss != CONFIG_ON_LOSS_SNAPSHOT)
         return false;
     while (!survey->nodes[first].lost)
         first++;
-    if (first != recovery->options.node)
+    if (first != recovery->options.node) {
+        if (mcomp_node_recovery(grid, first, 0, &report, STEP_TIMEOUT_MS, &error) == MCOMP_OK)
+            log_status(recovery, "%s", report.doing);
         return true;
+    }
     survey_query_all(survey, true, &recovery->stopping);
     struct decision decision = decide_for_lost_nodes(survey->nodes, survey->count);
     if (decision.step == DECIDE_STUCK)
@@ -427,11 +437,22 @@ static bool apply_loss_policy(struct recovery *recovery, struct mcomp *grid, str
     bool found = decision.step == DECIDE_RESTORE;
     uint32_t actor = found ? decision.node : first;
     enum mcomp_recover_choice choice = found ? MCOMP_RECOVER_SNAPSHOT : MCOMP_RECOVER_EMPTY;
-    if (mcomp_node_recover(grid, actor, choice, found ? survey->snapshot_ids[actor] : 0, STEP_TIMEOUT_MS, &error) ==
+    if (mcomp_node_recovery(grid, actor, 0, &report, STEP_TIMEOUT_MS, &error) != MCOMP_OK)
+        report = (struct mcomp_recovery){0};
+    if (report.working)
+        return true;
+    if (report.failure[0]) {
+        log_status(recovery, "the automatic recovery has failed, and is retried: %s", report.failure);
+        if (recovery->failures >= QUICK_RETRIES && clock_mono_ns() < recovery->retry_ns)
+            return true;
+        recovery->failures++;
+        recovery->retry_ns = clock_mono_ns() + CHECK_PAUSE_NS;
+    }
+    if (mcomp_node_recover(grid, actor, choice, found ? survey->snapshot_ids[actor] : 0, STEP_TIMEOUT_MS, &error) !=
         MCOMP_OK)
-        log_status(recovery, "on_loss = \"snapshot\": node %" PRIu32 " brings the lost nodes their bytes", actor);
-    else
         log_status(recovery, "on_loss = \"snapshot\": %s", error.text);
+    else if (!report.failure[0])
+        log_status(recovery, "on_loss = \"snapshot\": node %" PRIu32 " brings the lost nodes their bytes", actor);
     return true;
 }
 
@@ -761,6 +782,7 @@ static void *recovery_main(void *arg)
         struct mcomp *grid;
         pause_ns = PAUSE_NS + PAUSE_PER_NODE_NS * config_node_count(options->config);
         if (!order.choice && !is_closed(recovery)) {
+            recovery->failures = 0;
             record_snapshot_seen(recovery);
             recovery->recheck_ns = is_serving(recovery) ? options->recheck_empty_start(options->arg) : 0;
             continue;
@@ -898,7 +920,9 @@ enum mcomp_status recovery_submit(struct recovery *recovery, enum mcomp_recover_
                            recovery->options.node);
     }
     pthread_mutex_lock(&recovery->lock);
-    bool is_automatic = recovery->order.choice == MCOMP_RECOVER_UNCHANGED && choice != MCOMP_RECOVER_UNCHANGED;
+    enum mcomp_recover_choice automatic =
+        recovery->options.config->on_loss == CONFIG_ON_LOSS_SNAPSHOT ? MCOMP_RECOVER_SNAPSHOT : MCOMP_RECOVER_UNCHANGED;
+    bool is_automatic = recovery->order.choice == automatic && choice != automatic;
     struct recovery_order *order = is_automatic ? &recovery->next : &recovery->order;
     bool same = order->choice == choice && order->snapshot_id == snapshot_id, free_now = !order->choice;
     if (free_now) {

@@ -453,11 +453,14 @@ static const char *format_lost_reason(struct restore_gate *gate, uint32_t lost_s
 {
     char when[CLOCK_TEXT_BYTES], status[RESTORE_STATUS_BYTES];
     restore_gate_get_status(gate, status);
-    snprintf(text, RESTORE_REASON_BYTES,
-             "the node lost its memory (a reboot, or /dev/shm was emptied; found at %s) and refuses requests until its "
-             "data is restored: %s",
-             clock_format_utc((uint64_t)lost_s * 1000000000u, when),
-             status[0] ? status : "it will ask the other nodes what they have");
+    int length = snprintf(
+        text, RESTORE_REASON_BYTES,
+        "the node lost its memory (a reboot, or /dev/shm was emptied; found at %s) and refuses requests until its "
+        "data is restored: %s",
+        clock_format_utc((uint64_t)lost_s * 1000000000u, when),
+        status[0] ? status : "it will ask the other nodes what they have");
+    if (length >= (int)RESTORE_STATUS_BYTES) /* Clients would cut off the remedy. */
+        snprintf(text, RESTORE_REASON_BYTES, "the node lost its memory and refuses requests: %s", status);
     return text;
 }
 

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # The test has its own build of the planner, in which it can switch on bugs.
-set(planner name_tables.c overlay.c parts.c placement.c rebuild.c scrub.c survivors.c)
+set(planner gaps.c name_tables.c overlay.c parts.c placement.c rearrange.c rebuild.c scrub.c survivors.c)
 list(TRANSFORM planner PREPEND ${PROJECT_SOURCE_DIR}/src/restore/)
 mcomp_unit_test(placement test_placement.c model_grid.c ${planner} LINK mcomp_regions mcomp_structures)
 target_compile_definitions(test_placement PRIVATE MCOMP_TEST_DEFECTS)

@@ -453,16 +453,19 @@ static bool recover(struct model_grid *grid, const struct model_grid *snapshot, 
 {
     bool lost[MODEL_NODES];
     struct live live = {grid, lost};
+    struct placement_changes changes = {0};
     struct placement_input input = {.snapshot = source_of(snapshot),
                                     .live = source_of(grid),
                                     .read_words = read_words,
                                     .nodes = MODEL_NODES,
                                     .lost = lost,
                                     .rights = rights,
-                                    .tables = tables};
+                                    .tables = tables,
+                                    .changes = &changes};
     struct overlay overlay = {0};
     struct err err;
     input.live.read = read_live;
+    input.live.find_used = NULL;
     input.live.self = &live;
     for (uint32_t node = 0; node < MODEL_NODES; node++) {
         lost[node] = lost_mask >> node & 1;
@@ -470,8 +473,9 @@ static bool recover(struct model_grid *grid, const struct model_grid *snapshot, 
             copy_pages(grid, node * MODEL_SEGMENT_BYTES, snapshot, node * MODEL_SEGMENT_BYTES, MODEL_SEGMENT_BYTES);
     }
     problem[0] = 0;
-    bool is_done = placement_adjust(&input, &overlay, problem, &err) == MCOMP_OK &&
+    bool is_done = placement_adjust(&input, &overlay, problem, &err) == MCOMP_OK && changes.count == 0 &&
                    apply_overlay(grid, &overlay, &input) && load_directory(grid);
+    free(changes.items);
     overlay_free(&overlay);
     if (is_done)
         init_empty_parts(grid);
