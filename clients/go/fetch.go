@@ -67,6 +67,7 @@ func (g *Grid) fetch(ctx context.Context, name, path string) *Error {
 	if len(holders) == 0 {
 		return fail
 	}
+	g.warn(responses[holders[0]].GetPull().Warning)
 	header := responses[holders[0]].GetPull().Header
 	if !soundHeader(header) {
 		return g.node(holders[0]).failf(DataLoss, nil, "its snapshot %s has an invalid header", name)

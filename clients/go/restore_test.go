@@ -95,6 +95,15 @@ func TestSnapshots(t *testing.T) {
 	if err = g.Read(ctx, 0, after); err != nil || !bytes.Equal(before, after) {
 		t.Errorf("the grid has other bytes than before (%v)", err)
 	}
+
+	abandoned, warning := takeSnapshot(t, g), ""
+	g.AddHook(Hook{Warning: func(text string) { warning = text }})
+	if _, err = g.RestoreSnapshot(ctx, snapshot); err == nil {
+		err = g.FetchSnapshot(ctx, abandoned.Name, theirs)
+	}
+	if err != nil || !strings.Contains(warning, "is abandoned") {
+		t.Errorf("fetching an abandoned snapshot: warning %q, error %v", warning, err)
+	}
 }
 
 // Regions restored from a grid of another shape keep their names, and the directory ends up where the command line puts it.

@@ -7,6 +7,10 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/clock.h"
+#include "base/text.h"
+#include "base/units.h"
+
 /* Timeout of the first attempt, so that a dead node does not delay the fetch. Nodes get the full timeout only if none
  * has offered the file. */
 #define PROBE_TIMEOUT_NS 2000000000u
@@ -143,6 +147,36 @@ static bool matches_name(const struct download *download, const Mcomp__Snapshot_
            strcmp(header->grid, download->config->grid) == 0;
 }
 
+/** A replaced machine does not know about earlier restores, and only the leader knows about failed rounds, so any
+ *  node's report counts. */
+static void merge_warnings(struct download *download)
+{
+    for (uint32_t i = 0; i < config_node_count(download->config); i++) {
+        const PullResult *pull = download->node[i].response ? download->node[i].response->pull : NULL;
+        download->is_abandoned |= pull && pull->abandoned;
+        if (pull && !download->warning[0])
+            text_show(download->warning, sizeof download->warning, pull->warning, strlen(pull->warning));
+    }
+}
+
+enum mcomp_status download_check_age(const struct download *download, struct err *err)
+{
+    char age[UNITS_TEXT_BYTES], limit[UNITS_TEXT_BYTES];
+    uint64_t now_ns = clock_utc_ns(), cut_ns = download_first_header(download)->cut_utc_ns;
+    if (!download->max_age_ns)
+        return MCOMP_OK;
+    if (download->is_abandoned)
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "%s is abandoned, because a restore has since replaced its data: take a new snapshot",
+                       download->name);
+    if (now_ns <= cut_ns || now_ns - cut_ns <= download->max_age_ns)
+        return MCOMP_OK;
+    return err_set(err, MCOMP_FAILED_PRECONDITION,
+                   "%s is %s old, and the limit is %s: 'mcomp snapshot status' shows whether snapshots fail",
+                   download->name, units_format_duration(now_ns - cut_ns, age),
+                   units_format_duration(download->max_age_ns, limit));
+}
+
 enum mcomp_status download_find_copies(struct download *download, struct err *err)
 {
     uint64_t timeout_ns = download->timeout_ns;
@@ -166,6 +200,7 @@ enum mcomp_status download_find_copies(struct download *download, struct err *er
     }
     if (count_responses(download) == 0)
         return set_no_source_error(download, err);
+    merge_warnings(download);
     for (uint32_t i = 0; i < config_node_count(download->config); i++)
         if (!download->node[i].response && download->node[i].err.code == MCOMP_DATA_LOSS)
             warn(download, "warning: one copy is damaged, so another one is used: %s", download->node[i].err.text);

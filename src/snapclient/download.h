@@ -28,13 +28,16 @@ struct download {
     bool is_time;                   /* Fetching a point in time, of which each node has only its own segment. */
     bool is_relative;               /* The requested time is relative to now. */
     bool wants_summary;             /* Headers should come with the size of the file. */
+    uint64_t max_age_ns;            /* Refuse a snapshot that is older than this, or abandoned. 0 for no limit. */
     struct snapshot_writer *writer; /* Verifies and stores the chunks. */
 
     struct node_query *node;   /* Per node. A node with a response has the data, and the response holds the header. */
     struct pull_request *pull; /* Per node. */
     uint64_t address;          /* Next address to fetch. */
     uint32_t source;           /* Node that download_from_any_copy() tries first. */
-    bool failed;               /* The writer has failed and cannot be used any more. */
+    bool is_abandoned;         /* This and `warning` are from the nodes' PullResult, after download_find_copies(). */
+    char warning[ERR_TEXT_BYTES];
+    bool failed; /* The writer has failed and cannot be used any more. */
 };
 
 /** Allocates the per-node state. Call download_close() even if it fails. */
@@ -51,6 +54,9 @@ MUST_CHECK enum mcomp_status download_find_newest(struct download *download, str
 /** Gets the header from every node that has the file. Errors: NOT_FOUND if all nodes say so; otherwise the error of a
  *  node that may have it. */
 MUST_CHECK enum mcomp_status download_find_copies(struct download *download, struct err *err);
+
+/** Applies max_age_ns, once a node has sent the header. Errors: FAILED_PRECONDITION. */
+MUST_CHECK enum mcomp_status download_check_age(const struct download *download, struct err *err);
 
 /** Returns the header that a node has sent, or NULL. */
 Mcomp__Snapshot__V1__Header *download_node_header(const struct download *download, uint32_t node);

@@ -67,6 +67,13 @@ Mcomp__Snapshot__V1__Verification *board_get_verified(struct board *board, Mcomp
     return name[0] ? message : NULL;
 }
 
+void board_get_last_error(struct board *board, char text[ERR_TEXT_BYTES])
+{
+    pthread_mutex_lock(&board->lock);
+    snprintf(text, ERR_TEXT_BYTES, "%s", board->state.leader == board->node ? board->state.last_error : "");
+    pthread_mutex_unlock(&board->lock);
+}
+
 static Mcomp__Snapshot__V1__NodeRound part_message(const struct board_part *part)
 {
     Mcomp__Snapshot__V1__NodeRound message = MCOMP__SNAPSHOT__V1__NODE_ROUND__INIT;

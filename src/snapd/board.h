@@ -71,6 +71,9 @@ void board_post_verified(struct board *board, const char *name);
 /** Fills in *message with the last verification, using `name` as its buffer. Returns `message`, or NULL if there was none. Any thread. */
 Mcomp__Snapshot__V1__Verification *board_get_verified(struct board *board, Mcomp__Snapshot__V1__Verification *message, char name[SNAPSHOT_NAME_BYTES]);
 
+/** Copies the error of the last round, which is empty if it succeeded or another node leads. Any thread. */
+void board_get_last_error(struct board *board, char text[ERR_TEXT_BYTES]);
+
 /** Answer to a RoundQuery. files: the `count` snapshots of the directory, newest first, if the newest was asked for. Any thread. NULL: out of memory. */
 struct outgoing *board_answer(struct board *board, uint64_t id, struct snapshot_entry *files, size_t count);
 

@@ -44,7 +44,8 @@ SCHEMA = {
     "CutResult": {1: ("done", "bool"), 2: ("pause_ns", "uint"), 3: ("lost_before", "uint")},
     "Unfreeze": {1: ("round", "uint")},
     "Pull": {1: ("round", "uint"), 2: ("offset", "uint"), 3: ("max_bytes", "uint"), 4: ("base_round", "uint"), 5: ("differential", "bool")},
-    "PullResult": {1: ("next_offset", "uint"), 2: ("chunk", "*Chunk"), 3: ("complete", "bool"), 4: ("pages_preserved", "uint"), 5: ("header", "Header"),
+    "PullResult": {11: ("warning", "string"), 12: ("abandoned", "bool"),
+                   1: ("next_offset", "uint"), 2: ("chunk", "*Chunk"), 3: ("complete", "bool"), 4: ("pages_preserved", "uint"), 5: ("header", "Header"),
                    6: ("made_percent", "uint"), 7: ("file_chunks", "uint"), 8: ("file_bytes", "uint"), 9: ("stamp_token", "fixed64"),
                    10: ("unchanged_windows", "uint")},
     "End": {1: ("round", "uint")},
@@ -72,7 +73,7 @@ SCHEMA = {
     "List": {},
     "Impersonate": {1: ("identity", "string"), 2: ("serial", "string"), 3: ("expiry_s", "uint")},
     "ListResult": {1: ("file", "*File"), 2: ("past_since_ns", "uint"), 3: ("unbroken_since_ns", "uint"), 4: ("verified", "Verification")},
-    "File": {1: ("name", "string"), 2: ("bytes", "uint"), 3: ("header", "Header"), 4: ("problem", "string"), 5: ("base_name", "string"),
+    "File": {1: ("name", "string"), 2: ("bytes", "uint"), 3: ("header", "Header"), 4: ("problem", "string"), 5: ("base_name", "string"), 7: ("abandoned", "bool"),
              6: ("differential_bytes", "uint")},
 }
 

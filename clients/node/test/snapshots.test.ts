@@ -4,6 +4,7 @@ import {create} from "@bufbuild/protobuf";
 import {sizeDelimitedDecodeStream, sizeDelimitedEncode} from "@bufbuild/protobuf/wire";
 import assert from "node:assert/strict";
 import {randomBytes} from "node:crypto";
+import {once} from "node:events";
 import {existsSync, mkdtempSync, readFileSync, rmSync, statSync} from "node:fs";
 import {type AddressInfo, createServer} from "node:net";
 import {tmpdir} from "node:os";
@@ -71,6 +72,10 @@ async function testRoundTrip(grid: Grid, servers: TestGrid): Promise<void> {
         {storedBytes: stored, zeroedBytes: grid.size - stored, finishedEarlierRun: false},
     );
     assert.equal(Buffer.compare(await grid.read(0, 2 * MIB), before), 0);
+    const abandoned = await takeSnapshot(grid);
+    await grid.restoreSnapshot(copy);
+    const [warning] = await Promise.all([once(process, "warning"), grid.fetchSnapshot(abandoned, theirs)]);
+    assert.match(String(warning), /is abandoned/);
 }
 
 async function testForeignSnapshot(grid: Grid): Promise<void> {

@@ -22,9 +22,18 @@
 
 struct fetch_settings {
     const char *name, *file;
+    uint64_t max_age_ns;
 };
 
 static const struct fetch_settings defaults = {.file = "."};
+
+static const struct arg_spec options[] = {
+    {.name = "max-age",
+     .kind = ARG_DURATION,
+     .value = "TIME",
+     .offset = offsetof(struct fetch_settings, max_age_ns),
+     .help = "fail if the snapshot is older than this, or if a\nrestore has abandoned it"},
+};
 
 static const struct arg_spec operands[] = {
     {.name = "NAME",
@@ -142,9 +151,11 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     struct snapshot_argument argument;
     if (cli->json && strcmp(settings->file, "-") == 0)
         return cli_quit(cli, CLI_USAGE, "FILE - and --json both use standard output: choose one");
+    if (settings->max_age_ns && settings->name[0] == '@')
+        return cli_quit(cli, CLI_USAGE, "--max-age applies to snapshots, and not to a time: omit it");
     if (!check_writable(cli, settings->file))
         return CLI_FAILED;
-    enum cli_exit code = snapshot_argument_open_remote(cli, settings->name, &argument);
+    enum cli_exit code = snapshot_argument_open_remote(cli, settings->name, settings->max_age_ns, &argument);
     if (code == CLI_DONE) {
         code = save_snapshot(cli, &argument, settings->file);
         snapshot_argument_close(&argument);
@@ -160,8 +171,9 @@ const struct command command_snapshot_fetch = {
                    "verified, and FILE is created or replaced only when it is complete and on disk.\n"
                    "Needs space for a second copy in $TMPDIR, by default /var/tmp.",
     .examples = "  mcomp snapshot fetch newest .\n"
-                "  mcomp snapshot fetch newest newest.mcsnap\n"
+                "  mcomp snapshot fetch --max-age 1h newest newest.mcsnap\n"
                 "  mcomp snapshot fetch newest - | zstd > newest.zst",
+    .options = ARG_TABLE(options),
     .operands = ARG_TABLE(operands),
     .defaults = &defaults,
     .settings_bytes = sizeof defaults,

@@ -37,6 +37,7 @@ struct listed {
     uint64_t differential_bytes; /* size of a differential on disk; `bytes` is that of the merged file */
     uint64_t bytes, cut_utc_ns, grid_bytes, pause_ns;
     uint32_t round;
+    bool is_abandoned;
     json_t *header; /* owned; NULL: damaged, or not asked for */
     const uint32_t *node; /* of those that have it, ascending; NULL: it is from a folder */
     size_t nodes;
@@ -91,6 +92,8 @@ static bool fill_row(struct table *table, const struct listed *file)
     if (!sound) {
         snprintf(cell->text, TABLE_CELL_BYTES, "damaged");
         cell->colour = COLOUR_RED;
+    } else if (file->is_abandoned) {
+        snprintf(cell->text, TABLE_CELL_BYTES, "abandoned");
     }
     return true;
 }
@@ -98,13 +101,13 @@ static bool fill_row(struct table *table, const struct listed *file)
 /** The table, and below it what is wrong with files, in full. */
 static enum cli_exit print_table(const struct cli *cli, const struct listed *files, size_t count)
 {
-    bool filled = true, all_sound = true, has_differentials = false, with_nodes = count > 0 && files[0].node;
+    bool filled = true, all_sound = true, has_differentials = false, has_abandoned = false, with_nodes = count > 0 && files[0].node;
     struct table_column shown[COLUMNS];
     memcpy(shown, columns, sizeof shown);
     if (!with_nodes)
         memmove(&shown[COLUMN_NODES], &columns[COLUMN_FILE], (COLUMNS - COLUMN_FILE) * sizeof *shown);
     for (size_t i = 0; i < count; i++)
-        all_sound &= !files[i].problem[0];
+        all_sound &= !files[i].problem[0] && !files[i].is_abandoned;
     struct table table = {.columns = shown, .column_count = (size_t)COLUMNS - all_sound - !with_nodes};
     for (size_t i = 0; i < count && filled; i++)
         filled = fill_row(&table, &files[i]);
@@ -117,7 +120,10 @@ static enum cli_exit print_table(const struct cli *cli, const struct listed *fil
         if (files[i].problem[0] && !is_repeated)
             printf("%s: %s\n", OUTPUT_ESCAPED(files[i].name), OUTPUT_ESCAPED(files[i].problem));
         has_differentials |= files[i].base[0] != 0;
+        has_abandoned |= files[i].is_abandoned;
     }
+    if (has_abandoned)
+        puts("abandoned: a restore has since replaced this data, so recoveries skip the file");
     if (has_differentials)
         puts("+: stored as the changes since a full file; 'mcomp snapshot fetch' gives a complete file");
     return CLI_DONE;
@@ -136,6 +142,8 @@ static enum cli_exit print_json(const struct cli *cli, struct listed *files, siz
             json_object_set_new(file, "base", output_json_text(files[i].base));
             json_object_set_new(file, "differential_bytes", output_json_number(files[i].differential_bytes));
         }
+        if (files[i].is_abandoned)
+            json_object_set_new(file, "abandoned", json_true());
         json_t *nodes = files[i].node ? json_array() : NULL;
         for (size_t j = 0; nodes && j < files[i].nodes; j++)
             json_array_append_new(nodes, json_integer(files[i].node[j]));
@@ -270,6 +278,7 @@ static enum cli_exit print_answers(const struct cli *cli, struct node_query *ask
                 files[count++].node = &node[i];
             }
             files[count - 1].nodes++;
+            files[count - 1].is_abandoned |= file->abandoned;
         }
         code = print_files(cli, files, count);
     } else {

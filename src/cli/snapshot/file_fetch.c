@@ -410,6 +410,10 @@ static enum mcomp_status fetch_snapshot(struct fetcher *fetcher, const char *nam
         strcmp(name, FILE_FETCH_NEWEST) == 0 ? download_find_newest(&fetcher->download, err) : MCOMP_OK;
     if (status == MCOMP_OK)
         status = download_find_copies(&fetcher->download, err);
+    if (status == MCOMP_OK)
+        status = download_check_age(&fetcher->download, err);
+    if (status == MCOMP_OK && fetcher->download.warning[0] && strcmp(name, FILE_FETCH_NEWEST) == 0)
+        cli_message(fetcher->cli, "warning: %s", fetcher->download.warning);
     memcpy(fetcher->file->name, fetcher->download.name, sizeof fetcher->download.name);
     const Mcomp__Snapshot__V1__Header *header =
         status == MCOMP_OK && part ? download_first_header(&fetcher->download) : NULL;
@@ -427,7 +431,8 @@ static void print_warning(const void *cli, const char *text)
 }
 
 enum mcomp_status file_fetch(const struct cli *cli, const struct config *config, const char *name,
-                             const struct snapshot_part *part, struct fetched_file *file, struct err *err)
+                             const struct snapshot_part *part, uint64_t max_age_ns, struct fetched_file *file,
+                             struct err *err)
 {
     struct fetcher fetcher = {.cli = cli, .config = config, .file = file};
     fetcher.download = (struct download){.config = config,
@@ -435,6 +440,7 @@ enum mcomp_status file_fetch(const struct cli *cli, const struct config *config,
                                          .ranges = &file->ranges,
                                          .warn = print_warning,
                                          .arg = cli,
+                                         .max_age_ns = max_age_ns,
                                          .is_time = name[0] == '@',
                                          .wants_summary = part && part->summary_only};
     *file = (struct fetched_file){.fd = -1};

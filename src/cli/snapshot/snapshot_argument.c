@@ -28,7 +28,8 @@ static bool is_snapshot_name(const char *text)
 }
 
 static enum mcomp_status fetch(const struct cli *cli, const struct config *config, const char *text,
-                               const struct snapshot_part *part, struct snapshot_argument *argument, struct err *err)
+                               const struct snapshot_part *part, uint64_t max_age_ns,
+                               struct snapshot_argument *argument, struct err *err)
 {
     char quoted[TEXT_QUOTE_BYTES];
     struct fetched_file file;
@@ -36,7 +37,7 @@ static enum mcomp_status fetch(const struct cli *cli, const struct config *confi
         return err_set(err, MCOMP_NOT_FOUND,
                        "%s is not the name of a snapshot of grid %s: 'mcomp snapshot list' shows them",
                        text_quote(text, quoted), config->grid);
-    enum mcomp_status status = file_fetch(cli, config, text, part, &file, err);
+    enum mcomp_status status = file_fetch(cli, config, text, part, max_age_ns, &file, err);
     if (status != MCOMP_OK)
         return status;
     argument->fd = file.fd;
@@ -49,7 +50,7 @@ static enum mcomp_status fetch(const struct cli *cli, const struct config *confi
 }
 
 static enum cli_exit open_remote(const struct cli *cli, const char *text, const struct snapshot_part *part,
-                                 struct snapshot_argument *argument)
+                                 uint64_t max_age_ns, struct snapshot_argument *argument)
 {
     struct config config;
     struct err err;
@@ -63,7 +64,7 @@ static enum cli_exit open_remote(const struct cli *cli, const char *text, const 
     }
     if (!cli->connect)
         grid_nodes_update_config(cli, &config);
-    enum mcomp_status status = fetch(cli, &config, text, part, argument, &err);
+    enum mcomp_status status = fetch(cli, &config, text, part, max_age_ns, argument, &err);
     config_free(&config);
     return status == MCOMP_OK ? CLI_DONE : cli_fail_err(cli, &err);
 }
@@ -97,7 +98,7 @@ static enum cli_exit open_local_or_remote(const struct cli *cli, const char *tex
     if (exists ? S_ISFIFO(info.st_mode) : strcmp(text, "-") == 0)
         return open_stream(cli, text, argument);
     if (!exists && (text[0] == '@' || strcmp(text, FILE_FETCH_NEWEST) == 0 || is_snapshot_name(text)))
-        return open_remote(cli, text, part, argument);
+        return open_remote(cli, text, part, 0, argument);
     *argument = (struct snapshot_argument){.fd = -1};
     (void)snprintf(argument->name, sizeof argument->name, "%s", text);
     if (snprintf(argument->path, sizeof argument->path, "%s", text) < (int)sizeof argument->path)
@@ -110,9 +111,10 @@ enum cli_exit snapshot_argument_open(const struct cli *cli, const char *text, st
     return open_local_or_remote(cli, text, NULL, argument);
 }
 
-enum cli_exit snapshot_argument_open_remote(const struct cli *cli, const char *text, struct snapshot_argument *argument)
+enum cli_exit snapshot_argument_open_remote(const struct cli *cli, const char *text, uint64_t max_age_ns,
+                                            struct snapshot_argument *argument)
 {
-    return open_remote(cli, text, NULL, argument);
+    return open_remote(cli, text, NULL, max_age_ns, argument);
 }
 
 enum cli_exit snapshot_argument_open_reader(const struct cli *cli, const char *text, const struct snapshot_part *part,

@@ -27,8 +27,8 @@ struct snapshot_argument {
 MUST_CHECK enum cli_exit snapshot_argument_open(const struct cli *cli, const char *text,
                                                 struct snapshot_argument *argument);
 
-/** Like snapshot_argument_open(), but always fetches from the grid. */
-MUST_CHECK enum cli_exit snapshot_argument_open_remote(const struct cli *cli, const char *text,
+/** Like snapshot_argument_open(), but always fetches from the grid. For `max_age_ns`, see struct download. */
+MUST_CHECK enum cli_exit snapshot_argument_open_remote(const struct cli *cli, const char *text, uint64_t max_age_ns,
                                                        struct snapshot_argument *argument);
 
 /** Like snapshot_argument_open(), but fetches only what is needed to read `part` (everything if NULL), and opens

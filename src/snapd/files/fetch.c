@@ -166,6 +166,8 @@ static enum mcomp_status start_fetch(struct files *files, struct task *task, uin
                                                   copy->header->segment_size, copy->header->nodes, err);
     if (code == MCOMP_OK)
         code = check_free_space(files, copy, err);
+    if (code == MCOMP_RESOURCE_EXHAUSTED && files_free_space(files->snapd) && fetch->writer)
+        code = check_free_space(files, copy, err);
     if (code != MCOMP_OK)
         return code;
     if (copy->differential)

@@ -11,6 +11,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "snapd/files/copying.h"
+#include "snapd/files/outdated.h"
 
 #define NICE 10
 #define BEST_EFFORT_LAST (2 << 13 | 7) /* for ioprio_set(2): best-effort class, lowest priority */
@@ -27,6 +28,37 @@ enum mcomp_status files_apply_retention(const struct config *config, struct err 
 {
     struct retention retention = files_retention_policy(config);
     return snapshot_retain(config->snapshot.directory, config->grid, &retention, err);
+}
+
+static size_t count_files(const struct config *config, uint32_t *newest_round)
+{
+    struct snapshot_entry *entries;
+    size_t count;
+    struct err ignored; /* the list is then empty */
+    (void)!snapshot_list(config->snapshot.directory, config->grid, &entries, &count, &ignored);
+    *newest_round = 0;
+    for (size_t i = 0; i < count && !*newest_round; i++)
+        *newest_round = snapshot_entry_is_intact(&entries[i]) ? entries[i].round : 0;
+    free(entries);
+    return count;
+}
+
+bool files_free_space(const struct snapd *snapd)
+{
+    const struct config *config = snapd->config;
+    struct retention retention = files_retention_policy(config);
+    struct segment_found found;
+    struct err err;
+    uint32_t newest_round;
+    /* While the node lacks its data, the operator may still want any of the files. */
+    if (segment_find(config->grid, snapd_memory(snapd), &found, &err) != MCOMP_OK || !found.whole)
+        return false;
+    size_t count = count_files(config, &newest_round);
+    if (newest_round <= found.back_round) /* A recovery would skip all other files. */
+        retention.restored = found.back_file;
+    if (snapshot_retain(config->snapshot.directory, config->grid, &retention, &err) != MCOMP_OK)
+        log_err(LOG_WARN, "round", "retain", "", &err);
+    return count_files(config, &newest_round) < count;
 }
 
 /* ---- requests ---- */
@@ -74,16 +106,20 @@ static enum mcomp_status put_chunks(struct snapshot_reader *reader, const struct
 
 /** Builds a reply with the file's full header. A client needs it to write an identical file; listings contain only part
  *  of it. */
-static struct outgoing *build_header_reply(struct snapshot_reader *reader, bool with_summary, uint64_t id)
+static struct outgoing *build_header_reply(struct files *files, struct snapshot_reader *reader,
+                                           const Mcomp__Snapshot__V1__PullFile *params, uint64_t id)
 {
+    char warning[ERR_TEXT_BYTES];
     Mcomp__Snapshot__V1__Header header = *snapshot_reader_header(reader);
     Mcomp__Snapshot__V1__PullResult pull = MCOMP__SNAPSHOT__V1__PULL_RESULT__INIT;
     Mcomp__Snapshot__V1__Response response = MCOMP__SNAPSHOT__V1__RESPONSE__INIT;
     struct err ignored; /* without a summary, the client fetches the file, which reports the damage */
-    if (with_summary && snapshot_reader_count_chunks(reader, &pull.file_chunks, &ignored) == MCOMP_OK)
+    if (params->summary && snapshot_reader_count_chunks(reader, &pull.file_chunks, &ignored) == MCOMP_OK)
         pull.file_bytes = snapshot_reader_file_bytes(reader);
     header.padding = (ProtobufCBinaryData){0};
     pull.header = &header;
+    pull.abandoned = outdated_check_file(files->snapd, params->name, warning);
+    pull.warning = warning;
     response.result_case = MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL;
     response.pull = &pull;
     return exchange_result(id, &response);
@@ -103,7 +139,7 @@ static void handle_pull(struct files *files, struct task *task)
         return;
     }
     if (params->header) {
-        task->reply = build_header_reply(file->reader, params->summary, task->id);
+        task->reply = build_header_reply(files, file->reader, params, task->id);
         return;
     }
     struct outgoing *reply = exchange_pull_begin(EXCHANGE_PULL_CHUNKS);

@@ -32,4 +32,7 @@ struct retention files_retention_policy(const struct config *config);
 /** Deletes the snapshot files that the retention policy does not keep. Errors: see snapshot_retain(). */
 MUST_CHECK enum mcomp_status files_apply_retention(const struct config *config, struct err *err);
 
+/** Applies the retention policy because a new file does not fit. Returns true if that deleted any. Thread-safe. */
+bool files_free_space(const struct snapd *snapd);
+
 #endif

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "snapd/exchange.h"
+#include "snapd/files/outdated.h"
 #include "snapd/past/pull.h"
 #include "storage/snapshot/file.h"
 
@@ -55,8 +56,10 @@ static struct outgoing *make_list(uint64_t id, struct snapshot_entry *entries, s
     list.file = calloc(count + 1, sizeof *list.file);
     struct outgoing *out = NULL;
     if (listed && list.file) {
+        const struct abandoned_rounds abandoned = outdated_find_abandoned(snapd, entries, count);
         for (size_t i = 0; i < count; i++) {
             fill_file(&listed[i].file, &listed[i].header, &entries[i], snapd->config->grid);
+            listed[i].file.abandoned = outdated_is_abandoned(abandoned, entries[i].round);
             list.file[i] = &listed[i].file;
         }
         list.n_file = count;

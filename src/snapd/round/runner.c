@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "snapd/round/runner.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -32,6 +33,8 @@ static bool is_differential(const struct runner *runner)
 static void report(struct runner *runner, const struct err *why, bool again)
 {
     peers_trim(runner->peers);
+    if (why && (why->sys_errno == ENOSPC || why->sys_errno == EDQUOT))
+        again |= files_free_space(runner->snapd);
     runner->ended(runner->arg, why, again);
 }
 

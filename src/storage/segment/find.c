@@ -18,6 +18,8 @@ static enum mcomp_status inspect_header(int fd, const char *name, struct segment
     found->max_round = found->exists ? atomic_load(&header.max_round) : 0;
     found->last_cut = found->exists ? (uint32_t)(atomic_load(&header.cap_word) >> 1) : 0;
     found->first_cut = found->exists ? atomic_load(&header.first_cut) : 0;
+    found->back_round = found->exists ? (uint32_t)atomic_load(&header.back_round) : 0;
+    found->back_file = found->exists ? atomic_load(&header.back_file) : 0;
     found->initial_nodes = found->exists ? header.fixed.nodes : 0;
     found->node_count = found->exists ? atomic_load(&header.node_count) : 0;
     found->joined_ns = found->exists ? atomic_load(&header.joined_ns) : 0;

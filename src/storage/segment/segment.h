@@ -137,6 +137,8 @@ struct segment_found {
     uint32_t max_round; /* the highest round that ever froze it */
     uint32_t last_cut;  /* round of its last snapshot, or a later one; 0 if there was none */
     uint32_t first_cut; /* round of its first snapshot; 0 if there was none, or it is unknown */
+    uint32_t back_round; /* this and back_file are the results of segment_back() */
+    uint64_t back_file;
     uint32_t initial_nodes; /* segment_options.nodes */
     uint32_t node_count;    /* number of nodes including added ones, or 0 if none was added */
     uint64_t joined_ns;     /* when this added node joined or, on an initial node, the first node was added; ns since 1970, or 0 if unknown */

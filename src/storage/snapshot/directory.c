@@ -255,6 +255,7 @@ static enum mcomp_status look_into(const char *directory, const char *grid, stru
         snprintf(entry->problem, sizeof entry->problem, "it was renamed: it holds round %08" PRIx32 " of grid %.64s", header->round, header->grid);
     } else {
         entry->sound = true;
+        entry->identity = snapshot_reader_identity(reader);
         (void)damage_find(reader, entry->problem);
         entry->merged_bytes = snapshot_reader_file_bytes(reader);
         entry->cut_utc_ns = header->cut_utc_ns;

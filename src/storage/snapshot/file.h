@@ -206,6 +206,7 @@ MUST_CHECK enum mcomp_status snapshot_sweep(const char *directory, const char *g
 struct retention {
     uint32_t keep;          /* the newest; 0 counts as 1 */
     uint32_t hourly, daily; /* of so many hours and days the last one */
+    uint64_t restored;      /* identity of one more file to keep, or 0 */
 };
 
 /** Remove the sound files of the grid that retention_choose() gives no reason to keep. Sound is as in snapshot_list. Errors: as of sweep. */
@@ -217,6 +218,7 @@ struct snapshot_entry {
     char name[SNAPSHOT_NAME_BYTES];
     uint64_t bytes;
     uint64_t merged_bytes; /* snapshot_reader_file_bytes(); zero unless sound */
+    uint64_t identity;     /* snapshot_reader_identity(); zero unless sound */
     uint32_t round;        /* as the name has it */
     bool sound;            /* trailer, header and index could be read, and agree with the name */
     bool is_orphan;        /* an intact differential whose base is missing or damaged */
@@ -233,6 +235,12 @@ struct snapshot_entry {
 static inline bool snapshot_entry_is_intact(const struct snapshot_entry *entry)
 {
     return entry->sound && !entry->problem[0];
+}
+
+/** Returns true if the entry is the file with this identity, or a copy of it. No file has the identity 0. */
+static inline bool snapshot_entry_has_identity(const struct snapshot_entry *entry, uint64_t identity)
+{
+    return entry->identity && identity && snapshot_identity_of_copies(entry->identity) == snapshot_identity_of_copies(identity);
 }
 
 /** Returns the entry with this name, or NULL. */

@@ -89,6 +89,8 @@ void retention_choose(const struct retention *retention, const struct snapshot_e
         else
             reasons[i] = newer < keep || !entries[i].is_orphan ? RETENTION_DAMAGED : 0;
         others += reasons[i] == RETENTION_NEWEST && !entries[i].user[0];
+        if (snapshot_entry_has_identity(&entries[i], retention->restored))
+            reasons[i] |= RETENTION_RESTORED;
     }
     retain_by_period(entries, count, reasons, HOUR_NS, retention->hourly, RETENTION_HOURLY);
     retain_by_period(entries, count, reasons, DAY_NS, retention->daily, RETENTION_DAILY);

@@ -22,8 +22,9 @@ enum retention_reason {
     /* The file is damaged, and is left for the operator; it counts toward no limit. A differential that only lacks an
      * intact base stays until it would be deleted anyway. */
     RETENTION_DAMAGED = 16,
-    RETENTION_BASE = 32,    /* the base of a retained differential */
-    RETENTION_FALLBACK = 64 /* one of the two newest full files, unless `keep` is 1 */
+    RETENTION_BASE = 32,     /* the base of a retained differential */
+    RETENTION_FALLBACK = 64, /* one of the two newest full files, unless `keep` is 1 */
+    RETENTION_RESTORED = 128 /* the file retention.restored */
 };
 
 /** Sets reasons[i] to the enum retention_reason flags for entries[i]. The entries must be sorted newest first. */

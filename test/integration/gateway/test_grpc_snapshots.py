@@ -137,6 +137,20 @@ class Contents(SnapshotCase):
                     grid.mcomp("write", 0, stdin=data)
                     self.check_fetch(grid, data, gateways)
 
+    def test_abandoned_snapshot_is_marked_and_fails_with_max_age(self):
+        with Grid(snapd=True) as grid:
+            client = self.connect(grid)
+            good, _ = take(client), take(client)
+            self.assertTrue(fetch(client, max_age_ms=3600000))
+            grid.mcomp("snapshot", "restore", "--yes", good.name)
+            self.assertEqual([snapshot.abandoned for snapshot in list_page(client).snapshots], [True, False])
+            first, *_ = client.FetchSnapshot()
+            self.assertIn("is abandoned", first.warning)
+            for max_age_ms, code in ((3600000, Status.FAILED_PRECONDITION), (-1, Status.INVALID_ARGUMENT)):
+                with self.assertRaises(grpc.RpcError) as caught:
+                    fetch(client, max_age_ms=max_age_ms)
+                self.assertEqual(caught.exception.code(), code)
+
     def test_a_grid_that_has_grown(self):
         with SeparateDisks(nodes=1, snapd=True) as grid:
             first = self.connect(grid)

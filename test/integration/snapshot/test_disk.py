@@ -101,6 +101,22 @@ class Disk(unittest.TestCase):
         os.unlink(filler)
         self.taken()
 
+    def test_full_disk_deletes_what_the_settings_do_not_keep_except_the_restored_file(self):
+        self.grid.write_config(snapshot="interval = 0 keep = 9")
+        self.grid.start_snapd(0)
+        names = [take(self.grid)["take_snapshot"]["file"] for _ in range(4)]
+        self.grid.mcomp("snapshot", "restore", "--yes", names[0])
+        self.grid.kill_snapd(0)
+        self.grid.write_config(snapshot="interval = 0 keep = 1 keep_hourly = 0 keep_daily = 0")
+        earlier = shutil.copytree(self.folder, self.grid.path("earlier"))
+        self.start(f'mount -t tmpfs -o size={K * 9 // 2} none "{self.folder}" && cp "{earlier}"/* "{self.folder}"')
+        for name in names[1:3]:  # these links keep the disk full
+            os.link(os.path.join(self.seen, name), os.path.join(self.seen, "link-" + name[:-7]))
+        self.assertEqual(take(self.grid)["status"], "RESOURCE_EXHAUSTED")
+        self.assertEqual(sorted(set(os.listdir(self.seen)) & set(names)), [names[0], names[3]])
+        os.rename(os.path.join(self.seen, "link-" + names[1][:-7]), os.path.join(self.seen, names[1]))
+        self.taken()
+
     def test_a_folder_that_becomes_read_only(self):
         self.start(f'mount --bind "{self.folder}" "{self.folder}"')
         self.taken()

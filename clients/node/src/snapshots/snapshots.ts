@@ -210,11 +210,15 @@ export class Snapshots {
 
     /** Returns the nodes that can serve the file, and its header. */
     private async findHolders(name: string): Promise<{nodes: number[]; header: Header}> {
-        const responses = await this.queryAll(
-            async (conn) => (await conn.request({case: "pullFile", value: {name, header: true}}, "pull")).header!,
+        const responses = await this.queryAll((conn) =>
+            conn.request({case: "pullFile", value: {name, header: true}}, "pull"),
         );
         const nodes = [...responses.keys()].filter((node) => !(responses[node] instanceof McompError));
-        if (nodes.length > 0) return {nodes, header: responses[nodes[0]!] as Header};
+        if (nodes.length > 0) {
+            const {header, warning} = responses[nodes[0]!] as PullResult;
+            if (warning) process.emitWarning(`mcomp: ${warning}`);
+            return {nodes, header: header!};
+        }
         const error = (responses as McompError[]).find(({status}) => status !== "NOT_FOUND");
         throw (
             error ??

@@ -11,6 +11,7 @@ import os
 from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any, Callable, TypeVar, Union
 
+from .._base.hooks import report_warning
 from ..errors import Error, InvalidArgument, NotFound, ProtocolError, Status, TimedOut, Unavailable
 from ..snapshot import SnapshotHeader
 from .exchange import DaemonConnection
@@ -144,12 +145,15 @@ async def _find_copies(options: Options, name: str, seconds: float | None) -> tu
 
     async def query(node: int) -> Any:
         async with DaemonConnection(options, node) as conn:
-            return (await conn.call("pull_file", "pull", seconds, name=name, header=True)).header
+            return await conn.call("pull_file", "pull", seconds, name=name, header=True)
 
     answers = await _query_all(options, query)
     found = [(node, answer) for node, answer in answers.items() if not isinstance(answer, Error)]
     if found:
-        return [node for node, _ in found], found[0][1]
+        first = found[0][1]
+        if first.warning:
+            report_warning(first.warning)
+        return [node for node, _ in found], first.header
     errors = [answer for answer in answers.values() if isinstance(answer, Error)]
     cause = next((error for error in errors if not isinstance(error, NotFound)), None)
     if cause is None:

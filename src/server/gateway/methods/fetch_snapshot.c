@@ -87,6 +87,8 @@ static enum mcomp_status start_file(struct fetch *fetch, struct err *err)
         snapshot_call_prefer_refusal(&fetch->call, download->node, err);
         return err->code;
     }
+    if (download_check_age(download, err) != MCOMP_OK)
+        return err->code;
     /* The copy on this node, if there is one, need not cross the network twice. */
     download->source = rpc_node(fetch->call.rpc) % fetch->call.config.nodes;
     while (!download_node_header(download, download->source))
@@ -95,6 +97,7 @@ static enum mcomp_status start_file(struct fetch *fetch, struct err *err)
     uint64_t bytes =
         listing_file_bytes(&download->node[download->source].exchange, download->name, download->timeout_ns);
     fetch->snapshot = snapshot_to_message(download->name, header, bytes);
+    fetch->snapshot.abandoned = download->is_abandoned;
     return snapshot_writer_open_stream(&download->writer, header, buffer_output, fetch, err);
 }
 
@@ -206,6 +209,8 @@ static bool send_response(struct fetch *fetch)
     Mcomp__Api__V1__FetchSnapshotResponse response = MCOMP__API__V1__FETCH_SNAPSHOT_RESPONSE__INIT;
     size_t bytes = fetch->used < RESPONSE_DATA_BYTES ? fetch->used : RESPONSE_DATA_BYTES;
     response.snapshot = fetch->has_responded ? NULL : &fetch->snapshot;
+    if (!fetch->has_responded)
+        response.warning = (ProtobufCBinaryData){strlen(fetch->download.warning), (uint8_t *)fetch->download.warning};
     response.data = (ProtobufCBinaryData){bytes, fetch->buffer};
     if (!rpc_send(fetch->call.rpc, &response.base, on_sent, fetch))
         return false;
@@ -284,6 +289,8 @@ void handle_fetch_snapshot(struct rpc *rpc, const ProtobufCMessage *message)
                                         .ranges = &fetch->whole_grid,
                                         .warn = log_warning};
     memcpy(fetch->download.name, name, strlen(name) + 1);
+    if (__builtin_mul_overflow(request->max_age_ms, 1000000u, &fetch->download.max_age_ns))
+        fetch->download.max_age_ns = UINT64_MAX;
     fetch->offset = fetch->to_skip = (uint64_t)request->offset;
     start_step(fetch);
 }

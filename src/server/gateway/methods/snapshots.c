@@ -214,6 +214,7 @@ static void respond_with_page(void *arg)
             break;
         }
         *page = snapshot_to_message(file->name, file->header, file->bytes);
+        page->abandoned = file->abandoned;
         response.snapshots[response.n_snapshots++] = page++;
         snprintf(last.name, sizeof last.name, "%s", file->name);
     }
