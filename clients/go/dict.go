@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"math"
 	"strings"
 	"time"
 )
@@ -169,7 +170,7 @@ func (d *Dict) Add(ctx context.Context, key string, delta int64, options ...Dict
 	return sum.GetInteger(), err
 }
 
-// AddFloat is like Add, but for floats. A stored integer of up to 2^53 becomes a float.
+// AddFloat is like Add, but for finite floats. A stored integer of up to 2^53 becomes a float.
 func (d *Dict) AddFloat(ctx context.Context, key string, delta float64, options ...DictOption) (float64, error) {
 	sum, err := d.add(ctx, key, &pbDictAdd{Delta: &pbDictAdd_Real{Real: delta}}, options)
 	return sum.GetReal(), err
@@ -188,17 +189,23 @@ func (d *Dict) add(ctx context.Context, key string, add *pbDictAdd, options []Di
 func (d *Dict) newAddStep(add *pbDictAdd, options []DictOption) (*pbStep, *Error) {
 	resolved, fail := d.resolveOptions(options)
 	add.ExpireMs = resolved.expireMs
+	if delta := add.GetReal(); math.IsNaN(delta) || math.IsInf(delta, 0) {
+		fail = failf(InvalidArgument, "adding %v would destroy the number at %q; nothing was changed: add a finite number", delta, add.Key)
+	}
 	switch resolved.only {
 	case pbRefusal_REFUSAL_ABSENT:
 		return &pbStep{Step: &pbStep_DictAddIfPresent{DictAddIfPresent: add}}, fail
 	case pbRefusal_REFUSAL_VERSION:
 		fail = failf(InvalidArgument, "Add does not accept IfVersion: use Put or Update")
+	case pbRefusal_REFUSAL_PRESENT:
+		d.grid.warnOnce("IfAbsent", "is ignored by Add: use Put")
 	}
 	return &pbStep{Step: &pbStep_DictAdd{DictAdd: add}}, fail
 }
 
 // Renew resets an entry's time to live, and decodes its value as Get does.
 func (d *Dict) Renew(ctx context.Context, key string, expire time.Duration, into any) (found bool, err error) {
+	d.grid.checkUnit("the expiry of Renew", expire)
 	expireMs, fail := ttlMilliseconds(expire)
 	if fail != nil {
 		return false, fail.of("dict_renew", nil, nil)
@@ -343,9 +350,13 @@ type Allowance struct {
 //
 //	answer, err := grid.Limiter("logins", 10, time.Minute).Allow(ctx, address)
 func (g *Grid) Limiter(name string, limit uint32, per time.Duration, options ...DictOption) *Limiter {
+	g.checkUnit("the period of a Limiter", per)
 	l := &Limiter{dictBase: newDictBase(g, name, false, 0, options), limit: limit, per: per}
 	for _, o := range options {
 		l.strict = l.strict || o.strict
+		if o.expire != nil {
+			g.warnOnce("Expire", "is ignored by a Limiter, whose keys expire by themselves: remove it")
+		}
 	}
 	return l
 }
@@ -410,11 +421,15 @@ type dictBase struct {
 }
 
 func newDictBase(g *Grid, name string, cache bool, size uint64, options []DictOption) dictBase {
+	g.checkStructureName("dictionary", name)
 	e := dictBase{structure: structure{grid: g, name: name, region: shownName(dictPrefix + name), size: size, dict: &pbDictOptions{Cache: cache},
 		cache: new(partCache)}}
 	for _, o := range options {
 		if o.expire != nil {
 			e.expire = o.expire
+		}
+		if o.only != 0 || o.keepExpiry {
+			g.warnOnce("a condition or KeepExpiry", "is ignored by Dict, Cache and Limiter: pass it to each Put")
 		}
 		if o.size > 0 {
 			e.size = o.size
@@ -450,12 +465,19 @@ func (e *dictBase) resolveOptions(options []DictOption) (resolved callOptions, f
 		if o.expire != nil {
 			expire = o.expire
 		}
+		if o.size != 0 || o.nodes != 0 || o.strict {
+			e.grid.warnOnce("DictSize, DictNodes or StrictLimit", "is ignored by a call on keys: pass it to Dict, Cache or Limiter")
+		}
 		if o.only != 0 {
+			if resolved.only != 0 && resolved.only != o.only {
+				e.grid.warnOnce("a condition", "is ignored: Put and Add obey only the last one, and Update none")
+			}
 			resolved.only, resolved.version = o.only, o.version
 		}
 		resolved.keepExpiry = resolved.keepExpiry || o.keepExpiry
 	}
 	if expire != nil {
+		e.grid.checkUnit("the duration of Expire", *expire)
 		resolved.expireMs, fail = ttlMilliseconds(*expire)
 	}
 	return resolved, fail

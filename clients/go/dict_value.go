@@ -37,6 +37,7 @@ func (g *Grid) encodeValue(value any) (*pbValue, *Error) {
 			return nil, failf(InvalidArgument, "the value cannot be stored: %v", err)
 		}
 	}
+	g.checkStoredFields(value, encoded.GetJson())
 	return encoded, fail
 }
 

@@ -33,7 +33,7 @@ type Grid struct {
 	memory    []atomic.Uint64 // the segment_id that each node had at first
 	hooks     atomic.Pointer[[]Hook]
 
-	ignoredOptions sync.Map // the options of structures that have caused a warning
+	warned sync.Map // the subjects of warnOnce
 
 	mu      sync.Mutex
 	closing bool
@@ -97,6 +97,8 @@ func (c *Config) Open(ctx context.Context) (*Grid, error) {
 	for _, hook := range config.Hooks {
 		g.AddHook(hook)
 	}
+	g.checkUnit("Config.Timeout", config.Timeout)
+	g.checkUnit("Config.ConnectTimeout", config.ConnectTimeout)
 	if config.Lazy {
 		return g, nil
 	}
@@ -148,8 +150,10 @@ func (g *Grid) greet(ctx context.Context) (*conn, *Error) {
 }
 
 // Close ends the client. Jobs that the program has are given back. Nodes get a moment to answer what is under way; what they do not answer fails.
+// A Worker whose context is done first gets its grace period.
 func (g *Grid) Close() error {
 	g.cancelTakes()
+	g.awaitStoppedWorkers()
 	g.mu.Lock()
 	g.closing = true
 	g.mu.Unlock()

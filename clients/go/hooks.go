@@ -62,7 +62,7 @@ func (g *Grid) observe(ctx context.Context, op string, node int, items []Item, d
 	for i := range items {
 		address, length := items[i].address, items[i].length()
 		if items[i].kind == wait {
-			call.wait = time.Duration(items[i].delta) * time.Millisecond
+			call.wait = time.Duration(items[i].delta)
 		}
 		if items[i].kind < attempts {
 			call.Ranges = append(call.Ranges, Range{address, length})

@@ -34,6 +34,7 @@ type Item struct {
 	before  *uint64
 	fixed   bool // address counts from the beginning of the grid, also in a transaction on a region
 	step    *stepItem
+	lock    *Lock // set by Lock.Fence
 }
 
 // Read fills into with the bytes at address.

@@ -4,8 +4,10 @@ package mcomp
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"runtime"
+	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -96,6 +98,7 @@ func (j *Job) Retry(ctx context.Context, delay time.Duration) (found bool, err e
 
 // RetryWithError is like Retry. If this was the last attempt, the failed job keeps the first 1000 bytes of the reason's text.
 func (j *Job) RetryWithError(ctx context.Context, delay time.Duration, reason error) (found bool, err error) {
+	j.hold.queue.grid.checkUnit("the delay of a job", delay)
 	j.hold.isDone.Store(false)
 	return j.finish(func() (bool, error) { return j.hold.queue.updateJob(ctx, "job_retry", j.newRetryStep(delay, reason)) })
 }
@@ -122,8 +125,17 @@ func (j *Job) markFinished() {
 	j.hold.release()
 }
 
-// runHandler calls a worker's function with a context that is cancelled if the job is lost.
-func (j *Job) runHandler(ctx context.Context, do func(context.Context, *Job) error) error {
+var errPanic = errors.New("panic")
+
+// runHandler calls a worker's function with a context that is cancelled if the job is lost. A panic becomes the job's error: if it ended the process, all
+// other running jobs would lose an attempt too.
+func (j *Job) runHandler(ctx context.Context, do func(context.Context, *Job) error) (err error) {
+	returned := false // before Go 1.21, recover cannot detect panic(nil)
+	defer func() {
+		if !returned {
+			err = fmt.Errorf("%w: %v\n%s", errPanic, recover(), debug.Stack())
+		}
+	}()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() {
@@ -135,7 +147,9 @@ func (j *Job) runHandler(ctx context.Context, do func(context.Context, *Job) err
 		case <-ctx.Done():
 		}
 	}()
-	return do(ctx, j)
+	err = do(ctx, j)
+	returned = true
+	return err
 }
 
 // ---- leases ----
@@ -146,10 +160,11 @@ type jobHold struct {
 	number, token uint64
 	life          context.Context // cancelled when the program no longer holds the job
 	stop          context.CancelFunc
-	firstRenewal  *time.Timer  // starts renewLoop, so that a short job needs no goroutine; guarded by Grid.mu
-	finished      atomic.Bool  // Done or Retry has succeeded
-	isDone        atomic.Bool  // Done was called, but may not have reached the node
-	finishing     atomic.Int32 // number of Done and Retry calls, or equivalent transactions, in flight
+	firstRenewal  *time.Timer               // starts renewLoop, so that a short job needs no goroutine; guarded by Grid.mu
+	finished      atomic.Bool               // Done or Retry has succeeded
+	isDone        atomic.Bool               // Done was called, but may not have reached the node
+	finishing     atomic.Int32              // number of Done and Retry calls, or equivalent transactions, in flight
+	worker        atomic.Pointer[workerRun] // set if a Worker runs the job
 }
 
 // start starts renewing the lease. It returns false if the grid is closed.
@@ -214,18 +229,21 @@ func (h *jobHold) renewLoop() {
 	}
 }
 
-// releaseJobs completes or returns all held jobs on Close, so that other workers need not wait for the leases to expire.
-func (g *Grid) releaseJobs() {
+func (g *Grid) heldJobs() (all []*jobHold) {
 	g.mu.Lock()
-	var all []*jobHold
+	defer g.mu.Unlock()
 	for h := range g.held {
 		all = append(all, h)
 	}
-	g.mu.Unlock()
+	return all
+}
+
+// releaseJobs completes or returns all held jobs on Close, so that other workers need not wait for the leases to expire.
+func (g *Grid) releaseJobs() {
 	ctx, cancel := context.WithTimeout(g.life, jobReleaseTimeout)
 	defer cancel()
 	var giving sync.WaitGroup
-	for _, h := range all {
+	for _, h := range g.heldJobs() {
 		giving.Add(1)
 		go func(h *jobHold) {
 			defer giving.Done()

@@ -19,6 +19,7 @@ func checkJobKey(key string) *Error {
 }
 
 func (q *Queue) newPutUniqueStep(key string, delay time.Duration, periodMs uint64, value any) (*pbStep, *Error) {
+	q.grid.checkUnit("the delay of a job", delay)
 	encoded, fail := q.grid.encodeValue(value)
 	if fail == nil {
 		fail = checkJobKey(key)
@@ -44,6 +45,7 @@ func (q *Queue) PutUnique(ctx context.Context, key string, delay time.Duration, 
 
 // PutPeriodic adds a job unless one with this key was added in the current period. It also returns the time until the next period starts.
 func (q *Queue) PutPeriodic(ctx context.Context, key string, every time.Duration, value any) (added bool, next time.Duration, err error) {
+	q.grid.checkUnit("the period of a job", every)
 	if every <= 0 {
 		return false, 0, failf(InvalidArgument, "%v is not a valid period: it must be positive", every).of("job_put", nil, nil)
 	}

@@ -79,6 +79,10 @@ func (g *Grid) Jobs(name string, options *JobOptions) *Queue {
 	}
 	q := &Queue{structure{grid: g, name: name, region: shownName(jobsPrefix + name), size: options.Size, jobs: &pbJobOptions{Attempts: options.Attempts},
 		cache: new(partCache)}, options.Lease, options.Pause, options.MaxPause, options.Backoff, options.Failed}
+	g.checkStructureName("queue", name)
+	g.checkUnit("JobOptions.Lease", options.Lease)
+	g.checkUnit("JobOptions.Pause", options.Pause)
+	g.checkUnit("JobOptions.MaxPause", options.MaxPause)
 	if q.lease == 0 {
 		q.lease = jobLease
 	}
@@ -106,6 +110,7 @@ func (q *Queue) Put(ctx context.Context, value any) (number uint64, err error) {
 
 // PutAfter adds a job that becomes available after delay, and returns its number.
 func (q *Queue) PutAfter(ctx context.Context, delay time.Duration, value any) (number uint64, err error) {
+	q.grid.checkUnit("the delay of a job", delay)
 	encoded, fail := q.grid.encodeValue(value)
 	if fail != nil {
 		return 0, fail.of("job_put", nil, nil)
@@ -124,6 +129,7 @@ func (q *Queue) Counts(ctx context.Context) (JobCounts, error) {
 // Take returns the next job, waiting up to `wait` for one, or fails with NotFound. The job's lease is renewed until Done or Retry is called. If the node is
 // down, Take keeps trying for the whole wait, even beyond Config.Timeout. Most workers should use Work instead.
 func (q *Queue) Take(ctx context.Context, wait time.Duration) (*Job, error) {
+	q.grid.checkUnit("the wait of Take", wait)
 	return q.grid.takeUnlessClosed(ctx, func(ctx context.Context) (*Job, error) { return q.take(ctx, wait, &q.grid.taking) })
 }
 
@@ -188,10 +194,13 @@ func (q *Queue) requeue(number, token uint64) {
 // Work takes jobs one at a time and calls `do` for each. It returns an error when ctx is done or the queue becomes unusable, but waits for a node that is down.
 // To process jobs in parallel, call it from several goroutines. A Worker also serves several queues, and lets the running job finish when ctx is done.
 //
-// If `do` returns nil, the job is done. If it returns an error, the job is retried after JobOptions.Pause, or fails if it is out of attempts. The context
+// If `do` returns nil, the job is done. After an error or a panic, it is retried after JobOptions.Pause, or fails if it is out of attempts. The context
 // passed to `do` is cancelled with ctx and when the job is lost, but not when `do` finishes the job itself. If `do` returns an error after ctx is done, the job
 // is requeued immediately and the attempt does not count.
 func (q *Queue) Work(ctx context.Context, do func(ctx context.Context, job *Job) error) error {
+	if do == nil {
+		return missingHandler()
+	}
 	for {
 		job, err := q.Take(ctx, jobForever)
 		if err == nil {
@@ -201,6 +210,10 @@ func (q *Queue) Work(ctx context.Context, do func(ctx context.Context, job *Job)
 			return err
 		}
 	}
+}
+
+func missingHandler() error {
+	return failf(InvalidArgument, "a worker needs a function for its jobs, not nil").of("job_take", nil, nil)
 }
 
 func (q *Queue) processJob(ctx context.Context, job *Job, do func(context.Context, *Job) error) error {
@@ -221,7 +234,7 @@ func (q *Queue) finishJob(ctx context.Context, job *Job, reason error) error {
 		}
 		return nil
 	}
-	stopped := reason != nil && ctx.Err() != nil
+	stopped := reason != nil && ctx.Err() != nil && !errors.Is(reason, errPanic)
 	if !stopped && reason != nil && job.hold.life.Err() != nil && q.grid.life.Err() == nil {
 		q.failed(job, fmt.Errorf("its lease had ended, so another worker may do it again: %w", reason))
 		return nil

@@ -133,6 +133,8 @@ func marshalValue(value any) ([]byte, error) {
 type valueWalk struct {
 	// Literals of large numbers, and of negative zero. json.Marshal writes such floats like integers, with digits that other languages would take as exact.
 	floats, integers map[string]bool
+	// If set, onOpaque is called for each struct whose data is all omitted, and the walk continues past other changes.
+	onOpaque func(reflect.Type)
 }
 
 func addLiteral(set *map[string]bool, literal string) {
@@ -157,6 +159,16 @@ func isByteSlice(v reflect.Value) bool {
 // isEncoded reports whether encoding/json looks at a field.
 func isEncoded(field reflect.StructField) bool {
 	return (field.IsExported() || field.Anonymous) && field.Tag.Get("json") != "-"
+}
+
+// hasExportedFields reports whether a struct has exported fields other than embedded structs, such as a mutex.
+func hasExportedFields(t reflect.Type) bool {
+	for _, field := range reflect.VisibleFields(t) {
+		if field.IsExported() && (!field.Anonymous || field.Type.Kind() != reflect.Struct) {
+			return true
+		}
+	}
+	return false
 }
 
 // checkDynamic rejects a value in an interface if it cannot be decoded again without a declared type.
@@ -201,11 +213,11 @@ func (w *valueWalk) check(v reflect.Value, depth int) (err error) {
 	}
 	switch v.Kind() {
 	case reflect.String:
-		if !utf8.ValidString(v.String()) {
+		if w.onOpaque == nil && !utf8.ValidString(v.String()) {
 			err = errNotUTF8
 		}
 	case reflect.Interface:
-		if err = checkDynamic(v.Elem()); err == nil {
+		if err = checkDynamic(v.Elem()); err == nil || w.onOpaque != nil {
 			err = w.check(v.Elem(), depth)
 		}
 	case reflect.Pointer:
@@ -219,12 +231,16 @@ func (w *valueWalk) check(v reflect.Value, depth int) (err error) {
 		}
 	case reflect.Map:
 		for entry := v.MapRange(); err == nil && entry.Next(); {
-			if key := entry.Key(); key.Kind() == reflect.String && !utf8.ValidString(key.String()) {
+			if key := entry.Key(); w.onOpaque == nil && key.Kind() == reflect.String && !utf8.ValidString(key.String()) {
 				return errNotUTF8
 			}
 			err = w.check(entry.Value(), depth)
 		}
 	case reflect.Struct:
+		if w.onOpaque != nil && !hasExportedFields(v.Type()) && v.Type().PkgPath() != "sync" && !v.IsZero() {
+			w.onOpaque(v.Type())
+			return nil
+		}
 		for i := 0; err == nil && i < v.NumField(); i++ {
 			if isEncoded(v.Type().Field(i)) {
 				err = w.check(v.Field(i), depth)

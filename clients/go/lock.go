@@ -220,13 +220,20 @@ func (g *Grid) checkLock(address uint64) *Error {
 // Release releases the lock, which passes to the next waiter. It does not wait for the node's response.
 func (l *Lock) Release() { l.owner.release(l) }
 
-// Fence returns an item that makes a transaction fail with a CompareError if the lock has been lost.
+// Fence returns an item that makes a transaction fail with a CompareError if the lock has been lost or released.
 func (l *Lock) Fence() Item {
 	word, skip := binary.LittleEndian.AppendUint64(nil, l.value), 0
 	if l.shared { // skip the holder count, which may change
 		skip = 2
 	}
-	return Item{kind: compare, address: l.address + uint64(skip), data: word[skip:], fixed: true}
+	return Item{kind: compare, address: l.address + uint64(skip), data: word[skip:], fixed: true, lock: l}
+}
+
+// isOver reports whether the lock was released, or is known to be lost. Its bytes may not show that: the release may be in flight, or others may share it.
+func (l *Lock) isOver() bool {
+	l.owner.mu.Lock()
+	defer l.owner.mu.Unlock()
+	return !l.held
 }
 
 // Lost returns a channel that is closed when the client learns that the lock is lost. The node may free the lock earlier, so only Fence is safe.

@@ -64,6 +64,7 @@ func LogSize(bytes uint64) LogOption { return LogOption{bytes} }
 
 // Log returns the named log, which is created on first use.
 func (g *Grid) Log(name string, options ...LogOption) *Log {
+	g.checkStructureName("log", name)
 	l := &Log{structure{grid: g, name: name, region: shownName(logPrefix + name), log: new(pbLogOptions), cache: new(partCache)}, new(atomic.Pointer[logPosition])}
 	for _, option := range options {
 		l.size = option.size
@@ -87,6 +88,7 @@ func (l *Log) Append(ctx context.Context, value any) (number uint64, err error) 
 // none, Read waits up to `wait` and may return an empty slice. If the first entry is not after + 1, the missing ones were overwritten. OutOfRange means that
 // the log was dropped or restored and no longer has the last entry read. If the node is down, Read keeps trying for the whole wait, even beyond Config.Timeout.
 func (l *Log) Read(ctx context.Context, after uint64, wait time.Duration) ([]*LogEntry, error) {
+	l.grid.checkUnit("the wait of Log.Read", wait)
 	entries, err := l.read(ctx, l.position(after), wait)
 	if len(entries) > 0 {
 		l.advance(entries[len(entries)-1])

@@ -115,7 +115,7 @@ func (r *Region) Wait(ctx context.Context, offset uint64, expected []byte) error
 				most = left - margin
 			}
 		}
-		err := r.transact(ctx, "wait", []Item{Compare(offset, expected), Wait(most)})
+		err := r.transact(ctx, "wait", []Item{Compare(offset, expected), Wait(fromMs(delayMs(most)))})
 		wasCutShort := isLast && errors.Is(err, Aborted) && !errors.Is(ctx.Err(), context.Canceled) // before the node could compare the bytes
 		if failedCompares(err) == nil && !wasCutShort {
 			return err

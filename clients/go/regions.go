@@ -108,6 +108,7 @@ func (g *Grid) Regions(ctx context.Context) (all []RegionInfo, err error) {
 // CreateRegion allocates and names a range of unnamed, zero bytes. Errors: AlreadyExists, InvalidArgument, and ResourceExhausted if there is no space or
 // the user's quota is used up.
 func (g *Grid) CreateRegion(ctx context.Context, spec NewRegion) (*Region, error) {
+	g.checkPlacement(&spec)
 	e, fail := g.newEntry(&spec)
 	if fail != nil {
 		return nil, fail.of("create region", nil, nil)

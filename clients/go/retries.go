@@ -56,7 +56,7 @@ func (r *retrier) close() {
 func waitOfItems(items []Item) time.Duration {
 	for i := range items {
 		if items[i].kind == wait {
-			return time.Duration(items[i].delta) * time.Millisecond
+			return time.Duration(items[i].delta)
 		}
 	}
 	return 0

@@ -61,12 +61,12 @@ func PutEntry(d *Dict, key string, value any, options ...DictOption) Item {
 func AddToEntry[N int | int64 | float64](d *Dict, key string, delta N, sum *N, options ...DictOption) Item {
 	change := &pbDictAdd{Key: []byte(key)}
 	s := d.newItem(key, nil, false)
-	s.step, s.fail = d.newAddStep(change, options)
 	if _, real := any(delta).(float64); real {
 		change.Delta = &pbDictAdd_Real{Real: float64(delta)}
 	} else {
 		change.Delta = &pbDictAdd_Integer{Integer: int64(delta)}
 	}
+	s.step, s.fail = d.newAddStep(change, options)
 	if sum != nil {
 		s.onResult = func(found *pbStepResult) {
 			if _, real := any(delta).(float64); real {
@@ -98,6 +98,7 @@ func CheckEntry(d *Dict, key string, version uint64) Item {
 
 // PutJob is Queue.PutAfter as an item of Transact. With a delay of 0, the job is available immediately.
 func PutJob(q *Queue, delay time.Duration, value any) Item {
+	q.grid.checkUnit("the delay of a job", delay)
 	encoded, fail := q.grid.encodeValue(value)
 	put := &pbJobPut{Value: encoded, DelayMs: delayMs(delay)}
 	return (&stepItem{target: &q.structure, step: &pbStep{Step: &pbStep_JobPut{JobPut: put}}, fail: fail, text: q.name}).item()
@@ -132,6 +133,7 @@ func RetryJob(job *Job, delay time.Duration) Item { return RetryJobWithError(job
 
 // RetryJobWithError is Job.RetryWithError as an item of Transact.
 func RetryJobWithError(job *Job, delay time.Duration, reason error) Item {
+	job.hold.queue.grid.checkUnit("the delay of a job", delay)
 	return job.item(job.newRetryStep(delay, reason))
 }
 

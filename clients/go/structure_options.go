@@ -27,8 +27,6 @@ func (s *structure) warnOfIgnoredOptions(parts []*partRegion, found *pbOpenPartR
 
 // warnOfOption warns once for each Grid, since a program may create a handle for each call.
 func (s *structure) warnOfOption(option string, given, actual uint64) {
-	if _, repeated := s.grid.ignoredOptions.LoadOrStore(fmt.Sprintln(s.region, option, given), true); !repeated {
-		s.grid.warn(fmt.Sprintf("%s exists with %s %d, so %s %d is ignored: give the same options wherever it may be created",
-			s.region, option, actual, option, given))
-	}
+	s.grid.warnOnce(fmt.Sprintf("%s exists with %s", s.region, option),
+		"%d, so %s %d is ignored: give the same options wherever it may be created", actual, option, given)
 }

@@ -61,7 +61,7 @@ func Wait(most time.Duration) Item {
 	if most < 0 {
 		most = 0
 	}
-	return Item{kind: wait, delta: uint64((most + time.Millisecond - 1) / time.Millisecond)}
+	return Item{kind: wait, delta: uint64(most)}
 }
 
 // Transact does all of the items at one instant, on however many nodes, or nothing: if each Compare finds the bytes that it expects, each Read is filled and
@@ -111,10 +111,16 @@ func (g *Grid) transactItems(ctx context.Context, op string, items []Item, epoch
 	for i := range items {
 		item := &items[i]
 		if item.kind == attempts {
-			most = item.delta
+			if most = item.delta; int64(most) < 1 {
+				g.warnOnce("Attempts", "got %d: give a count from 1 on, or omit it for no limit", int64(most))
+			}
 		}
 		if item.kind == wait {
-			waitMs = uint32(item.delta)
+			g.checkUnit("the duration of Wait", time.Duration(item.delta))
+			waitMs = uint32(delayMs(time.Duration(item.delta)))
+		}
+		if item.lock != nil && item.lock.isOver() {
+			return &CompareError{[]FailedCompare{{Item: i}}}
 		}
 	}
 	fail := func(why *Error, outcome Outcome) error {

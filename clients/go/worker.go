@@ -49,6 +49,7 @@ func (w *Worker) Run(ctx context.Context, do func(ctx context.Context, job *Job)
 	if len(w.queues) == 0 {
 		return failf(InvalidArgument, "a worker needs at least one queue").of("job_take", nil, nil)
 	}
+	w.grid.checkUnit("Worker.Grace", w.Grace)
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	grace := w.Grace
@@ -57,7 +58,7 @@ func (w *Worker) Run(ctx context.Context, do func(ctx context.Context, job *Job)
 	}
 	working, stopWorking := withGracePeriod(ctx, grace)
 	defer stopWorking()
-	r := &workerRun{Worker: w, ctx: ctx, do: do, states: make([]queueState, len(w.queues)), wakeups: make(chan queueWakeup, len(w.queues))}
+	r := &workerRun{Worker: w, ctx: ctx, working: working, do: do, states: make([]queueState, len(w.queues)), wakeups: make(chan queueWakeup, len(w.queues))}
 	defer r.settle()
 	go r.requeueOverdueJob(working)
 	for {
@@ -67,6 +68,10 @@ func (w *Worker) Run(ctx context.Context, do func(ctx context.Context, job *Job)
 			return nil
 		case err != nil:
 			return err
+		case do == nil:
+			job.hold.release()
+			job.hold.queue.requeue(job.Number, job.hold.token)
+			return missingHandler()
 		case ctx.Err() != nil: // the job arrived just as the worker stopped, and is requeued
 			return job.hold.queue.processJob(ctx, job, do)
 		}
@@ -80,6 +85,7 @@ func (w *Worker) Run(ctx context.Context, do func(ctx context.Context, job *Job)
 type workerRun struct {
 	*Worker
 	ctx       context.Context // done when the worker stops
+	working   context.Context // done when the grace period is over
 	do        func(context.Context, *Job) error
 	states    []queueState
 	wakeups   chan queueWakeup
@@ -195,15 +201,16 @@ func (r *workerRun) recordWakeup(wakeup queueWakeup) error {
 }
 
 func (r *workerRun) runJob(ctx context.Context, job *Job) error {
-	panicked := true
+	exited := true
+	job.hold.worker.Store(r)
 	r.running.Store(job)
 	defer func() {
-		if r.running.Store(nil); panicked { // let the lease expire, so that the attempt counts
+		if r.running.Store(nil); exited { // by runtime.Goexit: let the lease expire, so that the attempt counts
 			job.hold.release()
 		}
 	}()
 	reason := job.runHandler(ctx, r.do)
-	panicked = false
+	exited = false
 	return reason
 }
 
@@ -249,6 +256,21 @@ func (r *workerRun) requeueOverdueJob(working context.Context) {
 		job.hold.queue.requeue(job.Number, job.hold.token)
 		job.hold.release()
 	}
+}
+
+// awaitStoppedWorkers waits until the jobs of stopped workers have finished or are overdue. Requeueing them earlier would run them twice.
+func (g *Grid) awaitStoppedWorkers() {
+	held := g.heldJobs()
+	concurrently(len(held), func(i int) {
+		if r := held[i].worker.Load(); r != nil && r.ctx.Err() != nil {
+			overdue, cancel := withGracePeriod(r.working, workerUnwind)
+			defer cancel()
+			select {
+			case <-held[i].life.Done():
+			case <-overdue.Done():
+			}
+		}
+	})
 }
 
 // awaitJob blocks until the queue has a job that can be taken. It waits for a node that is down.

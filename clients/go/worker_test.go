@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -59,6 +60,8 @@ func TestWorker(t *testing.T) {
 	t.Run("idle", func(t *testing.T) { testIdleWorker(t, open(t, s.Config), high, low) })
 	t.Run("grace", func(t *testing.T) { testWorkerGrace(t, g, low) })
 	t.Run("stop while taking", func(t *testing.T) { testWorkerStopsWhileTaking(t, g, high, low) })
+	t.Run("panic", func(t *testing.T) { testPanicFailsOnlyItsJob(t, g, low) })
+	t.Run("close", func(t *testing.T) { testCloseAwaitsStoppedWorker(t, open(t, s.Config), low) })
 	for _, bad := range []*Worker{g.Worker(), g.Worker(high, g.Jobs("low", &JobOptions{Backoff: 0.5}))} {
 		if err := bad.Run(patient(t), nil); !errors.Is(err, InvalidArgument) {
 			t.Error(err)
@@ -193,4 +196,51 @@ func TestWorkerSkipsQueueWhoseNodeIsDown(t *testing.T) {
 	putJobs(t, down, "fourth")
 	expectEqual(t, <-jobs, "a:fourth")
 	check(t, stop())
+}
+
+func testPanicFailsOnlyItsJob(t *testing.T, g *Grid, q *Queue) {
+	for _, loop := range []func(context.Context, func(context.Context, *Job) error) error{q.Work, g.Worker(q).Run} {
+		putJobs(t, q, "bad", "good", "last")
+		ctx, stop := context.WithCancel(patient(t))
+		loop(ctx, func(_ context.Context, job *Job) error {
+			var value string
+			check(t, job.Decode(&value))
+			if value == "last" {
+				stop()
+			}
+			if value != "good" {
+				panic(value)
+			}
+			return nil
+		})
+		stop()
+		expectCounts(t, q, JobCounts{Failed: 2})
+		failed, err := q.Failed(patient(t))
+		check(t, err)
+		if !strings.HasPrefix(failed[0].Error, "panic: bad\n") {
+			t.Error(failed[0].Error)
+		}
+		_, err = q.RemoveFailed(patient(t))
+		check(t, err)
+	}
+}
+
+func testCloseAwaitsStoppedWorker(t *testing.T, own *Grid, q *Queue) {
+	putJobs(t, q, 1)
+	ctx, stop := context.WithCancel(patient(t))
+	defer stop()
+	ownQueue, closed := own.Jobs(q.name, &JobOptions{Lease: time.Hour}), make(chan error, 1)
+	worker := own.Worker(ownQueue)
+	worker.Grace = patience
+	check(t, worker.Run(ctx, func(ctx context.Context, _ *Job) error {
+		stop()
+		go func() { closed <- own.Close() }()
+		until(func() bool { _, err := ownQueue.Take(ctx, 0); return errors.Is(err, Cancelled) })
+		for i := 0; i < 10; i++ {
+			expectCounts(t, ownQueue, JobCounts{Taken: 1})
+		}
+		return nil
+	}))
+	check(t, <-closed)
+	expectCounts(t, q, JobCounts{})
 }
