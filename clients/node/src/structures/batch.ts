@@ -127,11 +127,15 @@ export class Batch {
         items.addItem(key, value);
     }
 
-    async run(options: CallOptions): Promise<void> {
+    run(options: CallOptions): Promise<void> {
+        const timed = withExplicitDeadline(options);
+        return this.store.order.run(this.items, this.kind === "dictGetMany", timed, () => this.runLocked(timed));
+    }
+
+    private async runLocked(options: CallOptions): Promise<void> {
         let pending: number[] = [];
         for (let index = 0; index < this.items.count; index++) pending.push(index);
         const {context, defaultMs} = this.store.access;
-        options = withExplicitDeadline(options);
         for (let retries: Retries | undefined; pending.length > 0; ) {
             const before = pending.length;
             const locations = await this.store.locateAll(options);
@@ -182,7 +186,7 @@ export class Batch {
             }
             at += progress.done;
             for (const end = Math.min(indexes.length, at + progress.unbatched); at < end; at++)
-                if ((await this.store.step(this.stepFor(indexes[at]!), options)).found) this.found++;
+                if ((await this.store.step(this.stepFor(indexes[at]!), options, false)).found) this.found++;
         }
         return [];
     }

@@ -78,8 +78,10 @@ export class DictionaryStore extends Structure {
             {last} = equalRange(0, 1);
         let cleared!: HashRange;
         options = withExplicitDeadline(options);
-        for (let hash = 0; hash <= last; hash = cleared.last + 1)
-            await this.step(step, {...options, hash, onSend: (location) => (cleared = location)});
+        await this.order.run("all", false, options, async () => {
+            for (let hash = 0; hash <= last; hash = cleared.last + 1)
+                await this.step(step, {...options, hash, onSend: (location) => (cleared = location)}, false);
+        });
     }
 
     /** Yields the entries whose keys start with `prefix` in batches, walking the hash ranges in order. The halves of a

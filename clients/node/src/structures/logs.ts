@@ -122,7 +122,7 @@ export class LogStore extends Structure {
     }
 
     async state(options: CallOptions): Promise<LogStateMessage> {
-        return (await this.openAll(options, true))[0].log!;
+        return (await this.inspect(options)).log!;
     }
 }
 
@@ -163,9 +163,11 @@ export class Log<Value = unknown> {
             throw new RangeError(`waitMs = ${waitMs} is not a valid duration: use milliseconds from 0 on`);
         checkTimeout(timeoutMs);
         const {store} = this;
+        // a read that waits will get the entry of an earlier append anyway
+        if (!waitMs) await store.order.awaitChanges({timeoutMs});
         let last = store.position.number === after ? store.position : {number: after, timeMs: 0n};
         let needsTime = after > 0 && last.timeMs === 0n; // only a non-blocking read returns the timestamp
-        for (let deadline = now() + waitMs; !signal?.aborted; ) {
+        for (let deadline = now() + Number(waitMs); !signal?.aborted; ) {
             const pollMs = needsTime ? 0 : requestWaitMs(deadline);
             let batch: LogReadResult;
             try {
@@ -184,7 +186,7 @@ export class Log<Value = unknown> {
                 store.position = last = {number: Number(number), timeMs};
                 yield {number: last.number, time: new Date(Number(timeMs)), data: decode(value) as Value};
             }
-            if (batch.entries.length > 0) deadline = now() + waitMs;
+            if (batch.entries.length > 0) deadline = now() + Number(waitMs);
         }
     }
 

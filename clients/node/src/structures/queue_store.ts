@@ -309,7 +309,7 @@ export class QueueStore extends Structure implements LeaseQueue {
     }
 
     async counts(options: CallOptions): Promise<JobCounts> {
-        const {waiting, delayed, taken, failed} = (await this.openAll(options, true))[0].jobs!;
+        const {waiting, delayed, taken, failed} = (await this.inspect(options)).jobs!;
         return {waiting: Number(waiting), delayed: Number(delayed), taken: Number(taken), failed: Number(failed)};
     }
 

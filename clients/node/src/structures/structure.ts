@@ -4,8 +4,16 @@ import {now} from "../base/context.js";
 import {fail, hasStatus, McompError, type Outcome, type RangeOutcome} from "../base/errors.js";
 import {operationName} from "../base/hooks.js";
 import type {CallOptions} from "../conn/call.js";
-import {Retries, withDeadline} from "../conn/retries.js";
-import {type Items, type Part, Refusal, type Step, type StepResult, type TransactionResult} from "../gen/mcomp_pb.js";
+import {callOptions, Retries, withDeadline, withExplicitDeadline} from "../conn/retries.js";
+import {
+    type Items,
+    type OpenPartResult,
+    type Part,
+    Refusal,
+    type Step,
+    type StepResult,
+    type TransactionResult,
+} from "../gen/mcomp_pb.js";
 import {Share, Work} from "../txn/plan.js";
 import {Run} from "../txn/run.js";
 import type {Op, ResultKind} from "../wire/frame.js";
@@ -13,9 +21,18 @@ import type {TxnId} from "../wire/packer.js";
 import {parseStepResults} from "../wire/steps.js";
 import {contentOf} from "../wire/text.js";
 import {BackingRegions} from "./backing_regions.js";
+import {CallOrder, type Ticket} from "./call_order.js";
 import type {PartLocation} from "./opener.js";
+import {collectGroup, GroupCall} from "./step_group.js";
 
 export type StepOp = Step["step"];
+
+const NO_RESULTS: readonly StepResult[] = [];
+
+/** Returns false for a worker's steps, which must not wait for other calls, nor make them wait. */
+function needsOrder({case: kind}: StepOp): boolean {
+    return kind !== "jobTake" && kind !== "jobDone" && kind !== "jobKeep" && kind !== "jobRetry";
+}
 
 /** Options of a step. */
 export interface StepOptions extends CallOptions {
@@ -44,13 +61,13 @@ class StepShare extends Share {
     }
 }
 
-/** A transaction that consists of steps on one part. Its result is that of the first. */
+/** A transaction that consists of steps on one part. */
 export class StepWork extends Work {
     override readonly request = "executeSteps";
     override readonly onLate: (() => void) | undefined;
     override readonly onSend: ((txnId: TxnId) => void) | undefined;
     override readonly shares: readonly Share[];
-    result: StepResult | undefined;
+    results: readonly StepResult[] = NO_RESULTS;
     refusal = Refusal.UNSPECIFIED;
     private readonly part: Part;
 
@@ -63,7 +80,7 @@ export class StepWork extends Work {
         this.part = location.part;
         this.shares = [new StepShare(location.node)];
         this.onSend = onSend && ((txnId) => onSend(location, txnId));
-        this.onLate = onLateResult && (() => onLateResult(this.result!));
+        this.onLate = onLateResult && (() => onLateResult(this.results[0]!));
     }
 
     override changes(outcome: Outcome): RangeOutcome[] {
@@ -83,8 +100,8 @@ export class StepWork extends Work {
     }
 
     override takeData(_share: Share, {steps, answer}: TransactionResult): boolean {
-        this.result = steps[0] ?? parseStepResults(answer, 1)?.[0];
-        return this.result !== undefined;
+        this.results = steps.length > 0 ? steps : (parseStepResults(answer, this.steps.length) ?? NO_RESULTS);
+        return this.results.length === this.steps.length;
     }
 
     override takeFailed(_share: Share, {refusal}: TransactionResult): boolean {
@@ -106,6 +123,8 @@ export async function awaitAll<Result>(promises: readonly Promise<Result>[]): Pr
 }
 
 export abstract class Structure extends BackingRegions {
+    readonly order = new CallOrder(this.access, this.name);
+
     /** Drops the cached location after NOT_FOUND, because the structure may have moved. Rethrows any other error. */
     invalidateIfMoved(location: PartLocation, error: unknown): void {
         if (hasStatus(error, "UNIMPLEMENTED"))
@@ -129,20 +148,34 @@ export abstract class Structure extends BackingRegions {
     ): Promise<Result> {
         const {context, defaultMs} = this.access,
             startedAt = now();
-        for (let retries: Retries | undefined; ; ) {
-            let location = this.cachedLocation(keyOrHash);
-            if (!location) {
-                options = withDeadline(options, defaultMs, startedAt);
-                location = await this.locate(keyOrHash, options);
+        const isLookup = kind === "dictGet" || kind === "dictPeek" || kind === "jobGet";
+        const ticket = isLookup ? this.order.enter(keyOrHash as Uint8Array | 0, true) : undefined;
+        try {
+            if (ticket?.pendingClaims) await this.order.wait(ticket, (options = withDeadline(options, defaultMs)));
+            for (let retries: Retries | undefined; ; ) {
+                let location = this.cachedLocation(keyOrHash);
+                if (!location) {
+                    options = withDeadline(options, defaultMs, startedAt);
+                    location = await this.locate(keyOrHash, options);
+                }
+                try {
+                    return (await this.access.request(location.node, op(location), kind, options)) as Result;
+                } catch (error) {
+                    this.invalidateIfMoved(location, error);
+                    options = withDeadline(options, defaultMs, startedAt);
+                    await (retries ??= new Retries(context, options, defaultMs)).pause(error);
+                }
             }
-            try {
-                return (await this.access.request(location.node, op(location), kind, options)) as Result;
-            } catch (error) {
-                this.invalidateIfMoved(location, error);
-                options = withDeadline(options, defaultMs, startedAt);
-                await (retries ??= new Retries(context, options, defaultMs)).pause(error);
-            }
+        } finally {
+            if (ticket) this.order.leave(ticket);
         }
+    }
+
+    /** Counts the contents of a queue or log, after the earlier calls on it. */
+    protected async inspect(options: CallOptions): Promise<OpenPartResult> {
+        options = withExplicitDeadline(options);
+        await this.order.awaitChanges(options);
+        return (await this.openAll(options, true))[0];
     }
 
     /** Throws INVALID_ARGUMENT if a value of this length does not fit into a message. */
@@ -165,8 +198,43 @@ export abstract class Structure extends BackingRegions {
         }
     }
 
-    /** Executes one step as a transaction. Grows the structure if it is full. Errors: StepRefusedError. */
-    async step(step: StepOp, options: StepOptions): Promise<StepResult> {
+    /** Sends the ticket's step together with those that wait behind it, if there are any. */
+    private startGroup(first: Ticket, step: StepOp, options: CallOptions): void {
+        const {context, defaultMs} = this.access;
+        const location = this.cachedLocation(keyOf(step));
+        if (!location || context.conn(location.node).state !== "ready" || options.signal?.aborted) return;
+        const members = collectGroup(first, context.config.maxMessage);
+        if (members.length < 2) return;
+        const work = new StepWork(
+            location,
+            members.map((member) => member.step!),
+            {},
+        );
+        // each member has its own signal, and is traced by itself
+        const run = new Run(context, work, {...callOptions(options), signal: undefined}, defaultMs, false, "");
+        const group = {members, location, results: run.run().then(() => work.results)};
+        for (const member of members) {
+            member.group = group;
+            member.step = undefined;
+            member.wait!.resume();
+        }
+    }
+
+    /** Waits for the earlier calls on the step's key. Returns the step's result if a group has executed it. */
+    private async awaitOrder(ticket: Ticket, step: StepOp, options: CallOptions): Promise<StepResult | undefined> {
+        ticket.step = step;
+        await this.order.wait(ticket, options);
+        if (!ticket.group) this.startGroup(ticket, step, options);
+        const result = ticket.group && (await new GroupCall(this.access.context, options, ticket, step).run());
+        if (result) return result;
+        if (ticket.pendingClaims > 0) await this.order.wait(ticket, options);
+        this.access.checkOpen();
+        return undefined;
+    }
+
+    /** Executes one step as a transaction. Grows the structure if it is full. `isOrdered` must be false if the caller
+     *  has locked the key in `order`. Errors: StepRefusedError. */
+    async step(step: StepOp, options: StepOptions, isOrdered = needsOrder(step)): Promise<StepResult> {
         if (!options.allowWhileClosing) this.access.checkOpen();
         const isPut =
             step.case === "dictPut" ||
@@ -178,30 +246,41 @@ export abstract class Structure extends BackingRegions {
             operation = operationName(step.case!),
             key = options.hash ?? keyOf(step);
         const waitEnd = options.waitMs ? now() + options.waitMs : 0;
-        // Most calls need one request, so the options get their deadline only when there are more.
-        for (let retries: Retries | undefined; ; ) {
-            let location = this.cachedLocation(key);
-            if (!location) {
-                options = withDeadline(options, defaultMs);
-                location = await this.locate(key, options);
+        // a limiter's requests need no order among themselves
+        const isShared = step.case === "dictAllow" || step.case === "dictAllowStrict";
+        const ticket = isOrdered ? this.order.enter(keyOf(step), isShared) : undefined;
+        try {
+            if (ticket?.pendingClaims) {
+                const result = await this.awaitOrder(ticket, step, (options = withDeadline(options, defaultMs)));
+                if (result) return result;
             }
-            // opening the queue, or following it when it moves, counts toward the wait
-            if (waitEnd) options = {...options, waitMs: Math.max(0, waitEnd - now())};
-            const work = new StepWork(location, [step], options),
-                run = new Run(context, work, options, defaultMs, false, operation);
-            try {
-                if (await run.run()) return work.result!;
-            } catch (error) {
-                this.invalidateIfMoved(location, error);
+            // Most calls need one request, so the options get their deadline only when there are more.
+            for (let retries: Retries | undefined; ; ) {
+                let location = this.cachedLocation(key);
+                if (!location) {
+                    options = withDeadline(options, defaultMs);
+                    location = await this.locate(key, options);
+                }
+                // opening the queue, or following it when it moves, counts toward the wait
+                if (waitEnd) options = {...options, waitMs: Math.max(0, waitEnd - now())};
+                const work = new StepWork(location, [step], options),
+                    run = new Run(context, work, options, defaultMs, false, operation);
+                try {
+                    if (await run.run()) return work.results[0]!;
+                } catch (error) {
+                    this.invalidateIfMoved(location, error);
+                    options = withDeadline(options, defaultMs, run.getStartTime());
+                    await (retries ??= new Retries(context, options, defaultMs)).pause(error);
+                    continue;
+                }
+                if (work.refusal !== Refusal.FULL) throw new StepRefusedError(work.refusal);
                 options = withDeadline(options, defaultMs, run.getStartTime());
-                await (retries ??= new Retries(context, options, defaultMs)).pause(error);
-                continue;
+                await this.grow(location, options);
+                this.invalidate(location);
+                await (retries ??= new Retries(context, options, defaultMs)).pause(`${this.name} is full`);
             }
-            if (work.refusal !== Refusal.FULL) throw new StepRefusedError(work.refusal);
-            options = withDeadline(options, defaultMs, run.getStartTime());
-            await this.grow(location, options);
-            this.invalidate(location);
-            await (retries ??= new Retries(context, options, defaultMs)).pause(`${this.name} is full`);
+        } finally {
+            if (ticket) this.order.leave(ticket);
         }
     }
 }

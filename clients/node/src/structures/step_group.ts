@@ -1,0 +1,97 @@
+// SPDX-License-Identifier: Apache-2.0
+// Sends consecutive steps that wait for the same key as one transaction, whose steps the node runs in order. Otherwise
+// each would need a round trip of its own.
+import type {Context} from "../base/context.js";
+import {McompError, type Why} from "../base/errors.js";
+import {operationName} from "../base/hooks.js";
+import {Call, type CallOptions} from "../conn/call.js";
+import type {StepResult} from "../gen/mcomp_pb.js";
+import {contentOf} from "../wire/text.js";
+import type {Ticket} from "./call_order.js";
+import {isOutage} from "./long_poll.js";
+import type {PartLocation} from "./opener.js";
+import type {StepOp} from "./structure.js";
+
+const STEPS_MAX = 100; // the node's limit
+const STEP_BYTES = 96; // what a step stores besides its key and value
+const DICT_BYTES = 16 << 10; // the steps on one key share a block
+const QUEUE_BYTES = 512 << 10;
+const DEADLINE_SPREAD = 0.1; // fraction of its timeout by which a member may time out early
+
+/** The kinds of steps that may join a group, and the maximum bytes of such a group. */
+const GROUP_BYTES = new Map<StepOp["case"], number>([
+    ["dictPut", DICT_BYTES],
+    ["dictPutKeepExpiry", DICT_BYTES],
+    ["dictAdd", DICT_BYTES],
+    ["dictAddIfPresent", DICT_BYTES],
+    ["dictRemove", DICT_BYTES],
+    ["jobPut", QUEUE_BYTES],
+    ["jobPutUnique", QUEUE_BYTES],
+    ["logAppend", 60000], // the node's limit
+]);
+
+function bytesOf(step: StepOp): number {
+    const {key, value} = step.value as Partial<Extract<StepOp, {case: "dictPut"}>["value"]>;
+    return STEP_BYTES + (key?.length ?? 0) + (contentOf(value?.value)?.length ?? 0);
+}
+
+/** Returns the calls that can share a transaction, starting with `first`, which has waited for its lock and has it. */
+export function collectGroup(first: Ticket, maxMessage: number): Ticket[] {
+    const members: Ticket[] = [];
+    const {deadline} = first.wait!;
+    for (let claim = first.keyClaim, bytes = 0; claim && members.length < STEPS_MAX; claim = claim.next) {
+        const {step, wait, structureClaim} = claim.ticket;
+        if (!step || !wait || !structureClaim.isGranted || (claim.ticket !== first && !wait.isUnderWay())) break;
+        if (wait.deadline < deadline || wait.deadline > deadline + first.wait!.timeoutMs * DEADLINE_SPREAD) break;
+        if ((bytes += bytesOf(step)) > Math.min(GROUP_BYTES.get(step.case) ?? 0, maxMessage / 2)) break;
+        members.push(claim.ticket);
+    }
+    return members;
+}
+
+/** A transaction in flight that has the steps of several calls. */
+export interface StepGroup {
+    readonly members: readonly Ticket[];
+    readonly location: PartLocation;
+    /** One result for each member, or none if the node has refused a step. */
+    readonly results: Promise<readonly StepResult[]>;
+}
+
+/** One member's wait for its group. The result is undefined if nothing was changed, and the step must be sent alone. */
+export class GroupCall extends Call<StepResult | undefined> {
+    private readonly group: StepGroup;
+
+    constructor(
+        context: Context,
+        {signal}: CallOptions,
+        private readonly ticket: Ticket,
+        step: StepOp,
+    ) {
+        super(context, {signal}, Infinity, operationName(step.case!));
+        this.group = ticket.group!;
+    }
+
+    protected override touches(): ReturnType<Call<void>["touches"]> {
+        return {ranges: [this.group.location.part], on: [this.group.location.node]};
+    }
+
+    protected begin(): void {
+        this.group.results.then(
+            (results) => this.isUnderWay() && this.succeed(results[this.group.members.indexOf(this.ticket)]),
+            (error: unknown) => this.isUnderWay() && this.onError(error),
+        );
+    }
+
+    private onError(error: unknown): void {
+        if (error instanceof McompError && (error.isOutcomeUnknown || isOutage(error)))
+            this.fail({status: error.status, text: error.message, node: error.node, ranges: error.ranges});
+        else this.succeed(undefined);
+    }
+
+    protected onTime(): void {} // the transaction has the deadline
+
+    cancel(why: Why): void {
+        const {address, length} = this.group.location.part;
+        this.fail({...why, ranges: [{address, length, outcome: "unknown"}]});
+    }
+}

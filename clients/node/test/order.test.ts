@@ -1,0 +1,128 @@
+// SPDX-License-Identifier: Apache-2.0
+// Tests that the calls of one handle take effect in order, without being awaited.
+import assert from "node:assert/strict";
+import {describe, test} from "node:test";
+import {Run} from "../src/txn/run.js";
+import {failure, TestGrid} from "./lib.js";
+
+const TEXT = "x".repeat(1000);
+const SMALL = {size: 1 << 20};
+const upTo = (count: number) => Array.from({length: count}, (_, i) => i + 1);
+
+describe("calls that are not awaited", () => {
+    const shared = TestGrid.shared({nodes: 1, segment_size: "32MiB"});
+
+    test(
+        "behave like those of a Map while a dictionary grows",
+        shared(async (grid) => {
+            const dict = grid.dict<string>("states", SMALL);
+            const model = new Map<string, string>();
+            const calls: Promise<unknown>[] = [];
+            const expect = (call: Promise<unknown>, result: unknown) =>
+                calls.push(call.then((got) => assert.deepEqual(got, result)));
+            let seed = 1;
+            const random = (below: number) => (seed = (seed * 48271) % 0x7fffffff) % below;
+            for (const i of upTo(8000)) {
+                const key = `k${(i >> 2) + random(3)}`,
+                    other = `k${i >> 2}`,
+                    value = i + TEXT.repeat(random(4));
+                const kind = random(10);
+                if (i === 700) {
+                    calls.push(dict.clear());
+                    model.clear();
+                } else if (kind === 0) expect(dict.get(key), model.get(key));
+                else if (kind === 1)
+                    expect(
+                        dict.getMany([key, other]).then((found) => found.get(key)),
+                        model.get(key),
+                    );
+                else if (kind === 2) expect(dict.delete(key), model.delete(key));
+                else if (kind === 3) {
+                    calls.push(
+                        dict.setMany([
+                            [key, value],
+                            [other, value],
+                        ]),
+                    );
+                    model.set(key, value).set(other, value);
+                } else {
+                    const ifAbsent = kind === 4,
+                        isStored = !ifAbsent || !model.has(key);
+                    expect(dict.set(key, value, {ifAbsent}), isStored);
+                    if (isStored) model.set(key, value);
+                }
+                if (i % 500 === 0) await Promise.all(calls.splice(0));
+            }
+            assert.deepEqual(await dict.getMany(model.keys()), model);
+            assert.ok((await grid.region("dict/states")).info.length > SMALL.size);
+            assert.equal(dict["store"].order["tails"].size, 0);
+        }),
+    );
+
+    test("keep their order on a queue, log or counter, and share requests", (t) =>
+        shared(async (grid) => {
+            const queue = grid.jobs("mails", SMALL),
+                log = grid.log("events"),
+                dict = grid.dict("counts");
+            const {mock} = t.mock.method(Run.prototype, "executed");
+            const numbers = upTo(2000);
+            for (const call of [() => queue.put(TEXT), () => log.append(TEXT), () => dict.add("n")]) {
+                const before = mock.calls.length;
+                assert.deepEqual(await Promise.all(numbers.map(() => call())), numbers);
+                assert.ok(mock.calls.length - before < numbers.length / 2, String(call));
+            }
+            const put = () => queue.put(1, {key: "k"});
+            assert.deepEqual(await Promise.all([queue.put(1), put(), put(), queue.cancel("k"), put()]), [
+                2001,
+                2002,
+                2002,
+                true,
+                2003,
+            ]);
+        })());
+
+    test(
+        "fail one by one",
+        shared(async (grid) => {
+            const dict = grid.dict("counts");
+            const cancel = new AbortController();
+            const statusOf = (call: Promise<unknown>) =>
+                failure(call).then((error) => [error.status, error.isOutcomeUnknown]);
+            const calls = [
+                dict.add("n"),
+                dict.add("n"),
+                statusOf(dict.add("n", 1, {signal: cancel.signal})),
+                statusOf(dict.add("n", 2n ** 63n - 1n)),
+                statusOf(dict.set("n", 0, {expireMs: 1e15})),
+                dict.add("n"),
+            ];
+            cancel.abort();
+            assert.deepEqual(await Promise.all(calls), [
+                1,
+                2,
+                ["CANCELLED", false],
+                ["INVALID_ARGUMENT", false],
+                ["INVALID_ARGUMENT", false],
+                3,
+            ]);
+        }),
+    );
+
+    test(
+        "take effect once if the response to their shared request is lost",
+        shared(async (grid) => {
+            const dict = grid.dict("counts");
+            const conn = grid["context"].conn(0),
+                take = conn["takeResponse"].bind(conn);
+            conn["takeResponse"] = (response) => {
+                if (response.result.case !== "transaction" || response.result.value.steps.length < 2)
+                    return take(response);
+                conn["takeResponse"] = take;
+                setImmediate(() => conn["onLost"]({status: "UNAVAILABLE", text: "the test has cut the connection"}));
+                return true;
+            };
+            assert.deepEqual(await Promise.all(upTo(150).map(() => dict.add("n"))), upTo(150));
+            assert.equal(conn["takeResponse"], take);
+        }),
+    );
+});
