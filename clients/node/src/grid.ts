@@ -22,7 +22,7 @@ import type {GridAccess} from "./structures/access.js";
 import {type ConnectionInfo, operationName, publishConnectionEvent} from "./base/hooks.js";
 import {Queue} from "./structures/jobs.js";
 import {type QueueOptions, QueueStore} from "./structures/queue_store.js";
-import {Worker, type WorkerOptions} from "./structures/worker.js";
+import {jobsInGracePeriod, Worker, type WorkerOptions} from "./structures/worker.js";
 import {withJSON} from "./base/json.js";
 import {releaseJobs} from "./structures/leases.js";
 import {List} from "./base/lists.js";
@@ -131,7 +131,7 @@ const CLOSE_TIME = 1000; // ms: that close() waits for nodes to acknowledge tran
 /** The memory of N machines as one flat array of bytes. Addresses and 64-bit values are bigints; numbers do, too, as long as they are safe integers.
  *
  *  **Atomic** is what goes to one node in one request: a range that lies on one node and is at most `config.maxMessage` bytes long. Longer ones are split, all
- *  pieces under way at once; each is atomic, the whole is not. Calls under way at the same time are concurrent: who needs an order awaits the first
+ *  pieces under way at once; each is atomic, the whole is not. Such calls under way at the same time are concurrent: who needs an order awaits the first
  *  before making the second. {@link transaction} and what ends in `Atomic` are atomic on any number of nodes.
  *
  *  **Memory** that is given to a call is the caller's again when its promise has settled, whatever became of it. When it is taken away before, by
@@ -154,6 +154,7 @@ export class Grid extends EventEmitter {
     private readonly locks: Locks;
     private readonly timeoutMs: number;
     private closing: Promise<void> | undefined;
+    private isClosed = false;
 
     private constructor(
         /** Name of the grid, its nodes, bytes of each. */
@@ -258,7 +259,7 @@ export class Grid extends EventEmitter {
     }
 
     private checkOpen(): void {
-        if (this.closing)
+        if (this.isClosed)
             throw new McompError({status: "CANCELLED", text: "the grid was closed: open it again"});
     }
 
@@ -812,7 +813,8 @@ export class Grid extends EventEmitter {
     }
 
     /** Close all connections. Calls under way end with CANCELLED; their `ranges` say what is unknown. Transactions that are decided are finished first,
-     *  within a second; the nodes finish what is left among themselves. Jobs that the program has are given back. */
+     *  within a second; the nodes finish what is left among themselves. Jobs that the program has are given back. A worker that was stopped first gets
+     *  its grace period, during which the grid stays usable. */
     close(): Promise<void> {
         if (!this.closing) {
             hold();
@@ -827,6 +829,10 @@ export class Grid extends EventEmitter {
     }
 
     private async end(): Promise<void> {
+        const jobs = jobsInGracePeriod(this.context);
+        if (jobs.length > 0)
+            await Promise.all(jobs);
+        this.isClosed = true;
         const {calls, attempts} = this.context, watches = this.watches.close();
         for (const call of calls.all().filter((call) => call.isUnderWay()))
             call.cancel({status: "CANCELLED", text: "the grid was closed before the call was complete"});

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Detects unknown and misplaced options. Programs may pass objects that have other properties too, so these cause only
 // a warning, unless ignoring them would store or return the wrong data.
+import {checkOptionValue} from "./arguments.js";
 import {Epochs} from "./epochs.js";
 import {editDistance} from "./suggest.js";
 import {warnOnce} from "./warnings.js";
@@ -129,7 +130,7 @@ function reportUnknown(call: string, options: Record<string, unknown>, name: str
 /** Returns true for an object that is the value of an option, rather than a set of options. */
 function isMisplacedValue(value: object): boolean {
     if (value.constructor === Object) return false; // the usual case, for which the tests below are slow
-    return Array.isArray(value) || value instanceof AbortSignal || value instanceof Date || value instanceof RegExp;
+    return Array.isArray(value) || [AbortSignal, Date, RegExp, Promise, Map].some((type) => value instanceof type);
 }
 
 /** Checks that a call's options are an object with only these properties. `next` is the argument after them, if
@@ -148,8 +149,9 @@ export function checkOptions(call: string, options: unknown, names: readonly str
     }
     if ((options as {epochs?: unknown} | null)?.epochs instanceof Epochs) return; // a region has checked these
     for (const name in options) {
-        // the last two are internal
-        if (!names.includes(name) && name !== "epochs" && name !== "releaseMs")
+        if (names.includes(name)) checkOptionValue(name, (options as Record<string, unknown>)[name]);
+        // these two are internal
+        else if (name !== "epochs" && name !== "releaseMs")
             reportUnknown(call, options as Record<string, unknown>, name, names);
     }
 }

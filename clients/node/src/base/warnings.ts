@@ -2,7 +2,8 @@
 // Process warnings about requests that have no effect, or not the intended one.
 
 const WARNINGS_MAX = 1000; // texts may contain names from a program's data, so their number is unbounded
-const emitted = new Set<string>();
+/** The texts of the warnings so far. */
+export const emitted = new Set<string>();
 
 /** Emits a process warning, unless the same one was emitted before. */
 export function warnOnce(text: string): void {

@@ -8,6 +8,7 @@ import {callAt, type Context, now} from "../base/context.js";
 import {McompError, type Why} from "../base/errors.js";
 import {withJSON} from "../base/json.js";
 import {checkWord, type Integer, nodeOf, type Shape, toBigInt, WORD_BYTES} from "../base/split.js";
+import {warnOnce} from "../base/warnings.js";
 import {Call, type CallOptions} from "../conn/call.js";
 import {Connection} from "../conn/connection.js";
 import {type Frame, MessagePiece, type PieceOwner} from "../conn/piece.js";
@@ -127,9 +128,13 @@ export class Lock {
         if (this.state === "held") this.nodeLocks.release(this);
     }
 
-    /** Calls {@link release} at the end of a `using` block. */
-    [Symbol.dispose](): void {
-        this.release();
+    /** Calls {@link release} at the end of a `using` block. The block reads this property when it starts. */
+    get [Symbol.dispose](): () => void {
+        if (this.state !== "held")
+            warnOnce(
+                "`using` got a lock that is released or lost, so its block is not protected: call grid.lock() for each block",
+            );
+        return this.release;
     }
 
     /** @internal */

@@ -1,12 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 // The builder of transactions.
+import {describe} from "../base/arguments.js";
 import type {CallOptions} from "../conn/call.js";
 import type {Context} from "../base/context.js";
-import {type AddOptions, type DeleteOptions, Dictionary, type Key, type SetOptions} from "../structures/dictionary.js";
+import {type AddOptions, checkDeltaGiven, type DeleteOptions, Dictionary, type Key, type SetOptions} from "../structures/dictionary.js";
 import {CompareFailed, McompError, MEMORY_GONE, type Why} from "../base/errors.js";
 import type {Job, RetryOptions} from "../structures/job.js";
 import type {PutOptions, Queue} from "../structures/jobs.js";
 import type {Log} from "../structures/logs.js";
+import {BufferCopies} from "./buffer_copies.js";
 import type {Lock} from "./locks.js";
 import {type CompareResult, type Items, Plan} from "../txn/plan.js";
 import type {ByteRange, Region} from "../regions/region.js";
@@ -65,7 +67,7 @@ function isThere(data: Uint8Array): boolean {
  *  writes and adds. Nobody ever sees a part of it, and the death of a client or of a server changes none of this.
  *
  *  Items lie anywhere, and may span nodes, but for the words of adds. At most 1024 ranges and `maxMessage` bytes lie on one node. Bytes that are given are
- *  copied when the commit begins: leave them as they are until then. A transaction may be committed again and again.
+ *  copied, so one scratch buffer can serve several items. A transaction may be committed again and again; any other buffer is read anew by each commit().
  *
  *  ```ts
  *  const {committed} = await grid.transaction().compareWord(from, 100n).add(from, -40n).add(to, 40n).commit();
@@ -76,7 +78,8 @@ function isThere(data: Uint8Array): boolean {
 export class Transaction {
     private readonly items: {readonly [Kind in keyof Items]: Items[Kind][number][]} = {compares: [], reads: [], writes: [], adds: []};
     private readonly steps: StepItem[] = [];
-    private readonly fences: {readonly compare: number; readonly why: Why}[] = []; // why: what is wrong when that compare differs
+    private readonly fences: {readonly compare: number; readonly why: Why; readonly lock?: Lock}[] = []; // why: what is wrong when that compare differs
+    private copies: BufferCopies | undefined;
 
     private readonly places: ByteRange[] = []; // in the region, with addresses
 
@@ -98,22 +101,28 @@ export class Transaction {
     /** The bytes at address must be these. */
     compare(address: Integer, expected: Uint8Array): this {
         const {length} = checkBytes(expected, "expected");
-        this.items.compares.push({address: this.place("compares", address, length), length, expected});
+        const {compares} = this.items, index = compares.length, at = this.place("compares", address, length);
+        const store = (bytes: Uint8Array) => (compares[index] = {address: at, length, expected: bytes});
+        store((this.copies ??= new BufferCopies()).add(expected, store));
         return this;
     }
 
     /** The 64-bit little-endian integer at address must have this value; negative ones in two's complement. */
     compareWord(address: Integer, expected: Integer): this {
-        return this.compare(address, wordBytes(toWord(expected, "expected")));
+        const bytes = wordBytes(toWord(expected, "expected"));
+        this.items.compares.push({address: this.place("compares", address, WORD_BYTES), length: WORD_BYTES, expected: bytes});
+        return this;
     }
 
     /** Let the commit fail with ABORTED if the lock is lost: a holder that does not know it yet changes nothing. Do not release the lock before the commit is
      *  at its end. Or with NOT_FOUND if the region is gone, whose bytes may be another's by now. */
     fence(held: Lock | Region): this {
+        if (!("fenceBytes" in Object(held) || "fences" in Object(held)))
+            throw new TypeError(`the argument of fence() is ${describe(held)}: pass a lock or a region`);
         const why: Why = "fenceBytes" in held ? {status: "ABORTED", text: `the lock at 0x${held.address.toString(16)} is lost; nothing was changed`}
             : {status: "NOT_FOUND", text: `region ${held.info.name} was dropped, or an older snapshot was restored; nothing was changed`};
         for (const {address, bytes} of "fenceBytes" in held ? [held.fenceBytes] : held.fences) {
-            this.fences.push({compare: this.items.compares.length, why});
+            this.fences.push({compare: this.items.compares.length, why, lock: "fenceBytes" in held ? held : undefined});
             this.items.compares.push({address, length: bytes.length, expected: bytes});
         }
         return this;
@@ -129,13 +138,17 @@ export class Transaction {
     /** Write bytes. */
     write(address: Integer, data: Uint8Array): this {
         const {length} = checkBytes(data);
-        this.items.writes.push({address: this.place("writes", address, length), length, data});
+        const {writes} = this.items, index = writes.length, at = this.place("writes", address, length);
+        const store = (bytes: Uint8Array) => (writes[index] = {address: at, length, data: bytes});
+        store((this.copies ??= new BufferCopies()).add(data, store));
         return this;
     }
 
     /** Store a 64-bit little-endian integer. */
     writeWord(address: Integer, value: Integer): this {
-        return this.write(address, wordBytes(toWord(value, "value")));
+        const data = wordBytes(toWord(value, "value"));
+        this.items.writes.push({address: this.place("writes", address, WORD_BYTES), length: WORD_BYTES, data});
+        return this;
     }
 
     /** Add to the 64-bit little-endian integer at address, modulo 2^64; its value before is in `befores` of the result. The word need not be aligned, but
@@ -145,6 +158,7 @@ export class Transaction {
     add<K extends Key>(dictionary: Dictionary<unknown, K>, key: K, delta?: Integer, options?: Omit<AddOptions, keyof CallOptions>): this;
     add(where: Integer | Dictionary<unknown, Key>, what: Key | Integer, by: Integer = 1, options: AddOptions = {}): this {
         checkOptions("add", options, OPTIONS.addStep);
+        checkDeltaGiven(arguments, 2); // eslint-disable-line prefer-rest-params
         if (where instanceof Dictionary)
             return this.step(where.addStep(what as Key, by, options));
         const address = where, delta = what as Integer;
@@ -210,7 +224,11 @@ export class Transaction {
      *  yet be, as a whole. */
     async commit(options: CommitOptions = {}): Promise<CommitResult> {
         checkOptions("commit", options, OPTIONS.commit);
-        return await (this.region ? this.region.runTransaction(this.places, options, (within) => this.commitNow(within)) : this.commitNow(options));
+        this.copies?.refresh();
+        // a later commit may replace items while this one still opens its region or structures
+        const items = this.copies ? {...this.items, compares: [...this.items.compares], writes: [...this.items.writes]} : this.items;
+        return await (this.region ? this.region.runTransaction(this.places, options, (within) => this.commitNow(items, within))
+            : this.commitNow(items, options));
     }
 
     /** Commit, where compares should hold: if one fails, that is an error, as in the other languages.
@@ -224,10 +242,14 @@ export class Transaction {
             result.refused?.text);
     }
 
-    private async commitNow(options: CommitOptions): Promise<CommitResult> {
+    private async commitNow(items: Items, options: CommitOptions): Promise<CommitResult> {
+        for (const {lock, why} of this.fences) {
+            if (lock && lock.state !== "held") // its bytes may not show that: the release may be in flight, or others may share it
+                throw new McompError({...why, ranges: new Plan(items, this.context).changes("notDone")});
+        }
         if (this.steps.length > 0)
-            return this.resultOf(await commitWithSteps(this.items, [...this.steps], this.context, options, this.defaultMs));
-        const plan = new Plan(this.items, this.context);
+            return this.resultOf(await commitWithSteps(items, [...this.steps], this.context, options, this.defaultMs));
+        const plan = new Plan(items, this.context);
         return this.resultOf({plan, committed: await new Run(this.context, plan, options, this.defaultMs).run()});
     }
 

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // A store for express-session, exported as "mcomp/express-session". See docs/use/express-session.md.
 import {type SessionData, Store} from "express-session";
+import {describe} from "../base/arguments.js";
 import {checkOptions} from "../base/options.js";
+import {warnOnce} from "../base/warnings.js";
 import type {Dictionary} from "../index.js";
 import {type DictionarySource, openSource} from "./source.js";
 
@@ -65,7 +67,10 @@ export class McompStore extends Store {
             );
     }
 
-    private ttlMs({cookie}: SessionData): number {
+    private ttlMs(session: SessionData): number {
+        if (typeof session !== "object" || session instanceof Promise)
+            warnOnce(`the session is ${describe(session)}: pass an object`);
+        const {cookie} = session;
         return cookie?.expires ? new Date(cookie.expires).getTime() - Date.now() : this.expireMs;
     }
 

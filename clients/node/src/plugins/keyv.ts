@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // A storage adapter for Keyv, exported as "mcomp/keyv". See docs/use/keyv.md.
 import {EventEmitter} from "node:events";
+import {checkDuration, checkName} from "../base/arguments.js";
 import {checkOptions} from "../base/options.js";
 import {checkTimeout} from "../conn/call.js";
 import type {Dictionary} from "../index.js";
@@ -13,6 +14,7 @@ const CENTURY_MS = 100 * 365 * 86400000; // nodes refuse a much longer expiry
 
 /** Keyv accepts any number as a time to live. An entry whose time is already over expires at once. */
 function toExpireMs(ttl: number | undefined): number | undefined {
+    checkDuration("the time to live in Keyv", ttl ?? 0);
     return ttl && ttl < Infinity ? Math.min(Math.max(1, ttl), CENTURY_MS) : undefined;
 }
 
@@ -72,6 +74,7 @@ export class KeyvMcomp extends EventEmitter {
     }
 
     private toKey(key: string): string {
+        checkName("a key of Keyv", key);
         return prefixOf(this.namespace) + key;
     }
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // How a plug-in gets its dictionary, also if the grid is down when the program starts.
+import {describe} from "../base/arguments.js";
 import {hasStatus, McompError} from "../base/errors.js";
 import type {Dictionary} from "../index.js";
 
@@ -20,10 +21,18 @@ function rethrowWithRemedy(cause: unknown): never {
     });
 }
 
+function checkDictionary(dictionary: Dictionary): Dictionary {
+    if (typeof dictionary?.get !== "function")
+        throw new TypeError(`the dictionary is ${describe(dictionary)}: pass what grid.dict() or grid.cache() returns`);
+    return dictionary;
+}
+
 /** Starts opening the dictionary. Returns a function that waits for it, and starts over if the last attempt failed. */
 export function openSource(source: DictionarySource): () => Promise<Dictionary> {
     const open = async () =>
-        typeof source === "function" ? source() : Promise.resolve(source).catch(rethrowWithRemedy);
+        checkDictionary(
+            await (typeof source === "function" ? source() : Promise.resolve(source).catch(rethrowWithRemedy)),
+        );
     let opening: Promise<Dictionary> | undefined;
     const get = () => {
         if (!opening) {

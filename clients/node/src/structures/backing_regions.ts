@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Caches where the parts of a dictionary, queue or log are. Each structure has one region, except for a dictionary that
 // is split or spans several nodes.
+import {checkName} from "../base/arguments.js";
 import {type Context, now} from "../base/context.js";
 import {crc32} from "../base/crc32.js";
 import {fail, McompError} from "../base/errors.js";
@@ -37,6 +38,10 @@ export abstract class BackingRegions {
         size: Integer | undefined,
         options: StructureSpec["options"],
     ) {
+        checkName(
+            options.jobs ? "the name of a queue" : options.log ? "the name of a log" : "the name of a dictionary",
+            name,
+        );
         const length = size === undefined ? undefined : toBigInt(size, "size");
         if (length !== undefined && length < LENGTH_MIN)
             throw fail("INVALID_ARGUMENT", `${length} bytes are too few for ${name}: use 1 MiB or more`);

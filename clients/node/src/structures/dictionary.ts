@@ -2,6 +2,7 @@
 // Dictionaries, caches and rate limiters. Nodes execute each operation on an entry atomically. See
 // docs/use/dictionaries.md.
 import {create} from "@bufbuild/protobuf";
+import {checkDuration, checkInteger, describe} from "../base/arguments.js";
 import {backoff, now} from "../base/context.js";
 import {fail, hasStatus} from "../base/errors.js";
 import {checkOptions, OPTIONS} from "../base/options.js";
@@ -156,6 +157,30 @@ function listKeys<K extends Key>(keys: Iterable<K>): K[] {
     return [...keys];
 }
 
+function encodeDelta(delta: Integer): DictAdd["delta"] {
+    if (typeof delta !== "number" && typeof delta !== "bigint") throw new TypeError(`${String(delta)} is not a number`);
+    if (typeof delta === "number" && !Number.isFinite(delta))
+        throw fail(
+            "INVALID_ARGUMENT",
+            `adding ${delta} would destroy the number; nothing was changed: add a finite one`,
+        );
+    return encode(delta) as DictAdd["delta"];
+}
+
+/** @internal Warns if the last argument of add() is its amount, and is undefined, as from a missing property. */
+export function checkDeltaGiven(given: IArguments, index: number): void {
+    if (given.length === index + 1 && given[index] === undefined)
+        warnOnce("the amount of add() is undefined, so 1 is added: pass a number, or omit it");
+}
+
+/** Returns the entries of any object that is not iterable, for setMany(). */
+function ownEntries(object: object): [string, unknown][] {
+    const entries = Object.entries(object);
+    if (entries.length === 0 && (object.constructor?.name ?? "Object") !== "Object")
+        warnOnce(`setMany() finds no entries in a value ${describe(object)}: pass a Map, pairs, or a plain object`);
+    return entries;
+}
+
 function toVersion(version: Integer): bigint {
     const exact = toBigInt(version, "the version");
     if (BigInt.asUintN(64, exact) !== exact)
@@ -294,13 +319,10 @@ export class Dictionary<Value = unknown, K extends Key = string> {
 
     /** @internal */
     addStep(key: K, delta: Integer, {expireMs = this.store.expireMs, ifPresent}: AddOptions): StepItem {
-        const amount = encode(delta);
-        if (amount?.case !== "integer" && amount?.case !== "real")
-            throw new TypeError(`${String(delta)} is not a number`);
         const add: DictAdd = {
             $typeName: "mcomp.v1.DictAdd",
             key: encodeKey(this.store, key),
-            delta: amount,
+            delta: encodeDelta(delta),
             expireMs: toDurationMs(expireMs),
         };
         return this.toItem(key, {case: ifPresent ? "dictAddIfPresent" : "dictAdd", value: add}, ({sum}) => decode(sum));
@@ -382,17 +404,17 @@ export class Dictionary<Value = unknown, K extends Key = string> {
 
     /** Adds to a number and returns the sum. A missing key counts as 0, and `expireMs` applies only in that case. With
      *  `ifPresent`, a missing key stays missing and the result is undefined. Errors: FAILED_PRECONDITION if the value
-     *  is not a number, or an integer beyond 2^53 meets a real; INVALID_ARGUMENT if the sum overflows 64 bits. */
+     *  is not a number, or an integer beyond 2^53 meets a real; INVALID_ARGUMENT if the sum overflows 64 bits, or
+     *  `delta` is not finite. */
     add(key: K, delta?: Integer, options?: ExpireOptions & {readonly ifPresent?: false | undefined}): Promise<Integer>;
     add(key: K, delta: Integer | undefined, options: AddOptions): Promise<Integer | undefined>;
     async add(key: K, delta: Integer = 1, options: AddOptions = {}): Promise<Integer | undefined> {
         checkOptions("add", options, OPTIONS.add);
+        checkDeltaGiven(arguments, 1); // eslint-disable-line prefer-rest-params
         const {expireMs = this.store.expireMs, ifPresent} = options;
-        const value = encode(delta),
+        const value = encodeDelta(delta),
             encodedKey = encodeKey(this.store, key),
             ttlMs = toDurationMs(expireMs);
-        if (value?.case !== "integer" && value?.case !== "real")
-            throw new TypeError(`${String(delta)} is not a number`);
         // retries as floating point, because servers before 0.5 do not add 1 to 0.5
         for (let amount = value; ; amount = {case: "real", value: Number(delta)}) {
             const add: DictAdd = {$typeName: "mcomp.v1.DictAdd", key: encodedKey, delta: amount, expireMs: ttlMs};
@@ -417,6 +439,9 @@ export class Dictionary<Value = unknown, K extends Key = string> {
         options: CallOptions = {},
     ): Promise<Value | undefined> {
         checkOptions("renew", options);
+        if (expireMs === undefined)
+            warnOnce("renew() without a duration removes the expiry: pass one, or use persist()");
+        else checkDuration("expireMs", expireMs);
         const renew = create(DictRenewSchema, {key: encodeKey(this.store, key), expireMs: toDurationMs(expireMs)});
         const {found, entry} = await this.applyStep(key, {case: "dictRenew", value: renew}, options);
         return found ? (decode(entry?.value) as Value) : undefined;
@@ -485,7 +510,9 @@ export class Dictionary<Value = unknown, K extends Key = string> {
             batch = new Batch(this.store, "dictPutMany", toDurationMs(expireMs));
         if (typeof entries !== "object" || entries === null)
             throw new TypeError("pass the entries as a Map, an array of [key, value] pairs, or an object");
-        for (const entry of (Symbol.iterator in entries ? entries : Object.entries(entries)) as Iterable<unknown>) {
+        if (!(Symbol.iterator in entries) && (Symbol.asyncIterator in entries || typeof entries["then"] === "function"))
+            throw new TypeError("the entries are not there yet: await the promise, or collect them with `for await`");
+        for (const entry of (Symbol.iterator in entries ? entries : ownEntries(entries)) as Iterable<unknown>) {
             if (!Array.isArray(entry)) throw new TypeError("each entry must be a pair [key, value]");
             const key = entry[0] as Key;
             batch.add(encodeBatchKey(this.store, key), encodeBatchValue(this.store, key, entry[1]));
@@ -570,6 +597,8 @@ export class Limiter {
     ) {}
 
     private request(key: string, count: number): DictAllow {
+        checkInteger("the limit of a limiter", this.limit);
+        checkInteger("the count for a limiter", count);
         return create(DictAllowSchema, {
             key: encodeKey(this.entries, key),
             count,

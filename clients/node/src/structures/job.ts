@@ -228,6 +228,7 @@ export class Job<Value = unknown> {
                 try {
                     return await this.#endAfter(step({timeoutMs: Infinity, signal: graceTimeout.signal}));
                 } catch (error) {
+                    if (this.#ended) return undefined; // by interrupt(), so the grid may be closed by now
                     if (graceTimeout.signal.aborted && this.#releaseMs !== undefined) break;
                     await pauseForRetry(error, Infinity);
                 }
@@ -265,7 +266,7 @@ export async function takeJob<Value>(
 ): Promise<Job<Value> | undefined> {
     if (!(waitMs >= 0)) throw new RangeError(`waitMs = ${waitMs} is not a valid duration: use milliseconds from 0 on`);
     checkTimeout(timeoutMs);
-    for (const deadline = now() + waitMs; ; ) {
+    for (const deadline = now() + Number(waitMs); ; ) {
         const pollMs = requestWaitMs(deadline),
             lease = new Lease(store);
         try {

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Job queues. Nodes execute each step atomically. See docs/use/jobs.md.
+import {checkDuration} from "../base/arguments.js";
 import {fail, hasStatus} from "../base/errors.js";
 import {checkOptions, OPTIONS} from "../base/options.js";
 import type {CallOptions} from "../conn/call.js";
@@ -67,6 +68,7 @@ export class Queue<Value = unknown> {
                 "INVALID_ARGUMENT",
                 `everyMs = ${everyMs} is not a valid duration: use milliseconds, more than 0`,
             );
+        checkDuration("everyMs", everyMs);
         return this.store.putUniqueStep(key, value, 0, Math.ceil(everyMs));
     }
 
@@ -124,6 +126,8 @@ export class Queue<Value = unknown> {
     /** Takes the next job. Returns undefined if none became available within `waitMs`. */
     async take(options: TakeOptions = {}): Promise<Job<Value> | undefined> {
         checkOptions("take", options, OPTIONS.take);
+        // a take that waits will get the job of an earlier put anyway
+        if (!options.waitMs) await this.store.order.awaitChanges(options);
         return await takeJob(this.store, options);
     }
 

@@ -16,6 +16,7 @@ const {isRawJSON} = JSON as {isRawJSON?: (value: unknown) => boolean}; // Node 2
 const HINTS: Readonly<Record<string, string>> = {
     Map: "convert it with Object.fromEntries()",
     Set: "convert it with Array.from()",
+    Promise: "await it",
     Date: "it is an invalid date, so check how it was created, or use null",
     Uint8Array: "store bytes as a value of their own, or convert them to base64",
     Undefined: "use null",

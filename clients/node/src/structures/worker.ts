@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // A worker that serves job queues in order of priority, and stops gracefully. See docs/use/jobs.md.
-import {setMaxListeners} from "node:events";
+import {once, setMaxListeners} from "node:events";
 import {types} from "node:util";
-import {callAt, now} from "../base/context.js";
+import {callAt, type Context, now} from "../base/context.js";
 import {fail, hasStatus} from "../base/errors.js";
 import type {Job} from "./job.js";
 import {QueueSelector} from "./queue_selector.js";
@@ -30,13 +30,23 @@ const signalHandlers = new Set<() => void>();
 const dispatchSignal = () => signalHandlers.forEach((handler) => handler());
 
 function addSignalHandler(handler: () => void): void {
-    if (signalHandlers.size === 0) STOP_SIGNALS.forEach((name) => process.on(name, dispatchSignal));
+    // workers must stop before a listener of the program closes the grid
+    if (signalHandlers.size === 0) STOP_SIGNALS.forEach((name) => process.prependListener(name, dispatchSignal));
     signalHandlers.add(handler);
 }
 
 function removeSignalHandler(handler: () => void): void {
     if (signalHandlers.delete(handler) && signalHandlers.size === 0)
         STOP_SIGNALS.forEach((name) => process.off(name, dispatchSignal));
+}
+
+/** The workers that were stopped, and still have a loop running. */
+const stoppedWorkers = new Set<Worker>();
+
+/** Returns a promise for each unfinished job of a grid's stopped workers. It settles when the job has finished, or has
+ *  been interrupted. */
+export function jobsInGracePeriod(context: Context): Promise<unknown>[] {
+    return [...stoppedWorkers].flatMap((worker) => worker.watchJobs(context));
 }
 
 /** Takes jobs from one or more queues, always from the first that has one. Create it with {@link Grid.worker}. For
@@ -51,7 +61,12 @@ export class Worker<Value = unknown> {
     private readonly signal: AbortSignal | undefined;
     private readonly stopping = new AbortController();
     private readonly interrupting = new AbortController();
+    private endGrace!: () => void;
+    /** Fulfilled when the grace period is over, or the last loop of the stopped worker has exited. */
+    private readonly graceEnd = new Promise<void>((resolve) => (this.endGrace = resolve));
     private graceTimer: NodeJS.Timeout | undefined;
+    /** The running jobs, each with its release once it has been interrupted. */
+    private readonly running = new Map<Job<Value>, Promise<void> | undefined>();
     private loops = 0;
     private wasSignalled = false;
     private readonly onAbort = () => this.stop();
@@ -70,14 +85,27 @@ export class Worker<Value = unknown> {
         this.graceMs = toDurationMs(graceMs, "graceMs");
         this.releaseMs = releaseMs;
         this.signal = signal;
+        this.interrupting.signal.addEventListener("abort", this.endGrace);
         setMaxListeners(0, this.stopping.signal, this.interrupting.signal); // each loop adds listeners
     }
 
-    /** Makes the worker stop gracefully, and returns at once. A worker that was stopped cannot be started again. */
+    /** Makes the worker stop gracefully, and returns at once. A worker that was stopped cannot be started again.
+     *  To wait for its jobs, await {@link run} or {@link Grid.close}. */
     stop(): void {
         if (this.stopping.signal.aborted) return;
         this.stopping.abort();
-        if (this.loops > 0) this.graceTimer = callAt(now() + this.graceMs, () => this.interrupting.abort());
+        if (this.loops === 0) return;
+        this.graceTimer = callAt(now() + this.graceMs, () => this.interrupting.abort());
+        stoppedWorkers.add(this as Worker);
+    }
+
+    /** @internal Implements jobsInGracePeriod(). */
+    watchJobs(context: Context): Promise<unknown>[] {
+        if (!this.stores.some((store) => store.context === context)) return [];
+        return [...this.running.keys()].map(async (job) => {
+            if (!job.lost.aborted) await Promise.race([once(job.lost, "abort"), this.graceEnd]);
+            await this.running.get(job);
+        });
     }
 
     /** Runs each job with {@link Job.run} until the worker is stopped. It does not wait for `work` to return once the
@@ -131,13 +159,21 @@ export class Worker<Value = unknown> {
         const {signal} = this.interrupting;
         let interruption: Promise<void> | undefined,
             exitedEarly = true;
-        const onInterrupt = () => void (interruption = job.interrupt()).catch(() => {}); // the error is thrown below
+        // the error is thrown below
+        const onInterrupt = () =>
+            this.running.set(
+                job,
+                (interruption = job.interrupt()).catch(() => {}),
+            );
+        this.running.set(job, undefined);
         signal.addEventListener("abort", onInterrupt);
         try {
             yield job;
             exitedEarly = false;
         } finally {
             signal.removeEventListener("abort", onInterrupt);
+            await this.running.get(job);
+            this.running.delete(job);
             await interruption;
             if (exitedEarly) await job.abandon(this.stopping.signal.aborted);
         }
@@ -153,6 +189,7 @@ export class Worker<Value = unknown> {
     private leaveLoop(): void {
         if (--this.loops > 0) return;
         clearTimeout(this.graceTimer);
+        if (stoppedWorkers.delete(this as Worker)) this.endGrace();
         this.signal?.removeEventListener("abort", this.onAbort);
         removeSignalHandler(this.onSignal);
     }

@@ -117,7 +117,7 @@ export class Plan extends Work {
     private readonly changed: readonly Range[];
     private readonly verdicts: Verdict[] = [];
 
-    /** Copies what is given: what is sent again must be the same. The word of an add lies on one node. Errors: McompError INVALID_ARGUMENT: writes or adds
+    /** The bytes must never change, since they may be sent again. The word of an add lies on one node. Errors: McompError INVALID_ARGUMENT: writes or adds
      *  overlap, a node's share is too large, or the memory of an item was taken away. */
     constructor({compares = NONE, reads = NONE, writes = NONE, adds = NONE}: Partial<Items>, context: Context) {
         super();
@@ -135,10 +135,10 @@ export class Plan extends Work {
     }
 
     private addCompare({address, length, expected}: Items["compares"][number], context: Context): void {
-        const number = this.verdicts.length, copy = Buffer.from(expected), slices = splitRange(context, address, length);
+        const number = this.verdicts.length, slices = splitRange(context, address, length);
         this.verdicts.push({parts: slices.length, partsLeft: slices.length, result: length === 0 ? "held" : "unknown", found: undefined});
         for (const slice of slices)
-            this.shareOn(slice.node, slice.length).compares.push({number, address: slice.address, length: slice.length, expected: bytesOf(copy, slice)});
+            this.shareOn(slice.node, slice.length).compares.push({number, address: slice.address, length: slice.length, expected: bytesOf(expected, slice)});
     }
 
     private addRead(item: Range, context: Context): void {
@@ -148,9 +148,8 @@ export class Plan extends Work {
     }
 
     private addWrite(item: Items["writes"][number], context: Context): void {
-        const copy = Buffer.from(item.data);
         for (const slice of splitRange(context, item.address, item.length))
-            this.shareOn(slice.node, slice.length).writes.push({address: slice.address, length: slice.length, data: bytesOf(copy, slice)});
+            this.shareOn(slice.node, slice.length).writes.push({address: slice.address, length: slice.length, data: bytesOf(item.data, slice)});
     }
 
     private addAdd({address, length, delta}: Items["adds"][number], number: number, context: Context): void {
