@@ -500,7 +500,7 @@ func (r refusalError) toError(key string, byVersion bool) *Error {
 	case pbRefusal_REFUSAL_TYPE:
 		return failf(FailedPrecondition, "the value of %q has another type; nothing was changed: Add needs an integer; AddFloat converts one up to 2^53", key)
 	case pbRefusal_REFUSAL_RANGE:
-		return failf(InvalidArgument, "the sum at %q does not fit into 64 bits; nothing was changed", key)
+		return failf(InvalidArgument, "the sum at %q does not fit into 64 bits, or is not finite; nothing was changed", key)
 	}
 	return failf(FailedPrecondition, "the node refused it (%v); nothing was changed", pbRefusal(r))
 }

@@ -33,7 +33,7 @@ test("the package is installed from a git repository", async () => {
             "all",
         );
         user.write(PROGRAMS);
-        user.run("npm", "install", ...NPM, "--allow-git=all", "--omit=dev", `git+file://${repository}`);
+        user.run("npm", "install", ...NPM, "--allow-git=root", "--omit=dev", `git+file://${repository}`);
         await user.check("module.mjs", "common.cjs");
     } finally {
         user.remove();

@@ -66,6 +66,16 @@ describe("calls that are not awaited", () => {
                 dict = grid.dict("counts");
             const {mock} = t.mock.method(Run.prototype, "executed");
             const numbers = upTo(2000);
+            const mixed = grid.jobs("mixed", SMALL);
+            const lengths = [1, 3999, 4000, 4001, 30000, 5000, 4000];
+            const puts = upTo(200).map((i) =>
+                mixed.put("x".repeat(lengths[i % lengths.length]!), {key: i % 3 ? undefined : String(i).repeat(80)}),
+            );
+            const given = await Promise.all(puts);
+            assert.deepEqual(
+                given,
+                [...given].sort((a, b) => a - b),
+            );
             for (const call of [() => queue.put(TEXT), () => log.append(TEXT), () => dict.add("n")]) {
                 const before = mock.calls.length;
                 assert.deepEqual(await Promise.all(numbers.map(() => call())), numbers);

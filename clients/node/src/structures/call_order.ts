@@ -15,6 +15,8 @@ export type Keys = Uint8Array | 0 | {readonly count: number; hashOf(index: numbe
 /** A call's position in the FIFO of one lock. */
 class Claim {
     next: Claim | undefined = undefined;
+    /** The next claim in the same bucket of a TailTable. */
+    chain: Claim | undefined = undefined;
     isGranted = false;
 
     /** Appends the claim to the FIFO that ends with `previous`. */
@@ -45,6 +47,52 @@ class Claim {
         if (next) next.previous = previous;
         this.previous = this.next = undefined;
         for (let claim = next; claim?.tryGrant(); ) claim = claim.next;
+    }
+}
+
+/** The newest claim on each key, by hash. A Map is much slower when its keys change with every call. */
+class TailTable {
+    size = 0;
+    private buckets: (Claim | undefined)[] = [undefined]; // its length is a power of 2
+
+    get(hash: number): Claim | undefined {
+        let claim = this.buckets[hash & (this.buckets.length - 1)];
+        while (claim && claim.hash !== hash) claim = claim.chain;
+        return claim;
+    }
+
+    add(claim: Claim): void {
+        if (2 * this.size >= this.buckets.length) this.grow();
+        const index = claim.hash & (this.buckets.length - 1);
+        claim.chain = this.buckets[index];
+        this.buckets[index] = claim;
+        this.size++;
+    }
+
+    delete(claim: Claim): void {
+        const index = claim.hash & (this.buckets.length - 1);
+        let before = this.buckets[index]!;
+        if (before === claim) {
+            this.buckets[index] = claim.chain;
+        } else {
+            while (before.chain !== claim) before = before.chain!;
+            before.chain = claim.chain;
+        }
+        claim.chain = undefined;
+        this.size--;
+    }
+
+    private grow(): void {
+        const old = this.buckets;
+        this.buckets = new Array<undefined>(4 * old.length).fill(undefined);
+        this.size = 0;
+        for (let claim of old) {
+            while (claim) {
+                const {chain} = claim;
+                this.add(claim);
+                claim = chain;
+            }
+        }
     }
 }
 
@@ -100,8 +148,8 @@ class OrderWait extends Call<void> {
 }
 
 export class CallOrder {
-    /** The newest claim on each key, by hash. Keys with the same hash merely wait for each other. */
-    private readonly tails = new Map<number, Claim>();
+    /** Keys with the same hash merely wait for each other. */
+    private readonly tails = new TailTable();
     /** The newest claim on the structure. */
     private tail: Claim | undefined = undefined;
     private writers = 0;
@@ -137,7 +185,8 @@ export class CallOrder {
         const tail = this.tails.get(hash);
         if (tail?.ticket === ticket) return; // a batch may repeat a key
         ticket.keyClaim = new Claim(ticket, ticket.isShared, tail, hash, ticket.keyClaim);
-        this.tails.set(hash, ticket.keyClaim);
+        if (tail) this.tails.delete(tail);
+        this.tails.add(ticket.keyClaim);
     }
 
     /** Waits until the ticket has its locks, or has joined a group. Errors: DEADLINE_EXCEEDED, CANCELLED. */
@@ -150,8 +199,10 @@ export class CallOrder {
     leave({isShared, keyClaim, structureClaim}: Ticket): void {
         if (!isShared) this.writers--;
         for (let claim = keyClaim; claim; claim = claim.sibling) {
-            if (!claim.next && claim.previous) this.tails.set(claim.hash, claim.previous);
-            else if (!claim.next) this.tails.delete(claim.hash);
+            if (!claim.next) {
+                this.tails.delete(claim);
+                if (claim.previous) this.tails.add(claim.previous);
+            }
             claim.remove();
         }
         if (this.tail === structureClaim) this.tail = structureClaim.previous;

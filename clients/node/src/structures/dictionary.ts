@@ -235,7 +235,10 @@ export class Dictionary<Value = unknown, K extends Key = string> {
     private translateRefusal(key: K, error: unknown): unknown {
         if (!(error instanceof StepRefusedError)) return error;
         return error.refusal === Refusal.RANGE
-            ? fail("INVALID_ARGUMENT", `the sum at ${String(key)} does not fit into 64 bits; nothing was changed`)
+            ? fail(
+                  "INVALID_ARGUMENT",
+                  `the sum at ${String(key)} does not fit into 64 bits, or is not finite; nothing was changed`,
+              )
             : fail(
                   "FAILED_PRECONDITION",
                   `the value at ${String(key)} is not a number of this type; nothing was changed: ` +

@@ -5,7 +5,8 @@ import type {Context} from "../base/context.js";
 import {McompError, type Why} from "../base/errors.js";
 import {operationName} from "../base/hooks.js";
 import {Call, type CallOptions} from "../conn/call.js";
-import type {StepResult} from "../gen/mcomp_pb.js";
+import type {DictPut, StepResult} from "../gen/mcomp_pb.js";
+import {SHORT_BYTES_MAX} from "../wire/batches.js";
 import {contentOf} from "../wire/text.js";
 import type {Ticket} from "./call_order.js";
 import {isOutage} from "./long_poll.js";
@@ -30,9 +31,14 @@ const GROUP_BYTES = new Map<StepOp["case"], number>([
     ["logAppend", 60000], // the node's limit
 ]);
 
-function bytesOf(step: StepOp): number {
-    const {key, value} = step.value as Partial<Extract<StepOp, {case: "dictPut"}>["value"]>;
-    return STEP_BYTES + (key?.length ?? 0) + (contentOf(value?.value)?.length ?? 0);
+type PutFields = Partial<Pick<DictPut, "key" | "value">>;
+
+function valueBytes(step: StepOp): number {
+    return contentOf((step.value as PutFields).value?.value)?.length ?? 0;
+}
+
+function isLong(step: StepOp): boolean {
+    return valueBytes(step) > SHORT_BYTES_MAX;
 }
 
 /** Returns the calls that can share a transaction, starting with `first`, which has waited for its lock and has it. */
@@ -43,7 +49,9 @@ export function collectGroup(first: Ticket, maxMessage: number): Ticket[] {
         const {step, wait, structureClaim} = claim.ticket;
         if (!step || !wait || !structureClaim.isGranted || (claim.ticket !== first && !wait.isUnderWay())) break;
         if (wait.deadline < deadline || wait.deadline > deadline + first.wait!.timeoutMs * DEADLINE_SPREAD) break;
-        if ((bytes += bytesOf(step)) > Math.min(GROUP_BYTES.get(step.case) ?? 0, maxMessage / 2)) break;
+        if (isLong(step) !== isLong(first.step!)) break; // the node numbers a transaction's long jobs first
+        bytes += STEP_BYTES + ((step.value as PutFields).key?.length ?? 0) + valueBytes(step);
+        if (bytes > Math.min(GROUP_BYTES.get(step.case) ?? 0, maxMessage / 2)) break;
         members.push(claim.ticket);
     }
     return members;

@@ -44,7 +44,7 @@ const REASONS: {readonly [refusal in Refusal]?: readonly [RefusedStep["reason"],
     [Refusal.VERSION]: ["version", "the entry has another version"],
     [Refusal.JOB_LOST]: ["jobLost", "it is done, or was given to another worker after its lease had ended"],
     [Refusal.TYPE]: ["type", "the value there is no number of this type: only integers up to 2^53 mix with reals"],
-    [Refusal.RANGE]: ["range", "the sum does not fit into 64 bits"],
+    [Refusal.RANGE]: ["range", "the sum does not fit into 64 bits, or is not finite"],
 };
 
 class StepPlanShare extends Share {

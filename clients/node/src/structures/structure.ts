@@ -210,8 +210,9 @@ export abstract class Structure extends BackingRegions {
             members.map((member) => member.step!),
             {},
         );
+        const timed = withDeadline(callOptions(options), defaultMs, first.wait!.getStartTime());
         // each member has its own signal, and is traced by itself
-        const run = new Run(context, work, {...callOptions(options), signal: undefined}, defaultMs, false, "");
+        const run = new Run(context, work, {...timed, signal: undefined}, defaultMs, false, "");
         const group = {members, location, results: run.run().then(() => work.results)};
         for (const member of members) {
             member.group = group;
@@ -225,11 +226,7 @@ export abstract class Structure extends BackingRegions {
         ticket.step = step;
         await this.order.wait(ticket, options);
         if (!ticket.group) this.startGroup(ticket, step, options);
-        const result = ticket.group && (await new GroupCall(this.access.context, options, ticket, step).run());
-        if (result) return result;
-        if (ticket.pendingClaims > 0) await this.order.wait(ticket, options);
-        this.access.checkOpen();
-        return undefined;
+        return ticket.group && (await new GroupCall(this.access.context, options, ticket, step).run());
     }
 
     /** Executes one step as a transaction. Grows the structure if it is full. `isOrdered` must be false if the caller
@@ -251,8 +248,11 @@ export abstract class Structure extends BackingRegions {
         const ticket = isOrdered ? this.order.enter(keyOf(step), isShared) : undefined;
         try {
             if (ticket?.pendingClaims) {
-                const result = await this.awaitOrder(ticket, step, (options = withDeadline(options, defaultMs)));
+                const result = await this.awaitOrder(ticket, step, options);
                 if (result) return result;
+                options = withDeadline(options, defaultMs, ticket.wait!.getStartTime());
+                if (ticket.pendingClaims > 0) await this.order.wait(ticket, options); // its group has failed
+                this.access.checkOpen();
             }
             // Most calls need one request, so the options get their deadline only when there are more.
             for (let retries: Retries | undefined; ; ) {
