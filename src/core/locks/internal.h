@@ -101,6 +101,8 @@ struct lockmgr {
     struct lockmgr_options options;
     struct bucket *owner_bucket, *ticket_bucket, *lock_bucket; /* owned */
     uint32_t *detached_counts; /* Number of detached owners, indexed by user number. Owned. */
+    uint32_t
+        *ticket_counts; /* Number of tickets, indexed by user number. Shares the allocation of `detached_counts`. */
     struct timers timers;
     struct timer grace; /* Runs while unclaimed locks are reserved for their holders. */
     /* Runs while clients reconnect after a restart or restore. Locks that they may hold are not granted. */

@@ -16,6 +16,8 @@
 #define REFUSED_NS UINT64_C(1000000000)
 #define REPORT_CHECK_NS UINT64_C(50000000) /* Interval for checking whether all clients know of their lost locks. */
 #define TICK_MAX 256u                      /* Maximum timers per tick, so that other work is not starved. */
+#define RESERVE_DIVISOR 16u                /* This fraction of the memory is kept for users with fewer than ... */
+#define RESERVE_TICKETS 1024u              /* ... this many tickets. */
 #define OBJECT_OVERHEAD_BYTES 64u          /* Overhead per object: allocator header and table slots. */
 
 /* ---- memory ---- */
@@ -77,6 +79,7 @@ static struct lockmgr_ticket *ticket_create(struct lockmgr *manager, struct lock
                                       .bytes = (uint32_t)bytes};
     ticket->requested_ns = now_ns - (manager->grace.heap_index && request->waited_ns < now_ns ? request->waited_ns : 0);
     owner->ticket_count++;
+    manager->ticket_counts[ticket->user]++;
     if (request->name)
         memcpy(ticket->name, request->name, name_bytes);
     LIST_INSERT_HEAD(ticket_bucket(manager, owner, ticket->number), &ticket->link, chain);
@@ -115,6 +118,7 @@ static void ticket_free(struct lockmgr *manager, struct lockmgr_ticket *ticket)
     ticket_mark_reported(manager, ticket);
     timers_stop(&manager->timers, &ticket->timer);
     ticket->owner->ticket_count--;
+    manager->ticket_counts[ticket->user]--;
     LIST_REMOVE(&ticket->link, chain);
     LIST_REMOVE(ticket, owner_link);
     lockmgr_free(manager, ticket, ticket->bytes);
@@ -310,6 +314,9 @@ static enum lockmgr_result acquire_new_ticket(struct lockmgr *manager, struct lo
         return LOCKMGR_REPLACED;
     if (owner->ticket_count >= LOCKMGR_TICKETS_MAX)
         return LOCKMGR_TOO_MANY_TICKETS;
+    if (request->user && !request->value && manager->ticket_counts[request->user] >= RESERVE_TICKETS &&
+        manager->options.bytes_max - manager->bytes < manager->options.bytes_max / RESERVE_DIVISOR)
+        return LOCKMGR_NO_MEMORY;
     struct lockmgr_ticket *ticket = ticket_create(manager, owner, request, now_ns);
     struct lockmgr_lock *lock = ticket ? lock_get(manager, request->address) : NULL;
     enum lockmgr_result result = lock ? try_acquire(manager, lock, ticket, request, now_ns) : LOCKMGR_NO_MEMORY;
@@ -667,7 +674,7 @@ enum mcomp_status lockmgr_open(struct lockmgr **out, const struct lockmgr_option
 {
     struct lockmgr *manager = calloc(1, sizeof *manager);
     struct bucket *buckets = calloc((size_t)3 << BUCKETS_SHIFT, sizeof *buckets);
-    uint32_t *detached_counts = calloc(UINT16_MAX + 1, sizeof *detached_counts);
+    uint32_t *detached_counts = calloc((size_t)2 * (UINT16_MAX + 1), sizeof *detached_counts);
     if (!manager || !buckets || !detached_counts || !timers_reserve(&manager->timers, 2)) {
         free(detached_counts);
         free(buckets);
@@ -676,6 +683,7 @@ enum mcomp_status lockmgr_open(struct lockmgr **out, const struct lockmgr_option
     }
     manager->options = *options;
     manager->detached_counts = detached_counts;
+    manager->ticket_counts = detached_counts + UINT16_MAX + 1;
     manager->owner_bucket = buckets;
     manager->ticket_bucket = buckets + ((size_t)1 << BUCKETS_SHIFT);
     manager->lock_bucket = buckets + ((size_t)2 << BUCKETS_SHIFT);

@@ -37,6 +37,15 @@ static inline bool region_is_pin_of(const struct mcomp_region_info *pin, const s
            region_is_lock_table(table);
 }
 
+/** A guest pin is one that an administrator or a user with rights by range has caused by looking up another user's
+ *  lock. It counts for no quota. Other pins have an alignment of LOCK_REGION_BYTES. */
+#define LOCK_GUEST_PIN_ALIGNMENT LOCK_CELL_BYTES
+
+static inline bool region_is_guest_pin_of(const struct mcomp_region_info *pin, const struct mcomp_region_info *table)
+{
+    return pin->alignment == LOCK_GUEST_PIN_ALIGNMENT && region_is_pin_of(pin, table);
+}
+
 /** Copies the name from a cell. Returns true if the cell was pinned. */
 static inline bool lock_cell_get_name(const uint8_t cell[LOCK_CELL_BYTES], char name[MCOMP_REGION_NAME_BYTES])
 {

@@ -10,9 +10,11 @@
 #include "base/lock_guard.h"
 #include "storage/segment/txn/transaction.h"
 
-#define BUSY_ATTEMPTS 50u   /* Other requests hold a stripe for microseconds, and a client retries after 10 ms. */
-#define ANNOUNCED_MAX 1024u /* With this many announced names, all count as announced. */
-#define COUNT_BITS 20u      /* Bits of lock_cells.location that have the number of cells. */
+#define BUSY_ATTEMPTS 50u         /* Other requests hold a stripe for microseconds, and a client retries after 10 ms. */
+#define ANNOUNCED_MAX 1024u       /* With this many announced names, all count as announced. */
+#define RESERVE_DIVISOR 8u        /* The last cells, this fraction of all, are divided evenly among the users. */
+#define RESERVE_ADMINISTRATORS 2u /* They have no sections in mcomp.cfg, so assume this many. */
+#define COUNT_BITS 20u            /* Bits of lock_cells.location that have the number of cells. */
 
 /** Cells are identified by their index. Cell 0 is never used, so that no pin has the table's address. */
 struct cell {
@@ -22,6 +24,11 @@ struct cell {
     bool is_recent;  /* It was used since the clock hand last passed it. */
     uint16_t user;   /* The user for whose share it counts, or 0. */
     uint32_t next;   /* The next cell in the hash chain, or 0. */
+};
+
+struct share {
+    uint32_t count;   /* Bound cells that count for the user. */
+    bool has_adopted; /* adopt_cells() has run for the user. */
 };
 
 struct lock_cells {
@@ -42,8 +49,9 @@ struct lock_cells {
     struct mcomp_region_info table; /* All zero if there is none. */
     struct cell *cell;              /* owned */
     uint32_t *chains;               /* owned; the first cell of each of `count` hash chains */
-    uint32_t *shares;               /* owned; the number of bound cells of each user */
+    struct share *shares;           /* owned; indexed by user */
     uint32_t count, bound_count, hand;
+    uint32_t disowned; /* The cell at which disown_idle_cell() last stopped. */
 };
 
 /* ---- the segment ---- */
@@ -124,7 +132,7 @@ static void add_to_index(struct lock_cells *cells, uint32_t index, uint16_t user
     cell->next = 0;
     cell->is_bound = true;
     cell->user = user;
-    cells->shares[user]++;
+    cells->shares[user].count++;
     cells->bound_count++;
 }
 
@@ -135,7 +143,7 @@ static void remove_from_index(struct lock_cells *cells, uint32_t index)
         return;
     *find_link(cells, cell->name) = cell->next;
     cell->is_bound = false;
-    cells->shares[cell->user]--;
+    cells->shares[cell->user].count--;
     cells->bound_count--;
 }
 
@@ -145,7 +153,8 @@ static void free_index(struct lock_cells *cells)
     free(cells->chains);
     free(cells->shares);
     cells->cell = NULL;
-    cells->chains = cells->shares = NULL;
+    cells->chains = NULL;
+    cells->shares = NULL;
     cells->count = cells->bound_count = cells->hand = 0;
     cells->table = (struct mcomp_region_info){0};
 }
@@ -383,6 +392,76 @@ struct region_entry cells_get_entry(const struct lock_cells *cells, uint64_t add
     return entry;
 }
 
+/* ---- shares ---- */
+
+static void set_user(struct lock_cells *cells, struct cell *cell, uint16_t user)
+{
+    cells->shares[cell->user].count--;
+    cells->shares[user].count++;
+    cell->user = user;
+}
+
+static bool has_whole_share(const struct lock_cells *cells, const struct lock_binding *binding)
+{
+    return binding->user && !binding->rights->writes_all && cells->shares[binding->user].count >= cells->count / 2;
+}
+
+/** The table does not store users. So until they are reclaimed, the locks from before a restart count for the first
+ *  user who binds a name, and whose `names` match theirs. */
+static void adopt_cells(struct lock_cells *cells, const struct lock_binding *binding)
+{
+    if (!binding->user || cells->shares[binding->user].has_adopted)
+        return;
+    cells->shares[binding->user].has_adopted = true;
+    for (uint32_t index = 1; index < cells->count && !has_whole_share(cells, binding); index++) {
+        struct cell *cell = &cells->cell[index];
+        if (cell->is_bound && !cell->user && rights_match_name(binding->rights, true, cell->name) &&
+            cells_is_in_use(cells, address_of(cells, index)))
+            set_user(cells, cell, binding->user);
+    }
+}
+
+/** Returns the first cell that the user may not add to its share. */
+static uint32_t find_limit(const struct lock_cells *cells, const struct lock_binding *binding)
+{
+    if (has_whole_share(cells, binding))
+        return 0;
+    if (!binding->user || !rights_use_patterns() || cells_keep_all_names(cells))
+        return cells->count;
+    uint32_t reserve = cells->count / RESERVE_DIVISOR, own = cells->shares[binding->user].count;
+    bool may_use_reserve = own == 0 || own < reserve / (binding->rights->config->users + RESERVE_ADMINISTRATORS);
+    return may_use_reserve ? cells->count : cells->count - reserve;
+}
+
+/** Removes an idle cell from the user's share. Returns false if it has none. */
+static bool disown_idle_cell(struct lock_cells *cells, uint16_t user)
+{
+    for (uint32_t step = 0; step < cells->count; step++) {
+        cells->disowned = (cells->disowned + 1) % cells->count;
+        struct cell *cell = &cells->cell[cells->disowned];
+        if (cell->is_bound && cell->user == user && !cells_is_in_use(cells, address_of(cells, cells->disowned))) {
+            set_user(cells, cell, 0);
+            return true;
+        }
+    }
+    return false;
+}
+
+bool cells_charge(struct lock_cells *cells, const struct lock_binding *binding, uint64_t address)
+{
+    uint32_t index = index_of(cells, address);
+    struct cell *cell = &cells->cell[index];
+    if (cell->user == binding->user)
+        return true;
+    bool is_in_use = cells_is_in_use(cells, address_of(cells, index));
+    if (is_in_use && binding->is_watch_only)
+        return true;
+    if (has_whole_share(cells, binding) && !disown_idle_cell(cells, binding->user))
+        return is_in_use;
+    set_user(cells, cell, binding->user);
+    return true;
+}
+
 /* ---- changes ---- */
 
 bool cells_request_table(const struct lock_cells *cells)
@@ -410,14 +489,14 @@ void cells_announce(struct lock_cells *cells, const char *name)
         cells->announced[cells->announced_count++] = hash_name(cells, name);
 }
 
-/** Advances the clock hand, and returns true if its cell may get another name. Unless `owner` is 0, only that user's
+/** Advances the clock hand, and returns true if its cell may get another name. From `limit` on, only the user's own
  *  cells qualify. */
-static bool advance_hand(struct lock_cells *cells, uint16_t owner)
+static bool advance_hand(struct lock_cells *cells, uint16_t user, uint32_t limit)
 {
     cells->hand = cells->hand + 1 < cells->count ? cells->hand + 1 : 1;
     struct cell *cell = &cells->cell[cells->hand];
     if (cell->is_covered || (cell->is_bound && cells_keep_all_names(cells)) ||
-        (owner && (!cell->is_bound || cell->user != owner)))
+        (cells->hand >= limit && (!cell->is_bound || cell->user != user)))
         return false;
     bool was_recent = cell->is_recent;
     cell->is_recent = !was_recent && cells_is_in_use(cells, address_of(cells, cells->hand));
@@ -449,15 +528,19 @@ enum bind_result cells_bind(struct lock_cells *cells, uint32_t writer, const str
     if (is_announced(cells, binding->name))
         return BIND_ANNOUNCED;
     uint32_t watched = *find_link(cells, binding->name);
+    adopt_cells(cells, binding);
     if (watched) {
         *address = address_of(cells, watched);
+        if (!cells_charge(cells, binding, *address) ||
+            (!binding->is_watch_only && cells->cell[watched].user != binding->user))
+            return BIND_SHARE_FULL;
         return binding->is_watch_only || write_cell(cells, writer, watched, binding) == SEGMENT_DONE ? BIND_DONE
                                                                                                      : BIND_RETRY;
     }
-    uint16_t owner = cells->shares[binding->user] >= cells->count / 2 ? binding->user : 0;
-    enum bind_result result = owner ? BIND_SHARE_FULL : BIND_TABLE_FULL;
+    uint32_t limit = find_limit(cells, binding);
+    enum bind_result result = limit ? BIND_TABLE_FULL : BIND_SHARE_FULL;
     for (uint32_t step = 0; step < 2 * cells->count; step++) {
-        if (!advance_hand(cells, owner))
+        if (!advance_hand(cells, binding->user, limit))
             continue;
         *address = address_of(cells, cells->hand);
         enum segment_outcome outcome = write_cell(cells, writer, cells->hand, binding);
@@ -468,7 +551,8 @@ enum bind_result cells_bind(struct lock_cells *cells, uint32_t writer, const str
     return result;
 }
 
-enum segment_outcome cells_pin(struct lock_cells *cells, uint32_t writer, uint64_t address, uint32_t slot)
+enum segment_outcome cells_pin(struct lock_cells *cells, uint32_t writer, uint64_t address, uint32_t slot,
+                               bool is_guest)
 {
     struct region_header header = cells->directory.header;
     struct region_entry entry = cells_get_entry(cells, address);
@@ -476,6 +560,8 @@ enum segment_outcome cells_pin(struct lock_cells *cells, uint32_t writer, uint64
     const uint8_t marked = (uint8_t)entry.info.name[0] | LOCK_CELL_PINNED;
     entry.info.id = header.next_id++;
     entry.info.created_ns = clock_utc_ns();
+    if (is_guest)
+        entry.info.alignment = LOCK_GUEST_PIN_ALIGNMENT;
     header.generation++;
     header.used = slot < header.used ? header.used : slot + 1;
     region_header_encode(&header, header_bytes);

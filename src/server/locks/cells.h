@@ -12,6 +12,7 @@
 #include "core/locks/lockmgr.h"
 #include "core/regions/lock_table.h"
 #include "core/regions/place.h"
+#include "net/daemon/rights.h"
 #include "server/request/node.h"
 #include "storage/segment/segment.h"
 
@@ -67,15 +68,16 @@ MUST_CHECK enum segment_outcome cells_find(struct lock_cells *cells, const char 
 
 enum bind_result {
     BIND_DONE,
-    BIND_RETRY,     /* The memory cannot be changed at this moment. */
-    BIND_ANNOUNCED, /* A region of this name may be about to appear. */
-    BIND_TABLE_FULL,
-    BIND_SHARE_FULL /* The user has half of the cells, and all of those are in use. */
+    BIND_RETRY,      /* The memory cannot be changed at this moment. */
+    BIND_ANNOUNCED,  /* A region of this name may be about to appear. */
+    BIND_TABLE_FULL, /* All cells are in use, or reserved for other users. */
+    BIND_SHARE_FULL  /* The user has half of the cells, and all of those are in use. */
 };
 
 struct lock_binding {
     const char *name;
-    uint16_t user; /* The user for whose share the cell counts, or 0. */
+    uint16_t user;               /* The user for whose share the cell counts, or 0. */
+    const struct rights *rights; /* Its rights, or NULL without TLS. */
     /* The caller may not create the lock. The name is not stored, and is only found by a later cells_bind(). */
     bool is_watch_only;
 };
@@ -84,6 +86,10 @@ struct lock_binding {
 enum bind_result cells_bind(struct lock_cells *cells, uint32_t writer, const struct lock_binding *binding,
                             uint64_t *address);
 
+/** Makes the bound cell at `address` count for the user who is about to take, reclaim or watch a lock in it. Returns
+ *  false if the cell is idle, and the user's share is full. */
+bool cells_charge(struct lock_cells *cells, const struct lock_binding *binding, uint64_t address);
+
 /** Keeps the name from being bound until the directory changes, and makes its watchers ask again. */
 void cells_announce(struct lock_cells *cells, const char *name);
 
@@ -91,6 +97,7 @@ void cells_announce(struct lock_cells *cells, const char *name);
 struct region_entry cells_get_entry(const struct lock_cells *cells, uint64_t address);
 
 /** Gives the bound cell at `address` a directory entry in a free slot. Returns BUSY if the directory has changed. */
-MUST_CHECK enum segment_outcome cells_pin(struct lock_cells *cells, uint32_t writer, uint64_t address, uint32_t slot);
+MUST_CHECK enum segment_outcome cells_pin(struct lock_cells *cells, uint32_t writer, uint64_t address, uint32_t slot,
+                                          bool is_guest);
 
 #endif

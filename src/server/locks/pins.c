@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/lock_guard.h"
+#include "config/patterns.h"
 #include "server/journal/writer.h"
 #include "server/locks/cells.h"
 #include "server/locks/lock_rights.h"
@@ -11,6 +12,7 @@
 #include "server/names/region_rules.h"
 
 #define LISTED_ID_BASE (UINT64_C(1) << 48) /* Above the id of any region. */
+#define GUEST_PINS_DIVISOR 4u              /* Guest pins may take this fraction of the directory. */
 
 /** The arguments of one call. */
 struct pin_call {
@@ -41,6 +43,31 @@ static enum segment_outcome run(struct pin_call *call,
     return outcome;
 }
 
+/** Returns true if the name counts for the quota of some user, but not for the caller's. */
+static bool is_guest(const struct rights *rights, const char *name)
+{
+    if (!rights || (rights->user && patterns_match(&rights->user->names, name)))
+        return false;
+    for (size_t i = 0; i < rights->config->users; i++)
+        if (patterns_match(&rights->config->user[i].names, name))
+            return true;
+    return false;
+}
+
+static enum mcomp_status check_guest_pins(const struct region_directory *directory, struct err *err)
+{
+    const struct region_entry *table = region_find(directory, LOCK_TABLE_NAME);
+    unsigned count = 0;
+    for (size_t i = 0; i < directory->count; i++)
+        count += region_is_guest_pin_of(&directory->entries[i].info, &table->info);
+    if (count < directory->header.slots / GUEST_PINS_DIVISOR)
+        return MCOMP_OK;
+    return err_set(err, MCOMP_FAILED_PRECONDITION,
+                   "%u locks of other users have been opened as regions, which is the maximum: drop some of these "
+                   "regions, or use 'mcomp lock list'",
+                   count);
+}
+
 /** Checks that the name may take a slot, under the rules for a new region. */
 static enum mcomp_status check_room(const struct pin_call *call, const struct region_directory *directory,
                                     const char *name, uint32_t slot)
@@ -51,10 +78,12 @@ static enum mcomp_status check_room(const struct pin_call *call, const struct re
     if (slot == directory->header.slots)
         return err_set(call->err, MCOMP_FAILED_PRECONDITION,
                        "the region directory is full: drop a region that is not needed");
-    if (!rights || !rights->user)
+    if (!rights)
         return MCOMP_OK;
     if (region_rules_check_slot(rights, directory->header.slots, slot, call->err) != MCOMP_OK)
         return call->err->code;
+    if (is_guest(rights, name))
+        return check_guest_pins(directory, call->err);
     return quota_check(rights->config->user, rights->config->users, rights->user, directory, name,
                        quota_count_new_regions(LOCK_REGION_BYTES, 1), call->err);
 }
@@ -65,7 +94,7 @@ static enum segment_outcome pin(struct lock_cells *cells, const struct pin_call 
     const struct region_directory *directory = cells_get_directory(cells);
     uint32_t slot = region_find_free_slot(directory);
     if (check_room(call, directory, name, slot) == MCOMP_OK)
-        return cells_pin(cells, call->executor->writer, address, slot);
+        return cells_pin(cells, call->executor->writer, address, slot, is_guest(call->rights, name));
     (void)err_wrap(call->err, MCOMP_FAILED_PRECONDITION, "cannot use the lock %s as a region", name);
     return SEGMENT_UNDONE;
 }
@@ -152,16 +181,16 @@ enum segment_outcome lock_pins_guard(const struct executor *executor, const stru
 
 /* ---- lookups ---- */
 
-static bool is_visible(const struct pin_call *call, const char *name, uint64_t address)
+static bool is_allowed(const struct pin_call *call, bool write, const char *name, uint64_t address)
 {
-    return lock_rights_allow(call->rights, false, name, (struct region_span){address, address + LOCK_CELL_BYTES});
+    return lock_rights_allow(call->rights, write, name, (struct region_span){address, address + LOCK_CELL_BYTES});
 }
 
 static enum segment_outcome open_name(struct lock_cells *cells, struct pin_call *call)
 {
     uint64_t address;
     enum segment_outcome outcome = cells_find(cells, call->name, &address);
-    return outcome == SEGMENT_DONE && address && is_visible(call, call->name, address)
+    return outcome == SEGMENT_DONE && address && is_allowed(call, true, call->name, address)
                ? pin(cells, call, call->name, address)
                : outcome;
 }
@@ -178,6 +207,13 @@ static enum segment_outcome list_names(struct lock_cells *cells, struct pin_call
     struct region_span table;
     struct lock_cell_info cell;
     (void)cells_get_span(cells, &table);
+    struct region_span listed = table;
+    if (call->name[0]) {
+        enum segment_outcome outcome = cells_find(cells, call->name, &listed.from);
+        if (outcome != SEGMENT_DONE || !listed.from || is_allowed(call, true, call->name, listed.from))
+            return outcome;
+        listed.to = listed.from + LOCK_CELL_BYTES;
+    }
     call->is_outdated = table.from < table.to && !cells_have_header(cells, call->expected_header);
     if (table.from == table.to || call->is_outdated)
         return SEGMENT_DONE;
@@ -187,10 +223,11 @@ static enum segment_outcome list_names(struct lock_cells *cells, struct pin_call
     if (!larger)
         return SEGMENT_UNDONE;
     listing->region = larger;
-    for (uint64_t address = table.from; listing->count < capacity && cells_describe(cells, address, &cell);
+    for (uint64_t address = listed.from;
+         address < listed.to && listing->count < capacity && cells_describe(cells, address, &cell);
          address += LOCK_CELL_BYTES) {
-        if (!cell.is_bound || !is_visible(call, cell.name, address) ||
-            !(cells_keep_all_names(cells) || cells_is_in_use(cells, address)))
+        if (!cell.is_bound || !is_allowed(call, false, cell.name, address) ||
+            !(call->name[0] || cells_keep_all_names(cells) || cells_is_in_use(cells, address)))
             continue;
         struct listed_region *added = &listing->region[listing->count++];
         *added = (struct listed_region){.entry = cells_get_entry(cells, address)};
@@ -206,14 +243,19 @@ static int compare_addresses(const void *a, const void *b)
     return left < right ? -1 : left > right;
 }
 
-enum segment_outcome lock_pins_list(const struct executor *executor, const struct rights *rights,
+enum segment_outcome lock_pins_list(const struct executor *executor, const struct rights *rights, const char *name,
                                     const uint8_t header[REGION_HEADER_BYTES], struct region_listing *listing)
 {
     struct err ignored;
-    struct pin_call call = {
-        .executor = executor, .rights = rights, .expected_header = header, .listing = listing, .err = &ignored};
+    size_t sorted_count = listing->count;
+    struct pin_call call = {.executor = executor,
+                            .rights = rights,
+                            .expected_header = header,
+                            .name = name,
+                            .listing = listing,
+                            .err = &ignored};
     enum segment_outcome outcome = run(&call, list_names);
-    if (listing->count)
+    if (listing->count > sorted_count)
         qsort(listing->region, listing->count, sizeof *listing->region, compare_addresses);
     return call.is_outdated ? SEGMENT_BUSY : outcome;
 }

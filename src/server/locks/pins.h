@@ -14,15 +14,15 @@
 MUST_CHECK enum segment_outcome lock_pins_guard(const struct executor *executor, const struct wire_txn *txn,
                                                 struct err *err);
 
-/** Pins the name if it is bound, and if the rights, which may be NULL, allow watching its lock. */
+/** Pins the name if it is bound, and if the rights, which may be NULL, allow taking its lock. */
 MUST_CHECK enum segment_outcome lock_pins_open(const struct executor *executor, const struct rights *rights,
                                                const char *name, struct err *err);
 
 /** Adds the bound names that the rights allow to see to a listing, which stays sorted by address. Once names can lose
- *  their cells, adds only those in use. Returns BUSY if the directory no longer has the listing's `header`, and UNDONE
- *  if out of memory. */
+ *  their cells, adds only those in use. Unless `name` is empty, adds only that one, if the rights do not allow pinning
+ * it. Returns BUSY if the directory no longer has the listing's `header`, and UNDONE if out of memory. */
 MUST_CHECK enum segment_outcome lock_pins_list(const struct executor *executor, const struct rights *rights,
-                                               const uint8_t header[REGION_HEADER_BYTES],
+                                               const char *name, const uint8_t header[REGION_HEADER_BYTES],
                                                struct region_listing *listing);
 
 #endif

@@ -71,9 +71,31 @@ static enum mcomp_status resolve_in_region(const struct lock_cells *cells, const
     return MCOMP_OK;
 }
 
+static struct lock_binding describe_binding(const struct caller *caller, const char *name, bool is_watch_only)
+{
+    return (struct lock_binding){.name = name,
+                                 .user = caller->held_rights ? caller->client.who : 0,
+                                 .rights = caller->held_rights,
+                                 .is_watch_only = is_watch_only};
+}
+
+/** Clients would repeat RESOURCE_EXHAUSTED, and hold up the releases behind it. */
+static enum mcomp_status report_full(const struct lock_cells *cells, enum bind_result result, struct err *err)
+{
+    struct region_span table;
+    (void)cells_get_span(cells, &table);
+    uint64_t count = (table.to - table.from) / LOCK_CELL_BYTES;
+    bool is_share = result == BIND_SHARE_FULL;
+    return err_set(
+        err, MCOMP_FAILED_PRECONDITION,
+        "the %s has %" PRIu64
+        " lock names in use %s, which is the maximum: release some, or use offsets in a region, such as users+64",
+        is_share ? "user" : "grid", is_share ? count / 2 : count - 1,
+        is_share || !rights_use_patterns() ? "at once" : "or reserved for other users");
+}
+
 static enum mcomp_status bind_name(struct lock_cells *cells, const struct executor *executor,
-                                   const struct caller *caller, struct lock_binding *binding, uint64_t *address,
-                                   struct err *err)
+                                   const struct lock_binding *binding, uint64_t *address, struct err *err)
 {
     const struct node *node = executor->node;
     struct region_span table;
@@ -82,23 +104,12 @@ static enum mcomp_status bind_name(struct lock_cells *cells, const struct execut
         return cells_request_table(cells) ? report_busy(err) : refer_to_region(err);
     if (partner_is_outdated() || journal_writer_refuses_changes(node->journal))
         return refer_to_region(err);
-    bool has_share = caller->held_rights && !caller->held_rights->writes_all;
-    uint64_t count = (table.to - table.from) / LOCK_CELL_BYTES;
-    binding->user = has_share ? caller->client.who : 0;
     enum bind_result result = cells_bind(cells, executor->writer, binding, address);
     if (result == BIND_DONE)
         return MCOMP_OK;
     if (result == BIND_RETRY)
         return report_busy(err);
-    /* Other users cannot deny a user the locks that its `max_names` allows. */
-    if (result == BIND_ANNOUNCED || (result == BIND_TABLE_FULL && has_share))
-        return refer_to_region(err);
-    /* Clients would repeat RESOURCE_EXHAUSTED, and hold up the releases behind it. */
-    return err_set(
-        err, MCOMP_FAILED_PRECONDITION,
-        "the %s has %" PRIu64
-        " lock names in use at once, which is the maximum: release some, or use offsets in a region, such as users+64",
-        has_share ? "user" : "grid", has_share ? count / 2 : count - 1);
+    return result == BIND_ANNOUNCED ? refer_to_region(err) : report_full(cells, result, err);
 }
 
 enum mcomp_status lock_resolve_name(struct lock_cells *cells, const struct executor *executor,
@@ -122,10 +133,11 @@ enum mcomp_status lock_resolve_name(struct lock_cells *cells, const struct execu
     bool is_reserved = !patterns_strip_prefix(place.name);
     if (is_missing || place.offset >= LOCK_REGION_BYTES || is_reserved)
         return refer_to_region(err);
-    struct lock_binding binding = {
-        .name = place.name,
-        .is_watch_only = must_exist || !lock_rights_allow(caller->held_rights, true, place.name, anywhere)};
-    enum mcomp_status status = *address ? MCOMP_OK : bind_name(cells, executor, caller, &binding, address, err);
+    const struct lock_binding binding = describe_binding(
+        caller, place.name, must_exist || !lock_rights_allow(caller->held_rights, true, place.name, anywhere));
+    if (*address && !cells_charge(cells, &binding, *address))
+        return report_full(cells, BIND_SHARE_FULL, err);
+    enum mcomp_status status = *address ? MCOMP_OK : bind_name(cells, executor, &binding, address, err);
     *address += place.offset;
     return status;
 }
@@ -149,8 +161,12 @@ enum mcomp_status lock_check_address(struct lock_cells *cells, const struct exec
     bool is_visible = is_cell && lock_rights_allow(rights, false, cell.name, word_at(address));
     if (is_visible && !lock_rights_allow(rights, request->op != WIRE_OP_HOLDERS, cell.name, word_at(address)))
         return rights_deny_name(rights, true, "change", cell.name, err);
-    if (is_visible && (!is_new_take || cell.is_pinned || (cell.is_bound && cells_keep_all_names(cells))))
-        return MCOMP_OK;
+    if (is_visible && (!is_new_take || cell.is_pinned || (cell.is_bound && cells_keep_all_names(cells)))) {
+        const struct lock_binding binding = describe_binding(caller, cell.name, request->op == WIRE_OP_HOLDERS);
+        bool is_charged = !cell.is_bound || request->op == WIRE_OP_RELEASE || cells_charge(cells, &binding, address);
+        /* A lock that was granted before a restart can always be reclaimed. */
+        return is_charged || request->op == WIRE_OP_TAKE ? MCOMP_OK : report_full(cells, BIND_SHARE_FULL, err);
+    }
     return err_set(err, request->op == WIRE_OP_TAKE ? MCOMP_NOT_FOUND : MCOMP_PERMISSION_DENIED,
                    "the lock at 0x%" PRIx64
                    " may belong to another name by now: use its name, or look its name up again",

@@ -97,8 +97,8 @@ static enum execute_result search_directory(struct lookup *lookup, const struct 
         outcome = segment_read(node->segment, region_header_address(node->size), sizeof header, header, true);
         if (outcome == SEGMENT_DONE)
             outcome = local_directory_list(node, header, &listing, &damage);
-        if (outcome == SEGMENT_DONE && !lookup->name[0])
-            outcome = lock_pins_list(lookup->executor, lookup->rights, header, &listing);
+        if (outcome == SEGMENT_DONE)
+            outcome = lock_pins_list(lookup->executor, lookup->rights, lookup->name, header, &listing);
         if (outcome == SEGMENT_DONE && !collect_matches(lookup, &listing))
             outcome = SEGMENT_UNDONE;
         region_listing_free(&listing);

@@ -5,6 +5,7 @@
 
 #include "base/units.h"
 #include "config/patterns.h"
+#include "core/regions/lock_table.h"
 #include "core/structures/dict.h"
 
 #define QUOTA_DIVISOR 16u /* a structure's default length is at most this fraction of its quota, ... */
@@ -35,9 +36,10 @@ uint64_t quota_limit_default_length(const struct config_user *user, uint64_t byt
 struct quota_usage quota_get_usage(const struct config_user *user, const struct region_directory *directory)
 {
     struct quota_usage usage = {0};
+    const struct region_entry *table = region_find(directory, LOCK_TABLE_NAME);
     for (size_t i = 0; i < directory->count; i++) {
         const struct mcomp_region_info *info = &directory->entries[i].info;
-        if (!patterns_match(&user->names, info->name))
+        if (!patterns_match(&user->names, info->name) || (table && region_is_guest_pin_of(info, &table->info)))
             continue;
         if (__builtin_add_overflow(usage.bytes, quota_round_up(info->bytes), &usage.bytes))
             usage.bytes = PAGE_MASK;
@@ -64,6 +66,16 @@ uint64_t quota_get_free_bytes(const struct config_user *users, size_t user_count
         least = left < least ? left : least;
     }
     return least;
+}
+
+const struct config_user *quota_find_tightest(const struct config *config, const struct region_directory *directory,
+                                              const char *region_name)
+{
+    uint64_t least = quota_get_free_bytes(config->user, config->users, directory, region_name);
+    for (size_t i = 0; least != UINT64_MAX && i < config->users; i++)
+        if (quota_get_free_bytes(&config->user[i], 1, directory, region_name) == least)
+            return &config->user[i];
+    return NULL;
 }
 
 static enum mcomp_status check_user(const struct config_user *user, const struct region_directory *directory,

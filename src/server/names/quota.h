@@ -3,7 +3,7 @@
  *
  *  Usage is summed from the directory each time, so there is no counter that could drift. A check holds if the change
  *  is then written under a compare of that directory's header. A region counts for each user whose `names` match it,
- *  also while it is dropped but not yet zeroed. */
+ *  also while it is dropped but not yet zeroed. Guest pins (core/regions/lock_table.h) count for nobody. */
 #ifndef SERVER_NAMES_QUOTA_H
 #define SERVER_NAMES_QUOTA_H
 
@@ -29,6 +29,10 @@ struct quota_usage quota_get_usage(const struct config_user *user, const struct 
 /** Returns how many more bytes regions of this name may take, in whole pages, or UINT64_MAX if no quota limits them. */
 uint64_t quota_get_free_bytes(const struct config_user *users, size_t user_count,
                               const struct region_directory *directory, const char *region_name);
+
+/** Returns the user whose quota sets that limit, or NULL. */
+const struct config_user *quota_find_tightest(const struct config *config, const struct region_directory *directory,
+                                              const char *region_name);
 
 /** Checks that `more` fits into the quotas of all users whose `names` match the region. Asking for 0 bytes or 0 names
  *  always passes that limit. Errors: RESOURCE_EXHAUSTED; the message names the setting. It reveals the name and usage

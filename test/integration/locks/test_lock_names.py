@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import random
@@ -29,6 +30,15 @@ def use_names(client: mcomp.Grid, prefix: str, count: int) -> None:
 
 def list_names(client: mcomp.Grid) -> list[str]:
     return sorted(info.name for info in client.regions())
+
+
+def hold_all(client: mcomp.Grid, prefix: str) -> list[mcomp.Lock]:
+    """Takes locks until one is refused."""
+    held = []
+    with contextlib.suppress(mcomp.FailedPrecondition):
+        for number in range(CELLS):
+            held.append(client.lock(f"{prefix}{number}", lease=30))
+    return held
 
 
 class LockNamesCase(unittest.TestCase):
@@ -134,6 +144,7 @@ class Rights(LockNamesCase):
         users = {
             "shop": 'names = "shop:*" quota = "all" max_names = 3',
             "blog": 'names = "blog:*" quota = "all" read_names = "shop:public"',
+            "report": 'read_names = "shop:*"',
         }
         self.grid = self.enterContext(NamesGrid(users, segment_size=K))
         with self.grid.acting_as("shop"):
@@ -172,6 +183,40 @@ class Rights(LockNamesCase):
         use_names(self.shop, "shop:", CELLS)
         held.pop().release()
         use_names(self.blog, "blog:more", 3)
+
+    def test_share_survives_a_restart(self) -> None:
+        self.assertEqual(len(held := hold_all(self.blog, "blog:")), CELLS // 2)
+        self.grid.kill()
+        self.grid.start()
+        held += hold_all(self.blog, "blog:more")
+        self.assertLessEqual(len(self.blog.regions()), CELLS // 2)
+        held.pop().release()
+        wait_until(lambda: hold_all(self.blog, "blog:last"), what="the release")
+
+    def test_others_cannot_fill_the_table(self) -> None:
+        held = hold_all(self.blog, "blog:") + hold_all(self.connect(self.grid), "admin:")
+        self.assertEqual(len(held), CELLS * 7 // 8 - 1)
+        use_names(self.shop, "shop:", 100)
+        self.assertEqual(len(hold_all(self.shop, "shop:held")), CELLS // 8 // 5)
+        for number in range(3):
+            self.shop.create_region(f"shop:region{number}", 64)
+
+    def test_looking_at_locks_costs_their_owner_no_names(self) -> None:
+        admin = self.connect(self.grid)
+        with self.grid.acting_as("report"):
+            report = self.connect(self.grid)
+        use_names(self.shop, "shop:", 100)
+        with self.shop.lock("shop:0", lease=30) as lock:
+            self.assertEqual(report.region("shop:0").read(0, 8), lock.guarded[1])
+        for info in report.regions():
+            self.assertEqual(report.region(info.name).info, info)
+        self.grid.mcomp("region", "show", "shop:0")
+        with self.assertRaisesRegex(mcomp.FailedPrecondition, "60 locks of other users"):
+            for info in admin.regions():
+                admin.region(info.name)
+        admin.drop_region("shop:0")
+        for number in range(3):
+            self.shop.create_region(f"shop:region{number}", 64)
 
 
 if __name__ == "__main__":

@@ -235,6 +235,24 @@ static void each_user_has_a_limit(void **state)
     assert_int_equal(lockmgr_get_counts(node.owners).owners, 0);
 }
 
+static void one_user_cannot_take_all_memory(void **state)
+{
+    struct client client;
+    (void)state;
+    node.bytes_max = 1 << 20;
+    start_server(0);
+    do {
+        client = new_client(SHARED, 0);
+        client.request.user = 1;
+    } while (take(&client, 0));
+    assert_int_equal(client.result, LOCKMGR_NO_MEMORY);
+    for (uint32_t i = 0; i < 50; i++) {
+        client = new_client(SHARED, 0);
+        client.request.user = 2;
+        assert_true(take(&client, 0));
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -248,6 +266,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(restore_grants_nothing_while_a_lease_runs, setup, teardown),
         cmocka_unit_test_setup_teardown(owner_keeps_its_kind, setup, teardown),
         cmocka_unit_test_setup_teardown(each_user_has_a_limit, setup, teardown),
+        cmocka_unit_test_setup_teardown(one_user_cannot_take_all_memory, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
