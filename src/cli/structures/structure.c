@@ -137,6 +137,7 @@ static enum mcomp_status inspect_region(struct mcomp *grid, const struct mcomp_r
                                  : STRUCTURE_DICTIONARY;
     info->parts = dict.parts ? dict.parts : 1;
     info->is_part = dict.parts > 1 || hash_range_is_set(dict.range);
+    info->is_small_log = dict.is_log && log_is_below_capacity(&dict, le64_get(header + LOG_CAPACITY_AT));
     info->room_bytes = dict.is_log ? log_room_bytes(&dict, le64_get(header + LOG_CAPACITY_AT))
                                    : (uint64_t)dict.blocks * DICT_BLOCK_BYTES;
     status = (dict.is_log ? count_log : count_blocks)(grid, region->address, &dict, info, timeout_ms, error);

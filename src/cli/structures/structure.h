@@ -25,6 +25,7 @@ struct structure {
     uint64_t entries;    /* Number of entries or jobs. */
     uint64_t used_bytes; /* Space used by the entries. */
     uint64_t room_bytes;
+    bool is_small_log; /* A log that has not grown to its capacity yet. */
     /* Part count in the first part of a multi-node dictionary, otherwise 1 (0 for NONE). Counters cover this region
      * only. */
     uint32_t parts;

@@ -112,7 +112,7 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
     unsigned percent = structure_used_percent(structure);
     uint64_t next_bytes = dict_grown_length(entry->info.bytes), max_bytes;
     /* A log that is below its capacity has overwritten entries, and has not grown since. */
-    if (structure->kind == STRUCTURE_LOG && structure->dropped > 0 && structure->room_bytes > entry->info.bytes &&
+    if (structure->is_small_log && structure->dropped > 0 &&
         structure->used_bytes + 3 * DICT_BLOCK_BYTES > entry->info.bytes)
         report(checker, STRUCTURE_GRADE_HINT, STRUCTURE_LOG,
                "%s could not grow to its capacity, and has overwritten entries early: add a node, drop a region, or "

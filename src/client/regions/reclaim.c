@@ -31,6 +31,9 @@ void reclaim_start(struct reclaim *reclaim, struct reclaim_options options)
     Mcomp__V1__Reclaim request = MCOMP__V1__RECLAIM__INIT;
     request.tight = options.is_tight;
     request.gap_bytes = options.gap_bytes;
+    request.user = (char *)(options.user ? options.user : "");
+    request.vacate_from = options.vacate.from;
+    request.vacate_to = options.vacate.to;
     for (uint32_t node = 0; node < reclaim->nodes; node++)
         if (options.node == MCOMP_NO_NODE || options.node == node)
             send_request(reclaim, node, &request);

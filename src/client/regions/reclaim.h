@@ -19,8 +19,11 @@ struct reclaim {
 
 struct reclaim_options {
     uint32_t node; /* MCOMP_NO_NODE for all */
-    bool is_tight; /* this and `gap_bytes` are as in the protocol's Reclaim */
+    /* The rest is as in the protocol's Reclaim: */
+    bool is_tight;
     uint64_t gap_bytes;
+    const char *user; /* may be NULL */
+    struct region_span vacate;
 };
 
 void reclaim_start(struct reclaim *reclaim, struct reclaim_options options);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** An event log without a given size starts small, and grows to its capacity before it overwrites entries. No I/O.
+/** An event log without a given size may start small, and then grows to its capacity if it can. No I/O.
  *
  *  Until then, its region is one page shorter than a power of 2. Any client may be the first to open the region, also
  *  after its node has lost its memory, so only this length tells the node that the user has given no size. */
@@ -30,13 +30,24 @@ static inline uint64_t log_next_length(uint64_t bytes, uint64_t capacity)
     return next + next / 4 < capacity ? next : capacity;
 }
 
-/** Returns the bytes of blocks that the log has once it has grown. `capacity` is the word at LOG_CAPACITY_AT. It does
- *  not count in an unaligned log, whose entries may start there. */
+/** Returns true if the log has started small. `capacity` is the word at LOG_CAPACITY_AT. It does not count in an
+ *  unaligned log, whose entries may start there. */
+static inline bool log_has_started_small(const struct dict *log, uint64_t capacity)
+{
+    return log->first >= DICT_TABLE_AT && capacity > log->first;
+}
+
+static inline bool log_is_below_capacity(const struct dict *log, uint64_t capacity)
+{
+    return log_has_started_small(log, capacity) && (capacity - log->first) / DICT_BLOCK_BYTES > log->blocks;
+}
+
+/** Returns the bytes of blocks that the log fills before it overwrites entries. If it has grown by itself after it
+ *  wrapped around, the new blocks count only once the ring reaches them. */
 static inline uint64_t log_room_bytes(const struct dict *log, uint64_t capacity)
 {
-    bool is_valid = log->first >= DICT_TABLE_AT && capacity > log->first;
-    uint64_t blocks = is_valid ? (capacity - log->first) / DICT_BLOCK_BYTES : 0;
-    return (blocks > log->blocks ? blocks : log->blocks) * DICT_BLOCK_BYTES;
+    bool has_wrapped = log_has_started_small(log, capacity) && log->current + 1 < log->used;
+    return (uint64_t)(has_wrapped ? log->used : log->blocks) * DICT_BLOCK_BYTES;
 }
 
 #endif

@@ -11,11 +11,15 @@
 #include "core/structures/dict_layout.h"
 #include "core/structures/dict_long.h"
 #include "core/structures/dict_pin.h"
+#include "core/structures/log_capacity.h"
 #include "mcomp_dict.h"
+#include "net/daemon/rights.h"
 #include "server/migration/peers.h"
 #include "server/migration/quotas.h"
 #include "server/migration/split.h"
 #include "server/migration/update.h"
+#include "server/names/log_budget.h"
+#include "storage/segment/segment.h"
 
 /* A step can need more space than a quarter of a small part, because a value has up to 1 MiB. */
 #define STEP_BYTES_MAX (4 * (uint64_t)DICT_LONG_BYTES_MAX)
@@ -435,6 +439,11 @@ static void describe_lack(const struct growth *growth, const struct space_demand
     lack->copy_bytes = demand->min_bytes ? demand->min_bytes : longer_by(info->bytes, 8);
     lack->is_restricted =
         lack->min_bytes > growth->quota_bytes || context->has_other_rights || growth->obstacle.status != MCOMP_OK;
+    if (lack->min_bytes > growth->quota_bytes)
+        migration_find_quota_user(context, growth->part, lack->user);
+    else if (context->has_other_rights)
+        migration_find_range_user(context, growth->part, lack->user);
+    lack->fills_node = lack->copy_bytes > context->node->size && !may_split(growth);
     for (uint32_t node = 0; node < lack->usable_nodes; node++)
         limit += region_free_bytes(&context->directory, node);
     limit = growth->allowance < limit ? growth->allowance : limit;
@@ -462,7 +471,8 @@ enum mcomp_status policy_meet_demand(struct migration_context *context, const st
     struct growth growth = {.context = context, .part = &part};
     growth.allowance = find_allowance(&growth, demand->need);
     growth.quota_bytes = migration_get_free_quota(context, &part).bytes;
-    lack->is_near_quota = growth.quota_bytes / 3 < part.entry.info.bytes;
+    if (growth.quota_bytes / 3 < part.entry.info.bytes)
+        migration_find_quota_user(context, &part, lack->user_near_quota);
     /* Growth ahead of need leaves half of the free quota to the user's other structures. */
     if (demand->need == SPACE_SHORT) {
         growth.quota_bytes /= 2;
@@ -498,4 +508,44 @@ enum mcomp_status policy_enlarge_table(struct migration_context *context, const 
 {
     struct growth growth = {.context = context, .part = part};
     return move(&growth, part->entry.info.bytes);
+}
+
+/** Returns true if the region is a log that should grow now, and then fills in *demand. */
+static bool build_log_demand(struct migration_context *context, const struct region_entry *entry,
+                             struct space_demand *demand)
+{
+    const struct node *node = context->node;
+    struct migration_part part;
+    uint64_t capacity;
+    if (migration_read_part(context, entry, &part) != MCOMP_OK || !part.dict.is_log ||
+        segment_read(node->segment, part.offset + LOG_CAPACITY_AT, sizeof capacity, &capacity, true) != SEGMENT_DONE ||
+        !log_is_below_capacity(&part.dict, capacity) || capacity > dict_default_length(node->size))
+        return false;
+    *demand = (struct space_demand){.id = part.dict.id,
+                                    .offset = part.offset,
+                                    .length = entry->info.bytes,
+                                    .need = SPACE_SHORT,
+                                    .min_bytes = capacity};
+    const struct config *config = rights_acquire_config();
+    bool is_allowed = log_budget_allows(config, &context->directory, node->number, entry->info.name);
+    rights_release_config(config);
+    return is_allowed;
+}
+
+bool policy_grow_small_logs(struct migration_context *context)
+{
+    uint64_t next_address = 0;
+    for (size_t i = 0; i < context->directory.count;) {
+        const struct region_entry *entry = &context->directory.entries[i++];
+        struct space_demand demand;
+        if (entry->info.address < next_address || !build_log_demand(context, entry, &demand))
+            continue;
+        next_address = entry->info.address + 1;
+        enum mcomp_status status = policy_meet_demand(context, &demand, &(struct space_lack){0});
+        if (status == MCOMP_ABORTED || status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED ||
+            migration_clean_up(context) != MCOMP_OK)
+            return false;
+        i = 0; /* The directory has been reloaded. */
+    }
+    return true;
 }

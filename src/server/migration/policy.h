@@ -14,8 +14,11 @@ struct space_lack {
     uint64_t min_bytes, max_bytes;
     uint64_t copy_bytes; /* the gap that it could move to instead */
     uint32_t usable_nodes;
-    bool is_near_quota; /* its quota would not let it double twice. Also set if it has grown */
-    bool is_restricted; /* a quota, rights or data outside regions keep it from free memory */
+    /* the user whose quota would not let it double twice, or empty. Also set if it has grown */
+    char user_near_quota[GRID_NAME_BYTES_MAX + 1];
+    bool is_restricted;                 /* a quota, rights or data outside regions keep it from free memory */
+    bool fills_node;                    /* it is too long to move, and cannot be split */
+    char user[GRID_NAME_BYTES_MAX + 1]; /* if not empty, only memory of this user's structures would help */
 };
 
 /** Meets a demand for space, using context->directory. Returns OK if the part has changed, now or earlier. Fills in
@@ -29,5 +32,9 @@ MUST_CHECK enum mcomp_status policy_meet_demand(struct migration_context *contex
 /** Migrates a part to a region of the same length, where it gets enough slots. Errors: RESOURCE_EXHAUSTED if there is
  *  no such gap; as migration_run(). */
 MUST_CHECK enum mcomp_status policy_enlarge_table(struct migration_context *context, const struct migration_part *part);
+
+/** Gives this node's small logs their capacity if a new log would get it; version 0.5 created all logs small. Needs a
+ *  current context->directory. Returns false if it was interrupted, and should be repeated later. */
+bool policy_grow_small_logs(struct migration_context *context);
 
 #endif

@@ -19,6 +19,17 @@ struct quota_usage migration_get_free_quota(const struct migration_context *cont
 MUST_CHECK enum mcomp_status migration_check_quota(struct migration_context *context, const struct migration_part *part,
                                                    struct quota_usage more);
 
+/** Gets the name of the user whose quota leaves the part the least memory, or "" if no quota limits it. */
+void migration_find_quota_user(const struct migration_context *context, const struct migration_part *part,
+                               char name[GRID_NAME_BYTES_MAX + 1]);
+
+/** Gets the name of a user whose `write` ranges the part cannot leave, or "". */
+void migration_find_range_user(const struct migration_context *context, const struct migration_part *part,
+                               char name[GRID_NAME_BYTES_MAX + 1]);
+
+/** Returns true if the part matches the user's `names`, or starts in one of its `write` ranges. */
+bool migration_belongs_to_user(const struct migration_part *part, const char *name);
+
 /** Returns what the part's structure takes in addition if the part gets this length, or with `is_split` a new sibling
  *  of this length. */
 static inline struct quota_usage migration_get_cost(const struct migration_part *part, uint64_t bytes, bool is_split)

@@ -12,6 +12,7 @@
 #include "server/request/waiting.h"
 
 #define DEMANDS_MAX 128u /* If all records are busy, waiting requests repeat their demands later. */
+#define RECLAIMS_MAX 128u
 #define VERDICT_VALID_NS UINT64_C(1000000000)
 #define RETRY_PAUSE_NS UINT64_C(250000000)
 
@@ -35,10 +36,10 @@ struct migration_shared {
     pthread_cond_t changed;
     bool is_stopping;
     struct demand_record *taken;
-    uint64_t restored_ns;                     /* verdicts on demands that were taken before this time are void */
-    uint64_t seal, sealed_ns, seal_expiry_ns; /* `seal` is 0 if there is none */
-    struct reclaim_request reclaim;
-    uint64_t taken_ticket, finished_ticket;
+    uint64_t restored_ns;                         /* verdicts on demands that were taken before this time are void */
+    uint64_t seal, sealed_ns, seal_expiry_ns;     /* `seal` is 0 if there is none */
+    struct reclaim_request reclaim[RECLAIMS_MAX]; /* a ring, indexed by ticket */
+    uint64_t last_ticket, taken_ticket, finished_ticket;
     struct migration_status status;
     struct demand_record record[DEMANDS_MAX];
 };
@@ -203,7 +204,7 @@ static struct demand_record *choose_record_locked(struct migration_shared *share
 
 static bool can_take_reclaim_locked(const struct migration_shared *shared)
 {
-    return shared->taken_ticket == shared->finished_ticket && shared->taken_ticket < shared->reclaim.ticket;
+    return shared->taken_ticket == shared->finished_ticket && shared->taken_ticket < shared->last_ticket;
 }
 
 bool migration_take_demand(struct migration_shared *shared, uint64_t until_ns, struct space_demand *demand)
@@ -290,12 +291,24 @@ bool migration_is_awaited(struct migration_shared *shared, uint64_t id, uint64_t
 
 /* ---- requests to reclaim memory ---- */
 
-uint64_t migration_request_reclaim(struct migration_shared *shared, bool is_tight, uint64_t gap_bytes)
+static bool is_same_reclaim(const struct reclaim_request *a, const struct reclaim_request *b)
+{
+    return a->is_tight == b->is_tight && a->gap_bytes == b->gap_bytes && strcmp(a->user, b->user) == 0 &&
+           a->vacate.from == b->vacate.from && a->vacate.to == b->vacate.to;
+}
+
+uint64_t migration_request_reclaim(struct migration_shared *shared, struct reclaim_request request)
 {
     pthread_mutex_lock(&shared->lock);
-    uint64_t ticket = ++shared->reclaim.ticket;
-    shared->reclaim.is_tight |= is_tight;
-    shared->reclaim.gap_bytes = gap_bytes > shared->reclaim.gap_bytes ? gap_bytes : shared->reclaim.gap_bytes;
+    uint64_t ticket = shared->taken_ticket + 1;
+    while (ticket <= shared->last_ticket && !is_same_reclaim(&shared->reclaim[ticket % RECLAIMS_MAX], &request))
+        ticket++;
+    if (ticket - shared->taken_ticket > RECLAIMS_MAX) {
+        ticket = shared->last_ticket;
+    } else if (ticket > shared->last_ticket) {
+        request.ticket = shared->last_ticket = ticket;
+        shared->reclaim[ticket % RECLAIMS_MAX] = request;
+    }
     pthread_cond_signal(&shared->changed);
     pthread_mutex_unlock(&shared->lock);
     return ticket;
@@ -304,7 +317,7 @@ uint64_t migration_request_reclaim(struct migration_shared *shared, bool is_tigh
 bool migration_is_reclaiming(struct migration_shared *shared, uint64_t ticket)
 {
     pthread_mutex_lock(&shared->lock);
-    bool is_reclaiming = shared->finished_ticket < ticket && ticket <= shared->reclaim.ticket;
+    bool is_reclaiming = shared->finished_ticket < ticket && ticket <= shared->last_ticket;
     pthread_mutex_unlock(&shared->lock);
     return is_reclaiming;
 }
@@ -313,11 +326,8 @@ bool migration_take_reclaim(struct migration_shared *shared, struct reclaim_requ
 {
     pthread_mutex_lock(&shared->lock);
     bool has_request = can_take_reclaim_locked(shared);
-    if (has_request) {
-        *request = shared->reclaim;
-        shared->taken_ticket = request->ticket;
-        shared->reclaim = (struct reclaim_request){.ticket = request->ticket};
-    }
+    if (has_request)
+        *request = shared->reclaim[++shared->taken_ticket % RECLAIMS_MAX];
     pthread_mutex_unlock(&shared->lock);
     return has_request;
 }
@@ -428,7 +438,7 @@ static bool is_urgent_locked(const struct migration_shared *shared)
     for (const struct demand_record *record = shared->record; record < shared->record + DEMANDS_MAX; record++)
         if (record->state == RECORD_QUEUED || (record->state == RECORD_TAKEN && record->demand.need == SPACE_FULL))
             return true;
-    return shared->is_stopping || shared->finished_ticket < shared->reclaim.ticket;
+    return shared->is_stopping || shared->finished_ticket < shared->last_ticket;
 }
 
 bool migration_pause_unless_urgent(struct migration_shared *shared, uint64_t duration_ns)

@@ -5,7 +5,7 @@
 #define SERVER_MIGRATION_SHARED_H
 
 #include "base/err.h"
-#include "core/regions/format.h"
+#include "core/regions/place.h"
 #include "mcomp.pb-c.h"
 #include "server/request/node.h"
 
@@ -35,6 +35,12 @@ struct space_demand {
     uint64_t shortenings; /* SPACE_CLAIMED: as in struct shrink_record. A verdict is void once that has changed */
     bool ignores_quotas;  /* SPACE_REQUESTED: the client is an administrator */
 };
+
+/** Returns true if the demand is that of an append to a log, which overwrites entries after a refusal. */
+static inline bool space_demand_is_for_append(const struct space_demand *demand)
+{
+    return demand->need == SPACE_FULL && demand->min_bytes;
+}
 
 enum space_verdict {
     SPACE_PENDING, /* the thread has not decided yet, or will try again */
@@ -89,20 +95,23 @@ bool migration_is_awaited(struct migration_shared *shared, uint64_t id, uint64_t
 
 /* ---- requests to reclaim memory ---- */
 
-/** The sum of the Reclaim requests that the thread has not started on. */
+/** A Reclaim request. */
 struct reclaim_request {
-    uint64_t ticket; /* of the latest */
+    uint64_t ticket;
     bool is_tight;
     uint64_t gap_bytes;
+    char user[GRID_NAME_BYTES_MAX + 1];
+    struct region_span vacate;
 };
 
-/** Queues a request, and returns its ticket. migration_take_demand() then returns early. */
-uint64_t migration_request_reclaim(struct migration_shared *shared, bool is_tight, uint64_t gap_bytes);
+/** Queues a request unless an equal one is waiting, and returns its ticket. migration_take_demand() then returns early.
+ *  If the queue is full, returns the last ticket instead. */
+uint64_t migration_request_reclaim(struct migration_shared *shared, struct reclaim_request request);
 
 /** Returns true if the request is queued or running. */
 bool migration_is_reclaiming(struct migration_shared *shared, uint64_t ticket);
 
-/** Takes the queued requests. Returns false if there are none, or if earlier ones are unfinished. */
+/** Takes the oldest request. Returns false if there is none, or if the previous one is unfinished. */
 bool migration_take_reclaim(struct migration_shared *shared, struct reclaim_request *request);
 void migration_finish_reclaim(struct migration_shared *shared);
 

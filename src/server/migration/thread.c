@@ -12,6 +12,7 @@
 #include "server/migration/balance.h"
 #include "server/migration/bounds.h"
 #include "server/migration/compact.h"
+#include "server/migration/policy.h"
 #include "server/migration/reclaim/shortage.h"
 #include "server/migration/redistribute.h"
 #include "server/recovery/restore_gate.h"
@@ -30,9 +31,10 @@ struct migration_thread {
     bool is_joined;
     struct migration_context context;
     struct mcomp_error error;
-    bool has_seen_memory; /* the segment was checked for structures since the start or the last restore */
-    uint64_t restore_id;  /* migration_restore_id() at that check */
-    uint64_t clean_up_ns; /* no clean-up is retried before this time */
+    bool has_seen_memory;    /* the segment was checked for structures since the start or the last restore */
+    uint64_t restore_id;     /* migration_restore_id() at that check */
+    uint64_t clean_up_ns;    /* no clean-up is retried before this time */
+    bool has_unchecked_logs; /* policy_grow_small_logs() is due */
     struct compactor compactor;
     struct shrinker *shrinker;             /* owned */
     struct redistribution *redistribution; /* owned; NULL if none is in progress */
@@ -107,7 +109,8 @@ static void notice_new_memory(struct migration_thread *thread)
     thread->has_seen_memory = true;
     thread->restore_id = restore_id;
     memset(thread->context.zero_writes, 0, (node->size / DICT_BLOCK_BYTES + 1) * sizeof *thread->context.zero_writes);
-    thread->context.needs_clean_up |= has_structures(node);
+    thread->has_unchecked_logs = has_structures(node);
+    thread->context.needs_clean_up |= thread->has_unchecked_logs;
 }
 
 static void serve_claim(struct migration_context *context, const struct space_demand *demand)
@@ -138,8 +141,9 @@ static void serve_demand(struct migration_thread *thread, const struct space_dem
     if (status == MCOMP_OK)
         status = shortage_meet_demand(context, thread->shrinker, &thread->shortages, demand);
     context->ignores_quotas = false;
-    bool is_transient = status == MCOMP_ABORTED || status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED ||
-                        status == MCOMP_CANCELLED;
+    bool lacks_node = status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED;
+    bool is_transient =
+        status == MCOMP_ABORTED || status == MCOMP_CANCELLED || (lacks_node && !space_demand_is_for_append(demand));
     bool is_problem =
         status != MCOMP_OK && status != MCOMP_NOT_FOUND && status != MCOMP_ABORTED && status != MCOMP_CANCELLED;
     enum space_verdict verdict = status == MCOMP_OK ? SPACE_CHANGED : is_transient ? SPACE_PENDING : SPACE_REFUSED;
@@ -177,12 +181,15 @@ static void clear_outdated_problem(struct migration_thread *thread)
 static void clean_up_if_needed(struct migration_thread *thread)
 {
     struct migration_context *context = &thread->context;
-    if (!context->needs_clean_up || clock_mono_ns() < thread->clean_up_ns ||
+    if (!(context->needs_clean_up || thread->has_unchecked_logs) || clock_mono_ns() < thread->clean_up_ns ||
         restore_gate_is_closed(context->node->gate) || migration_is_stopping(context->shared))
         return;
-    if (begin_work(context) != MCOMP_OK)
+    enum mcomp_status status = begin_work(context);
+    if (thread->has_unchecked_logs)
+        thread->has_unchecked_logs = status == MCOMP_OK ? !policy_grow_small_logs(context) : status != MCOMP_NOT_FOUND;
+    if (status != MCOMP_OK)
         log_line(LOG_DEBUG, "migration", "clean-up", "", "%s", thread->error.text);
-    if (context->needs_clean_up)
+    if (context->needs_clean_up || thread->has_unchecked_logs)
         thread->clean_up_ns = clock_mono_ns() + CLEAN_UP_RETRY_NS;
 }
 

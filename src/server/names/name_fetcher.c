@@ -339,13 +339,26 @@ const struct name_table *name_fetcher_lock_table(struct name_fetcher *fetcher)
     return fetcher->is_discarded || !fetcher->is_for_patterns ? NULL : fetcher->table;
 }
 
+static bool is_down_locked(const struct name_fetcher *fetcher)
+{
+    return fetcher->unanswered_ns && clock_mono_ns() - fetcher->unanswered_ns >= OUTAGE_NS;
+}
+
+bool name_fetcher_is_directory_down(struct name_fetcher *fetcher)
+{
+    if (node_holds_directory(fetcher->options.node))
+        return false;
+    (void)name_fetcher_request(fetcher, NAME_FETCH_FOR_ACCESS);
+    LOCK_GUARD(&fetcher->lock);
+    return is_down_locked(fetcher);
+}
+
 const struct name_table *name_fetcher_lock_fallback(struct name_fetcher *fetcher, uint64_t *region_epoch)
 {
     (void)name_fetcher_request(fetcher, NAME_FETCH_FOR_ACCESS);
     pthread_mutex_lock(&fetcher->lock);
-    bool is_down = fetcher->unanswered_ns && clock_mono_ns() - fetcher->unanswered_ns >= OUTAGE_NS;
     *region_epoch = fetcher->table_epoch;
-    return is_down && !fetcher->is_discarded ? fetcher->table : NULL;
+    return is_down_locked(fetcher) && !fetcher->is_discarded ? fetcher->table : NULL;
 }
 
 void name_fetcher_unlock_table(struct name_fetcher *fetcher)

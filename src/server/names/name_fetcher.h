@@ -54,6 +54,10 @@ const struct name_table *name_fetcher_lock_fallback(struct name_fetcher *fetcher
  *  was none. */
 bool name_fetcher_find_entry(struct name_fetcher *fetcher, uint64_t address, struct region_entry *entry);
 
+/** Returns true if the directory is on another node, which has stopped responding. Requests a fetch to find that out.
+ */
+bool name_fetcher_is_directory_down(struct name_fetcher *fetcher);
+
 /** Returns false if no table grants rights, and any later one will come from a fetch that has not started yet. Accepts
  *  NULL. */
 bool name_fetcher_is_needed(struct name_fetcher *fetcher);

@@ -13,6 +13,8 @@
 #include "client/regions/reclaim.h"
 #include "core/structures/dict_layout.h"
 #include "core/structures/log_capacity.h"
+#include "server/names/displace.h"
+#include "server/names/log_budget.h"
 #include "server/names/quota.h"
 
 #define PROBE_TIMEOUT_DIVISOR 16u  /* the query for a node's version may take this fraction of a request's timeout */
@@ -20,6 +22,7 @@
 
 #define RECLAIM_RETRY_NS UINT64_C(500000000)
 #define RECLAIM_RETRIES_MAX 60u
+#define VACATE_ATTEMPTS_MAX 3u
 
 /** What a change that failed with RESOURCE_EXHAUSTED lacks. */
 enum shortage { LACKS_MEMORY, LACKS_QUOTA, LACKS_SLOT };
@@ -35,10 +38,12 @@ struct change {
     struct region_spans excluded;
     uint64_t generation; /* of the directory at the last admission; 0 before the first */
     enum shortage shortage;
-    bool overflows;                 /* other users' ranges are no longer avoided */
-    bool may_overflow;              /* the last admission excluded such ranges, and the region could use them */
-    struct region_entry old;        /* the region before it grows */
-    bool is_probed[GRID_NODES_MAX]; /* the node was asked for its version */
+    const struct config_user *quota_user; /* with LACKS_QUOTA, the user who lacks memory; NULL if names are lacking */
+    bool has_whole_log;                   /* the last attempt gave a log its capacity, although it could start small */
+    bool overflows;                       /* other users' ranges are no longer avoided */
+    bool may_overflow;                    /* the last admission excluded such ranges, and the region could use them */
+    struct region_entry old;              /* the region before it grows */
+    bool is_probed[GRID_NODES_MAX];       /* the node was asked for its version */
 };
 
 static enum mcomp_status fail(struct change *change, const struct err *err)
@@ -112,8 +117,12 @@ static enum mcomp_status check_quotas(struct change *change, const struct region
     change->shortage = LACKS_QUOTA;
     if (change->grant.rights->user &&
         quota_check(change->config->user, change->config->users, change->grant.rights->user, directory,
-                    changed->info.name, more, err) != MCOMP_OK)
+                    changed->info.name, more, err) != MCOMP_OK) {
+        bool lacks_bytes = more.bytes > quota_get_free_bytes(change->config->user, change->config->users, directory,
+                                                             changed->info.name);
+        change->quota_user = lacks_bytes ? quota_find_tightest(change->config, directory, changed->info.name) : NULL;
         return err_wrap(err, err->code, "cannot %s %s", change->grant.action, changed->info.name);
+    }
     change->shortage = LACKS_SLOT;
     if (!old && region_rules_check_slot(change->grant.rights, directory->header.slots, changed->slot, err) != MCOMP_OK)
         return err->code;
@@ -209,21 +218,23 @@ static uint64_t default_length_max(const struct change *change)
     return most;
 }
 
-/** Chooses the length of a new part on a node, and sets result->expected_bytes if it starts small. */
+/** Chooses the length of a new part on a node, and sets result->expected_bytes if it starts small. With `may_reserve`,
+ * a log may get its whole capacity. */
 static enum mcomp_status choose_default_length(struct change *change, const struct region_directory *directory,
-                                               uint32_t node, uint64_t *bytes)
+                                               uint32_t node, bool may_reserve, uint64_t *bytes)
 {
     list_excluded(change, directory, NULL);
     uint64_t free_bytes = region_rules_count_free_bytes(directory, node, &change->excluded),
              most = default_length_max(change);
     uint64_t expected = dict_default_length(free_bytes) < most ? dict_default_length(free_bytes) : most;
-    bool is_log = strncmp(change->grant.name, REGION_LOG_PREFIX, sizeof REGION_LOG_PREFIX - 1) == 0;
+    bool is_log = region_is_log_name(change->grant.name);
     uint64_t small = is_log ? LOG_SMALL_BYTES
                             : dict_small_length(expected, strncmp(change->grant.name, REGION_JOBS_PREFIX,
                                                                   sizeof REGION_JOBS_PREFIX - 1) == 0);
     bool is_supported;
     *bytes = expected;
     change->result->expected_bytes = 0;
+    change->has_whole_log = false;
     bool may_start_small = is_log ? expected > 4 * small : change->request->may_start_small;
     if (!may_start_small || small > most || small > free_bytes)
         return MCOMP_OK;
@@ -231,7 +242,11 @@ static enum mcomp_status choose_default_length(struct change *change, const stru
     if (status == MCOMP_OK) /* connects, after which the client knows whether that node migrates */
         status =
             (is_log ? region_query_log_growth : region_query_migration_support)(&change->call, node, &is_supported);
-    if (status == MCOMP_OK && is_supported && region_node_migrates(change->call.grid, node)) {
+    if (status != MCOMP_OK || !is_supported || !region_node_migrates(change->call.grid, node))
+        return status;
+    change->has_whole_log =
+        is_log && may_reserve && log_budget_allows(change->config, directory, node, change->grant.name);
+    if (!change->has_whole_log) {
         change->result->expected_bytes = expected;
         *bytes = small;
     }
@@ -243,7 +258,7 @@ static enum mcomp_status choose_default_length(struct change *change, const stru
 static uint64_t choose_alignment(const struct change *change, uint64_t bytes)
 {
     uint64_t alignment = REGION_PART_ALIGNMENT;
-    bool needs_gap = !change->request->length && !change->result->expected_bytes &&
+    bool needs_gap = !change->request->length && !change->result->expected_bytes && !change->has_whole_log &&
                      (!change->grant.is_private || change->config->migration == CONFIG_MIGRATION_OFF);
     while (needs_gap && alignment < DICT_GROWTH_FACTOR * bytes)
         alignment *= 2;
@@ -255,12 +270,18 @@ static enum mcomp_status create_part_on(struct change *change, const struct regi
 {
     const struct region_request *request = change->request;
     uint64_t bytes = request->length;
-    enum mcomp_status status = bytes ? MCOMP_OK : choose_default_length(change, directory, node, &bytes);
+    enum mcomp_status status = bytes ? MCOMP_OK : choose_default_length(change, directory, node, true, &bytes);
     if (status != MCOMP_OK)
         return status;
     struct mcomp_region_options options = {.alignment = choose_alignment(change, bytes), .on_node = 1, .node = node};
     status = region_create_for_user(&change->call, &request->key, bytes, &options, first, &change->result->entry);
-    if (!lacks_room(change, status) || change->shortage != LACKS_MEMORY || options.alignment == REGION_PART_ALIGNMENT)
+    if (!lacks_room(change, status))
+        return status;
+    if (change->has_whole_log)
+        status = choose_default_length(change, directory, node, false, &bytes);
+    else if (change->shortage == LACKS_MEMORY && options.alignment != REGION_PART_ALIGNMENT)
+        status = MCOMP_OK;
+    if (status != MCOMP_OK)
         return status;
     options.alignment = REGION_PART_ALIGNMENT;
     return region_create_for_user(&change->call, &request->key, bytes, &options, first, &change->result->entry);
@@ -386,33 +407,121 @@ static enum mcomp_status retry_after_reclaim(struct change *change, struct recla
     }
 }
 
-/** Asks the emptiest nodes for a gap that fits a new region. */
+/** Loads the directory, including the added nodes. Leaves the change's error as it is. */
+static bool load_directory(const struct change *change, const struct reclaim *reclaim,
+                           struct region_directory *directory)
+{
+    struct mcomp_error ignored;
+    struct region_call call = change->call;
+    call.error = &ignored;
+    if (region_load_directory(&call, directory) != MCOMP_OK)
+        return false;
+    directory->added_nodes = reclaim->nodes - change->config->nodes;
+    return true;
+}
+
+/** Describes the memory that a new region needs. */
+static struct region_spec get_spec(const struct change *change)
+{
+    const struct region_request *request = change->request;
+    return (struct region_spec){
+        .bytes = request->length ? request->length
+                                 : dict_small_length(dict_default_length(change->config->segment_size), true),
+        .alignment = request->alignment > REGION_PAGE_BYTES ? request->alignment : REGION_PAGE_BYTES,
+        .node = request->node_plus_one ? request->node_plus_one - 1 : MCOMP_NO_NODE};
+}
+
+/** Returns false if no remedy can make room for the new region, so that structures would shrink in vain. */
+static bool could_fit(const struct change *change, const struct reclaim *reclaim)
+{
+    const struct region_request *request = change->request;
+    const struct region_spec spec = get_spec(change);
+    struct region_directory directory;
+    if (request->is_structure && request->length > change->config->segment_size)
+        return false;
+    if (!request->length || !load_directory(change, reclaim, &directory))
+        return true;
+    bool fits = displace_could_fit(&directory, &spec);
+    region_directory_free(&directory);
+    return fits;
+}
+
+/** Chooses the memory that structures should leave to a plain region. */
+static bool choose_span(const struct change *change, const struct region_directory *directory,
+                        const struct region_spans *excluded, struct region_span *span)
+{
+    const struct mcomp_region_info *old = &change->old.info;
+    const struct region_spec spec = get_spec(change);
+    if (change->request->op == WIRE_OP_CREATE_REGION)
+        return displace_choose_span(directory, &spec, excluded, span);
+    *span = (struct region_span){old->address + old->bytes, old->address + spec.bytes};
+    return (!old->one_node || old->address / directory->segment_bytes == (span->to - 1) / directory->segment_bytes) &&
+           displace_can_vacate(directory, excluded, *span);
+}
+
+/** Lets the nodes vacate the span, one at a time so that they do not compete for gaps. */
+static enum mcomp_status retry_in_span(struct change *change, struct reclaim *reclaim, struct region_span span)
+{
+    uint64_t segment = change->config->segment_size;
+    uint32_t node = (uint32_t)(span.from / segment);
+    enum mcomp_status status;
+    do
+        status = retry_after_reclaim(change, reclaim, (struct reclaim_options){.node = node, .vacate = span});
+    while (lacks_room(change, status) && ++node * segment < span.to);
+    return status;
+}
+
+/** Moves structures out of the way of a plain region that may span nodes. Call it after the change has lacked room. */
+static enum mcomp_status displace_structures(struct change *change, struct reclaim *reclaim)
+{
+    enum mcomp_status status = MCOMP_RESOURCE_EXHAUSTED;
+    struct region_spans excluded = {0};
+    struct region_span span = {0};
+    struct region_directory directory;
+    if (change->request->is_structure || change->request->node_plus_one)
+        return status;
+    for (size_t i = 0; i < change->excluded.count; i++)
+        region_rules_add_span(&excluded, change->excluded.item[i].from, change->excluded.item[i].to);
+    for (uint32_t i = 0;
+         i < VACATE_ATTEMPTS_MAX && lacks_room(change, status) && load_directory(change, reclaim, &directory); i++) {
+        const struct region_entry *stuck = region_find_overlap(&directory, span.from, span.to, NULL);
+        if (stuck)
+            region_rules_add_span(&excluded, stuck->info.address, stuck->info.address + stuck->info.bytes);
+        bool has_span = choose_span(change, &directory, &excluded, &span);
+        region_directory_free(&directory);
+        if (!has_span)
+            break;
+        status = retry_in_span(change, reclaim, span);
+    }
+    free(excluded.item);
+    return status;
+}
+
+/** Asks the emptiest nodes for a gap that fits a new region, and then opens one across nodes. */
 static enum mcomp_status create_in_new_gap(struct change *change, struct reclaim *reclaim)
 {
     const struct region_request *request = change->request;
-    uint64_t bytes = request->length ? request->length
-                                     : dict_small_length(dict_default_length(change->config->segment_size), true),
-             free_bytes = 0;
+    uint64_t bytes = get_spec(change).bytes, free_bytes = 0;
     bool tried[GRID_NODES_MAX] = {false};
     struct region_directory directory;
-    enum mcomp_status status = region_load_directory(&change->call, &directory);
-    if (status != MCOMP_OK)
-        return status;
-    directory.added_nodes = reclaim->nodes - change->config->nodes;
+    if (request->length > change->config->segment_size)
+        return displace_structures(change, reclaim);
+    if (!load_directory(change, reclaim, &directory))
+        return try_change(change);
     for (uint32_t node = 0; node < reclaim->nodes; node++) {
         free_bytes += region_free_bytes(&directory, node);
         tried[node] = request->node_plus_one && node != request->node_plus_one - 1;
     }
-    status = try_change(change);
+    enum mcomp_status status = try_change(change);
     for (uint32_t i = 0; i < RECLAIM_GAP_NODES_MAX && bytes <= free_bytes && lacks_room(change, status); i++) {
         uint32_t node = region_emptiest_node(&directory, reclaim->nodes, tried);
         if (node == MCOMP_NO_NODE)
             break;
         tried[node] = true;
-        status = retry_after_reclaim(change, reclaim, (struct reclaim_options){node, false, bytes});
+        status = retry_after_reclaim(change, reclaim, (struct reclaim_options){.node = node, .gap_bytes = bytes});
     }
     region_directory_free(&directory);
-    return status;
+    return lacks_room(change, status) ? displace_structures(change, reclaim) : status;
 }
 
 /** Makes structures give up unused memory for a change that lacks room. The remedies are those of
@@ -422,17 +531,31 @@ static enum mcomp_status reclaim_and_retry(struct change *change)
     const struct region_request *request = change->request;
     struct reclaim reclaim = {.grid = change->call.grid, .nodes = config_node_count(change->runner->config)};
     bool is_placed = request->op == WIRE_OP_CREATE_REGION && !request->in_place;
-    if (change->config->migration == CONFIG_MIGRATION_OFF || change->shortage == LACKS_SLOT ||
-        (!is_placed && (change->shortage != LACKS_QUOTA || region_is_structure_name(request->key.name))))
-        return MCOMP_RESOURCE_EXHAUSTED;
-    enum mcomp_status status = retry_after_reclaim(change, &reclaim, (struct reclaim_options){.node = MCOMP_NO_NODE});
-    if (!lacks_room(change, status) || !is_placed || change->shortage != LACKS_MEMORY ||
-        change->grant.basis == REGION_BY_RANGE || request->length > change->config->segment_size)
+    struct reclaim_options options = {.node = MCOMP_NO_NODE};
+    enum mcomp_status status = MCOMP_RESOURCE_EXHAUSTED;
+    if (change->config->migration == CONFIG_MIGRATION_OFF ||
+        (!is_placed && region_is_structure_name(request->key.name)))
         return status;
-    status = create_in_new_gap(change, &reclaim);
-    if (lacks_room(change, status))
-        status = retry_after_reclaim(change, &reclaim, (struct reclaim_options){MCOMP_NO_NODE, true, 0});
-    return lacks_room(change, status) ? create_in_new_gap(change, &reclaim) : status;
+    if (change->shortage == LACKS_QUOTA && change->quota_user) {
+        options.user = change->quota_user->name;
+        status = retry_after_reclaim(change, &reclaim, options);
+    }
+    if (!lacks_room(change, status) || change->shortage != LACKS_MEMORY || request->in_place ||
+        (is_placed && !could_fit(change, &reclaim)))
+        return status;
+    if (change->grant.basis == REGION_BY_RANGE) {
+        options.user = change->grant.rights->user->name;
+        return is_placed ? retry_after_reclaim(change, &reclaim, options) : status;
+    }
+    if (!is_placed || request->length > change->config->segment_size)
+        status = displace_structures(change, &reclaim);
+    for (int is_tight = 0; is_placed && is_tight <= 1 && lacks_room(change, status); is_tight++) {
+        status = retry_after_reclaim(change, &reclaim,
+                                     (struct reclaim_options){.node = MCOMP_NO_NODE, .is_tight = is_tight});
+        if (lacks_room(change, status))
+            status = create_in_new_gap(change, &reclaim);
+    }
+    return status;
 }
 
 static void warn_of_overflow(struct change *change)

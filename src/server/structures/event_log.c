@@ -8,6 +8,7 @@
 #include "core/structures/log_capacity.h"
 #include "server/structures/dict_lookup.h"
 #include "server/migration/bounds.h"
+#include "server/names/name_fetcher.h"
 #include "server/structures/structure_table.h"
 #include "storage/segment/changes/journaled.h"
 
@@ -152,7 +153,8 @@ static enum step_result run_advance(struct segment_step *step, const uint8_t *by
 }
 
 /** Asks for a longer region if the log is below its capacity, and is about to enter the last quarter of its blocks or
- *  to leave the last. Returns DONE if it may advance. It overwrites entries only once space has been refused. */
+ *  to leave the last. Returns DONE if it may advance. It overwrites entries rather than wait for a node that is down,
+ * or for space that has been refused before. */
 static enum segment_outcome grow_towards_capacity(const struct dict_lookup *lookup)
 {
     const struct executor *executor = lookup->executor;
@@ -164,7 +166,7 @@ static enum segment_outcome grow_towards_capacity(const struct dict_lookup *look
         return SEGMENT_DONE;
     enum segment_outcome outcome = segment_read(executor->node->segment, structure->offset + LOG_CAPACITY_AT,
                                                 sizeof capacity, &capacity, executor->may_sleep);
-    if (outcome != SEGMENT_DONE || log_room_bytes(log, capacity) == (uint64_t)log->blocks * DICT_BLOCK_BYTES)
+    if (outcome != SEGMENT_DONE || !log_is_below_capacity(log, capacity))
         return outcome;
     const struct space_demand demand = {.id = log->id,
                                         .offset = structure->offset,
@@ -175,7 +177,12 @@ static enum segment_outcome grow_towards_capacity(const struct dict_lookup *look
         migration_demand_space_cached(executor->node->migration, &demand, executor->received_ns);
     if (blocks_left || verdict == SPACE_REFUSED)
         return SEGMENT_DONE;
-    return verdict == SPACE_PENDING ? SEGMENT_MIGRATING : report_grown(lookup);
+    if (verdict == SPACE_CHANGED)
+        return report_grown(lookup);
+    return migration_has_refused(executor->node->migration, &demand) ||
+                   name_fetcher_is_directory_down(executor->node->names)
+               ? SEGMENT_DONE
+               : SEGMENT_MIGRATING;
 }
 
 /** If the region may have grown, a client must look up this region's length again before entries are overwritten. */

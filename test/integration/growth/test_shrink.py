@@ -52,9 +52,9 @@ def fill(values, mib=1 << 20, **options):
 
 
 class ShrinkTestCase(unittest.TestCase):
-    def start(self, nodes=1, mib=16, server=NEVER, kind=Grid, **options):
+    def start(self, nodes=1, mib=16, server=NEVER, kind=Grid, migration="full", **options):
         self.grid = self.enterContext(
-            kind(nodes=nodes, segment_size=mib * MIB, migration="full", server=server, **options)
+            kind(nodes=nodes, segment_size=mib * MIB, migration=migration, server=server, **options)
         )
         self.client = self.connect()
 
@@ -236,6 +236,27 @@ class Rules(ShrinkTestCase):
         self.assertGreater(len(fill(second)), 0.8 * count)
         self.assertEqual(dict(first), {"kept": 1})
 
+    def test_refusals_leave_the_structures_of_others_alone(self):
+        users = {
+            "both": 'names = "shop:*, values" quota = "all"',
+            "shop": 'names = "shop:*" quota = "2MiB" max_names = 2',
+            "ranged": 'read = "all" write = "0..2MiB, 31MiB..32MiB"',
+        }
+        self.start(mib=32, kind=NamesGrid, users=users)
+        values = self.client.dict("values")
+        fill(values, 2)
+        values.clear()
+        before = self.held("values")
+        for user in "shop", "ranged":
+            with self.grid.acting_as(user):
+                client = self.connect()
+            client.create_region(f"{user}:small", 64)
+            fill(client.dict(f"{user}:values"))
+            self.assertRaises(mcomp.ResourceExhausted, client.create_region, f"{user}:large", 4 * MIB)
+            self.assertGreaterEqual(self.held("values"), before, user)
+        self.assertRaises(mcomp.ResourceExhausted, self.client.create_region, "hopeless", 32 * MIB)
+        self.assertGreaterEqual(self.held("values"), before)
+
     def test_parts_with_unequal_ranges_share_a_quota(self):
         """The first split plans for three parts. With the freed quota, there is space for more."""
         self.start(mib=32, kind=NamesGrid, users={"shop": 'names = "shop:*" quota = "11520KiB"'})
@@ -322,6 +343,32 @@ class Gaps(ShrinkTestCase):
             self.grid.mcomp("region", "grow", "dict/low", "39MiB")
         self.assertIn("dict/values has moved to close a gap", self.grid.servers[0].log())
         self.assertCountEqual(list(values), keys)
+
+    def test_structures_make_way_for_a_region_that_spans_nodes(self):
+        self.start(nodes=3)
+        values, cache = self.client.dict("values", nodes="all"), self.client.cache("cache", nodes="all")
+        log, jobs = self.client.log("events"), self.client.jobs("mail")
+        cache["key"] = 1
+        jobs.put("job")
+        with self.repeating(lambda: self.assertEqual(values.add("count"), log.append("event"))):
+            wide = self.client.create_region("wide", 36 * MIB)
+        self.assertEqual((cache["key"], jobs.take(wait=0).data), (1, "job"))
+        self.assertFalse(wide.read(0, 36 * MIB).strip(b"\0"))
+
+    def test_parts_that_must_stay_on_their_nodes_slide_out_of_the_way(self):
+        self.start(nodes=2, migration="compatible")
+        values = self.client.dict("values", size=18 * MIB, nodes="all")
+        keys = fill(values, 1)
+        self.client.create_region("wide", 13 * MIB)
+        self.assertCountEqual(list(values), keys)
+
+    def test_structure_makes_way_for_a_region_that_grows(self):
+        self.start()
+        self.client.create_region("array", MIB)
+        values = self.client.dict("values")
+        values["key"] = 1
+        self.assertEqual(self.client.grow_region("array", 4 * MIB).read(0, 4 * MIB), bytes(4 * MIB))
+        self.assertEqual(dict(values), {"key": 1})
 
     def test_queue_displaces_the_parts_of_a_dictionary(self):
         self.start(nodes=3)

@@ -1,13 +1,14 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""A log without a given size starts small, and grows to its capacity before it overwrites entries."""
+"""A log keeps as much as it reports. The first ones get their capacity at once; later ones start small, and grow."""
 
 import unittest
 
 from lib import case
 from lib.grid import Grid
+from lib.names import NamesGrid
 from lib.python_client import mcomp
-from lib.waiting import PATIENCE_S
+from lib.waiting import PATIENCE_S, wait_until
 
 KIB, MIB = 1 << 10, 1 << 20
 BLOCK, SMALL = 64 * KIB, 252 * KIB
@@ -19,9 +20,14 @@ def value_of(number: int) -> bytes:
 
 
 class LogGrowth(unittest.TestCase):
-    def start(self, migration: str = "full") -> None:
-        self.grid = self.enterContext(Grid(segment_size="32MiB", migration=migration))
+    def start(self, migration: str = "full", nodes: int = 1) -> None:
+        self.grid = self.enterContext(Grid(nodes=nodes, segment_size="32MiB", migration=migration))
         self.client = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S))
+
+    def create_small(self, name: str) -> None:
+        """Creates a small log on node 0, as version 0.5 did."""
+        self.client.create_region(f"log/{name}", SMALL, alignment=BLOCK, node=0)
+        self.assertEqual(self.client.log(name).state().room, 2 * BLOCK)
 
     def append(self, name: str, count: int) -> None:
         """Appends alone and in transactions, with two handles whose lengths become outdated."""
@@ -41,30 +47,52 @@ class LogGrowth(unittest.TestCase):
     def assert_capacity(self, name: str, length: int) -> None:
         """Fills an empty log, and checks that only the entry after that overwrites one."""
         blocks = length // BLOCK - 1
-        self.assertEqual(self.client.log(name).state().room, blocks * BLOCK)
         self.append(name, blocks)
+        self.assertEqual(self.client.log(name).state().room, blocks * BLOCK)
         self.assert_entries(name, 1, blocks)
         self.append(name, 1)
         self.assert_entries(name, 2, blocks + 1)
         self.assertEqual(len(self.client.region(f"log/{name}")), length)
 
-    def test_it_moves_and_grows_to_a_sixteenth_of_the_free_memory(self) -> None:
+    def test_the_first_logs_get_their_capacity_and_later_ones_grow_to_it(self) -> None:
         self.start()
-        self.client.log("first").state()
+        self.assertEqual([self.client.log(name).state().room // BLOCK for name in "abcd"], [30, 28, 27, 2])
         self.grid.mcomp("log", "append", "neighbour", "x")
-        self.assertEqual([region.length for region in self.client.regions()], [SMALL, SMALL])
-        self.assert_capacity("first", 2 * MIB - BLOCK)
+        self.assert_capacity("d", 26 * BLOCK)
+
+    def test_logs_reserve_an_eighth_of_a_quota_if_that_is_free(self) -> None:
+        grid = self.enterContext(NamesGrid({"shop": 'names = "*" quota = "16MiB"'}, segment_size=64 * MIB))
+        with grid.acting_as("shop"), mcomp.Grid(grid.config, timeout=PATIENCE_S) as shop:
+            shop.create_region("ballast", 15 * MIB + 512 * KIB)
+            shop.log("a").state()
+            shop.drop_region("ballast")
+            self.assertEqual([shop.log(name).state().room // BLOCK for name in "abcd"], [2, 15, 15, 2])
 
     def test_it_grows_beside_data_outside_regions(self) -> None:
         self.start("compatible")
-        self.client.log("first").state()
+        self.create_small("first")
         self.client.write(20 * MIB, b"raw")
-        self.assert_capacity("first", 2 * MIB - BLOCK)
+        self.assert_capacity("first", 2 * MIB)
 
-    def test_it_grows_if_another_client_than_its_creator_initializes_it(self) -> None:
+    def test_small_logs_get_their_capacity_when_the_server_starts(self) -> None:
         self.start()
-        self.client.create_region("log/raced", SMALL, alignment=BLOCK)
-        self.assert_capacity("raced", 2 * MIB)
+        for name in "ab":
+            self.create_small(name)
+        self.append("a", 1)
+        self.grid.kill()
+        self.grid.restart()
+        wait_until(lambda: [info.length for info in self.client.regions()] == [2 * MIB] * 2, what="the logs to grow")
+        self.assert_entries("a", 1, 1)
+
+    def test_appends_continue_while_the_directory_is_down(self) -> None:
+        self.start(nodes=2)
+        self.create_small("first")
+        log = self.client.log("first")
+        log.append(value_of(1))
+        self.grid.kill(1)
+        for number in range(2, 9):
+            self.assertEqual(log.append(value_of(number)), number)
+        self.assertEqual([entry.number for entry in log.read(wait=0)], [7, 8])
 
     def test_a_given_size_stays(self) -> None:
         self.start()
@@ -77,6 +105,7 @@ class LogGrowth(unittest.TestCase):
 
     def test_in_a_full_grid_it_overwrites_entries_and_grows_later(self) -> None:
         self.start()
+        self.create_small("first")
         self.append("first", 1)
         self.client.create_region("ballast", 31 * MIB + 256 * KIB)
         self.append("first", 4)
@@ -86,6 +115,8 @@ class LogGrowth(unittest.TestCase):
         self.client.drop_region("ballast")
         self.grid.kill()  # discards the cached refusal
         self.grid.restart()
+        wait_until(lambda: len(self.client.region("log/first")) > SMALL, what="the log to grow")
+        self.assertEqual(self.client.log("first").state().room, 2 * BLOCK)  # The next append still overwrites.
         self.append("first", 10)
         self.assert_entries("first", 5, 15)
 

@@ -8,6 +8,7 @@
 #include "server/migration/bounds.h"
 #include "server/migration/reclaim/resize.h"
 #include "server/migration/shared.h"
+#include "server/migration/split.h"
 #include "server/migration/update.h"
 
 #define MOVES_MAX 256u /* Then the caller plans again. */
@@ -126,25 +127,21 @@ static uint64_t choose_slide(const struct extent *extent, uint64_t gap, uint64_t
 }
 
 /** Brings free memory one region closer to the gap after `pivot`. The farthest gap that is needed goes first, and
- *  collects the others on its way, so that each part slides once. */
-static enum mcomp_status slide_apart(const struct node_map *map, struct extent *pivot, uint64_t missing)
+ *  collects the others on its way, so that each part slides once. A `direction` of 1 slides the parts after that gap
+ * up, and -1 slides those before it down. */
+static enum mcomp_status slide_away(const struct node_map *map, struct extent *pivot, int direction, uint64_t missing)
 {
-    for (int direction = 1; direction >= -1; direction -= 2) {
-        struct extent *chosen = NULL;
-        uint64_t found = 0, address = 0;
-        for (struct extent *extent = pivot + (direction > 0); extent->min_slide && found < missing;
-             extent += direction) {
-            uint64_t bytes = choose_slide(extent, gap_after(extent - (direction < 0)), missing - found);
-            if (bytes == 0)
-                continue;
-            chosen = extent;
-            address = direction > 0 ? extent->from + bytes : extent->from - bytes;
-            found += bytes;
-        }
-        if (chosen)
-            return shift(map, chosen, address);
+    struct extent *chosen = NULL;
+    uint64_t found = 0, address = 0;
+    for (struct extent *extent = pivot + (direction > 0); extent->min_slide && found < missing; extent += direction) {
+        uint64_t bytes = choose_slide(extent, gap_after(extent - (direction < 0)), missing - found);
+        if (bytes == 0)
+            continue;
+        chosen = extent;
+        address = direction > 0 ? extent->from + bytes : extent->from - bytes;
+        found += bytes;
     }
-    return report_no_move(map);
+    return chosen ? shift(map, chosen, address) : report_no_move(map);
 }
 
 /** Makes one move towards a gap of `bytes` after `pivot`. */
@@ -163,14 +160,36 @@ static enum mcomp_status widen_gap(const struct node_map *map, struct extent *pi
     /* A slide moves only about as many bytes as it frees, so that is cheaper for a long part. */
     bool is_short = pivot[1].min_slide && pivot[1].to - pivot[1].from <= 2 * missing;
     status = is_short && free_bytes >= bytes ? copy_away(map, pivot + 1, avoided, false) : report_no_move(map);
-    if (status == MCOMP_RESOURCE_EXHAUSTED && free_bytes >= bytes)
-        status = slide_apart(map, pivot, missing);
+    for (int direction = 1; direction >= -1 && status == MCOMP_RESOURCE_EXHAUSTED && free_bytes >= bytes;
+         direction -= 2)
+        status = slide_away(map, pivot, direction, missing);
     avoided = (struct region_span){low->to, high->from > avoided.to ? high->from : avoided.to};
     for (struct extent *extent = pivot + 1; status == MCOMP_RESOURCE_EXHAUSTED && extent <= high; extent++)
         status = copy_away(map, extent, avoided, true);
     for (struct extent *extent = pivot; status == MCOMP_RESOURCE_EXHAUSTED && extent > low; extent--)
         status = copy_away(map, extent - 1, avoided, true);
     return status;
+}
+
+/** Makes one move towards getting a part out of the span. */
+static enum mcomp_status evict(const struct node_map *map, struct extent *extent, struct region_span span)
+{
+    struct migration_context *context = map->context;
+    const struct migration_part *part = &extent->part;
+    enum mcomp_status status = copy_away(map, extent, span, true);
+    if (status != MCOMP_RESOURCE_EXHAUSTED)
+        return status;
+    /* All parts slide to the same side, or they could push each other back and forth. */
+    uint64_t below = distance(map->extent, &(struct extent){.from = span.from}),
+             above = distance(&(struct extent){.to = span.to}, map->extent + map->count - 1);
+    if (extent->to - extent->from <= (below > above ? below : above) &&
+        (status = migration_check_no_raw_data(context, context->node->number)) == MCOMP_OK)
+        status = below > above ? slide_away(map, extent, -1, extent->to - round_down(span.from))
+                               : slide_away(map, extent - 1, 1, round_up(span.to) - extent->from);
+    bool may_spread = context->node->config->migration == CONFIG_MIGRATION_FULL && !part->is_pinned;
+    return status == MCOMP_RESOURCE_EXHAUSTED && may_spread && split_needs_ranges(part)
+               ? split_assign_ranges(context, part)
+               : status;
 }
 
 /* ---- goals ---- */
@@ -227,4 +246,34 @@ enum mcomp_status gaps_open_after(struct migration_context *context, const char 
 enum mcomp_status gaps_open(struct migration_context *context, uint64_t bytes)
 {
     return open_gap(context, NULL, round_up(bytes < context->node->size ? bytes : context->node->size));
+}
+
+/** Returns the longest part in the span, which has the fewest gaps to choose from, or NULL. */
+static struct extent *find_longest_part(const struct node_map *map, struct region_span span)
+{
+    struct extent *longest = NULL;
+    for (struct extent *extent = map->extent; extent < map->extent + map->count; extent++)
+        if (extent->is_movable && extent->from < span.to && span.from < extent->from + extent->part.entry.info.bytes &&
+            (!longest || extent->to - extent->from > longest->to - longest->from))
+            longest = extent;
+    return longest;
+}
+
+enum mcomp_status gaps_vacate(struct migration_context *context, struct region_span span)
+{
+    for (uint32_t moves = 0; moves < MOVES_MAX && !migration_is_stopping(context->shared); moves++) {
+        struct node_map map = {.context = context};
+        bounds_serve_claims(context);
+        enum mcomp_status status = load_map(&map);
+        if (status != MCOMP_OK)
+            return status;
+        struct extent *extent = find_longest_part(&map, span);
+        bool is_vacant = !extent;
+        if (extent)
+            status = evict(&map, extent, span);
+        free(map.extent);
+        if (is_vacant || status != MCOMP_OK)
+            return status;
+    }
+    return migration_fail(context, MCOMP_ABORTED, "other structures are still making way");
 }

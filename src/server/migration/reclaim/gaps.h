@@ -14,4 +14,7 @@ MUST_CHECK enum mcomp_status gaps_open_after(struct migration_context *context, 
 /** Frees `bytes` consecutive bytes anywhere on this node. */
 MUST_CHECK enum mcomp_status gaps_open(struct migration_context *context, uint64_t bytes);
 
+/** Moves this node's structures out of the span, if necessary to other nodes. */
+MUST_CHECK enum mcomp_status gaps_vacate(struct migration_context *context, struct region_span span);
+
 #endif

@@ -35,12 +35,29 @@ static uint64_t count_free_bytes(const struct migration_context *context)
 }
 
 /** Returns true if sparse parts should give up their memory now, before others are sized to fit into what is left. */
-static bool is_memory_scarce(const struct shortage *shortage)
+static bool is_memory_scarce(const struct migration_context *context)
 {
-    const struct migration_context *context = shortage->context;
+    return count_free_bytes(context) < context->node_count * context->node->size / SCARCE_DIVISOR;
+}
+
+static void skip_silent_nodes(struct shortage *shortage)
+{
+    struct migration_context *context = shortage->context;
+    for (uint32_t node = 0; node < context->node_count; node++)
+        shortage->reclaim.is_skipped[node] = peers_probe(context, node * context->node->size) != MCOMP_OK;
+}
+
+/** After a part has grown, has sparse parts shrink in the background if the grid or a quota is running out. */
+static void reclaim_early(struct shortage *shortage, struct shortage_history *history)
+{
+    const char *user = is_memory_scarce(shortage->context) ? NULL : shortage->lack.user_near_quota;
     /* A quota that is not yet reached is no reason to trim what the last snapshot needs. */
-    return (shortage->lack.is_near_quota && segment_max_round(context->node->segment) == 0) ||
-           count_free_bytes(context) < context->node_count * context->node->size / SCARCE_DIVISOR;
+    if (clock_mono_ns() < history->early_reclaim_ns ||
+        (user && (!user[0] || segment_max_round(shortage->context->node->segment) != 0)))
+        return;
+    history->early_reclaim_ns = clock_mono_ns() + EARLY_RECLAIM_NS;
+    skip_silent_nodes(shortage);
+    reclaim_start(&shortage->reclaim, (struct reclaim_options){.node = MCOMP_NO_NODE, .user = user});
 }
 
 static enum mcomp_status plan(struct shortage *shortage)
@@ -87,6 +104,16 @@ static enum mcomp_status plan_after(struct shortage *shortage, bool is_finished)
                : status;
 }
 
+/** Shrinks the structures whose memory could help, and plans again. */
+static enum mcomp_status shrink_structures(struct shortage *shortage, bool is_tight)
+{
+    const struct migration_context *context = shortage->context;
+    bool is_local = shortage->lack.fills_node && !shortage->lack.user[0] && !is_memory_scarce(context);
+    const struct reclaim_options options = {
+        .node = is_local ? context->node->number : MCOMP_NO_NODE, .is_tight = is_tight, .user = shortage->lack.user};
+    return plan_after(shortage, reclaim_memory(shortage, options));
+}
+
 /** Frees the memory after the part, or else opens a gap to which it can move. */
 static enum mcomp_status close_gaps(struct shortage *shortage)
 {
@@ -102,13 +129,16 @@ static enum mcomp_status close_gaps(struct shortage *shortage)
         status = gaps_open_after(context, lack.name, lack.min_bytes);
     status = plan_after(shortage, status != MCOMP_ABORTED);
     uint64_t bytes = lack.copy_bytes;
+    if (lack.fills_node)
+        return status;
     for (uint32_t i = 0;
          i < RECLAIM_GAP_NODES_MAX && status == MCOMP_RESOURCE_EXHAUSTED && bytes <= count_free_bytes(context); i++) {
         uint32_t node = region_emptiest_node(&context->directory, lack.usable_nodes, tried);
         if (node == MCOMP_NO_NODE)
             break;
         tried[node] = true;
-        status = plan_after(shortage, reclaim_memory(shortage, (struct reclaim_options){node, false, bytes}));
+        status =
+            plan_after(shortage, reclaim_memory(shortage, (struct reclaim_options){.node = node, .gap_bytes = bytes}));
     }
     return status;
 }
@@ -116,33 +146,32 @@ static enum mcomp_status close_gaps(struct shortage *shortage)
 enum mcomp_status shortage_meet_demand(struct migration_context *context, struct shrinker *shrinker,
                                        struct shortage_history *history, const struct space_demand *demand)
 {
-    const struct reclaim_options sparse = {.node = MCOMP_NO_NODE}, tight = {.node = MCOMP_NO_NODE, .is_tight = true};
     struct shortage shortage = {.context = context,
                                 .shrinker = shrinker,
                                 .demand = demand,
                                 .reclaim = {.grid = context->call.grid, .nodes = context->node_count}};
     enum mcomp_status status = plan(&shortage);
     bool lacks_memory = status == MCOMP_RESOURCE_EXHAUSTED && shortage.lack.name[0];
-    if (status == MCOMP_OK && context->has_grown && demand->need != SPACE_REQUESTED &&
-        clock_mono_ns() >= history->early_reclaim_ns && is_memory_scarce(&shortage)) {
-        history->early_reclaim_ns = clock_mono_ns() + EARLY_RECLAIM_NS;
-        for (uint32_t node = 0; node < context->node_count; node++)
-            shortage.reclaim.is_skipped[node] = peers_probe(context, node * context->node->size) != MCOMP_OK;
-        reclaim_start(&shortage.reclaim, sparse);
-    }
+    if (status == MCOMP_OK && context->has_grown && demand->need != SPACE_REQUESTED)
+        reclaim_early(&shortage, history);
     if (lacks_memory && demand->need == SPACE_SHORT && shortage.lack.max_bytes > 0 && !shortage.lack.is_restricted &&
         shortage.lack.copy_bytes <= context->node->size)
         return migration_fail(context, MCOMP_CANCELLED, "other structures make way only for a part that is full");
     if (!lacks_memory || demand->need == SPACE_SHORT)
         return status;
-    status = plan_after(&shortage, reclaim_memory(&shortage, sparse));
+    if (space_demand_is_for_append(demand))
+        skip_silent_nodes(&shortage);
+    if (shortage.lack.user[0])
+        status = shrink_structures(&shortage, false);
+    if (status == MCOMP_RESOURCE_EXHAUSTED && !shortage.lack.user[0]) /* also if the quota now allows more */
+        status = shrink_structures(&shortage, false);
     /* One user's quota or range is no reason to squeeze or move the structures of others. */
     if (status != MCOMP_RESOURCE_EXHAUSTED || shortage.lack.is_restricted ||
         (history->refused_offset == demand->offset && clock_mono_ns() < history->refused_ns + SECOND_NS))
         return status;
     status = close_gaps(&shortage);
     if (status == MCOMP_RESOURCE_EXHAUSTED)
-        status = plan_after(&shortage, reclaim_memory(&shortage, tight));
+        status = shrink_structures(&shortage, true);
     if (status == MCOMP_RESOURCE_EXHAUSTED)
         status = close_gaps(&shortage);
     if (status == MCOMP_RESOURCE_EXHAUSTED) {

@@ -11,6 +11,7 @@
 #include "core/structures/dict_layout.h"
 #include "mcomp_recover.h"
 #include "server/migration/peers.h"
+#include "server/migration/quotas.h"
 #include "server/migration/reclaim/gaps.h"
 #include "server/migration/reclaim/pack.h"
 #include "server/migration/reclaim/resize.h"
@@ -273,6 +274,7 @@ static bool select_part(struct shrinker *shrinker, bool *is_packed)
         struct sparse_part *sparse = find_sparse(&shrinker->sparse, part);
         bool is_requested = shrinker->request.ticket != 0;
         if (!(is_requested || (sparse && is_due(context->node, sparse))) ||
+            (shrinker->request.user[0] && !migration_belongs_to_user(part, shrinker->request.user)) ||
             !is_worth_shrinking(context, part, shrinker->rule))
             continue;
         *is_packed = !is_requested && sparse->is_packed;
@@ -297,19 +299,20 @@ static void finish_round(struct shrinker *shrinker)
 static enum mcomp_status start_next_part(struct shrinker *shrinker)
 {
     struct migration_context *context = shrinker->context;
-    bool is_packed;
+    const struct region_span vacate = shrinker->request.vacate;
+    bool is_packed, must_vacate = vacate.from < vacate.to;
     enum mcomp_status status = migration_clean_up(context);
-    if (status == MCOMP_OK && select_part(shrinker, &is_packed)) {
+    if (status == MCOMP_OK && !must_vacate && select_part(shrinker, &is_packed)) {
         if (is_packed)
             return trim_part(shrinker);
         shrinker->pack =
             pack_open(context, &shrinker->part, (struct pack_options){.fill_percent = shrinker->rule->fill});
         return MCOMP_OK;
     }
-    if (status == MCOMP_OK && shrinker->request.gap_bytes) {
+    if (status == MCOMP_OK && (must_vacate || shrinker->request.gap_bytes)) {
         status = MCOMP_ABORTED;
         for (uint32_t i = 0; i < MIGRATION_PLANS_MAX && status == MCOMP_ABORTED; i++)
-            status = gaps_open(context, shrinker->request.gap_bytes);
+            status = must_vacate ? gaps_vacate(context, vacate) : gaps_open(context, shrinker->request.gap_bytes);
     }
     finish_round(shrinker);
     return status;
