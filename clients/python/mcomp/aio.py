@@ -21,7 +21,7 @@ from collections.abc import AsyncIterator, Coroutine, Generator, Iterable, Seque
 from typing import TYPE_CHECKING, Any, Callable, TypeVar
 
 from ._base.diagnostics import Diagnosis, OperationStats, WriteMap
-from ._base.hooks import Hook, HookScope
+from ._base.hooks import Hook, HookScope, warn_once
 from ._base.portable import large_temp_directory
 from ._base.status import NodeStatus, PreparedTransaction
 from ._base.units import Duration, Size, to_bytes, to_seconds
@@ -56,6 +56,7 @@ from ._structures.leases import has_jobs, is_failing, return_jobs
 from ._structures.logs import AsyncLogMixin
 from ._structures.placement import grow_region
 from ._structures.transaction import TransactionItems
+from ._structures.workers import DRAIN_POLL_S, is_draining
 from ._txn.transact import inherit
 from .config import Config
 from .errors import Closed, Error, FailedPrecondition, InvalidArgument, NotFound, Outcome, Span, Status, TimedOut, Unavailable
@@ -264,22 +265,28 @@ def _driver_here(options: Options, driver: _Driver | None) -> _Driver:
 
 
 class Taking:
-    """A lock that is to be taken: await it, or use it in ``async with``."""
+    """A lock that is to be taken: await it, or use it in any number of ``async with`` blocks, as described for :class:`mcomp.Lock`."""
 
-    def __init__(self, work: Coroutine[Any, Any, Lock]) -> None:
-        self._work = work
+    def __init__(self, acquire: Callable[[], Coroutine[Any, Any, Lock]]) -> None:
+        self._acquire = acquire
+        self._work: Coroutine[Any, Any, Lock] | None = acquire()  # created now, so that Python reports a forgotten await
         self._lock: Lock | None = None
 
     def __await__(self) -> Generator[Any, None, Lock]:
-        return self._work.__await__()
+        return (self._work or self._acquire()).__await__()
 
     async def __aenter__(self) -> Lock:
-        self._lock = await self._work
-        return self._lock
+        if self._lock is None:
+            work, self._work = self._work or self._acquire(), None
+            acquired = await work
+            if self._lock is not None:  # another task was first
+                return self._lock._enter_with(acquired)
+            self._lock = acquired
+        return await self._lock.__aenter__()
 
     async def __aexit__(self, *_: object) -> None:
         if self._lock is not None:
-            self._lock.release()
+            self._lock.__exit__()
 
 
 class Transaction(TransactionItems):
@@ -403,9 +410,14 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncWorkerMixin, AsyncLogMixin):
         return await driver.run(call, seconds)
 
     async def close(self) -> None:
-        """Give back the jobs that were taken and not ended, and close the connections. What is under way raises :class:`mcomp.Closed`."""
-        self._closed = True
+        """Give back the jobs that were taken and not ended, and close the connections. What is under way raises :class:`mcomp.Closed`. The running jobs of a
+        stopped worker first get its grace period."""
         try:
+            try:
+                while has_jobs(self) and is_draining(self, asyncio.current_task()):
+                    await asyncio.sleep(DRAIN_POLL_S)
+            finally:
+                self._closed = True
             if has_jobs(self):
                 await asyncio.get_running_loop().run_in_executor(None, return_jobs, self, is_failing())
         finally:
@@ -526,7 +538,7 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncWorkerMixin, AsyncLogMixin):
         """As :meth:`mcomp.Grid.lock`, for ``async with grid.lock(...) as lock`` or ``lock = await grid.lock(...)``. It is kept while the loop stands still."""
         async def take(by_name: bool, end: float | None = None) -> Lock:
             target = place if by_name else await self.find_lock(place, timeout=self._options.lookup_timeout(timeout))
-            locks.check_options(name, to_seconds(lease))
+            locks.check_options(name, to_seconds(lease), wait, lost)
             end = time.monotonic() + self._options.resolve_timeout(timeout) if end is None else end
             if self._closed:
                 raise Closed("the grid is closed")
@@ -549,14 +561,17 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncWorkerMixin, AsyncLogMixin):
                     found = await future
                     if isinstance(found, Error):
                         raise found
-                    return Lock(self, ticket)
+                    return Lock(ticket, acquire, is_async=True)
                 except BaseException as error:
                     self._locker.leave(ticket)
                     by_name = isinstance(error, NotFound) and isinstance(place, str)  # the name may lead elsewhere now
                     if not by_name and not ticket.is_declined(error):
                         raise
             return await take(by_name, end)
-        return Taking(take(locks.may_be_name(place)))
+
+        def acquire() -> Coroutine[Any, Any, Lock]:
+            return take(locks.may_be_name(place))
+        return Taking(acquire)
 
     def election(self, place: str | int, *, name: str | None = None, timeout: Duration = math.inf, **options: Any) -> Taking:
         """As :meth:`mcomp.Grid.election`."""
@@ -643,6 +658,8 @@ class Watch:
         self._closed = False
 
     async def __aenter__(self) -> Watch:
+        if self._closed:
+            warn_once("a closed watch reports no changes: call watch() again for each `with` block")
         return self
 
     async def __aexit__(self, *_: object) -> None:

@@ -93,6 +93,16 @@ def report_warning(text: str) -> None:
         print(f"mcomp: {text}", file=sys.stderr)
 
 
+_warned: set[str] = set()
+
+
+def warn_once(text: str) -> None:
+    """Reports a likely mistake, once in each process. The text must not contain values that vary from call to call."""
+    if text not in _warned:
+        _warned.add(text)
+        report_warning(text)
+
+
 def report_exception(text: str, error: BaseException) -> None:
     """Logs an exception raised by application code. If logging is not configured, prints it to stderr so that it is not
     lost."""

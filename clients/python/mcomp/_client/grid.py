@@ -34,6 +34,8 @@ from .._structures.jobs import QueueMixin
 from .._structures.leases import has_jobs, is_failing, return_jobs
 from .._structures.logs import LogMixin
 from .._structures.placement import grow_region
+from .._structures.waits import back_off
+from .._structures.workers import DRAIN_POLL_S, is_draining
 from ..errors import Closed, Error, InvalidArgument, NotFound, TimedOut
 from .handles import Region, Transaction
 from .options import Options, ConfigSource, _grids
@@ -283,13 +285,13 @@ class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
         by_name = locks.may_be_name(place)
         while True:
             target = place if by_name else self.find_lock(place, timeout=self._options.lookup_timeout(timeout))
-            check_options(name, to_seconds(lease))
+            check_options(name, to_seconds(lease), wait, lost)
             end = time.monotonic() + self._options.resolve_timeout(timeout) if end is None else end
             locker, ticket = self._get_locker(), locks.Ticket(self.config, target, shared, wait, name, to_seconds(lease), lost)
             with self._options.hook_scope("lock", ticket.ranges):
                 try:
                     locker.acquire(ticket, end - time.monotonic())
-                    return Lock(self, ticket)
+                    return Lock(ticket, lambda: self.lock(place, shared=shared, wait=wait, name=name, lease=lease, lost=lost, timeout=timeout))
                 except BaseException as error:  # perhaps from a signal handler
                     locker.leave(ticket)
                     by_name = isinstance(error, NotFound) and isinstance(place, str)  # the name may lead elsewhere now
@@ -453,7 +455,9 @@ class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
 
     def close(self) -> None:
         """Give back the jobs that were taken and not ended, and close the connections. Calls of other threads end first; later ones, and those that watch or
-        wait for a job, raise :class:`Closed`."""
+        wait for a job, raise :class:`Closed`. The running jobs of a stopped worker first get its grace period."""
+        while not self._closed and has_jobs(self) and is_draining(self, threading.get_ident()):
+            back_off(DRAIN_POLL_S)
         self._closed = True
         return_jobs(self, has_jobs(self) and is_failing())  # is_failing() needs the module sys, which may be gone when __del__ runs
         locker = self._locker

@@ -10,6 +10,7 @@ import weakref
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
+from .._base.hooks import warn_once
 from .._base.units import Duration, to_seconds
 from .._data.watch_state import TRANSIENT_ERRORS, Change, WatchState
 from ..errors import Closed, Error, InvalidArgument, TimedOut
@@ -40,6 +41,8 @@ class Watch:
         grid._watches.add(weakref.ref(self, grid._watches.discard))
 
     def __enter__(self) -> Watch:
+        if self._closed:
+            warn_once("a closed watch reports no changes: call watch() again for each `with` block")
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -4,17 +4,22 @@
 from __future__ import annotations
 
 import dataclasses
+import inspect
 import operator
+import threading
 import weakref
 from typing import TYPE_CHECKING, Any, Callable, NoReturn
 
 from .._base import wire
+from .._base.hooks import warn_once
 from .._base.portable import boot_time as now
+from .._base.portable import call_after_fork
+from .._base.threads import current_task, unpatched
 from .._base.units import Duration, to_seconds
 from .._conn.ops import NodeOp
 from .._txn.plan import check_word
 from ..config import Config, _size
-from ..errors import AlreadyExists, InvalidArgument, NotFound, PermissionDenied, ResourceExhausted
+from ..errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, ResourceExhausted
 from . import region_requests
 from . import regions as named
 from .calls import Call, result
@@ -47,6 +52,7 @@ class Ticket:
     state = PENDING
     claim: object = None  # the pending request that reclaims the lock after a reconnect
     was_sent = False  # true if a request may have reached the node
+    is_released = False  # true once the application has released the lock, as opposed to losing it
     is_notified = False  # true once done() has been called with the acquired lock
     done: Callable[[Any], None]  # called with the ticket on success, or with the error
     deadline = 0.0
@@ -67,13 +73,18 @@ class Ticket:
         lost: Callable[[Lock], None] | None,
     ) -> None:
         self.address, self.place = _split_target(config, target)
-        self.shared, self.wait, self.name, self.lease, self.lost = shared, wait, name, lease, lost
+        self.shared, self.wait, self.name, self.lease, self.lost = bool(shared), wait, name, lease, lost
         self.begun = now()  # when the lock was requested, so that waiters keep their order across a server restart
 
     @property
     def ranges(self) -> list[tuple[int, int]]:
         """The ranges to report to hooks."""
         return [] if self.place else [(self.address, wire.WORD_BYTES)]
+
+    @property
+    def is_held(self) -> bool:
+        """See Lock.is_held."""
+        return self.state == HELD and not self.is_released and now() < self.node_state.end
 
     def is_declined(self, error: BaseException | None) -> bool:
         """Returns true if the error means that the node does not resolve the name, so that the client must."""
@@ -82,28 +93,97 @@ class Ticket:
 
 class Lock:
     """A lock acquired by :meth:`Grid.lock`. It is released at the end of its ``with`` block, by :meth:`release`, or
-    when it is garbage collected. If the process dies, the node frees it."""
+    when it is garbage collected. If the process dies, the node frees it.
 
-    _released = True  # true until __init__ completes, for __del__
+    The first block adopts the acquisition. Entering a released lock acquires it again with the same options, and
+    entering a lost one raises :class:`FailedPrecondition`. Blocks may nest, and the outermost releases. Other threads
+    and tasks wait, unless the lock is shared. With asyncio, use ``async with``."""
 
-    def __init__(self, grid: object, ticket: Ticket) -> None:
-        self._grid = grid  # keeps the grid alive while the lock exists
-        self._ticket = ticket
+    _mutex: Any  # protects `_blocks` and `_newest` of all locks. Never held during I/O
+    _owns_ticket = False  # for __del__: false until __init__ completes, and after another Lock has adopted the ticket
+
+    def __init__(self, ticket: Ticket, acquire: Callable[[], Any], is_async: bool = False) -> None:
+        self._acquire = acquire  # returns another Lock, or a coroutine for one. Also keeps the grid alive
+        self._is_async, self._newest = is_async, ticket
+        # The ticket and nesting depth for each _caller() that is in a block. Each has a ticket of its own, so the node
+        # does the queueing, and a block that has lost the lock cannot pass a fence with the ticket of its successor.
+        self._blocks: dict[tuple[int, int], tuple[Ticket, int]] = {}
         self.address = ticket.address  #: address of the 8-byte lock word; a name may have another after the release
         self.shared = ticket.shared  #: true for a shared lock, false for an exclusive one
         self.name = ticket.name  #: the holder name that other clients see
         ticket.lock = weakref.ref(self)
-        self._released = False
+        self._owns_ticket = True
 
-    def __enter__(self) -> Lock:
+    def _caller(self) -> tuple[int, int]:
+        """Identifies the current thread and task. All users of a shared lock count as one."""
+        if self.shared:
+            return 0, 0
+        thread, task = threading.get_ident(), current_task()
+        # a block around asyncio.run() encloses its tasks
+        return thread, 0 if task is None or (thread, 0) in self._blocks else id(task)
+
+    @property
+    def _ticket(self) -> Ticket:
+        return self._blocks.get(self._caller(), (self._newest, 0))[0]
+
+    def _try_enter(self) -> bool:
+        """Enters a block, or returns false if the caller must acquire the lock first."""
+        caller = self._caller()
+        with Lock._mutex:
+            ticket, depth = self._blocks.get(caller, (self._newest, 0))
+            if ticket.is_released or (self._blocks and not depth):
+                return False
+            if not ticket.is_held:
+                raise FailedPrecondition(
+                    f"the lock {ticket.place or hex(ticket.address)} was lost, so others may have changed what it "
+                    "protects: call release(), and then enter it again"
+                )
+            self._blocks[caller] = ticket, depth + 1
+            return True
+
+    def _enter_with(self, acquired: Lock) -> Lock:
+        """Enters a block with the ticket of a new acquisition."""
+        caller, ticket = self._caller(), acquired._newest
+        with Lock._mutex:
+            if not (self.shared and self._try_enter()):
+                self._newest, self.address, ticket.lock = ticket, ticket.address, weakref.ref(self)
+                acquired._owns_ticket = False
+                self._blocks[caller] = ticket, self._blocks.get(caller, (ticket, 0))[1] + 1
+                return self
+        acquired.release()  # another thread or task has acquired the shared lock meanwhile
         return self
 
+    def __enter__(self) -> Lock:
+        if self._try_enter():
+            return self
+        caller = self._caller()
+        if self._is_async or any(other != caller and other[0] == caller[0] for other in list(self._blocks)):
+            raise RuntimeError("waiting for this lock would block the event loop: use `async with` and mcomp.aio.Grid")
+        return self._enter_with(self._acquire())
+
     def __exit__(self, *_: object) -> None:
-        self.release()
+        caller = self._caller()
+        with Lock._mutex:
+            if caller not in self._blocks:  # frameworks may resume a generator in another thread or task
+                caller = next(iter(self._blocks), caller)
+            ticket, depth = self._blocks.pop(caller, (self._newest, 1))
+            if depth > 1:
+                self._blocks[caller] = ticket, depth - 1
+                return
+            ticket.is_released = True
+        ticket.locker.leave(ticket)
+
+    async def __aenter__(self) -> Lock:
+        if not self._is_async:
+            raise TypeError("this lock belongs to a blocking grid: use `with`, or mcomp.aio.Grid")
+        return self if self._try_enter() else self._enter_with(await self._acquire())
+
+    async def __aexit__(self, *_: object) -> None:
+        self.__exit__()
 
     def __del__(self) -> None:
-        if not self._released:
-            self.release()
+        if self._owns_ticket:
+            self._newest.locker.leave(self._newest)
 
     def __reduce__(self) -> NoReturn:
         raise TypeError("a held lock cannot be pickled or copied: pass its name, and let the other process acquire it")
@@ -115,7 +195,7 @@ class Lock:
     def is_held(self) -> bool:
         """False if the lock was lost or released, or its lease has expired. True may already be out of date; use
         :meth:`Transaction.fence` for a guarantee."""
-        return self._ticket.state == HELD and now() < self._ticket.node_state.end
+        return self._ticket.is_held
 
     @property
     def number(self) -> int:
@@ -132,7 +212,8 @@ class Lock:
     def guarded(self) -> tuple[int, bytes]:
         """An (address, bytes) pair that stops matching the grid when the lock is lost."""
         skip = 2 if self.shared else 0  # skip the count of shared holders, which may change
-        return self.address + skip, self._ticket.value.to_bytes(wire.WORD_BYTES, "little")[skip:]
+        ticket = self._ticket
+        return ticket.address + skip, ticket.value.to_bytes(wire.WORD_BYTES, "little")[skip:]
 
     @property
     def fences(self) -> tuple[tuple[int, bytes], ...]:
@@ -141,8 +222,17 @@ class Lock:
 
     def release(self) -> None:
         """Release the lock, which passes to the next waiter. Does not wait for the node's response."""
-        self._ticket.locker.leave(self._ticket)
-        self._released = True
+        ticket = self._ticket
+        ticket.is_released = True
+        ticket.locker.leave(ticket)
+
+
+def _reset_mutex() -> None:
+    Lock._mutex = unpatched("_thread", "RLock")()
+
+
+_reset_mutex()
+call_after_fork(_reset_mutex)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -195,8 +285,14 @@ def query_holders(config: Config, target: str | int, seen: int, wait: Duration) 
     return call
 
 
-def check_options(name: str | None, lease: float | None) -> None:
-    """Raises InvalidArgument if the holder name or the lease is out of range."""
+def check_options(name: str | None, lease: float | None, wait: object, lost: object) -> None:
+    """Raises TypeError or InvalidArgument for an invalid holder name or lease. Warns of options that have no effect."""
+    if wait and wait is not True:
+        warn_once("wait= of a lock is True or False, and does not limit the wait: use timeout=")
+    if lost is not None and (not callable(lost) or inspect.iscoroutinefunction(lost)):
+        warn_once("lost= of a lock will never run: pass a plain function, which is called in another thread")
+    if not isinstance(name, (str, type(None))):
+        raise TypeError(f"the name of a lock's holder is a str, not {type(name).__name__}")
     if name is not None and len(name.encode()) > NAME_BYTES_MAX:
         raise InvalidArgument(
             f"the name of a lock's holder has {len(name.encode())} bytes; the maximum is {NAME_BYTES_MAX}"

@@ -67,6 +67,7 @@ class AsyncJob(BaseJob):
             self._block_owner.cancel()
 
     async def __aenter__(self) -> AsyncJob:
+        self._warn_if_ended()
         self._block_pid, self._block_owner = os.getpid(), asyncio.current_task()
         return self
 
@@ -137,10 +138,11 @@ class AsyncSchedule(BaseSchedule):
 
     def stop(self) -> None:
         """Cancel the task. A put that it has already sent may still take effect."""
+        self._is_stopped = True
         self._task.cancel()
 
     async def __aenter__(self) -> AsyncSchedule:
-        return self
+        return self.__enter__()
 
     async def __aexit__(self, *_: object) -> None:
         self.stop()

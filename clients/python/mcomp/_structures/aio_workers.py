@@ -23,7 +23,7 @@ class _AsyncLoop(BaseLoop):
 
     def __init__(self, worker: BaseWorker) -> None:
         super().__init__(worker)
-        self.event_loop = asyncio.get_running_loop()
+        self.event_loop, self.owner = asyncio.get_running_loop(), asyncio.current_task()
         self.search: asyncio.Task[AsyncJob | None] | None = None
         self.watches: dict[Source, asyncio.Task[None]] = {}
 

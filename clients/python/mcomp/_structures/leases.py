@@ -139,6 +139,11 @@ class Lease:
         if not _state.is_exiting:
             _register(self).alarm.put(None)
 
+    def may_have_crashed(self) -> bool:
+        """Returns true if the job may have caused the error with which the program exits. A job that is still in its
+        `with` block has not raised it."""
+        return self.job is not None and getattr(self.job(), "_block_owner", None) in (None, threading.get_ident())
+
     def pong(self) -> None:
         """Called by the event loop to show that it is not blocked."""
         self.pinged_at = math.inf
@@ -256,7 +261,7 @@ class _Renewer:
             try:
                 for lease in leases:
                     ending = UNUSED
-                    if has_failed and lease.job is not None:
+                    if has_failed and lease.may_have_crashed():
                         ending = Ending(
                             "job_retry",
                             {"delay_ms": lease.steps.retries.delay_ms(lease.attempts), "error": CRASH_ERROR},

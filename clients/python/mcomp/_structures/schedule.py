@@ -8,7 +8,7 @@ import math
 import threading
 from typing import Any, TypeVar
 
-from .._base.hooks import report_exception
+from .._base.hooks import report_exception, warn_once
 from .._data.regions import Steps
 from ..errors import Closed, Error
 from .queue_ops import QueueOps
@@ -23,6 +23,7 @@ class BaseSchedule:
 
     def __init__(self, steps: QueueOps, fields: dict[str, Any]) -> None:
         self._steps, self._fields = steps, fields
+        self._is_stopped = False
         self._waiting = Wait(math.inf, steps.region)
         self._reported: type[Error] | None = None  # the kind of error last reported since a put succeeded
 
@@ -51,6 +52,8 @@ class BaseSchedule:
         raise NotImplementedError
 
     def __enter__(self: SelfT) -> SelfT:
+        if self._is_stopped:
+            warn_once("a stopped schedule puts no jobs: call schedule() again for each `with` block")
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -78,6 +81,7 @@ class Schedule(BaseSchedule):
 
     def stop(self) -> None:
         """Put no more jobs. Waits for a put that is in flight, but no longer than the grid's ``connect_timeout``."""
+        self._is_stopped = True
         if self._thread.is_alive():
             self._stopped.set()
             self._thread.join(min(self._steps.grid._options.connect_timeout, threading.TIMEOUT_MAX))

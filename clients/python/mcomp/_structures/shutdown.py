@@ -205,6 +205,12 @@ def remove_loop(loop: Supervised) -> SystemExit | None:
     return deferred_exit
 
 
+def list_loops() -> list[Any]:
+    """Returns the running loops."""
+    monitor = _state.monitor
+    return [] if monitor is None else list(monitor.loops)
+
+
 def wake_monitor() -> None:
     """Reports that a worker was stopped."""
     monitor = _state.monitor

@@ -28,6 +28,7 @@ from .waits import Wait
 
 GRACE_S = 8.0  # with UNWIND_S, less than the 10 s after which Docker kills a container
 UNWIND_S = 1.0  # time for an interrupted job to leave its `with` block, before it is returned in any case
+DRAIN_POLL_S = 0.01  # interval at which Grid.close() calls is_draining()
 LONG_SLEEP_S = 1.0  # see BaseLoop.was_idle
 INTERRUPT_INTERVAL_S = 0.05  # an interrupt is repeated, since the job may be about to enter its block
 
@@ -132,6 +133,8 @@ class BaseLoop:
         self.unsettled: list[Lease] = []  # leases that were handed to a renewer thread
         # true if the last job ended a long sleep, so the queues are probably empty: sleep without trying them
         self.was_idle = False
+        self.owner: object = threading.get_ident()  # the thread or, with asyncio, the task that iterates
+        self.is_closing = False  # true if the loop's own job has called Grid.close()
         self.is_woken = False
         self.return_at = math.inf  # monotonic time at which the monitor thread returns an overdue job
 
@@ -211,3 +214,15 @@ class BaseLoop:
 
     def _track(self, lease: Lease) -> None:
         self.unsettled = [one for one in (*self.unsettled, lease) if one.is_tracked()]
+
+
+def is_draining(grid: object, caller: object) -> bool:
+    """Returns true if Grid.close() must wait, because a job of a stopped worker is in its grace period. `caller` is like
+    BaseLoop.owner. A job that closes the grid itself is not waited for."""
+    must_wait = False
+    for loop in shutdown.list_loops():
+        job, deadline = loop.job, loop.worker._deadline
+        if loop.grid is grid and job is not None and deadline is not None and not job._ended:
+            loop.is_closing |= caller in (loop.owner, job._block_owner)
+            must_wait |= not loop.is_closing and time.monotonic() < deadline + UNWIND_S
+    return must_wait
