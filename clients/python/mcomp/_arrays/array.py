@@ -2,59 +2,50 @@
 """The grid as an array of numpy: slices read and write it."""
 from __future__ import annotations
 
+import contextlib
 import functools
+import importlib
+import operator
 import os
 import sys
-import threading
 import weakref
 from collections.abc import Iterator, Sequence
-from types import FrameType
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
+from .._data import own_writes
 from ..errors import FailedPrecondition
 from .assign import assign, assign_rows
-from .atomic import update_at
+from .atomic import try_assign_atomically, update_at
 from .base import ArrayBase, run_blocking
-from .chained_assignment import is_calling, is_chained_assignment
+from .chained_assignment import is_chained_assignment
+from .compat import HiddenFromLoad, is_dask_chunk, is_dask_input, swap
 from .flat import Flat
-from .functions import call_function, call_method, call_ufunc
-from .libraries import HiddenFromLoad, is_in
+from .functions import call_function, call_method, call_ufunc, write_changes
+from .iteration import iterate
 from .masks import assign_masked, fetch_masked, is_large_mask
 from .record import Record
 from .selection import is_advanced, select_rows
 from .strided import as_tuple
 from .views import VIEW_ATTRIBUTES, create_stand_in, derive_view
+from .warn import WatchedCopy, checksum, stop_watching, warn
 
 if TYPE_CHECKING:
     from .._client.grid import Grid
     from .._client.handles import Region
 
-LOOP_BYTES = 1 << 20  # a loop over an array reads about so much at a time
 SHOWN_MAX = 1000  # elements: print() shows more in short, but would have to read them
 
 
-class _Swap(threading.local):
-    """Keeps shuffle() from losing rows. It swaps them with ``a[i], a[j] = a[j], a[i]``, where the right side has views, so the first assignment would
-    overwrite row i before it is read. NumPy's shuffle() has no frame of its own, so this applies to all compiled callers."""
+class _Chunks:
+    """Presents an array to dask as storage, like an HDF5 dataset: indexing returns copies."""
 
-    newest: Any = None  # weak reference to the view that the thread has created last
-    saved: Any = None  # directly after the first assignment: the views of rows i and j, and the old contents of row i
+    def __init__(self, array: GridArray) -> None:
+        self.array, self.shape, self.dtype, self.ndim = array, array.shape, array.dtype, array.ndim
 
-    def resolve(self, target: GridArray, key: Any, value: Any, caller: FrameType) -> Any:
-        """Returns what to assign to `target` in place of `value`."""
-        saved, self.saved = self.saved, None
-        if isinstance(value, GridArray) and isinstance(key, (int, np.integer)) and (is_calling(caller) or is_in(caller, "random", "shuffle")):
-            if saved and value is saved[0]() and target.is_same(saved[1]):
-                return saved[2]
-            newest = self.newest and self.newest()
-            if newest is not None and newest.grid is value.grid is target.grid and newest.is_same(target) and not value.is_same(target):
-                self.saved = self.newest, value.select(...), newest.read()
-        return value
-
-
-_swap = _Swap()
+    def __getitem__(self, key: Any) -> Any:
+        return self.array._read_selected(key) if is_advanced(key) else self.array._view(key)._read()
 
 
 class GridArray(ArrayBase):
@@ -62,7 +53,7 @@ class GridArray(ArrayBase):
 
     It takes NumPy's keys, operators and functions. Indexing transfers only the selected elements, and gaps of up to 512 bytes when it reads. Of records,
     ``a["age"]`` is a field of all, and ``a[3, "age"]`` that of one. Assignments and reductions work in bounded memory; most other functions read the
-    entire array. :meth:`read`, ``numpy.asarray(a)`` and ``copy.copy(a)`` return independent NumPy arrays.
+    entire array. :meth:`read` returns an independent NumPy array. For libraries that write into their arguments, use :meth:`edit`.
 
     With ``views=True``, slices and ``a.T`` are views of the grid: creating them reads nothing, and writing to them writes to the grid. Such an array also has
     NumPy's methods. ``reshape()``, ``ravel()`` and the like return local arrays, which are read-only where NumPy would return a view; see :meth:`live`.
@@ -120,8 +111,33 @@ class GridArray(ArrayBase):
     def add_at(self, key: Any, values: Any) -> None:
         """Add ``values`` to ``self[key]``, like ``numpy.add.at(self, key, values)``: a repeated index is added to repeatedly. Each row is updated atomically
         and exactly once, so concurrent adds are never lost. The spans of an :class:`Error` say which rows were updated."""
-        _swap.saved = None
+        swap.saved = None
         run_blocking(update_at(self, np.add, key, values))
+
+    @contextlib.contextmanager
+    def edit(self) -> Iterator[np.ndarray[Any, Any]]:
+        """Read all elements into a NumPy array for a ``with`` block, and then write those that the block has changed. Nothing is written if it raises
+        an exception. This takes no lock."""
+        self._check_writable()
+        original = self._read()
+        local = original.copy()
+        yield local
+        write_changes(self, original, local)
+
+    def shuffle(self, rng: Any = None) -> None:
+        """Shuffle the rows, by reading and writing the entire array. ``rng`` is a NumPy random generator or a seed."""
+        order = (rng if hasattr(rng, "permutation") else np.random.default_rng(rng)).permutation(len(self))
+        self[...] = self._read()[order]
+
+    def to_dask(self, chunks: Any = "auto") -> Any:
+        """Return a dask array that reads each chunk when it is computed."""
+        meta = np.empty((0,) * self.ndim, self.dtype)
+        return importlib.import_module("dask.array").from_array(_Chunks(self), chunks, name=False, meta=meta)
+
+    def to_xarray(self, *, chunks: Any = None, **options: Any) -> Any:
+        """Return an ``xarray.DataArray`` with these options, such as ``dims``. It is a view of the grid, and its ``as_numpy()`` returns a local copy.
+        With ``chunks``, it wraps :meth:`to_dask` instead, so it computes in blocks, and assignments do not reach the grid."""
+        return importlib.import_module("xarray").DataArray(self.live() if chunks is None else self.to_dask(chunks), **options)
 
     # ---- as an array of numpy ----
 
@@ -130,7 +146,7 @@ class GridArray(ArrayBase):
 
     def _copy(self, order: str = "C") -> Any:
         """Implements copy(). dask.array.from_array() copies its input, which would read all elements, so it gets an unread view instead."""
-        if is_in(sys._getframe(1), "dask", "from_array"):
+        if is_dask_input(sys._getframe(1)):
             lazy = self._view(...)
             lazy.views = False
             return lazy
@@ -156,11 +172,12 @@ class GridArray(ArrayBase):
     def __bytes__(self) -> bytes:
         return self._read().tobytes()
 
-    def __copy__(self) -> np.ndarray[Any, Any]:
+    def __deepcopy__(self, _memo: Any = None) -> np.ndarray[Any, Any]:
+        if self._is_writable and not self._is_live:
+            warn("the copy of an mcomp array is local, so writes to it do not reach the grid: pass the array itself to write, or use a.read() for a copy")
         return self._read()
 
-    def __deepcopy__(self, _memo: Any) -> np.ndarray[Any, Any]:
-        return self._read()
+    __copy__ = __deepcopy__
 
     def __bool__(self) -> bool:
         if self.size > 1:
@@ -172,13 +189,7 @@ class GridArray(ArrayBase):
             raise TypeError("an array without dimensions cannot be iterated over")
         if self.views and self.ndim > 1:
             return (self[number] for number in range(len(self)))
-        step = max(1, LOOP_BYTES * len(self) // max(1, self.nbytes))
-        blocks = (self._part(self.select(slice(first, first + step))) for first in range(0, len(self), step))
-        return (one for block in blocks for one in block._read_elements())
-
-    def _read_elements(self) -> Iterator[Any]:
-        found = self._read()
-        return Record.attach(found, self) if self.views and self.dtype.names else iter(found)
+        return iterate(self)
 
     def __contains__(self, value: Any) -> bool:
         if np.ndim(value) or not self.size:
@@ -224,10 +235,15 @@ class GridArray(ArrayBase):
     def __array__(self, dtype: Any = None, copy: bool | None = None) -> np.ndarray[Any, Any]:
         if copy is False:
             raise ValueError("an array in the grid cannot be had without a copy")
-        return np.asarray(self._read(), dtype=dtype)
+        if copy or not (self._is_writable or self._is_guarded) or (dtype is not None and dtype != self.dtype):
+            return np.asarray(self._read(), dtype=dtype)
+        owner = WatchedCopy(self.shape, self.dtype)
+        found = self._read(np.asarray(owner))
+        owner.expected = checksum(found)
+        return found
 
     def __array_ufunc__(self, ufunc: Any, method: Any, *inputs: Any, **more: Any) -> Any:
-        _swap.saved = None
+        swap.saved = None
         return call_ufunc(ufunc, method, inputs, more)
 
     @HiddenFromLoad
@@ -247,11 +263,7 @@ class GridArray(ArrayBase):
             run_blocking(assign_masked(self, key, value))
             return
         selection = select_rows(self, key)
-        if self._is_indivisible and self._needs_several_requests(selection.rows):
-            contents = self._read()
-            contents[key] = value
-            self[...] = contents
-        else:
+        if not (self._is_indivisible and self._needs_several_requests(selection.rows) and run_blocking(try_assign_atomically(self, key, value))):
             run_blocking(assign_rows(self, selection, value))
 
     def __getitem__(self, key: Any) -> Any:
@@ -263,21 +275,43 @@ class GridArray(ArrayBase):
             return found if found.ndim or any(item is ... for item in as_tuple(key)) else found[()]
         part = self._view(key)
         if self.views and (part.ndim or ... in as_tuple(key) or isinstance(key, list)):
-            if is_in(sys._getframe(1), "dask", "getter"):  # a chunk may become the result of compute()
+            if is_dask_chunk(sys._getframe(1)):
                 return part._read()
-            _swap.newest = weakref.ref(part)
+            swap.newest = weakref.ref(part)
             return part
+        if self.views and part.dtype.names:
+            seen = own_writes.mark()
+            return next(Record.attach(part._read(), part, seen))
         found = part._read()
-        if self.views and found.dtype.names:
-            return next(Record.attach(found, part))
         return found if found.ndim or ... in as_tuple(key) else found[()]
 
     def __setitem__(self, key: Any, value: Any) -> None:
+        if isinstance(value, Record):
+            value.warn_if_outdated()
+        stop_watching(value)
         if is_advanced(key):
-            _swap.saved = None
+            swap.saved = None
             self._write_selected(key, value)
             return
         part = self._view(key)
-        value = _swap.resolve(part, key, value, sys._getframe(1))
+        value = swap.resolve(part, key, value, sys._getframe(1))
         if not (isinstance(value, GridArray) and self._is_writable and value.grid is self.grid and value.is_same(part)):
             run_blocking(assign(part, value))  # else it is there already: a[3] += 1 ends like that
+
+
+def _define_operator(name: str, function: Any, is_reflected: bool) -> None:
+    """Leaves a binary operator to NumPy's array, which also compares records, and defers to operands with a higher ``__array_priority__``."""
+    def apply(array: GridArray, other: Any) -> Any:
+        if getattr(other, "__array_ufunc__", True) is None:
+            return NotImplemented
+        local = array._read()
+        other = local if other is array else other._read() if isinstance(other, GridArray) else other
+        return function(other, local) if is_reflected else function(local, other)
+    setattr(GridArray, name, apply)
+
+
+for _name in "lt le eq ne gt ge add sub mul matmul truediv floordiv mod divmod pow lshift rshift and xor or".split():
+    _function = divmod if _name == "divmod" else getattr(operator, f"__{_name}__")
+    _define_operator(f"__{_name}__", _function, False)
+    if hasattr(np.ndarray, f"__r{_name}__"):
+        _define_operator(f"__r{_name}__", _function, True)

@@ -135,18 +135,30 @@ class _Spool(contextlib.ExitStack):
         return np.ndarray(shape, dtype, self._file.read(length))
 
 
-async def _write_blocks(target: ArrayBase, compute: Callable[[Block], Awaitable[Any]], is_staged: bool) -> None:
-    """Writes compute(key) to each block. With `is_staged`, all blocks are computed before any is written."""
+async def _write_blocks(
+    target: ArrayBase, compute: Callable[[Block], Awaitable[Any]], is_staged: bool, mask: Array | None = None
+) -> None:
+    """Writes compute(key) to each block, or to its elements in `mask`. With `is_staged`, all blocks are computed before
+    any is written."""
+
+    async def write(key: Block, block: ArrayBase, data: Array) -> None:
+        if mask is None or mask[key].all():
+            await _write(block, data, reaches)
+            return
+        for piece in block._blocks(block._index_block_size):
+            selected = mask[key][piece]
+            await _write(block._part(select_rows(block.select(piece), selected).rows), data[piece][selected], reaches)
+
     reaches = target._reaches_directory()
     blocks = [(key, target._part(target._block(key))) for key in target._blocks(target._block_size)]
     if not is_staged or len(blocks) < 2:
         for key, block in blocks:
-            await _write(block, _convert(block, await compute(key)), reaches)
+            await write(key, block, _convert(block, await compute(key)))
         return
     with _Spool() as spool:
-        saved = [(block, spool.save(_convert(block, await compute(key)))) for key, block in blocks]
-        for block, load in saved:
-            await _write(block, load(), reaches)
+        saved = [(key, block, spool.save(_convert(block, await compute(key)))) for key, block in blocks]
+        for key, block, load in saved:
+            await write(key, block, load())
 
 
 async def _copy_blocks(target: ArrayBase, source: Any, locate: Callable[[Block], Block]) -> None:
@@ -194,12 +206,15 @@ async def assign_ufunc(target: ArrayBase, ufunc: Any, inputs: Sequence[Any], opt
             operands[number] = await _open_source(target, item, target.shape)
         elif isinstance(item, ArrayBase):
             operands[number] = await item._fetch()
+    mask = None
+    if operands[-1] is not True:  # read the mask once, so that exactly the computed elements are written
+        mask = operands[-1] = np.broadcast_to(to_local(target, operands[-1], bool), target.shape)
 
     async def compute(key: Block) -> Any:
         *arguments, where = [await _read_block(item, key) if np.ndim(item) else item for item in operands]
         block = target._view(key)
-        out = np.empty(block.shape, block.dtype) if where is True else await block._fetch()
+        out = np.empty(block.shape, block.dtype) if where is True else np.zeros(block.shape, block.dtype)
         return ufunc(*arguments, out=out, **{**options, "where": where})
 
     may_fail = _float_errors_raise() or (ufunc is np.power and np.ndim(operands[1]) > 0)
-    await _write_blocks(target, compute, may_fail or any(_may_alias(target, item) for item in operands))
+    await _write_blocks(target, compute, may_fail or any(_may_alias(target, item) for item in operands), mask)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Atomic ``ufunc.at()``.
+"""Atomic ``ufunc.at()``, and atomic assignment to many scattered elements.
 
 The client reads a batch of rows, computes their new values, and commits a transaction that writes these only if the rows
 are unchanged. A transaction takes effect exactly once, even if a server is killed. After a conflict the batch is split,
@@ -8,6 +8,7 @@ so that contended rows do not hold up the others.
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
@@ -24,6 +25,7 @@ from .base import ArrayBase
 from .selection import select_rows
 from .strided import Array, Block, Strided
 
+SWAP_ATTEMPTS = 2
 RUNS_MAX = MULTI_RANGES_MAX // 2  # in a transaction, each run is compared and written
 
 
@@ -32,6 +34,43 @@ class _Batch(NamedTuple):
 
     rows: Array  # numbers of distinct rows
     columns: Block  # the part of each row; all of it unless it is too large for a transaction
+
+
+def _swap_items(layout: Strided, old: Array, new: Array) -> list[Item]:
+    return [
+        Item(kind, address, len(view), bytes(view))
+        for kind, data in ((COMPARE, old), (WRITE, new))
+        for buffers in layout.writing(data)
+        for address, view in buffers
+    ]
+
+
+def _commit(array: ArrayBase, items: list[Item]) -> Steps[None]:
+    def build_call() -> Call[Any]:
+        return run_plan(Plan(array.grid.config, items), result)
+
+    if array.region is None:
+        yield build_call()
+    else:
+        extents = [(item.address, item.length) for item in items if item.kind == WRITE]
+        yield from epochs.execute(array.region, extents, build_call)
+
+
+async def try_assign_atomically(array: ArrayBase, key: Any, value: Any) -> bool:
+    """Does ``array[key] = value`` with a compare-and-swap of the entire array. Returns false, having changed nothing, if
+    the array exceeds a transaction or others keep changing it."""
+    array._check_writable()
+    run = array._in_address_order()._run_length()[0]
+    if array.takes_end or array.nbytes > min(array.grid.config.max_message // 2, RUNS_MAX * run):
+        return False
+    for _ in range(SWAP_ATTEMPTS):
+        old = await array._fetch()
+        new = old.view(f"V{old.itemsize}").copy().view(old.dtype)  # as raw bytes, records keep their gaps
+        new[key] = value
+        with contextlib.suppress(CompareFailed):
+            await array._run(_commit(array, _swap_items(array, old, new)))
+            return True
+    return False
 
 
 class _Update:
@@ -88,12 +127,7 @@ class _Update:
         while True:
             for buffers in layout.reading(old):
                 yield from self.target._transfer_steps(buffers, False)
-            items = [
-                Item(kind, address, len(view), bytes(view))
-                for kind, data in ((COMPARE, old), (WRITE, self.compute(batch, old)))
-                for buffers in layout.writing(data)
-                for address, view in buffers
-            ]
+            items = _swap_items(layout, old, self.compute(batch, old))
             try:
                 yield from self._execute(items)
                 return []
@@ -106,14 +140,7 @@ class _Update:
             )
 
     def _execute(self, items: list[Item]) -> Steps[None]:
-        def build_call() -> Call[Any]:
-            return run_plan(Plan(self.target.grid.config, items), result)
-
-        if self.target.region is None:
-            yield build_call()
-        else:
-            extents = [(item.address, item.length) for item in items if item.kind == WRITE]
-            yield from epochs.execute(self.target.region, extents, build_call)
+        return _commit(self.target, items)
 
     def spans(self, batches: list[_Batch], outcome: Outcome) -> list[Span]:
         """Returns the ranges of these batches, for an error."""

@@ -7,6 +7,7 @@ them without an event loop.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Coroutine, Sequence
 from typing import Any, TypeVar
 
@@ -15,10 +16,12 @@ import numpy as np
 from .._base.wire import MULTI_RANGES_MAX
 from .._data.epochs import transfer, transfer_call
 from .._data.regions import Steps
+from .._structures.values import is_serializing
 from .scatter import INLINE_BYTES, RUN_BYTES_MAX, RUNS_MIN, Scatter
 from .selection import Selection, is_field_list
 from .strided import Array, Buffers, Runs, Strided
 from .views import Flags, derive_view
+from .warn import warn
 
 BLOCK_BYTES = 4 << 20  # assignments and reductions process this much at a time, or max_message if that is more
 INDICES_MAX = 1 << 16  # masks and flat slices are converted to this many addresses at a time
@@ -58,6 +61,7 @@ class ArrayBase(np.lib.mixins.NDArrayOperatorsMixin, Strided):
     _is_live = False  # true if NumPy's functions and methods also return views of the grid
     _is_guarded = False  # true if this view is read-only where NumPy's would be writable
     _is_indivisible = False  # true if all elements are transferred when the selected ones need several requests
+    _records: tuple[Any, ...] = ()  # the Record objects that this is a field of, which must show writes through it
 
     __hash__ = object.__hash__
 
@@ -67,6 +71,17 @@ class ArrayBase(np.lib.mixins.NDArrayOperatorsMixin, Strided):
         self._opened_dtype = self.dtype  # views inherit this
         guard = grid._options.end
         self.takes_end = region is None and guard is not None and guard.overlaps(self.address, self.nbytes)
+
+    def __getstate__(self) -> dict[str, Any]:
+        """A pickle is a reference. Each one differs, or caches that hash it would return results for old contents."""
+        if self.grid is None:
+            return vars(self)
+        if is_serializing.get():
+            warn(
+                "a pickled mcomp array refers to the grid and has no data: "
+                "store a.read() to keep its contents, or its region's name to refer to it"
+            )
+        return {**vars(self), "_records": (), "_nonce": os.urandom(16)}
 
     def _part(self: SelfT, layout: Strided) -> SelfT:
         """Returns a view with this layout."""
@@ -177,6 +192,8 @@ class ArrayBase(np.lib.mixins.NDArrayOperatorsMixin, Strided):
             return
         for buffers in self.writing(data):
             await self._run(self._transfer_steps(buffers, True))
+        for record in self._records:
+            record._refresh()
 
     def _reaches_directory(self) -> bool:
         """Returns true if an element is in the space of the region directory."""

@@ -37,9 +37,9 @@ def is_chained_assignment(caller: FrameType) -> bool:
     return _is_chained_at(caller.f_code, caller.f_lasti)
 
 
-def is_calling(caller: FrameType) -> bool:
-    """Returns true if the caller of an operator's method is in a function call, so compiled code applied the operator."""
-    return _is_call_at(caller.f_code, caller.f_lasti)
+def is_item_assignment(caller: FrameType) -> bool:
+    """Returns true if the caller is executing ``a[key] = value`` itself, and not through compiled code."""
+    return _is_store_at(caller.f_code, caller.f_lasti)
 
 
 def is_augmented_assignment(caller: FrameType) -> bool:
@@ -48,8 +48,8 @@ def is_augmented_assignment(caller: FrameType) -> bool:
 
 
 @_cache_by_site
-def _is_call_at(code: CodeType, at: int) -> bool:
-    return "CALL" in [one for one in dis.get_instructions(code) if one.offset <= at][-1].opname
+def _is_store_at(code: CodeType, at: int) -> bool:
+    return "STORE_SUBSCR" in [one for one in dis.get_instructions(code) if one.offset <= at][-1].opname
 
 
 @_cache_by_site
@@ -69,8 +69,17 @@ def _is_chained_at(code: CodeType, at: int) -> bool:
     if not _is_subscript(instructions[here]):
         return False
     above = 0  # number of values on the interpreter's stack above the one that was read
+    target = at
     for one in instructions[here + 1 :]:
         name = one.opname
+        if one.offset < target or name in ("EXTENDED_ARG", "NOP"):
+            continue
+        if one.opcode in dis.hasjrel or one.opcode in dis.hasjabs:
+            if above == 0 or one.argval <= one.offset:
+                return False
+            # all branches within the next key lead to the same instruction
+            above, target = above + dis.stack_effect(one.opcode, one.arg, jump=True), one.argval
+            continue
         if name in ("STORE_SUBSCR", "DELETE_SUBSCR"):
             return above == 1
         if name == "STORE_SLICE":
@@ -83,11 +92,7 @@ def _is_chained_at(code: CodeType, at: int) -> bool:
             if one.argval not in VIEW_ATTRIBUTES:
                 return False
             continue
-        if (
-            one.opcode in dis.hasjrel
-            or one.opcode in dis.hasjabs
-            or (above == 0 and not name.startswith(("LOAD_", "PUSH_")))
-        ):
+        if above == 0 and not (name.startswith(("LOAD_", "PUSH_")) or (name, one.arg) == ("BUILD_LIST", 0)):
             return False
         above += dis.stack_effect(one.opcode, one.arg, jump=False)
         if above < 1 and not (above == 0 and _is_subscript(one)):  # a further subscript still gives a view

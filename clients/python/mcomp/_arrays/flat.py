@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 
 from .assign import to_local
-from .record import Record
+from .iteration import iterate
 from .selection import select_rows
 from .strided import Array, Strided
 
@@ -19,7 +19,8 @@ class Flat(np.lib.mixins.NDArrayOperatorsMixin):
 
     def __init__(self, array: Any) -> None:
         self.base = array if array.ndim else array._view(None)
-        self._iterator: Any = None  # over a copy, which is read on first use
+        self.index = 0  #: flat index of the next element
+        self._iterator = iterate(self.base, is_flat=True)
 
     def _locate(self, key: Any) -> tuple[Any, ...]:
         """Converts a flat key to index arrays for `base`."""
@@ -71,26 +72,22 @@ class Flat(np.lib.mixins.NDArrayOperatorsMixin):
             *(np.asarray(item) if isinstance(item, Flat) else item for item in inputs), **named
         )
 
-    def _start(self) -> Any:
-        if self._iterator is None:
-            self._iterator = np.asarray(self.base).flat
-        return self._iterator
-
     def __iter__(self) -> Iterator[Any]:
-        items: Iterator[Any] = self if self.base.dtype.names else iter(self._start())
-        return items
+        return self
 
     def __next__(self) -> Any:
-        iterator = self._start()
-        if not self.base.dtype.names or iterator.index >= len(self):
-            return next(iterator)
-        view = self.base._view(iterator.coords)
-        return next(Record.attach(np.array(next(iterator)), view))
+        item = next(self._iterator)
+        self.index += 1
+        return item
 
-    def __getattr__(self, name: str) -> Any:
-        if name not in ("coords", "copy", "index"):
-            raise AttributeError(f"the flat iterator has no {name}")
-        return getattr(self._start(), name)
+    @property
+    def coords(self) -> tuple[int, ...]:
+        """The indices of the next element."""
+        return tuple(map(int, np.unravel_index(self.index, (len(self.base) + 1, *self.base.shape[1:]))))
+
+    def copy(self) -> Array:
+        """Return all elements as a local array with one axis."""
+        return np.ravel(self.base._read())
 
 
 def _apply_mode(indices: Any, length: int, mode: str) -> Any:

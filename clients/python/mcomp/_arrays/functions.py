@@ -11,15 +11,17 @@ import numpy as np
 from .assign import assign_ufunc
 from .atomic import update_at
 from .base import ArrayBase, run_blocking
+from .compat import is_called_by_xarray
 from .flat import Flat, put, take
-from .libraries import is_called_by_xarray
 from .reductions import ASSOCIATIVE, REDUCTIONS, bind_options, reduce
 from .strided import Array, Strided, as_tuple
 from .views import VIEW_FUNCTIONS, VIEW_METHODS, create_stand_in, derive_view
 
 # These change their first argument.
-MUTATING_FUNCTIONS = frozenset("copyto fill_diagonal place put put_along_axis putmask".split())
+MUTATING_FUNCTIONS = frozenset("assign_fields_by_name copyto fill_diagonal place put put_along_axis putmask".split())
 MUTATING_METHODS = frozenset("itemset partition setfield sort".split())
+# These may leave elements of their output alone, as does any call with `where`.
+PARTIAL_WRITERS = MUTATING_FUNCTIONS | {"itemset", "nan_to_num", "recursive_fill_fields", "setfield"}
 # These need only the shape and type of their first argument.
 METADATA_FUNCTIONS = frozenset(
     "can_cast common_type empty_like full_like iscomplexobj isrealobj ndim ones_like result_type shape size zeros_like".split()
@@ -57,15 +59,37 @@ class _Copies:
         return result
 
 
+def write_changes(array: Any, old: Array, new: Array) -> None:
+    """Writes the elements, or fields of records, that differ between two copies of the array."""
+    if array.dtype.names:
+        for name in array.dtype.names:
+            write_changes(array._view(name), old[name], new[name])
+        return
+    raw = f"{'u' if array.itemsize in (1, 2, 4, 8) else 'V'}{array.itemsize}"  # NaN must equal itself
+    mask = old.view(raw) != new.view(raw)
+    if mask.all():
+        array[...] = new
+    elif mask.any():
+        array._indivisible()[mask] = new[mask]
+
+
 def _call_on_copies(function: Any, arguments: tuple[Any, ...], named: dict[str, Any], outputs: Any) -> Any:
     """Calls the function on copies of all grid arrays, and writes back those among `outputs`."""
     copies = _Copies()
     changed: list[Any] = [item for item in as_tuple(outputs) if isinstance(item, ArrayBase)]
     for array in changed:
         array._check_writable()
-    result = function(*copies.substitute(arguments), **{name: copies.substitute(item) for name, item in named.items()})
-    for array in changed:
-        array[...] = copies.substitute(array)
+    arguments, named = copies.substitute(arguments), {name: copies.substitute(item) for name, item in named.items()}
+    is_partial = named.get("where", True) is not True or function.__name__ in PARTIAL_WRITERS
+    originals = [copies.substitute(array).copy() if is_partial else None for array in changed]
+    if not copies.pairs:  # the arrays are in another kind of sequence, so NumPy would dispatch to them again
+        function = getattr(function, "__wrapped__", function)
+    result = function(*arguments, **named)
+    for array, original in zip(changed, originals):
+        if original is None:
+            array[...] = copies.substitute(array)
+        else:
+            write_changes(array, original, copies.substitute(array))
     return copies.restore(result, changed)
 
 
@@ -79,7 +103,7 @@ def find_outputs(function: Any, arguments: tuple[Any, ...], named: dict[str, Any
             return arguments[2]
     if name in MUTATING_FUNCTIONS or (name == "nan_to_num" and not bound.get("copy", True)):
         return arguments[:1] or tuple(named.get(key) for key in FIRST_NAMES)
-    return bound.get("out")
+    return bound.get("out", bound.get("output"))
 
 
 def _gives_view(array: ArrayBase, operation: Any) -> bool:
@@ -101,7 +125,7 @@ def _call_for_view(name: str, function: Any, array: Any, arguments: tuple[Any, .
             for item in found if isinstance(found, (list, tuple)) else (found,):
                 item.setflags(write=False)  # a write would be lost
         return found
-    view = derive_view(array._guarded(), operation, name)
+    view = derive_view(array, operation, name)
     if view is None and name == "view":  # as a subclass of ndarray
         return _call_on_copies(function, (array, *arguments), named, ())
     return function(_read_for_order(array, arguments, named), *arguments, **named) if view is None else view

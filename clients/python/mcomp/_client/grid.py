@@ -24,7 +24,7 @@ from .._conn.line_locks import HOLD_MAX_S, LineLockRequest, LineLocks
 from .._data import calls
 from .._data import growth
 from .._data import locks
-from .._data import record_types, region_requests
+from .._data import own_writes, record_types, region_requests
 from .._data import regions as named
 from .._data.calls import Call, Data, Swap
 from .._data.locks import Lock, LockState, check_options
@@ -629,6 +629,8 @@ class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
                 if turn is not None and not turn.over:
                     turn.over = True  # in nobody's way any more, even if the next line is interrupted
                     self._turns.leave(turn)
+                if own_writes.recent and call.changed:
+                    own_writes.record(call.changed)
         return call.value(op)
 
 

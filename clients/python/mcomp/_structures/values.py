@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import importlib
 import json
+from contextvars import ContextVar
 from types import ModuleType
 from typing import Any, Callable, Protocol
 
@@ -22,6 +23,7 @@ TAGS = {"data": b"\x0a", "text": b"\x12", "json": b"\x2a"}  # protobuf tags of a
 DATA_TAG, TEXT_TAG = TAGS["data"][0], TAGS["text"][0]
 COPIED_BYTES_MAX = 32768  # copying a longer value into each enclosing message costs more than a Rope
 Value = wire.MESSAGES["mcomp.v1.Value"]
+is_serializing = ContextVar("is_serializing", default=False)  # true while a serializer converts a value to be stored
 _dump_json = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), allow_nan=False).encode
 
 
@@ -150,7 +152,11 @@ class Codec:
 
     def dump(self, value: Any) -> Any:
         """Applies the serializer and the strict checks to an argument of the function encode()."""
-        stored = value if self.serializer is None else self.serializer.dumps(value)
+        token = is_serializing.set(True)
+        try:
+            stored = value if self.serializer is None else self.serializer.dumps(value)
+        finally:
+            is_serializing.reset(token)
         if self.strict:
             _check_structure(stored)
         return stored

@@ -1,0 +1,198 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Writes to arrays arrive or cause a warning, touch only their elements, and are seen by the program that made them."""
+
+from __future__ import annotations
+
+import collections
+import copy
+import itertools
+import pickle
+import unittest
+import warnings
+from typing import Any
+from unittest import mock
+
+import support  # noqa: F401
+from lib import grid as real
+from lib.waiting import PATIENCE_S
+
+import numpy as np
+from numpy.lib import recfunctions
+
+import mcomp
+from mcomp._arrays.base import ArrayBase
+
+BODY = np.dtype([("at", "f8", 3), ("mass", "f8"), ("tag", [("id", "i4"), ("kind", "u1")])], align=True)
+
+
+class Writes(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls) -> None:
+        servers = cls.enterClassContext(real.Grid(nodes=1, segment_size="16MiB"))
+        cls.grid = cls.enterClassContext(mcomp.Grid(servers.config, timeout=PATIENCE_S))
+        cls.numbers = itertools.count()
+
+    def share(self, local: Any, views: bool = True) -> Any:
+        region = self.grid.create_region(f"a{next(self.numbers)}", shape=local.shape, dtype=local.dtype)
+        region.write(0, local)
+        return region.array(views=views)
+
+    def assert_like_numpy(self, local: Any, *programs: str, **names: Any) -> None:
+        """Compares the array `a` and the result `x` of each program, which must not warn."""
+        for program in programs:
+            with self.subTest(program), warnings.catch_warnings(record=True, action="always") as caught:
+                found, expected = ({"np": np, "x": 0, "a": a, **names} for a in (self.share(local), local.copy()))
+                for scope in found, expected:
+                    exec(program, scope)
+                np.testing.assert_array_equal(found["a"].read(), expected["a"])
+                np.testing.assert_array_equal(found.pop("x"), expected["x"])
+                self.assertEqual([str(one.message) for one in caught], [])
+
+    def test_other_elements_keep_concurrent_writes(self) -> None:
+        even, fetch, added = np.arange(3000) % 2 == 0, ArrayBase._fetch, []
+
+        async def fetch_and_interfere(array: Any, out: Any = None) -> Any:
+            found = await fetch(array, out)
+            added.append(array.region.fetch_add(8, 1))
+            return found
+
+        programs = (
+            "np.add(a, 1, out=a, where=even)",
+            "np.divmod(3, 2, out=(a, np.empty_like(a)), where=even)",
+            "np.clip(a, 1, 1, out=a, where=even)",
+            "np.putmask(a, even, 1)",
+            "np.place(a, even, 1)",
+            "np.copyto(a, 1, where=even)",
+            "np.put(a, even.nonzero(), 1)",
+            "np.put_along_axis(a, even.nonzero()[0], 1, 0)",
+            "with a.edit() as local: local[even] = 1",
+        )
+        for program, views, block_size in itertools.product(programs, (True, False), (1000, 10000)):
+            with self.subTest(program, views=views, block_size=block_size):
+                array, expected = self.share(np.zeros(3000, "i8"), views), even.astype("i8")
+                added.clear()
+                with mock.patch.multiple(ArrayBase, _fetch=fetch_and_interfere, _block_size=block_size):
+                    exec(program, {"np": np, "a": array, "even": even})
+                expected[1] = len(added)
+                np.testing.assert_array_equal(array.read(), expected)
+
+    def test_loops_see_own_writes(self) -> None:
+        self.assert_like_numpy(
+            np.ones((3, 20), "i8"),
+            "for i, v in enumerate(a[0, :-1]): a[0, i + 1] += v",
+            "for i, v in enumerate(a[0, ::-1]): a[0, :19 - i] += v",
+            "for i, v in enumerate(a.T.flat): a.T.flat[(i + 1) % 60] += v",
+            "for v in a[:, 0]: np.add.at(a, 2, v)",
+            "for v in a[:2, 0]:\n a[1] += v\n for i in range(70): a[2, 5] = i",
+            "f = a.flat; x = [(*f.coords, f.index) for _ in f]",
+        )
+        array = self.share(np.ones(4, "i8"))
+        self.assertEqual([(value, array.region.fetch_add(24, 1))[0] for value in array], [1, 1, 1, 4])
+
+    def test_writes_behind_a_loop_cause_no_reads(self) -> None:
+        array = self.share(np.zeros(100, BODY))
+        before = self.grid.status(0).read.count
+        for record in array:
+            record["mass"] = record["mass"] + 1
+            self.assertEqual(record["mass"], 1)
+        self.assertLess(self.grid.status(0).read.count, before + 10)
+
+    def test_records_see_own_writes(self) -> None:
+        self.assert_like_numpy(
+            np.zeros(3, BODY),
+            "r = a[1]; r['at'][0] = 7; r['tag']['id'] = 3; a[1] = a[2] = r",
+            "r = a[1]; a['mass'] = 2; r['mass'] = r['mass'] + 1",
+            "r = a[1]; a[1]['mass'] = 2; x = r.item()[1]",
+            "r = a[1]; a['mass'] = 2; a[0] = r.copy()",
+            "for r in a:\n for s in a: s['mass'] = s['mass'] + r['mass'] + 1",
+            "fields.assign_fields_by_name(a, np.ones(3, a.dtype))",
+            "fields.recursive_fill_fields(np.ones(2, a.dtype), a)",
+            "a['mass'][0] = 1; x = a[1:] == a[:-1], a[1:] != a[0]",
+            fields=recfunctions,
+        )
+
+    def test_overwritten_records_warn(self) -> None:
+        array = self.share(np.array([(1, 1), (2, 2)], "i4,i4"))
+        first = array[0]
+        with self.assertWarnsRegex(RuntimeWarning, "earlier values"):
+            array[0], array[1] = array[1], array[0]
+        self.assertEqual(array.tolist(), [(2, 2), (1, 1)])
+        with self.assertWarnsRegex(RuntimeWarning, "new values"):
+            self.assertEqual(first["f0"], 2)
+
+    def test_operands_of_other_libraries(self) -> None:
+        import pandas
+
+        self.assert_like_numpy(
+            np.arange(4).astype("M8[ns]"),
+            "x = a > time",
+            "x = time <= a",
+            "x = np.stack(deque([a, a]))",
+            "x = np.concatenate(deque([a[:2], a[:2]]), out=a)",
+            time=pandas.Timestamp(2),
+            deque=collections.deque,
+        )
+
+    def test_lost_writes_warn(self) -> None:
+        names = {"np": np, "copy": copy, "stored": self.grid.dict("stored", serializer=pickle)}
+        for length, (program, advice) in itertools.product(
+            (4, 100_000),
+            (
+                ("np.asarray(a)[1:].fill(0)", "edit"),
+                ("np.asarray(a)[::-1].sort()", "edit"),
+                ("copy.copy(a)", "array itself"),
+                ("copy.deepcopy([a])", "array itself"),
+                ("stored['key'] = [a]", "no data"),
+            ),
+        ):
+            with self.subTest(program), warnings.catch_warnings(record=True, action="always") as caught:
+                exec(program, {"a": self.share(np.arange(length, dtype="i4")), **names})
+                self.assertEqual([advice in str(one.message) for one in caught], [True])
+        self.assert_like_numpy(
+            np.ones(4), "x = np.array(a); x += 1", "x = np.asarray(a)", "x = np.asarray(a); x += 1; a[:] = x"
+        )
+
+    def test_pickle_is_no_cache_key(self) -> None:
+        array = self.share(np.ones(4))
+        self.assertNotEqual(pickle.dumps(array), pickle.dumps(array))
+
+    def test_chained_assignment_with_any_key(self) -> None:
+        names = {"a": self.share(np.ones((3, 3)), views=False), "i": 1, "b": {}}
+        for key in "i or 0", "0 if i else 1", "[0, 1, 2]", "[j for j in (0, 1)]":
+            self.assertRaisesRegex(TypeError, "a copy", exec, f"a[0][{key}] = 2", names)
+            exec(f"b[i or 0] = a[0][{key}]; b[0 if i else 1] = a[0]; b[0] = a[0], i or 0", names)
+
+    def test_failed_edit_writes_nothing(self) -> None:
+        array = self.share(np.ones(4))
+        with self.assertRaises(KeyError), array.edit() as local:
+            local[:] = 0
+            raise KeyError
+        self.assertTrue(array.all())
+
+    def test_shuffle(self) -> None:
+        local = np.arange(20).reshape(10, 2)
+        explicit, implicit = self.share(local), self.share(local)
+        explicit.shuffle(1)
+        with warnings.catch_warnings(record=True, action="always") as caught:
+            for _ in map(np.random.default_rng(1).shuffle, [implicit]):
+                self.assertIn("a.shuffle", str(caught[-1].message))
+        np.random.default_rng(1).shuffle(local)
+        self.assertEqual((explicit.tolist(), implicit.tolist()), (local.tolist(),) * 2)
+
+    def test_dask_and_xarray(self) -> None:
+        import xarray
+
+        array = self.share(np.zeros((2, 2)))
+        with mock.patch("mcomp._arrays.compat.warn", side_effect=AssertionError):
+            lazy, chunked, labelled = array.to_dask(), array.to_xarray(chunks=1), array.to_xarray(dims=("x", "y"))
+            labelled.T[0] = 5
+            for local in lazy.compute(), chunked.compute().data, labelled.as_numpy().data:
+                self.assertEqual((type(local), local.tolist()), (np.ndarray, [[5, 0], [5, 0]]))
+        with warnings.catch_warnings(record=True, action="always") as caught:
+            xarray.DataArray(array).T[1] = 6
+        self.assertIn("to_xarray", str([one.message for one in caught]))
+        self.assertEqual(array.tolist(), [[5, 6], [5, 6]])
+
+
+if __name__ == "__main__":
+    unittest.main()
