@@ -57,7 +57,7 @@ def checksums() -> Callable[..., int]:
     try:
         import crc32c
     except ImportError as error:
-        raise ImportError("snapshot files need the package crc32c: pip install 'mcomp[snapshot]', or apt-get install python3-crc32c") from error
+        raise ImportError("snapshot files need the package crc32c: pip install crc32c zstandard, or apt-get install python3-crc32c") from error
     found: Callable[..., int] = crc32c.crc32c
     return found
 
@@ -244,7 +244,7 @@ class Snapshot:
         try:
             import zstandard
         except ImportError as error:
-            raise ImportError("this snapshot is compressed, which needs the package zstandard: pip install 'mcomp[snapshot]', or apt-get install "
+            raise ImportError("this snapshot is compressed, which needs the package zstandard: pip install crc32c zstandard, or apt-get install "
                               "python3-zstandard") from error
         self._need(chunk.compression == COMPRESSION_ZSTD and self._crc32c(chunk.data) == chunk.data_crc32c, "chunk", f"{where}, is damaged")
         try:

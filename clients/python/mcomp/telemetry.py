@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""OpenTelemetry traces and metrics. Requires the package opentelemetry-api: pip install 'mcomp[otel]'.
+"""OpenTelemetry traces and metrics. Requires the package opentelemetry-api: pip install opentelemetry-api.
 
 mcomp.hooks.append(mcomp.telemetry.OpenTelemetry())  # applies to all grids created afterwards
 """
@@ -24,7 +24,7 @@ class OpenTelemetry(Hook):
         try:
             from opentelemetry import metrics, trace
         except ImportError as error:
-            raise ImportError("this needs the package opentelemetry-api: pip install 'mcomp[otel]'") from error
+            raise ImportError("this needs the package opentelemetry-api: pip install opentelemetry-api") from error
         self._trace = trace
         self._tracer = trace.get_tracer("mcomp", VERSION, tracer_provider)
         meter = metrics.get_meter("mcomp", VERSION, meter_provider)

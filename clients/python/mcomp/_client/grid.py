@@ -18,7 +18,7 @@ from .._base.diagnostics import Diagnosis, OperationStats, WriteMap
 from .._base.hooks import Hook, HookScope
 from .._base.portable import large_temp_directory
 from .._base.status import NodeStatus, PreparedTransaction
-from .._base.units import Duration, Size, to_bytes, to_seconds
+from .._base.units import Duration, Size, to_bytes, to_seconds, warn_unless_integer
 from .._base.url import File, Url, is_url
 from .._conn.line_locks import HOLD_MAX_S, LineLockRequest, LineLocks
 from .._data import calls
@@ -104,6 +104,7 @@ class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
                  max_sessions: int = SESSIONS_MAX, client_name: str | None = None, ca: File = None, cert: File = None, key: File = None,
                  same_memory: bool = False, retry_writes: bool = False, hooks: Iterable[Hook] = (), strict_values: bool = False,
                  wait: Duration | None = None, protect_structures: bool = True) -> None:
+        warn_unless_integer(max_sessions, "max_sessions")
         if max_sessions < 1:
             raise InvalidArgument(f"max_sessions {max_sessions} is less than 1")
         self._options = Options(config, timeout, connect_timeout, client_name, (ca, cert, key), same_memory, retry_writes, hooks, strict_values, wait,
@@ -450,7 +451,7 @@ class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
         self._begin()
 
     def __del__(self) -> None:
-        if "_idle" in vars(self):  # else it was never made
+        if "_turns" in vars(self):  # else it was never made
             self.close()
 
     def close(self) -> None:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Union
 
 from .._base.hooks import NULL_SCOPE, Hook, NullScope, HookScope, hooks, report_warning
 from .._base.portable import call_after_fork
-from .._base.units import Duration, to_seconds
+from .._base.units import Duration, to_seconds, warn_unless_flags
 from .._base.url import Files, find_url
 from .._conn.endpoints import NodeHello
 from .._conn.engine import Engine, Watcher
@@ -61,6 +61,9 @@ class Options:
         wait: Duration | None = None,
         protect_structures: bool = True,
     ) -> None:
+        warn_unless_flags(same_memory=same_memory, retry_writes=retry_writes, strict_values=strict_values)
+        if client_name and not isinstance(client_name, str):
+            raise TypeError(f"client_name is a str, not {type(client_name).__name__}")
         url = find_url(config)
         if url is not None:
             from .discover import fetch_config

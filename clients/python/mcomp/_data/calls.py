@@ -12,7 +12,7 @@ from .._base import diagnostics as look
 from .._base import wire
 from .._base.diagnostics import Diagnosis, OperationStats, WriteMap
 from .._base.status import NodeStatus, PreparedTransaction
-from .._base.units import Duration, to_seconds
+from .._base.units import Duration, to_seconds, warn_unless_integer
 from .._conn.ops import NO_EPOCHS, Epochs, MultiOp, NodeOp, Op, Question, RangeOp
 from .._txn.plan import ADD, COMPARE, READ, WRITE, AddPlan, Item, Plan, check_range, check_word, find_overlap
 from .._txn.transact import Run
@@ -179,6 +179,7 @@ class Swap(NamedTuple):
 def run_plan(plan: Plan, value: Callable[[Op], T], attempts: int = 0, need_found: bool = False) -> Call[T]:
     """A transaction. The last two are those of Run."""
     if attempts:
+        warn_unless_integer(attempts, "attempts")
         plan.attempts_max = attempts
     return Call(plan.changed, lambda engine, timeout: Run(engine, timeout, plan, attempts, need_found).begin(), value, None, plan)
 
@@ -340,7 +341,7 @@ NAMES = {wire.STATUS: "status", wire.NEW_REGION_EPOCH: "new_region_epoch", wire.
 
 def _ask(config: Config, node: int, kind: int, value: Callable[[Any], T], wanted: dict[str, int] | None = None,
          check: Callable[[Any], bool] = lambda _: True) -> Call[T]:
-    if not 0 <= node < len(config._listed):
+    if not 0 <= node < len(config._listed) or node % 1:
         raise OutOfRange(f"there is no node {node}; the last one is {len(config._listed) - 1}")
     return Call((), lambda engine, timeout: NodeOp(engine, timeout, node, kind, wanted or {}, check).begin(), value).named(NAMES[kind])
 

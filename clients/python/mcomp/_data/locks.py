@@ -15,7 +15,7 @@ from .._base.hooks import warn_once
 from .._base.portable import boot_time as now
 from .._base.portable import call_after_fork
 from .._base.threads import current_task, unpatched
-from .._base.units import Duration, to_seconds
+from .._base.units import Duration, to_seconds, warn_unless_flags
 from .._conn.ops import NodeOp
 from .._txn.plan import check_word
 from ..config import Config, _size
@@ -72,6 +72,7 @@ class Ticket:
         lease: float | None,
         lost: Callable[[Lock], None] | None,
     ) -> None:
+        warn_unless_flags(shared=shared)
         self.address, self.place = _split_target(config, target)
         self.shared, self.wait, self.name, self.lease, self.lost = bool(shared), wait, name, lease, lost
         self.begun = now()  # when the lock was requested, so that waiters keep their order across a server restart
@@ -289,7 +290,9 @@ def check_options(name: str | None, lease: float | None, wait: object, lost: obj
     """Raises TypeError or InvalidArgument for an invalid holder name or lease. Warns of options that have no effect."""
     if wait and wait is not True:
         warn_once("wait= of a lock is True or False, and does not limit the wait: use timeout=")
-    if lost is not None and (not callable(lost) or inspect.iscoroutinefunction(lost)):
+    if lost is not None and (
+        not callable(lost) or inspect.iscoroutinefunction(lost) or inspect.isgeneratorfunction(lost)
+    ):
         warn_once("lost= of a lock will never run: pass a plain function, which is called in another thread")
     if not isinstance(name, (str, type(None))):
         raise TypeError(f"the name of a lock's holder is a str, not {type(name).__name__}")
@@ -312,6 +315,8 @@ def check_lock(config: Config, address: int) -> int:
 def resolve_address(options: Options, target: str | int) -> named.Steps[int]:
     """Resolves an address, a name or NAME+OFFSET to the address of a lock. Creates the region if it does not exist."""
     config = options.config
+    if isinstance(target, bool):
+        warn_once("a bool as the place of a lock counts as an address: pass the name of the lock")
     if not isinstance(target, str):
         return check_lock(config, operator.index(target))
     name, plus, text = target.partition("+")

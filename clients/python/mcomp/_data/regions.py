@@ -18,6 +18,7 @@ import warnings
 from collections.abc import Awaitable, Generator, Sequence
 from typing import Any, Callable, NamedTuple, TypeVar
 
+from .._base.units import warn_unless_integer
 from ..config import NODES_MAX, Config
 from .calls import Call, Items, new_region_epoch, read, write_map
 from .growth import refresh_nodes
@@ -792,11 +793,17 @@ def region_spec(
 ) -> RegionInfo:
     """Validates the arguments of create_region(), and returns them as a RegionInfo. Raises InvalidArgument."""
     name = check_name(name)
+    for what, number in ("length", length), ("node", node), ("at", at):
+        if isinstance(number, float) and not number.is_integer():
+            raise InvalidArgument(f"{what}={number} is not a whole number")
     kind: str | None = None
     sizes: tuple[int, ...] = ()
     if dtype is not None or shape is not None:
         kind = dtype if isinstance(dtype, str) and element_size(dtype) else _type_string(dtype)
-        sizes = (shape,) if isinstance(shape, int) else tuple(int(one) for one in shape or ())
+        given = (shape,) if isinstance(shape, int) else tuple(shape or ())
+        for one in given:
+            warn_unless_integer(one, "each length in shape")
+        sizes = tuple(map(int, given))
         taken = element_size(kind) * math.prod(sizes)
         if len(sizes) > DIMENSIONS_MAX or any(one < 1 for one in sizes) or length not in (None, taken):
             raise InvalidArgument(

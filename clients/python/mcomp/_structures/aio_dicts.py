@@ -7,7 +7,6 @@ from collections.abc import AsyncIterator, Awaitable, Iterable
 from typing import Any, Callable
 
 from .._base.units import Duration, Size
-from .._data.regions import Steps
 from . import batches
 from .batches import Pairs
 from .dict_ops import MISSING, Allowance, DictOps, Entry, Modification, ScanRange
@@ -19,17 +18,15 @@ class AsyncDictionary:
 
     def __init__(self, grid: Any, entries: DictOps) -> None:
         self._grid, self._entries = grid, entries
-
-    async def _run(self, steps: Steps[Any]) -> Any:
-        return await self._grid._steps_within(steps, None)
+        self._order = entries.create_call_order()
 
     async def get(self, key: Any, default: Any = None) -> Any:
         """Like :meth:`mcomp.Dictionary.get`."""
-        return await self._run(self._entries.get(key, default))
+        return await self._order.run(self._entries.get(key, default), key, "read")
 
     async def entry(self, key: Any) -> Entry | None:
         """Like :meth:`mcomp.Dictionary.entry`."""
-        found: Entry | None = await self._run(self._entries.entry(key))
+        found: Entry | None = await self._order.run(self._entries.entry(key), key, "read")
         return found
 
     async def put(
@@ -44,9 +41,7 @@ class AsyncDictionary:
         keep_expiry: bool = False,
     ) -> bool:
         """Like :meth:`mcomp.Dictionary.put`."""
-        found: bool = await self._run(
-            self._entries.put(key, value, expire, if_absent, if_present, if_version, keep_expiry)
-        )
+        found: bool = await self._order.run(self._entries.put(key, value, expire, if_absent, if_present, if_version, keep_expiry), key)
         return found
 
     async def modify(
@@ -60,71 +55,69 @@ class AsyncDictionary:
             while seconds := lock.wait_seconds():
                 await asyncio.wait([granted], timeout=seconds)
             while True:
-                value = function(await self._run(change.read()))
+                value = function(await self._order.run(change.read(), key, "read"))
                 if isinstance(value, Awaitable):
                     value = await value
-                if await self._run(change.write(value)):
+                if await self._order.run(change.write(value), key):
                     return value
                 await asyncio.sleep(change.retry_pause())
 
     async def get_many(self, keys: Iterable[Any], *, timeout: Duration | None = None) -> dict[Any, Any]:
         """Like :meth:`mcomp.Dictionary.get_many`."""
-        run = self._grid._steps if timeout is None else self._grid._steps_within
-        found: dict[Any, Any] = await run(batches.get_many(self._entries, keys), timeout)
-        return found
+        names = batches.list_keys(keys)
+        return await self._order.run_batch(batches.get_many(self._entries, names), names, "read", timeout)
 
     async def put_many(self, items: Pairs, *, expire: Duration | None = None, timeout: Duration | None = None) -> None:
         """Like :meth:`mcomp.Dictionary.put_many`."""
-        run = self._grid._steps if timeout is None else self._grid._steps_within
-        await run(batches.put_many(self._entries, items, expire), timeout)
+        unique = batches.collect_items(items)
+        await self._order.run_batch(batches.put_many(self._entries, unique, expire), unique, "write", timeout)
 
     async def delete_many(self, keys: Iterable[Any], *, timeout: Duration | None = None) -> int:
         """Like :meth:`mcomp.Dictionary.delete_many`."""
-        run = self._grid._steps if timeout is None else self._grid._steps_within
-        found: int = await run(batches.remove_many(self._entries, keys), timeout)
-        return found
+        names = batches.list_keys(keys)
+        return await self._order.run_batch(batches.remove_many(self._entries, names), names, "write", timeout)
 
     async def add(self, key: Any, delta: float = 1, *, expire: Duration | None = None, if_present: bool = False) -> Any:
         """Like :meth:`mcomp.Dictionary.add`."""
-        return await self._run(self._entries.add(key, delta, expire, if_present))
+        return await self._order.run(self._entries.add(key, delta, expire, if_present), key, "add")
 
     async def ttl(self, key: Any) -> float | None:
         """Like :meth:`mcomp.Dictionary.ttl`."""
-        found: float | None = await self._run(self._entries.ttl(key))
+        found: float | None = await self._order.run(self._entries.ttl(key), key, "read")
         return found
 
     async def persist(self, key: Any) -> bool:
         """Like :meth:`mcomp.Dictionary.persist`."""
-        found: bool = await self._run(self._entries.persist(key))
+        found: bool = await self._order.run(self._entries.persist(key), key)
         return found
 
     async def renew(self, key: Any, expire: Duration | None = None) -> Any:
         """Like :meth:`mcomp.Dictionary.renew`."""
-        return await self._run(self._entries.renew(key, expire))
+        return await self._order.run(self._entries.renew(key, expire), key)
 
     async def setdefault(self, key: Any, default: Any = None) -> Any:
         """Like :meth:`mcomp.Dictionary.setdefault`."""
-        return await self._run(self._entries.set_default(key, default))
+        return await self._order.run(self._entries.set_default(key, default), key)
 
     async def pop(self, key: Any, default: Any = MISSING) -> Any:
         """Like :meth:`mcomp.Dictionary.pop`."""
-        return await self._run(self._entries.pop(key, default))
+        return await self._order.run(self._entries.pop(key, default), key)
 
     async def delete(self, key: Any, *, if_version: int | None = None) -> bool:
         """Like :meth:`mcomp.Dictionary.delete`."""
-        found: bool = await self._run(self._entries.remove(key, if_version))
+        found: bool = await self._order.run(self._entries.remove(key, if_version), key)
         return found
 
     remove = delete
 
     async def count(self) -> int:
         """Return the number of entries, excluding expired ones."""
-        found: int = (await self._run(self._entries.read_state())).entries
+        found: int = (await self._grid._steps_within(self._entries.read_state(), None)).entries
         return found
 
     async def clear(self) -> None:
         """Like :meth:`mcomp.Dictionary.clear`."""
-        await self._grid._steps(self._entries.clear(), None)
+        await self._order.run_batch(self._entries.clear())
 
     def items(self) -> AsyncIterator[tuple[Any, Any]]:
         """Like :meth:`mcomp.Dictionary.items`, for ``async for``."""
@@ -134,7 +127,7 @@ class AsyncDictionary:
         """Like :meth:`mcomp.Dictionary.scan`, for ``async for``."""
         pending, stored_prefix = [ScanRange()], self._entries.encode_prefix(prefix)
         while pending:
-            for one in await self._run(self._entries.scan_page(pending, keys_only, stored_prefix)):
+            for one in await self._grid._steps_within(self._entries.scan_page(pending, keys_only, stored_prefix), None):
                 yield one[0] if keys_only else one
 
 

@@ -154,24 +154,23 @@ class AsyncQueue:
 
     def __init__(self, grid: Any, steps: QueueOps) -> None:
         self._grid: Grid = grid
-        self._steps = steps
+        self._steps, self._order = steps, steps.create_call_order()
 
     def __repr__(self) -> str:
         return f"<mcomp.aio.AsyncQueue {self._steps.name}>"
 
     async def put(self, value: Any, *, delay: Duration = 0, key: Key | None = None) -> int:
         """Like :meth:`mcomp.Queue.put`."""
-        return (await self._grid._steps_within(self._steps.put(value, delay, key), None))[0]
+        return int((await self._order.append(*self._steps.put_step(value, delay, key))).number)
 
     async def put_unique(self, key: Key, value: Any, *, delay: Duration = 0) -> tuple[int, bool]:
         """Like :meth:`mcomp.Queue.put_unique`."""
-        return await self._grid._steps_within(self._steps.put(value, delay, encode_key(key)), None)
+        found = await self._order.append(*self._steps.put_step(value, delay, encode_key(key)))
+        return found.number, not found.found
 
     async def put_periodic(self, key: Key, value: Any, every: Duration) -> tuple[bool, float]:
         """Like :meth:`mcomp.Queue.put_periodic`."""
-        return await self._grid._steps_within(
-            self._steps.put_periodic(self._steps.periodic_fields(key, value, every)), None
-        )
+        return await self._order.run(self._steps.put_periodic(self._steps.periodic_fields(key, value, every)))
 
     def schedule(self, key: Key, value: Any, every: Duration) -> AsyncSchedule:
         """Like :meth:`mcomp.Queue.schedule`, with a task of the running event loop. Not a coroutine."""
@@ -179,12 +178,12 @@ class AsyncQueue:
 
     async def get(self, job: int | Key) -> AsyncJob | None:
         """Like :meth:`mcomp.Queue.get`."""
-        found = await self._grid._steps_within(self._steps.get(job), None)
+        found = await self._order.run(self._steps.get(job), mode="read")
         return None if found is None else AsyncJob(self._grid, self._steps, found)
 
     async def cancel(self, job: int | Key) -> bool:
         """Like :meth:`mcomp.Queue.cancel`."""
-        return await self._grid._steps_within(self._steps.cancel(job), None)
+        return await self._order.run(self._steps.cancel(job))
 
     async def take(self, wait: Duration = 0) -> AsyncJob | None:
         """Like :meth:`mcomp.Queue.take`. If the call is cancelled, a job that arrives for it is returned, and the

@@ -13,6 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Union, cast
 
 from .._base import wire
+from .._base.hooks import warn_once
 from .._base.units import Duration
 from .._conn.ops import Op, Piece, PlainOp, Question
 from .._data.calls import Call, result
@@ -230,14 +231,15 @@ def pack_items(keys: list[bytes], values: Iterable[Any]) -> list[wire.Packed]:
     return fields
 
 
-def _list_keys(keys: Iterable[Any]) -> list[Any]:
+def list_keys(keys: Iterable[Any]) -> list[Any]:
+    """Returns the keys of a batch. Raises TypeError for a single key."""
     if isinstance(keys, (str, bytes)):
         raise TypeError(f"{keys!r} is a single key: pass a list of keys")
     return list(keys)
 
 
 def _encode_keys(entries: DictOps, names: Iterable[Any]) -> list[bytes]:
-    """Like DictOps.key() for each, but faster for valid text keys. `names` is not empty, and may be iterated twice."""
+    """Like DictOps.key() for each, but faster for valid text keys. `names` may be iterated twice."""
     if entries.keys is str:
         try:
             keys = list(map(str.encode, names))
@@ -250,7 +252,7 @@ def _encode_keys(entries: DictOps, names: Iterable[Any]) -> list[bytes]:
 
 def get_many(entries: DictOps, keys: Iterable[Any]) -> Steps[dict[Any, Any]]:
     """Returns the keys that exist with their values, in the given order."""
-    names = _list_keys(keys)
+    names = list_keys(keys)
     if not names:
         return {}
     batch, layout = _GetBatch(entries, names), entries.layout
@@ -268,17 +270,24 @@ def _copy_buffer(value: Any) -> Any:
     return value.tobytes() if type(value) is memoryview and value.format == "B" and value.ndim == 1 else value
 
 
-def put_many(entries: DictOps, items: Pairs, expire: Duration | None) -> Steps[None]:
-    """Stores the items, after validating all of them."""
-    expire_ms, codec = entries.resolve_expiry(expire), entries.codec
+def collect_items(items: Pairs) -> dict[Any, Any]:
+    """Returns the last value of each key, so that the order of the requests does not matter."""
     if isinstance(items, Iterator):  # it may refill one buffer for all values
-        items = ((key, _copy_buffer(value)) for key, value in items)
-    unique = dict(items)  # keeps the last value of each key, so the order of the requests does not matter
-    if not unique:
-        return
+        return {key: _copy_buffer(value) for key, value in items}
+    if isinstance(items, (list, tuple, set)) and isinstance(next(iter(items), None), (str, dict)):
+        warn_once("put_many() splits each str or dict in a list into a key and a value: pass a mapping, or pairs")
+    return dict(items)
+
+
+def put_many(entries: DictOps, unique: dict[Any, Any], expire: Duration | None) -> Steps[None]:
+    """Validates and encodes all items now, and returns the steps that store them."""
+    expire_ms, codec = entries.resolve_expiry(expire), entries.codec
     keys = _encode_keys(entries, unique)
     fields = pack_items(keys, unique.values() if codec.is_plain else map(codec.dump, unique.values()))
-    suffix = b"\x18" + wire.varint(expire_ms) if expire_ms else b""
+    return _put_fields(entries, keys, fields, b"\x18" + wire.varint(expire_ms) if expire_ms else b"")
+
+
+def _put_fields(entries: DictOps, keys: list[bytes], fields: list[wire.Packed], suffix: bytes) -> Steps[None]:
     if wire.Rope in set(map(type, fields)):
         long_items = {key: field for key, field in zip(keys, fields) if isinstance(field, wire.Rope)}
         yield from put_long_items(entries, long_items, suffix)
@@ -290,7 +299,7 @@ def put_many(entries: DictOps, items: Pairs, expire: Duration | None) -> Steps[N
 
 def remove_many(entries: DictOps, keys: Iterable[Any]) -> Steps[int]:
     """Removes the keys, and returns how many existed."""
-    names = _list_keys(keys)
+    names = list_keys(keys)
     if not names:
         return 0
     stored = _encode_keys(entries, names)

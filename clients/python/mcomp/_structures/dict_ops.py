@@ -8,6 +8,7 @@ Operations are generators of calls, so that the blocking and the asyncio interfa
 from __future__ import annotations
 
 import copy
+import math
 import numbers
 import random
 import time
@@ -15,7 +16,8 @@ import zlib
 from typing import Any, Callable, NamedTuple
 
 from .._base import wire
-from .._base.units import Duration, Size
+from .._base.hooks import warn_once
+from .._base.units import Duration, Size, warn_unless_flags, warn_unless_integer
 from .._data.calls import result, run_plan
 from .._data.regions import DICT_PREFIX, Steps, stored_name
 from .._data.retries import NO_RETRIES
@@ -56,7 +58,10 @@ def check_version(version: int) -> int:
 
 def put_condition(if_absent: bool, if_present: bool, if_version: int | None) -> dict[str, int]:
     """Returns the field of a DictPut that holds its condition, if it has one."""
+    warn_unless_flags(if_absent=if_absent, if_present=if_present)
     if if_version is None:
+        if if_absent and if_present:
+            warn_once("if_absent is ignored when if_present is set: pass only one of them")
         return {"if_present": True} if if_present else {"if_absent": True} if if_absent else {}
     if if_absent or if_present:
         raise InvalidArgument("if_version cannot be combined with if_absent or if_present")
@@ -88,6 +93,8 @@ def encode_delta(delta: float) -> dict[str, Any]:
     value = encode(delta)
     if not value.keys() & {"integer", "real"}:
         raise TypeError(f"{delta!r} is not a number")
+    if not math.isfinite(delta):  # older servers accept it
+        warn_once("add() was given NaN or an infinity, which would destroy a counter: check the number first")
     return value
 
 
@@ -155,6 +162,7 @@ class DictOps(Structure):
     ) -> None:
         if keys not in (str, bytes):
             raise TypeError("keys are str or bytes")
+        warn_unless_integer(nodes, "nodes")
         self.has_node_count = nodes is not None
         self.nodes = 1 if nodes is None or nodes == 1 else parse_node_count(nodes, grid.config.nodes)
         if self.nodes > 1 and len(stored_name(name)) > PARTITIONED_NAME_MAX:
@@ -249,7 +257,7 @@ class DictOps(Structure):
         if_version: int | None = None,
         keep_expiry: bool = False,
     ) -> Steps[bool]:
-        """Stores a value. Returns false if the condition did not hold."""
+        """Encodes a value now, and returns the steps that store it. They return false if the condition did not hold."""
         stored = self.key(key)
         message = pack_put(
             stored,
@@ -259,8 +267,13 @@ class DictOps(Structure):
             if_present,
             if_version,
         )
+        if keep_expiry:
+            warn_unless_flags(keep_expiry=keep_expiry)
+        return self._try_step("dict_put_keep_expiry" if keep_expiry else "dict_put", message, stored)
+
+    def _try_step(self, kind: str, message: wire.Packed, key: bytes) -> Steps[bool]:
         try:
-            yield from self.step("dict_put_keep_expiry" if keep_expiry else "dict_put", message, key=stored)
+            yield from self.step(kind, message, key=key)
         except Refused:
             return False
         return True
@@ -289,7 +302,7 @@ class DictOps(Structure):
             if error.refusal == ABSENT:
                 raise KeyNotFound(key) from None
             if error.refusal == RANGE:
-                raise InvalidArgument(f"the sum at {key!r} does not fit into 64 bits; nothing was changed") from None
+                raise InvalidArgument(f"the sum at {key!r} does not fit into 64 bits, or is not finite; nothing was changed") from None
             hint = (
                 ""
                 if self.codec.serializer is None
@@ -430,7 +443,7 @@ class Modification:
     def __init__(self, entries: DictOps, key: Any, default: Any, expire: Duration | None) -> None:
         entries.resolve_expiry(expire)  # reject it before the application's function runs
         self.entries, self.key, self.default, self.expire = entries, key, default, expire
-        self.version, self.backoff = 0, BACKOFF_FIRST_S
+        self.version, self.backoff, self.is_mutable = 0, BACKOFF_FIRST_S, False
         self.deadline = time.monotonic() + entries.grid._options.timeout
 
     def lock(self, on_grant: Callable[[], object]) -> KeyLock:
@@ -444,10 +457,14 @@ class Modification:
         fails."""
         entry = yield from self.entries.entry(self.key)
         self.version = entry.version if entry else 0
-        return entry.value if entry else copy.deepcopy(self.default)
+        value = entry.value if entry else copy.deepcopy(self.default)
+        self.is_mutable = isinstance(value, (dict, list, set))
+        return value
 
     def write(self, value: Any) -> Steps[bool]:
         """Stores the value unless the key has changed since read()."""
+        if value is None and self.is_mutable:
+            warn_once("the function of modify() returned None, which replaces the value: return the changed value")
         return self.entries.put(
             self.key, value, self.expire, if_version=self.version, keep_expiry=self.version > 0 and self.expire is None
         )

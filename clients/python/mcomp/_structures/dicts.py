@@ -191,7 +191,7 @@ class Dictionary(MutableMapping[Any, Any]):
         grid has ``retry_writes``.
         """
         run = self._grid._steps if timeout is None else self._grid._steps_within
-        run(batches.put_many(self._entries, items, expire), timeout)
+        run(batches.put_many(self._entries, batches.collect_items(items), expire), timeout)
 
     def delete_many(self, keys: Iterable[Any], *, timeout: Duration | None = None) -> int:
         """Remove the keys in batches, and return how many existed. Errors are as for :meth:`put_many`."""

@@ -162,10 +162,11 @@ class AsyncLog:
 
     def __init__(self, grid: Any, events: LogOps) -> None:
         self._grid, self._events = grid, events
+        self._order = events.create_call_order()
 
     async def append(self, value: Any) -> int:
         """Like :meth:`mcomp.Log.append`."""
-        number: int = await self._grid._steps_within(self._events.append(value), None)
+        number: int = (await self._order.append("log_append", {"value": self._events.codec.encode(value)})).number
         return number
 
     async def read(self, after: int = 0, *, wait: Duration | None = None) -> AsyncIterator[LogEntry]:

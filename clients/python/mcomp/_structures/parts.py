@@ -12,7 +12,8 @@ import time
 from typing import TYPE_CHECKING, Any, Callable
 
 from .._base import wire
-from .._base.units import Duration, Size, to_bytes, to_seconds
+from .._base.hooks import warn_once
+from .._base.units import Duration, Size, to_bytes, to_seconds, warn_unless_integer
 from .._data import regions
 from .._data.calls import result, run_plan
 from .._data.regions import Steps
@@ -29,6 +30,7 @@ from .values import Codec, Serializer
 
 if TYPE_CHECKING:
     from ..config import Config
+    from .call_order import CallOrder
 
 SECONDS_MAX = (1 << 42) / 1000  # the nodes' limit for expiry times, periods and delays
 SIZE_MIN = 1000000  # "1MB" is accepted, and rounded up to LENGTH_MIN
@@ -57,6 +59,7 @@ def check_integer(value: int, what: str, maximum: int) -> int:
     """Returns the value. Raises InvalidArgument if it is out of range."""
     if not 0 <= value <= maximum:
         raise InvalidArgument(f"{what} {value} is out of range: use a positive integer up to {maximum}")
+    warn_unless_integer(value, what)
     return value
 
 
@@ -158,6 +161,10 @@ class Structure:
         options: dict[str, Any],
         serializer: Serializer | None = None,
     ) -> None:
+        if not isinstance(name, str):
+            raise TypeError(f"the name of a dictionary, queue or log is a str, not {type(name).__name__}")
+        if not name:
+            warn_once("a dictionary, queue or log has an empty name: check the setting that the name comes from")
         self.region = regions.check_name(prefix + name)
         # options are the fields for OpenPart
         self.grid, self.name, self.options = grid, regions.shown_name(name), options
@@ -170,6 +177,12 @@ class Structure:
         self.layout: Layout | None = None
         # the first hashes of the parts on which a request has failed since they were last opened
         self.suspects: set[int] = set()
+
+    def create_call_order(self) -> CallOrder:
+        """Returns the object through which an asyncio handle runs its calls."""
+        from .call_order import CallOrder  # imported lazily, since asyncio is slow to load
+
+        return CallOrder(self)
 
     def read_state(self) -> Steps[Any]:
         """Returns the structure's current state, with its contents counted."""

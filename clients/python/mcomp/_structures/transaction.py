@@ -66,7 +66,7 @@ REASONS = {
         "type",
         "the value there is not of this type: it must be a number, and only integers up to 2^53 mix with reals",
     ),
-    RANGE: ("range", "the sum does not fit into 64 bits"),
+    RANGE: ("range", "the sum does not fit into 64 bits, or is not finite"),
 }
 
 
