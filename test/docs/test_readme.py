@@ -162,7 +162,7 @@ class Readme(unittest.TestCase):
         with open(self.path("train.py"), "w", encoding="utf-8") as file:
             file.write(blocks("docs/use/arrays.md")[0][1])
         train = f"for _ in {{1..5}}; do {shlex.quote(sys.executable)} train.py 2>>python.log && break; done"  # a snapshot fails if the machine stalls
-        steps = [(train, "True\n"), *session("docs/use/arrays.md", "Types and files")]
+        steps = [(train, "True\n"), *session("docs/use/arrays.md", "Read and write", "Use other libraries", "Types and files")]
         self.check_on_dev_grid([*steps, ("mcomp save --npy experiment - | cmp - embeddings.npy", "")], 4)
 
     @needs_protobuf

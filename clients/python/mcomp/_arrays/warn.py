@@ -12,7 +12,8 @@ import numpy as np
 
 from .strided import Array
 
-SAMPLE_BYTES = 64 << 10  # of a larger copy, only about this much is checked for changes
+CHECKED_BYTES_MAX = 32 << 10  # of a larger copy, only about SAMPLES elements are checked for changes
+SAMPLES = 1000
 LOST_WRITE = (
     "a temporary copy of an mcomp array was changed, and the grid was not: "
     "use `with a.edit() as local` to change the grid, or a.read() for a copy of your own"
@@ -31,7 +32,8 @@ def warn(text: str, category: type[Warning] = RuntimeWarning) -> None:
 def checksum(array: Array) -> int:
     """Returns a checksum of a contiguous array, or of evenly spaced elements of a large one."""
     elements = np.asarray(array).view(f"V{array.itemsize}").ravel("K")
-    return zlib.crc32(elements[:: array.nbytes // SAMPLE_BYTES | 1].tobytes())
+    step = 1 if array.nbytes <= CHECKED_BYTES_MAX else array.size // SAMPLES | 1
+    return zlib.crc32(elements[::step].copy().data)
 
 
 class WatchedCopy(np.ndarray):  # type: ignore[type-arg]

@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Awaitable
 from datetime import date, timedelta
@@ -48,12 +49,12 @@ def to_bytes(size: None, what: str = ...) -> None: ...
 
 
 def to_bytes(size: Size | None, what: str = "size") -> int | None:
-    """Converts a string to bytes, with the units of mcomp.cfg. Returns anything else unchanged. Raises InvalidArgument,
+    """Converts a string to bytes, with the units of mcomp.cfg. Truncates a float, such as 64e6. Raises InvalidArgument,
     which names the argument `what`."""
     if isinstance(size, str):
         return _size(what, size)
     warn_unless_integer(size, what)
-    return size
+    return int(size) if isinstance(size, (bool, float)) and math.isfinite(size) else size
 
 
 def warn_unless_integer(value: Any, what: str) -> None:

@@ -98,6 +98,7 @@ class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
 
     _watches: set[weakref.ref[Watch]]
     _locker: Locker | None
+    _closed: bool
     _pool: Grid | None = None  # if this grid was unpickled from another process, the grid whose connections it uses
 
     def __init__(self, config: ConfigSource = None, *, timeout: Duration | None = None, connect_timeout: Duration | None = None,

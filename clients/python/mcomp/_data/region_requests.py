@@ -39,6 +39,8 @@ class _RegionOp(NodeOp):
 def _send(options: Options, kind: int, fields: dict[str, Any], length: int = 0) -> Steps[Any]:
     """Sends a request for which the directory's node checks or zeroes `length` bytes, and returns its result. Returns
     None if the client must do the work itself."""
+    # raise TypeError here: inside the engine, it would fail all calls in flight
+    wire.Request(**{wire.Request.DESCRIPTOR.fields_by_number[kind].name: fields})
     node, factor = options.config.nodes - 1, 1 + min(length, options.config.total_size) // BYTES_PER_TIMEOUT
     call: Call[Any] = Call(
         (),

@@ -41,7 +41,9 @@ class AsyncDictionary:
         keep_expiry: bool = False,
     ) -> bool:
         """Like :meth:`mcomp.Dictionary.put`."""
-        found: bool = await self._order.run(self._entries.put(key, value, expire, if_absent, if_present, if_version, keep_expiry), key)
+        found: bool = await self._order.run(
+            self._entries.put(key, value, expire, if_absent, if_present, if_version, keep_expiry), key
+        )
         return found
 
     async def modify(

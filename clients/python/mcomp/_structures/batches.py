@@ -25,7 +25,7 @@ from .layout import Layout, PartLocation
 from .long_puts import get_max_message, name_key, pack_put, put_long_items
 from .requests import REQUEST_NAMES, explain_old_server
 from .stored_values import parse_values
-from .values import DATA_TAG, TEXT_TAG, VALUE_BYTES_MAX, Value, decode, pack
+from .values import DATA_TAG, SHORT_BYTES_MAX, TEXT_TAG, VALUE_BYTES_MAX, Value, decode, pack
 
 if TYPE_CHECKING:
     from .._conn.engine import Engine
@@ -33,7 +33,6 @@ if TYPE_CHECKING:
 Pairs = Union[Mapping[Any, Any], Iterable[tuple[Any, Any]]]
 KEYS_MAX = 1024  # per request
 REQUEST_BYTES_MAX = 1 << 20  # a node hands much longer requests to a worker thread
-SHORT_BYTES_MAX = 4000  # longer values go into transactions, without a copy
 HEADER_BYTES_MAX = 64  # of a request's fields other than its keys or items
 KEY_HEADERS = [b"\x12" + wire.varint(length) for length in range(KEY_BYTES_MAX + 1)]
 KEY_LENGTHS = frozenset(range(1, KEY_BYTES_MAX + 1))

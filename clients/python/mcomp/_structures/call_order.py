@@ -12,12 +12,13 @@ import time
 from collections.abc import Collection, Iterable
 from typing import Any, Literal, NamedTuple, TypeVar
 
+from .._base import wire
 from .._data import regions
 from .._data.calls import Call
 from .._data.regions import Steps
 from ..errors import Error, TimedOut
-from .batches import SHORT_BYTES_MAX
 from .parts import STEPS_MAX, Structure, pack_step
+from .values import SHORT_BYTES_MAX
 from .waits import OUTAGE
 
 T = TypeVar("T")
@@ -216,5 +217,6 @@ class CallOrder:
         return list((yield from transaction._commit_steps(0, 0)).steps)
 
     def _run_unreported(self, call: Call[Any], timeout: float) -> Any:
-        call.is_told = True  # append() reports each step to the hooks, in its caller's task
+        if call.plan is not None and call.plan.request == wire.EXECUTE_STEPS:
+            call.is_told = True  # append() reports each step to the hooks, in its caller's task
         return self.grid._run(call, timeout)

@@ -302,7 +302,9 @@ class DictOps(Structure):
             if error.refusal == ABSENT:
                 raise KeyNotFound(key) from None
             if error.refusal == RANGE:
-                raise InvalidArgument(f"the sum at {key!r} does not fit into 64 bits, or is not finite; nothing was changed") from None
+                raise InvalidArgument(
+                    f"the sum at {key!r} does not fit into 64 bits, or is not finite; nothing was changed"
+                ) from None
             hint = (
                 ""
                 if self.codec.serializer is None

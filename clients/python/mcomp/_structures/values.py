@@ -16,6 +16,7 @@ from .._base import wire
 from ..errors import FailedPrecondition, InvalidArgument
 
 VALUE_BYTES_MAX = 1 << 20
+SHORT_BYTES_MAX = 4000  # a node stores longer values in pieces
 JSON_DEPTH_MAX = 512  # maximum nesting of arrays and objects with strict_values
 TOO_DEEP = f"the value has more than {JSON_DEPTH_MAX} levels of nesting: flatten it"
 CONTAINERS = (dict, list, tuple)
