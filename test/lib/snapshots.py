@@ -73,8 +73,8 @@ SCHEMA = {
     "List": {},
     "Impersonate": {1: ("identity", "string"), 2: ("serial", "string"), 3: ("expiry_s", "uint")},
     "ListResult": {1: ("file", "*File"), 2: ("past_since_ns", "uint"), 3: ("unbroken_since_ns", "uint"), 4: ("verified", "Verification")},
-    "File": {1: ("name", "string"), 2: ("bytes", "uint"), 3: ("header", "Header"), 4: ("problem", "string"), 5: ("base_name", "string"), 7: ("abandoned", "bool"),
-             6: ("differential_bytes", "uint")},
+    "File": {1: ("name", "string"), 2: ("bytes", "uint"), 3: ("header", "Header"), 4: ("problem", "string"), 5: ("base_name", "string"),
+             6: ("differential_bytes", "uint"), 7: ("abandoned", "bool")},
 }
 
 

@@ -94,7 +94,7 @@ class Shrunk(unittest.TestCase):
         self.create("dict/newest", 4)
         self.reboot(0)
         self.wait_for_recovery()
-        self.assertTrue([queue.take().payload for _ in payloads] == payloads, "the queue differs from the snapshot")
+        self.assertTrue([queue.take().data for _ in payloads] == payloads, "the queue differs from the snapshot")
         self.assertIn(b"saved", self.grid.mcomp("log", "read", "events").stdout)
         self.assertEqual(self.client.region("log/events").length, 3 * MIB)
         self.assertEqual(self.client.region("full").read(0, 5), b"newer")
