@@ -5,8 +5,8 @@
 #include "base/test_defects.h"
 #include "core/structures/stored_length.h"
 #include "server/migration/engine.h"
+#include "server/request/structure_map.h"
 #include "server/structures/dict_lookup.h"
-#include "server/structures/structure_map.h"
 
 /* ---- on the threads that execute requests ---- */
 

@@ -10,9 +10,9 @@
 #include "server/recovery/lost_memory.h"
 #include "server/request/execute.h"
 #include "server/request/feed.h"
-#include "server/request/lock_service.h"
 #include "server/request/legacy_guard.h"
-#include "server/structures/structure_map.h"
+#include "server/request/lock_service.h"
+#include "server/request/structure_map.h"
 #include "storage/segment/changes/journaled.h"
 
 enum execute_result run_restore_begin(const struct executor *executor, const struct wire_request *request,

@@ -161,17 +161,12 @@ static ALWAYS_INLINE bool admission_allows(struct admission *admission, enum adm
     return !pending;
 }
 
-/** Like admission_allows(), for a Read or Write at this offset of the segment. */
-static ALWAYS_INLINE bool admission_allows_plain(struct admission *admission, const struct request *request,
-                                                 uint64_t offset)
+/** Returns true if a Write at this offset of the segment must be left to execute(), even if admission_allows() it. */
+static ALWAYS_INLINE bool admission_guards_write(const struct caller *caller, const struct request *request,
+                                                 uint64_t offset, uint64_t length)
 {
-    const struct wire_request *message = &request->message;
-    if (message->op == WIRE_OP_READ)
-        return admission_allows(admission, ACCESS_READ_BYTES, message->address, message->length);
-    if (admission->caller->guarded && structure_map_may_overlap(admission->caller->guarded, offset, message->length) &&
-        (request->id_bytes || !message->region_epoch))
-        return false;
-    return admission_allows(admission, ACCESS_WRITE_BYTES, message->address, message->length);
+    return caller->guarded && structure_map_may_overlap(caller->guarded, offset, length) &&
+           (request->id_bytes || !request->message.region_epoch);
 }
 
 #endif

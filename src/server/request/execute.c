@@ -461,9 +461,11 @@ unsigned execute_short(const struct executor *executor, const struct request *re
         if (!request->id_bytes && has_stale_region_epoch(node, caller, message))
             break;
         bool is_read = message->op == WIRE_OP_READ;
-        if (!admission_allows_plain(&admission, request, offset))
+        if (!admission_allows(&admission, is_read ? ACCESS_READ_BYTES : ACCESS_WRITE_BYTES, message->address, length))
             break;
         uint8_t *data = put_reply_header(request, out);
+        if (!is_read && admission_guards_write(caller, request, offset, length))
+            break;
         if ((is_read ? segment_read(node->segment, offset, length, data, false)
                      : segment_write(node->segment, executor->writer, offset, length, message->data, false)) !=
             SEGMENT_DONE)

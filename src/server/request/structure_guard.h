@@ -6,7 +6,7 @@
 #define SERVER_REQUEST_STRUCTURE_GUARD_H
 
 #include "server/request/execute.h"
-#include "server/structures/structure_map.h"
+#include "server/request/structure_map.h"
 
 #define STRUCTURE_GUARD_BUSY_TEXT "nothing was done, because the memory was busy; try again"
 

@@ -16,6 +16,7 @@
 #include "server/migration/seal.h"
 #include "server/migration/shared.h"
 #include "server/names/quota.h"
+#include "server/request/structure_map.h"
 #include "server/structures/dict_message.h"
 #include "server/structures/dictionary.h"
 #include "server/structures/event_log.h"
@@ -26,7 +27,6 @@
 #include "server/structures/long_value/long_value_step.h"
 #include "server/structures/structure_clock.h"
 #include "server/structures/structure_count.h"
-#include "server/structures/structure_map.h"
 
 #define SCAN_BYTES (48u << 10) /* A DictScan stops after this many bytes of matching entries. */
 #define SCAN_RUNS 4096u        /* Maximum runs of hash table slots that one DictScan visits. */

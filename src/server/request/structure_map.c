@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "server/structures/structure_map.h"
+#include "server/request/structure_map.h"
 
 #include <stdlib.h>
 

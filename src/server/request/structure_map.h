@@ -4,8 +4,8 @@
  *  The map has a hint for each 64 KiB: whether a structure may cover it, and where a header may start. A lookup
  *  verifies the hints against the headers and discards stale ones, so structures that shrink or disappear need not be
  *  reported. All functions are thread-safe. Those that add or remove hints do nothing if the node has no map. */
-#ifndef SERVER_STRUCTURES_STRUCTURE_MAP_H
-#define SERVER_STRUCTURES_STRUCTURE_MAP_H
+#ifndef SERVER_REQUEST_STRUCTURE_MAP_H
+#define SERVER_REQUEST_STRUCTURE_MAP_H
 
 #include <pthread.h>
 #include <stdatomic.h>
