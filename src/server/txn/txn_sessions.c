@@ -523,6 +523,13 @@ void txn_sessions_count_refused(struct txn_sessions *sessions, uint32_t writer)
     stat_add(&sessions->counts[writer].compare, 1);
 }
 
+/** Returns NO_SESSION, with the reason TOLD if the transaction is known not to have been executed. */
+static struct txn_answer answer_no_session(const struct txn_sessions *sessions, const struct lane_id *id)
+{
+    bool is_unexecuted = segment_session_ended_before(sessions->segment, id);
+    return (struct txn_answer){.says = TXN_NO_SESSION, .reason = is_unexecuted ? LANE_TOLD : LANE_REASON_NONE};
+}
+
 enum segment_outcome txn_sessions_apply(struct txn_sessions *sessions, uint32_t writer, bool may_wait,
                                         const struct txn_request *work, struct txn_sessions_result *outcome_record)
 {
@@ -530,14 +537,14 @@ enum segment_outcome txn_sessions_apply(struct txn_sessions *sessions, uint32_t 
     segment_lane_view(sessions->segment, work->id.session, work->id.lane, &view);
     bool is_own = !work->owner || txn_sessions_owner(sessions, work->id.session) == work->owner;
     if (!is_own || (is_revoked(sessions, work->id.session) && starts_new_txn(&view, work))) {
-        *outcome_record = (struct txn_sessions_result){.answer.says = TXN_NO_SESSION};
+        *outcome_record = (struct txn_sessions_result){.answer = answer_no_session(sessions, &work->id)};
         return SEGMENT_DONE;
     }
     struct participant_decision decision = participant_decide(&view, &work->id, work->message);
     if (decision.action == PARTICIPANT_ANSWER) {
         *outcome_record = (struct txn_sessions_result){.answer = decision.answer};
-        if (outcome_record->answer.says == TXN_NO_SESSION && segment_session_ended_before(sessions->segment, &work->id))
-            outcome_record->answer.reason = LANE_TOLD;
+        if (outcome_record->answer.says == TXN_NO_SESSION)
+            outcome_record->answer = answer_no_session(sessions, &work->id);
         return SEGMENT_DONE;
     }
     if (decision.action == PARTICIPANT_FORCE && work->message == TXN_RESOLVE && is_prepare_expected(sessions, work)) {

@@ -307,11 +307,21 @@ struct layout_lock {
 _Static_assert(sizeof(struct layout_lock) == 16, "format");
 _Static_assert(sizeof(struct lane_participant) == 32 && offsetof(struct lane_participant, id.generation) == 16, "format: participants are stored as they are");
 
+#define LAYOUT_CLOSED_SESSIONS 8u
+
+/** Summary of a closed session, which shows that a repeated request was not executed. */
+struct layout_closed_session {
+    uint16_t distance; /* its generation minus that of the next entry; 0 ends the list */
+    uint16_t parities; /* for each lane, the lowest bit of its last sequence number */
+};
+_Static_assert(LANES <= 16, "format");
+
 struct layout_session {
-    _Atomic uint64_t generation; /* 0: nobody's, and the rest means nothing */
+    _Atomic uint64_t generation; /* 0: nobody's, and client and lanes mean nothing */
     uint8_t client[16];
-    uint64_t owned; /* reserved for words that fall back to zero when the session ends: how many << 32 | the unit where their offsets and numbers stand */
-    uint8_t unused[32];
+    /* The sessions that were last closed in this slot, newest first. Servers before 0.6 leave these fields alone. */
+    _Atomic uint64_t closed_generation; /* of closed[0]; 0 if the list is empty */
+    struct layout_closed_session closed[LAYOUT_CLOSED_SESSIONS];
     struct layout_lane lane[LANES];
 };
 _Static_assert(sizeof(struct layout_session) == 64 + LANES * 256, "format");

@@ -691,6 +691,21 @@ class Exhausted(Lonely):
         self.check(Session(self.node).execute(1, adds=[add(0, 1)]), "COMMITTED")
         self.check(sessions[-2].execute(1, adds=[add(0, 1)]), "NO_SESSION TOLD")
 
+    def test_closed_sessions_are_remembered_across_a_crash(self):
+        """A request that is repeated after a restart must learn that it was not executed, even if its slot was reused."""
+        closed = []
+        for _ in range(7 * status_of(self.node)["sessions_max"]):
+            closed.append(Session(self.node))
+            self.check(closed[-1].execute(len(closed), lane=len(closed) % 16, adds=[add(0, 1)]), "COMMITTED")
+            closed[-1].close()
+        self.grid.kill(0, signal.SIGKILL)
+        self.grid.start(0)
+        node = self.connect()
+        for last, session in list(enumerate(closed, 1))[::25]:
+            for sequence, outcome in ((last, "NO_SESSION"), (last + 1, "NO_SESSION TOLD")):
+                self.check(node.call("execute", id=session.id(sequence, last % 16), items={"adds": [add(0, 1)]}), outcome)
+        self.assertEqual(value_at(node, 0), len(closed))
+
     def test_one_client_more_than_there_are_sessions(self):
         """The library waits until the node gives back the session of somebody who is silent."""
         most = status_of(self.node)["sessions_max"]

@@ -66,6 +66,30 @@ static void note_end(struct session *session, const struct layout_session *share
         session->ended_words[i] = lane_get(&shared->lane[i]);
 }
 
+/** Adds a session that was just closed to its slot's list. If the process dies in between, the list is empty. */
+static void remember_closed(struct layout_session *shared, uint64_t generation)
+{
+    uint64_t previous = atomic_exchange(&shared->closed_generation, 0);
+    struct layout_closed_session entry = {.distance = previous && generation - previous <= UINT16_MAX ? (uint16_t)(generation - previous) : 0};
+    for (uint32_t i = 0; i < LANES; i++)
+        entry.parities |= (uint16_t)((lane_sequence(lane_get(&shared->lane[i])) & 1u) << i);
+    memmove(shared->closed + 1, shared->closed, sizeof shared->closed - sizeof entry);
+    shared->closed[0] = entry;
+    atomic_store(&shared->closed_generation, generation);
+}
+
+/** Returns true if the list shows that the transaction was not the last one of its lane. Clients repeat only their latest, so it is a later one. */
+static bool was_closed_before(const struct layout_session *shared, const struct lane_id *id)
+{
+    uint64_t generation = atomic_load(&shared->closed_generation);
+    for (uint32_t i = 0; i < LAYOUT_CLOSED_SESSIONS && generation; i++) {
+        if (generation == id->generation)
+            return (id->sequence ^ ((uint64_t)shared->closed[i].parities >> id->lane)) & 1u;
+        generation = shared->closed[i].distance ? generation - shared->closed[i].distance : 0;
+    }
+    return false;
+}
+
 void sessions_clear(struct sessions *sessions)
 {
     for (uint32_t i = 0; i < sessions->count; i++) {
@@ -484,6 +508,7 @@ void segment_session_close(struct segment *segment, uint32_t number)
     }
     note_end(session, shared);
     atomic_store_explicit(&shared->generation, 0, memory_order_release);
+    remember_closed(shared, session->generation);
     recording_put_session(sessions->changes, shared);
     for (uint32_t i = 0; i < LANES; i++) {
         struct lane_body body;
@@ -502,8 +527,10 @@ void segment_session_close(struct segment *segment, uint32_t number)
 bool segment_session_ended_before(const struct segment *segment, const struct lane_id *id)
 {
     const struct session *session = session_of(segment, id->session);
-    if (id->generation == 0 || session->ended != id->generation || id->lane >= LANES)
+    if (id->generation == 0 || id->lane >= LANES)
         return false;
+    if (session->ended != id->generation)
+        return was_closed_before(&segment->sessions.table[id->session], id);
     uint64_t word = session->ended_words[id->lane];
     return id->sequence > lane_sequence(word) || (id->sequence == lane_sequence(word) && lane_state(word) == LANE_ABORTED);
 }

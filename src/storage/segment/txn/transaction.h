@@ -85,7 +85,7 @@ void segment_session_unlock(struct segment *segment, uint32_t session);
 void segment_session_close(struct segment *segment, uint32_t session);
 
 /** Whether the transaction's session ended before the transaction was voted on, so that it never was and never will be. False: not so, or that is not known,
- *  since another session ended there later, or another server was there then. */
+ *  since many sessions ended there later. The transaction must be the latest that its client began in the lane. */
 bool segment_session_ended_before(const struct segment *segment, const struct lane_id *id);
 
 /** The client of a session; false when it is nobody's. */
