@@ -310,7 +310,7 @@ static enum mcomp_status explain_refusal(const struct dict_request *request, str
                 : "the value is not a number of this type; nothing was changed: only integers up to 2^53 mix with reals");
     case MCOMP__V1__REFUSAL__REFUSAL_RANGE:
         return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE,
-                         "the sum does not fit into 64 bits; nothing was changed");
+                         "the sum does not fit into 64 bits, or is not finite; nothing was changed");
     default:
         return error_set(error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE,
                          "the node refused it for reason %d; nothing was changed", request->refusal);

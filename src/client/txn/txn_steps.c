@@ -250,7 +250,7 @@ static const char *describe_refusal(int refusal)
     case MCOMP__V1__REFUSAL__REFUSAL_TYPE:
         return "the value is not a number of this type";
     case MCOMP__V1__REFUSAL__REFUSAL_RANGE:
-        return "the sum does not fit into 64 bits";
+        return "the sum does not fit into 64 bits, or is not finite";
     default:
         return "the node does not say why";
     }

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "core/structures/dict.h"
 
+#include <math.h>
+
 #include "base/hot_path.h"
 #include "base/le.h"
 #include "core/structures/dict_block.h"
@@ -582,14 +584,18 @@ static enum dict_status eval_add(struct eval_context *eval)
     const struct dict_value *delta = &eval->step->value;
     struct dict_entry entry = {.value = *delta, .expiry_ms = expiry_after(eval, eval->step->expire_ms)};
     uint64_t sum = le64_get(delta->data);
+    double real, more;
+    if (delta->type == DICT_REAL && load_real(delta, &more) && !isfinite(more))
+        return refuse_step(eval, DICT_RANGE);
     if (eval->found.live) {
         fill_entry(eval->block, eval->found.at, &eval->found.entry, &entry);
         int64_t total;
         if (entry.value.type != DICT_INTEGER || delta->type != DICT_INTEGER) {
-            double real, more;
             if (!load_real(&entry.value, &real) || !load_real(delta, &more) ||
                 (delta->type == DICT_INTEGER && !eval->step->accepts_real_sum))
                 return refuse_step(eval, DICT_TYPE);
+            if (isfinite(real) && !isfinite(real + more))
+                return refuse_step(eval, DICT_RANGE);
             entry.value.type = DICT_REAL;
             real += more;
             memcpy(&sum, &real, sizeof sum);

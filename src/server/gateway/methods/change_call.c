@@ -32,8 +32,9 @@ static void finish_refused(struct change_call *call, const struct dict_completio
                 step->value.type == WIRE_VALUE_REAL ? "a real" : "an integer");
         break;
     case MCOMP__V1__REFUSAL__REFUSAL_RANGE:
-        rpc_fail(call->rpc, MCOMP_OUT_OF_RANGE,
-                 "the sum does not fit into 64 bits: use a smaller delta, or replace the value with Put");
+        rpc_fail(
+            call->rpc, MCOMP_OUT_OF_RANGE,
+            "the sum does not fit into 64 bits, or is not finite: use a smaller delta, or replace the value with Put");
         break;
     default:
         rpc_fail(call->rpc, MCOMP_FAILED_PRECONDITION,

@@ -201,8 +201,9 @@ static void handle_refused_step(struct transaction *t, enum mcomp_status refusal
             t, operation, refusal,
             "the key holds a rate limiter, or another value that is not a number of the delta's type: use another key or type of delta");
     } else if (t->txn.steps->refusal == MCOMP__V1__REFUSAL__REFUSAL_RANGE) {
-        fail_operation(t, operation, MCOMP_OUT_OF_RANGE,
-                       "the sum does not fit into 64 bits: use a smaller delta, or replace the value");
+        fail_operation(
+            t, operation, MCOMP_OUT_OF_RANGE,
+            "the sum does not fit into 64 bits, or is not finite: use a smaller delta, or replace the value");
     } else {
         fail_operation(t, operation, refusal,
                        "the node with the data refused the change for an unknown reason: upgrade all servers");

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Tests each kind of dictionary step, and the handling of damaged bytes. */
+#include <math.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -170,6 +171,27 @@ static void test_add(void **state)
     assert_int_equal(region.change.refusal, DICT_TYPE);
 }
 
+static enum dict_status apply_real(bool is_add, double real)
+{
+    struct dict_step step = step_of(is_add ? DICT_ADD : DICT_PUT, "total");
+    step.value = (struct dict_value){DICT_REAL, sizeof real, (const uint8_t *)&real};
+    return region_execute(&region, &step, NOW_US);
+}
+
+static void test_sum_stays_finite(void **state)
+{
+    const double deltas[] = {NAN, INFINITY, -INFINITY, 1e308};
+    (void)state;
+    assert_int_equal(apply_real(true, NAN), DICT_REFUSED); /* a missing key counts as 0 */
+    assert_int_equal(apply_real(true, 1e308), DICT_DONE);
+    for (size_t i = 0; i < sizeof deltas / sizeof *deltas; i++) {
+        assert_int_equal(apply_real(true, deltas[i]), DICT_REFUSED);
+        assert_int_equal(region.change.refusal, DICT_RANGE);
+    }
+    assert_int_equal(apply_real(false, INFINITY), DICT_DONE); /* such as an unlimited budget */
+    assert_int_equal(apply_real(true, -1), DICT_DONE);
+}
+
 static bool allow(uint32_t count, uint64_t now_us)
 {
     struct dict_step step = step_of(DICT_ALLOW, "192.0.2.7");
@@ -292,6 +314,7 @@ int main(void)
                                        TEST(test_version_after_removal),
                                        TEST(test_expiry),
                                        TEST(test_add),
+                                       TEST(test_sum_stays_finite),
                                        TEST(test_allow),
                                        TEST(test_allow_in_a_full_cache),
                                        TEST(test_grown_region),
