@@ -33,6 +33,11 @@ enum mcomp_status error_from(struct mcomp_error *error, uint32_t node, const str
     return error_set(error, err->code, err->sys_errno, node, "%s", err->text);
 }
 
+enum mcomp_status error_null(struct mcomp_error *error, const char *argument)
+{
+    return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE, "%s is NULL; nothing was sent", argument);
+}
+
 enum mcomp_status error_memory(struct mcomp_error *error)
 {
     return error_set(error, MCOMP_RESOURCE_EXHAUSTED, 0, MCOMP_NO_NODE, "out of memory; nothing was sent");

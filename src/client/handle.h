@@ -49,8 +49,9 @@ struct mcomp {
     uint64_t tick_ns;                    /* maximum lag of the coarse clock */
     /* owned; address cache for failover (route.h). NULL until a node has two processes */
     struct address_cache *_Atomic address_cache;
-    struct locator *locator; /* owned; finds nodes that have moved (locator.h) */
-    bool follows_server;     /* the handle is a server's, whose reloads update its addresses */
+    struct locator *locator;       /* owned; finds nodes that have moved (locator.h) */
+    struct grid_check *grid_check; /* owned; refuses nodes of other grids (grid_check.h) */
+    bool follows_server;           /* the handle is a server's, whose reloads update its addresses */
     /* opened by mcomp_open_processes(): skips Hello, which only a node's serving process accepts */
     bool targets_processes;
     bool targets_second; /* with targets_processes: connects to the second processes */
@@ -95,5 +96,8 @@ enum mcomp_status error_from(struct mcomp_error *error, uint32_t node, const str
 
 /** Sets an "out of memory" error, and returns its status. */
 enum mcomp_status error_memory(struct mcomp_error *error);
+
+/** Sets the error for a required argument that is NULL. Returns INVALID_ARGUMENT. */
+enum mcomp_status error_null(struct mcomp_error *error, const char *argument);
 
 #endif

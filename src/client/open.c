@@ -78,6 +78,8 @@ enum mcomp_status mcomp_open(struct mcomp **grid, const char *config_path, const
 enum mcomp_status mcomp_connect(struct mcomp **grid, const char *addresses, const struct mcomp_options *options,
                                 struct mcomp_error *error)
 {
+    if (!addresses)
+        return error_null(error, "the list of addresses");
     if (is_url(addresses))
         return parse_and_open(grid, addresses, "connection string", options, error);
     return open_url(grid, &(struct url){.addresses = addresses}, options, error);

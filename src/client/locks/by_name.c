@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "client/locks/by_name.h"
 
+#include "client/handle.h"
 #include "client/locks/lock_session.h"
 #include "client/regions/region_io.h"
 #include "core/regions/lock_table.h"
@@ -13,6 +14,8 @@ static bool is_name(const char *place)
 enum mcomp_status mcomp_lock_take_named(struct mcomp *grid, const char *place, const struct mcomp_lock_options *options,
                                         struct mcomp_lock **lock, uint32_t timeout_ms, struct mcomp_error *error)
 {
+    if (!place)
+        return error_null(error, "the name");
     uint64_t deadline_ns = region_io_deadline_ns(grid, timeout_ms), address;
     enum mcomp_status status = options ? lock_check_options(options, error) : MCOMP_OK;
     if (status != MCOMP_OK)
@@ -42,6 +45,8 @@ enum mcomp_status mcomp_lock_watch_named(struct mcomp *grid, const char *place, 
                                          struct mcomp_lock_state *state, struct mcomp_lock_holder *list,
                                          size_t capacity, struct mcomp_error *error)
 {
+    if (!place)
+        return error_null(error, "the name");
     struct lock_holders holders = {state, list, capacity, 0};
     Mcomp__V1__Holders request = holders_by_name(grid, place);
     enum mcomp_status status =

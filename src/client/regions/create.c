@@ -8,6 +8,7 @@
 
 #include "base/clock.h"
 #include "base/units.h"
+#include "client/handle.h"
 #include "client/regions/epochs.h"
 #include "client/regions/handle.h"
 #include "client/regions/policy.h"
@@ -402,6 +403,8 @@ enum mcomp_status mcomp_region_create(struct mcomp *grid, const char *name, uint
                                       const struct mcomp_region_options *options, struct mcomp_region **region,
                                       uint32_t timeout_ms, struct mcomp_error *error)
 {
+    if (!name)
+        return error_null(error, "the name");
     return region_create_part(grid, name, bytes, options, NULL, region, timeout_ms, error);
 }
 

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "client/handle.h"
 #include "client/regions/epochs.h"
 #include "client/regions/look_up.h"
 #include "client/regions/policy.h"
@@ -270,6 +271,8 @@ static enum mcomp_status drop_remotely(const struct region_call *call, const cha
 enum mcomp_status mcomp_region_drop(struct mcomp *grid, const char *name, uint32_t timeout_ms,
                                     struct mcomp_error *error)
 {
+    if (!name)
+        return error_null(error, "the name");
     struct mcomp_error local_error;
     struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
     enum mcomp_status status = drop_remotely(&call, name);

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "client/handle.h"
 #include "client/regions/epochs.h"
 #include "client/regions/grow_structure.h"
 #include "client/regions/policy.h"
@@ -248,6 +249,8 @@ static enum mcomp_status migrate_structure(const struct region_call *call, const
 enum mcomp_status mcomp_region_grow(struct mcomp *grid, const char *name, uint64_t bytes, uint32_t timeout_ms,
                                     struct mcomp_error *error)
 {
+    if (!name)
+        return error_null(error, "the name");
     struct mcomp_error local_error;
     struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
     uint64_t deadline_ns = region_io_deadline_ns(grid, timeout_ms);

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/units.h"
+#include "client/handle.h"
 #include "client/regions/directory_access.h"
 #include "core/regions/lock_table.h"
 #include "mcomp_lock.h"
@@ -48,6 +49,8 @@ static enum mcomp_status check_is_lock_region(const struct mcomp_region_info *in
 enum mcomp_status mcomp_lock_find(struct mcomp *grid, const char *location, uint64_t *address, uint32_t timeout_ms,
                                   struct mcomp_error *error)
 {
+    if (!location)
+        return error_null(error, "the name");
     struct mcomp_error local_error;
     struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
     char name[MCOMP_REGION_NAME_BYTES + 1]; /* one extra byte, so that an overlong name is still rejected later */

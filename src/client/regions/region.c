@@ -110,6 +110,8 @@ enum mcomp_status region_open_visible(const struct region_call *call, const char
 enum mcomp_status mcomp_region_open(struct mcomp *grid, const char *name, struct mcomp_region **region,
                                     uint32_t timeout_ms, struct mcomp_error *error)
 {
+    if (!name)
+        return error_null(error, "the name");
     struct mcomp_error local_error;
     struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
     struct region_entry entry = {0};

@@ -524,6 +524,8 @@ enum mcomp_status structure_handle_open(struct mcomp_dict *dict, const char *nam
     pthread_mutex_init(&dict->location.lock, NULL);
     dict->location.grid = dict->grid;
     dict->location.refresh = refresh_location;
+    if (!name)
+        return error_null(error, "the name");
     const char *note = strchr(name, ':') ? "; a colon counts as two" : "";
     size_t length = region_stored_name_length(name);
     char given[MCOMP_REGION_NAME_BYTES];

@@ -347,6 +347,9 @@ enum mcomp_status mcomp_worker_open(struct mcomp_jobs *const *queues, size_t cou
 {
     if (count == 0)
         return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE, "a worker needs at least one job queue");
+    for (size_t i = 0; i < count; i++)
+        if (!queues || !queues[i])
+            return error_null(error, "a job queue");
     for (size_t i = 1; i < count; i++)
         if (queues[i]->structure.grid != queues[0]->structure.grid)
             return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE,

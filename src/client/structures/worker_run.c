@@ -4,6 +4,7 @@
 #include <sys/eventfd.h>
 
 #include "base/lock_guard.h"
+#include "client/handle.h"
 #include "client/structures/wait.h"
 #include "client/structures/worker.h"
 
@@ -102,6 +103,8 @@ static enum mcomp_status process_jobs(struct worker_loop *loop, mcomp_worker_han
 enum mcomp_status mcomp_worker_run(struct mcomp_worker *worker, mcomp_worker_handler handler, void *arg,
                                    struct mcomp_error *error)
 {
+    if (!handler)
+        return error_null(error, "the handler");
     struct worker_loop loop = {.worker = worker, .lock = PTHREAD_MUTEX_INITIALIZER};
     pthread_t watchdog;
     int rc = pthread_create(&watchdog, NULL, watchdog_main, &loop);
