@@ -2,7 +2,7 @@
 /** libmcomp: the memory of N machines as one flat array of bytes.
  *
  *  Every function is safe in every thread unless its text says otherwise. Nothing here installs signal handlers, forks or, but for
- *  locks, jobs, queued calls on structures and unreachable nodes, starts threads; sockets are opened close-on-exec, and raise no SIGPIPE.
+ *  locks, jobs, queued calls on structures, host names and moved or unreachable nodes, starts threads; sockets are close-on-exec, and raise no SIGPIPE.
  *
  *  Atomicity. The grid is N segments of k bytes; node i owns the addresses [i·k, (i+1)·k). What goes to one node in one request is atomic:
  *  it happens at one instant, and nobody ever sees a part of it. The library sends one request where the range lies on one node and is at
@@ -27,8 +27,8 @@
  *  After a reconnect the node may hold memory that was made anew: mcomp_node_status() tells by
  *  segment_id.
  *
- *  Host names in mcomp.cfg are resolved when a connection is made, in the thread that makes it, and the resolver may block for longer than
- *  the call's time-out; numeric addresses never block.
+ *  Host names are resolved on short-lived threads when a connection is made, so timeouts cover that. A call or queue waits up to 5 ms for each
+ *  lookup before it continues with other work; numeric addresses need no thread.
  *
  *  After fork(2) a child must not use a handle or queue of its parent, not even to close it. */
 #ifndef MCOMP_H

@@ -78,8 +78,9 @@ type Config struct {
 	Timeout        time.Duration
 	ConnectTimeout time.Duration // of one attempt to connect; 0: 2 s
 
-	files  urlFiles
-	origin configOrigin
+	files   urlFiles
+	origin  configOrigin
+	revoked []string // serial numbers in security.revoked, in lower case and without colons or leading zeros
 
 	// Of a secured grid: what this client shows, and whose certificates it believes. nil: the files that $MCOMP_CERT and $MCOMP_KEY name, else GRID.crt and
 	// GRID.key in ~/.config/mcomp; and the file that $MCOMP_CA names, else CA. With one of these fields all connections have TLS, too.
@@ -268,6 +269,10 @@ func (c *Config) set(s setting) (wrong string) {
 			return "is no path of a file: write the whole path, or one from the folder of this file, such as \"" + usualCA + "\""
 		}
 		c.CA = s.value
+	case "security revoked":
+		for _, serial := range strings.Fields(strings.NewReplacer(",", " ", ":", "").Replace(s.value)) {
+			c.revoked = append(c.revoked, strings.ToLower(strings.TrimLeft(serial, "0")))
+		}
 	case "server max_message":
 		c.MaxMessage, err = parseSize(s.value)
 		if err == nil && (c.MaxMessage < messageMin || c.MaxMessage > messageMax) {

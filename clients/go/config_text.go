@@ -17,7 +17,7 @@ var configKeys = map[string][]string{
 	"node":       nodeKeys,
 	"added_node": nodeKeys,
 	"server":     {"max_message"},
-	"security":   {"ca"},
+	"security":   {"ca", "revoked"},
 }
 
 // The keys of a node's section, in the order of NodeConfig's fields.

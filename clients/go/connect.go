@@ -71,8 +71,20 @@ func (c *Config) discoverAddresses(ctx context.Context, first *node, hello *pbHe
 	nodes[number] = NodeConfig{Address: hello.Address, SecondAddress: hello.SecondAddress}
 	listsAll := len(c.Nodes) == count || isPair && len(c.Nodes) == 2*count
 	isInOrder := (listsAll || len(c.Nodes) == initial) && number < len(c.Nodes) && first.grid.nodes[number] == first
-	if isInOrder && !isPair || !first.reportsUsableAddresses(ctx, hello, isInOrder) {
-		nodes[number].Address = first.address()
+	keepsList, isDirect := isInOrder && !isPair, false
+	if !keepsList || !listsAll {
+		var fail *Error
+		if isDirect, fail = first.reportsUsableAddresses(ctx, hello, isInOrder); fail != nil && !listsAll {
+			return fail
+		}
+	}
+	if !isDirect && hello.AddressesHash != 0 && first.address() != hello.Address {
+		c.origin.tunnel = first.address()
+	}
+	if keepsList || !isDirect {
+		if first.pair() == nil { // otherwise a backup has redirected us
+			nodes[number].Address = first.address()
+		}
 		for i := 0; (listsAll || isInOrder) && i < len(c.Nodes); i++ {
 			if i < count {
 				nodes[i] = NodeConfig{Address: c.Nodes[i]}
@@ -114,16 +126,14 @@ func (c *Config) discoverAddresses(ctx context.Context, first *node, hello *pbHe
 }
 
 // reportsUsableAddresses reports whether the addresses in the responses of this node, which was reached by a given address, are valid in the client's network.
-func (n *node) reportsUsableAddresses(ctx context.Context, hello *pbHelloResult, isInOrder bool) bool {
-	if n.pair() != nil || n.address() == hello.Address || n.address() == hello.SecondAddress {
-		return true
+func (n *node) reportsUsableAddresses(ctx context.Context, hello *pbHelloResult, isInOrder bool) (bool, *Error) {
+	if n.address() == hello.Address || n.address() == hello.SecondAddress {
+		return true, nil
 	}
 	if hello.AddressesHash == 0 {
-		return hello.SecondAddress != "" && !isInOrder
+		return n.pair() != nil || hello.SecondAddress != "" && !isInOrder, nil
 	}
-	// A load balancer may lead to a dead or starting process this time, which is no sign of a tunnel.
-	status := n.grid.identify(ctx, n.address(), 0)
-	return status.GetLocation() == nil || n.grid.isDirect(ctx, n.address(), status)
+	return n.grid.checkReports(ctx, n.address())
 }
 
 // discoverPair records both server addresses of a node during discovery, when the process that we reached is not serving and redirects us.

@@ -70,13 +70,9 @@ func (p *serverPair) resolve(ctx context.Context, at int) []string {
 
 // lookUp resolves the address of a process, and caches the result. It returns nil on failure.
 func (p *serverPair) lookUp(ctx context.Context, at int) (found []string) {
-	host, port, _ := net.SplitHostPort(p.addresses[at])
-	ips, err := net.DefaultResolver.LookupHost(ctx, host)
+	found, err := resolveAddress(ctx, p.addresses[at])
 	if err != nil {
 		return nil
-	}
-	for _, ip := range ips {
-		found = append(found, net.JoinHostPort(ip, port))
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -85,20 +81,8 @@ func (p *serverPair) lookUp(ctx context.Context, at int) (found []string) {
 }
 
 // dial connects to one of the two processes.
-func (p *serverPair) dial(ctx context.Context, at int) (socket net.Conn, err error) {
-	found := p.resolve(ctx, at)
-	for i, address := range found {
-		limited, cancel := ctx, context.CancelFunc(func() {})
-		if end, there := ctx.Deadline(); there {
-			limited, cancel = context.WithTimeout(ctx, time.Until(end)/time.Duration(len(found)-i))
-		}
-		dialer := net.Dialer{Control: setOptions}
-		socket, err = dialer.DialContext(limited, "tcp", address)
-		cancel()
-		if err == nil {
-			break
-		}
-	}
+func (p *serverPair) dial(ctx context.Context, at, failures int) (net.Conn, error) {
+	socket, err := dialAny(ctx, p.resolve(ctx, at), failures)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.unreachable[at], p.hasAccepted[at] = err != nil, err == nil

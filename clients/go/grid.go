@@ -135,18 +135,26 @@ func (g *Grid) newNode(number int, config NodeConfig) *node {
 
 // greet asks one node after the other, from any on, until one answers.
 func (g *Grid) greet(ctx context.Context) (*conn, *Error) {
-	for i := rand.New(rand.NewSource(time.Now().UnixNano())).Intn(len(g.nodes)); ; i++ {
-		n := g.nodes[i%len(g.nodes)]
+	var refusal *Error // of a certificate, which may concern only one node
+	first := rand.New(rand.NewSource(time.Now().UnixNano())).Intn(len(g.nodes))
+	for i := 0; refusal == nil || i < len(g.nodes); i++ {
+		n := g.nodes[(first+i)%len(g.nodes)]
 		a, _ := n.latest()
 		select {
 		case <-a.made:
 		case <-ctx.Done():
-			return nil, n.unreachable(ctx)
+			if refusal == nil {
+				refusal = n.unreachable(ctx)
+			}
+			return nil, refusal
 		}
-		if a.conn != nil || a.fail != nil {
+		if a.fail != nil && a.fail.Status == Unauthenticated {
+			refusal = a.fail
+		} else if a.conn != nil || a.fail != nil {
 			return a.conn, a.fail
 		}
 	}
+	return nil, refusal
 }
 
 // Close ends the client. Jobs that the program has are given back. Nodes get a moment to answer what is under way; what they do not answer fails.

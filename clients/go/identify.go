@@ -20,7 +20,7 @@ func (g *Grid) identify(ctx context.Context, address string, number int) *pbStat
 	}
 	ctx, cancel := context.WithTimeout(ctx, g.connectTimeout())
 	defer cancel()
-	socket, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	socket, err := dialName(ctx, address, 0)
 	if err != nil {
 		return nil
 	}
@@ -43,12 +43,41 @@ func (g *Grid) identify(ctx context.Context, address string, number int) *pbStat
 	return status
 }
 
-// isDirect reports whether the process that responded at an address is also reachable at the one that it reports for itself. Otherwise its reports are for
-// another network, and here they may even lead to another grid.
-func (g *Grid) isDirect(ctx context.Context, address string, status *pbStatusResult) bool {
-	if status.Location.GetOwnAddress() == address {
-		return true
+// A processMatch says what responds at the address that was reported for a process.
+type processMatch int
+
+const (
+	matchUnknown processMatch = iota // nothing, or another node
+	matchSame
+	matchOtherGrid // a process with the same node number and role, but other memory
+)
+
+// compareProcesses compares the process that responded at an address with the one at the address that was reported for it. Unless they are the same, the
+// report is for another network.
+func (g *Grid) compareProcesses(ctx context.Context, address string, status *pbStatusResult, reported string) processMatch {
+	if reported == address {
+		return matchSame
 	}
-	other := g.identify(ctx, status.Location.GetOwnAddress(), 0)
-	return other != nil && other.Node == status.Node && other.SecondProcess == status.SecondProcess && other.SegmentId == status.SegmentId
+	switch other := g.identify(ctx, reported, 0); {
+	case other == nil || other.Node != status.Node || other.SecondProcess != status.SecondProcess:
+	case other.SegmentId == status.SegmentId:
+		return matchSame
+	case other.SegmentId != 0 && status.SegmentId != 0:
+		return matchOtherGrid
+	}
+	return matchUnknown
+}
+
+// checkReports reports whether the addresses that the process at this one reports are valid in this network. It fails if they lead to another grid.
+func (g *Grid) checkReports(ctx context.Context, address string) (areValid bool, fail *Error) {
+	status := g.identify(ctx, address, 0)
+	if status.GetLocation() == nil { // a load balancer may lead to a dead or starting process this time, which is no sign of a tunnel
+		return true, nil
+	}
+	match := g.compareProcesses(ctx, address, status, status.Location.OwnAddress)
+	if match == matchOtherGrid {
+		return false, failf(FailedPrecondition, "%s reports its address as %s, where another grid responds: correct the outside_address settings in its "+
+			"mcomp.cfg, or use a file with the addresses that are valid here", address, status.Location.OwnAddress)
+	}
+	return match == matchSame, nil
 }

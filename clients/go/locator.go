@@ -23,6 +23,7 @@ const (
 // A configOrigin says where the addresses in a Config came from.
 type configOrigin struct {
 	seeds     []string // the addresses by which the grid was discovered, or nil
+	tunnel    string   // the seed that responded, if its reported addresses may be for another network
 	path      string   // absolute path of the file, or ""
 	addresses string   // listAddresses of that file; a program that has changed them overrides it
 }
@@ -97,6 +98,7 @@ type locator struct {
 	rotation    int           // selects the next process to query; belongs to the running search
 	mu          sync.Mutex
 	isSearching bool
+	gridCheck   gridCheck
 }
 
 func (n *node) mayQueryGrid() bool {
@@ -106,6 +108,9 @@ func (n *node) mayQueryGrid() bool {
 // recordSuccess records that the node has accepted Hello, and adds its second process if that was unknown.
 func (n *node) recordSuccess(hello *pbHelloResult) {
 	l, a := &n.grid.locator, n.addresses
+	n.grid.epochs.record(n.number, hello.RegionEpoch)
+	n.migrates.Store(hello.Migration >= pbMigrationMode_MIGRATION_MODE_COMPATIBLE)
+	n.grid.recordGrowth(int(hello.NodeCount), nil)
 	l.firstHash.CompareAndSwap(0, hello.AddressesHash)
 	if n.number >= 0 && hello.AddressesHash != 0 && n.pair() == nil && hello.Address == n.address() {
 		if second, problem := parseAddress(hello.SecondAddress); problem == "" {
@@ -222,7 +227,7 @@ func (s *search) tryReport(ctx context.Context, address string, status *pbStatus
 	if hash == 0 || s.isInTunnel || s.grid.config.origin.seeds == nil && hash == s.grid.locator.firstHash.Load() {
 		return false
 	}
-	s.hasReport = s.grid.isDirect(ctx, address, status)
+	s.hasReport = s.grid.compareProcesses(ctx, address, status, status.Location.OwnAddress) == matchSame
 	s.isInTunnel = !s.hasReport
 	return s.hasReport && a != nil && s.tryAddresses(ctx, NodeConfig{a.Address, a.SnapshotAddress, a.SecondAddress, a.SecondSnapshotAddress})
 }

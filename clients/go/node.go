@@ -183,12 +183,11 @@ func (n *node) reach(parent context.Context, at int, timeout time.Duration, fail
 	var socket net.Conn
 	var err error
 	if n.pair() == nil {
-		dialer := net.Dialer{Control: setOptions}
-		socket, err = dialer.DialContext(ctx, "tcp", n.address())
+		socket, err = dialName(ctx, n.address(), failures)
 	} else {
 		defer func() { n.pair().recordError(at, fail) }()
 		if c = n.unpark(at); c == nil {
-			socket, err = n.pair().dial(ctx, at)
+			socket, err = n.pair().dial(ctx, at, failures)
 		}
 	}
 	if err != nil {
@@ -214,6 +213,9 @@ func (n *node) reach(parent context.Context, at int, timeout time.Duration, fail
 		fail = c.hello(0)
 		isMismatch = fail != nil && fail.Status == FailedPrecondition && c.theirs == nil
 		stop()
+	}
+	if fail == nil {
+		fail = n.checkGrid(parent, at, c.theirs)
 	}
 	if fail != nil {
 		if n.pair() != nil && n.grid.identity != nil && fail.owner != nil {
@@ -309,9 +311,6 @@ func (c *conn) compare(theirs *pbHelloResult) *Error {
 	case config.SameMemory && !n.grid.memory[n.number].CompareAndSwap(0, theirs.SegmentId) && n.grid.memory[n.number].Load() != theirs.SegmentId:
 		return n.failf(FailedPrecondition, nil, "it has lost its memory since this client first reached it, and all that was written there")
 	}
-	n.grid.epochs.record(n.number, theirs.RegionEpoch)
-	n.migrates.Store(theirs.Migration >= pbMigrationMode_MIGRATION_MODE_COMPATIBLE)
-	n.grid.recordGrowth(int(theirs.NodeCount), nil)
 	c.maxMessage = config.MaxMessage
 	if theirs.MaxMessage < c.maxMessage {
 		c.maxMessage = theirs.MaxMessage

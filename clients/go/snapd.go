@@ -297,6 +297,11 @@ type snapdConn struct {
 
 // discoverSnapd fills in the addresses of a node's snapshot processes from the first server that responds. Servers before 0.4 report none.
 func (g *Grid) discoverSnapd(ctx context.Context, number int, config *NodeConfig) (fail *Error) {
+	if tunnel := g.config.origin.tunnel; tunnel != "" {
+		if _, fail := g.checkReports(ctx, tunnel); fail != nil {
+			return fail
+		}
+	}
 	for i := range g.nodes {
 		var response *pbResponse
 		query := &pbRequest{Op: &pbRequest_Status{Status: &pbStatusQuery{SnapshotAddresses: true, AddedNodes: true}}}
@@ -383,8 +388,7 @@ func (g *Grid) connectSnapd(ctx context.Context, number int, address string) (*s
 	n := &node{grid: g, number: number, addresses: newNodeAddresses(NodeConfig{Address: address})}
 	limited, cancel := context.WithTimeout(ctx, g.connectTimeout())
 	defer cancel()
-	dialer := net.Dialer{Control: setOptions}
-	socket, err := dialer.DialContext(limited, "tcp", n.address())
+	socket, err := dialName(limited, n.address(), 0)
 	if err != nil {
 		return nil, n.explainSnapd(ctx, err)
 	}

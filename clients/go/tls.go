@@ -252,6 +252,11 @@ func (n *node) verifyCertificate(presented []*x509.Certificate, authorities *x50
 		fail.Err = err
 		return fail
 	}
+	for _, serial := range n.grid.config.revoked {
+		if serial == leaf.SerialNumber.Text(16) {
+			return reject("its certificate %s was revoked (security.revoked in mcomp.cfg): %s", serial, remedy)
+		}
+	}
 	expected := fmt.Sprintf("mcomp://%s/node/%d", n.grid.config.Grid, number)
 	if names := certificateURIs(leaf); len(names) != 1 || names[0] != expected {
 		return reject("the certificate of %s answers there, not that of %s: compare the addresses in mcomp.cfg with the nodes' certificates, which "+

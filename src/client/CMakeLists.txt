@@ -14,6 +14,7 @@ add_library(mcomp_shared SHARED ${objects})
 set_target_properties(mcomp_shared PROPERTIES
   OUTPUT_NAME mcomp EXPORT_NAME mcomp VERSION ${PROJECT_VERSION} SOVERSION 0 LINKER_LANGUAGE C)
 target_link_libraries(mcomp_shared PRIVATE PkgConfig::PROTOBUF_C PkgConfig::OPENSSL Threads::Threads)
+target_link_options(mcomp_shared PRIVATE LINKER:-z,nodelete) # a name lookup may outlive dlclose()
 if(NOT MCOMP_SANITIZE) # the sanitizers' own symbols are in the program
   target_link_options(mcomp_shared PRIVATE LINKER:--no-undefined)
 endif()

@@ -298,6 +298,7 @@ struct connecting {
     uint64_t unix_offer, unix_key; /* READY: the node's Unix socket, which is still to be tried, and what to say there; 0: there is none */
     uint64_t unix_tried;   /* the last one, unless Hello was answered there: not to be tried again */
     uint32_t attempts;     /* since the last success */
+    uint32_t lookup_polls; /* consecutive checks that found the name lookup still running */
     uint8_t process;       /* enum process: the one that is, or was last, tried */
     bool moving;           /* HELLO: on the node's Unix socket */
     bool impersonating;    /* HELLO: Hello has been answered, and Impersonate is in flight */

@@ -6,6 +6,7 @@
 #include <time.h>
 
 #include "base/text.h"
+#include "client/conn/grid_check.h"
 #include "client/conn/locator.h"
 #include "client/conn/receive.h"
 #include "client/conn/route.h"
@@ -88,7 +89,8 @@ static enum mcomp_status complete_handle(struct mcomp *made, const struct mcomp_
     if (same_memory)
         made->segment_ids = calloc(GRID_NODES_MAX, sizeof *made->segment_ids);
     made->locator = locator_open(made);
-    return !made->locator || (same_memory && !made->segment_ids) || (twofold && !made->address_cache) ? error_memory(error) : MCOMP_OK;
+    made->grid_check = grid_check_open(made);
+    return !made->locator || !made->grid_check || (same_memory && !made->segment_ids) || (twofold && !made->address_cache) ? error_memory(error) : MCOMP_OK;
 }
 
 enum mcomp_status grid_open(struct mcomp **grid, const struct grid_source *source, const struct mcomp_options *options, struct mcomp_error *error)
@@ -142,6 +144,7 @@ void mcomp_close(struct mcomp *grid)
         return;
     lock_dispatcher_close(atomic_load(&grid->locker));
     pool_close(grid);
+    grid_check_close(grid->grid_check);
     locator_close(grid->locator);
     receive_buffers_close(grid);
     direct_reads_close(grid->local);

@@ -12,6 +12,7 @@
 #include "base/clock.h"
 #include "config/addresses.h"
 #include "core/snapshot/advice.h"
+#include "net/link/resolver.h"
 #include "net/tls/files.h"
 #include "net/wire/wire.h"
 
@@ -89,7 +90,7 @@ static enum mcomp_status open_one(struct exchange *exchange, struct tls_context 
     size_t count = 0;
     const struct config_node *node = config_addresses(exchange->config, exchange->node);
     const struct config_endpoint *at = exchange->second ? &node->second_snapshot_address : &node->snapshot_address;
-    enum mcomp_status status = config_resolve(at, false, address, length, ADDRESSES_MAX, &count, err);
+    enum mcomp_status status = resolver_wait(at, limit_of(exchange, deadline_ns), address, length, ADDRESSES_MAX, &count, err);
     count = status == MCOMP_OK ? count : 0;
     for (size_t i = 0; i < count && exchange->channel.fd < 0; i++) {
         uint64_t now_ns = clock_mono_ns(), until_ns = deadline_ns; /* an address that does not answer leaves time for those behind it */

@@ -5,17 +5,20 @@ private network in which only the servers can resolve the host name "inside".
 
 Each program in addresses/ reads lines of the form "COMMAND TIMEOUT_MS ARGUMENT", and prints "ok" or an error. The
 commands are `open` with a file or connection string, `add` with a node whose first word it increments, and `close`.
+All but C also have `snapshot`, which takes one.
 """
 
 from __future__ import annotations
 
 import collections
 import contextlib
+import functools
 import itertools
 import os
 import pathlib
 import re
 import signal
+import socket
 import subprocess
 import tempfile
 import unittest
@@ -49,8 +52,11 @@ def with_hosts(directory: pathlib.Path, hosts: str) -> list[str]:
     directory.mkdir()
     (directory / "hosts").write_text(hosts)
     (directory / "nsswitch.conf").write_text("hosts: files\n")
-    script = 'for name in hosts nsswitch.conf; do mount --bind "$0/$name" /etc/$name || exit; done; exec "$@"'
-    return ["unshare", "--mount", "sh", "-c", script, str(directory)]
+    (directory / "resolv.conf").write_text("nameserver 127.0.0.1\noptions timeout:30\n")
+    script = (
+        'for name in hosts nsswitch.conf resolv.conf; do mount --bind "$0/$name" /etc/$name || exit; done; exec "$@"'
+    )
+    return ["env", "RESOLV_MULTI=on", "unshare", "--mount", "sh", "-c", script, str(directory)]
 
 
 def url(*addresses: str) -> str:
@@ -95,6 +101,8 @@ class Scenario(unittest.TestCase):
 
         grid = self.grid = kind(**{"nodes": 3, "tls": False, "launcher": self.inside, **options})
         self.enterContext(mock.patch.object(grid, "config_files", config_files))
+        if kind is Grid:
+            grid.launch_snapd = functools.partial(grid.launch_snapd, launcher=self.inside)
         self.enterContext(mock.patch.dict(os.environ))
         self.enterContext(grid)
         for name, command in self.commands.items():
@@ -118,12 +126,14 @@ class Scenario(unittest.TestCase):
         return str(path)
 
     def send(self, command: str, argument: object, timeout_s: float = PATIENCE_S) -> dict[str, str]:
-        for client in self.clients.values():
+        clients = {name: client for name, client in self.clients.items() if (name, command) != ("c", "snapshot")}
+        for client in clients.values():
             print(command, int(timeout_s * 1000), argument, file=client.stdin, flush=True)
-        return {name: client.stdout.readline().strip() for name, client in self.clients.items()}
+        return {name: client.stdout.readline().strip() for name, client in clients.items()}
 
     def succeed(self, command: str, argument: object = "-") -> None:
-        self.assertEqual(self.send(command, argument), dict.fromkeys(self.clients, "ok"), (command, argument))
+        replies = self.send(command, argument)
+        self.assertEqual(replies, dict.fromkeys(replies, "ok"), (command, argument))
 
     def add(self, *nodes: int) -> None:
         """Has each client increment a word on each of these nodes, or on all."""
@@ -132,7 +142,10 @@ class Scenario(unittest.TestCase):
             self.counts[node] += len(self.clients)
 
     def assert_fails(self, node: int, text: str, timeout_s: float = PATIENCE_S) -> None:
-        for name, reply in self.send("add", node, timeout_s).items():
+        self.assert_replies(self.send("add", node, timeout_s), text)
+
+    def assert_replies(self, replies: dict[str, str], text: str) -> None:
+        for name, reply in replies.items():
             self.assertRegex(reply, text, name)
 
     def mcomp(self, prefix: list[str], *arguments: str) -> bytes:
@@ -232,6 +245,117 @@ class OneCopy(Scenario):
         grid.add_node()
         write_file()
         self.add()
+        self.close()
+
+
+class TwoGrids(Scenario):
+    """A second grid has the same name and size."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.twins = self.enterContext(contextlib.ExitStack())  # closed last, since that deletes memory by name
+
+    def start_twin(self) -> Any:
+        own_memory = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs shm /dev/shm && exec "$@"', "sh"]
+        twin = type(self.grid)(nodes=self.grid.nodes, name=self.grid.name, tls=False, launcher=own_memory)
+        return self.twins.enter_context(twin)
+
+    def assert_command_fails(self, text: str, *arguments: str) -> None:
+        done = subprocess.run(
+            [*self.outside, program("mcomp"), "--timeout", PATIENCE, *arguments], capture_output=True, text=True
+        )
+        self.assertIn(text, " ".join((done.stdout + done.stderr).split()))
+        self.assertNotEqual(done.returncode, 0, done.stdout)
+
+    def test_reported_addresses_lead_to_the_twin(self) -> None:
+        (self.directory / "clients" / "hosts").write_text("127.0.0.2 inside\n")
+        grid, twin = self.start(hidden=True, nodes=2, snapd=True), self.start_twin()
+        for node in range(2):
+            self.forward(twin.port(node), host="127.0.0.2", port=grid.port(node))
+        tunnels, text = [f"127.0.0.1:{grid.port(node)}" for node in range(2)], "where another grid responds"
+        self.assert_replies(self.send("open", url(tunnels[0])), text)
+        for command in ("status", "doctor"):
+            self.assert_command_fails(text, "--connect", url(tunnels[0]), command)
+        self.succeed("open", url(*tunnels))
+        self.add()
+        self.assert_replies(self.send("snapshot", "-"), text)
+        self.assert_command_fails(text, "--connect", url(*tunnels), "snapshot", "list")
+        self.close()
+
+    def test_backup_redirects_to_the_twin(self) -> None:
+        (self.directory / "clients" / "hosts").write_text("127.0.0.2 inside\n")
+        grid, twin = self.start(ReplicatedGrid, hidden=True), self.start_twin()
+        for side in (HOME, SECOND):
+            self.forward(twin.address(0, side)[1], host="127.0.0.2", port=grid.address(0, side)[1])
+        self.assert_replies(
+            self.send("open", url(f"127.0.0.1:{grid.address(0, SECOND)[1]}")), "where another grid responds"
+        )
+
+    def test_given_addresses_mix_the_grids(self) -> None:
+        grid, twin = self.start(nodes=2), self.start_twin()
+        wrong = self.forward(twin.port(1))
+        text = pathlib.Path(grid.config).read_text(encoding="utf-8")
+        file = self.write_client_file(text.replace(f"127.0.0.1:{grid.port(1)}", wrong.address))
+        for command in ("status", "doctor"):
+            self.assert_command_fails("belongs to another grid", "--config", file, command)
+        wrong.targets = (next(FIXED_PORTS),)  # some clients connect to any node when they open a grid
+        self.succeed("open", file)
+        self.add(0)
+        wrong.targets = (twin.port(1),)
+        self.assert_fails(1, "belongs to another grid than node 0")
+        wrong.targets = (grid.port(1),)
+        self.add()
+        self.close()
+
+    def test_outdated_server_is_no_other_grid(self) -> None:
+        grid = self.start(nodes=2)
+        grid.kill(1, signal.SIGTERM)
+        grid.ports[1].number = next(FIXED_PORTS)
+        grid.write_config()
+        grid.start(1)
+        self.visit(grid.config)
+
+
+class NamesAndCertificates(Scenario):
+    def test_timeouts_cover_name_resolution(self) -> None:
+        name_server = self.enterContext(socket.socket(type=socket.SOCK_DGRAM))
+        name_server.bind(("127.0.0.1", 53))
+        (self.directory / "clients" / "nsswitch.conf").write_text("hosts: files dns\n")
+        grid = self.start(hidden=True, nodes=2, snapd=True)
+        for client in self.clients.values():
+            self.addCleanup(client.kill)  # Node waits for its lookups before it exits
+        # the client's own timeout, and not the resolver's
+        own_timeout = "^(?!.*(Temporary failure|EAI_AGAIN)).*(within|deadline|time|still waiting)"
+        self.assert_replies(self.send("open", url(f"inside:{grid.port(0)}"), 0.2), own_timeout)
+        text = pathlib.Path(grid.config).read_text(encoding="utf-8")
+        self.succeed(
+            "open", self.write_client_file(text.replace(f"inside:{grid.port(0)}", f"127.0.0.1:{grid.port(0)}"))
+        )
+        self.assert_fails(1, own_timeout, 0.2)
+        self.assert_replies(self.send("snapshot", "-", 0.2), own_timeout)
+        self.add(0)
+        self.close()
+
+    def test_all_addresses_of_a_name_are_tried(self) -> None:
+        (self.directory / "clients" / "hosts").write_text("127.0.0.2 inside\n127.0.0.3 inside\n")
+        grid = self.start(hidden=True, nodes=1, snapd=True)
+        for port in (grid.port(), grid.snapshot_port()):
+            self.enterContext(socket.create_server(("127.0.0.2", port), backlog=0))
+            self.enterContext(socket.create_connection(("127.0.0.2", port)))  # with a full backlog, it ignores others
+            self.forward(port, host="127.0.0.3", port=port)
+        self.succeed("open", grid.config)
+        self.add()
+        self.succeed("snapshot")
+        self.close()
+
+    def test_revoked_node_is_refused(self) -> None:
+        grid = self.start(tls=True, nodes=2, snapd=True)
+        serial = grid.authorities[grid.name].certificate("node-0").serial().upper()
+        text = pathlib.Path(grid.config).read_text(encoding="utf-8")
+        self.succeed("open", self.write_client_file(text.replace('ca = "', f'revoked = "1f, 00:{serial}"  ca = "')))
+        self.add(1)
+        self.assert_fails(0, "was revoked")
+        self.assert_replies(self.send("snapshot", "-"), "was revoked")
         self.close()
 
 

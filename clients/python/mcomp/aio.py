@@ -30,8 +30,8 @@ from ._client.discover import SeedConfig, discover
 from ._client.grid import Grid as BlockingGrid
 from ._client.locker import Locker
 from ._client.options import Options, ConfigSource, _grids
+from ._conn.background import BackgroundCall
 from ._conn.connection import Connection
-from ._conn.endpoints import DnsLookup
 from ._conn.engine import Engine, Watcher
 from ._conn.line_locks import LineLocks
 from ._conn.ops import Op, Why
@@ -83,7 +83,6 @@ class _Driver(Watcher):
         self.waiting: set[asyncio.Future[None]] = set()  # each for the end of an operation
         self.timers: list[asyncio.TimerHandle] = []
         self.asked = 0.0  # pump() is about to be called, and is asked for again only from then on
-        self.lookups: set[asyncio.Task[Any]] = set()
 
     def watch(self, conn: Connection, sock: socket.socket, write: bool) -> None:
         self.loop.add_reader(sock, self.event, conn, True, False)
@@ -95,33 +94,6 @@ class _Driver(Watcher):
     def forget(self, conn: Connection, sock: socket.socket) -> None:
         self.loop.remove_reader(sock)
         self.loop.remove_writer(sock)
-
-    def resolve(self, waiting: DnsLookup, host: str, port: int) -> bool:
-        try:
-            found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
-        except OSError:
-            pass  # this is a name: ask the resolver, in a thread
-        else:
-            waiting.resolved(found)
-            return True
-
-        def looked_up(task: asyncio.Task[Any]) -> None:
-            self.lookups.discard(task)
-            if task.cancelled():
-                return
-            error = task.exception()
-            if error is None:
-                self.enter(waiting.resolved, task.result())
-            else:
-                self.enter(waiting.not_resolved, error if isinstance(error, OSError) else OSError("the look-up was interrupted"))
-            self.pump()
-
-        async def look_up() -> Any:
-            return await self.loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-        task = self.loop.create_task(look_up())
-        self.lookups.add(task)
-        task.add_done_callback(looked_up)
-        return True
 
     def enter(self, action: Callable[..., T], *given: Any) -> T:
         """Do something in the engine. If a signal handler raises an exception in the middle of it, the engine is of no use any more."""
@@ -246,8 +218,6 @@ class _Driver(Watcher):
         self.enter(self.engine.close)
         for timer in self.timers:
             timer.cancel()
-        for task in self.lookups:
-            task.cancel()
         self.wake()
 
 
@@ -335,7 +305,7 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncWorkerMixin, AsyncLogMixin):
         options = {**url.options(options), "ca": files[0], "cert": cert, "key": key}
         async with cls(SeedConfig(url.addresses, files, url.grid), **options) as asking:
             found = await asking._run(discover(), options.get("wait"))
-        config = await asyncio.get_running_loop().run_in_executor(None, found.build_config) if found.unverified else found.build_config()
+        config = await BackgroundCall(found.build_config).wait_async() if found.unverified else found.build_config()
         url.check_name(config.grid)
         return cls(config, **options)
 

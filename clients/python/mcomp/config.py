@@ -22,7 +22,7 @@ DEFAULT_CA = "tls/ca.crt"  #: beside the file
 NODE_KEYS = ("address", "snapshot_address", "second_address", "second_snapshot_address")
 OURS = {"": ("grid", "segment_size", "nodes"), "node": NODE_KEYS, "added_node": NODE_KEYS,
         "server": ("max_message",),
-        "security": ("ca",)}  #: sections and keys for clients
+        "security": ("ca", "revoked")}  #: sections and keys for clients
 SECTIONS = ("node", "added_node", "server", "snapshot", "oplog", "security", "user")  #: the section names that any mcomp program knows
 _UNITS = {"": 1, "b": 1}
 for _power, _letter in enumerate("kmgtpe", 1):
@@ -144,6 +144,8 @@ class Config:
 
     _path: str | None = None  # the file that it was loaded from
     _seeds: tuple[Endpoint, ...] = ()  # the addresses by which the grid was discovered
+    _tunnel: Endpoint | None = None  # the seed that responded, if its reported addresses may be for another network
+    _revoked: frozenset[str] = frozenset()  # serial numbers in security.revoked, as from _normalize_serial()
 
     def __init__(self, grid: str, segment_size: int | str, addresses: Sequence[str | Endpoint],
                  max_message: int | str = "4MiB", ca: str | None = None, snapshot_addresses: Sequence[str | Endpoint | None] = (),
@@ -257,6 +259,11 @@ class Config:
         if len(data) > FILE_BYTES_MAX:
             raise ConfigError(name, None, f"it is larger than {FILE_BYTES_MAX} bytes: is this a mcomp.cfg?")
         return _Reader(name, data).config()
+
+
+def _normalize_serial(text: str) -> str:
+    """Returns a hexadecimal serial number in lower case, without colons or leading zeros."""
+    return text.replace(":", "").lstrip("0").lower()
 
 
 def _is_missing(path: str) -> bool:
@@ -430,10 +437,14 @@ class _Reader:
         listed = self.addresses(count, nodes.line)
         addresses, snapshots, seconds, second_snapshots = zip(*listed[:count])
         try:
-            return Config(grid.text, size.text, addresses, longest.text if longest else "4MiB", self.ca(), snapshots, seconds, second_snapshots, listed[count:])
+            config = Config(grid.text, size.text, addresses, longest.text if longest else "4MiB", self.ca(), snapshots, seconds, second_snapshots,
+                            listed[count:])
         except _BadValue as error:
             blamed = {"grid": grid, "segment_size": size, "max_message": longest or size}[error.key]
             self.fail(blamed.line, str(error))
+        if revoked := self.values.get(("security", "revoked")):
+            config._revoked = frozenset(map(_normalize_serial, revoked.text.replace(",", " ").split()))
+        return config
 
     def ca(self) -> str | None:
         """The path that ``security.ca`` means."""

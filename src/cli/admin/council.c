@@ -10,6 +10,7 @@
 #include "copies.pb-c.h"
 #include "net/link/blocking.h"
 #include "net/link/lookup.h"
+#include "net/link/resolver.h"
 
 #define MEMBERS_MAX 5u
 #define RESPONSE_BYTES_MAX 4096u
@@ -28,8 +29,8 @@ static enum mcomp_status connect_member(struct channel *channel, const struct mc
     socklen_t bytes[LOOKUP_ADDRESSES_MAX];
     size_t count = 0;
     *channel = channel_plain(-1);
-    enum mcomp_status code =
-        config_resolve(&grid->config.node[node].address, false, address, bytes, LOOKUP_ADDRESSES_MAX, &count, err);
+    enum mcomp_status code = resolver_wait(&grid->config.node[node].address, deadline_after(timeout_ms), address, bytes,
+                                           LOOKUP_ADDRESSES_MAX, &count, err);
     for (size_t i = 0; i < count && channel->fd < 0; i++) {
         code = connector_start(channel, &address[i], bytes[i], err);
         if (code == MCOMP_OK)

@@ -11,6 +11,7 @@
 #include "client/conn/send.h"
 #include "client/direct/direct_read.h"
 #include "client/regions/region_io.h"
+#include "net/link/resolver.h"
 
 #define BACKOFF_FIRST_NS 10000000u   /* 10 ms: a restarted server is there again soon */
 #define BACKOFF_LAST_NS 1000000000u  /* 1 s: thousands of clients of a dead node must not be a load */
@@ -168,8 +169,16 @@ void conn_start(struct conn *conn, bool anew)
     own->attempts = anew ? 1 : own->attempts + 1;
     own->reached = false;
     own->refusal_ns = 0;
-    (void)route_find(conn->queue->grid, conn->node, conn->main ? !conn->main->connecting.process : -1, &own->route, &own->last_error);
+    enum mcomp_status status = route_find(conn->queue->grid, conn->node, conn->main ? !conn->main->connecting.process : -1, &own->route, &own->last_error);
     conn->queue->now_ns = clock_mono_ns(); /* a name service may have taken longer than an attempt has */
+    bool is_resolving = status == MCOMP_DEADLINE_EXCEEDED;
+    own->lookup_polls = is_resolving ? own->lookup_polls + 1 : 0;
+    if (is_resolving && own->lookup_polls < conn->queue->grid->connect_timeout_ms / RESOLVER_POLL_MS) { /* this attempt has not failed yet */
+        own->attempts--;
+        own->retry_ns = conn->queue->now_ns + RESOLVER_POLL_MS * UINT64_C(1000000);
+        conn_set_timer(conn, own->retry_ns);
+        return;
+    }
     try_addresses(conn);
 }
 
@@ -206,6 +215,11 @@ static void refuse_handshake(struct conn *conn, const struct err *why)
 const char *conn_address(const struct conn *conn)
 {
     return route_address_text(conn->queue->grid, conn->node, (enum process)conn->connecting.process);
+}
+
+bool conn_is_to_second_process(const struct conn *conn)
+{
+    return conn->connecting.process == PROCESS_SECOND;
 }
 
 void conn_record_activity(const struct conn *conn)

@@ -50,6 +50,9 @@ void conn_cancel_backoff(struct conn *conn);
 /** Returns true if an attempt to connect has failed, and none has succeeded since. */
 bool conn_is_unreachable(const struct conn *conn);
 
+/** Returns true if the current or last attempt went to the node's second process. */
+bool conn_is_to_second_process(const struct conn *conn);
+
 /** Describes why a request got no response within the operation's timeout. */
 void conn_describe_timeout(const struct piece *piece, uint32_t timeout_ms, struct err *reason);
 

@@ -175,9 +175,11 @@ static enum mcomp_status check_grid_name(const struct discovery *discovery, cons
                      discovery->name);
 }
 
-/** Returns true if the addresses that the first node reports are valid in the client's network. */
-static bool is_direct(const struct discovery *discovery, const struct config_endpoint *given)
+/** Returns true if the addresses that the first node reports are valid in the client's network. Records a failure if
+ *  they lead to another grid, and `needs_reports` is set. */
+static bool is_direct(struct discovery *discovery, bool needs_reports)
 {
+    const struct config_endpoint *given = &discovery->grid->config.node[discovery->first].address;
     const struct config_endpoint *home = &discovery->node[discovery->first_node],
                                  *second = &discovery->second[discovery->first_node];
     const struct identify_query query = {.grid = discovery->grid, .cancel_fd = -1};
@@ -185,9 +187,13 @@ static bool is_direct(const struct discovery *discovery, const struct config_end
     if (!discovery->has_locations)
         return second->port != 0;
     /* A load balancer may lead to a dead or starting process this time, which is no sign of a tunnel. */
-    return strcmp(given->text, home->text) == 0 || strcmp(given->text, second->text) == 0 ||
-           !identify_process(&query, given, &process) || !process.addresses_hash ||
-           identify_is_direct(&query, given, &process);
+    if (strcmp(given->text, home->text) == 0 || strcmp(given->text, second->text) == 0 ||
+        !identify_process(&query, given, &process) || !process.addresses_hash)
+        return true;
+    enum identify_match match = identify_compare(&query, given, &process, &process.own_address);
+    if (match == IDENTIFY_OTHER_GRID && needs_reports)
+        discovery->status = identify_report_other_grid(given->text, process.own_address.text, discovery->error);
+    return match == IDENTIFY_SAME;
 }
 
 /** Decides which of the given addresses stay in use. The nodes without one get the addresses that the grid reports. */
@@ -199,7 +205,8 @@ static void keep_given_addresses(struct discovery *discovery)
     bool is_pair = discovery->second[node].port != 0;
     bool lists_all = given->nodes == count || (is_pair && given->nodes == 2 * count);
     bool is_in_order = discovery->first == node && (lists_all || given->nodes == discovery->initial_nodes);
-    if ((is_pair || !is_in_order) && is_direct(discovery, first))
+    bool keeps_list = is_in_order && !is_pair;
+    if (!(keeps_list && lists_all) && is_direct(discovery, !lists_all) && !keeps_list)
         return;
     discovery->node[node] = *first;
     if (!lists_all && !is_in_order)
@@ -220,6 +227,8 @@ static void on_probe_done(void *arg, const struct mcomp_completion *completion)
 static enum mcomp_status discover_other_nodes(struct discovery *discovery)
 {
     keep_given_addresses(discovery);
+    if (discovery->status != MCOMP_OK)
+        return discovery->status;
     discovery->probes = calloc(discovery->nodes, sizeof *discovery->probes);
     if (!discovery->probes)
         return error_memory(discovery->error);

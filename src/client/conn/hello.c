@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "base/text.h"
+#include "client/conn/grid_check.h"
 #include "client/conn/send.h"
 #include "client/impersonation.h"
 
@@ -100,6 +101,8 @@ enum hello_verdict hello_validate(struct conn *conn, const struct wire_response 
         err_wrap(why, why->code, "configurations differ");
         return HELLO_REFUSED;
     }
+    if (grid_check_admit(grid->grid_check, result, conn_is_to_second_process(conn), why) != MCOMP_OK)
+        return why->code == MCOMP_UNAVAILABLE ? HELLO_RETRY_LATER : HELLO_REFUSED;
     uint32_t listed = config_listed_nodes(&grid->config);
     config_raise_node_count(&grid->config, result->node_count < listed ? result->node_count : listed);
     bool migrates = result->migration >= MCOMP__V1__MIGRATION_MODE__MIGRATION_MODE_COMPATIBLE;

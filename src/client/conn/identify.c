@@ -8,16 +8,25 @@
 #include "client/conn/route.h"
 #include "config/endpoint.h"
 #include "net/link/blocking.h"
+#include "net/link/resolver.h"
 #include "net/wire/wire.h"
 
 #define RESPONSE_BYTES_MAX (1u << 20)
+
+/** Returns the limit for one step. During discovery, two steps fit into the handle's timeout. */
+static struct blocking_limit step_limit(const struct identify_query *query)
+{
+    uint64_t ms = query->grid->connect_timeout_ms;
+    if (query->grid->discovery && query->grid->timeout_ms / 2 < ms)
+        ms = query->grid->timeout_ms / 2;
+    return (struct blocking_limit){clock_mono_ns() + ms * 1000000u, query->cancel_fd};
+}
 
 /** Sends the query to one socket address. Returns the response, which the caller frees, or NULL. */
 static Mcomp__V1__Response *exchange(const struct identify_query *query, const struct sockaddr_storage *address,
                                      socklen_t bytes)
 {
-    const struct blocking_limit limit = {clock_mono_ns() + query->grid->connect_timeout_ms * UINT64_C(1000000),
-                                         query->cancel_fd};
+    const struct blocking_limit limit = step_limit(query);
     Mcomp__V1__StatusQuery status = MCOMP__V1__STATUS_QUERY__INIT;
     Mcomp__V1__Request request = MCOMP__V1__REQUEST__INIT;
     ProtobufCMessage *response = NULL;
@@ -44,21 +53,24 @@ static struct config_endpoint parse_or_zero(const char *text)
     return endpoint_parse(&endpoint, text, NULL) == MCOMP_OK ? endpoint : (struct config_endpoint){0};
 }
 
-/** Returns false if the status comes from another grid. */
-static bool parse_status(const struct mcomp *grid, const Mcomp__V1__StatusResult *status,
-                         struct identified_process *result)
+struct identified_process identify_parse_status(const Mcomp__V1__StatusResult *status)
 {
-    *result = (struct identified_process){.node = status->node,
-                                          .process = status->second_process ? CONFIG_SECOND : CONFIG_HOME,
-                                          .segment_id = status->segment_id};
+    struct identified_process result = {.node = status->node,
+                                        .process = status->second_process ? CONFIG_SECOND : CONFIG_HOME,
+                                        .segment_id = status->segment_id};
     if (status->location) {
-        result->addresses_hash = status->location->addresses_hash;
-        result->own_address = parse_or_zero(status->location->own_address);
+        result.addresses_hash = status->location->addresses_hash;
+        result.own_address = parse_or_zero(status->location->own_address);
     }
     if (status->location && status->location->addresses) {
-        result->reported.address = parse_or_zero(status->location->addresses->address);
-        result->reported.second_address = parse_or_zero(status->location->addresses->second_address);
+        result.reported.address = parse_or_zero(status->location->addresses->address);
+        result.reported.second_address = parse_or_zero(status->location->addresses->second_address);
     }
+    return result;
+}
+
+static bool matches_config(const struct mcomp *grid, const Mcomp__V1__StatusResult *status)
+{
     return grid->discovery || (strcmp(status->grid, grid->config.grid) == 0 && status->nodes == grid->config.nodes &&
                                status->segment_size == grid->config.segment_size);
 }
@@ -69,23 +81,37 @@ bool identify_process(const struct identify_query *query, const struct config_en
     struct route route;
     struct err err;
     bool is_found = false;
-    if (!address->port ||
-        config_resolve(address, false, route.address, route.bytes, ROUTE_ADDRESSES_MAX, &route.count, &err) != MCOMP_OK)
+    if (!address->port || resolver_wait(address, step_limit(query), route.address, route.bytes, ROUTE_ADDRESSES_MAX,
+                                        &route.count, &err) != MCOMP_OK)
         return false;
     for (size_t i = 0; i < route.count && !is_found; i++) {
         Mcomp__V1__Response *response = exchange(query, &route.address[i], route.bytes[i]);
         is_found = response && response->result_case == MCOMP__V1__RESPONSE__RESULT_NODE_STATUS &&
-                   parse_status(query->grid, response->node_status, result);
+                   matches_config(query->grid, response->node_status);
+        if (is_found)
+            *result = identify_parse_status(response->node_status);
         mcomp__v1__response__free_unpacked(response, NULL);
     }
     return is_found;
 }
 
-bool identify_is_direct(const struct identify_query *query, const struct config_endpoint *address,
-                        const struct identified_process *process)
+enum identify_match identify_compare(const struct identify_query *query, const struct config_endpoint *address,
+                                     const struct identified_process *process, const struct config_endpoint *reported)
 {
     struct identified_process other;
-    return strcmp(address->text, process->own_address.text) == 0 ||
-           (identify_process(query, &process->own_address, &other) && other.node == process->node &&
-            other.process == process->process && other.segment_id == process->segment_id);
+    if (strcmp(address->text, reported->text) == 0)
+        return IDENTIFY_SAME;
+    if (!identify_process(query, reported, &other) || other.node != process->node || other.process != process->process)
+        return IDENTIFY_UNKNOWN;
+    if (other.segment_id == process->segment_id)
+        return IDENTIFY_SAME;
+    return other.segment_id && process->segment_id ? IDENTIFY_OTHER_GRID : IDENTIFY_UNKNOWN;
+}
+
+enum mcomp_status identify_report_other_grid(const char *address, const char *reported, struct mcomp_error *error)
+{
+    return error_set(error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE,
+                     "%s reports its address as %s, where another grid responds: correct the outside_address settings "
+                     "in its mcomp.cfg, or use a file with the addresses that are valid here",
+                     address, reported);
 }

@@ -6,6 +6,7 @@
 
 #include "client/handle.h"
 #include "config/addresses.h"
+#include "mcomp.pb-c.h"
 
 struct identify_query {
     const struct mcomp *grid;
@@ -23,13 +24,24 @@ struct identified_process {
     struct config_node reported; /* addresses of the requested node; zero if the process does not know it */
 };
 
+struct identified_process identify_parse_status(const Mcomp__V1__StatusResult *status);
+
 /** Returns false unless a process of the handle's grid responds. Blocks. */
 MUST_CHECK bool identify_process(const struct identify_query *query, const struct config_endpoint *address,
                                  struct identified_process *result);
 
-/** Returns true if the process that responded at `address` is also reachable at the address that it reports for itself.
- *  Otherwise its reports are for another network, and here they may even lead to another grid. Blocks. */
-bool identify_is_direct(const struct identify_query *query, const struct config_endpoint *address,
-                        const struct identified_process *process);
+enum identify_match {
+    IDENTIFY_UNKNOWN, /* nothing responds, or another node */
+    IDENTIFY_SAME,
+    IDENTIFY_OTHER_GRID, /* a process with the same node number and role, but other memory */
+};
+
+/** Compares the process that responded at `address` with the one at the address that was reported for it. Unless they
+ *  are the same, the report is for another network. Blocks. */
+enum identify_match identify_compare(const struct identify_query *query, const struct config_endpoint *address,
+                                     const struct identified_process *process, const struct config_endpoint *reported);
+
+/** Sets the error for a process whose own address leads to another grid. Returns FAILED_PRECONDITION. */
+enum mcomp_status identify_report_other_grid(const char *address, const char *reported, struct mcomp_error *error);
 
 #endif

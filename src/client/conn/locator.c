@@ -101,7 +101,7 @@ static bool try_report(struct locator *locator, const struct config_endpoint *ad
     if (!source->addresses_hash || search->is_in_tunnel ||
         (!locator->seeds && source->addresses_hash == locator->first_hash))
         return false;
-    search->has_report = identify_is_direct(&search->query, address, source);
+    search->has_report = identify_compare(&search->query, address, source, &source->own_address) == IDENTIFY_SAME;
     search->is_in_tunnel = !search->has_report;
     return search->has_report && try_addresses(locator, &source->reported);
 }
@@ -172,7 +172,7 @@ static void *search_main(void *arg)
 {
     struct locator *locator = arg;
     struct node_state *state = &locator->node[locator->search.query.node];
-    route_refresh(locator->grid, locator->search.query.node);
+    route_refresh(locator->grid, locator->search.query.node, locator->search.query.cancel_fd);
     bool has_moved = !locator->grid->follows_server &&
                      (try_file(locator) || (may_query_grid(locator) && (try_processes(locator) || try_seeds(locator))));
     bool is_confirmed = !has_moved && locator->search.after_mismatch && !may_fail_over(locator);
@@ -199,7 +199,7 @@ static void start_search_locked(struct locator *locator, uint32_t node)
         return;
     if (locator->has_thread)
         pthread_join(locator->thread, NULL);
-    locator->search = (struct search){.query = {locator->grid, node, locator->cancel_fd},
+    locator->search = (struct search){.query = {.grid = locator->grid, .node = node, .cancel_fd = locator->cancel_fd},
                                       .after_mismatch = locator->node[node].mismatch != MISMATCH_NONE};
     sigfillset(&all);
     pthread_sigmask(SIG_SETMASK, &all, &before);

@@ -4,8 +4,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "base/lock_guard.h"
-#include "client/conn/resolver.h"
+#include "net/link/resolver.h"
 
 #define CACHED_MAX (ROUTE_ADDRESSES_MAX / 2)
 
@@ -60,16 +61,6 @@ const char *route_address_text(const struct mcomp *grid, uint32_t node, enum pro
     return process_endpoint(grid, node, process)->text;
 }
 
-/** Like config_resolve(). Sets *is_stale if the addresses may be out of date. */
-static enum mcomp_status resolve(const struct mcomp *grid, const struct config_endpoint *endpoint,
-                                 struct sockaddr_storage *out, socklen_t *out_len, size_t max, size_t *count,
-                                 bool *is_stale, struct err *err)
-{
-    if (grid->impersonation)
-        return resolver_find(endpoint, out, out_len, max, count, is_stale, err);
-    return config_resolve(endpoint, false, out, out_len, max, count, err);
-}
-
 /** Resolves the names of both processes. Called without the lock, since DNS may be slow and other threads must keep
  *  using the cache.
  *  Errors: that of the last failed name, if neither resolves. */
@@ -82,8 +73,8 @@ static enum mcomp_status resolve_processes(const struct mcomp *grid, const struc
         found[process].count = 0;
         if (endpoint->port == 0)
             continue;
-        enum mcomp_status one = resolve(grid, endpoint, found[process].address, found[process].bytes, CACHED_MAX,
-                                        &found[process].count, is_stale, err);
+        enum mcomp_status one = resolver_find(endpoint, !grid->impersonation, found[process].address,
+                                              found[process].bytes, CACHED_MAX, &found[process].count, is_stale, err);
         if (one != MCOMP_OK) {
             found[process].count = 0;
             status = one;
@@ -127,6 +118,7 @@ static enum mcomp_status find_cached_route(const struct mcomp *grid, uint32_t no
         status = resolve_processes(grid, names, found, &route->cached, err);
         pthread_mutex_lock(&entry->lock);
         update_cache_locked(entry, names, found);
+        entry->known &= !route->cached; /* a lookup is still running */
     }
     route->first = only < 0 ? entry->serving : (enum process)only;
     append_addresses(route, &entry->process[route->first]);
@@ -148,8 +140,8 @@ enum mcomp_status route_find(const struct mcomp *grid, uint32_t node, int only, 
         return find_cached_route(grid, node, only, route, err);
     route->cached = false;
     const struct config_endpoint *endpoint = process_endpoint(grid, node, PROCESS_HOME);
-    enum mcomp_status status =
-        resolve(grid, endpoint, route->address, route->bytes, ROUTE_ADDRESSES_MAX, &route->count, &route->cached, err);
+    enum mcomp_status status = resolver_find(endpoint, !grid->impersonation, route->address, route->bytes,
+                                             ROUTE_ADDRESSES_MAX, &route->count, &route->cached, err);
     route->count = status == MCOMP_OK ? route->count : 0;
     route->first = PROCESS_HOME;
     route->split = route->count;
@@ -168,16 +160,22 @@ bool route_set_address(struct mcomp *grid, uint32_t node, enum config_process pr
            config_set_addresses(&grid->config, node, false, &addresses);
 }
 
-void route_refresh(const struct mcomp *grid, uint32_t node)
+void route_refresh(const struct mcomp *grid, uint32_t node, int cancel_fd)
 {
     const struct config_node *names = config_addresses(&grid->config, node);
-    struct address_list found[2];
+    const struct config_endpoint *endpoints[] = {&names->address, &names->second_address};
+    struct address_list found[2] = {0};
     struct err err;
-    if (!grid->address_cache || resolve_processes(grid, names, found, &(bool){false}, &err) != MCOMP_OK)
+    if (!grid->address_cache)
         return;
+    for (size_t i = 0; i < 2 && endpoints[i]->port; i++) {
+        const struct blocking_limit limit = {clock_mono_ns() + grid->connect_timeout_ms * UINT64_C(1000000), cancel_fd};
+        (void)!resolver_wait(endpoints[i], limit, found[i].address, found[i].bytes, CACHED_MAX, &found[i].count, &err);
+    }
     struct node_addresses *entry = &grid->address_cache->entry[node];
     LOCK_GUARD(&entry->lock);
-    update_cache_locked(entry, names, found);
+    if (found[PROCESS_HOME].count + found[PROCESS_SECOND].count > 0)
+        update_cache_locked(entry, names, found);
 }
 
 void route_record_success(const struct mcomp *grid, uint32_t node, enum process process)

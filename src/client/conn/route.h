@@ -37,8 +37,8 @@ static inline enum process route_process(const struct route *route)
 
 /** Lists the node's addresses, starting with those of the process that served it last. `only` restricts the list to one
  *  process, or is -1.
- *  May block on name resolution, unless the handle is a per-user client (resolver.h). Thread-safe.
- *  Errors: those of config_resolve(); the list is then empty. */
+ *  Waits briefly for name resolution, unless the handle is a per-user client. Thread-safe.
+ *  Errors: those of resolver_find(); the list is then empty. */
 enum mcomp_status route_find(const struct mcomp *grid, uint32_t node, int only, struct route *route, struct err *err);
 
 /** Returns the current "host:port" of a process. */
@@ -48,8 +48,8 @@ const char *route_address_text(const struct mcomp *grid, uint32_t node, enum pro
 bool route_set_address(struct mcomp *grid, uint32_t node, enum config_process process,
                        const struct config_endpoint *address);
 
-/** Resolves a node's cached names again. Blocks. */
-void route_refresh(const struct mcomp *grid, uint32_t node);
+/** Resolves a node's cached names again. Blocks, but not once `cancel_fd` is readable. */
+void route_refresh(const struct mcomp *grid, uint32_t node, int cancel_fd);
 
 /** Records which process serves the node, so that other connections try it first. */
 void route_record_success(const struct mcomp *grid, uint32_t node, enum process process);

@@ -23,6 +23,9 @@ func run(command string, timeout time.Duration, argument string) (err error) {
 	case "open":
 		grid, err = mcomp.Open(ctx, argument)
 		return err
+	case "snapshot":
+		_, err = grid.TakeSnapshot(ctx)
+		return err
 	case "close":
 		return grid.Close()
 	}

@@ -14,6 +14,8 @@ for await (const line of createInterface({input: process.stdin})) {
             grid = await Grid.open({config: argument, timeoutMs});
         } else if (command === "close") {
             await grid.close();
+        } else if (command === "snapshot") {
+            await grid.takeSnapshot({timeoutMs});
         } else {
             if (Number(argument) >= grid.totalNodes) await grid.refreshNodes();
             await grid.fetchAdd(Number(argument) * SEGMENT_BYTES, 1, {timeoutMs});

@@ -27,6 +27,8 @@ def main() -> None:
                 grid = wait((kind.connect if "://" in argument else kind)(argument, timeout=timeout))
             elif command == "close":
                 wait(grid.close())
+            elif command == "snapshot":
+                wait(grid.take_snapshot(timeout=timeout))
             else:
                 if int(argument) >= grid.config.total_nodes:
                     wait(grid.refresh_nodes())

@@ -42,10 +42,13 @@ export interface GridConfig {
     readonly maxMessage: number;
     /** File with the certificate of the grid's authority. With it all connections have TLS; without it none has. */
     readonly ca?: string;
+    /** Hexadecimal serial numbers of node certificates to refuse. */
+    readonly revoked?: readonly string[];
 }
 
-/** Where configurations came from: the absolute path of a file, or the addresses by which the grid was discovered. */
-export const origins = new WeakMap<GridConfig, {readonly path?: string; readonly seeds?: readonly Endpoint[]}>();
+/** Where configurations came from: the absolute path of a file, or the addresses by which the grid was discovered. `tunnel` is the one that
+ *  responded, if its reported addresses may be for another network. */
+export const origins = new WeakMap<GridConfig, {readonly path?: string; readonly seeds?: readonly Endpoint[]; readonly tunnel?: Endpoint | undefined}>();
 
 export const NODES_MAX = 256;
 const PAGE = 4096n, GRID_MAX = (1n << 63n) - 1n;
@@ -55,7 +58,7 @@ const DEFAULT_CA = "tls/ca.crt";
 
 /** What clients read, outside of sections and in them. Everything else is the servers', and is ignored. */
 const NODE_KEYS = ["address", "second_address", "snapshot_address", "second_snapshot_address"];
-const OURS = new Map([["", ["grid", "segment_size", "nodes"]], ["server", ["max_message"]], ["security", ["ca"]], ["node", NODE_KEYS],
+const OURS = new Map([["", ["grid", "segment_size", "nodes"]], ["server", ["max_message"]], ["security", ["ca", "revoked"]], ["node", NODE_KEYS],
     ["added_node", NODE_KEYS]]);
 
 /** Of all programs. */
@@ -395,8 +398,9 @@ function interpret(settings: Settings, lines: number, file: string): GridConfig 
     const given = settings.get("server max_message"), most = given ? parseSize(given.value) : MESSAGE_DEFAULT;
     if (!most || most < MESSAGE_MIN || most > MESSAGE_MAX)
         throw fail(given!, "server max_message", "is no size from 4KiB to 1GiB");
+    const revoked = settings.get("security revoked")?.value.match(/[^, ]+/g);
     return {grid: grid.value, segmentSize: size, ...readNodes(settings, count, listed, nodes.line), maxMessage: Number(most < size ? most : size),
-        ...(settings.has("security") ? {ca: readCA(settings, file)} : {})};
+        ...(settings.has("security") ? {ca: readCA(settings, file)} : {}), ...(revoked && {revoked})};
 }
 
 /** Read the text of a configuration file, or its bytes. `file`: its name, for errors. What concerns the servers alone is ignored, whatever it is.

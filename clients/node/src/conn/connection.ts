@@ -14,6 +14,7 @@ import {type Frame, MessagePiece, type Piece, Queue, ReadPiece} from "./piece.js
 import type {NodeEndpoints} from "./endpoints.js";
 import {FailoverProbe, type MonitoredConnection} from "./failover_probe.js";
 import {encodeHello, findMismatch, hasLostMemory, HELLO_ID} from "./hello.js";
+import {checkGrid} from "./grid_check.js";
 import {findRemedy, recordFailure, recordMismatch, recordSuccess} from "./locator.js";
 import {explain, isBusy, isUnwanted} from "./refusals.js";
 import {SessionPool} from "./sessions.js";
@@ -368,12 +369,22 @@ export class Connection implements FrameSink, MonitoredConnection {
             this.refused({status: "FAILED_PRECONDITION", text: wrong || "it has lost its memory since we first reached it, and all that was written there"});
             return false;
         }
+        const {epoch} = this, comparison = checkGrid(this.context, result, this.places.all[this.place]!);
+        if (comparison) {
+            this.stopTimer(); // the queries have their own timeouts
+            void comparison.then((text) => this.epoch === epoch && (text ? this.refused({status: "FAILED_PRECONDITION", text}) : this.acceptHello(result)));
+        } else {
+            this.acceptHello(result);
+        }
+        return true;
+    }
+
+    private acceptHello(result: HelloResult): void {
         const carriesCalls = this.context.isKnown && this.scouts === undefined;
         if (carriesCalls && this.unix === "no" && mayUseUnixSocket(result, this.socket!))
             this.switchToUnix(result);
         else
             this.becomeReady(result);
-        return true;
     }
 
     private becomeReady(result: HelloResult): void {

@@ -2,7 +2,7 @@
 // Discovers a grid's configuration from its nodes. One node's Hello response has everything except the other nodes'
 // addresses. Those come from the WRONG_NODE errors that it returns for reads of their segments.
 import {resolve} from "node:path";
-import {type Endpoint, type GridConfig, type NodeConfig, NODES_MAX, origins, toEndpoint} from "../base/config.js";
+import {type GridConfig, type NodeConfig, NODES_MAX, origins, toEndpoint} from "../base/config.js";
 import type {Context} from "../base/context.js";
 import {McompError, type Why} from "../base/errors.js";
 import type {ConnectionString} from "../base/url.js";
@@ -10,7 +10,7 @@ import type {HelloResult, StatusResult} from "../gen/mcomp_pb.js";
 import type {Op} from "../wire/frame.js";
 import {type CallOptions, PlainCall} from "./call.js";
 import {isSameEndpoint, parseEndpoint, parseNodeConfig, parseOptional} from "./endpoints.js";
-import {identify, isDirect} from "./identify.js";
+import {checkReports} from "./identify.js";
 import {MessagePiece, type Piece} from "./piece.js";
 import {withDeadline} from "./retries.js";
 
@@ -82,16 +82,8 @@ function findSnapshotAddresses(status: StatusResult, node: number): Partial<Node
     return snapshotAddress ? {snapshotAddress, secondSnapshotAddress} : {};
 }
 
-/** Returns true if the addresses that a server reports are valid in this network. It was reached at `given`. */
-async function reportsUsableAddresses(context: Context, given: Endpoint, hello: HelloResult, isInOrder: boolean) {
-    if ([hello.address, hello.secondAddress].some((own) => isSameEndpoint(toEndpoint(own), given))) return true;
-    if (!hello.addressesHash) return hello.secondAddress !== "" && !isInOrder;
-    // A load balancer may lead to a dead or starting process this time, which is no sign of a tunnel.
-    const status = await identify(context, given);
-    return !status?.location || isDirect(context, given, status);
-}
-
-/** Returns the addresses that need no further query, by node. `hello` is the response from given address `number`. */
+/** Returns the addresses that need no further query, by node. `hello` is the response from given address `number`.
+ *  `tunnel` is that address, unless the reported ones are known to be valid in this network. */
 async function chooseAddresses(context: Context, number: number, hello: HelloResult, count: number) {
     const given = context.config.nodes,
         reached = context.nodes.listed[number]!.all[0]!,
@@ -99,12 +91,16 @@ async function chooseAddresses(context: Context, number: number, hello: HelloRes
     const listsAll = given.length === count || (isPair && given.length === 2 * count);
     const isInOrder = hello.node === number && (listsAll || given.length === hello.nodes);
     const known: NodeConfig[] = [];
-    if ((isPair || !isInOrder) && (await reportsUsableAddresses(context, reached, hello, isInOrder)))
-        known[hello.node] = parseNodeConfig(hello);
+    const seed = hello.addressesHash ? given[number]! : reached,
+        keepsList = isInOrder && !isPair;
+    let isDirect = [hello.address, hello.secondAddress].some((own) => isSameEndpoint(toEndpoint(own), seed));
+    if (!isDirect && !(keepsList && listsAll))
+        isDirect = hello.addressesHash ? await checkReports(context, seed, !listsAll) : isPair && !isInOrder;
+    if (isDirect && !keepsList) known[hello.node] = parseNodeConfig(hello);
     else if (listsAll || isInOrder)
         known.push(...given.slice(0, count).map((address, i) => ({address, secondAddress: given[count + i]})));
     else known[hello.node] = {address: reached, secondAddress: parseOptional(hello.secondAddress)};
-    return known;
+    return {known, tunnel: isDirect || !hello.addressesHash ? undefined : seed};
 }
 
 /** Queries all nodes of a provisional configuration and returns the full one. The first node to respond is used.
@@ -139,7 +135,8 @@ export async function discover(context: Context, timeoutMs: number): Promise<Gri
             status: "FAILED_PRECONDITION",
             text: `the connection string names grid "${expectedGrid}", and the nodes belong to grid "${grid}"`,
         });
-    const known = await chooseAddresses(context, number, hello!, count);
+    const connectTimeoutMs = Math.min(context.connectTimeoutMs, timeoutMs / 2);
+    const {known, tunnel} = await chooseAddresses({...context, connectTimeoutMs}, number, hello!, count);
     const servers = await Promise.all(Array.from({length: count}, async (_, i) => known[i] ?? locateNode(i)));
     const all = servers.map((item, i) => ({...item, ...findSnapshotAddresses(status, i)}));
     const first = all.slice(0, initial);
@@ -156,6 +153,6 @@ export async function discover(context: Context, timeoutMs: number): Promise<Gri
         }),
         ...(count > initial && {addedNodes: all.slice(initial)}),
     };
-    origins.set(config, {seeds: given});
+    origins.set(config, {seeds: given, tunnel});
     return config;
 }

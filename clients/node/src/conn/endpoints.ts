@@ -34,6 +34,19 @@ export function isSameEndpoint(a: Endpoint | undefined, b: Endpoint | undefined)
     return a?.host === b?.host && a?.port === b?.port;
 }
 
+const runningLookups = new Map<string, Promise<string[]>>();
+
+/** Resolves a host name. Callers share a running lookup, since one that hangs occupies a thread of libuv's small pool. */
+function lookUpHost(host: string): Promise<string[]> {
+    const result =
+        runningLookups.get(host) ??
+        lookup(host, {all: true})
+            .then((found) => found.map((entry) => entry.address))
+            .finally(() => runningLookups.delete(host));
+    runningLookups.set(host, result);
+    return result;
+}
+
 /** The endpoints of one node. A replicated node has two processes: either may be the primary, and the other one rejects
  *  requests. */
 export class NodeEndpoints {
@@ -76,7 +89,7 @@ export class NodeEndpoints {
     }
 
     private async lookUp(endpoint: Endpoint): Promise<readonly string[]> {
-        const found = (await lookup(endpoint.host, {all: true})).map((entry) => entry.address);
+        const found = await lookUpHost(endpoint.host);
         this.resolved.set(endpoint, found);
         return found;
     }
@@ -97,6 +110,13 @@ export class NodeEndpoints {
     }
 }
 
+/** A process that has accepted Hello. */
+export interface Member {
+    readonly node: number;
+    readonly segmentId: bigint;
+    readonly address: Endpoint;
+}
+
 /** The nodes of a grid, as far as they are known. The table only grows. */
 export class NodeTable {
     /** The nodes whose addresses are known: the initial ones, and added ones whether or not they have joined. */
@@ -112,6 +132,9 @@ export class NodeTable {
     /** Selects the next process to query. */
     rotation = 0;
     isSearching = false;
+    /** The nodes that grid_check.ts has admitted, and the addresses_hash of the last one. */
+    readonly admitted = new Map<number, Member>();
+    admittedHash = 0;
 
     constructor(private readonly config: GridConfig) {
         this.listed = config.nodes.map(

@@ -3,8 +3,9 @@
 // connection of its own and sends no Hello, so backups respond too.
 import {connect, type Socket} from "node:net";
 import type {TLSSocket} from "node:tls";
-import {type Endpoint, toEndpoint} from "../base/config.js";
+import {type Endpoint, formatEndpoint, toEndpoint} from "../base/config.js";
 import {callAt, type Context, now} from "../base/context.js";
+import {McompError} from "../base/errors.js";
 import type {StatusResult} from "../gen/mcomp_pb.js";
 import {decodeResponse, encodeRequest, FrameReader} from "../wire/frame.js";
 import {isSameEndpoint} from "./endpoints.js";
@@ -67,14 +68,34 @@ export async function identify(
     return isOurs || !context.isKnown ? status : undefined;
 }
 
-/** Returns true if the process that responded at an address is also reachable at the one that it reports for itself.
- *  Otherwise its reports are for another network, and here they may even lead to another grid. */
-export async function isDirect(context: Context, address: Endpoint, status: StatusResult): Promise<boolean> {
-    const own = toEndpoint(status.location?.ownAddress ?? "");
-    const other = isSameEndpoint(own, address) ? status : await identify(context, own);
-    return (
-        other?.node === status.node &&
-        other.secondProcess === status.secondProcess &&
-        other.segmentId === status.segmentId
-    );
+/** Compares the process that responded at an address with the one at the address that was reported for it. Unless they
+ *  are the same, the report is for another network. Another grid's has the same node number and role, but other memory. */
+export async function compareProcesses(
+    context: Context,
+    address: Endpoint,
+    status: StatusResult,
+    reported = "",
+): Promise<"same" | "other grid" | "unknown"> {
+    const target = toEndpoint(reported);
+    const other = isSameEndpoint(target, address) ? status : await identify(context, target);
+    if (other?.node !== status.node || other.secondProcess !== status.secondProcess) return "unknown";
+    if (other.segmentId === status.segmentId) return "same";
+    return other.segmentId && status.segmentId ? "other grid" : "unknown";
+}
+
+/** Returns true if the addresses that the process at this one reports are valid in this network.
+ *  Errors: McompError FAILED_PRECONDITION if they are needed, and lead to another grid. */
+export async function checkReports(context: Context, address: Endpoint, areNeeded = true): Promise<boolean> {
+    const status = await identify(context, address);
+    // A load balancer may lead to a dead or starting process this time, which is no sign of a tunnel.
+    if (!status?.location) return true;
+    const match = await compareProcesses(context, address, status, status.location.ownAddress);
+    if (match === "other grid" && areNeeded)
+        throw new McompError({
+            status: "FAILED_PRECONDITION",
+            text:
+                `${formatEndpoint(address)} reports its address as ${status.location.ownAddress}, where another grid responds: ` +
+                "correct the outside_address settings in its mcomp.cfg, or use a file with the addresses that are valid here",
+        });
+    return match === "same";
 }

@@ -6,7 +6,7 @@ import {type Endpoint, formatEndpoint, loadConfig, type NodeConfig, origins, toE
 import {type Context, now} from "../base/context.js";
 import type {HelloResult, StatusResult} from "../gen/mcomp_pb.js";
 import {isSameEndpoint, type NodeEndpoints, NodeTable, parseNodeConfig} from "./endpoints.js";
-import {identify, isDirect} from "./identify.js";
+import {compareProcesses, identify} from "./identify.js";
 
 const FIRST_SEARCH_MS = 1000;
 const SEARCH_PAUSE_MS = 2000;
@@ -84,7 +84,8 @@ class Search {
             {location} = status;
         const isOverridden = !seedsOf(context) && location?.addressesHash === context.nodes.firstHash;
         if (!location || this.network !== "unknown" || isOverridden) return false;
-        this.network = (await isDirect(context, address, status)) ? "ours" : "other";
+        this.network =
+            (await compareProcesses(context, address, status, location.ownAddress)) === "same" ? "ours" : "other";
         return this.network === "ours" && this.tryAddresses(location.addresses && parseNodeConfig(location.addresses));
     }
 

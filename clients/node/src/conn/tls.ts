@@ -15,6 +15,7 @@ import {
 import type {GridConfig} from "../base/config.js";
 import {McompError, type Why} from "../base/errors.js";
 import type {CertificateFiles} from "../base/url.js";
+import {isRevoked} from "./revoked.js";
 
 /** PEM-encoded certificates, as accepted by `node:tls`. */
 export interface Certificates {
@@ -101,6 +102,7 @@ export class Identity {
     /** True during discovery, when node numbers are not known yet, so that any node's certificate is accepted. */
     private readonly anyNode: boolean;
     private readonly paths: {readonly ca: string; readonly cert: string; readonly key: string};
+    private readonly revoked: readonly string[];
     private stamps = "";
     private loaded:
         | {readonly context: SecureContext; readonly certificate: X509Certificate; readonly options: object}
@@ -127,6 +129,7 @@ export class Identity {
             fail(`the grid has a certificate, and which is yours? Pass cert and key, or name their files ${PATH_HINT}`);
         const directory = join(home || join(homedir(), ".config"), "mcomp");
         this.grid = config.grid;
+        this.revoked = config.revoked ?? [];
         this.anyNode = config.segmentSize === 0n;
         this.paths = {
             ca: resolve(ca || config.ca || DEFAULT_CA_PATH),
@@ -163,15 +166,15 @@ export class Identity {
         } as ConnectionOptions);
     }
 
-    /** Returns what another thread needs to connect: the options for node:tls, and the URI in a node's certificate, up
-     *  to its number. */
-    exportSettings(): {tls: object; identityPrefix: string} {
+    /** Returns what another thread needs to connect: the options for node:tls, the URI in a node's certificate up to
+     *  its number, and the revoked serial numbers. */
+    exportSettings(): {tls: object; identityPrefix: string; revoked: readonly string[]} {
         try {
             this.context();
         } catch {
             // the files are unusable; the main thread's connections report the error
         }
-        return {tls: this.loaded!.options, identityPrefix: `mcomp://${this.grid}/node/`};
+        return {tls: this.loaded!.options, identityPrefix: `mcomp://${this.grid}/node/`, revoked: this.revoked};
     }
 
     private load(): {context: SecureContext; certificate: X509Certificate; options: object} {
@@ -236,6 +239,8 @@ export class Identity {
         else if (String(socket.authorizationError) === "INVALID_PURPOSE")
             text = `its certificate may not be used by a node: its extended key usage must have serverAuth, or be absent: ${remedy}`;
         else if (!socket.authorized) text = `its certificate is refused: ${String(socket.authorizationError)}`;
+        else if (isRevoked(peer.serialNumber, this.revoked))
+            text = `its certificate ${peer.serialNumber} was revoked (security.revoked in mcomp.cfg): ${remedy}`;
         else if (
             names.length !== 1 ||
             (names[0] !== expectedUri && !(anyNode && names[0]!.startsWith(`mcomp://${this.grid}/node/`)))

@@ -5,10 +5,11 @@ import {BinaryWriter} from "@bufbuild/protobuf/wire";
 import {connect, type Socket} from "node:net";
 import {setTimeout as pause} from "node:timers/promises";
 import type {TLSSocket} from "node:tls";
-import {type Endpoint, formatEndpoint} from "../base/config.js";
+import {type Endpoint, formatEndpoint, origins} from "../base/config.js";
 import {type Context, now} from "../base/context.js";
 import {McompError, statusName, type Why} from "../base/errors.js";
 import {Call, type CallOptions} from "../conn/call.js";
+import {checkReports} from "../conn/identify.js";
 import {RequestSchema, type Response, ResponseSchema, Status} from "../gen/snapshot_pb.js";
 import {FrameReader, type FrameSink} from "../wire/frame.js";
 
@@ -168,7 +169,7 @@ export class SnapdConnection implements FrameSink {
 
     // ---- the connection ----
 
-    private begin(): void {
+    private begin(isChecked = false): void {
         const {
             node,
             endpoint,
@@ -186,6 +187,15 @@ export class SnapdConnection implements FrameSink {
         }
         if (this.socket) {
             this.flush();
+            return;
+        }
+        const tunnel = origins.get(this.context.config)?.tunnel,
+            {call} = this;
+        if (tunnel && !isChecked) {
+            checkReports({...this.context, connectTimeoutMs: PROBE_TIMEOUT_MS / 2}, tunnel).then(
+                () => call!.isUnderWay() && this.begin(true),
+                ({status, message}: McompError) => call!.isUnderWay() && this.failConnection({status, text: message}),
+            );
             return;
         }
         const options = {...endpoint, noDelay: true, autoSelectFamily: true};

@@ -57,9 +57,12 @@ class _Discovery(PlainOp):
     initial_nodes = 0
     max_message = 0
     unverified: Endpoint | None = None  # the address that responded, if it may be a shared name as well as a tunnel
+    alias: Endpoint | None = None  # the given address that responded, if the node reports another one
+    lists_all = False  # an address was given for each node
 
     def __init__(self, engine: Engine, timeout: float) -> None:
         super().__init__(engine, timeout)
+        self.step_timeout = min(engine.connect_timeout, timeout / 2)
         self.addresses_by_node: dict[int, Endpoint] = {}
         self.second_by_node: dict[int, Endpoint] = {}
         self.snapd_by_node: dict[int, Endpoint] = {}
@@ -103,17 +106,19 @@ class _Discovery(PlainOp):
         is_pair = bool(hello.second_address)
         if hello.address and not self.record_address(status.node, hello):
             return False
-        lists_all = len(given) in (count, 2 * count if is_pair else count)
+        self.lists_all = lists_all = len(given) in (count, 2 * count if is_pair else count)
         is_in_order = status.node == number and (lists_all or len(given) == status.nodes)
-        is_reported = reached in (
+        is_reported = (given[number] if hello.addresses_hash else reached) in (
             self.addresses_by_node.setdefault(status.node, reached),
             self.second_by_node.get(status.node),
         )
+        self.alias = given[number] if hello.addresses_hash and not is_reported else None
         if is_in_order and not is_pair:
             self.addresses_by_node.update(enumerate(given))
+            self.unverified = None if lists_all else self.alias
         elif not (is_reported and hello.address) and (hello.addresses_hash or is_in_order or not is_pair):
             self.tunnel = dict(enumerate(given)) if lists_all or is_in_order else {status.node: reached}
-            self.unverified = reached if hello.addresses_hash else None
+            self.unverified = self.alias
         for node in range(count):
             if node not in self.addresses_by_node:
                 self.add_piece(number, wire.READ, node * status.segment_size, 1).index = node
@@ -150,14 +155,13 @@ class _Discovery(PlainOp):
         """Returns true if the reported addresses are valid in this network, although another one was given."""
         if self.unverified is None:
             return False
-        identifier = Identifier(self.engine.config, self.engine.identity, self.engine.connect_timeout)
-        status = identifier.identify(self.unverified)
-        # A load balancer may lead to a dead or starting process this time, which is no sign of a tunnel.
-        return status is None or not status.location.addresses_hash or identifier.is_direct(self.unverified, status)
+        identifier = Identifier(self.engine.config, self.engine.identity, self.step_timeout)
+        return identifier.check_reports(self.unverified, not self.lists_all)
 
     def build_config(self) -> Config:
         """Returns the discovered configuration. Blocks if `unverified` is set."""
-        for index, address in () if self._is_direct() else self.tunnel.items():
+        is_direct = self._is_direct()
+        for index, address in () if is_direct else self.tunnel.items():
             self.second_by_node.pop(index, None)
             (self.addresses_by_node if index < self.nodes else self.second_by_node)[index % self.nodes] = address
         others = self.snapd_by_node, self.second_by_node, self.second_snapd_by_node
@@ -171,6 +175,7 @@ class _Discovery(PlainOp):
             name, size, homes, self.max_message, seeds.ca, snapds, seconds, second_snapds, rows[self.initial_nodes :]
         )
         config._seeds = seeds.addresses
+        config._tunnel = None if is_direct else self.alias
         config._record_growth(self.nodes)
         return config
 

@@ -9,16 +9,16 @@ import os
 import socket
 import sys
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
 from .._base import wire
 from .._base.hooks import connection_lost, connection_made
 from .._base.portable import CONNECTING_CODES, Socket, error_text
-from .._base.threads import for_this_thread
 from .._version import VERSION
 from ..errors import Outcome, Status, Unauthenticated
-from .endpoints import DnsLookup, NodeHello, ServerAddress
+from .background import BackgroundCall
+from .endpoints import Addresses, NodeHello, ServerAddress, parse_numeric
 from .ops import GHOST, SENT, WAITING, Piece, Why, cut, system_error
 from .receive import Receiver
 from .unix_socket import connect
@@ -47,6 +47,7 @@ NOT_WANTED = (Status.UNAUTHENTICATED, Status.PERMISSION_DENIED)  # another conne
 NOTHING_WAS_DONE = frozenset((  # says the protocol of these
     Status.INVALID_ARGUMENT, Status.DEADLINE_EXCEEDED, Status.PERMISSION_DENIED, Status.RESOURCE_EXHAUSTED, Status.FAILED_PRECONDITION,
     Status.OUT_OF_RANGE, Status.UNIMPLEMENTED, Status.UNAVAILABLE, Status.DATA_LOSS, Status.UNAUTHENTICATED, Status.WRONG_NODE))
+NO_LOOKUP_RESULT = "the name service has not answered yet"
 TIMEOUT_MS_MAX = (1 << 32) - 1
 # A connection whose node vanished without a word is found dead after 60 s, idle or not. TCP_USER_TIMEOUT decides that, and not the number of probes (tcp(7)):
 # from then on, one unanswered probe ends the connection. So the probes begin early enough for several to get lost.
@@ -107,6 +108,7 @@ class Connection(Receiver):
         self.resume_at = 0.0
         self.touched = 0.0
         self.timer: list[Any] | None = None  # the engine's, for on_time()
+        self.resume: Callable[[], None] | None = None  # polls the background call that this attempt waits for
         self.sessions: list[Session] = []
         self.session_failures: int = 0
         self.session_retry_at: float = 0.0
@@ -156,11 +158,11 @@ class Connection(Receiver):
             self.probe.monitor_connect()
         if self._unpark_socket():
             return
-        known = self.whereabouts.cached_lookup(self.place)
+        known = self.whereabouts.cached_lookup(self.place) or parse_numeric(self.place.endpoint)
         if known:
             self.resolved(known)
         else:
-            self.look_up()
+            self._poll_lookup(self.place.start_lookup(), self.engine.now + self.connect_timeout())
 
     def _park_socket(self) -> None:
         """Moves a TLS socket aside, so that the next attempt needs no handshake."""
@@ -188,14 +190,23 @@ class Connection(Receiver):
             self.parked[0].close()
             self.parked = None
 
-    def look_up(self) -> None:
-        """Its name."""
-        endpoint, waiting = self.place.endpoint, DnsLookup(self)
-        if not self.engine.watcher.resolve(waiting, endpoint.host, endpoint.port):
-            try:
-                waiting.resolved(for_this_thread("socket", "getaddrinfo")(endpoint.host, endpoint.port, type=socket.SOCK_STREAM))
-            except OSError as error:
-                waiting.not_resolved(error)
+    def _poll_later(self, call: BackgroundCall[Any], resume: Callable[[], None]) -> None:
+        self.resume = resume
+        self.engine.set_due(self, self.engine.now + call.poll_interval())
+
+    def _poll_lookup(self, lookup: BackgroundCall[Addresses], end: float) -> None:
+        """Continues with the lookup's result, or from time `end` on with the last known addresses."""
+        try:
+            found = lookup.result() if lookup.is_done else self.place.found if self.engine.now >= end else ()
+        except OSError as error:
+            self.not_resolved(error)
+            return
+        if found:
+            self.resolved(found)
+        elif self.engine.now >= end:
+            self.not_resolved(OSError(NO_LOOKUP_RESULT))
+        else:
+            self._poll_later(lookup, lambda: self._poll_lookup(lookup, end))
 
     def not_resolved(self, error: OSError) -> None:
         """Its name leads nowhere."""
@@ -255,6 +266,8 @@ class Connection(Receiver):
 
     def last_errors(self) -> str:
         """Why the node cannot be reached."""
+        if self.state == RESOLVING and self.last_error is None:
+            return f"{self.place.endpoint.host}: {NO_LOOKUP_RESULT}"
         if self.probe is None:
             return self.last_error.text if self.last_error else "still waiting for an answer"
         return "; ".join(f"{one.place.endpoint}: {one.last_error.text if one.last_error else 'still waiting for an answer'}" for one in (self, self.probe))
@@ -351,7 +364,20 @@ class Connection(Receiver):
         if why is not None:
             self._refused(why)
             return False
-        return self._greeted(full.hello)
+        comparison = self.engine.locator.grid_check.compare(full.hello, self.place.endpoint)
+        if comparison is None:
+            return self._greeted(full.hello)
+        self._poll_later(comparison, lambda: self._poll_comparison(comparison, full.hello))
+        return True
+
+    def _poll_comparison(self, comparison: BackgroundCall[str], hello: Any) -> None:
+        if not comparison.is_done:
+            self._poll_later(comparison, lambda: self._poll_comparison(comparison, hello))
+        elif comparison.result():
+            self._refused(Why(Status.FAILED_PRECONDITION, comparison.result()))
+        else:
+            self.engine.set_due(self, self.engine.now + self.connect_timeout())  # for Hello on the Unix socket
+            self._greeted(hello)
 
     def _greeted(self, hello: Any) -> bool:
         """The node will work for us."""
@@ -428,6 +454,7 @@ class Connection(Receiver):
     def _disconnect(self) -> None:
         self.drop_socket()
         self.epoch += 1
+        self.resume = None
         self.state = DOWN
         self.blocked = self.broken = self.farewell = self.near = False
         self.refusals = 0
@@ -732,6 +759,9 @@ class Connection(Receiver):
         within = "in time" if self.secure is not None else f"within {self.connect_timeout():.6g} s"
         if self.broken:
             self.receive()
+        elif self.resume is not None:
+            resume, self.resume = self.resume, None
+            resume()
         elif self.state == CONNECTING:
             self._attempt_failed(Why(Status.UNAVAILABLE, f"no connection {within}"))
         elif self.state == SECURING:

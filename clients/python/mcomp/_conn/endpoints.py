@@ -3,13 +3,29 @@
 
 from __future__ import annotations
 
+import os
+import socket
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
+from .._base.threads import for_this_thread, unpatched
 from ..config import Config, Endpoint
+from .background import BackgroundCall
 
-if TYPE_CHECKING:
-    from .connection import Connection
+Addresses = Sequence[tuple[Any, ...]]  # results of getaddrinfo()
+
+
+def parse_numeric(endpoint: Endpoint) -> Addresses:
+    """Returns the socket address of an IP address, or none for a host name. Never blocks."""
+    try:
+        return list(unpatched("socket", "getaddrinfo")(*endpoint, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST))
+    except OSError:
+        return ()
+
+
+def look_up(endpoint: Endpoint) -> Addresses:
+    """Resolves a host name. Blocks without a timeout. Raises OSError."""
+    return list(for_this_thread("socket", "getaddrinfo")(*endpoint, type=socket.SOCK_STREAM))
 
 
 class NodeHello(NamedTuple):
@@ -28,6 +44,21 @@ class ServerAddress:
         self.endpoint = endpoint
         self.found: Sequence[tuple[Any, ...]] = ()  # result of the last DNS lookup
         self.is_unreachable = False  # the last attempt to connect failed
+        self.lookup: BackgroundCall[Addresses] | None = None  # the latest DNS lookup
+
+    def start_lookup(self) -> BackgroundCall[Addresses]:
+        """Returns the running lookup, or a new one. It updates `found`, even if no caller waits for it."""
+        endpoint, lookup = self.endpoint, self.lookup
+
+        def update() -> Addresses:
+            found = look_up(endpoint)
+            if self.endpoint is endpoint:
+                self.found = found
+            return found
+
+        if lookup is None or lookup.is_done or lookup.pid != os.getpid():
+            lookup = self.lookup = BackgroundCall(update)
+        return lookup
 
 
 class NodeAddresses:
@@ -48,7 +79,7 @@ class NodeAddresses:
         """Changes or adds the address of the home (0) or second (1) process."""
         known = self.all
         if side < len(known):
-            known[side].endpoint, known[side].found = endpoint, ()
+            known[side].endpoint, known[side].found, known[side].lookup = endpoint, (), None
         else:
             self._spare.endpoint = endpoint
             self.all = (known[0], self._spare)
@@ -58,21 +89,3 @@ class NodeAddresses:
         the cache unless both processes are unreachable, because the name server may have failed together with one of
         them."""
         return () if len(self.all) == 1 or all(one.is_unreachable for one in self.all) else place.found
-
-
-class DnsLookup:
-    """A DNS lookup in progress. The connection is not notified if it has been reset in the meantime."""
-
-    def __init__(self, conn: Connection) -> None:
-        self.conn, self.place, self.epoch = conn, conn.place, conn.epoch
-
-    def resolved(self, addresses: Sequence[tuple[Any, ...]]) -> None:
-        """Caches the result and passes it to the connection."""
-        self.place.found = addresses[:8]
-        if self.conn.epoch == self.epoch:
-            self.conn.resolved(self.place.found)
-
-    def not_resolved(self, error: OSError) -> None:
-        """Reports the failed lookup to the connection."""
-        if self.conn.epoch == self.epoch:
-            self.conn.not_resolved(error)

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from ..config import Config, parse_endpoint
 from ..errors import Status
 from .connection import Connection
-from .endpoints import DnsLookup, NodeHello
+from .endpoints import NodeHello
 from .failover_probe import FailoverProbe
 from .line_locks import LineLockRequest, LineLocks
 from .locator import Locator
@@ -44,10 +44,6 @@ class Watcher:
     def forget(self, conn: Connection, sock: socket.socket) -> None:
         """The socket is about to be closed."""
         raise NotImplementedError
-
-    def resolve(self, waiting: DnsLookup, host: str, port: int) -> bool:
-        """Look a name up elsewhere and call waiting.resolved() then. False: it is looked up here and now."""
-        return False
 
 
 class Engine:

@@ -5,12 +5,10 @@ the primary."""
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from .connection import DOWN, HELLO, READY, SECURING, Connection
-
-if TYPE_CHECKING:
-    from .endpoints import ServerAddress
+from .endpoints import ServerAddress, parse_numeric
 
 PING_AFTER_S = 0.4  # ping the node after this long without a response; after as long again, try the other process
 HEAD_START_S = 0.1  # when connecting, the last known primary gets this much time before the other process is tried
@@ -77,8 +75,8 @@ class FailoverProbe(Connection):
 
     def resolve_address(self) -> None:
         """Resolves the other process's name in advance, while the name server is still reachable."""
-        if not self.place.found:
-            self.look_up()
+        if not self.place.found and not parse_numeric(self.place.endpoint):
+            self.place.start_lookup()
 
     def stop_probing(self) -> None:
         """Closes the probe's connection and stops monitoring."""

@@ -6,13 +6,16 @@ from __future__ import annotations
 
 import contextlib
 import copy
-import socket
+import enum
+import functools
 from typing import TYPE_CHECKING, Any
 
 from .._base import wire
-from .._base.threads import for_this_thread, unpatched
+from .._base.threads import unpatched
 from ..config import Config, Endpoint, parse_endpoint
-from ..errors import Error
+from ..errors import Error, FailedPrecondition
+from .background import BackgroundCall
+from .endpoints import Addresses, look_up, parse_numeric
 
 if TYPE_CHECKING:
     from .tls import Identity
@@ -29,6 +32,14 @@ def parse_or_none(text: str) -> Endpoint | None:
         return None
 
 
+class Match(enum.Enum):
+    """What responds at the address that was reported for a process."""
+
+    UNKNOWN = enum.auto()  # nothing, or another node
+    SAME = enum.auto()
+    OTHER_GRID = enum.auto()  # a process with the same node number and role, but other memory
+
+
 class Identifier:
     """Queries processes of one grid for the addresses of `node`."""
 
@@ -41,7 +52,7 @@ class Identifier:
     def identify(self, address: Endpoint | None) -> Any:
         """Returns the StatusResult of the process at the address, or None unless a process of the grid responds."""
         config = self.config
-        for found in resolve(address):
+        for found in self.resolve(address):
             with contextlib.suppress(OSError, Error, wire.Malformed):
                 status = self._exchange(found).node_status
                 is_ours = (status.grid, status.segment_size, status.nodes) == (
@@ -53,14 +64,40 @@ class Identifier:
                     return status
         return None
 
-    def is_direct(self, address: Endpoint, status: Any) -> bool:
-        """Returns true if the process that responded at the address is also reachable at the one that it reports for
-        itself. Otherwise its reports are for another network, and here they may even lead to another grid."""
-        own = parse_or_none(status.location.own_address)
-        other = status if own == address else self.identify(own)
-        return other is not None and all(
-            getattr(other, key) == getattr(status, key) for key in ("node", "second_process", "segment_id")
-        )
+    def compare(self, address: Endpoint, status: Any, reported: str) -> Match:
+        """Compares the process that responded at the address with the one at the address that was reported for it.
+        Unless they are the same, the report is for another network."""
+        target = parse_or_none(reported)
+        other = status if target == address else self.identify(target)
+        if other is None or (other.node, other.second_process) != (status.node, status.second_process):
+            return Match.UNKNOWN
+        if other.segment_id == status.segment_id:
+            return Match.SAME
+        return Match.OTHER_GRID if other.segment_id and status.segment_id else Match.UNKNOWN
+
+    def check_reports(self, address: Endpoint, are_needed: bool = True) -> bool:
+        """Returns true if the addresses that the process at this one reports are valid in this network. Raises
+        FailedPrecondition if they are needed, and lead to another grid."""
+        status = self.identify(address)
+        # A load balancer may lead to a dead or starting process this time, which is no sign of a tunnel.
+        if status is None or not status.location.addresses_hash:
+            return True
+        match = self.compare(address, status, status.location.own_address)
+        if match is Match.OTHER_GRID and are_needed:
+            raise FailedPrecondition(
+                f"{address} reports its address as {status.location.own_address}, where another grid responds: correct "
+                "the outside_address settings in its mcomp.cfg, or use a file with the addresses that are valid here"
+            )
+        return match is Match.SAME
+
+    def resolve(self, address: Endpoint | None) -> Addresses:
+        """Returns the socket addresses, or none if the lookup fails or times out."""
+        if address is None:
+            return ()
+        try:
+            return parse_numeric(address) or BackgroundCall(functools.partial(look_up, address)).wait(self.timeout)
+        except OSError:
+            return ()
 
     def _exchange(self, found: tuple[Any, ...]) -> Any:
         """Sends the query to one result of getaddrinfo(), and returns the Response."""
@@ -83,11 +120,3 @@ class Identifier:
                     if not count:
                         raise ConnectionResetError
                     data += buffer[:count]
-
-
-def resolve(address: Endpoint | None) -> list[tuple[Any, ...]]:
-    """Returns the first results of getaddrinfo(), or none if it fails. Blocks."""
-    try:
-        return list(for_this_thread("socket", "getaddrinfo")(*address, type=socket.SOCK_STREAM)[:8]) if address else []
-    except OSError:
-        return []

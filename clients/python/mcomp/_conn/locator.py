@@ -15,7 +15,8 @@ from .._base.threads import start_thread
 from ..config import NODE_KEYS, Config, Endpoint
 from ..errors import Error
 from .endpoints import NodeAddresses
-from .identify import Identifier, parse_or_none, resolve
+from .grid_check import GridCheck
+from .identify import Identifier, Match, parse_or_none
 
 if TYPE_CHECKING:
     from .tls import Identity
@@ -30,6 +31,7 @@ class Locator:
 
     def __init__(self, config: Config, identity: Identity | None, timeout: float) -> None:
         self.config, self.identity, self.timeout = config, identity, timeout
+        self.grid_check = GridCheck(config, identity, timeout)
         self.first_hash = 0  # the first HelloResult.addresses_hash other than 0
         self.rotation = 0  # selects the next process to query
         self._nodes: dict[int, NodeAddresses] = {}
@@ -132,7 +134,7 @@ class _Search(Identifier):
         """Resolves the cached names again, then tries all sources of addresses."""
         if len(self.addresses.all) > 1:
             for process in self.addresses.all:
-                process.found = resolve(process.endpoint) or process.found
+                process.found = self.resolve(process.endpoint) or process.found
         return self._try_file() or (self.locator.may_query_grid and (self._try_processes() or self._try_seeds()))
 
     def may_fail_over(self) -> bool:
@@ -170,7 +172,7 @@ class _Search(Identifier):
         is_overridden = not self.config._seeds and location.addresses_hash == self.locator.first_hash
         if not location.addresses_hash or self.is_in_tunnel or is_overridden:
             return False
-        self.has_report = self.is_direct(address, status)
+        self.has_report = self.compare(address, status, location.own_address) is Match.SAME
         self.is_in_tunnel = not self.has_report
         return self.has_report and self._try_addresses(
             *(parse_or_none(getattr(location.addresses, key)) for key in NODE_KEYS)

@@ -13,7 +13,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
 from .._base.portable import Socket
-from ..config import DEFAULT_CA
+from ..config import DEFAULT_CA, _normalize_serial
 from ..errors import Unauthenticated
 from .ops import Untrusted
 
@@ -79,8 +79,10 @@ class Identity:
     """The CA certificate, client certificate and key, from explicit paths or the default locations. The files are
     loaded at once, and reloaded when they change. Raises Unauthenticated."""
 
+    revoked: frozenset[str] = frozenset()  # absent from the pickles of earlier versions
+
     def __init__(self, config: Config, ca: File, cert: File, key: File) -> None:
-        self.grid = config.grid
+        self.grid, self.revoked = config.grid, config._revoked
         self.any_node = not config.segment_size  # during discovery, node numbers are not known yet
         self.ca = os.path.abspath(ca or os.environ.get("MCOMP_CA") or config.ca or DEFAULT_CA)
         if bool(cert) != bool(key):
@@ -178,8 +180,13 @@ class Identity:
             )
         return expiry
 
-    def check_node(self, names: Iterable[tuple[str, str]], node: int) -> None:
-        """Raises Untrusted unless the verified certificate with these subject alternative names belongs to `node`."""
+    def check_node(self, certificate: Any, node: int) -> None:
+        """Raises Untrusted if the verified certificate, from getpeercert(), is revoked or does not belong to `node`."""
+        names, serial = certificate.get("subjectAltName", ()), _normalize_serial(certificate.get("serialNumber", ""))
+        if serial in self.revoked:
+            raise Untrusted(
+                f"its certificate {serial} was revoked (security.revoked in mcomp.cfg): make a new one with 'mcomp cert node {node}'"
+            )
         expected = f"mcomp://{self.grid}/node/{node}"
         uris = [name for kind, name in names if kind == "URI" and name.startswith("mcomp://")]
         if uris != [expected] and not (
@@ -270,8 +277,7 @@ class SecureSocket(Socket):
                 self._send_alert()
                 raise Untrusted(self.identity.explain(error, self._node)) from None
             else:
-                names: Any = (self._tls.getpeercert() or {}).get("subjectAltName", ())
-                self.identity.check_node(names, self._node)
+                self.identity.check_node(self._tls.getpeercert() or {}, self._node)
                 return True
 
     # ---- sending ----

@@ -6,6 +6,9 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
+import contextlib
+import functools
+import socket
 import ssl
 import time
 from collections.abc import Coroutine
@@ -13,6 +16,9 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from .._base import wire
 from .._base.portable import error_text
+from .._conn.background import BackgroundCall
+from .._conn.endpoints import ServerAddress, parse_numeric
+from .._conn.identify import Identifier
 from .._conn.ops import Untrusted
 from ..config import Endpoint
 from ..errors import Error, FailedPrecondition, PermissionDenied, Status, make_error
@@ -97,20 +103,34 @@ class DaemonConnection:
             Status.UNAVAILABLE, (error_text(error.errno) if error.errno else str(error)) or "the connection broke"
         )
 
-    async def _connect(self) -> None:
-        address, identity = self.address, self.options.identity
+    async def _connect(self, seconds: float | None) -> None:
+        address = self.address
         if address is None:
             raise FailedPrecondition(
                 f"node {self.node} has no snapshot_address in mcomp.cfg: give each node one, as in node {self.node} "
                 '{ address = "HOST:PORT" snapshot_address = "HOST:PORT" }. Servers before 0.4 do not report it: open the grid with that file',
                 node=self.node,
             )
+        *first, last = parse_numeric(address) or await ServerAddress(address).start_lookup().wait_async()
+        share = min(self.options.connect_timeout, (seconds or float("inf")) / (len(first) + 1))
+        for found in first:
+            with contextlib.suppress(OSError, asyncio.TimeoutError):
+                await asyncio.wait_for(self._connect_to(found[4]), share)
+                return
+        await self._connect_to(last[4])
+
+    async def _connect_to(self, socket_address: Any) -> None:
+        identity = self.options.identity
+        host, port = socket.getnameinfo(socket_address, socket.NI_NUMERICHOST | socket.NI_NUMERICSERV)
         self.reader, self.writer = await asyncio.open_connection(
-            address.host, address.port, ssl=identity.context() if identity else None
+            host, int(port), ssl=identity.context() if identity else None
         )
-        if identity is not None:
-            names: Any = (self.writer.get_extra_info("peercert") or {}).get("subjectAltName", ())
-            identity.check_node(names, self.node)
+        try:
+            if identity is not None:
+                identity.check_node(self.writer.get_extra_info("peercert") or {}, self.node)
+        except Untrusted:
+            self.close()
+            raise
 
     async def _connect_to_active(
         self, addresses: tuple[Endpoint, Endpoint], failover_timeout: float, probe_timeout: float
@@ -122,7 +142,7 @@ class DaemonConnection:
             reachable = []
             for self.address in addresses:
                 try:
-                    await asyncio.wait_for(self._connect(), probe_timeout)
+                    await asyncio.wait_for(self._connect(probe_timeout), probe_timeout)
                     reachable.append(self.address)
                     await self.call("round_query", "round_status", probe_timeout)
                     return
@@ -137,14 +157,18 @@ class DaemonConnection:
 
     async def _open(self, kind: str, seconds: float | None) -> None:
         """Connects to a daemon that can serve this kind of request."""
-        node = self.options.config._listed[self.node]
+        config = self.options.config
+        if config._tunnel:
+            check = Identifier(config, self.options.identity, PROBE_TIMEOUT_S).check_reports
+            await asyncio.wait_for(BackgroundCall(functools.partial(check, config._tunnel)).wait_async(), seconds)
+        node = config._listed[self.node]
         first, second = node.snapshot_address, node.second_snapshot_address
         if first and second:
             limits = 0 if kind in FILE_REQUESTS else FAILOVER_TIMEOUT_S, PROBE_TIMEOUT_S
             failover_timeout, probe_timeout = (limit if seconds is None else min(limit, seconds) for limit in limits)
             await self._connect_to_active((first, second), failover_timeout, probe_timeout)
         if self.writer is None:
-            await asyncio.wait_for(self._connect(), seconds)
+            await asyncio.wait_for(self._connect(seconds), seconds)
 
     async def send(self, kind: str, seconds: float | None, **fields: Any) -> None:
         """Sends a request. `kind` is its field name in Request, and `fields` are its contents."""

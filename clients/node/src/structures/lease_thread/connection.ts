@@ -3,6 +3,7 @@
 import {connect as connectTcp, type Socket} from "node:net";
 import {connect as connectTls, type PeerCertificate} from "node:tls";
 import {HELLO_ID} from "../../conn/hello.js";
+import {isRevoked} from "../../conn/revoked.js";
 import {type Response, Status} from "../../gen/mcomp_pb.js";
 import {decodeResponse, encodeRequest, FrameReader, type Op} from "../../wire/frame.js";
 import type {GridSettings} from "./shared.js";
@@ -11,12 +12,14 @@ import type {GridSettings} from "./shared.js";
 export type Send = (op: Op) => Promise<Response>;
 type Exchange = (send: Send) => Promise<unknown>;
 
-function connect({nodes, tls, identityPrefix}: GridSettings, node: number): Socket {
-    const {host, port} = nodes[node]![0]!;
-    if (!tls) return connectTcp({host, port});
-    const checkServerIdentity = (_: string, {subjectaltname = ""}: PeerCertificate) =>
-        subjectaltname.split(", ").includes(`URI:${identityPrefix}${node}`) ? undefined : new Error("wrong node");
-    return connectTls({host, port, ...tls, checkServerIdentity});
+function connect({nodes, tls, identityPrefix, revoked}: GridSettings, node: number): Socket {
+    const options = {...nodes[node]![0]!, autoSelectFamily: true};
+    if (!tls) return connectTcp(options);
+    const checkServerIdentity = (_: string, {subjectaltname = "", serialNumber}: PeerCertificate) =>
+        subjectaltname.split(", ").includes(`URI:${identityPrefix}${node}`) && !isRevoked(serialNumber, revoked)
+            ? undefined
+            : new Error("wrong node");
+    return connectTls({...options, ...tls, checkServerIdentity});
 }
 
 /** Calls `receive` for each response. Destroys the socket if one is malformed. */

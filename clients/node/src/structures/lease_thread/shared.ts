@@ -39,6 +39,7 @@ export interface GridSettings {
     readonly tls?: object;
     /** The URI in a node's certificate, up to its number. */
     readonly identityPrefix?: string;
+    readonly revoked?: readonly string[];
 }
 
 /** A message to the thread. After "exit", it sets finished[0] to 1 once it has released the leases. */
