@@ -96,7 +96,7 @@ class Shrunk(unittest.TestCase):
         self.wait_for_recovery()
         self.assertTrue([queue.take().data for _ in payloads] == payloads, "the queue differs from the snapshot")
         self.assertIn(b"saved", self.grid.mcomp("log", "read", "events").stdout)
-        self.assertEqual(self.client.region("log/events").length, 3 * MIB)
+        self.assertEqual({info.name: info.length for info in self.client.regions()}["log/events"], 3 * MIB)
         self.assertEqual(self.client.region("full").read(0, 5), b"newer")
         self.client.dict("newer")["later"] = 2
         self.assertEqual(self.client.dict("newer").copy(), {"later": 2})
