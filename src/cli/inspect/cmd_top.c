@@ -126,6 +126,15 @@ static enum cli_exit print_all(const struct cli *cli, struct sampler *sampler, c
     return code;
 }
 
+/** Fails if no node contributed to the last sample, whose zeros then mean nothing. */
+static enum cli_exit check_last_sample(const struct cli *cli, const struct sampler *sampler)
+{
+    for (uint32_t i = 0; i < sampler->count; i++)
+        if (sampler->nodes[i].state == NODE_UP || sampler->nodes[i].state == NODE_RESTORING)
+            return CLI_DONE;
+    return cli_quit(cli, sampler->nodes[0].state == NODE_AWAY ? CLI_UNREACHABLE : CLI_FAILED, "%s", sampler->nodes[0].error.text);
+}
+
 static enum cli_exit run(const struct cli *cli, const void *opaque)
 {
     const struct top_settings *settings = opaque;
@@ -146,6 +155,8 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
             code = top_screen(cli, &sampler, settings->interval_ns, settings->count);
         else
             code = print_all(cli, &sampler, settings);
+        if (code == CLI_DONE && settings->count)
+            code = check_last_sample(cli, &sampler);
         sampler_close(&sampler);
         config_free(&config);
     }
