@@ -45,6 +45,14 @@ class CallOrder(unittest.IsolatedAsyncioTestCase):
             numbers = await asyncio.gather(*map(add, values))
             self.assertTrue(numbers == sorted(set(numbers)))
 
+    async def test_jobs_of_one_transaction(self) -> None:
+        queue, values = self.grid.jobs("mixed"), ["a", "b" * 9000, "c", "d" * 9000, "e"]
+        transaction = self.grid.transaction()
+        for value in values:
+            transaction.put(queue, value)
+        await transaction.commit()
+        self.assertEqual([(await queue.take()).data[0] for _ in values], list("abcde"))
+
     async def test_each_call_has_its_own_result(self) -> None:
         queue, log = self.grid.jobs("own"), self.grid.log("own", "1MiB")
         calls = queue.put(0), queue.put_unique("a", 1), queue.put_unique("a", 2), queue.cancel("a"), queue.get("a")

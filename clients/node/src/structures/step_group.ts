@@ -49,7 +49,7 @@ export function collectGroup(first: Ticket, maxMessage: number): Ticket[] {
         const {step, wait, structureClaim} = claim.ticket;
         if (!step || !wait || !structureClaim.isGranted || (claim.ticket !== first && !wait.isUnderWay())) break;
         if (wait.deadline < deadline || wait.deadline > deadline + first.wait!.timeoutMs * DEADLINE_SPREAD) break;
-        if (isLong(step) !== isLong(first.step!)) break; // the node numbers a transaction's long jobs first
+        if (isLong(step) !== isLong(first.step!)) break; // servers before 0.6 number long jobs first
         bytes += STEP_BYTES + ((step.value as PutFields).key?.length ?? 0) + valueBytes(step);
         if (bytes > Math.min(GROUP_BYTES.get(step.case) ?? 0, maxMessage / 2)) break;
         members.push(claim.ticket);

@@ -46,7 +46,7 @@ class _Turn:
     over: asyncio.Future[float] | None = None  # gets `answered_at`; created by the first successor
     appends: list[_Append] | None = None  # while more may be added
     size = 0  # bytes of `appends`
-    is_long = False  # a node numbers the long jobs of a transaction first, so `appends` are all long or all short
+    is_long = False  # servers before 0.6 number long jobs first, so `appends` are all long or all short
     task: asyncio.Task[None]  # sends `appends`
 
     def __init__(self, keys: Collection[Any], mode: Mode) -> None:

@@ -178,6 +178,17 @@ static bool is_stored(const struct step_txn *txn, enum segment_outcome outcome)
     return has_new_outcome(TXN_COMMITTED, txn, outcome) || has_new_outcome(TXN_PREPARED, txn, outcome);
 }
 
+/** Returns true if a step puts a job into a queue that gets a long job later in the transaction. It must then reserve
+ *  its number too, or the long job would overtake it. */
+static bool precedes_long_job(struct step_txn *txn, uint32_t index)
+{
+    const struct step *step = &txn->steps[index];
+    for (uint32_t i = index + 1; step->job.kind == JOB_PUT && i < txn->step_count; i++)
+        if (txn->steps[i].structure.offset == step->structure.offset && is_long(&txn->steps[i]))
+            return true;
+    return false;
+}
+
 _Static_assert(MULTI_STEP_MAX <= LONG_CLAIM_IDS, "each step may have a long value");
 
 static enum segment_outcome execute_with_pieces(const struct executor *executor, struct reply *reply,
@@ -193,6 +204,9 @@ static enum segment_outcome execute_with_pieces(const struct executor *executor,
         stored[begun].ref.id = 0;
         if (is_long(&txn->steps[begun]))
             outcome = store_pieces(executor, &txn->steps[begun], long_claim_id(&claim, begun), &stored[begun], err);
+        else if (precedes_long_job(txn, begun))
+            outcome =
+                job_queue_reserve_number(executor, &txn->steps[begun].structure, &txn->steps[begun].job.number, err);
     }
     if (outcome == SEGMENT_DONE)
         outcome = execute_and_load(executor, reply, txn, err);
