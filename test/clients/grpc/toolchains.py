@@ -16,6 +16,7 @@ TOP = HERE.parents[2]
 PROTO = TOP / "proto/mcomp/api/v1/api.proto"
 BUILD = pathlib.Path(program("mcomp")).parents[2] / "clients"
 GRPCURL = "github.com/fullstorydev/grpcurl/cmd/grpcurl@v1.8.9"
+QUICK_JVM = "-XX:TieredStopAtLevel=1"  # the optimizing compiler costs short programs more than it saves
 
 
 def prepare(language, files):
@@ -53,10 +54,11 @@ def build_java():
     )
     subprocess.run(
         ["mvn", "-q", "-B", "compile", "dependency:build-classpath", "-Dmdep.outputFile=target/classpath"],
+        env={**os.environ, "MAVEN_OPTS": f"{os.environ.get('MAVEN_OPTS', '')} {QUICK_JVM}"},
         cwd=directory,
         check=True,
     )
-    java = ["java", "-cp", f"{directory}/target/classes:{(directory / 'target/classpath').read_text()}"]
+    java = ["java", QUICK_JVM, "-cp", f"{directory}/target/classes:{(directory / 'target/classpath').read_text()}"]
     return {"driver": [*java, "Driver"], "example": [*java, "Example"]}
 
 

@@ -62,8 +62,10 @@ def make_package(folder, name, destination, files):
 def make_context(top, folder):
     """Create the `docker build` context: the packages, and docker/Dockerfile with a first stage that uses them. Returns
     the Dockerfile's path."""
-    output(os.path.join(top, "scripts", "build"), "release")
-    source = os.path.join(top, "build", "release", "src")
+    build = os.environ.get("MCOMP_BUILD")
+    if not build:
+        output(os.path.join(top, "scripts", "build"), "release")
+    source = os.path.join(build or os.path.join(top, "build", "release"), "src")
     make_package(
         folder,
         "mcomp",
