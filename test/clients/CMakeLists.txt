@@ -58,7 +58,6 @@ mcomp_client_test(python-takeover python ${MCOMP_PYTHON} tests test_takeover)
 mcomp_client_test(node node ${CMAKE_SOURCE_DIR}/clients/node/test/run)
 mcomp_client_test(node-install node ${CMAKE_SOURCE_DIR}/clients/node/test/run package plugins)
 mcomp_client_test(node-takeover node ${CMAKE_SOURCE_DIR}/clients/node/test/run takeover)
-mcomp_client_test(packages node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/packages.py)
 
 set(go_test go test -count=1 -timeout=1700s)
 mcomp_client_test(go go ${go_test} -race -vet=off "-gcflags=all=-l -dwarf=false" .) # compiling takes longer than the tests
@@ -72,7 +71,8 @@ mcomp_client_test(go-otel go ${go_test} -vet=off ./otelmcomp)
 mcomp_client_test(go-install-long go ${go_test} -run "^Test(FromGit|OldPath|OwnMessages)$" ./...)
 mcomp_client_test(node-install-long node ${CMAKE_SOURCE_DIR}/clients/node/test/run git_install)
 mcomp_client_test(python-install-long python ${MCOMP_PYTHON} tests test_package.Package test_package.OtherSystems)
-set_property(TEST clients-go-install-long clients-node-install-long clients-python-install-long APPEND PROPERTY LABELS long)
+mcomp_client_test(packages node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/packages.py)
+set_property(TEST clients-go-install-long clients-node-install-long clients-python-install-long clients-packages APPEND PROPERTY LABELS long)
 
 # Stock gRPC clients.
 foreach(language Python Go Java Rust Grpcurl)
@@ -81,4 +81,5 @@ foreach(language Python Go Java Rust Grpcurl)
   set_tests_properties(${name} PROPERTIES TIMEOUT 1800 LABELS clients SKIP_RETURN_CODE 77
     ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=1770;${python_environment}")
 endforeach()
-mcomp_test_costs(clients-node:500 clients-grpc-rust:400 clients-grpc-grpcurl:200 clients-grpc-java:200 clients-grpc-go:100)
+set_property(TEST clients-grpc-grpcurl APPEND PROPERTY LABELS long) # slow to compile, and integration-grpc_standard covers reflection
+mcomp_test_costs(clients-node:500 clients-grpc-rust:400 clients-grpc-java:200 clients-grpc-go:100)
