@@ -162,7 +162,8 @@ class DictOps(Structure):
     ) -> None:
         if keys not in (str, bytes):
             raise TypeError("keys are str or bytes")
-        warn_unless_integer(nodes, "nodes")
+        if nodes != "all":
+            warn_unless_integer(nodes, "nodes")
         self.has_node_count = nodes is not None
         self.nodes = 1 if nodes is None or nodes == 1 else parse_node_count(nodes, grid.config.nodes)
         if self.nodes > 1 and len(stored_name(name)) > PARTITIONED_NAME_MAX:
