@@ -64,7 +64,8 @@ def convert_man_pages() -> Iterator[Page]:
             text += f'```{{raw}} html\n<div class="man" id="{anchor}">{body}</div>\n```\n\n'
         yield Page(f"{path}.md", text, path)
     index = format_index("Man pages", "Each command also explains itself with `--help`.", "mcomp.1.md\n*")
-    yield Page("docs/man/index.md", index, Path("docs/man"))
+    directory = Path("docs/man")
+    yield Page(f"{directory}/index.md", index, directory)
 
 
 def format_python_classes(title: str, names: list[str]) -> str:
