@@ -179,6 +179,22 @@ class Writes(unittest.TestCase):
         np.random.default_rng(1).shuffle(local)
         self.assertEqual((explicit.tolist(), implicit.tolist()), (local.tolist(),) * 2)
 
+    def test_permutation_is_no_lost_write(self) -> None:
+        programs = (f"x = np.random.{kind}(1).permutation(a)" for kind in ("default_rng", "RandomState"))
+        self.assert_like_numpy(np.arange(9), *programs)
+
+    def test_dask_stores_into_its_source(self) -> None:
+        local = np.arange(24).reshape(6, 4)
+        array = self.share(local)
+        lazy = array.to_dask(2)
+        with mock.patch("mcomp._arrays.dask_source.warn") as warn:
+            for _ in range(2):
+                (lazy + 1).store(array)
+            np.testing.assert_array_equal(pickle.loads(pickle.dumps(lazy))[1:, [3, 0]], local[1:, [3, 0]] + 2)
+            warn.assert_not_called()
+            lazy[::-1].store(array, scheduler="sync")
+            self.assertEqual(warn.called, not np.array_equal(array, local[::-1] + 2))
+
     def test_dask_and_xarray(self) -> None:
         import xarray
 

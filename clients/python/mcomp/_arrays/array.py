@@ -16,6 +16,7 @@ import numpy as np
 
 from .._data import own_writes
 from ..errors import FailedPrecondition
+from . import dask_source
 from .assign import assign, assign_rows
 from .atomic import try_assign_atomically, update_at
 from .base import ArrayBase, run_blocking
@@ -36,16 +37,6 @@ if TYPE_CHECKING:
     from .._client.handles import Region
 
 SHOWN_MAX = 1000  # elements: print() shows more in short, but would have to read them
-
-
-class _Chunks:
-    """Presents an array to dask as storage, like an HDF5 dataset: indexing returns copies."""
-
-    def __init__(self, array: GridArray) -> None:
-        self.array, self.shape, self.dtype, self.ndim = array, array.shape, array.dtype, array.ndim
-
-    def __getitem__(self, key: Any) -> Any:
-        return self.array._read_selected(key) if is_advanced(key) else self.array._view(key)._read()
 
 
 class GridArray(ArrayBase):
@@ -131,8 +122,7 @@ class GridArray(ArrayBase):
 
     def to_dask(self, chunks: Any = "auto") -> Any:
         """Return a dask array that reads each chunk when it is computed."""
-        meta = np.empty((0,) * self.ndim, self.dtype)
-        return importlib.import_module("dask.array").from_array(_Chunks(self), chunks, name=False, meta=meta)
+        return dask_source.create_array(self, chunks)
 
     def to_xarray(self, *, chunks: Any = None, **options: Any) -> Any:
         """Return an ``xarray.DataArray`` with these options, such as ``dims``. It is a view of the grid, and its ``as_numpy()`` returns a local copy.
@@ -296,6 +286,8 @@ class GridArray(ArrayBase):
         part = self._view(key)
         value = swap.resolve(part, key, value, sys._getframe(1))
         if not (isinstance(value, GridArray) and self._is_writable and value.grid is self.grid and value.is_same(part)):
+            if dask_source.sources:
+                dask_source.record_assignment(part)
             run_blocking(assign(part, value))  # else it is there already: a[3] += 1 ends like that
 
 

@@ -16,6 +16,7 @@ from .flat import Flat, put, take
 from .reductions import ASSOCIATIVE, REDUCTIONS, bind_options, reduce
 from .strided import Array, Strided, as_tuple
 from .views import VIEW_FUNCTIONS, VIEW_METHODS, create_stand_in, derive_view
+from .warn import WatchedCopy
 
 # These change their first argument.
 MUTATING_FUNCTIONS = frozenset("assign_fields_by_name copyto fill_diagonal place put put_along_axis putmask".split())
@@ -173,6 +174,10 @@ def _without_elements(value: Any) -> Any:
 
 def call_function(function: Any, arguments: tuple[Any, ...], named: dict[str, Any]) -> Any:
     """Implements ``__array_function__``."""
+    if function is np.may_share_memory and any(
+        isinstance(item, np.ndarray) and isinstance(item.base, WatchedCopy) for item in arguments
+    ):
+        return True  # asarray(a) stands for a, so a caller that wants scratch space must copy it
     name, named = function.__name__, dict(named)
     arguments = arguments or tuple(named.pop(key) for key in [key for key in FIRST_NAMES if key in named][:1])
     array: Any = arguments[0] if arguments else None
