@@ -55,7 +55,7 @@ KINDS = {
 }
 CALLS = """
 type(grid)(grid.config, timeout=TIMEOUT, connect_timeout=SECONDS, client_name=TEXT, retry_writes=FLAG).close()
-mcomp.Grid(grid.config, max_sessions=COUNT, same_memory=FLAG, strict_values=FLAG).close()
+mcomp.Grid(grid.config, max_sessions=COUNT, same_memory=FLAG, strict_values=FLAG, protect_structures=FLAG).close()
 grid.read(NUMBER, NUMBER, timeout=TIMEOUT)
 grid.readinto(NUMBER, bytearray(8))
 grid.read_atomic(NUMBER, 8)
@@ -178,6 +178,12 @@ class Arguments(unittest.TestCase):
 
     def test_blocking(self) -> None:
         asyncio.run(self.check_calls(mcomp.Grid(self.real.config, timeout=PATIENCE_S)))
+
+    def test_none_keeps_the_protection(self) -> None:
+        with real.Grid(segment_size="16MiB", protect_structures=True) as servers:
+            with mcomp.Grid(servers.config, timeout=PATIENCE_S, protect_structures=None) as grid:
+                grid.dict("entries")["key"] = 1
+                self.assertRaises(mcomp.FailedPrecondition, grid.write, grid.region("dict/entries").address(), b"x")
 
     def test_asyncio(self) -> None:
         asyncio.run(self.check_calls(mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S)))

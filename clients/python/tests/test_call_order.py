@@ -33,11 +33,14 @@ class CallOrder(unittest.IsolatedAsyncioTestCase):
                 calls.append(entries.put(key, value) if action else entries.put_many({key: value}))
                 expected.append(True if action else None)
                 model[key] = value
+            elif action == 3:
+                calls.append(entries.get_many([key, "cleared"]))
+                expected.append({key: model[key]} if key in model else {})
             else:
                 calls.append(entries.get(key) if action < 5 else entries.pop(key, None))
                 expected.append(model.get(key) if action < 5 else model.pop(key, None))
         self.assertTrue(await asyncio.gather(*calls, entries.get_many([*model, "cleared"])) == [*expected, model])
-        self.assertEqual(entries._order.newest, {})
+        self.assertEqual((entries._order.newest, entries._order.batch_reads), ({}, {}))
 
     async def test_queue_and_log(self) -> None:
         values = ["x" * length for length in (1, 4000, 4001, 9000) * 150]

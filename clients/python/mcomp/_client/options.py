@@ -62,6 +62,7 @@ class Options:
         protect_structures: bool = True,
     ) -> None:
         warn_unless_flags(same_memory=same_memory, retry_writes=retry_writes, strict_values=strict_values)
+        warn_unless_flags(protect_structures=protect_structures)
         if client_name and not isinstance(client_name, str):
             raise TypeError(f"client_name is a str, not {type(client_name).__name__}")
         url = find_url(config)
@@ -91,7 +92,7 @@ class Options:
         self.hellos: dict[int, NodeHello] = {}
         self.first_memory: dict[int, int] | None = {} if same_memory else None
         self.retry_writes, self.strict_values = retry_writes, strict_values
-        self.protect_structures = bool(protect_structures)
+        self.protect_structures = protect_structures is None or bool(protect_structures)
         self.warnings: set[str] = set()  # those already reported
         self.origin = os.urandom(16)  # identifies the Grid object, and all copies of it, across processes
         self.end = DirectoryGuard(self.config) if self.config.segment_size else None

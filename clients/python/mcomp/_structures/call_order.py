@@ -76,6 +76,7 @@ class CallOrder:
         self.structure, self.grid = structure, structure.grid
         self.loop: asyncio.AbstractEventLoop | None = None
         self.newest: dict[Any, _Turn] = {}  # by key
+        self.batch_reads: dict[Any, set[_Turn]] = {}  # by key; only changes wait for them
 
     def __reduce__(self) -> tuple[Any, ...]:
         return CallOrder, (self.structure,)
@@ -84,13 +85,17 @@ class CallOrder:
         """Forgets the calls of an earlier event loop, which will never finish."""
         loop = asyncio.get_running_loop()
         if loop is not self.loop:
-            self.loop, self.newest = loop, {}
+            self.loop, self.newest, self.batch_reads = loop, {}, {}
 
     def _enter(self, keys: Collection[Any], mode: Mode) -> _Turn:
         """Returns a new turn that follows the newest ones of these keys."""
         turn, newest = _Turn(keys, mode), self.newest
-        if newest:
-            turn.follow(newest.values() if ENTIRE in keys else map(newest.get, (*keys, ENTIRE)))
+        if newest or self.batch_reads:
+            earlier = list(newest.values() if ENTIRE in keys else map(newest.get, (*keys, ENTIRE)))
+            if mode != "read":
+                for key in list(self.batch_reads) if ENTIRE in keys else keys:
+                    earlier += self.batch_reads.pop(key, ())
+            turn.follow(earlier)
         for key in keys:
             newest[key] = turn
         return turn
@@ -105,6 +110,10 @@ class CallOrder:
             for key in turn.keys:
                 if newest.get(key) is turn:
                     del newest[key]
+                elif readers := self.batch_reads.get(key):
+                    readers.discard(turn)
+                    if not readers:
+                        del self.batch_reads[key]
             if turn.over is not None and not turn.over.get_loop().is_closed():
                 turn.over.set_result(turn.answered_at)
 
@@ -134,12 +143,14 @@ class CallOrder:
     async def run_batch(
         self, steps: Steps[T], keys: Collection[Any] = (ENTIRE,), mode: Mode = "write", timeout: Any = None
     ) -> T:
-        """Runs an operation on several keys. Without a timeout, the grid's applies to each request. No call waits for a
+        """Runs an operation on several keys. Without a timeout, the grid's applies to each request. No read waits for a
         batch that reads, or one node that is down would delay the keys of all."""
         self._check_loop()
         seconds, called_at = self.grid._options.resolve_timeout(timeout), time.monotonic()
-        turn = self._enter(dict.fromkeys(keys), mode) if mode == "write" else _Turn((), mode)
-        if mode == "read" and self.newest:
+        turn = self._enter(dict.fromkeys(keys), mode) if mode == "write" else _Turn(keys, mode)
+        if mode == "read":
+            for key in keys:
+                self.batch_reads.setdefault(key, set()).add(turn)
             earlier = filter(None, map(self.newest.get, (*keys, ENTIRE)))
             turn.follow(one for one in earlier if one.mode != "read" or one.ready is not None)
         try:
