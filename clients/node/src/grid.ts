@@ -160,7 +160,7 @@ export class Grid extends EventEmitter {
         /** Name of the grid, its nodes, bytes of each. */
         readonly config: GridConfig, options: GridOptions, files: CertificateFiles = {}) {
         const {timeoutMs = TIMEOUT, connectTimeoutMs = CONNECT_TIMEOUT, clientName = "mcomp-node", sameMemory, retryWrites = false,
-            strictValues = false, protectStructures = true, ...certificates} = options;
+            strictValues = false, protectStructures, ...certificates} = options;
         super();
         this.#options = options;
         this.#files = files;
@@ -172,7 +172,7 @@ export class Grid extends EventEmitter {
             identity: Identity.of(config, certificates, files),
             connectTimeoutMs: checkTimeout(connectTimeoutMs, "connectTimeoutMs"), firstMemory: sameMemory ? new Map() : undefined, retryWrites,
             segmentSize: config.segmentSize, initialSize: this.size, epochs: new Epochs(), calls: new TimedList(), attempts: new List(),
-            turns: new LineLocks(), nodes, strictValues, protectStructures,
+            turns: new LineLocks(), nodes, strictValues, protectStructures: Boolean(protectStructures ?? true),
             get size() {
                 return nodes.addressLimit;
             },

@@ -92,6 +92,15 @@ describe("calls that are not awaited", () => {
         })());
 
     test(
+        "do not overtake an add that is refused",
+        shared(async (grid) => {
+            const dict = grid.dict("counts");
+            await Promise.all([dict.set("t", "text"), failure(dict.add("t")), dict.set("t", 6)]);
+            assert.equal(await dict.get("t"), 6);
+        }),
+    );
+
+    test(
         "fail one by one",
         shared(async (grid) => {
             const dict = grid.dict("counts");

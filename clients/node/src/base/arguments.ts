@@ -81,6 +81,7 @@ export function checkOptionValue(name: string, value: unknown): void {
         case "strict":
         case "orOpen":
         case "sameMemory":
+        case "protectStructures":
         case "retryWrites":
         case "strictValues":
         case "ignoreOutages":

@@ -418,20 +418,20 @@ export class Dictionary<Value = unknown, K extends Key = string> {
         const value = encodeDelta(delta),
             encodedKey = encodeKey(this.store, key),
             ttlMs = toDurationMs(expireMs);
-        // retries as floating point, because servers before 0.5 do not add 1 to 0.5
-        for (let amount = value; ; amount = {case: "real", value: Number(delta)}) {
+        const stepFor = (amount: typeof value): StepOp => {
             const add: DictAdd = {$typeName: "mcomp.v1.DictAdd", key: encodedKey, delta: amount, expireMs: ttlMs};
-            try {
-                return decode(
-                    (await this.store.step({case: ifPresent ? "dictAddIfPresent" : "dictAdd", value: add}, options))
-                        .sum,
-                ) as Integer;
-            } catch (error) {
-                const refusal = error instanceof StepRefusedError ? error.refusal : undefined;
-                if (refusal === Refusal.ABSENT) return undefined;
-                if (refusal !== Refusal.TYPE || amount.case === "real" || typeof delta === "bigint")
-                    throw this.translateRefusal(key, error);
-            }
+            return {case: ifPresent ? "dictAddIfPresent" : "dictAdd", value: add};
+        };
+        // retries as floating point, because servers before 0.5 do not add 1 to 0.5
+        const asReal =
+            value.case === "real" || typeof delta === "bigint"
+                ? undefined
+                : () => stepFor({case: "real", value: Number(delta)});
+        try {
+            return decode((await this.store.step(stepFor(value), options, true, asReal)).sum) as Integer;
+        } catch (error) {
+            if (error instanceof StepRefusedError && error.refusal === Refusal.ABSENT) return undefined;
+            throw this.translateRefusal(key, error);
         }
     }
 

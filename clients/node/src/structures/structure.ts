@@ -231,14 +231,20 @@ export abstract class Structure extends BackingRegions {
 
     /** Executes one step as a transaction. Grows the structure if it is full. `isOrdered` must be false if the caller
      *  has locked the key in `order`. Errors: StepRefusedError. */
-    async step(step: StepOp, options: StepOptions, isOrdered = needsOrder(step)): Promise<StepResult> {
+    async step(
+        step: StepOp,
+        options: StepOptions,
+        isOrdered = needsOrder(step),
+        onWrongType?: () => StepOp,
+    ): Promise<StepResult> {
         if (!options.allowWhileClosing) this.access.checkOpen();
-        const isPut =
+        if (
             step.case === "dictPut" ||
             step.case === "dictPutKeepExpiry" ||
             step.case === "jobPut" ||
-            step.case === "jobPutUnique";
-        if (isPut) this.checkValueLength(contentOf(step.value.value?.value)?.length ?? 0);
+            step.case === "jobPutUnique"
+        )
+            this.checkValueLength(contentOf(step.value.value?.value)?.length ?? 0);
         const {context, defaultMs} = this.access,
             operation = operationName(step.case!),
             key = options.hash ?? keyOf(step);
@@ -271,6 +277,13 @@ export abstract class Structure extends BackingRegions {
                     this.invalidateIfMoved(location, error);
                     options = withDeadline(options, defaultMs, run.getStartTime());
                     await (retries ??= new Retries(context, options, defaultMs)).pause(error);
+                    continue;
+                }
+                if (work.refusal === Refusal.TYPE && onWrongType) {
+                    // The replacement keeps the ticket, so that later calls do not overtake it.
+                    step = onWrongType();
+                    onWrongType = undefined;
+                    options = withDeadline(options, defaultMs, run.getStartTime());
                     continue;
                 }
                 if (work.refusal !== Refusal.FULL) throw new StepRefusedError(work.refusal);
