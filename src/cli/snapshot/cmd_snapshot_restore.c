@@ -67,6 +67,13 @@ static enum mcomp_status verify(const struct cli *cli, const char *path, uint64_
     return err_set(err, status, "%s; nothing was changed ('mcomp snapshot verify' lists all problems)", why.text);
 }
 
+static void warn_if_foreign(const struct cli *cli, struct mcomp *grid, struct snapshot_reader *reader)
+{
+    const char *source = snapshot_reader_header(reader)->grid;
+    if (strcmp(source, mcomp_name(grid)) != 0)
+        cli_message(cli, "warning: the snapshot is from grid %s, but the target is grid %s", OUTPUT_ESCAPED(source), mcomp_name(grid));
+}
+
 /** Ask on the terminal. */
 static bool is_agreed(const struct restore_plan *plan)
 {
@@ -264,6 +271,7 @@ static enum cli_exit fetch_and_restore_part(const struct cli *cli, const struct 
     enum cli_exit code = snapshot_argument_open_reader(cli, settings->file, &wanted, &argument, &reader);
     if (code != CLI_DONE)
         return code;
+    warn_if_foreign(cli, grid, reader);
     const struct restore_part part = {grid, reader, argument.name, settings->file, wanted.location, wanted.length, settings->yes, users};
     code = argument.fallback_ns ? refuse_missing_time(cli, &argument) : restore_part(cli, &part);
     snapshot_reader_close(reader);

@@ -57,6 +57,15 @@ class Newest(unittest.TestCase):
             self.assert_refused(grid, "100ms", b"old, and the limit is")
 
 
+class OtherGrid(unittest.TestCase):
+    def test_restoring_a_part_warns(self) -> None:
+        with Grid(snapd=True) as staging, Grid() as production:
+            restore = ("snapshot", "restore", "--yes", os.path.join(directory(staging), snapshot(staging)), 0, 8)
+            warning = f"from grid {staging.name}, but the target is grid {production.name}"
+            self.assertIn(warning, production.mcomp(*restore).stderr.decode())
+            self.assertNotIn(b"warning", staging.mcomp(*restore).stderr)
+
+
 class DamagedBase(unittest.TestCase):
     def test_rewind_uses_the_copy_of_another_node(self) -> None:
         options = 'interval = "200ms" full_interval = "1h" keep = 1000 keep_hourly = 0 keep_daily = 0'
