@@ -149,7 +149,12 @@ static enum mcomp_status find_gap(struct create_context *context, const struct r
         spans[count++] = context->used[i];
     for (size_t i = 0; i < limits->excluded_count; i++)
         spans[count++] = limits->excluded[i];
-    *found = region_choose_address(directory, &context->spec, spans, count, &context->entry.info.address);
+    /* The placeholder never moves, so it prefers the page before the directory, where it divides no free memory. */
+    uint64_t *address = &context->entry.info.address, end = region_directory_start(directory);
+    spans[count] = (struct region_span){0, end > REGION_PAGE_BYTES ? end - REGION_PAGE_BYTES : 0};
+    *found = (region_is_placeholder(&context->entry) &&
+              region_choose_address(directory, &context->spec, spans, count + 1, address)) ||
+             region_choose_address(directory, &context->spec, spans, count, address);
     free(spans);
     return MCOMP_OK;
 }

@@ -126,6 +126,12 @@ class AddedRegions(unittest.TestCase):
         self.assertEqual(find_entry(grid, "dict/late").address // K, 3)
         self.assertEqual(grid.mcomp_with(old_file, "dict", "get", "late", "key").stdout.strip(), b"value")
 
+    def test_the_placeholder_divides_no_free_memory(self) -> None:
+        self.grid.add_node()
+        self.grid.mcomp("region", "create", "far", "1MiB", "--node", 2)
+        self.grid.mcomp("region", "create", "wide", 2 * K - DIRECTORY_BYTES - 4096)
+        self.assertEqual(find_entry(self.grid, "wide").address, 0)
+
     def test_no_space_for_the_placeholder_names_a_remedy_that_works(self):
         grid, remedy = self.grid, "until node 1 has 64 free bytes for the region mcomp/placeholder: save one of"
         grid.mcomp("region", "create", "rest", K - MIB, "--node", 0)
@@ -152,7 +158,7 @@ class AddedRegions(unittest.TestCase):
         self.assert_legacy_cannot_change(placeholder)
         at = placeholder.address
         self.assert_denied(legacy.call("read", address=at, length=1))
-        self.assert_denied(legacy.call("read", address=K, length=MIB))
+        self.assert_denied(legacy.call("read", address=at - 4096, length=8192))
         self.assert_denied(legacy.call("write", address=at, data=b"x"))
         self.assert_denied(legacy.call("multi", reads=[{"address": at, "length": 1}]))
         self.assert_denied(legacy.call("watch", address=at, length=1))
