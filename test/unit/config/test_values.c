@@ -262,6 +262,7 @@ static void print_says_everything(void **state)
         "on_loss                  ask\n"
         "journal                  off\n"
         "migration                compatible\n"
+        "protect_structures       false\n"
         "server.io_threads        1\n"
         "server.workers           2\n"
         "server.max_connections   4096\n"
