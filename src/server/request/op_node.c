@@ -167,7 +167,7 @@ enum execute_result run_status(const struct executor *executor, const struct wir
     else if (result.secure)
         connected_users_fill_status(executor->arena, &result);
     result.node_count = config_node_count(node->config);
-    result.unprotected_structures = !node->config->protect_structures;
+    result.unprotected_structures = reply->caller->may_monitor && !node->config->protect_structures;
     membership_fill_status(&result, join_text);
     for (uint32_t i = 0; request->full->status->snapshot_addresses && i < node->config->nodes; i++) {
         const Mcomp__V1__AddedNode other = advertise_node(node->config, i, reply->caller->is_outside);
