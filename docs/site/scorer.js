@@ -10,7 +10,8 @@ globalThis.Scorer = {
     term: 5,
     partialTerm: 2,
     score([page, , , , score]) {
-        if (/^docs\/(start|use|run)\//.test(page)) return score + 8;
+        if (/^docs\/(use|run)\//.test(page)) return score + 8;
+        if (page.startsWith("docs/start/")) return score + 4;
         if (/^(docs\/internals|test)\/|^(CHANGELOG|HACKING)$/.test(page)) return score - 20;
         return page.startsWith("api/") ? score - 6 : score;
     },
