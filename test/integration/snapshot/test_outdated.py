@@ -8,6 +8,7 @@ import json
 import os
 import random
 import shutil
+import signal
 import unittest
 from pathlib import Path
 
@@ -75,7 +76,7 @@ class DamagedBase(unittest.TestCase):
             base = Path(directory(grid), snapshot(grid))
             wait_until(lambda: any(file > base for file in base.parent.glob("*.mcdiff")), what="a differential")
             for node in range(3):
-                grid.kill_snapd(node)
+                grid.kill_snapd(node, signal.SIGTERM)  # A kill could leave a capture open, which delays restores.
             shutil.copytree(base.parent, grid.path("copies"))
             with base.open("r+b") as file:
                 file.seek(len(data) // 2)
