@@ -15,7 +15,11 @@ func TestProtectedStructures(t *testing.T) {
 	if fail := new(Error); !errors.As(err, &fail) || fail.Status != FailedPrecondition || !fail.Unchanged() {
 		t.Errorf("a write into a dictionary returned %v", err)
 	}
-	unprotected := open(t, s.Config)
-	unprotected.config.UnprotectStructures = true
+	config, err := ReadConfig(s.Config)
+	check(t, err)
+	config.UnprotectStructures = true
+	unprotected, err := config.Open(ctx)
+	check(t, err)
+	defer unprotected.Close()
 	check(t, unprotected.Write(ctx, 0, []byte("hello")))
 }
