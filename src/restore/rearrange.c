@@ -195,6 +195,12 @@ static enum mcomp_status report_no_space(const struct layout *layout, const stru
     char base_name[MCOMP_REGION_NAME_BYTES], size[UNITS_TEXT_BYTES];
     (void)part_get_base_name(item->entry, layout->directory.segment_bytes, base_name);
     layout->placement->input->changes->missing_bytes = item->bytes;
+    for (unsigned node = 0; node < layout->placement->input->nodes; node++)
+        if (layout->gaps.survivor[node] == SURVIVOR_UNUSABLE && !item->keeps_node && !item->keeps_address)
+            return err_set(err, MCOMP_FAILED_PRECONDITION,
+                           "%s needs a gap of %s, but node %u is down or has data without a name. Name that data with "
+                           "'mcomp region create --at', or run 'mcomp recover rewind'",
+                           base_name, units_format_bytes(item->bytes, size), node);
     return err_set(
         err, MCOMP_FAILED_PRECONDITION,
         "the snapshot's data no longer fits: %s needs a gap of %s%s. Drop a region, or run 'mcomp recover rewind'",

@@ -147,6 +147,18 @@ class Shrunk(unittest.TestCase):
         self.assertTrue(self.client.dict("moved").copy() == saved)
         self.assertEqual(self.node_of("dict/moved"), 0)
 
+    def test_unnamed_data_on_the_survivor_is_reported(self) -> None:
+        self.start()
+        self.shrink_after_snapshot()
+        self.create("array", 13)
+        self.client.write(16 * MIB, b"raw")
+        self.reboot(0)
+        reason = "node 1 is down or has data without a name"
+        wait_until(lambda: reason in self.grid.servers[0].log(), what="the reason")
+        self.grid.mcomp("region", "create", "--at", "16MiB", "raw", "4KiB")
+        self.assert_recovered()
+        self.assertEqual(self.client.region("raw").read(0, 3), b"raw")
+
     def test_full_grid_says_why_and_recovers_after_a_drop(self) -> None:
         self.start()
         self.shrink_after_snapshot()
