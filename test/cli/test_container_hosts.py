@@ -4,6 +4,7 @@
 
 import pathlib
 import re
+import shutil
 import subprocess
 import unittest
 
@@ -28,7 +29,7 @@ class ContainerHosts(unittest.TestCase):
         text = "".join(path.read_text() for path in pathlib.Path(TOP, "docker").rglob("compose*.yaml"))
         self.assertEqual(set(re.findall(r":/(?:etc/mcomp|grid)[\w./]*(:[\w,]+)?", text)), {":ro,z", ":z"})
 
-    @unittest.skipUnless(pathlib.Path(TOP, ".git").exists(), "needs a clone")
+    @unittest.skipUnless(pathlib.Path(TOP, ".git").exists() and shutil.which("git"), "needs git and a clone")
     def test_a_clone_on_windows_keeps_line_ends(self) -> None:
         for path in "scripts/install-deps", "debian/rules", "src/cli/run/mcomp-setup":
             command = ["git", "-C", TOP, "-c", "core.autocrlf=true", "cat-file", "--filters", f"HEAD:{path}"]
