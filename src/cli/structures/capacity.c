@@ -7,6 +7,7 @@
 
 #include "base/clock.h"
 #include "base/units.h"
+#include "core/regions/place.h"
 #include "core/regions/reserve.h"
 #include "core/structures/dict_layout.h"
 
@@ -42,15 +43,19 @@ static bool next_gap(const struct region_directory *directory, uint64_t end, str
     return gap->from < end;
 }
 
-/** Returns true if no region was created, moved or dropped since the directory was read. */
-static bool is_directory_current(const struct capacity *capacity)
+/** Returns true if a byte that was found in a gap is raw data. Otherwise it belongs or belonged to a region that is
+ *  newer than capacity->directory, and *next is where the search goes on. */
+static bool confirm_raw_data(const struct capacity *capacity, uint64_t address, uint64_t *next)
 {
     struct region_directory now;
     if (region_load_directory(capacity->call, &now) != MCOMP_OK)
         return false;
-    bool is_same = now.header.generation == capacity->directory->header.generation;
+    const struct region_entry *owner = region_find_overlap(&now, address, address + 1, NULL);
+    bool is_in_region = owner != NULL;
+    if (is_in_region)
+        *next = owner->info.address + owner->info.bytes;
     region_directory_free(&now);
-    return is_same;
+    return !is_in_region && region_find_used(capacity->call, address, *next, next) == MCOMP_OK && *next == address;
 }
 
 /** Searches a node's gaps for a nonzero byte. After the first SEARCH_STEP_BYTES, gives up once all searches together
@@ -68,8 +73,8 @@ static bool find_raw_data(struct capacity *capacity, uint32_t node, uint64_t *ad
             return false;
         capacity->search_ns += clock_mono_ns() - start_ns;
         searched += gap.to - gap.from;
-        if (*address < gap.to)
-            return is_directory_current(capacity); /* otherwise the byte may belong to a new region */
+        if (*address < gap.to && confirm_raw_data(capacity, *address, &gap.to))
+            return true;
     }
     return false;
 }
