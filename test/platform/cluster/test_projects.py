@@ -66,6 +66,7 @@ class Shipped(ProjectCase):
             page.wait("document.body.innerText.includes('dict/sessions')")
         project.mcomp("snapshot", "now")
         project.mcomp("snapshot", "restore", "--yes", "newest")
+        project.mcomp("copies", "--wait", PATIENCE)  # After a restore, the backups receive all data again.
         project.mcomp("doctor")
 
     def test_first_steps_and_added_nodes(self) -> None:
