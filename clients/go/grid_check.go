@@ -49,7 +49,7 @@ func (n *node) checkGrid(ctx context.Context, side int, hello *pbHelloResult) *E
 	switch reference := check.admit(candidate, false); {
 	case reference == nil:
 	case n.grid.areTwoGrids(ctx, [2]gridMember{candidate, *reference}):
-		return n.failf(FailedPrecondition, nil, "it belongs to another grid than node %d (%s): correct the addresses in the connection string or in mcomp.cfg",
+		return n.failf(FailedPrecondition, nil, "it is not in the same grid as node %d (%s): correct the addresses in the connection string or in mcomp.cfg",
 			reference.Node, reference.address)
 	case ctx.Err() != nil:
 		return n.explainEnd(ctx.Err())

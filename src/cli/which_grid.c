@@ -122,7 +122,7 @@ static bool lists_all_servers(const struct config *file, const char *addresses)
     return true;
 }
 
-/** Returns true if the connection string, or a node that responds there, names another grid than `file`. */
+/** Returns true if the connection string, or a node that responds there, names a grid other than `file`. */
 static bool has_other_name(const struct cli *cli, const struct config *file)
 {
     struct config found;

@@ -297,12 +297,12 @@ class TwoGrids(Scenario):
         text = pathlib.Path(grid.config).read_text(encoding="utf-8")
         file = self.write_client_file(text.replace(f"127.0.0.1:{grid.port(1)}", wrong.address))
         for command in ("status", "doctor"):
-            self.assert_command_fails("belongs to another grid", "--config", file, command)
+            self.assert_command_fails("is not in the same grid", "--config", file, command)
         wrong.targets = (next(FIXED_PORTS),)  # some clients connect to any node when they open a grid
         self.succeed("open", file)
         self.add(0)
         wrong.targets = (twin.port(1),)
-        self.assert_fails(1, "belongs to another grid than node 0")
+        self.assert_fails(1, "is not in the same grid as node 0")
         wrong.targets = (grid.port(1),)
         self.add()
         self.close()

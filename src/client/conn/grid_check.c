@@ -113,7 +113,7 @@ enum mcomp_status grid_check_admit(struct grid_check *check, const Mcomp__V1__He
         return err_set(err, MCOMP_UNAVAILABLE, "still checking that it belongs to the grid of node %" PRIu32,
                        reference->node);
     return err_set(err, MCOMP_FAILED_PRECONDITION,
-                   "it belongs to another grid than node %" PRIu32
+                   "it is not in the same grid as node %" PRIu32
                    " (%s): correct the addresses in the connection string or in mcomp.cfg",
                    reference->node, reference->address->text);
 }

@@ -36,7 +36,7 @@ export function checkGrid(
     const reference = [...nodes.admitted.values()].find((other) => other.node !== node);
     if (!reference) return admit();
     const reason =
-        `it belongs to another grid than node ${reference.node} (${formatEndpoint(reference.address)}): ` +
+        `it is not in the same grid as node ${reference.node} (${formatEndpoint(reference.address)}): ` +
         "correct the addresses in the connection string or in mcomp.cfg";
     return areTwoGrids(context, candidate, reference).then((isForeign) => (isForeign ? reason : admit()));
 }

@@ -47,7 +47,7 @@ class GridCheck:
     def _admit_after_queries(self, new: _Member, reference: _Member) -> str:
         if self._are_two_grids(new, reference):
             return (
-                f"it belongs to another grid than node {reference.node} ({reference.address}): "
+                f"it is not in the same grid as node {reference.node} ({reference.address}): "
                 "correct the addresses in the connection string or in mcomp.cfg"
             )
         self._admitted[None] = self._admitted[new.node] = new
