@@ -343,7 +343,7 @@ const struct command command_clients_end = {
     .timeout_ms = 2000,
     .summary = "close the connections of a user or an address",
     .description = "Close all connections of a user, or from an address. On a grid with a section\n"
-                   "security, this takes the certificate of an administrator.\n"
+                   "security, this takes the certificate of an administrator or a node.\n"
                    "Programs connect again, as after any lost connection. To keep a user out, first\n"
                    "remove its section from mcomp.cfg, or revoke its certificate, on all machines.\n"
                    "Exits 1 if there was no such connection, 4 if a node did not answer.",

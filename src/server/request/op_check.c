@@ -125,7 +125,7 @@ static enum mcomp_status check_item(const struct node *node, const struct rights
 static enum mcomp_status check_admin(const struct rights *rights, const char *action, struct err *err)
 {
     char who[IDENTITY_TEXT_BYTES];
-    if (rights->identity.role == IDENTITY_ADMIN)
+    if (rights->identity.role == IDENTITY_ADMIN || rights->identity.role == IDENTITY_NODE)
         return MCOMP_OK;
     return err_set(err, MCOMP_PERMISSION_DENIED, "%s may not %s: use the certificate of an administrator",
                    identity_text(&rights->identity, who), action);

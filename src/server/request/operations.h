@@ -58,7 +58,7 @@ enum operation_right {
     RIGHT_TO_MONITOR,
     RIGHT_TO_RESTORE,
     RIGHT_TO_RECOVER, /* The restore right if the request makes a choice, otherwise the monitor right. */
-    RIGHT_TO_MANAGE   /* Administrators only. */
+    RIGHT_TO_MANAGE   /* Administrators, and root with a node's certificate. */
 };
 
 struct operation {

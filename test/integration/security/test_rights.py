@@ -91,9 +91,9 @@ SERVER: dict[str, tuple[dict[str, Any], set[str]]] = {
     "diagnose": ({}, MONITORS),
     "recover": ({"choice": 1, "saved_file": 1}, RESTORERS),
     "reclaim": ({"ticket": 1}, RESTORERS),
-    "end_copies": ({}, {"root"}),
+    "end_copies": ({}, {"root", "node"}),
     "clients": ({}, MONITORS),
-    "end_clients": ({"user": "user eve"}, {"root"}),
+    "end_clients": ({"user": "user eve"}, {"root", "node"}),
     "new_region_epoch": ({}, WRITERS | {"clerk"}),
     # there is no such node
     "create_region": ({"name": "x", "created_ns": 1, "node_plus_one": 3, "length": 1}, WRITERS | {"clerk"}),
