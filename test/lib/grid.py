@@ -206,12 +206,13 @@ class Grid:
     """Options: server, snapshot and oplog are the insides of these sections of mcomp.cfg; arguments, environment and launcher (a prefix of the
     command line) go to every mcompd; snapd=True: snapshot processes too, which take snapshots on request unless `snapshot` says otherwise, and of which
     the first leads, however late its answers are, unless `snapshot` has a takeover; start=False leaves starting to the test;
-    migration and protect_structures are those settings."""
+    migration, protect_structures and small_structures are those settings."""
 
     administrators = {}  # {file of the certificate: what makes a client use it} of all grids of this process
 
     def __init__(self, nodes=1, segment_size="1MiB", server="", oplog="", name=None, arguments=(), environment=None, launcher=(), start=True,
-                 snapd=False, snapshot="interval = 0", tls=None, migration=None, protect_structures=False):
+                 snapd=False, snapshot="interval = 0", tls=None, migration=None, protect_structures=False, small_structures=False):
+        self.small_structures = small_structures
         self.protect_structures = protect_structures
         self.migration = migration
         self.nodes = nodes  # including added ones
@@ -335,6 +336,7 @@ class Grid:
         lines = [f'grid = "{name or self.name}"', f'segment_size = "{segment_size or self.segment_size}"', f"nodes = {self.initial_nodes}"]
         lines += [f'migration = "{self.migration}"'] if self.migration else []
         lines += ["protect_structures = true"] if self.protect_structures else []
+        lines += ["small_structures = true"] if self.small_structures else []
         for i in range(self.nodes):
             snapshot = f'  snapshot_address = "{self.snapshot_host(i)}:{self.snapshot_port(i)}"' if self.snapd else ""
             lines.append(f'{"node" if i < self.initial_nodes else "added_node"} {i} {{ address = "127.0.0.1:{self.port(i)}"{snapshot} }}')

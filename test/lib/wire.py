@@ -170,7 +170,7 @@ SCHEMA = {
     "EndClients": {1: ("user", "string"), 2: ("address", "string")},
     "EndClientsResult": {1: ("ended", "uint")},
     "Reclaim": {1: ("ticket", "uint"), 2: ("tight", "bool"), 3: ("gap_bytes", "uint"), 4: ("user", "string"), 5: ("vacate_from", "uint"),
-                6: ("vacate_to", "uint")},
+                6: ("vacate_to", "uint"), 7: ("drop_unwritten", "bool")},
     "ReclaimResult": {1: ("ticket", "uint")},
     "EndCopies": {},
     "EndCopiesResult": {1: ("done", "bool"), 2: ("waits", "string")},

@@ -271,7 +271,8 @@ void init_plan_print(const struct init_plan *plan, FILE *out)
         "  # memory that each node contributes\nnodes        = %u  # do not change: further nodes get an added_node section\n",
         plan->nodes);
     fputs("migration    = \"full\"  # dictionaries, queues and logs may use all nodes; needs clients of 0.4 or later\n"
-          "protect_structures = true  # refuse writes and locks by address inside them\n\n",
+          "protect_structures = true  # refuse writes and locks by address inside them\n"
+          "small_structures = true  # dictionaries and queues start with 256 KiB\n\n",
           out);
     fprintf(out, "# %s\n%s\n", init_plan_describe_durability(plan), durability_settings[plan->durability]);
     for (uint32_t i = 0; i < plan->nodes; i++) {

@@ -270,7 +270,8 @@ static enum mcomp_status grow_or_split(struct growth *growth, bool is_full)
 static enum mcomp_status move_beside_raw_data(struct growth *growth, const struct space_demand *demand)
 {
     uint64_t bytes = growth->part->entry.info.bytes,
-             reach = dict_default_reach(&growth->part->dict, bytes, growth->context->node->size);
+             reach = dict_default_reach(&growth->part->dict, bytes, growth->context->node->size,
+                                        growth->context->node->config->small_structures);
     uint64_t new_bytes = demand->min_bytes             ? demand->min_bytes
                          : longer_by(bytes, 1) < reach ? longer_by(bytes, 1)
                                                        : reach;

@@ -98,7 +98,7 @@ bool migration_is_awaited(struct migration_shared *shared, uint64_t id, uint64_t
 /** A Reclaim request. */
 struct reclaim_request {
     uint64_t ticket;
-    bool is_tight;
+    bool is_tight, drops_unwritten;
     uint64_t gap_bytes;
     char user[GRID_NAME_BYTES_MAX + 1];
     struct region_span vacate;

@@ -59,7 +59,7 @@ enum segment_outcome dictionary_create(const struct executor *executor, const st
         dict_expect_length(header, structure->length, expected_bytes);
     static const struct dict_clock_saved clock = {.system.boot_id = DICT_CLOCK_UNUSED};
     const struct stored_length length = {address, structure->length};
-    bool starts_small = expected_bytes || structure->length <= DICT_SMALL_BLOCK_BYTES;
+    bool starts_small = expected_bytes || structure->length < DICT_SMALL_BLOCK_BYTES;
     const struct shrink_record shrink = {.floor_bytes = starts_small ? SHRINK_FLOOR_NONE : structure->length};
     struct txn_item list[] = {{.address = address, .length = sizeof header, .data = zeros, .kind = TXN_ITEM_COMPARE},
                               {.address = address, .length = sizeof header, .data = header, .kind = TXN_ITEM_WRITE},

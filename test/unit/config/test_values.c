@@ -263,6 +263,7 @@ static void print_says_everything(void **state)
         "journal                  off\n"
         "migration                compatible\n"
         "protect_structures       false\n"
+        "small_structures         false\n"
         "server.io_threads        1\n"
         "server.workers           2\n"
         "server.max_connections   4096\n"

@@ -183,6 +183,7 @@ def look_rows():
     yield "recover_no_mark", {"id": 26, "recover": {"choice": "CHOICE_MARK"}}, INVALID
     yield "recover_unknown_choice", {"id": 26, "recover": {"choice": 77}}, INVALID
     yield "reclaim", {"id": 27, "reclaim": {"ticket": 7, "tight": True, "gapBytes": 65536, "user": "shop", "vacateFrom": 4096, "vacateTo": 8192}}, OK
+    yield "reclaim_unwritten", {"id": 27, "reclaim": {"dropUnwritten": True}}, OK
     yield "end_copies", {"id": 27, "endCopies": {}}, OK
     yield "clients", {"id": 27, "clients": {}}, OK
     yield "clients_after", {"id": 27, "clients": {"after": MAX64}}, OK
