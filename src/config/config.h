@@ -144,6 +144,7 @@ struct config {
         uint64_t interval_ns; /* 0 = only on request; default 60 s */
         uint64_t full_interval_ns; /* time between full files, with differentials in between; 0 = no differentials (default) */
         char directory[CONFIG_PATH_BYTES]; /* a relative one has the folder of the file put before it, so it can be opened as it is. Default: config_parse() */
+        bool shared;          /* all machines mount the same storage as `directory`; default false */
         uint32_t keep;        /* 1 … 1000000, default 5 */
         uint32_t keep_hourly; /* besides: the last one of so many hours; 0 … 10000, default 0 */
         uint32_t keep_daily;  /* the same for days */

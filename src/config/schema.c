@@ -100,6 +100,7 @@ const struct schema_key schema_keys[SCHEMA_KEYS] = {
      .least = 10 * MS, .most = YEAR, .zero_means = "every snapshot is a full file", .initial = 0, .example = "\"1h\""},
     {.section = SECTION_SNAPSHOT, .name = "directory", .kind = KIND_PATH, .offset = FIELD(snapshot.directory),
      .initial_path = "snapshots", .example = "\"snapshots\""},
+    {.section = SECTION_SNAPSHOT, .name = "shared", .kind = KIND_FLAG, .since = 6, .offset = FIELD(snapshot.shared), .example = "true"},
     {.section = SECTION_SNAPSHOT, .name = "keep", .kind = KIND_COUNT, .offset = FIELD(snapshot.keep),
      .least = 1, .most = 1000000, .initial = 5, .example = "5"},
     {.section = SECTION_SNAPSHOT, .name = "keep_hourly", .kind = KIND_COUNT, .since = 2, .offset = FIELD(snapshot.keep_hourly),

@@ -13,11 +13,10 @@
 #include "base/file_permissions.h"
 #include "base/text.h"
 #include "cli/admin/cert_files.h"
+#include "cli/admin/needs.h"
 #include "cli/run/process.h"
 #include "config/addresses.h"
 
-#define MIB (UINT64_C(1) << 20)
-#define PROCESSES_MIB 512u /* private memory of a server and its snapshot process */
 #define NO_OWNER UINT32_MAX
 #define NAME_BYTES (CONFIG_HOST_BYTES + 64) /* of a path relative to the directory */
 
@@ -42,34 +41,12 @@ const char *init_next_host(const struct config *config, uint32_t *cursor)
     return NULL;
 }
 
-struct machine_needs init_estimate_needs(const struct config *config, const char *host)
-{
-    uint64_t servers = 0, threads = config->server.io_threads + config->server.workers, long_transactions = 64 * MIB;
-    for (uint32_t i = 0; i < DAEMONS_MAX; i++)
-        servers += is_on_host(config, i, host) && !process_get_daemon(i).is_snapd;
-    uint64_t metadata = config->segment_size / 128 + 35 * MIB + threads * config->server.max_message;
-    uint64_t shm =
-        (config->segment_size + metadata + config->snapshot.preserve_limit + long_transactions + MIB - 1) / MIB;
-    uint64_t journal = config->journal.mode == CONFIG_JOURNAL_OFF ? 0 : (config->journal.bytes + MIB - 1) / MIB;
-    uint64_t snapshots = config->snapshot.keep + config->snapshot.keep_hourly + config->snapshot.keep_daily + 3;
-    uint64_t grid = (config->segment_size * config_listed_nodes(config) + MIB - 1) / MIB;
-    return (struct machine_needs){.shm_mib = servers * shm,
-                                  .memory_mib = servers * (shm + PROCESSES_MIB),
-                                  .disk_mib = servers * journal + snapshots * grid};
-}
-
 void init_print_needs(const struct config *config)
 {
     const char *host;
-    for (uint32_t cursor = 0; (host = init_next_host(config, &cursor));) {
-        struct machine_needs needs = init_estimate_needs(config, host);
-        printf("     %s: TCP ports", host);
-        for (uint32_t i = 0, count = 0; i < DAEMONS_MAX; i++)
-            if (is_on_host(config, i, host))
-                printf("%s %u", count++ ? "," : "", process_get_address(config, process_get_daemon(i))->port);
-        printf("; up to %" PRIu64 " MiB in /dev/shm\n       (%.1f GiB of memory in all, and %.1f GiB of disk space)\n",
-               needs.shm_mib, (double)needs.memory_mib / 1024, (double)needs.disk_mib / 1024);
-    }
+    for (uint32_t cursor = 0; (host = init_next_host(config, &cursor));)
+        needs_print_machine(config, host);
+    needs_print_shared(config);
 }
 
 /* ---- files ---- */
@@ -270,7 +247,7 @@ static enum mcomp_status export_machine(const char *directory, const struct conf
     struct cert_paths from = {0}, to = {0};
     char size[32];
     enum mcomp_status code = config->security.on ? export_node_keys(directory, config, host, err) : MCOMP_OK;
-    snprintf(size, sizeof size, "%" PRIu64 "\n", init_estimate_needs(config, host).shm_mib);
+    snprintf(size, sizeof size, "%" PRIu64 "\n", needs_estimate(config, host).shm_mib);
     snprintf(to.cert, sizeof to.cert, "%s/machines/%s/shm-mib", directory, host); /* for mcomp-setup */
     if (code == MCOMP_OK)
         code = cert_files_write(&to, &(struct pem_buffer){size, strlen(size)}, NULL, true, NO_OWNER, err);

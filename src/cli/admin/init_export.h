@@ -30,13 +30,6 @@ bool init_export_own_certificate(const char *directory, const struct config *con
 /** Returns the grid's distinct hosts one by one, and then NULL. *cursor must start at 0. */
 const char *init_next_host(const struct config *config, uint32_t *cursor);
 
-/** Upper bounds for one machine, in MiB, by the terms in docs/run/install.md. */
-struct machine_needs {
-    uint64_t shm_mib, memory_mib, disk_mib; /* memory includes /dev/shm */
-};
-
-struct machine_needs init_estimate_needs(const struct config *config, const char *host);
-
 /** Prints each machine's ports, memory and disk space. */
 void init_print_needs(const struct config *config);
 

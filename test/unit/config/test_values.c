@@ -278,6 +278,7 @@ static void print_says_everything(void **state)
         "snapshot.interval        0 (only on request)\n"
         "snapshot.full_interval   0 (every snapshot is a full file)\n"
         "snapshot.directory       snapshots\n"
+        "snapshot.shared          false\n"
         "snapshot.keep            5\n"
         "snapshot.keep_hourly     24 (hours: the last snapshot of each)\n"
         "snapshot.keep_daily      0 (none besides keep)\n"
