@@ -32,8 +32,8 @@
 extern "C" {
 #endif
 
-#define MCOMP_DICT_NAME_MAX 59u        /* maximum length of a name */
-#define MCOMP_DICT_SPREAD_NAME_MAX 55u /* maximum length of the name of a multi-node dictionary */
+#define MCOMP_DICT_NAME_MAX 59u        /* longest name that the directory holds unchanged */
+#define MCOMP_DICT_SPREAD_NAME_MAX 55u /* the same for a multi-node dictionary */
 
 /* ---- values ---- */
 
@@ -120,8 +120,7 @@ MCOMP_API void mcomp_set_strict_values(mcomp_t *grid, int strict);
 
 /** Opens a dictionary or cache. `options` may be NULL.
  *  Owns:   on OK, the caller closes *dict with mcomp_dict_close(), before mcomp_close().
- *  Errors: INVALID_ARGUMENT     the name is not 1 to 59 characters of A-Z a-z 0-9 . _ - / :, where a colon counts as
- *                               two
+ *  Errors: INVALID_ARGUMENT     the name is not UTF-8, has over 255 bytes, or contains a control character
  *          FAILED_PRECONDITION  the `cache` option does not match, or the region holds something else
  *          RESOURCE_EXHAUSTED   there is no space or quota for it
  *          NOT_FOUND, PERMISSION_DENIED, and connection errors */

@@ -14,8 +14,8 @@
  *  by name; they see only their own regions, and other names give PERMISSION_DENIED. Data that programs keep at fixed
  *  addresses should be named too; see `in_place` below.
  *
- *  A colon in a name counts as two characters, since it is stored as ".-". Functions accept both spellings, and return
- *  the colon.
+ *  A name is UTF-8 text of 1 to 255 bytes without control characters. The directory holds a short ASCII spelling of it,
+ *  which mcomp_region_info.name has, and which all functions accept too; see docs/reference/names.md.
  *
  *  When a region is dropped, or an older snapshot without it is restored, its memory may be reused by another region.
  *  Calls on its handle then fail with NOT_FOUND and change nothing.
@@ -33,12 +33,13 @@ extern "C" {
 #endif
 
 #define MCOMP_REGION_NAME_BYTES 65u /* including the terminating NUL */
+#define MCOMP_FULL_NAME_BYTES 265u  /* a prefix such as "dict-255/", 255 bytes, and the terminating NUL */
 #define MCOMP_REGION_TYPE_BYTES 25u
 #define MCOMP_REGION_DIMENSIONS_MAX 8u
 
 /** A region's entry in the directory. */
 struct mcomp_region_info {
-    char name[MCOMP_REGION_NAME_BYTES]; /* 1 to 64 characters of A-Z a-z 0-9 . _ - / :, starting with a letter */
+    char name[MCOMP_REGION_NAME_BYTES]; /* as the directory spells it; see mcomp_region_full_name() */
     char type[MCOMP_REGION_TYPE_BYTES]; /* array element type in numpy notation, e.g. "<f8"; "" if it is not an array */
     uint32_t dimensions;                /* number of array dimensions */
     uint64_t shape[MCOMP_REGION_DIMENSIONS_MAX];
@@ -99,6 +100,11 @@ MCOMP_API void mcomp_region_close(struct mcomp_region *region);
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_list(mcomp_t *grid, struct mcomp_region_info *list,
                                                                size_t capacity, size_t *total, uint32_t timeout_ms,
                                                                struct mcomp_error *error);
+
+/** Copies a region's name as its creator wrote it to `name`, and returns `name`. A long name is read from the
+ *  structure's node. If it is not available, the result is info->name. */
+MCOMP_API const char *mcomp_region_full_name(mcomp_t *grid, const struct mcomp_region_info *info,
+                                             char name[MCOMP_FULL_NAME_BYTES], uint32_t timeout_ms);
 
 /** Grows a region in place to `bytes` bytes. The memory after it must be zero and belong to no region. The data does
  *  not move, and stays accessible throughout. An array grows in its first dimension. Open handles see the new length

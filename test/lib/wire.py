@@ -205,7 +205,7 @@ SCHEMA = {
     "Value": {1: ("data", "bytes?"), 2: ("text", "bytes?"), 3: ("integer", "sint?"), 4: ("real", "double?"), 5: ("json", "bytes?"),
               6: ("limited_until", "uint?")},
     "OpenPart": {1: ("part", "Part"), 2: ("dict", "DictOptions"), 3: ("count", "bool"), 4: ("jobs", "JobOptions"), 5: ("log", "LogOptions"),
-                 6: ("expected_bytes", "uint"), 7: ("min_bytes", "uint"), 8: ("maintenance", "Maintenance")},
+                 6: ("expected_bytes", "uint"), 7: ("min_bytes", "uint"), 8: ("maintenance", "Maintenance"), 12: ("full_name", "string")},
     "Maintenance": {1: ("unpin", "bool"), 2: ("scrub", "bool"), 3: ("block", "uint")}, "MaintenanceResult": {1: ("next_block", "uint")},
     "MigrationStatus": {11: ("reclaimed_bytes", "uint"),
                         1: ("mode", "uint"), 2: ("region", "string"), 3: ("target_node", "uint"), 4: ("copied_bytes", "uint"), 5: ("total_bytes", "uint"),
