@@ -153,6 +153,8 @@ type OperationCount = pbOperationCount
 //	CouncilProblem             string // why this process knows no leader of the council; human-readable; empty if it knows one
 //	OldDiskMarker              string // if this process was found to have started with an old disk: the file that records it, until that is deleted
 //	UnprotectedStructures      bool // the server knows the setting protect_structures, and it is off
+//	MaxRegions                 uint32 // the directory slots that this process's settings ask for; 0 before 0.6, or if `partial`
+//	DirectoryProblem           string // from the directory's node: why the directory has fewer slots, with the remedy; human-readable
 type StatusResult = pbStatusResult
 
 // A MigrationStatus . Its fields:

@@ -7,7 +7,7 @@
 #include "core/regions/directory.h"
 
 /* Size of a default region directory. */
-#define DIRECTORY_BYTES ((uint64_t)REGION_SLOTS_MAX * REGION_ENTRY_BYTES + REGION_PAGE_BYTES)
+#define DIRECTORY_BYTES ((uint64_t)REGION_SLOTS_DEFAULT * REGION_ENTRY_BYTES + REGION_PAGE_BYTES)
 
 struct lookup {
     struct snapshot_reader *excerpt;

@@ -169,7 +169,7 @@ uint32_t region_find_migration_slot(const struct region_directory *directory)
 uint32_t region_find_free_slot(const struct region_directory *directory)
 {
     uint32_t slots = directory->header.slots, slot = region_find_migration_slot(directory);
-    return slots >= REGION_SLOTS_MAX && slot >= slots - REGION_SLOTS_RESERVED ? slots : slot;
+    return slots >= REGION_SLOTS_DEFAULT && slot >= slots - REGION_SLOTS_RESERVED ? slots : slot;
 }
 
 const struct region_entry *region_find_placeholder(const struct region_directory *directory)

@@ -70,6 +70,14 @@ uint32_t region_default_slots(uint64_t segment_bytes)
     return bytes ? (uint32_t)(bytes - REGION_PAGE_BYTES) / REGION_ENTRY_BYTES : 0;
 }
 
+uint32_t region_configured_slots(uint64_t segment_bytes, uint32_t max_regions)
+{
+    uint64_t bytes = region_directory_bytes(max_regions), limit = segment_bytes / 16 / PAGE_BYTES * PAGE_BYTES;
+    bytes = bytes < limit ? bytes : limit;
+    return bytes > DIRECTORY_BYTES_MAX ? (uint32_t)(bytes - REGION_PAGE_BYTES) / REGION_ENTRY_BYTES
+                                       : region_default_slots(segment_bytes);
+}
+
 enum mcomp_status region_header_decode(const uint8_t bytes[REGION_HEADER_BYTES], uint64_t segment_bytes,
                                        struct region_header *header, struct err *err)
 {

@@ -24,7 +24,8 @@
 #define REGION_LOG_PREFIX "log/"        /* name prefix of event log regions */
 #define REGION_DICT_PARTS_MAX 256u /* parts of a multi-node dictionary: "dict/NAME", "dict-1/NAME", "dict-2/NAME" … */
 #define REGION_PART_ALIGNMENT ((uint64_t)64 << 10) /* minimum alignment that every client gives a part's region */
-#define REGION_SLOTS_MAX 1008u                     /* slots in a new directory: 256 KiB including the header */
+#define REGION_SLOTS_DEFAULT 1008u                 /* slots in a new directory: 256 KiB including the header */
+#define REGION_SLOTS_MAX 16368u                    /* slots in a fully enlarged directory: 4 MiB */
 #define REGION_SLOTS_RESERVED 16u       /* slots at the end of a full-size directory that only migrations use */
 #define REGION_EXTENDED_ADDRESS_AT 208u /* offset of the address in an extended entry */
 /* the region that extended entries point to in the fields that legacy clients read */
@@ -111,6 +112,16 @@ uint64_t region_entry_address(uint64_t grid_bytes, uint32_t slot);
 /** Returns the number of slots in a new directory, or 0 if the nodes are too small. The directory is stored on one
  *  node, and uses at most a sixteenth of it, or two pages. */
 uint32_t region_default_slots(uint64_t segment_bytes);
+
+/** Returns the number of slots that the setting max_regions asks for: whole pages, within a sixteenth of a node. */
+uint32_t region_configured_slots(uint64_t segment_bytes, uint32_t max_regions);
+
+/** Returns the length of a directory with this many slots, in whole pages and including the header. */
+static inline uint64_t region_directory_bytes(uint32_t slots)
+{
+    uint64_t bytes = (uint64_t)slots * REGION_ENTRY_BYTES;
+    return slots ? bytes + -bytes % REGION_PAGE_BYTES + REGION_PAGE_BYTES : 0;
+}
 
 /** Decodes the header. Errors: NOT_FOUND if the grid has no directory, FAILED_PRECONDITION for a newer format,
  *  DATA_LOSS if it is inconsistent. */

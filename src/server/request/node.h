@@ -10,6 +10,7 @@
 
 struct buffers;
 struct dict_read_bitmap;
+struct directory_cache;
 struct job_block_cache;
 struct journal_writer;
 struct migration_shared;
@@ -49,6 +50,7 @@ struct node {
     struct structure_map *structure_map;  /* NULL without protect_structures. */
     struct migration_shared *migration;   /* NULL if structures never migrate. */
     struct region_service *regions;       /* NULL on nodes that do not hold the region directory. */
+    struct directory_cache *directory;    /* Used only on the node that holds the region directory. */
     struct name_fetcher *names;           /* Keeps the name table. */
     struct dict_read_bitmap *cache_reads; /* See cache_reads.h. NULL if reads are not tracked. */
     struct job_block_cache *job_caches;   /* One per stripe; see job_queue.h. NULL if jobs are not indexed. */

@@ -262,6 +262,7 @@ static void print_says_everything(void **state)
         "on_loss                  ask\n"
         "journal                  off\n"
         "migration                compatible\n"
+        "max_regions              1008\n"
         "protect_structures       false\n"
         "small_structures         false\n"
         "server.io_threads        1\n"

@@ -96,8 +96,8 @@ static void directory_uses_at_most_a_sixteenth_of_a_node(void **state)
     assert_int_equal(region_default_slots(REGION_PAGE_BYTES), 0);
     assert_int_equal(region_default_slots(2 * REGION_PAGE_BYTES), 16);
     assert_int_equal(region_default_slots(UINT64_C(1) << 20), 240);
-    assert_int_equal(region_default_slots(UINT64_C(64) << 20), REGION_SLOTS_MAX);
-    assert_int_equal(region_default_slots(UINT64_C(1) << 50), REGION_SLOTS_MAX);
+    assert_int_equal(region_default_slots(UINT64_C(64) << 20), REGION_SLOTS_DEFAULT);
+    assert_int_equal(region_default_slots(UINT64_C(1) << 50), REGION_SLOTS_DEFAULT);
 }
 
 /* However an entry is corrupted, it is either rejected or decodes to values that are within bounds. */
@@ -137,13 +137,13 @@ static void damaged_entries_are_refused_or_harmless(void **state)
 static void the_last_slots_are_for_migrations(void **state)
 {
     (void)state;
-    static struct region_entry entries[REGION_SLOTS_MAX];
-    struct region_directory directory = {.header.slots = REGION_SLOTS_MAX, .entries = entries, .count = 991};
-    for (uint32_t slot = 0; slot < REGION_SLOTS_MAX; slot++)
+    static struct region_entry entries[REGION_SLOTS_DEFAULT];
+    struct region_directory directory = {.header.slots = REGION_SLOTS_DEFAULT, .entries = entries, .count = 991};
+    for (uint32_t slot = 0; slot < REGION_SLOTS_DEFAULT; slot++)
         entries[slot].slot = slot;
     assert_int_equal(region_find_free_slot(&directory), 991);
     directory.count++;
-    assert_int_equal(region_find_free_slot(&directory), REGION_SLOTS_MAX);
+    assert_int_equal(region_find_free_slot(&directory), REGION_SLOTS_DEFAULT);
     assert_int_equal(region_find_migration_slot(&directory), 992);
 }
 
