@@ -153,6 +153,11 @@ type OperationCount = pbOperationCount
 //	CouncilProblem             string // why this process knows no leader of the council; human-readable; empty if it knows one
 //	OldDiskMarker              string // if this process was found to have started with an old disk: the file that records it, until that is deleted
 //	UnprotectedStructures      bool // the server knows the setting protect_structures, and it is off
+//	Runner                     string // what runs the process: "systemd", "compose", "kubernetes", "container" or "dev"; empty = unknown
+//	DiskBytes                  uint64
+//	DiskFreeBytes              uint64
+//	DiskDirectory              string
+//	SlowSyncNs                 uint64 // if most recent syncs of the journal took over 0.1 s: the duration of the last such sync; otherwise 0
 //	MaxRegions                 uint32 // the directory slots that this process's settings ask for; 0 before 0.6, or if `partial`
 //	DirectoryProblem           string // from the directory's node: why the directory has fewer slots, with the remedy; human-readable
 type StatusResult = pbStatusResult
