@@ -10,9 +10,11 @@ import pathlib
 import re
 import shutil
 import signal
+import ssl
 import subprocess
 import tempfile
 import unittest
+import urllib.request
 
 from cli import environment, run
 from lib import case, network
@@ -209,7 +211,7 @@ class Production(InitCase):
 
     def test_each_directory_has_only_its_own_keys(self) -> None:
         self.assertRegex(self.init("--production", "lab", *"abc").stdout, r"GiB of memory.* GiB of disk space")
-        self.assert_keys(["app"], a="02", b="01", c="12")
+        self.assert_keys(["app", "prometheus"], a="02", b="01", c="12")
         originals = self.read_files("tls/*")
         self.assertIn("omit the hosts", self.mcomp("init", "--production", "lab", *"abc").stderr)
         self.assertIn("edit it", self.mcomp("init", "--production", "lab", "--size", "1GiB").stderr)
@@ -218,9 +220,13 @@ class Production(InitCase):
             file.write('user "bo" { read = "all" }\nadded_node 3 { address = "d:1" snapshot_address = "d:2"\n')
             file.write('second_address = "a:1" second_snapshot_address = "a:2" }\n')
         self.init("--production", "lab")
-        self.assert_keys(["app", "bo"], b="02", c="01", a="123", d="3")
+        self.assert_keys(["app", "bo", "prometheus"], b="02", c="01", a="123", d="3")
         self.assertLess(originals.items(), self.read_files("tls/*").items())
         self.assertEqual(len(set(self.read_files("**/mcomp.cfg").values())), 1)
+
+    def test_metrics_ports_avoid_those_of_the_nodes(self) -> None:
+        self.init("--production", "lab", "a:8000", "b:8100", "c")
+        self.assertIn("metrics_port = 8211 ", pathlib.Path(self.directory, "lab/mcomp.cfg").read_text("utf-8"))
 
     def test_a_refusal_changes_nothing(self) -> None:
         self.init("--production", "lab", *"abc")
@@ -347,6 +353,12 @@ class NextSteps(InitCase):
             return int(subprocess.check_output(["sh", "-c", script, program("mcomp")], cwd=directory))
 
         first = count()
+        keys = f"{self.directory}/lab/users/prometheus"
+        context = ssl.create_default_context(cafile=f"{keys}/ca.crt")
+        context.load_cert_chain(f"{keys}/user.crt", f"{keys}/user.key")
+        for port in 7300, 7310:
+            with urllib.request.urlopen(f"https://{MACHINES[0]}:{port}/metrics", context=context) as response:
+                self.assertIn(b"mcomp_process_info", response.read())
         children = find_children(self.daemons[0].pid)[: case.scale(4)]
         for number, pid in enumerate(children, 1):
             wait_until(lambda: all(map(is_ready, services)), what="readiness")

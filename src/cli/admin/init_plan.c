@@ -10,6 +10,8 @@
 #define FIRST_PORT 7100u
 #define SECOND_PORT_OFFSET 10u
 #define SNAPSHOT_PORT_OFFSET 100u
+#define METRICS_PORT_OFFSET 200u
+#define METRICS_PORTS 40u /* Kept free from metrics_port on, since further servers of a machine take the next ones. */
 #define TWO_COPIES_MACHINES_MIN 3u
 
 bool init_is_loopback(const struct config_endpoint *endpoint)
@@ -249,6 +251,32 @@ static void print_snapshot_section(const struct init_plan *plan, FILE *out)
     fputs(plan->is_production ? "\n           directory = \"" DATA_DIRECTORY "/snapshots\" }\n" : " }\n", out);
 }
 
+/** Returns the start of a range of ports that no process uses. It follows node 0's port, so that grids can share
+ *  machines. */
+static uint32_t choose_metrics_port(const struct init_plan *plan)
+{
+    uint32_t first = plan->node[0].address.port + METRICS_PORT_OFFSET;
+    for (uint32_t port = first; port < first + METRICS_PORTS; port++) {
+        if (port > UINT16_MAX)
+            first = port = FIRST_PORT;
+        for (uint32_t i = 0; i < plan->nodes; i++) {
+            if (is_port_assigned(plan, &plan->node[i].address, port))
+                first = port + 1;
+        }
+    }
+    return first;
+}
+
+static void print_metrics_settings(const struct init_plan *plan, FILE *out)
+{
+    uint32_t port = choose_metrics_port(plan);
+    fprintf(out, "\n# Prometheus reads /metrics with the certificate in users/prometheus.\nserver { metrics_port = %u",
+            port);
+    if (init_plan_has_two_copies(plan))
+        fprintf(out, "  second_metrics_port = %u", port + SECOND_PORT_OFFSET);
+    fputs(" }\nuser \"prometheus\" { monitor = true }\n", out);
+}
+
 void init_plan_print(const struct init_plan *plan, FILE *out)
 {
     static const char *const durability_settings[] = {
@@ -292,4 +320,6 @@ void init_plan_print(const struct init_plan *plan, FILE *out)
               "# To keep several applications apart, give each its own user, names and quota.\n"
               "user \"app\" { names = \"*\"  quota = \"all\"  max_names = 1000 }\n",
               out);
+    if (plan->is_production)
+        print_metrics_settings(plan, out);
 }
