@@ -69,6 +69,39 @@ enum mcomp_status call_sync_cancellable(struct mcomp *grid, struct submission *s
     return run_call(grid, submission, cancel, timeout_ms, NULL, error);
 }
 
+struct call_group {
+    struct sync_call result;
+    size_t pending;
+};
+
+static void on_group_call_complete(void *arg, const struct mcomp_completion *completion)
+{
+    struct call_group *group = arg;
+    if (group->result.status == MCOMP_OK)
+        on_call_complete(&group->result, completion);
+    group->result.done = --group->pending == 0;
+}
+
+enum mcomp_status call_sync_all(struct mcomp *grid, struct submission *submissions, size_t count, uint32_t timeout_ms,
+                                struct mcomp_error *error)
+{
+    struct call_group group = {.result = {.status = MCOMP_OK, .error = error}};
+    struct mcomp_queue *queue;
+    timeout_ms = submit_timeout_ms(grid, timeout_ms);
+    enum mcomp_status status = pool_acquire(grid, &queue, timeout_ms, submit_deadline_ns(grid, timeout_ms), error);
+    if (status != MCOMP_OK)
+        return status;
+    for (size_t i = 0; i < count && status == MCOMP_OK; i++) {
+        status = submit_async(queue, &submissions[i], timeout_ms, on_group_call_complete, &group, error);
+        group.pending += status == MCOMP_OK;
+    }
+    group.result.status = status;
+    if (group.pending > 0)
+        queue_run_until(queue, &group.result.done);
+    pool_release(queue);
+    return group.result.status;
+}
+
 enum mcomp_status call_node(struct mcomp *grid, enum wire_op kind, uint32_t node, void *message, query_taker *take,
                             void *arg, uint32_t timeout_ms, struct mcomp_error *error)
 {

@@ -15,6 +15,10 @@ MUST_CHECK enum mcomp_status call_sync_cancellable(struct mcomp *grid, struct su
                                                    const _Atomic bool *cancel, uint32_t timeout_ms,
                                                    struct mcomp_error *error);
 
+/** Runs several operations at once, and waits for all of them. Returns the first error, if any. */
+MUST_CHECK enum mcomp_status call_sync_all(struct mcomp *grid, struct submission *submissions, size_t count,
+                                           uint32_t timeout_ms, struct mcomp_error *error);
+
 /** Sends a query to one node and waits for the response, which is passed to `take`. `message` is the protobuf message
  *  for `kind`. */
 MUST_CHECK enum mcomp_status call_node(struct mcomp *grid, enum wire_op kind, uint32_t node, void *message,

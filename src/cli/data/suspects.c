@@ -5,6 +5,8 @@
 
 #include "client/regions/directory_access.h"
 
+#define PROBE_TIMEOUT_MS 1000u /* A listing waits this long for a node. */
+
 bool suspects_match(const struct region_entry *entry, const char *name)
 {
     char base_name[MCOMP_REGION_NAME_BYTES];
@@ -32,9 +34,15 @@ struct structure *suspects_inspect_regions(const struct cli *cli, struct mcomp *
         (void)cli_fail(cli, &error, false);
         return NULL;
     }
-    struct structure *structures = structure_inspect_all(grid, regions, count, call.timeout_ms);
-    for (size_t i = 0; structures && i < count; i++)
-        structures[i].is_suspect = suspects_include(&directory, regions[i].name);
+    const struct structure_inspection inspection = {
+        .grid = grid,
+        .read_timeout_ms = call.timeout_ms < PROBE_TIMEOUT_MS ? call.timeout_ms : PROBE_TIMEOUT_MS,
+        .scan_timeout_ms = call.timeout_ms,
+        .error = &error};
+    struct structure *structures = structure_inspect_all(&inspection, regions, count);
+    for (size_t at = 0; structures && at < directory.count; at++)
+        for (size_t i = 0; directory.entries[at].is_suspect && i < count; i++)
+            structures[i].is_suspect |= suspects_match(&directory.entries[at], regions[i].name);
     region_directory_free(&directory);
     if (!structures)
         (void)cli_quit(cli, CLI_FAILED, "out of memory");

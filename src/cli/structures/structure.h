@@ -25,7 +25,9 @@ struct structure {
     uint64_t entries;    /* Number of entries or jobs. */
     uint64_t used_bytes; /* Space used by the entries. */
     uint64_t room_bytes;
-    bool is_small_log; /* A log that has not grown to its capacity yet. */
+    uint64_t floor_bytes; /* From the shrink_record of a dictionary or queue. */
+    uint64_t failed_jobs; /* Only with structure_inspection.scans_jobs. */
+    bool is_small_log;    /* A log that has not grown to its capacity yet. */
     /* Part count in the first part of a multi-node dictionary, otherwise 1 (0 for NONE). Counters cover this region
      * only. */
     uint32_t parts;
@@ -49,10 +51,19 @@ enum structure_kind structure_kind_from_name(const struct mcomp_region_info *reg
 MUST_CHECK enum mcomp_status structure_inspect(struct mcomp *grid, const struct mcomp_region_info *region,
                                                struct structure *info, uint32_t timeout_ms, struct mcomp_error *error);
 
-/** Inspects all regions, recording errors per region. A node that does not respond within a second is skipped from then
- *  on. Returns an array that the caller frees, or NULL if out of memory. */
-struct structure *structure_inspect_all(struct mcomp *grid, const struct mcomp_region_info *regions, size_t count,
-                                        uint32_t timeout_ms);
+struct structure_inspection {
+    struct mcomp *grid;
+    uint32_t read_timeout_ms;  /* For short reads. A node that misses it is skipped from then on. */
+    uint32_t scan_timeout_ms;  /* For requests that make the node read all entries. */
+    bool scans_jobs;           /* Have the nodes check all jobs, and count the failed ones. */
+    bool stops_at_outage;      /* Skip all nodes once one is unreachable. */
+    struct mcomp_error *error; /* Receives the last error. */
+};
+
+/** Inspects all regions, recording errors per region. This is fastest in the order of their addresses. Returns an array
+ *  that the caller frees, or NULL if out of memory. */
+struct structure *structure_inspect_all(const struct structure_inspection *call,
+                                        const struct mcomp_region_info *regions, size_t count);
 
 /** Returns the percentage of the structure's capacity that is in use. */
 unsigned structure_used_percent(const struct structure *structure);

@@ -186,16 +186,14 @@ static void report_shortages(struct checker *checker, const struct region_direct
     }
 }
 
-static void add_footprint(struct checker *checker, struct footprint *footprint, const struct mcomp_region_info *region,
-                          uint64_t used_bytes)
+static void add_footprint(struct footprint *footprint, const struct mcomp_region_info *region,
+                          const struct structure *structure)
 {
-    struct shrink_record record;
-    footprint->used_bytes += used_bytes;
-    if (region->in_place || mcomp_read(checker->grid, region->address + SHRINK_RECORD_AT, &record, sizeof record,
-                                       checker->timeout_ms, NULL) != MCOMP_OK)
+    footprint->used_bytes += structure->used_bytes;
+    if (region->in_place)
         return;
-    footprint->floor_bytes += record.floor_bytes < region->bytes ? record.floor_bytes : region->bytes;
-    footprint->is_older |= record.floor_bytes == SHRINK_FLOOR_UNKNOWN;
+    footprint->floor_bytes += structure->floor_bytes < region->bytes ? structure->floor_bytes : region->bytes;
+    footprint->is_older |= structure->floor_bytes == SHRINK_FLOOR_UNKNOWN;
 }
 
 /** Reports the structures that do not shrink by themselves: older ones, and if memory is short, those with a large size
@@ -233,24 +231,13 @@ static void check_parts(struct checker *checker, const struct region_directory *
         report(checker, STRUCTURE_GRADE_BAD, STRUCTURE_DICTIONARY, "all calls on %s fail: %s", name, err.text);
 }
 
-/** Has the node scan all jobs, and reports corruption and failed jobs. */
-static enum mcomp_status check_jobs(struct checker *checker, const struct mcomp_region_info *region,
-                                    struct mcomp_error *error)
+static void report_failed_jobs(struct checker *checker, const struct mcomp_region_info *region, uint64_t count)
 {
-    struct wire_part part = {.address = region->address, .length = region->bytes};
-    struct open_part_args opening = {.kind = LOCATION_JOBS, .count = true};
     const char *name = region->name + sizeof REGION_JOBS_PREFIX - 1;
-    enum mcomp_status status = dict_open_part(checker->grid, &part, &opening, checker->timeout_ms, error);
-    if (status == MCOMP_DATA_LOSS)
-        report(checker, STRUCTURE_GRADE_BAD, STRUCTURE_QUEUE, "%s: %s", region->name, error->text);
-    if (status != MCOMP_OK)
-        return status == MCOMP_DATA_LOSS ? MCOMP_OK : status;
-    if (opening.jobs.failed)
-        report(checker, STRUCTURE_GRADE_HINT, STRUCTURE_QUEUE,
-               "%s has %" PRIu64 " failed job%s: 'mcomp jobs list %s' shows such jobs, and 'mcomp jobs retry %s' "
-               "queues them again",
-               region->name, opening.jobs.failed, opening.jobs.failed == 1 ? "" : "s", name, name);
-    return MCOMP_OK;
+    report(checker, STRUCTURE_GRADE_HINT, STRUCTURE_QUEUE,
+           "%s has %" PRIu64 " failed job%s: 'mcomp jobs list %s' shows such jobs, and 'mcomp jobs retry %s' "
+           "queues them again",
+           region->name, count, count == 1 ? "" : "s", name, name);
 }
 
 /** Checks a region in which structure_inspect() has found no structure. */
@@ -286,21 +273,20 @@ static enum mcomp_status check_unusable(struct checker *checker, const struct re
 }
 
 static enum mcomp_status check_region(struct checker *checker, const struct region_directory *directory,
-                                      const struct region_entry *entry, struct mcomp_error *error)
+                                      const struct region_entry *entry, const struct structure *structure,
+                                      struct mcomp_error *error)
 {
     const struct mcomp_region_info *region = &entry->info;
     uint64_t segment = directory->segment_bytes;
     char base_name[MCOMP_REGION_NAME_BYTES];
-    struct structure structure;
     if (strncmp(region->name, REGION_DICT_PREFIX, sizeof REGION_DICT_PREFIX - 1) == 0)
         check_parts(checker, directory, region->name);
-    enum mcomp_status status = structure_inspect(checker->grid, region, &structure, checker->timeout_ms, error);
-    enum structure_kind category = structure.kind == STRUCTURE_CACHE ? STRUCTURE_DICTIONARY : structure.kind;
-    if (status != MCOMP_OK)
-        return status;
-    if (structure.kind == STRUCTURE_NONE)
-        return check_unusable(checker, directory, region, structure.holds_other_data, error);
-    checker->has_growing_structures |= structure.kind == STRUCTURE_DICTIONARY || structure.kind == STRUCTURE_QUEUE;
+    enum structure_kind category = structure->kind == STRUCTURE_CACHE ? STRUCTURE_DICTIONARY : structure->kind;
+    if (structure->read_status != MCOMP_OK)
+        return structure->read_status;
+    if (structure->kind == STRUCTURE_NONE)
+        return check_unusable(checker, directory, region, structure->holds_other_data, error);
+    checker->has_growing_structures |= structure->kind == STRUCTURE_DICTIONARY || structure->kind == STRUCTURE_QUEUE;
     if (!region_parse_part_name(region->name, base_name))
         checker->count[category]++;
     else if (!region_find(directory, base_name))
@@ -314,18 +300,37 @@ static enum mcomp_status check_region(struct checker *checker, const struct regi
             region->name);
         return MCOMP_OK;
     }
-    if (structure.is_damaged) {
+    if (structure->is_damaged) {
         report(checker, STRUCTURE_GRADE_BAD, category,
                "%s is damaged at 0x%" PRIx64 ", since a program wrote over it: " RESTORE_TEXT, region->name,
-               structure.damaged_at, directory->entries[find_first_region(directory, entry)].info.name);
+               structure->damaged_at, directory->entries[find_first_region(directory, entry)].info.name);
         return MCOMP_OK;
     }
-    if (structure.kind == STRUCTURE_DICTIONARY || structure.kind == STRUCTURE_QUEUE)
-        add_footprint(checker, &checker->footprint[find_first_region(directory, entry)], region, structure.used_bytes);
-    status = check_capacity(checker, directory, entry, &structure, error);
-    return status == MCOMP_OK && category == STRUCTURE_QUEUE && structure.entries > 0
-               ? check_jobs(checker, region, error)
-               : status;
+    if (structure->kind == STRUCTURE_DICTIONARY || structure->kind == STRUCTURE_QUEUE)
+        add_footprint(&checker->footprint[find_first_region(directory, entry)], region, structure);
+    if (structure->failed_jobs)
+        report_failed_jobs(checker, region, structure->failed_jobs);
+    return check_capacity(checker, directory, entry, structure, error);
+}
+
+/** Returns the state of each entry's structure, in an array that the caller frees, or NULL if out of memory. */
+static struct structure *inspect_directory(const struct region_call *call, const struct region_directory *directory)
+{
+    const struct structure_inspection inspection = {.grid = call->grid,
+                                                    .read_timeout_ms = call->timeout_ms,
+                                                    .scan_timeout_ms = call->timeout_ms,
+                                                    .scans_jobs = true,
+                                                    .stops_at_outage = true,
+                                                    .error = call->error};
+    struct mcomp_region_info *regions = calloc(directory->count + 1, sizeof *regions);
+    if (!regions)
+        return NULL;
+    for (size_t i = 0; i < directory->count; i++)
+        if (directory->entries[i].state == REGION_IN_USE)
+            regions[i] = directory->entries[i].info;
+    struct structure *structures = structure_inspect_all(&inspection, regions, directory->count);
+    free(regions);
+    return structures;
 }
 
 /** Reports one line for each kind of structure that has no problems. */
@@ -362,9 +367,11 @@ void structure_check(struct mcomp *grid, enum config_migration mode, const char 
     directory.added_nodes = mcomp_total_nodes(grid) - mcomp_nodes(grid);
     checker.shortage = calloc(directory.count + 1, sizeof *checker.shortage);
     checker.footprint = calloc(directory.count + 1, sizeof *checker.footprint);
-    if (!checker.shortage || !checker.footprint) {
+    struct structure *structures = inspect_directory(&call, &directory);
+    if (!checker.shortage || !checker.footprint || !structures) {
         free(checker.shortage);
         free(checker.footprint);
+        free(structures);
         report(&checker, STRUCTURE_GRADE_HINT, STRUCTURE_DICTIONARY, "not checked, nor queues and logs: out of memory");
         region_directory_free(&directory);
         return;
@@ -373,7 +380,7 @@ void structure_check(struct mcomp *grid, enum config_migration mode, const char 
     for (size_t i = 0; i < directory.count && status != MCOMP_UNAVAILABLE && status != MCOMP_DEADLINE_EXCEEDED; i++) {
         if (directory.entries[i].state != REGION_IN_USE)
             continue;
-        status = check_region(&checker, &directory, &directory.entries[i], &error);
+        status = check_region(&checker, &directory, &directory.entries[i], &structures[i], &error);
         denied[structure_kind_from_name(&directory.entries[i].info)] += status == MCOMP_PERMISSION_DENIED;
     }
     for (enum structure_kind kind = STRUCTURE_DICTIONARY; kind < STRUCTURE_KINDS; kind++)
@@ -394,6 +401,7 @@ void structure_check(struct mcomp *grid, enum config_migration mode, const char 
         report_fixed_sizes(&checker, &directory, has_any_refused || capacity_is_short(&checker.capacity));
     free(checker.shortage);
     free(checker.footprint);
+    free(structures);
     region_directory_free(&directory);
     if (!is_unreachable)
         report_healthy(&checker);

@@ -597,6 +597,29 @@ enum mcomp_status dict_open_part(struct mcomp *grid, struct wire_part *part, str
     return status;
 }
 
+enum mcomp_status dict_count_parts(struct mcomp *grid, const struct wire_part *parts, struct open_part_args *results,
+                                   size_t count, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    struct submission submissions[DICT_COUNTED_PARTS_MAX];
+    struct count_request {
+        Mcomp__V1__Part part;
+        Mcomp__V1__OpenPart open;
+        struct open_result opened;
+        struct query query;
+    } requests[DICT_COUNTED_PARTS_MAX];
+    for (size_t i = 0; i < count; i++) {
+        struct count_request *request = &requests[i];
+        *request = (struct count_request){
+            .part = dict_part_to_message(&parts[i]), .open = MCOMP__V1__OPEN_PART__INIT, .opened.opening = &results[i]};
+        request->open.part = &request->part;
+        request->open.count = true;
+        request->query = query_create(WIRE_OP_OPEN_PART, &request->open, handle_open_result, &request->opened);
+        submissions[i] = (struct submission){
+            .kind = WIRE_OP_OPEN_PART, .node = split_node(&grid->segment, parts[i].address), .query = &request->query};
+    }
+    return count ? call_sync_all(grid, submissions, count, timeout_ms, error) : MCOMP_OK;
+}
+
 /* ---- values ---- */
 
 const void *dict_append_bytes(char **at, const uint8_t *data, size_t bytes)

@@ -83,6 +83,14 @@ struct open_part_args {
 MUST_CHECK enum mcomp_status dict_open_part(struct mcomp *grid, struct wire_part *part, struct open_part_args *args,
                                             uint32_t timeout_ms, struct mcomp_error *error);
 
+#define DICT_COUNTED_PARTS_MAX 64u
+
+/** Has the nodes count the entries of up to DICT_COUNTED_PARTS_MAX parts at once. Sets the outputs in `results`.
+ *  Returns the first error. */
+MUST_CHECK enum mcomp_status dict_count_parts(struct mcomp *grid, const struct wire_part *parts,
+                                              struct open_part_args *results, size_t count, uint32_t timeout_ms,
+                                              struct mcomp_error *error);
+
 /** Returns the new length of a full region: 50% more, rounded up to 64 KiB. All clients use this formula. */
 static inline uint64_t dict_grown_length(uint64_t length)
 {
