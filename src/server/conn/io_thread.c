@@ -226,7 +226,7 @@ static void tick_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
     if (io->server->journal.writer)
         journal_writer_check_disk(io->server->journal.writer);
     if (io->index == 0 && !io->draining)
-        structure_clock_sync_all(&io->executor);
+        structure_clock_sync_next(&io->executor, &io->next_clock);
     for_each_conn(io, conn_tick);
     buffer_cache_clear(&io->buffer_cache);
     resume_parked(io);

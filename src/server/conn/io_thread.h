@@ -34,6 +34,7 @@ struct io_thread {
     ev_timer delay_timer;       /* Samples the delay more often while requests are arriving. */
     uint64_t tick_due_ns, delay_due_ns;
     uint64_t seen_bytes; /* stats.bytes_in at the last tick */
+    uint32_t next_clock; /* for structure_clock_sync_next() */
 
     pthread_mutex_t inbox_lock;                    /* Guards new_conns, completed_first and completed_last. */
     TAILQ_HEAD(conn_list, conn) new_conns;         /* Accepted connections that have not been opened yet. */

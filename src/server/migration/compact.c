@@ -125,17 +125,20 @@ static bool needs_compaction(const struct node *node, const struct structure_rec
 }
 
 /** Continues the search in the structure table. Returns false at its end, so that a part that cannot be compacted is
- *  tried only once per round. */
+ *  tried only once per round, and also after STRUCTURES_PER_TICK structures. */
 static bool find_part(const struct node *node, struct compactor *compactor)
 {
     compactor->restore_id = migration_restore_id(node);
     compactor->block = 0;
     compactor->region_epoch = 0;
-    while (compactor->index < STRUCTURES_MAX)
-        if (structure_table_get(node->structures, compactor->index++, &compactor->part) &&
-            needs_compaction(node, &compactor->part))
+    for (uint32_t checked = 0; compactor->index < STRUCTURES_MAX && checked < STRUCTURES_PER_TICK;) {
+        if (!structure_table_get(node->structures, compactor->index++, &compactor->part))
+            continue;
+        if (needs_compaction(node, &compactor->part))
             return true;
-    *compactor = (struct compactor){0};
+        checked++;
+    }
+    *compactor = (struct compactor){.index = compactor->index % STRUCTURES_MAX};
     return false;
 }
 

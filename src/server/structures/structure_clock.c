@@ -121,7 +121,7 @@ static bool sync_clock(const struct executor *executor, const struct structure_r
            structure_clock_save(executor, &structure, &time, &err) == SEGMENT_DONE;
 }
 
-void structure_clock_sync_all(const struct executor *executor)
+void structure_clock_sync_next(const struct executor *executor, uint32_t *next)
 {
     const struct node *node = executor->node;
     uint32_t ticket =
@@ -129,10 +129,13 @@ void structure_clock_sync_all(const struct executor *executor)
     if (!ticket)
         return;
     bool has_saved = false;
-    for (uint32_t i = 0; i < STRUCTURES_MAX; i++) {
+    for (uint32_t i = 0, checked = 0; i < STRUCTURES_MAX && checked < STRUCTURES_PER_TICK; i++) {
         struct structure_record record;
-        if (structure_table_get(node->structures, i, &record))
+        if (structure_table_get(node->structures, *next, &record)) {
             has_saved |= sync_clock(executor, &record);
+            checked++;
+        }
+        *next = (*next + 1) % STRUCTURES_MAX;
     }
     restore_gate_leave(node->gate, executor->writer, ticket);
     /* No reply waits for these changes, so nothing else would wake the journal or the backup. */

@@ -26,9 +26,9 @@ MUST_CHECK enum segment_outcome structure_clock_read_for_change(const struct exe
                                                                 const struct structure_ref *structure, bool stores_time,
                                                                 struct structure_time *time, struct err *err);
 
-/** Saves every out-of-sync clock of the structures that were used since the server started. Otherwise a jump of the
+/** Saves the out-of-sync clocks of the structures that were used since the server started. Otherwise a jump of the
  *  wall clock would count as elapsed time after the next reboot. Call this about once a second, outside the restore
- *  gate. Busy structures are left for the next call. */
-void structure_clock_sync_all(const struct executor *executor);
+ *  gate. It checks STRUCTURES_PER_TICK of them, from table index *next on. Busy ones are left for the next round. */
+void structure_clock_sync_next(const struct executor *executor, uint32_t *next);
 
 #endif

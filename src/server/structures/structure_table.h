@@ -9,6 +9,9 @@
 
 #define STRUCTURES_MAX 2048u /* Twice as many as the region directory can hold. */
 
+/* Periodic checks look at no more structures than this in a second, so that an idle node stays idle. */
+#define STRUCTURES_PER_TICK 512u
+
 /** A registered structure. */
 struct structure_record {
     uint64_t id, offset, length; /* The structure's id, and its region in the segment. */
