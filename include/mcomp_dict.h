@@ -14,7 +14,8 @@
  *  DEADLINE_EXCEEDED, UNAVAILABLE or CANCELLED, a change may have been applied, or may still be, unless the error's
  *  spans say MCOMP_NOT_DONE.
  *
- *  Keys are 1 to 1024 bytes long. Python and JavaScript see keys that are not UTF-8 as bytes. Values are up to 1 MiB.
+ *  Keys are 1 to 1024 bytes long. Python and JavaScript see keys that are not UTF-8 as bytes. Values have up to
+ *  mcomp_max_message() - 4096 bytes, and at most 16 MiB, or 1 MiB in a grid without the setting large_values.
  *  Text should be UTF-8, and JSON valid. Both are stored and returned unchanged; see mcomp_set_strict_values().
  *
  *  An operation that the servers do not know yet fails with UNIMPLEMENTED.
@@ -135,6 +136,11 @@ MCOMP_API const char *mcomp_dict_ignored_options(const struct mcomp_dict *dict);
 
 /** Closes the handle. No call on it may be in progress. Accepts NULL. */
 MCOMP_API void mcomp_dict_close(struct mcomp_dict *dict);
+
+/** Deletes the dictionary, if it exists, and frees its memory. The handle must still be closed. A later call on any
+ *  handle creates an empty dictionary, unless that handle has the option `must_exist`. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_drop(struct mcomp_dict *dict, uint32_t timeout_ms,
+                                                             struct mcomp_error *error);
 
 struct mcomp_dict_state {
     int cache;

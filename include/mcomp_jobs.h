@@ -19,7 +19,7 @@
  *
  *  Each call executes only once, but after some errors a change may have been applied; see mcomp_dict.h. If
  *  mcomp_jobs_take() fails in that way, it may have taken a job, which becomes available again when its lease expires.
- *  Values are as in mcomp_dict.h, up to 1 MiB.
+ *  Values are as in mcomp_dict.h.
  *
  *  Calls automatically grow a full queue, and reopen one whose region was dropped or moved. See docs/use/jobs.md. */
 #ifndef MCOMP_JOBS_H
@@ -61,6 +61,15 @@ MCOMP_API const char *mcomp_jobs_ignored_options(const struct mcomp_jobs *jobs);
  *  expire. Accepts NULL. */
 MCOMP_API void mcomp_jobs_close(struct mcomp_jobs *jobs);
 
+/** Deletes the queue with all its jobs, like mcomp_dict_drop(). */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_drop(struct mcomp_jobs *jobs, uint32_t timeout_ms,
+                                                             struct mcomp_error *error);
+
+/** Removes all jobs, including taken and failed ones. It is not atomic, so jobs that are put meanwhile may stay.
+ *  `timeout_ms` applies to each request. Errors: UNIMPLEMENTED, from servers of version 0.5 or earlier. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_clear(struct mcomp_jobs *jobs, uint32_t timeout_ms,
+                                                              struct mcomp_error *error);
+
 struct mcomp_jobs_counts {
     uint64_t waiting; /* ready to be taken */
     uint64_t delayed; /* will become ready later */
@@ -98,6 +107,14 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_put(struct mcomp_jobs *j
                                                             uint64_t delay_ms, uint64_t *number, uint32_t timeout_ms,
                                                             struct mcomp_error *error);
 
+/** Adds a job for each value, in order, with one round trip for up to 100 jobs. All values are validated first, but the
+ *  call is not atomic. numbers[i] receives the number of a job, or after an error 0 if the job is not known to have
+ *  been added. `numbers` may be NULL. `timeout_ms` applies to each request. Errors: as mcomp_jobs_put(). */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_put_many(struct mcomp_jobs *jobs,
+                                                                 const struct mcomp_value *values, size_t count,
+                                                                 uint64_t delay_ms, uint64_t *numbers,
+                                                                 uint32_t timeout_ms, struct mcomp_error *error);
+
 /** Takes the job that has been ready the longest. If there is none, or the node is down, waits up to `wait_ms`
  *  milliseconds (0: no wait; MCOMP_NO_TIMEOUT: forever). Waiting workers are served in FIFO order, and each counts
  *  towards mcomp_options.max_sessions. `timeout_ms` applies to each request, excluding the wait. `lease_ms` is 1000 to
@@ -116,7 +133,7 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_next(struct mcomp_jobs *
                                                              uint32_t lease_ms, struct mcomp_job *job,
                                                              uint32_t timeout_ms, struct mcomp_error *error);
 
-/* The next four functions take a job from mcomp_jobs_take() or mcomp_jobs_scan(), and use only its number and token.
+/* The next five functions take a job from mcomp_jobs_take() or mcomp_jobs_scan(), and use only its number and token.
  * Errors: NOT_FOUND if the caller no longer owns the job: it was completed or returned, or its lease expired and
  * another worker took it. */
 
@@ -135,6 +152,11 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_done(struct mcomp_jobs *
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_retry(struct mcomp_jobs *jobs, const struct mcomp_job *job,
                                                               uint64_t delay_ms, int unused, uint32_t timeout_ms,
                                                               struct mcomp_error *error);
+
+/** Returns the job to the queue without using an attempt, to become ready after `delay_ms` milliseconds. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_postpone(struct mcomp_jobs *jobs, const struct mcomp_job *job,
+                                                                 uint64_t delay_ms, uint32_t timeout_ms,
+                                                                 struct mcomp_error *error);
 
 #define MCOMP_JOB_KEY_MAX 256u    /* maximum length of a job's key */
 #define MCOMP_JOB_ERROR_MAX 1000u /* maximum length of a failed job's error text */

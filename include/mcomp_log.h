@@ -54,6 +54,10 @@ MCOMP_API const char *mcomp_log_ignored_options(const struct mcomp_log *log);
 /** Closes the handle. No call on it may be in progress. Accepts NULL. */
 MCOMP_API void mcomp_log_close(struct mcomp_log *log);
 
+/** Deletes the log, like mcomp_dict_drop(). */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_log_drop(struct mcomp_log *log, uint32_t timeout_ms,
+                                                            struct mcomp_error *error);
+
 struct mcomp_log_state {
     uint64_t first, last; /* numbers of the oldest and newest entry; last == first - 1 if the log is empty */
     uint64_t first_ms;    /* when the oldest entry was appended, in milliseconds since 1970; 0 if the log is empty */

@@ -118,6 +118,7 @@ struct config {
     enum config_on_loss on_loss; /* default ask */
     enum config_migration migration; /* default compatible */
     bool protect_structures;     /* refuse changes and locks by address inside structures; default false */
+    bool large_values;           /* accept values and jobs over 1 MiB, which servers of 0.5 cannot read; default false */
     bool small_structures;       /* dictionaries and queues start with 256 KiB; default false */
     uint32_t max_regions;        /* slots to which the region directory is enlarged; default 1008 */
     uint32_t copies;             /* of each byte, 1 … 2; default 1 */

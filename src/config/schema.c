@@ -50,6 +50,7 @@ const struct schema_key schema_keys[SCHEMA_KEYS] = {
      .initial = CONFIG_MIGRATION_COMPATIBLE, .example = "\"full\""},
     {.section = SECTION_ROOT, .name = "max_regions", .kind = KIND_COUNT, .since = 6, .offset = FIELD(max_regions),
      .least = 1008, .most = 16368, .initial = 1008, .example = "16368"},
+    {.section = SECTION_ROOT, .name = "large_values", .kind = KIND_FLAG, .since = 6, .offset = FIELD(large_values), .example = "true"},
     {.section = SECTION_ROOT, .name = "protect_structures", .kind = KIND_FLAG, .since = 6, .offset = FIELD(protect_structures), .example = "true"},
     {.section = SECTION_ROOT, .name = "small_structures", .kind = KIND_FLAG, .since = 6, .offset = FIELD(small_structures), .example = "true"},
     {.section = SECTION_ROOT, .name = "outside_port_offset", .kind = KIND_COUNT, .since = 5, .of_outside = true, .offset = FIELD(outside_port_offset),

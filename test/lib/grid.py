@@ -211,8 +211,9 @@ class Grid:
     administrators = {}  # {file of the certificate: what makes a client use it} of all grids of this process
 
     def __init__(self, nodes=1, segment_size="1MiB", server="", oplog="", name=None, arguments=(), environment=None, launcher=(), start=True,
-                 snapd=False, snapshot="interval = 0", tls=None, migration=None, protect_structures=False, small_structures=False):
+                 snapd=False, snapshot="interval = 0", tls=None, migration=None, protect_structures=False, large_values=False, small_structures=False):
         self.small_structures = small_structures
+        self.large_values = large_values
         self.protect_structures = protect_structures
         self.migration = migration
         self.nodes = nodes  # including added ones
@@ -335,6 +336,7 @@ class Grid:
             options.setdefault("security", self.security(name or self.name))
         lines = [f'grid = "{name or self.name}"', f'segment_size = "{segment_size or self.segment_size}"', f"nodes = {self.initial_nodes}"]
         lines += [f'migration = "{self.migration}"'] if self.migration else []
+        lines += ["large_values = true"] if self.large_values else []
         lines += ["protect_structures = true"] if self.protect_structures else []
         lines += ["small_structures = true"] if self.small_structures else []
         for i in range(self.nodes):

@@ -299,6 +299,7 @@ void init_plan_print(const struct init_plan *plan, FILE *out)
         "  # memory that each node contributes\nnodes        = %u  # do not change: further nodes get an added_node section\n",
         plan->nodes);
     fputs("migration    = \"full\"  # dictionaries, queues and logs may use all nodes; needs clients of 0.4 or later\n"
+          "large_values = true  # values and jobs may exceed 1 MiB\n"
           "protect_structures = true  # refuse writes and locks by address inside them\n"
           "small_structures = true  # dictionaries and queues start with 256 KiB\n\n",
           out);

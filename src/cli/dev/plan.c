@@ -116,7 +116,7 @@ static void print_config(const struct plan *plan, FILE *out)
             PLAN_CONFIG_HEADER "grid = \"%s\"\nsegment_size = %" PRIu64 "\nnodes = %" PRIu32 "\ncopies = %" PRIu32
                                "\nstate = \"%s\"\n",
             plan->grid, plan->segment_size, plan->nodes, plan->copies, PLAN_STATE_DIRECTORY);
-    fputs("migration = \"full\"\nprotect_structures = true\nsmall_structures = true\n", out);
+    fputs("migration = \"full\"\nlarge_values = true\nprotect_structures = true\nsmall_structures = true\n", out);
     if (plan->journal)
         fputs("journal = \"always\"\njournal_directory = \"" PLAN_JOURNAL_DIRECTORY "\"\n", out);
     for (uint32_t node = 0; node < plan->nodes; node++) {

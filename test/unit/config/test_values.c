@@ -263,6 +263,7 @@ static void print_says_everything(void **state)
         "journal                  off\n"
         "migration                compatible\n"
         "max_regions              1008\n"
+        "large_values             false\n"
         "protect_structures       false\n"
         "small_structures         false\n"
         "server.io_threads        1\n"
