@@ -46,7 +46,7 @@ struct mcomp_latency {
 struct mcomp_operation_stats {
     char operation[32]; /* "read", "write", "add", "cas", "execute" … as in the operation log */
     struct mcomp_operation_count count;
-    struct mcomp_latency latency; /* from the receipt of a request until its answer was given to the socket, or, where a worker made it, was ready */
+    struct mcomp_latency latency; /* from request to response, with waits for disk and backup, but not for jobs, locks or events */
 };
 
 /** Ask one node. Fills list[0 …] (room for `capacity`) and *count. Errors: as mcomp_node_status(). */

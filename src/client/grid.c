@@ -163,6 +163,7 @@ void grid_follow_server(struct mcomp *grid, const struct config *server)
 {
     config_follow_addresses(&grid->config, server);
     grid->follows_server = true;
+    grid->is_observer = true;
     mcomp_set_protect_structures(grid, false);
 }
 

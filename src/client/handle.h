@@ -35,6 +35,7 @@ struct mcomp {
     bool retry_writes;
     bool strict_values;            /* see mcomp_set_strict_values() */
     bool protect_structures;       /* see mcomp_set_protect_structures() */
+    bool is_observer;              /* see Hello.observer; set it before the first call */
     uint8_t end_use;               /* enum grid_end_usage */
     _Atomic uint64_t *segment_ids; /* owned; memory id of each node, 0 until contacted. NULL if not tracked */
 

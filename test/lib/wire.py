@@ -64,7 +64,7 @@ SCHEMA = {
               5: ("node_plus_one", "uint"), 6: ("client", "string"), 7: ("takes_farewell", "bool"), 8: ("unix_key", "uint"),
               9: ("end_use", "uint"), 10: ("program", "string"), 11: ("library", "string"), 12: ("process_id", "uint"),
               20: ("overwrites_directory", "bool"),
-              13: ("supports_growth", "bool"), 14: ("protect_structures", "bool")},
+              13: ("supports_growth", "bool"), 14: ("protect_structures", "bool"), 15: ("observer", "bool")},
     "HelloResult": {1: ("protocol_version", "uint"), 2: ("grid", "string"), 3: ("segment_size", "uint"), 4: ("nodes", "uint"),
                     5: ("node", "uint"), 6: ("max_message", "uint"), 7: ("max_in_flight", "uint"), 8: ("segment_id", "uint"),
                     9: ("server", "string"), 10: ("local_reads", "uint"), 11: ("unix_socket", "uint"), 12: ("unix_key", "uint"),

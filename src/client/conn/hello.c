@@ -34,6 +34,7 @@ void hello_send(struct conn *conn, uint64_t unix_key)
     hello.takes_farewell = true;
     hello.supports_growth = true;
     hello.protect_structures = grid->protect_structures;
+    hello.observer = grid->is_observer;
     hello.unix_key = unix_key;
     hello.end_use = (Mcomp__V1__EndUse)grid->end_use;
     request.id = ID_HELLO;
