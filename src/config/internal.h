@@ -115,6 +115,7 @@ enum token_kind { TOKEN_END, TOKEN_WORD, TOKEN_STRING, TOKEN_EQUAL, TOKEN_OPEN, 
 struct token {
     enum token_kind kind;
     const char *text; /* in the lexer's pool; of a string what it means */
+    const char *source; /* its first character in the file's text */
     uint32_t line;
     bool first;       /* on its line */
     bool refused;     /* a string with something wrong in it, which has been told */

@@ -194,7 +194,8 @@ struct token lexer_next(struct lexer *lexer)
     static const enum token_kind kinds[] = {TOKEN_EQUAL, TOKEN_OPEN, TOKEN_CLOSE};
     for (;;) {
         skip_blanks(lexer);
-        struct token token = {.kind = TOKEN_END, .text = lexer->free, .line = lexer->line, .first = lexer->first};
+        struct token token = {
+            .kind = TOKEN_END, .text = lexer->free, .source = lexer->at, .line = lexer->line, .first = lexer->first};
         if (lexer->at == lexer->end)
             return token;
         char c = *lexer->at;
