@@ -11,6 +11,7 @@
 #include "base/text.h"
 #include "base/units.h"
 #include "cli/admin/cert_files.h"
+#include "cli/admin/node_keys.h"
 #include "cli/commands.h"
 #include "cli/inspect/findings.h"
 #include "cli/output/output.h"
@@ -195,6 +196,8 @@ static enum mcomp_status issue_and_write(struct cert_context *context, const str
         old.identity.serial[0];
     if (code == MCOMP_OK)
         code = issue_certificate(context->issuer, &spec, &cert, &key, err);
+    if (code == MCOMP_OK && has_old && old.identity.role == IDENTITY_NODE)
+        code = node_keys_record(&context->config, &old.identity, true, err);
     if (code == MCOMP_OK)
         code = cert_files_write(&paths, &cert, &key, context->settings->replace, owner, err);
     pem_buffer_free(&cert);
@@ -358,6 +361,8 @@ static enum mcomp_status renew_certificate(struct cert_context *context, const s
                                                 : ISSUE_DAYS;
     snprintf(paths.cert, sizeof paths.cert, "%s", cert_file->path);
     enum mcomp_status code = issue_renewal(context->issuer, cert_file->path, days, &cert, err);
+    if (code == MCOMP_OK && cert_file->info.identity.role == IDENTITY_NODE)
+        code = node_keys_record(&context->config, &cert_file->info.identity, false, err);
     if (code == MCOMP_OK)
         code = cert_files_write(&paths, &cert, NULL, true, UINT32_MAX, err);
     pem_buffer_free(&cert);

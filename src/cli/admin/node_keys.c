@@ -1,0 +1,138 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/admin/node_keys.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/units.h"
+#include "cli/admin/cert_files.h"
+#include "config/addresses.h"
+
+#define RECORD_FILE "old-serials"
+#define RECORD_PATH_BYTES (CONFIG_PATH_BYTES + sizeof RECORD_FILE)
+#define HOSTS_BYTES (2 * ISSUE_NAMES_BYTES + CONFIG_HOST_BYTES)
+#define CLOCK_MARGIN_S (UINT64_C(30) * 86400)
+
+struct record {
+    bool replaces_key;
+    uint64_t node, expiry_s;
+    char serial[CONFIG_SERIAL_BYTES];
+};
+
+static FILE *open_records(const struct config *config, const char *mode, char path[RECORD_PATH_BYTES])
+{
+    const char *ca = config->security.ca, *slash = strrchr(ca, '/');
+    snprintf(path, RECORD_PATH_BYTES, "%.*s" RECORD_FILE, slash ? (int)(slash + 1 - ca) : 0, ca);
+    return fopen(path, mode);
+}
+
+enum mcomp_status node_keys_record(const struct config *config, const struct identity *old, bool replaces_key,
+                                   struct err *err)
+{
+    char path[RECORD_PATH_BYTES];
+    FILE *file = open_records(config, "ae", path);
+    if (!file)
+        return err_sys(err, errno, "cannot open %s", path);
+    /* The first line break ends a line that a crash has cut short. */
+    fprintf(file, "\n%s %" PRIu32 " %s %" PRId64 "\n", replaces_key ? "replaced" : "renewed", old->node, old->serial,
+            old->not_after_s);
+    enum mcomp_status code =
+        fflush(file) == 0 && fsync(fileno(file)) == 0 ? MCOMP_OK : err_sys(err, errno, "cannot write %s", path);
+    fclose(file);
+    return code;
+}
+
+/** Reads the next complete record. Returns false at the end of the file. */
+static bool read_record(FILE *file, struct record *record)
+{
+    char line[256], kind[16], node[24], expiry[24];
+    while (fgets(line, sizeof line, file)) {
+        if (sscanf(line, "%15s %23s %64[0-9a-f] %23s", kind, node, record->serial, expiry) == 4 &&
+            units_parse_integer(node, &record->node, NULL) == MCOMP_OK && record->node < GRID_NODES_MAX &&
+            units_parse_integer(expiry, &record->expiry_s, NULL) == MCOMP_OK) {
+            record->replaces_key = strcmp(kind, "replaced") == 0;
+            return true;
+        }
+    }
+    return false;
+}
+
+/** Finds an item in a list that is separated by commas or spaces. */
+static char *find_item(char *list, const char *item)
+{
+    for (size_t bytes; *list; list += bytes + (list[bytes] != 0)) {
+        bytes = strcspn(list, ", ");
+        if (bytes == strlen(item) && strncasecmp(list, item, bytes) == 0)
+            return list;
+    }
+    return NULL;
+}
+
+enum mcomp_status node_keys_replace(const struct issuer *issuer, const struct config *before,
+                                    const struct config *after, uint32_t node, struct err *err)
+{
+    char hosts[HOSTS_BYTES], old_hosts[HOSTS_BYTES], implied[GRID_NAME_BYTES_MAX + sizeof ".mcomp"], *rest;
+    struct certificate_spec spec = {
+        .identity = {.role = IDENTITY_NODE, .node = node}, .hosts = hosts, .days = ISSUE_DAYS};
+    struct pem_buffer cert = {0}, key = {0};
+    struct certificate_info old;
+    struct cert_paths paths;
+    memcpy(spec.identity.grid, after->grid, sizeof spec.identity.grid);
+    if (cert_files_identity_paths(after, &spec.identity, &paths, err) != MCOMP_OK ||
+        certificate_inspect(paths.cert, after->security.ca, after->grid, &old, err) != MCOMP_OK)
+        return err->code;
+    config_list_hosts(after, node, hosts, sizeof hosts);
+    config_list_hosts(before, node, old_hosts, sizeof old_hosts);
+    snprintf(implied, sizeof implied, "%s.mcomp", after->grid);
+    for (const char *name = strtok_r(old.names, ",", &rest); name; name = strtok_r(NULL, ",", &rest))
+        if (strcmp(name, implied) != 0 && !find_item(old_hosts, name) && !find_item(hosts, name))
+            snprintf(hosts + strlen(hosts), sizeof hosts - strlen(hosts), ",%s", name);
+    enum mcomp_status code = issue_certificate(issuer, &spec, &cert, &key, err);
+    if (code == MCOMP_OK)
+        code = node_keys_record(after, &old.identity, true, err);
+    if (code == MCOMP_OK)
+        code = cert_files_write(&paths, &cert, &key, true, UINT32_MAX, err);
+    pem_buffer_free(&cert);
+    pem_buffer_free(&key);
+    return code;
+}
+
+enum mcomp_status node_keys_list_revoked(const struct config *config, char revoked[CONFIG_REVOKED_BYTES],
+                                         uint32_t *added, struct err *err)
+{
+    char path[RECORD_PATH_BYTES];
+    uint32_t last_replaced[GRID_NODES_MAX] = {0}; /* a record's number, from 1 */
+    struct record record;
+    memcpy(revoked, config->security.revoked, CONFIG_REVOKED_BYTES);
+    *added = 0;
+    FILE *file = open_records(config, "re", path);
+    if (!file)
+        return errno == ENOENT ? MCOMP_OK : err_sys(err, errno, "cannot read %s", path);
+    for (uint32_t i = 1; read_record(file, &record); i++)
+        if (record.replaces_key)
+            last_replaced[record.node] = i;
+    enum mcomp_status code =
+        !ferror(file) && fseek(file, 0, SEEK_SET) == 0 ? MCOMP_OK : err_sys(err, errno, "cannot read %s", path);
+    for (uint32_t i = 1; code == MCOMP_OK && read_record(file, &record); i++) {
+        bool has_expired = record.expiry_s + CLOCK_MARGIN_S < clock_utc_ns() / 1000000000u;
+        size_t bytes = strlen(record.serial) + 1, used = strlen(revoked);
+        char *listed = find_item(revoked, record.serial);
+        if (listed && has_expired)
+            memmove(listed, listed + bytes, strlen(listed + bytes) + 1);
+        if (listed || has_expired || i > last_replaced[record.node])
+            continue;
+        ++*added;
+        if ((size_t)snprintf(revoked + used, CONFIG_REVOKED_BYTES - used, "%s ", record.serial) >=
+            CONFIG_REVOKED_BYTES - used)
+            code = err_set(
+                err, MCOMP_RESOURCE_EXHAUSTED,
+                "security.revoked is full: remove the serial numbers of keys that were destroyed from it, and from %s",
+                path);
+    }
+    fclose(file);
+    return code;
+}

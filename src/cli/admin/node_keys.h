@@ -1,0 +1,26 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Replaces the keys of nodes, and remembers which certificates must then be revoked.
+ *
+ *  The file `old-serials`, next to the CA, has a line "renewed|replaced NODE SERIAL EXPIRY" for each certificate that
+ * was overwritten. A renewal keeps the key, so replacing a key also retires the node's earlier lines. */
+#ifndef CLI_ADMIN_NODE_KEYS_H
+#define CLI_ADMIN_NODE_KEYS_H
+
+#include "config/config.h"
+#include "net/tls/issue.h"
+
+/** Durably records a node's certificate. Call this before overwriting it. */
+MUST_CHECK enum mcomp_status node_keys_record(const struct config *config, const struct identity *old,
+                                              bool replaces_key, struct err *err);
+
+/** Issues a new key and certificate for a node's hosts in `after`. Keeps those names of the old certificate that are
+ * not its hosts in `before`. */
+MUST_CHECK enum mcomp_status node_keys_replace(const struct issuer *issuer, const struct config *before,
+                                               const struct config *after, uint32_t node, struct err *err);
+
+/** Computes a new value for security.revoked, in the form that struct config has: with the certificates of replaced
+ * keys, and without recorded ones that expired long ago. Stores the number of additions in *added. */
+MUST_CHECK enum mcomp_status node_keys_list_revoked(const struct config *config, char revoked[CONFIG_REVOKED_BYTES],
+                                                    uint32_t *added, struct err *err);
+
+#endif
