@@ -16,13 +16,12 @@
 #include "cli/commands.h"
 #include "cli/data/local_file.h"
 #include "cli/output/output.h"
+#include "cli/output/shell_word.h"
 
 #define CONFIG_MODE 0644
 #define PACKAGE_GRID "main" /* the one-node grid that the Debian package starts */
 #define MIB (UINT64_C(1) << 20)
 #define DURABILITY_NOT_GIVEN UINT_MAX
-#define URL_ADDRESSES_MAX 3u
-#define URL_BYTES 4096u /* enough for these addresses, percent-encoded, and the grid's name */
 
 struct init_settings {
     struct arg_list hosts;
@@ -124,31 +123,17 @@ static char *format_config(const struct init_plan *plan)
     return NULL;
 }
 
-static enum mcomp_status replace_file(const char *path, const char *text, struct err *err)
+/** Like output_file_write_text(), but fails if the path exists. */
+static enum mcomp_status create_file(const char *path, const char *text, mode_t mode, struct err *err)
 {
-    struct output_file file;
-    enum mcomp_status status = output_file_open(&file, path, strlen(text), CONFIG_MODE, err);
-    if (status != MCOMP_OK)
-        return status;
-    status =
-        dprintf(file.fd, "%s", text) < 0 ? err_sys(err, errno, "cannot write %s", path) : output_file_sync(&file, err);
-    if (status == MCOMP_OK)
-        return output_file_commit(&file, err);
-    output_file_discard(&file);
-    return status;
-}
-
-/** Like replace_file(), but fails if the path exists. */
-static enum mcomp_status create_file(const char *path, const char *text, struct err *err)
-{
-    int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, CONFIG_MODE);
+    int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode);
     if (fd < 0 && errno == EEXIST)
         return err_set(err, MCOMP_ALREADY_EXISTS,
                        "%s already exists: choose another file with --output, or replace it with --force", path);
     if (fd < 0)
         return err_sys(err, errno, "cannot create %s", path);
     close(fd);
-    enum mcomp_status status = replace_file(path, text, err);
+    enum mcomp_status status = output_file_write_text(path, text, mode, err);
     if (status != MCOMP_OK)
         unlink(path);
     return status;
@@ -205,32 +190,8 @@ static enum mcomp_status back_up_file(const struct cli *cli, const char *path, s
 /** Prints `before`, and then a word, quoted for a shell if necessary. */
 static void print_word(const char *before, const char *word)
 {
-    bool is_plain = word[strspn(word, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-+./")] == 0;
-    printf("%s%s", before, is_plain ? "" : "'");
-    for (; *word; word++) {
-        if (*word == '\'')
-            fputs("'\\''", stdout);
-        else
-            putchar(*word);
-    }
-    fputs(is_plain ? "" : "'", stdout);
-}
-
-/** Formats a connection string with the first few nodes. A client learns the other addresses from these. */
-static void format_url(const struct config *config, char url[URL_BYTES])
-{
-    char *end = stpcpy(url, "mcomp://");
-    for (uint32_t i = 0; i < config->nodes && i < URL_ADDRESSES_MAX; i++) {
-        if (i > 0)
-            *end++ = ',';
-        for (const char *c = config->node[i].address.text; *c; c++) {
-            if (strchr("%#&@?,'", *c)) /* possible in the zone of an IPv6 address */
-                end += snprintf(end, sizeof "%00", "%%%02X", (unsigned char)*c);
-            else
-                *end++ = *c;
-        }
-    }
-    snprintf(end, URL_BYTES - (size_t)(end - url), "/%s", config->grid);
+    fputs(before, stdout);
+    shell_word_print(word, stdout);
 }
 
 static void print_summary(const struct init_plan *plan, const struct config *config)
@@ -312,7 +273,7 @@ static enum mcomp_status export_directory(const struct cli *cli, const char *dir
 static enum cli_exit save_config(const struct cli *cli, const struct init_settings *settings,
                                  const struct init_plan *plan, const struct config *config, const char *text)
 {
-    char advice[ERR_TEXT_BYTES], url[URL_BYTES];
+    char advice[ERR_TEXT_BYTES], url[INIT_URL_BYTES];
     struct err err;
     bool to_stdout = strcmp(settings->output, "-") == 0, had_config = access(settings->output, F_OK) == 0;
     if (settings->production && init_check_export(settings->production, config, &err) != MCOMP_OK)
@@ -321,7 +282,8 @@ static enum cli_exit save_config(const struct cli *cli, const struct init_settin
         return cli_quit(cli, CLI_FAILED, "cannot create %s: %s", settings->production, strerror(errno));
     if (!to_stdout && settings->force && back_up_file(cli, settings->output, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
-    if (!to_stdout && (settings->force ? replace_file : create_file)(settings->output, text, &err) != MCOMP_OK)
+    if (!to_stdout &&
+        (settings->force ? output_file_write_text : create_file)(settings->output, text, CONFIG_MODE, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
     if (settings->production && export_directory(cli, settings->production, config, had_config, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
@@ -334,7 +296,7 @@ static enum cli_exit save_config(const struct cli *cli, const struct init_settin
         cli_message(cli, "warning: the Debian package's one-node grid is also named \"" PACKAGE_GRID
                          "\", so its data would be mistaken for this grid's: "
                          "choose another --name");
-    format_url(config, url);
+    init_format_url(config, url);
     if (cli->json)
         return cli_json_done(cli, output_json(json_pack("{s:s?, s:s, s:s}", "file", to_stdout ? NULL : settings->output,
                                                         "url", url, "text", text)));
@@ -379,7 +341,7 @@ static enum cli_exit create_config(const struct cli *cli, const struct init_sett
 /** Updates a production directory from its mcomp.cfg. */
 static enum cli_exit update_directory(const struct cli *cli, const struct init_settings *settings)
 {
-    char url[URL_BYTES];
+    char url[INIT_URL_BYTES];
     struct config config;
     struct err err;
     enum cli_exit code = CLI_DONE;
@@ -388,7 +350,7 @@ static enum cli_exit update_directory(const struct cli *cli, const struct init_s
     if (export_directory(cli, settings->production, &config, true, &err) != MCOMP_OK) {
         code = cli_fail_err(cli, &err);
     } else if (cli->json) {
-        format_url(&config, url);
+        init_format_url(&config, url);
         code = cli_json_done(cli, output_json(json_pack("{s:s, s:s}", "file", settings->output, "url", url)));
     } else {
         printf("Updated the directories of all machines and users from %s.\nThe grid needs:\n\n", settings->output);

@@ -17,6 +17,7 @@
 #include "cli/run/process.h"
 #include "config/addresses.h"
 
+#define URL_ADDRESSES_MAX 3u
 #define NO_OWNER UINT32_MAX
 #define NAME_BYTES (CONFIG_HOST_BYTES + 64) /* of a path relative to the directory */
 
@@ -47,6 +48,22 @@ void init_print_needs(const struct config *config)
     for (uint32_t cursor = 0; (host = init_next_host(config, &cursor));)
         needs_print_machine(config, host);
     needs_print_shared(config);
+}
+
+void init_format_url(const struct config *config, char url[INIT_URL_BYTES])
+{
+    char *end = stpcpy(url, "mcomp://");
+    for (uint32_t i = 0; i < config->nodes && i < URL_ADDRESSES_MAX; i++) {
+        if (i > 0)
+            *end++ = ',';
+        for (const char *c = config->node[i].address.text; *c; c++) {
+            if (strchr("%#&@?,'", *c)) /* possible in the zone of an IPv6 address */
+                end += snprintf(end, sizeof "%00", "%%%02X", (unsigned char)*c);
+            else
+                *end++ = *c;
+        }
+    }
+    snprintf(end, INIT_URL_BYTES - (size_t)(end - url), "/%s", config->grid);
 }
 
 /* ---- files ---- */
@@ -255,6 +272,21 @@ static enum mcomp_status export_machine(const char *directory, const struct conf
     snprintf(from.cert, sizeof from.cert, "%s", config->path);
     snprintf(to.cert, sizeof to.cert, "%s/machines/%s/mcomp.cfg", directory, host);
     return code == MCOMP_OK ? copy_pair(&from, &to, false, err) : code;
+}
+
+void init_remove_export(const char *directory, const char *host)
+{
+    static const char *const names[] = {"tls/ca.crt", "tls", "mcomp.cfg", "shm-mib", ""};
+    char path[CONFIG_PATH_BYTES];
+    for (uint32_t node = 0; node < GRID_NODES_MAX; node++) {
+        const struct cert_paths paths = locate_pair(directory, "machines/%s/tls/node-%" PRIu32, host, node);
+        (void)unlink(paths.key);
+        (void)unlink(paths.cert);
+    }
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+        snprintf(path, sizeof path, "%s/machines/%s/%s", directory, host, names[i]);
+        (void)remove(path);
+    }
 }
 
 /** The user may already have the only copy of its key. */

@@ -11,6 +11,7 @@
 #include "config/config.h"
 
 #define INIT_ADMIN "root"
+#define INIT_URL_BYTES 4096u
 
 /** Checks that init_export() accepts `config` with the certificates in `directory`. Changes nothing. */
 MUST_CHECK enum mcomp_status init_check_export(const char *directory, const struct config *config, struct err *err);
@@ -19,6 +20,12 @@ MUST_CHECK enum mcomp_status init_check_export(const char *directory, const stru
  *  original. `config` is that of `directory`/mcomp.cfg; without a security section, only that file is copied.
  *  Errors: INVALID_ARGUMENT if the section has its own paths; those of the files. */
 MUST_CHECK enum mcomp_status init_export(const char *directory, const struct config *config, struct err *err);
+
+/** Deletes what init_export() has written for a machine. Other files stay, and errors are ignored. */
+void init_remove_export(const char *directory, const char *host);
+
+/** Formats a connection string with the first few nodes. A client learns the other addresses from these. */
+void init_format_url(const struct config *config, char url[INIT_URL_BYTES]);
 
 /** Warns of directories that `config` no longer needs, and of node certificates that lack one of its hosts. */
 void init_warn_outdated(const struct cli *cli, const char *directory, const struct config *config);

@@ -56,8 +56,7 @@ static bool is_durability_name(const char *text)
     return false;
 }
 
-/** Parses HOST or HOST:PORT. An IPv6 address without a port needs no brackets. Sets the port to 0 if there is none. */
-static enum mcomp_status parse_host(struct config_endpoint *endpoint, const char *text, struct err *err)
+enum mcomp_status init_parse_host(struct config_endpoint *endpoint, const char *text, struct err *err)
 {
     if (is_durability_name(text))
         return err_set(err, MCOMP_INVALID_ARGUMENT,
@@ -138,7 +137,7 @@ static void assign_endpoint(const struct init_plan *plan, struct config_endpoint
 }
 
 /** Returns the machine for a node's second process: of the other machines, the next one with the fewest second
- *  processes. If there is no other machine, returns the node's own. */
+ *  processes. If there is no other machine, returns the node's own. Loopback addresses count as machines here. */
 static const struct config_endpoint *choose_second_machine(const struct init_plan *plan, uint32_t node)
 {
     const struct config_endpoint *home = &plan->node[node].address, *best = home;
@@ -147,8 +146,8 @@ static const struct config_endpoint *choose_second_machine(const struct init_pla
         const struct config_endpoint *candidate = &plan->node[(node + step) % plan->nodes].address;
         uint32_t seconds = 0;
         for (uint32_t i = 0; i < node; i++)
-            seconds += init_is_same_machine(&plan->node[i].second_address, candidate);
-        if (seconds < fewest && !init_is_same_machine(candidate, home)) {
+            seconds += strcmp(plan->node[i].second_address.host, candidate->host) == 0;
+        if (seconds < fewest && strcmp(candidate->host, home->host) != 0) {
             best = candidate;
             fewest = seconds;
         }
@@ -163,7 +162,7 @@ enum mcomp_status init_plan_assign_nodes(struct init_plan *plan, char *const *ho
     plan->nodes = (uint32_t)count;
     enum mcomp_status status = MCOMP_OK;
     for (uint32_t i = 0; status == MCOMP_OK && i < plan->nodes; i++)
-        status = parse_host(&plan->node[i].address, hosts[i], err);
+        status = init_parse_host(&plan->node[i].address, hosts[i], err);
     if (status == MCOMP_OK)
         status = check_hosts(plan, err);
     if (status != MCOMP_OK)

@@ -31,6 +31,9 @@ static inline bool init_plan_has_two_copies(const struct init_plan *plan)
 MUST_CHECK enum mcomp_status init_plan_assign_nodes(struct init_plan *plan, char *const *hosts, size_t count,
                                                     struct err *err);
 
+/** Parses HOST or HOST:PORT. An IPv6 address without a port needs no brackets. Sets the port to 0 if there is none. */
+MUST_CHECK enum mcomp_status init_parse_host(struct config_endpoint *endpoint, const char *text, struct err *err);
+
 /** Writes the plan as a commented mcomp.cfg. */
 void init_plan_print(const struct init_plan *plan, FILE *out);
 

@@ -270,3 +270,17 @@ void input_file_close(int fd)
     if (fd != STDIN_FILENO)
         close(fd);
 }
+
+enum mcomp_status output_file_write_text(const char *path, const char *text, mode_t mode, struct err *err)
+{
+    struct output_file file;
+    enum mcomp_status status = output_file_open(&file, path, strlen(text), mode, err);
+    if (status != MCOMP_OK)
+        return status;
+    status =
+        dprintf(file.fd, "%s", text) < 0 ? err_sys(err, errno, "cannot write %s", path) : output_file_sync(&file, err);
+    if (status == MCOMP_OK)
+        return output_file_commit(&file, err);
+    output_file_discard(&file);
+    return status;
+}

@@ -38,6 +38,9 @@ MUST_CHECK enum mcomp_status output_file_commit(struct output_file *file, struct
 /** Remove the temporary file, and close. */
 void output_file_discard(struct output_file *file);
 
+/** Creates or replaces a file with this text, by the steps above. */
+MUST_CHECK enum mcomp_status output_file_write_text(const char *path, const char *text, mode_t mode, struct err *err);
+
 /** Open for reading. *length: bytes from here to the end of a regular file or block device, else UINT64_MAX. "-" is standard input.
  *  Owns: on OK the caller closes *fd, unless it is STDIN_FILENO. Errors: those of the system calls; INVALID_ARGUMENT for a directory. */
 MUST_CHECK enum mcomp_status input_file_open(const char *path, int *fd, uint64_t *length, struct err *err);
