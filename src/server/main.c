@@ -7,6 +7,7 @@
 #include "base/log.h"
 #include "base/signals.h"
 #include "base/units.h"
+#include "config/metrics_port.h"
 #include "net/daemon/daemon.h"
 #include "net/daemon/notify.h"
 #include "net/daemon/rights.h"
@@ -57,33 +58,10 @@ static int take_option(void *arg, char letter, const char *value)
     return DAEMON_GO_ON;
 }
 
-static const char *host_of(const struct config *config, uint32_t node, bool second)
-{
-    return second ? config->node[node].second_address.host : config->node[node].address.host;
-}
-
-/** Returns true under `mcomp run`, whose servers share one network namespace and get no --metrics-port. */
+/** Returns true under `mcomp run`, whose servers share one network namespace. */
 static bool is_supervised(void)
 {
     return getenv(NOTIFY_FD_VARIABLE) != NULL;
-}
-
-/** Returns true if the process is supervised or belongs to an added node, and an earlier node has a process of the same kind on its host. */
-static bool needs_spare_port(const struct config *config, uint32_t node, bool second)
-{
-    for (uint32_t earlier = 0; (node >= config->nodes || is_supervised()) && earlier < node; earlier++)
-        if (strcmp(host_of(config, earlier, second), host_of(config, node, second)) == 0)
-            return true;
-    return false;
-}
-
-/** Returns the next port above both metrics ports that no earlier process on the same host gets. Adding more nodes does not change it. */
-static uint32_t find_spare_port(const struct config *config, uint32_t node, bool second)
-{
-    uint32_t port = config->server.metrics_port > config->server.second_metrics_port ? config->server.metrics_port : config->server.second_metrics_port;
-    for (uint32_t i = 0; i <= 2 * node + second && port < UINT16_MAX; i++)
-        port += strcmp(host_of(config, i / 2, i % 2), host_of(config, node, second)) == 0 && needs_spare_port(config, i / 2, i % 2);
-    return port;
 }
 
 /** The port for metrics: what the command line says, else the configuration. UINT32_MAX: it says no port. */
@@ -91,8 +69,8 @@ static uint32_t pick_metrics_port(const struct own_options *own, const struct da
 {
     uint64_t port = own->second ? config->server.second_metrics_port : config->server.metrics_port;
     bool is_forwarded = given->listen.host[0] != 0 && !is_supervised(); /* as in a container, which has ports of its own */
-    if (port && !is_forwarded && needs_spare_port(config, node, own->second))
-        port = find_spare_port(config, node, own->second);
+    if (!is_forwarded)
+        port = config_metrics_port(config, node, own->second, is_supervised());
     struct err ignored;
     if (own->metrics_port && (units_parse_integer(own->metrics_port, &port, &ignored) != MCOMP_OK || port > UINT16_MAX))
         return UINT32_MAX;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** The `mcomp run` command, which runs this machine's share of a grid. */
+#include <signal.h>
 #include <stdlib.h>
 
 #include "cli/commands.h"
@@ -10,13 +11,15 @@
 
 enum run_check { CHECK_ALIVE, CHECK_READY, CHECK_NONE };
 
+enum run_signal { SIGNAL_RELOAD, SIGNAL_STOP, SIGNAL_NONE };
+
 struct run_settings {
     const char *host, *listen;
-    unsigned check;
+    unsigned check, signal;
     bool list;
 };
 
-static const struct run_settings defaults = {.check = CHECK_NONE};
+static const struct run_settings defaults = {.check = CHECK_NONE, .signal = SIGNAL_NONE};
 
 static const struct arg_spec options[] = {
     {.name = "host",
@@ -38,6 +41,11 @@ static const struct arg_spec options[] = {
      .value = "alive|ready",
      .offset = offsetof(struct run_settings, check),
      .help = "only probe the running service; exit with 0 or 1"},
+    {.name = "signal",
+     .kind = ARG_CHOICE,
+     .value = "reload|stop",
+     .offset = offsetof(struct run_settings, signal),
+     .help = "only reload or stop the running service"},
 };
 
 /** Returns an option's value, or else that of an environment variable. Returns NULL instead of an empty string. */
@@ -105,6 +113,14 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
         return cli_quit(cli, CLI_USAGE, "--listen and MCOMP_LISTEN take a host without a port, such as 0.0.0.0");
     if (settings->list && settings->check != CHECK_NONE)
         return cli_quit(cli, CLI_USAGE, "--list and --check cannot be combined");
+    if (settings->signal != SIGNAL_NONE) {
+        if (settings->list || settings->check != CHECK_NONE)
+            return cli_quit(cli, CLI_USAGE, "--signal cannot be combined with --list or --check");
+        if (health_signal(&instance, settings->signal == SIGNAL_STOP ? SIGTERM : SIGHUP, cli_timeout_ms(cli), &err) !=
+            MCOMP_OK)
+            return cli_fail_err(cli, &err);
+        return cli->json ? cli_json_done(cli, output_json(json_object())) : CLI_DONE;
+    }
     if (settings->list)
         return list_daemons(cli, &instance);
     if (settings->check != CHECK_NONE)

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <poll.h>
+#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/un.h>
@@ -16,6 +17,7 @@
 #include "net/tls/files.h"
 
 #define BACKLOG 64
+#define POLL_INTERVAL_MS 50
 
 /* ---- liveness ---- */
 
@@ -62,8 +64,9 @@ void health_respond(int listen_fd, const struct health_report *report)
     close(fd);
 }
 
-enum mcomp_status health_fetch(const struct run_instance *instance, uint32_t timeout_ms, struct health_report *report,
-                               struct err *err)
+/** Like health_fetch(), but fails with NOT_FOUND if the supervisor is not running. Also stores its credentials. */
+static enum mcomp_status fetch_report(const struct run_instance *instance, uint32_t timeout_ms,
+                                      struct health_report *report, struct ucred *peer, struct err *err)
 {
     struct sockaddr_un address;
     socklen_t bytes = format_address(instance, &address);
@@ -72,14 +75,47 @@ enum mcomp_status health_fetch(const struct run_instance *instance, uint32_t tim
     if (fd < 0)
         return err_sys(err, errno, "cannot create a socket");
     if (connect(fd, (struct sockaddr *)&address, bytes) != 0 && errno != EAGAIN)
-        code = err_set(err, MCOMP_UNAVAILABLE,
+        code = err_set(err, MCOMP_NOT_FOUND,
                        "no 'mcomp run' runs %s here: start it, or give the same --config and --host as it has",
                        instance->config_path);
     else if (poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, timeout_ms > INT_MAX ? -1 : (int)timeout_ms) != 1 ||
              recv(fd, report, sizeof *report, 0) != (ssize_t)sizeof *report)
         code = err_set(err, MCOMP_UNAVAILABLE, "'mcomp run' does not respond: restart it");
+    else if (getsockopt(fd, SOL_SOCKET, SO_PEERCRED, peer, &(socklen_t){sizeof *peer}) != 0)
+        peer->pid = 0;
     close(fd);
     return code;
+}
+
+enum mcomp_status health_fetch(const struct run_instance *instance, uint32_t timeout_ms, struct health_report *report,
+                               struct err *err)
+{
+    if (fetch_report(instance, timeout_ms, report, &(struct ucred){0}, err) == MCOMP_OK)
+        return MCOMP_OK;
+    err->code = err->code == MCOMP_NOT_FOUND ? MCOMP_UNAVAILABLE : err->code;
+    return err->code;
+}
+
+enum mcomp_status health_signal(const struct run_instance *instance, int number, uint32_t timeout_ms, struct err *err)
+{
+    struct health_report report = {0};
+    struct ucred first = {0}, now = {0};
+    enum mcomp_status code = fetch_report(instance, timeout_ms, &report, &first, err);
+    if (code != MCOMP_OK)
+        return code == MCOMP_NOT_FOUND && number == SIGTERM ? MCOMP_OK : code;
+    if (first.pid <= 0)
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "'mcomp run' is in another container: run this command there");
+    if (kill(first.pid, number) != 0)
+        return err_sys(err, errno, "cannot signal process %d", (int)first.pid);
+    for (;; (void)poll(NULL, 0, POLL_INTERVAL_MS)) {
+        code = fetch_report(instance, timeout_ms, &report, &now, err);
+        if (code == MCOMP_UNAVAILABLE) /* it may have exited with this connection pending */
+            code = fetch_report(instance, timeout_ms, &report, &now, err);
+        if (code != MCOMP_OK)
+            return code == MCOMP_NOT_FOUND && number == SIGTERM ? MCOMP_OK : code;
+        if (now.pid != first.pid || (number == SIGHUP && !memchr(report.state, HEALTH_LEAVING, sizeof report.state)))
+            return MCOMP_OK;
+    }
 }
 
 /* ---- readiness ---- */

@@ -9,7 +9,7 @@
 #include "cli/run/process.h"
 #include "mcomp.h"
 
-enum health_state { HEALTH_ELSEWHERE, HEALTH_DOWN, HEALTH_STARTING, HEALTH_STARTED };
+enum health_state { HEALTH_ELSEWHERE, HEALTH_DOWN, HEALTH_STARTING, HEALTH_STARTED, HEALTH_LEAVING };
 
 struct health_report {
     uint8_t state[DAEMONS_MAX]; /* enum health_state, indexed like process_get_daemon() */
@@ -30,6 +30,11 @@ void health_respond(int listen_fd, const struct health_report *report);
 /** Fetches the supervisor's report. Errors: UNAVAILABLE if it is not running or does not respond in time. */
 MUST_CHECK enum mcomp_status health_fetch(const struct run_instance *instance, uint32_t timeout_ms,
                                           struct health_report *report, struct err *err);
+
+/** Sends the supervisor SIGHUP or SIGTERM, and waits until the daemons that this stops have exited.
+ *  Errors: NOT_FOUND for SIGHUP if it is not running; UNAVAILABLE if it does not respond; those of kill(2). */
+MUST_CHECK enum mcomp_status health_signal(const struct run_instance *instance, int number, uint32_t timeout_ms,
+                                           struct err *err);
 
 /** Checks that all daemons of the report have started, and that each server passes health_check_server(). With TLS,
  *  it uses the nodes' certificates, and changes the environment for that. */

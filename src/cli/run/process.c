@@ -78,16 +78,23 @@ pid_t process_fork(void)
 }
 
 _Noreturn void process_exec_daemon(const struct daemon_programs *programs, const char *config_path,
-                                   struct daemon_id daemon, const char *listen)
+                                   struct daemon_id daemon, const char *listen, uint32_t metrics_port)
 {
     const char *program = daemon.is_snapd ? programs->snapd : programs->server;
-    const char *second = daemon.is_second ? "--second" : NULL;
-    char node[16];
+    char node[16], port[32];
+    const char *arguments[10] = {program, "--config", config_path}, **next = arguments + 3;
     snprintf(node, sizeof node, "%" PRIu32, daemon.node);
-    if (listen)
-        execl(program, program, "--config", config_path, "--listen", listen, "--node", node, second, NULL);
-    else
-        execl(program, program, "--config", config_path, "--node", node, second, NULL);
+    snprintf(port, sizeof port, "--metrics-port=%" PRIu32, metrics_port);
+    if (listen) {
+        *next++ = "--listen";
+        *next++ = listen;
+    }
+    if (metrics_port)
+        *next++ = port;
+    *next++ = "--node";
+    *next++ = node;
+    *next = daemon.is_second ? "--second" : NULL;
+    execv(program, (char *const *)arguments);
     perror(program);
     _exit(EXIT_FAILURE);
 }

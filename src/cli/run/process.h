@@ -42,10 +42,10 @@ MUST_CHECK enum mcomp_status process_find_programs(struct daemon_programs *progr
  *  environment variables of clients and service managers. The caller must be single-threaded. */
 pid_t process_fork(void);
 
-/** Replaces the calling process with the daemon. `listen` is the value of its --listen, or NULL. On failure, reports
- *  the error and exits. */
+/** Replaces the calling process with the daemon. `listen` is the value of its --listen, or NULL, and `metrics_port`
+ *  that of --metrics-port, or 0. On failure, reports the error and exits. */
 _Noreturn void process_exec_daemon(const struct daemon_programs *programs, const char *config_path,
-                                   struct daemon_id daemon, const char *listen);
+                                   struct daemon_id daemon, const char *listen, uint32_t metrics_port);
 
 /** Describes in `err` how a child has exited. `status` is from waitpid(2). */
 void process_describe_exit(const char *name, int status, struct err *err);

@@ -16,8 +16,10 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "cli/admin/init_plan.h"
 #include "cli/run/placement.h"
 #include "config/file_status.h"
+#include "config/metrics_port.h"
 #include "net/daemon/notify.h"
 
 #define TICK_MS 500
@@ -37,6 +39,8 @@ struct child {
     uint64_t start_at_ms; /* time of its last start, or of the next if it is not running */
     uint64_t kill_at_ms;  /* watchdog or shutdown deadline, or NEVER */
     uint64_t watchdog_ms, backoff_ms;
+    struct config_endpoint address; /* at its last start */
+    uint32_t metrics_port;          /* likewise, or 0 */
 };
 
 struct service {
@@ -58,6 +62,7 @@ struct service {
     pid_t lookup_pid; /* 0 if not running */
     uint64_t lookup_at_ms;
     bool has_reported_empty, is_stopping;
+    bool is_reloading;               /* from SIGHUP until the placement is known */
     struct child child[DAEMONS_MAX]; /* indexed like process_get_daemon() */
 };
 
@@ -99,6 +104,37 @@ static bool pass_config_copy(const struct service *self)
     return fcntl(fileno(self->config_copy), F_SETFD, 0) == 0 && setenv(CONFIG_COPY_VARIABLE, path, 1) == 0;
 }
 
+/** Returns the metrics port that the configuration gives a daemon, or 0. */
+static uint32_t get_metrics_port(const struct service *self, uint32_t index)
+{
+    struct daemon_id daemon = process_get_daemon(index);
+    return daemon.is_snapd ? 0 : config_metrics_port(&self->config, daemon.node, daemon.is_second, true);
+}
+
+static bool is_metrics_port_free(const struct service *self, const char *host, uint32_t port)
+{
+    for (const struct child *child = self->child; child < self->child + DAEMONS_MAX; child++)
+        if (child->pid && child->metrics_port == port && strcmp(child->address.host, host) == 0)
+            return false;
+    return port != 0;
+}
+
+/** A server that moves to this machine can be due a port that a running one still has. It then gets another of the
+ *  machine's metrics ports. */
+static uint32_t choose_metrics_port(const struct service *self, uint32_t index)
+{
+    const char *host = process_get_address(&self->config, process_get_daemon(index))->host;
+    uint32_t port = get_metrics_port(self, index);
+    if (!port || is_metrics_port_free(self, host, port))
+        return port;
+    for (uint32_t i = 0; i < DAEMONS_MAX; i++) {
+        const struct config_endpoint *other = process_get_address(&self->config, process_get_daemon(i));
+        if (other && strcmp(other->host, host) == 0 && is_metrics_port_free(self, host, get_metrics_port(self, i)))
+            return get_metrics_port(self, i);
+    }
+    return port;
+}
+
 static _Noreturn void exec_child(const struct service *self, uint32_t index, int notify_fd)
 {
     struct daemon_id daemon = process_get_daemon(index);
@@ -117,8 +153,10 @@ static _Noreturn void exec_child(const struct service *self, uint32_t index, int
     const char *host = self->listen_host;
     if (!host && self->placement.is_isolated && self->config.security.on)
         host = "0.0.0.0";
+    uint32_t metrics_port = choose_metrics_port(self, index);
     process_exec_daemon(&self->programs, self->instance->config_path, daemon,
-                        host ? service_format_listen(host, port, listen) : NULL);
+                        host ? service_format_listen(host, port, listen) : NULL,
+                        metrics_port == get_metrics_port(self, index) ? 0 : metrics_port);
 }
 
 static enum mcomp_status fork_child(struct service *self, uint32_t index, struct err *err)
@@ -137,6 +175,8 @@ static enum mcomp_status fork_child(struct service *self, uint32_t index, struct
     }
     self->child[index] = (struct child){.pid = pid,
                                         .notify_fd = fds[0],
+                                        .address = *process_get_address(&self->config, process_get_daemon(index)),
+                                        .metrics_port = choose_metrics_port(self, index),
                                         .has_ever_started = self->child[index].has_ever_started,
                                         .start_at_ms = self->now_ms,
                                         .kill_at_ms = NEVER,
@@ -248,6 +288,37 @@ static void start_lookup(struct service *self)
     self->lookup_pid = pid > 0 ? pid : 0;
 }
 
+static void expect_exit(const struct service *self, struct child *child)
+{
+    if (!child->is_stopping)
+        child->kill_at_ms = self->now_ms + STOP_GRACE_MS;
+    child->is_stopping = true;
+}
+
+/** Returns true if a daemon is running, and the configuration now gives it another host. */
+static bool has_moved(const struct service *self, uint32_t index)
+{
+    const struct config_endpoint *address = process_get_address(&self->config, process_get_daemon(index));
+    return self->child[index].pid && address && strcmp(address->host, self->child[index].address.host) != 0;
+}
+
+/** Stops the daemons that have moved to another machine, unless they have the only copy. A loopback address stands for
+ *  another machine in a trial, and the data follows. */
+static void stop_moved_children(struct service *self)
+{
+    char name[DAEMON_NAME_BYTES];
+    for (uint32_t i = 0; i < DAEMONS_MAX; i++) {
+        const struct config_endpoint *address = process_get_address(&self->config, process_get_daemon(i));
+        if (!has_moved(self, i) || self->child[i].is_stopping ||
+            (!init_is_loopback(address) && (self->config.copies < 2 || self->lookup->is_local[i])))
+            continue;
+        log_line(LOG_INFO, "run", "stop", "", "stopping %s, which has moved to %s",
+                 process_format_daemon(process_get_daemon(i), name), address->host);
+        kill(self->child[i].pid, SIGTERM);
+        expect_exit(self, &self->child[i]);
+    }
+}
+
 /** Applies the result of a lookup. One that was killed has only left some entries unchanged. */
 static void finish_lookup(struct service *self)
 {
@@ -256,11 +327,16 @@ static void finish_lookup(struct service *self)
     self->lookup_pid = 0;
     if (self->is_stopping)
         return;
+    if (self->is_reloading && self->lookup_at_ms) { /* else the lookup has used an older file */
+        self->is_reloading = false;
+        stop_moved_children(self);
+    }
     for (uint32_t i = 0; i < DAEMONS_MAX; i++)
-        if (self->child[i].pid && self->placement.is_local[i] && !self->lookup->is_local[i])
-            log_line(LOG_WARN, "run", "config", "",
-                     "%s no longer belongs on this machine: restart 'mcomp run' to stop it",
-                     process_format_daemon(process_get_daemon(i), name));
+        if (self->child[i].pid && !self->child[i].is_stopping && self->placement.is_local[i] &&
+            !self->lookup->is_local[i])
+            log_line(LOG_WARN, "run", "config", "", "%s no longer belongs on this machine: %s 'mcomp run' to stop it",
+                     process_format_daemon(process_get_daemon(i), name),
+                     self->config.copies > 1 && has_moved(self, i) ? "reload" : "restart");
     if (self->lookup->is_isolated && !self->placement.is_isolated)
         log_line(LOG_WARN, "run", "listen", "",
                  "this machine's name resolves to a loopback address, which the other machines cannot reach: %s",
@@ -277,13 +353,6 @@ static void finish_lookup(struct service *self)
 }
 
 /* ---- events ---- */
-
-static void expect_exit(const struct service *self, struct child *child)
-{
-    if (!child->is_stopping)
-        child->kill_at_ms = self->now_ms + STOP_GRACE_MS;
-    child->is_stopping = true;
-}
 
 /** Reads a running child's messages. As in systemd, its watchdog starts with READY=1, so that creating a segment
  *  or replaying a journal may take any time. */
@@ -372,6 +441,7 @@ static void read_signals(struct service *self)
             continue;
         if (info.ssi_signo == SIGHUP) {
             reread_config(self);
+            self->is_reloading |= self->is_file_usable;
             signal_children(self, SIGHUP);
         } else {
             stop_children(self);
@@ -384,7 +454,9 @@ static void report_health(const struct service *self)
     struct health_report report = {0};
     for (uint32_t i = 0; i < DAEMONS_MAX; i++) {
         const struct child *child = &self->child[i];
-        if (self->placement.is_local[i])
+        if (has_moved(self, i) && (self->is_reloading || child->is_stopping))
+            report.state[i] = HEALTH_LEAVING;
+        else if (self->placement.is_local[i])
             report.state[i] = !child->pid || child->is_stopping ? HEALTH_DOWN
                               : child->has_started              ? HEALTH_STARTED
                                                                 : HEALTH_STARTING;
