@@ -43,6 +43,8 @@ LABEL org.opencontainers.image.title="mcomp" \
       org.opencontainers.image.created="${CREATED}"
 # Published ports do not reach a container's loopback address.
 ENV MCOMP_DEV_LISTEN=0.0.0.0
+# Selects the commands that `mcomp doctor` suggests.
+ENV MCOMP_RUNNER=container
 USER 7100:7100
 WORKDIR /var/lib/mcomp
 # Servers, 7100, and snapshot processes, 7200. Without a section security in mcomp.cfg, publish them on loopback or in private networks only.

@@ -30,33 +30,33 @@ services:
   node-0:
     <<: *node
     build: { context: ../.., dockerfile: docker/Dockerfile }
-    environment: { MCOMP_HOST: node-0 }
+    environment: { MCOMP_RUNNER: compose, MCOMP_HOST: node-0 }
     networks: { default: { aliases: [mcomp, mcompd-0, snapd-0] } }
     ports: ["127.0.0.1:7100:8100", "127.0.0.1:7200:8200"]
     volumes: [".:/etc/mcomp:ro,z", "state-0:/var/lib/mcomp", "snapshots-0:/var/lib/mcomp/snapshots", /var/tmp]
   node-1:
     <<: *node
-    environment: { MCOMP_HOST: node-1 }
+    environment: { MCOMP_RUNNER: compose, MCOMP_HOST: node-1 }
     networks: { default: { aliases: [mcomp, mcompd-1, snapd-1] } }
     ports: ["127.0.0.1:7101:8100", "127.0.0.1:7201:8200"]
     volumes: [".:/etc/mcomp:ro,z", "state-1:/var/lib/mcomp", "snapshots-1:/var/lib/mcomp/snapshots", /var/tmp]
   node-2:
     <<: *node
-    environment: { MCOMP_HOST: node-2 }
+    environment: { MCOMP_RUNNER: compose, MCOMP_HOST: node-2 }
     networks: { default: { aliases: [mcomp, mcompd-2, snapd-2] } }
     ports: ["127.0.0.1:7102:8100", "127.0.0.1:7202:8200"]
     volumes: [".:/etc/mcomp:ro,z", "state-2:/var/lib/mcomp", "snapshots-2:/var/lib/mcomp/snapshots", /var/tmp]
   node-3:
     <<: *node
     profiles: [more]
-    environment: { MCOMP_HOST: node-3 }
+    environment: { MCOMP_RUNNER: compose, MCOMP_HOST: node-3 }
     networks: { default: { aliases: [mcompd-3, snapd-3] } }
     ports: ["127.0.0.1:7103:8100", "127.0.0.1:7203:8200"]
     volumes: [".:/etc/mcomp:ro,z", "state-3:/var/lib/mcomp", "snapshots-3:/var/lib/mcomp/snapshots", /var/tmp]
   node-4:
     <<: *node
     profiles: [more]
-    environment: { MCOMP_HOST: node-4 }
+    environment: { MCOMP_RUNNER: compose, MCOMP_HOST: node-4 }
     networks: { default: { aliases: [mcompd-4, snapd-4] } }
     ports: ["127.0.0.1:7104:8100", "127.0.0.1:7204:8200"]
     volumes: [".:/etc/mcomp:ro,z", "state-4:/var/lib/mcomp", "snapshots-4:/var/lib/mcomp/snapshots", /var/tmp]

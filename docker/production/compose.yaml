@@ -31,33 +31,33 @@ services:
   node-0:
     <<: *node
     build: { context: ../.., dockerfile: docker/Dockerfile }
-    environment: { MCOMP_HOST: node-0, MCOMP_CERT: /etc/mcomp/tls/node-0.crt, MCOMP_KEY: /etc/mcomp/tls/node-0.key }
+    environment: { MCOMP_RUNNER: compose, MCOMP_HOST: node-0, MCOMP_CERT: /etc/mcomp/tls/node-0.crt, MCOMP_KEY: /etc/mcomp/tls/node-0.key }
     networks: { default: { aliases: [mcomp, mcompd-0, snapd-0] } }
     ports: ["127.0.0.1:7100:8100", "127.0.0.1:7200:8200", "127.0.0.1:7112:8110", "127.0.0.1:7212:8210"]
     volumes: ["./machines/node-0:/etc/mcomp:ro,z", "state-0:/var/lib/mcomp", "snapshots-0:/var/lib/mcomp/snapshots", /var/tmp]
   node-1:
     <<: *node
-    environment: { MCOMP_HOST: node-1, MCOMP_CERT: /etc/mcomp/tls/node-1.crt, MCOMP_KEY: /etc/mcomp/tls/node-1.key }
+    environment: { MCOMP_RUNNER: compose, MCOMP_HOST: node-1, MCOMP_CERT: /etc/mcomp/tls/node-1.crt, MCOMP_KEY: /etc/mcomp/tls/node-1.key }
     networks: { default: { aliases: [mcomp, mcompd-1, snapd-1] } }
     ports: ["127.0.0.1:7101:8100", "127.0.0.1:7201:8200", "127.0.0.1:7110:8110", "127.0.0.1:7210:8210"]
     volumes: ["./machines/node-1:/etc/mcomp:ro,z", "state-1:/var/lib/mcomp", "snapshots-1:/var/lib/mcomp/snapshots", /var/tmp]
   node-2:
     <<: *node
-    environment: { MCOMP_HOST: node-2, MCOMP_CERT: /etc/mcomp/tls/node-2.crt, MCOMP_KEY: /etc/mcomp/tls/node-2.key }
+    environment: { MCOMP_RUNNER: compose, MCOMP_HOST: node-2, MCOMP_CERT: /etc/mcomp/tls/node-2.crt, MCOMP_KEY: /etc/mcomp/tls/node-2.key }
     networks: { default: { aliases: [mcomp, mcompd-2, snapd-2] } }
     ports: ["127.0.0.1:7102:8100", "127.0.0.1:7202:8200", "127.0.0.1:7111:8110", "127.0.0.1:7211:8210"]
     volumes: ["./machines/node-2:/etc/mcomp:ro,z", "state-2:/var/lib/mcomp", "snapshots-2:/var/lib/mcomp/snapshots", /var/tmp]
   node-3:
     <<: *node
     profiles: [more]
-    environment: { MCOMP_HOST: node-3, MCOMP_CERT: /etc/mcomp/tls/node-3.crt, MCOMP_KEY: /etc/mcomp/tls/node-3.key }
+    environment: { MCOMP_RUNNER: compose, MCOMP_HOST: node-3, MCOMP_CERT: /etc/mcomp/tls/node-3.crt, MCOMP_KEY: /etc/mcomp/tls/node-3.key }
     networks: { default: { aliases: [mcompd-3, snapd-3] } }
     ports: ["127.0.0.1:7103:8100", "127.0.0.1:7203:8200", "127.0.0.1:7114:8110", "127.0.0.1:7214:8210"]
     volumes: ["./machines/node-3:/etc/mcomp:ro,z", "state-3:/var/lib/mcomp", "snapshots-3:/var/lib/mcomp/snapshots", /var/tmp]
   node-4:
     <<: *node
     profiles: [more]
-    environment: { MCOMP_HOST: node-4, MCOMP_CERT: /etc/mcomp/tls/node-4.crt, MCOMP_KEY: /etc/mcomp/tls/node-4.key }
+    environment: { MCOMP_RUNNER: compose, MCOMP_HOST: node-4, MCOMP_CERT: /etc/mcomp/tls/node-4.crt, MCOMP_KEY: /etc/mcomp/tls/node-4.key }
     networks: { default: { aliases: [mcompd-4, snapd-4] } }
     ports: ["127.0.0.1:7104:8100", "127.0.0.1:7204:8200", "127.0.0.1:7113:8110", "127.0.0.1:7213:8210"]
     volumes: ["./machines/node-4:/etc/mcomp:ro,z", "state-4:/var/lib/mcomp", "snapshots-4:/var/lib/mcomp/snapshots", /var/tmp]

@@ -8,6 +8,7 @@ const struct command *const cli_commands[] = {
     &command_doctor,
     &command_recover,
     &command_copies,
+    &command_machine_list,
     &command_read,
     &command_dump,
     &command_write,

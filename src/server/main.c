@@ -22,6 +22,7 @@
 #include "server/join/membership.h"
 #include "server/journal/salvage.h"
 #include "server/journal/startup.h"
+#include "server/monitor/machine_status.h"
 #include "server/process.h"
 #include "server/recovery/state_file.h"
 #include "server/replication/failover.h"
@@ -90,6 +91,7 @@ static int serve_node(const struct config *config, uint32_t node, const struct d
                                           .metrics_port = metrics_port};
     struct err err;
     rights_init(config);
+    machine_status_start(config);
     /* metrics have a door, too */
     uint32_t others = council_member_connections_max(config) + OTHER_DESCRIPTORS + (tls_context_get_default() ? 2 * TLS_ACCEPT_PENDING_MAX : 0);
     daemon_need_descriptors(config->server.max_connections + gateway_descriptors_max(config) + others,
@@ -221,6 +223,7 @@ int main(int argc, char **argv)
         code = DAEMON_EXIT_FAILED;
     else
         code = serve_node(&config, node, &given, &own, metrics_port);
+    machine_status_stop();
     if (gateway_has_busy_workers()) {
         fflush(NULL);
         _exit(code); /* skips OpenSSL's exit handler */

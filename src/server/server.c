@@ -25,6 +25,7 @@
 #include "server/migration/shared.h"
 #include "server/migration/thread.h"
 #include "server/monitor/disks_status.h"
+#include "server/monitor/machine_status.h"
 #include "server/monitor/process_status.h"
 #include "server/names/name_fetcher.h"
 #include "server/names/region_service.h"
@@ -696,6 +697,7 @@ void server_fill_journal(const struct config *config, const struct node_journal 
     result->journal_syncs = status.syncs;
     result->journal_sync_ns = status.sync_ns;
     result->journal_slow_syncs = status.slow_syncs;
+    result->slow_sync_ns = status.slow_sync_ns;
     result->journal_unmarked_ms = config_node_count(config) > 1 ? status.unmarked_ns / 1000000u : 0;
 }
 
@@ -724,6 +726,7 @@ void server_fill_status(struct server *server, Mcomp__V1__StatusResult *result)
     restore_gate_fill_status(server->node.gate, result);
     result->exposed = atomic_load(&server->exposed);
     process_status_fill(result);
+    machine_status_fill(result);
     if (server->node.primary)
         fill_copies(server, result);
     server_fill_journal(config, &server->journal, result);

@@ -86,6 +86,7 @@ endfunction()
 
 mcomp_integration_test(basics 1800 address)
 mcomp_integration_test(oplog 1800 address thread)
+mcomp_integration_test(health 1800)
 mcomp_integration_test(concurrency 1800 thread)
 mcomp_integration_test(local 1800)
 mcomp_integration_test(restart 1800 thread)

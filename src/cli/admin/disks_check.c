@@ -17,12 +17,13 @@ void disks_check_journal(struct findings *findings, uint32_t node, const char *p
     /* our configuration may lack the mode */
     bool clients_wait = config->journal.mode == CONFIG_JOURNAL_ALWAYS || config->copies > 1;
     if (clients_wait && journal->slow_syncs * SLOW_SHARE > journal->syncs)
-        findings_addf(findings, node, GRADE_HINT, "journal",
-                      "node %" PRIu32 "%s: %" PRIu64 " of %" PRIu64
-                      " syncs took longer than 0.1 s, and clients waited: set "
-                      "journal_directory to a faster disk, or one with less other work%s",
-                      node, process, journal->slow_syncs, journal->syncs,
-                      config->copies > 1 ? ". If the state directory is on that disk, failovers are slow too" : "");
+        findings_add_effect(findings, CAUSED_BY(CAUSE_DISK_SLOW), node, GRADE_HINT, "journal",
+                            "node %" PRIu32 "%s: %" PRIu64 " of %" PRIu64
+                            " syncs took longer than 0.1 s, and clients waited" REMEDY ": set "
+                            "journal_directory to a faster disk, or one with less other work%s",
+                            node, process, journal->slow_syncs, journal->syncs,
+                            config->copies > 1 ? ". If the state directory is on that disk, failovers are slow too"
+                                               : "");
 }
 
 void disks_check(struct findings *findings, const struct disks_report *nodes, uint32_t count)
@@ -43,14 +44,15 @@ void disks_check(struct findings *findings, const struct disks_report *nodes, ui
                           "\"always\" on its machine, and restart it",
                           i);
         else if (nodes[i].copy.copies == 2 && disks->count < 2)
-            findings_addf(findings, i, GRADE_BAD, "disks", "node %" PRIu32 " has its data on %s: %s", i,
-                          disks->count ? "one disk only" : "no disk", disks->text);
+            findings_add_effect(findings, CAUSED_BY_DISK, i, GRADE_BAD, "disks",
+                                "node %" PRIu32 " has its data on %s: %s", i,
+                                disks->count ? "one disk only" : "no disk", disks->text);
         if (disks->recent_resyncs > USUAL_RESYNCS)
-            findings_addf(findings, i, GRADE_HINT, "disks",
-                          "node %" PRIu32 " has started %" PRIu32
-                          " resyncs in the last hour, and had one disk meanwhile: check the "
-                          "disk and the network of its other process",
-                          i, disks->recent_resyncs);
+            findings_add_effect(findings, CAUSED_BY_DISK | CAUSED_BY(CAUSE_DISK_SLOW), i, GRADE_HINT, "disks",
+                                "node %" PRIu32 " has started %" PRIu32
+                                " resyncs in the last hour, and had one disk meanwhile" REMEDY ": check the "
+                                "disk and the network of its other process",
+                                i, disks->recent_resyncs);
     }
     if (safe == count)
         findings_addf(findings, MCOMP_NO_NODE, GRADE_OK, "disks",

@@ -12,12 +12,14 @@
 #include "cli/inspect/copies.h"
 #include "cli/output/output.h"
 #include "client/call.h"
+#include "client/conn/route.h"
 #include "client/handle.h"
+#include "config/addresses.h"
+#include "config/endpoint.h"
 
 #define DOWN_TIMEOUT_MS 1000u    /* Timeout for a process that is probably down. */
 #define STANDBY_TIMEOUT_MS 5000u /* Upper limit for other standbys, which may have failed a moment ago. */
 #define NS_PER_S UINT64_C(1000000000)
-#define EXPIRY_WARNING_S (UINT64_C(30) * 86400)
 
 void processes_add_nodes(struct mcomp *handle, const struct config *config)
 {
@@ -44,7 +46,8 @@ struct process_query {
     struct mcomp *grid; /* NULL to skip the query. */
     uint32_t node, timeout_ms;
     struct process_state state;
-    bool is_second, is_partial, has_backup;
+    bool is_second;
+    struct process_survey *survey; /* Only for handle_serving(). */
 };
 
 static bool handle_status(const struct query *query, const Mcomp__V1__Response *response)
@@ -52,8 +55,7 @@ static bool handle_status(const struct query *query, const Mcomp__V1__Response *
     struct process_query *result = query->arg;
     const Mcomp__V1__StatusResult *status = response->node_status;
     result->is_second = status->second_process;
-    result->is_partial = status->partial;
-    result->has_backup = status->copies > 1;
+    const char *slash = strchr(status->server, '/'), *version = slash ? slash + 1 : status->server;
     result->state = (struct process_state){
         .has_responded = true,
         .is_state_unsafe = status->state_unsafe,
@@ -62,7 +64,25 @@ static bool handle_status(const struct query *query, const Mcomp__V1__Response *
         .certificate_end_s = status->certificate_end_s,
         .ca_end_s = status->ca_end_s,
         .council_members = status->council_members,
+        .is_redacted = status->partial,
+        .has_backup = status->copies > 1,
+        .has_refused_growth = status->migration && strstr(status->migration->problem, GRID_FULL_TEXT),
+        .uses_added_nodes =
+            status->migration && status->migration->mode == MCOMP__V1__MIGRATION_MODE__MIGRATION_MODE_FULL,
+        .disk_bytes = status->disk_bytes,
+        .disk_free_bytes = status->disk_free_bytes,
+        .slow_sync_ns = status->slow_sync_ns,
+        .node_count = status->node_count,
+        .restore_state = restore_state_from_wire(status->restore_state),
+        .runner = runner_parse(status->runner),
     };
+    struct process_state *state = &result->state;
+    text_show(state->version, sizeof state->version, version, strlen(version));
+    text_show(state->disk_directory, sizeof state->disk_directory, status->disk_directory,
+              strlen(status->disk_directory));
+    if (status->journal_state == MCOMP__V1__JOURNAL_STATE__JOURNAL_STATE_FAILS)
+        text_show(state->journal_error, sizeof state->journal_error, status->journal_text,
+                  strlen(status->journal_text));
     text_show(result->state.council_problem, ERR_TEXT_BYTES, status->council_problem, strlen(status->council_problem));
     text_show(result->state.role_text, ERR_TEXT_BYTES, status->copy_text, strlen(status->copy_text));
     text_show(result->state.old_disk_marker, ERR_TEXT_BYTES, status->old_disk_marker, strlen(status->old_disk_marker));
@@ -97,14 +117,44 @@ struct node_task {
     uint32_t node, timeout_ms;
 };
 
+/** Also follows the node's processes when they move. The addresses that are reported first are not used, because this
+ *  client may reach the processes through others. */
+static bool handle_serving(const struct query *query, const Mcomp__V1__Response *response)
+{
+    const struct process_query *serving = query->arg;
+    const Mcomp__V1__NodeLocation *location = response->node_status->location;
+    for (int second = 0; second < 2 && location && location->addresses && serving->survey->handle[second]; second++) {
+        struct config_endpoint now, *last = &serving->survey->reported[serving->node][second];
+        struct err ignored;
+        if (endpoint_parse(&now, second ? location->addresses->second_address : location->addresses->address,
+                           &ignored) != MCOMP_OK ||
+            strcmp(now.text, last->text) == 0)
+            continue;
+        if (!last->port || route_set_address(serving->survey->handle[second], serving->node, CONFIG_HOME, &now))
+            *last = now;
+    }
+    return handle_status(query, response);
+}
+
+static void query_serving(const struct node_task *task, struct process_query *serving)
+{
+    Mcomp__V1__StatusQuery request = MCOMP__V1__STATUS_QUERY__INIT;
+    struct mcomp_error *outage = &task->survey->outage[task->node];
+    request.locate_plus_one = task->node + 1;
+    if (call_node(task->grid, WIRE_OP_STATUS, task->node, &request, handle_serving, serving, task->timeout_ms,
+                  outage) == MCOMP_OK)
+        *outage = (struct mcomp_error){0};
+}
+
 static void *query_node(void *arg)
 {
     const struct node_task *task = arg;
-    struct process_query serving = {.grid = task->grid, .node = task->node, .timeout_ms = task->timeout_ms}, both[2];
-    (void)query_process(&serving);
-    uint32_t limit_ms = serving.has_backup ? STANDBY_TIMEOUT_MS : DOWN_TIMEOUT_MS;
+    struct process_query serving = {.survey = task->survey, .node = task->node}, both[2];
+    if (task->grid)
+        query_serving(task, &serving);
+    uint32_t limit_ms = serving.state.has_backup ? STANDBY_TIMEOUT_MS : DOWN_TIMEOUT_MS;
     for (int second = 0; second < 2; second++) /* a partial status does not say which process serves */
-        both[second] = (struct process_query){.grid = serving.is_partial ? NULL : task->survey->handle[second],
+        both[second] = (struct process_query){.grid = serving.state.is_redacted ? NULL : task->survey->handle[second],
                                               .node = task->node,
                                               .timeout_ms = task->timeout_ms < limit_ms ? task->timeout_ms : limit_ms};
     serving.state.is_serving = true;
@@ -117,22 +167,40 @@ static void *query_node(void *arg)
     return NULL;
 }
 
-bool process_survey_run(struct process_survey *survey, const struct cli *cli, struct mcomp *grid,
-                        const struct config *config, uint32_t nodes, const struct node_set *served)
+bool process_survey_open(struct process_survey *survey, const struct cli *cli, struct mcomp *grid,
+                         const struct config *config)
 {
     const struct mcomp_options options = {.max_sessions = GRID_NODES_MAX};
-    struct node_task tasks[GRID_NODES_MAX];
-    *survey = (struct process_survey){.config = config, .grid = grid, .state = calloc(nodes, sizeof *survey->state)};
-    if (!survey->state)
-        return false;
-    survey->nodes = nodes;
+    *survey = (struct process_survey){.config = config,
+                                      .grid = grid,
+                                      .state = calloc(GRID_NODES_MAX, sizeof *survey->state),
+                                      .reported = calloc(GRID_NODES_MAX, sizeof *survey->reported),
+                                      .outage = calloc(GRID_NODES_MAX, sizeof *survey->outage),
+                                      .runner = runner_parse(getenv("MCOMP_RUNNER"))};
     for (int second = 0; second < 2 && config->copies > 1; second++)
-        if (mcomp_open_processes(&survey->handle[second], cli->config_path, second, &options, NULL) == MCOMP_OK)
-            processes_add_nodes(survey->handle[second], config);
-    for (uint32_t i = 0; i < nodes; i++)
-        tasks[i] = (struct node_task){survey, served->has[i] ? grid : NULL, i, cli_timeout_ms(cli)};
+        (void)!mcomp_open_processes(&survey->handle[second], cli->config_path, second, &options, NULL);
+    return survey->state && survey->outage && survey->reported;
+}
+
+void process_survey_run(struct process_survey *survey, uint32_t nodes, const struct mcomp_error *const *outages,
+                        uint32_t timeout_ms)
+{
+    struct node_task tasks[GRID_NODES_MAX];
+    survey->nodes = nodes;
+    for (int second = 0; second < 2; second++)
+        if (survey->handle[second])
+            processes_add_nodes(survey->handle[second], survey->config);
+    for (uint32_t i = 0; i < nodes; i++) {
+        tasks[i] = (struct node_task){survey, survey->grid, i, timeout_ms};
+        if (outages && outages[i]) {
+            survey->outage[i] = *outages[i];
+            tasks[i].grid = NULL;
+        }
+    }
     run_parallel(query_node, tasks, sizeof *tasks, nodes);
-    return true;
+    for (uint32_t i = 0; i < 2 * nodes; i++)
+        if (survey->state[i / 2][i % 2].runner != RUNNER_UNKNOWN)
+            survey->runner = survey->state[i / 2][i % 2].runner;
 }
 
 void process_survey_free(struct process_survey *survey)
@@ -140,6 +208,8 @@ void process_survey_free(struct process_survey *survey)
     mcomp_close(survey->handle[0]);
     mcomp_close(survey->handle[1]);
     free(survey->state);
+    free(survey->outage);
+    free(survey->reported);
 }
 
 bool process_survey_explain_outage(const struct process_survey *survey, uint32_t node, struct findings *findings)
@@ -152,10 +222,10 @@ bool process_survey_explain_outage(const struct process_survey *survey, uint32_t
     const char *reason = running->role == MCOMP_COPY_ROLE_PRIMARY
                              ? "it needs its backup, or the council's consent to serve alone"
                              : running->role_text;
-    findings_addf(findings, node, GRADE_BAD, "servers",
-                  "%s is running, but does not serve: %s. Start the %s process: %s",
-                  process_format_name(node, second, false, name), reason, second ? "home" : "second",
-                  survey->state[node][!second].error.text);
+    findings_add_effect(findings, CAUSED_BY_OUTAGE, node, GRADE_BAD, "servers",
+                        "%s is running, but does not serve: %s" REMEDY ". Start the %s process: %s",
+                        process_format_name(node, second, false, name), reason, second ? "home" : "second",
+                        survey->state[node][!second].error.text);
     return true;
 }
 
@@ -188,11 +258,11 @@ static void check_members(const struct process_survey *survey, uint32_t members,
         findings_addf(findings, MCOMP_NO_NODE, GRADE_OK, "council",
                       "it has a leader, and %" PRIu32 " of %" PRIu32 " members are present", present, members);
     else
-        findings_addf(findings, MCOMP_NO_NODE, GRADE_BAD, "council",
-                      "%" PRIu32 " of %" PRIu32 " council members are present, and a takeover needs %" PRIu32
-                      ": start or "
-                      "reconnect the home process of %s, or replace its machine",
-                      present, members, members / 2 + 1, node_set_format(&missing, nodes));
+        findings_add_effect(findings, CAUSED_BY_OUTAGE, MCOMP_NO_NODE, GRADE_BAD, "council",
+                            "%" PRIu32 " of %" PRIu32
+                            " council members are present, and a takeover needs %" PRIu32 REMEDY ": start or "
+                            "reconnect the home process of %s, or replace its machine",
+                            present, members, members / 2 + 1, node_set_format(&missing, nodes));
 }
 
 void process_survey_check_council(const struct process_survey *survey, struct findings *findings)
@@ -217,10 +287,11 @@ void process_survey_check_council(const struct process_survey *survey, struct fi
         findings_addf(findings, MCOMP_NO_NODE, GRADE_BAD, "council",
                       "no process can take over until the council has a leader: %s", first->council_problem);
     else if (first && !has_leader)
-        findings_addf(findings, MCOMP_NO_NODE, GRADE_BAD, "council",
-                      "no process can take over until the council has a leader: %s. Start the home processes of "
-                      "nodes 0-%" PRIu32 "; if most of them have lost their disks, run 'mcomp recover'",
-                      first->council_problem, first->council_members - 1);
+        findings_add_effect(findings, CAUSED_BY_OUTAGE, MCOMP_NO_NODE, GRADE_BAD, "council",
+                            "no process can take over until the council has a leader: %s" REMEDY
+                            ". Start the home processes of "
+                            "nodes 0-%" PRIu32 "; if most of them have lost their disks, run 'mcomp recover'",
+                            first->council_problem, first->council_members - 1);
     if (!has_leader)
         return;
     check_missing(survey, findings);
@@ -228,9 +299,10 @@ void process_survey_check_council(const struct process_survey *survey, struct fi
     for (uint32_t i = 0; i < 2 * survey->nodes; i++) {
         const struct process_state *state = &survey->state[i / 2][i % 2];
         if (state->council_problem[0])
-            findings_addf(findings, i / 2, GRADE_BAD, "council",
-                          "%s has no contact with the council's leader: %s. Check its log and its network",
-                          process_format_name(i / 2, i % 2, false, name), state->council_problem);
+            findings_add_effect(findings, CAUSED_BY_OUTAGE, i / 2, GRADE_BAD, "council",
+                                "%s has no contact with the council's leader: %s" REMEDY
+                                ". Check its log and its network",
+                                process_format_name(i / 2, i % 2, false, name), state->council_problem);
     }
 }
 
@@ -243,9 +315,10 @@ bool certificate_check_expiry(struct findings *findings, uint32_t node, const ch
     uint64_t now_s = clock_utc_ns() / NS_PER_S;
     if (end_s == 0 || end_s > now_s + EXPIRY_WARNING_S)
         return false;
-    findings_addf(findings, node, end_s <= now_s ? GRADE_BAD : GRADE_HINT, "security",
-                  "the certificate of %s %s at %s: %s", owner, end_s <= now_s ? "expired" : "expires",
-                  clock_format_utc(end_s * NS_PER_S, when), remedy);
+    findings_add_effect(findings, end_s <= now_s ? CAUSED_BY(CAUSE_CERTIFICATE_EXPIRED) : 0, node,
+                        end_s <= now_s ? GRADE_BAD : GRADE_HINT, "security",
+                        "the certificate of %s %s at %s" REMEDY ": %s", owner, end_s <= now_s ? "expired" : "expires",
+                        clock_format_utc(end_s * NS_PER_S, when), remedy);
     return true;
 }
 
@@ -260,9 +333,10 @@ bool process_survey_check_certificates(const struct process_survey *survey, stru
         snprintf(remedy, sizeof remedy,
                  "run 'mcomp cert renew node-%" PRIu32 "', copy the file %s, and send its servers SIGHUP", node,
                  survey->config->copies > 1 ? "to both machines of the node" : "there");
-        found |= certificate_check_expiry(
-            findings, node, ca, state->ca_end_s,
-            "run 'mcomp cert renew ca', copy ca.crt to all machines, and send the servers SIGHUP");
+        if (survey->runner != RUNNER_UNKNOWN)
+            runner_format_remedy(survey->runner, REMEDY_RENEW, config_addresses(survey->config, node)->address.host,
+                                 remedy);
+        found |= certificate_check_expiry(findings, node, ca, state->ca_end_s, RENEW_CA_TEXT);
         found |= certificate_check_expiry(findings, node, name, state->certificate_end_s, remedy);
     }
     return found;

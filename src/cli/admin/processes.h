@@ -1,34 +1,51 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Surveys all server processes for `mcomp status` and `mcomp doctor`, including those that do not serve their node. */
+/** Surveys all server processes for the view of the machines, including those that do not serve their node. */
 #ifndef CLI_ADMIN_PROCESSES_H
 #define CLI_ADMIN_PROCESSES_H
 
 #include <jansson.h>
 
 #include "cli/inspect/findings.h"
+#include "cli/machine/runner.h"
 #include "mcomp_look.h"
 
 #define PROCESS_NAME_BYTES 40u
+#define EXPIRY_WARNING_S (UINT64_C(30) * 86400)
+#define RENEW_CA_TEXT "run 'mcomp cert renew ca', copy ca.crt to all machines, and send the servers SIGHUP"
 
 /** What one process has reported. Zero if it was not queried. */
 struct process_state {
     bool has_responded;
     struct mcomp_error error; /* Set if it was queried and has not responded. */
     bool is_serving, is_state_unsafe;
+    bool is_redacted;        /* The user lacks the right to monitor. */
+    bool has_backup;         /* The process believes that its node has two copies. */
+    bool has_refused_growth; /* The last structure that needed more memory got none. */
+    bool uses_added_nodes;   /* migration = "full" */
+    char version[32];
+    char journal_error[256]; /* Why it cannot write its journal, or empty. */
     enum mcomp_copy_role role;
     uint64_t certificate_end_s, ca_end_s; /* 0 if unknown. */
     uint32_t council_members;             /* 0 if there is no council, or the server is older than 0.5. */
     char council_problem[ERR_TEXT_BYTES];
     char role_text[ERR_TEXT_BYTES];       /* StatusResult.copy_text */
-    char old_disk_marker[ERR_TEXT_BYTES]; /* As in StatusResult. */
+    char old_disk_marker[ERR_TEXT_BYTES]; /* This and the following fields are as in StatusResult. */
+    char disk_directory[256];
+    uint64_t disk_bytes, disk_free_bytes, slow_sync_ns;
+    uint32_t node_count;
+    enum mcomp_restore_state restore_state;
+    enum runner runner;
 };
 
 struct process_survey {
-    const struct config *config;      /* Borrowed. */
-    const struct mcomp *grid;         /* Borrowed. */
-    struct mcomp *handle[2];          /* Owned. For the home and the second processes; NULL with one copy. */
-    struct process_state (*state)[2]; /* Owned. By node: its home and its second process. */
+    const struct config *config;           /* Borrowed. */
+    struct mcomp *grid;                    /* Borrowed. */
+    struct mcomp *handle[2];               /* Owned. For the home and the second processes; NULL with one copy. */
+    struct process_state (*state)[2];      /* Owned. By node: its home and its second process. */
+    struct mcomp_error *outage;            /* Owned. By node: why no process serves it, or zero. */
+    struct config_endpoint (*reported)[2]; /* Owned. By node: the addresses that it last reported. */
     uint32_t nodes;
+    enum runner runner; /* As last reported by any process. */
 };
 
 /** Gives a handle from mcomp_open_processes() the added nodes of `config`, whose addresses a standby does not report.
@@ -47,11 +64,14 @@ MUST_CHECK enum mcomp_status process_check_vote(struct mcomp *homes, uint32_t no
  *  other cases. */
 bool process_survey_explain_outage(const struct process_survey *survey, uint32_t node, struct findings *findings);
 
-/** Queries the processes of the first `nodes` nodes in parallel. `served` has the nodes that have just responded
- * through `grid`. A process that is probably down gets a short timeout. Returns false if out of memory. The caller
- * calls process_survey_free() in any case. */
-MUST_CHECK bool process_survey_run(struct process_survey *survey, const struct cli *cli, struct mcomp *grid,
-                                   const struct config *config, uint32_t nodes, const struct node_set *served);
+/** Returns false if out of memory. The caller calls process_survey_free() in any case. */
+MUST_CHECK bool process_survey_open(struct process_survey *survey, const struct cli *cli, struct mcomp *grid,
+                                    const struct config *config);
+
+/** Queries the processes of the first `nodes` nodes in parallel. `outages` is NULL, or has an error for each node that
+ *  has just failed to respond. A process that is probably down gets a short timeout. */
+void process_survey_run(struct process_survey *survey, uint32_t nodes, const struct mcomp_error *const *outages,
+                        uint32_t timeout_ms);
 void process_survey_free(struct process_survey *survey);
 
 /** Reports whether the council has a leader and all its members, and the processes that cannot reach it or

@@ -123,7 +123,7 @@ static _Noreturn void exec_daemon(const struct local_grid *grid, struct plan_pro
     char pid[16];
     snprintf(pid, sizeof pid, "%d", (int)getpid());
     if (dup2(socket_fd, NOTIFY_LISTEN_FD) >= 0 && fcntl(NOTIFY_LISTEN_FD, F_SETFD, 0) == 0 &&
-        setenv("LISTEN_FDS", "1", 1) == 0 && setenv("LISTEN_PID", pid, 1) == 0)
+        setenv("LISTEN_FDS", "1", 1) == 0 && setenv("LISTEN_PID", pid, 1) == 0 && setenv("MCOMP_RUNNER", "dev", 1) == 0)
         process_exec_daemon(&grid->programs, grid->config_path, get_daemon(process), NULL, 0);
     exit_with_errno("cannot pass the socket");
 }

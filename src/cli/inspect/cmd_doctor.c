@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** mcomp doctor: checks what usually goes wrong, and says what to do. */
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -18,6 +17,8 @@
 #include "cli/grid_nodes.h"
 #include "cli/inspect/findings.h"
 #include "cli/inspect/growth_check.h"
+#include "cli/machine/health.h"
+#include "cli/machine/view.h"
 #include "cli/snapshot/snapshot.h"
 #include "cli/snapshot/snapshot_check.h"
 #include "cli/structures/structure_check.h"
@@ -57,8 +58,9 @@ struct doctor {
     bool all_links;                 /* each node probes all others, however many there are */
     bool has_structures;            /* there is a finding about a dictionary, queue or log */
     struct findings findings;
+    char advice[ERR_TEXT_BYTES];    /* the result of advise() */
     struct patient *patients;       /* owned; one for each node, followed by one for each standby that responds */
-    struct process_survey survey;
+    struct grid_view *view;         /* owned */
     struct node_growth *growth;     /* owned; GRID_NODES_MAX elements */
     struct disks_report *disks;     /* owned; one for each node */
     struct mcomp_error snapd_error; /* set if the nodes were asked for their snapshot processes, and did not report them */
@@ -90,29 +92,19 @@ struct patient {
     bool is_snapshot_denied;        /* snapshot_problem is about the user's rights */
 };
 
-static void PRINTF_LIKE(5, 0) add_finding(struct doctor *doctor, uint32_t node, enum grade grade, const char *check, const char *format, va_list args)
-{
-    char text[2 * ERR_TEXT_BYTES];
-    vsnprintf(text, sizeof text, format, args);
-    findings_add(&doctor->findings, node, grade, check, text);
-}
+/* Report a finding about the whole grid, about one node, or one that may be the consequence of a cause. */
+#define find(doctor, ...) findings_addf(&(doctor)->findings, MCOMP_NO_NODE, __VA_ARGS__)
+#define find_at(doctor, ...) findings_addf(&(doctor)->findings, __VA_ARGS__)
+#define find_effect(doctor, ...) findings_add_effect(&(doctor)->findings, __VA_ARGS__)
 
-/** Reports a finding about the whole grid. */
-static void PRINTF_LIKE(4, 5) find(struct doctor *doctor, enum grade grade, const char *check, const char *format, ...)
+/** Returns the remedy for the machine of a process, or `by_hand` if it is unknown what runs the grid. Valid until the next call. */
+static const char *advise(struct doctor *doctor, enum remedy remedy, const struct patient *patient, const char *by_hand)
 {
-    va_list args;
-    va_start(args, format);
-    add_finding(doctor, MCOMP_NO_NODE, grade, check, format, args);
-    va_end(args);
-}
-
-/** Reports a finding about one node. If many nodes have the same one, it is printed once. */
-static void PRINTF_LIKE(5, 6) find_at(struct doctor *doctor, uint32_t node, enum grade grade, const char *check, const char *format, ...)
-{
-    va_list args;
-    va_start(args, format);
-    add_finding(doctor, node, grade, check, format, args);
-    va_end(args);
+    const struct grid_view *view = doctor->view;
+    uint32_t machine = view->machines.of[patient->node][patient->copy.second != 0];
+    if (view->survey.runner == RUNNER_UNKNOWN || machine == NO_MACHINE)
+        return by_hand;
+    return runner_format_remedy(view->survey.runner, remedy, view->machines.host[machine], doctor->advice);
 }
 
 /* ---- asking ---- */
@@ -253,8 +245,8 @@ static void *ask_standby(void *arg)
 {
     struct patient *patient = arg;
     const struct doctor *doctor = patient->doctor;
-    const struct process_state *state = &doctor->survey.state[patient->node][patient->copy.second];
-    struct mcomp *grid = doctor->survey.handle[patient->copy.second];
+    const struct process_state *state = &doctor->view->survey.state[patient->node][patient->copy.second];
+    struct mcomp *grid = doctor->view->survey.handle[patient->copy.second];
     uint32_t timeout_ms = cli_timeout_ms(doctor->cli);
     struct mcomp_node_status status;
     process_format_name(patient->node, patient->copy.second, false, patient->name);
@@ -276,13 +268,14 @@ static void *ask_standby(void *arg)
 /** Appends the processes that respond but do not serve to the `count` patients. Returns the new total. */
 static uint32_t ask_standbys(struct doctor *doctor, uint32_t count)
 {
-    struct node_set served = {0};
+    const struct mcomp_error *outages[GRID_NODES_MAX] = {NULL};
     uint32_t total = count;
     for (uint32_t i = 0; i < count; i++)
-        served.has[i] = !is_down(&doctor->patients[i]);
-    doctor->findings.out_of_memory |= !process_survey_run(&doctor->survey, doctor->cli, doctor->grid, doctor->config, count, &served);
-    for (uint32_t i = 0; i < 2 * doctor->survey.nodes; i++) {
-        const struct process_state *state = &doctor->survey.state[i / 2][i % 2];
+        outages[i] = is_down(&doctor->patients[i]) ? &doctor->patients[i].error : NULL;
+    grid_view_refresh_nodes(doctor->view, count, outages, cli_timeout_ms(doctor->cli));
+    doctor->findings.causes = &doctor->view->causes;
+    for (uint32_t i = 0; i < 2 * doctor->view->survey.nodes; i++) {
+        const struct process_state *state = &doctor->view->survey.state[i / 2][i % 2];
         if (state->has_responded && !state->is_serving)
             doctor->patients[total++] = (struct patient){.doctor = doctor, .node = i / 2, .copy.second = i % 2 != 0};
     }
@@ -304,10 +297,11 @@ static uint32_t check_answers(struct doctor *doctor, const struct patient *patie
         if (is_denied(&patients[i]))
             denial = denial ? denial : patients[i].error.text;
         else if (patients[i].status != MCOMP_OK && strstr(patients[i].error.text, "is served by its")) /* only the backup answers */
-            find_at(doctor, i, GRADE_BAD, "servers", "%s. The other process has not taken over: check both machines for disks that hang, and run "
+            find_effect(doctor, CAUSED_BY_MACHINE | CAUSED_BY_DISK, i, GRADE_BAD, "servers",
+                        "%s" REMEDY ". The other process has not taken over: check both machines for disks that hang, and run "
                     "'mcomp copies', which shows failed journals", patients[i].error.text);
-        else if (patients[i].status != MCOMP_OK && !(is_down(&patients[i]) && process_survey_explain_outage(&doctor->survey, i, &doctor->findings)))
-            find_at(doctor, i, GRADE_BAD, "servers", "%s%s", patients[i].error.text,
+        else if (patients[i].status != MCOMP_OK && !(is_down(&patients[i]) && process_survey_explain_outage(&doctor->view->survey, i, &doctor->findings)))
+            find_effect(doctor, CAUSED_BY_OUTAGE, i, GRADE_BAD, "servers", "%s" REMEDY "%s", patients[i].error.text,
                     is_down(&patients[i]) ? ". Check that mcompd runs there, and read its log" : "");
     }
     if (well + denied == count)
@@ -385,12 +379,12 @@ static void check_configuration(struct doctor *doctor, struct patient *patients,
         find(doctor, GRADE_HINT, "configuration",
              "the nodes that answer all run with the same mcomp.cfg, but not with %s as it is now: if that file is for servers, copy it to all machines and "
              "%s; if only clients use it, all is well",
-             ours.path, ours.security.on ? RELOAD_TEXT : "restart them");
+             ours.path, advise(doctor, REMEDY_APPLY_CONFIG, patients, ours.security.on ? RELOAD_TEXT : "restart them"));
     for (uint32_t i = 0; i < count && !alike; i++)
         if (patients[i].status == MCOMP_OK && !has_file(&patients[i], &ours))
             find_at(doctor, patients[i].node, GRADE_BAD, "configuration",
                  "%s runs with a different mcomp.cfg, or with an older version of it, than %s is now: copy the file there and %s",
-                 patients[i].name, ours.path, ours.security.on ? RELOAD_TEXT : "restart the server");
+                 patients[i].name, ours.path, advise(doctor, REMEDY_APPLY_CONFIG, patients, ours.security.on ? RELOAD_TEXT : "restart the server"));
     config_free(&ours);
 }
 
@@ -541,7 +535,7 @@ static void report_single_copy(struct doctor *doctor, const struct patient *pati
                  copy->second ? node->address.text : node->second_address.text);
     else if (strstr(copy->text, "refuses to follow") || strstr(copy->text, "--reset")) /* the text has the cause, and waiting may not help */
         snprintf(remedy, sizeof remedy, "see 'Two copies' in docs/run/troubleshooting.md");
-    find_at(doctor, patient->node, GRADE_BAD, "copies", "node %" PRIu32 " has %s: %s: %s", patient->node,
+    find_effect(doctor, CAUSED_BY_OUTAGE, patient->node, GRADE_BAD, "copies", "node %" PRIu32 " has %s" REMEDY ": %s: %s", patient->node,
             patient->journal.state == MCOMP_JOURNAL_STATE_WHOLE ? "its data on one disk only" : "only one copy of its data", copy->text, remedy);
 }
 
@@ -582,7 +576,8 @@ static void check_marks(struct doctor *doctor, const struct patient *patients, u
     for (uint32_t i = 0; i < count; i++)
         longest_ms = patients[i].journal.unmarked_ms > longest_ms ? patients[i].journal.unmarked_ms : longest_ms;
     if (longest_ms > UNMARKED_MS)
-        find(doctor, GRADE_BAD, "journal", "a power cut of all machines would cost the changes of the last %s: the snapshot processes make no common mark in "
+        find_effect(doctor, CAUSED_BY_OUTAGE, MCOMP_NO_NODE, GRADE_BAD, "journal",
+                    "a power cut of all machines would cost the changes of the last %s" REMEDY ": the snapshot processes make no common mark in "
              "the journals. Their logs say which node is in the way", units_format_duration(longest_ms * 1000000u, age));
 }
 
@@ -599,12 +594,13 @@ static void check_journals(struct doctor *doctor, const struct patient *patients
         disks_check_journal(&doctor->findings, i, !patients[i].copy.role ? "" : patients[i].copy.second ? ", second process" : ", home process", journal,
                             patients[i].journal_warning);
         if (journal->state == MCOMP_JOURNAL_STATE_FAILS)
-            find_at(doctor, i, GRADE_BAD, "journal", "node %" PRIu32 " takes no changes, since it cannot write its journal: %s", i, journal->text);
+            find_effect(doctor, CAUSED_BY_DISK, i, GRADE_BAD, "journal",
+                        "node %" PRIu32 " takes no changes, since it cannot write its journal: %s", i, journal->text);
         else if (journal->state == MCOMP_JOURNAL_STATE_FIRST)
             find_at(doctor, i, GRADE_HINT, "journal", "a power cut would still cost node %" PRIu32 " its data: %s", i, journal->text);
         else if (journal->state == MCOMP_JOURNAL_STATE_WHOLE && journal->text[0])
-            find_at(doctor, i, GRADE_BAD, "journal",
-                    "clients wait for the journal of node %" PRIu32 ", since %s: set journal_directory to a faster disk, or one "
+            find_effect(doctor, CAUSED_BY(CAUSE_DISK_SLOW), i, GRADE_BAD, "journal",
+                    "clients wait for the journal of node %" PRIu32 ", since %s" REMEDY ": set journal_directory to a faster disk, or one "
                  "with less other work", i, journal->text);
     }
     if (lax)
@@ -622,12 +618,13 @@ static void check_journals(struct doctor *doctor, const struct patient *patients
 static void check_standby_access(struct doctor *doctor)
 {
     char name[PROCESS_NAME_BYTES];
-    for (uint32_t i = 0; i < 2 * doctor->survey.nodes; i++) {
-        const struct mcomp_error *error = &doctor->survey.state[i / 2][i % 2].error;
+    for (uint32_t i = 0; i < 2 * doctor->view->survey.nodes; i++) {
+        const struct mcomp_error *error = &doctor->view->survey.state[i / 2][i % 2].error;
         const struct patient *primary = &doctor->patients[i / 2];
         bool is_unreachable = error->status == MCOMP_UNAVAILABLE || error->status == MCOMP_DEADLINE_EXCEEDED;
         if (error->status != MCOMP_OK && primary->status == MCOMP_OK && (!is_unreachable || primary->copy.copies == 2))
-            find_at(doctor, i / 2, GRADE_BAD, "standby", "after a takeover, this client could not use %s: %s; check that process, %s",
+            find_effect(doctor, CAUSED_BY_OUTAGE, i / 2, GRADE_BAD, "standby",
+                        "after a takeover, this client could not use %s" REMEDY ": %s; check that process, %s",
                     process_format_name(i / 2, i % 2, false, name), error->text, is_unreachable ? "and the firewall" : "its certificates and its mcomp.cfg");
     }
 }
@@ -640,15 +637,19 @@ static void check_standby(struct doctor *doctor, const struct patient *patient)
         find_at(doctor, node, GRADE_HINT, "standby", "the machine of %s is not checked: %s", patient->name,
                 patient->status == MCOMP_UNIMPLEMENTED ? "it runs, but is starting, waits for the council, or needs an upgrade to version 0.5"
                                                        : patient->error.text);
-    if (doctor->survey.state[node][patient->copy.second].is_state_unsafe)
-        find_at(doctor, node, GRADE_BAD, "memory", "%s would not notice a loss of its memory after a reboot: make its state directory writable, and "
+    if (doctor->view->survey.state[node][patient->copy.second].is_state_unsafe)
+        find_effect(doctor, CAUSED_BY(CAUSE_DISK_FULL), node, GRADE_BAD, "memory",
+                    "%s would not notice a loss of its memory after a reboot" REMEDY ": make its state directory writable, and "
                 "restart it", patient->name);
     disks_check_journal(&doctor->findings, node, patient->copy.second ? ", second process" : ", home process", &patient->journal, patient->journal_warning);
     if (patient->journal.state == MCOMP_JOURNAL_STATE_FAILS)
-        find_at(doctor, node, GRADE_BAD, "standby", "%s cannot write its journal: %s; repair or replace that disk", patient->name, patient->journal.text);
+        find_effect(doctor, CAUSED_BY_DISK, node, GRADE_BAD, "standby",
+                    "%s cannot write its journal: %s" REMEDY "; repair or replace that disk", patient->name, patient->journal.text);
+    char start[64];
+    snprintf(start, sizeof start, "start 'mcomp-snapd --node %" PRIu32 "%s' there", node, patient->copy.second ? " --second" : "");
     if (patient->snapshot_problem[0])
-        find_at(doctor, node, GRADE_BAD, "snapshots", "%s: start 'mcomp-snapd --node %" PRIu32 "%s' there, or every snapshot fails after a takeover",
-                patient->snapshot_problem, node, patient->copy.second ? " --second" : "");
+        find_at(doctor, node, GRADE_BAD, "snapshots", "%s: %s; without it, every snapshot fails after a takeover", patient->snapshot_problem,
+                advise(doctor, REMEDY_READ_LOG, patient, start));
 }
 
 /** Whoever reads a key can pass for its owner. Returns whether everybody can. */
@@ -682,7 +683,7 @@ static bool check_own(struct doctor *doctor)
 
 static void check_security(struct doctor *doctor, const struct patient *patients, uint32_t count)
 {
-    uint32_t secure = 0, found = process_survey_check_certificates(&doctor->survey, &doctor->findings);
+    uint32_t secure = 0, found = process_survey_check_certificates(&doctor->view->survey, &doctor->findings);
     for (uint32_t i = 0; i < count; i++) {
         const struct mcomp_security *security = &patients[i].security;
         secure += security->secure != 0;
@@ -727,7 +728,8 @@ static void report_broken_links(struct doctor *doctor, struct broken_links *link
             to.has[other] = memcmp(&links[other].from, &links[i].from, sizeof to) == 0;
             links[other].problem = to.has[other] ? NULL : links[other].problem;
         }
-        find(doctor, GRADE_BAD, "network", "%s cannot reach %s: %s; transactions between them can hang", node_set_format(&links[i].from, sources),
+        find_effect(doctor, strstr(problem, "expired") ? CAUSED_BY(CAUSE_CERTIFICATE_EXPIRED) : 0, MCOMP_NO_NODE, GRADE_BAD, "network",
+                    "%s cannot reach %s" REMEDY ": %s; transactions between them can hang", node_set_format(&links[i].from, sources),
              node_set_format(&to, targets), problem);
     }
 }
@@ -770,7 +772,8 @@ static void check_last_snapshot(struct doctor *doctor, const Mcomp__Snapshot__V1
     char age[UNITS_TEXT_BYTES];
     uint64_t now_ns = clock_utc_ns();
     if (status->last_error[0]) {
-        find(doctor, GRADE_BAD, "snapshots", "the last one failed: %s", status->last_error);
+        find_effect(doctor, health_is_disk_full(status->last_error) ? CAUSED_BY(CAUSE_DISK_FULL) : CAUSED_BY_OUTAGE, MCOMP_NO_NODE, GRADE_BAD, "snapshots",
+                    "the last one failed: %s", status->last_error);
         return;
     }
     if (status->damaged_file[0] || status->is_newest_damaged) /* reported with its node */
@@ -807,7 +810,9 @@ static void check_snapshots(struct doctor *doctor, const struct patient *patient
         }
         bool has_only_standbys = is_down(&patients[i]) && strstr(patients[i].snapshot_problem, "does not serve node");
         if (patients[i].snapshot_problem[0] && !has_only_standbys)
-            find_at(doctor, i, GRADE_BAD, "snapshots", "%s: start mcomp-snapd there; without it, every snapshot fails", patients[i].snapshot_problem);
+            find_effect(doctor, CAUSED_BY_MACHINE, i, GRADE_BAD, "snapshots",
+                        "%s" REMEDY ": %s; without it, every snapshot fails", patients[i].snapshot_problem,
+                        advise(doctor, REMEDY_READ_LOG, &patients[i], "start mcomp-snapd there"));
         const Mcomp__Snapshot__V1__RoundStatus *status = patients[i].round ? patients[i].round->round_status : NULL;
         if (status && status->node == i)
             snapshot_check_files(&doctor->findings, status, patients[i].has_recovery && has_returned(&patients[i].recovery));
@@ -828,7 +833,8 @@ static void check_snapshots(struct doctor *doctor, const struct patient *patient
     check_last_snapshot(doctor, leader, newest);
     snapshot_check_schedule(&doctor->findings, leader);
     if (leader->files_without_copy && leader->copy_problem[0])
-        find(doctor, GRADE_HINT, "snapshots", "%" PRIu32 " are on too few nodes: %s", leader->files_without_copy, leader->copy_problem);
+        find_effect(doctor, CAUSED_BY_OUTAGE, MCOMP_NO_NODE, GRADE_HINT, "snapshots",
+                    "%" PRIu32 " are on too few nodes: %s", leader->files_without_copy, leader->copy_problem);
 }
 
 /* ---- names, dictionaries and queues ---- */
@@ -858,7 +864,11 @@ static void take_structure(void *arg, enum structure_grade grade, const char *ch
     static const enum grade grades[] = {[STRUCTURE_GRADE_OK] = GRADE_OK, [STRUCTURE_GRADE_HINT] = GRADE_HINT, [STRUCTURE_GRADE_BAD] = GRADE_BAD};
     struct doctor *doctor = arg;
     doctor->has_structures = true;
-    find(doctor, grades[grade], check, "%s", text);
+    const char *remedy = strrchr(text, ':');
+    if (remedy && (strstr(remedy, "drop regions") || strstr(remedy, "drop a region"))) /* it lacks memory */
+        find_effect(doctor, CAUSED_BY_MEMORY, MCOMP_NO_NODE, grades[grade], check, "%.*s" REMEDY "%s", (int)(remedy - text), text, remedy);
+    else
+        find(doctor, grades[grade], check, "%s", text);
 }
 
 /** Only if all nodes serve their bytes: each question to another one would take until its time-out. */
@@ -868,7 +878,8 @@ static void check_structures(struct doctor *doctor, const struct patient *patien
     for (uint32_t i = 0; i < count; i++)
         serving += is_serving(&patients[i]);
     if (serving > 0 && serving < count)
-        find(doctor, GRADE_HINT, "skipped", "capacity, dictionaries, queues and logs are not checked until all nodes serve their data");
+        find_effect(doctor, CAUSED_BY_OUTAGE, MCOMP_NO_NODE, GRADE_HINT, "skipped",
+                    "capacity, dictionaries, queues and logs are not checked until all nodes serve their data");
     if (serving < count)
         return;
     const char *refusals[GRID_NODES_MAX] = {NULL};
@@ -899,7 +910,7 @@ static enum cli_exit examine(struct doctor *doctor)
     check_memory(doctor, patients, count);
     check_restore(doctor, patients, count);
     check_copies(doctor, patients, count);
-    process_survey_check_council(&doctor->survey, &doctor->findings);
+    process_survey_check_council(&doctor->view->survey, &doctor->findings);
     check_journals(doctor, patients, count);
     check_standby_access(doctor);
     for (uint32_t i = count; i < total; i++)
@@ -929,8 +940,9 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     doctor.patients = calloc((size_t)3 * GRID_NODES_MAX, sizeof *doctor.patients);
     doctor.growth = calloc(GRID_NODES_MAX, sizeof *doctor.growth);
     doctor.disks = calloc(GRID_NODES_MAX, sizeof *doctor.disks);
-    enum cli_exit code = doctor.patients && doctor.growth && doctor.disks ? examine(&doctor) : cli_quit(cli, CLI_FAILED, "out of memory");
-    process_survey_free(&doctor.survey);
+    doctor.view = grid_view_open(cli, grid, &config);
+    enum cli_exit code = doctor.view && doctor.patients && doctor.growth && doctor.disks ? examine(&doctor) : cli_quit(cli, CLI_FAILED, "out of memory");
+    grid_view_close(doctor.view);
     free(doctor.patients);
     free(doctor.disks);
     free(doctor.growth);
@@ -949,6 +961,8 @@ const struct command command_doctor = {
                    "clients, quotas, the region directory, free memory, and whether dictionaries,\n"
                    "queues and logs are damaged, cannot grow, or have failed jobs.\n"
                    "With two copies, also check the council, and both processes of each node.\n"
+                   "Problems come first. A cause, such as a dead machine or a full disk, has one\n"
+                   "remedy, and its effects are listed under it.\n"
                    "Exits 1 if a check finds a problem; hints alone do not count.",
     .examples = "  mcomp doctor\n"
                 "  mcomp --json doctor | jq '.[] | select(.state != \"ok\")'",

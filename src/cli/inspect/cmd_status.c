@@ -16,6 +16,8 @@
 #include "cli/inspect/growth.h"
 #include "cli/inspect/journal_state.h"
 #include "cli/inspect/node_stats.h"
+#include "cli/machine/health.h"
+#include "cli/machine/view.h"
 #include "cli/output/output.h"
 #include "cli/snapshot/snapshot.h"
 #include "client/conn/discover_snapd.h"
@@ -85,7 +87,7 @@ struct report {
     bool is_whole_grid;
     struct pending_node *pending;   /* owned; the added nodes that have not joined */
     uint32_t pending_count;
-    struct process_survey survey;   /* zero with --node */
+    struct grid_view *view;         /* owned; NULL with --node */
 };
 
 static void query_joined_node(void *arg, uint32_t node)
@@ -323,6 +325,8 @@ static bool print_table(const struct cli *cli, struct mcomp *grid, const struct 
         print_seconds(asked, count);
     }
     print_people(cli, asked, count);
+    if (report->view)
+        puts(OUTPUT_ESCAPED(report->view->sentence));
     return true;
 }
 
@@ -441,7 +445,8 @@ static bool print_json(const struct cli *cli, struct mcomp *grid, const struct r
         journal_state_add_json(object, &asked[i].journal);
         journal_state_add_disks_json(object, &asked[i].disks);
         growth_add_json(object, &asked[i].growth);
-        process_survey_add_json(&report->survey, asked[i].node, object);
+        if (report->view)
+            process_survey_add_json(&report->view->survey, asked[i].node, object);
         if (asked[i].has_recovery)
             add_recovery(object, &asked[i].recovery);
         if (asked[i].security)
@@ -512,13 +517,17 @@ static enum cli_exit judge(const struct cli *cli, const struct asked *asked, uin
 static void survey_processes(const struct cli *cli, struct report *report)
 {
     struct findings findings = {.config = report->prototype.config};
-    struct node_set served = {0};
+    const struct mcomp_error *outages[GRID_NODES_MAX] = {NULL};
     for (uint32_t i = 0; i < report->count; i++)
-        served.has[i] = report->asked[i].outcome == MCOMP_OK;
-    if (!process_survey_run(&report->survey, cli, report->prototype.grid, findings.config, report->count, &served))
-        cli_message(cli, "out of memory: the council and the certificates are not checked");
-    process_survey_check_council(&report->survey, &findings);
-    (void)process_survey_check_certificates(&report->survey, &findings);
+        outages[i] = report->asked[i].outcome == MCOMP_OK ? NULL : &report->asked[i].error;
+    report->view = grid_view_open(cli, report->prototype.grid, findings.config);
+    if (!report->view) {
+        cli_message(cli, "out of memory: the machines, the council and the certificates are not checked");
+        return;
+    }
+    grid_view_refresh_nodes(report->view, report->count, outages, cli_timeout_ms(cli));
+    process_survey_check_council(&report->view->survey, &findings);
+    (void)process_survey_check_certificates(&report->view->survey, &findings);
     findings_warn(&findings, cli);
 }
 
@@ -546,7 +555,7 @@ static enum cli_exit show_status(const struct cli *cli, struct mcomp *grid, cons
     }
     free(report.asked);
     free(report.pending);
-    process_survey_free(&report.survey);
+    grid_view_close(report.view);
     return code == CLI_DONE && !printed ? CLI_FAILED : code;
 }
 
@@ -557,7 +566,7 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     uint32_t node = MCOMP_NO_NODE;
     if (snapshot_configure(cli, &config) != MCOMP_OK)
         return CLI_FAILED;
-    if (cli->connect && cli->json)
+    if (cli->connect && (cli->json || !settings->node))
         (void)!discover_snapd_addresses(grid, &config, NULL);
     /* "self" stands for all nodes of a local grid, so that the health check of the container image also works for `mcomp dev`. */
     bool is_single = settings->node && !(cli->is_default_grid && strcmp(settings->node, "self") == 0);
@@ -581,6 +590,7 @@ const struct command command_status = {
                    "interrupted); lost (its memory is gone: see 'mcomp recover'); unreachable;\n"
                    "mismatch (its configuration differs from this one); joining; failed.\n"
                    "Lines below the table show migrations, and why an added node has not joined.\n"
+                   "The last says whether the grid is healthy, and whether it can lose a machine.\n"
                    "With --json, also show what each node's snapshot process reports. With --node,\n"
                    "report on that node alone, for use as a health check.\n"
                    "Exits 4 if a node is unreachable, 1 if one is not up for another reason; the\n"

@@ -18,7 +18,9 @@ struct finding {
     uint32_t node;
     enum grade grade;
     const char *check;
-    bool is_merged; /* Merged into an earlier finding. */
+    const struct cause *cause; /* NULL unless it is a consequence. */
+    int summary_bytes;         /* The length of `text` without the remedy. */
+    bool is_merged;            /* Merged into an earlier finding. */
     char text[FINDING_BYTES];
     char pattern[FINDING_BYTES]; /* `text` without numbers and host names, for comparison. */
 };
@@ -90,7 +92,10 @@ void findings_add(struct findings *findings, uint32_t node, enum grade grade, co
     }
     struct finding *finding = &findings->items[findings->count++];
     *finding = (struct finding){.node = node, .grade = grade, .check = check};
-    (void)snprintf(finding->text, sizeof finding->text, "%s", text);
+    finding->summary_bytes = (int)strcspn(text, REMEDY);
+    const char *marker = text + finding->summary_bytes;
+    (void)snprintf(finding->text, sizeof finding->text, "%.*s%s", finding->summary_bytes, text,
+                   *marker ? marker + 1 : "");
     if (node != MCOMP_NO_NODE)
         set_pattern(finding, &findings->config->node[node]);
 }
@@ -106,10 +111,29 @@ void findings_addf(struct findings *findings, uint32_t node, enum grade grade, c
     findings_add(findings, node, grade, check, text);
 }
 
+void findings_add_effect(struct findings *findings, unsigned kinds, uint32_t node, enum grade grade, const char *check,
+                         const char *format, ...)
+{
+    const struct cause *cause = findings->causes ? causes_find(findings->causes, kinds, node) : NULL;
+    char text[FINDING_BYTES];
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    findings_add(findings, node, grade, check, text);
+    if (!cause || !cause->check || findings->out_of_memory)
+        return;
+    struct finding *finding = &findings->items[findings->count - 1];
+    const char *remedy = strstr(finding->text, ": make a new one"); /* in the error of a TLS handshake */
+    finding->cause = cause;
+    if (remedy && remedy - finding->text < finding->summary_bytes)
+        finding->summary_bytes = (int)(remedy - finding->text);
+}
+
 static bool are_similar(const struct finding *a, const struct finding *b)
 {
     return a->node != MCOMP_NO_NODE && b->node != MCOMP_NO_NODE && a->node != b->node && a->grade == b->grade &&
-           strcmp(a->check, b->check) == 0 && strcmp(a->pattern, b->pattern) == 0;
+           a->cause == b->cause && strcmp(a->check, b->check) == 0 && strcmp(a->pattern, b->pattern) == 0;
 }
 
 /** Merges the later findings that are similar to `first` into it, and collects their nodes. Returns false, and merges
@@ -130,13 +154,15 @@ static bool merge_similar(const struct findings *findings, struct finding *first
 }
 
 /** Merges similar findings into this one, and formats the result. */
-static void format_merged(const struct findings *findings, struct finding *finding, char text[MERGED_BYTES])
+static const char *format_merged(const struct findings *findings, struct finding *finding, bool with_remedy,
+                                 char text[MERGED_BYTES])
 {
     struct node_set others = {0};
     char nodes[NODE_SET_TEXT_BYTES];
     bool merged = merge_similar(findings, finding, &others);
-    (void)snprintf(text, MERGED_BYTES, "%s%s%s", finding->text, merged ? "; likewise for " : "",
-                   merged ? node_set_format(&others, nodes) : "");
+    (void)snprintf(text, MERGED_BYTES, "%.*s%s%s", with_remedy ? (int)FINDING_BYTES : finding->summary_bytes,
+                   finding->text, merged ? "; likewise for " : "", merged ? node_set_format(&others, nodes) : "");
+    return text;
 }
 
 void findings_warn(struct findings *findings, const struct cli *cli)
@@ -145,41 +171,107 @@ void findings_warn(struct findings *findings, const struct cli *cli)
     for (size_t i = 0; i < findings->count; i++) {
         if (findings->items[i].is_merged || findings->items[i].grade == GRADE_OK)
             continue;
-        format_merged(findings, &findings->items[i], text);
+        format_merged(findings, &findings->items[i], true, text);
         cli_message(cli, "%s", text);
     }
     free(findings->items);
 }
 
-/** Appends the finding to `list`, or prints it if `list` is NULL. */
-static void print_finding(const struct cli *cli, const struct finding *finding, const char *text, json_t *list)
+/* ---- printing ---- */
+
+/** Returns the worst grade among a cause's consequences, so that causes never change the exit code. Returns GRADE_OK
+ *  for a cause that is not to be printed: memory that is all allocated is no problem unless something needs more. */
+static enum grade grade_cause(const struct findings *findings, const struct cause *cause)
 {
-    static const char *const names[] = {"ok", "hint", "BAD"}, *const colours[] = {COLOUR_GREEN, COLOUR_YELLOW,
-                                                                                  COLOUR_RED};
-    enum grade grade = finding->grade;
-    if (list)
-        json_array_append_new(list, json_pack("{s:s, s:s, s:o}", "state", grade == GRADE_BAD ? "bad" : names[grade],
-                                              "check", finding->check, "text", output_json_text(text)));
-    else
-        printf("%s%-4s%s  %-13s  %s\n", cli->out_colour ? colours[grade] : "", names[grade],
-               cli->out_colour ? COLOUR_OFF : "", finding->check, OUTPUT_ESCAPED(text));
+    enum grade grade = cause->check && cause->kind != CAUSE_MEMORY_LOW ? GRADE_HINT : GRADE_OK;
+    for (size_t i = 0; i < findings->count; i++)
+        if (findings->items[i].cause == cause && findings->items[i].grade > grade)
+            grade = findings->items[i].grade;
+    return grade;
+}
+
+static void print_line(const struct cli *cli, enum grade grade, const char *check, const char *text)
+{
+    static const char *const names[] = {"ok", "hint", "BAD"};
+    static const char *const colours[] = {COLOUR_GREEN, COLOUR_YELLOW, COLOUR_RED};
+    printf("%s%-4s%s  %-13s  %s\n", cli->out_colour ? colours[grade] : "", names[grade],
+           cli->out_colour ? COLOUR_OFF : "", check, OUTPUT_ESCAPED(text));
+}
+
+/** Prints the causes of one grade, each with its remedy and consequences, and then the other findings of that grade. */
+static void print_grade(const struct findings *findings, const struct cli *cli, enum grade grade)
+{
+    char text[MERGED_BYTES];
+    for (uint32_t at = 0; grade != GRADE_OK && findings->causes && at < findings->causes->count; at++) {
+        const struct cause *cause = &findings->causes->item[at];
+        if (grade_cause(findings, cause) != grade)
+            continue;
+        print_line(cli, grade, cause->check, cause->text);
+        printf("        remedy:      %s\n", OUTPUT_ESCAPED(cause->remedy));
+        for (size_t i = 0; i < findings->count; i++)
+            if (findings->items[i].cause == cause && !findings->items[i].is_merged)
+                printf("        effect:      %s\n",
+                       OUTPUT_ESCAPED(format_merged(findings, &findings->items[i], false, text)));
+    }
+    for (size_t i = 0; i < findings->count; i++) {
+        struct finding *finding = &findings->items[i];
+        if (finding->grade == grade && !finding->cause && !finding->is_merged)
+            print_line(cli, grade, finding->check, format_merged(findings, finding, true, text));
+    }
+}
+
+static json_t *finding_json(enum grade grade, const char *check, const char *text)
+{
+    static const char *const names[] = {"ok", "hint", "bad"};
+    return json_pack("{s:s, s:s, s:o}", "state", names[grade], "check", check, "text", output_json_text(text));
+}
+
+static json_t *cause_id_json(const struct cause *cause)
+{
+    char id[ERR_TEXT_BYTES];
+    (void)snprintf(id, sizeof id, "%s%s%s", cause->name, cause->host ? ":" : "", cause->host ? cause->host : "");
+    return output_json_text(id);
+}
+
+/** Lists the causes, and then all other findings in the order in which they were added. */
+static json_t *findings_json(const struct findings *findings)
+{
+    json_t *list = json_array();
+    char text[MERGED_BYTES];
+    for (uint32_t at = 0; findings->causes && at < findings->causes->count; at++) {
+        const struct cause *cause = &findings->causes->item[at];
+        enum grade grade = grade_cause(findings, cause);
+        if (grade == GRADE_OK)
+            continue;
+        json_t *object = finding_json(grade, cause->check, cause->text);
+        json_object_set_new(object, "id", cause_id_json(cause));
+        json_object_set_new(object, "remedy", output_json_text(cause->remedy));
+        json_array_append_new(list, object);
+    }
+    for (size_t i = 0; i < findings->count; i++) {
+        struct finding *finding = &findings->items[i];
+        if (finding->is_merged)
+            continue;
+        json_t *object = finding_json(finding->grade, finding->check, format_merged(findings, finding, true, text));
+        if (finding->cause) {
+            json_object_set_new(object, "cause", cause_id_json(finding->cause));
+            json_object_set_new(object, "summary", output_json_text(format_merged(findings, finding, false, text)));
+        }
+        json_array_append_new(list, object);
+    }
+    return list;
 }
 
 enum cli_exit findings_print(struct findings *findings, const struct cli *cli)
 {
-    json_t *list = cli->json ? json_array() : NULL;
     enum cli_exit code = CLI_DONE;
-    for (size_t i = 0; i < findings->count; i++) {
-        struct finding *finding = &findings->items[i];
-        char text[MERGED_BYTES];
-        if (finding->is_merged)
-            continue;
-        format_merged(findings, finding, text);
-        print_finding(cli, finding, text, list);
-        code = finding->grade == GRADE_BAD ? CLI_FAILED : code;
-    }
+    for (size_t i = 0; i < findings->count; i++)
+        code = findings->items[i].grade == GRADE_BAD ? CLI_FAILED : code;
+    for (int grade = GRADE_BAD; !cli->json && grade >= GRADE_OK; grade--)
+        print_grade(findings, cli, (enum grade)grade);
+    bool is_printed = !cli->json || output_json(findings_json(findings));
     free(findings->items);
-    if (cli->json && !output_json(list))
+    if (!is_printed)
         return cli_json_done(cli, false);
     return findings->out_of_memory ? cli_quit(cli, CLI_FAILED, "out of memory: some findings are missing") : code;
 }

@@ -43,8 +43,11 @@ static void check_migrations(struct findings *findings, const struct node_growth
             findings_add(findings, MCOMP_NO_NODE, GRADE_OK, "migration", text);
         if (!nodes[i].problem[0])
             continue;
-        snprintf(text, sizeof text, "node %" PRIu32 ", at its last attempt: %s", i, nodes[i].problem);
-        findings_add(findings, i, GRADE_HINT, "migration", text);
+        const char *problem = nodes[i].problem, *full = strstr(problem, GRID_FULL_TEXT);
+        const char *remedy = full ? strchrnul(full, ':') : strchr(problem, 0);
+        findings_add_effect(findings, full ? CAUSED_BY_MEMORY : 0, i, GRADE_HINT, "migration",
+                            "node %" PRIu32 ", at its last attempt: %.*s" REMEDY "%s", i, (int)(remedy - problem),
+                            problem, remedy);
     }
 }
 

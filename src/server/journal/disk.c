@@ -115,6 +115,13 @@ enum mcomp_status writer_sync(struct journal_writer *writer, struct err *err)
     atomic_fetch_add_explicit(&writer->syncs, 1, memory_order_relaxed);
     atomic_fetch_add_explicit(&writer->sync_ns, took_ns, memory_order_relaxed);
     atomic_fetch_add_explicit(&writer->slow_syncs, took_ns > JOURNAL_SLOW_NS, memory_order_relaxed);
+    if (took_ns > JOURNAL_SLOW_NS) {
+        atomic_store(&writer->slow_sync_ns, took_ns);
+        atomic_store(&writer->slow_at_ns, begin_ns + took_ns);
+    }
+    atomic_store_explicit(&writer->slow_history,
+                          (uint8_t)(atomic_load(&writer->slow_history) << 1 | (took_ns > JOURNAL_SLOW_NS)),
+                          memory_order_relaxed);
     /* the ring may have dropped the records while they were being written */
     if (code == MCOMP_OK && atomic_load(&writer->given_up))
         return err_set(err, MCOMP_UNAVAILABLE, "the disk of the journal has answered too late");

@@ -335,6 +335,9 @@ static void *writer_main(void *arg)
 
 /* ---- status ---- */
 
+#define SLOW_SYNCS_MIN 5                     /* of the last 8, for the disk to count as slow */
+#define SLOW_EXPIRY_NS UINT64_C(60000000000) /* after this, an idle disk no longer does */
+
 void journal_writer_get_status(struct journal_writer *writer, struct journal_writer_status *status)
 {
     pthread_mutex_lock(&writer->lock);
@@ -358,6 +361,9 @@ void journal_writer_get_status(struct journal_writer *writer, struct journal_wri
     status->syncs = atomic_load(&writer->syncs);
     status->sync_ns = atomic_load(&writer->sync_ns);
     status->slow_syncs = atomic_load(&writer->slow_syncs);
+    bool is_slow = __builtin_popcount(atomic_load(&writer->slow_history)) >= SLOW_SYNCS_MIN &&
+                   clock_mono_ns() < atomic_load(&writer->slow_at_ns) + SLOW_EXPIRY_NS;
+    status->slow_sync_ns = is_slow ? atomic_load(&writer->slow_sync_ns) : 0;
 }
 
 /* ---- starting and stopping ---- */

@@ -83,8 +83,10 @@ struct journal_writer {
     _Atomic uint64_t last_change_ns;   /* copy of journal_last_change_utc() */
     _Atomic uint64_t io_started_ns;    /* start of the write or sync in progress, or 0 */
     _Atomic uint64_t syncs, sync_ns, slow_syncs, used, ring_bytes;
-    pthread_mutex_t lock;   /* guards the fields below */
-    pthread_cond_t work;    /* signalled when there are records to write */
+    _Atomic uint8_t slow_history;              /* a bit for each of the last 8 syncs, set if it was slow */
+    _Atomic uint64_t slow_sync_ns, slow_at_ns; /* duration and monotonic end time of the last slow sync */
+    pthread_mutex_t lock;                      /* guards the fields below */
+    pthread_cond_t work;                       /* signalled when there are records to write */
     pthread_cond_t changed; /* signalled when the journal becomes complete or fails, or the thread exits */
     struct err problem;     /* the current failure, or MCOMP_OK */
     bool exited;

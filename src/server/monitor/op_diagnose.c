@@ -10,7 +10,10 @@
 
 #include "base/clock.h"
 #include "base/text.h"
+#include "config/addresses.h"
+#include "core/regions/place.h"
 #include "net/link/dialler.h"
+#include "server/names/local_directory.h"
 #include "server/request/execute.h"
 #include "server/txn/txn_peers.h"
 #include "storage/segment/prefault.h"
@@ -38,8 +41,10 @@ struct probe {
     uint32_t pending;          /* number of peers without a result yet */
 };
 
-uint64_t diagnose_reply_size(const struct wire_request *request UNUSED)
+uint64_t diagnose_reply_size(const struct wire_request *request)
 {
+    if (request->full->diagnose->layout)
+        return REPLY_SMALL_BYTES + (uint64_t)GRID_NODES_MAX * (2 * CONFIG_HOST_BYTES + 32u);
     return REPLY_SMALL_BYTES + (uint64_t)GRID_NODES_MAX * (PEER_TEXT_BYTES + 32u);
 }
 
@@ -221,10 +226,48 @@ void diagnose_fill_local(const struct config *config, Mcomp__V1__DiagnoseResult 
     result->time_ns = clock_utc_ns();
 }
 
+/** Computes the memory outside regions for each node. Returns the number of nodes, or 0 if this one cannot know. */
+static uint32_t measure_free_memory(const struct node *node, uint64_t free_bytes[GRID_NODES_MAX])
+{
+    const uint32_t nodes = config_node_count(node->config);
+    struct region_directory directory;
+    struct err ignored;
+    if (!node_holds_directory(node) || segment_lost_s(node->segment))
+        return 0;
+    enum mcomp_status status = local_directory_read(&directory, node, &ignored);
+    if (status != MCOMP_OK && status != MCOMP_NOT_FOUND)
+        return 0;
+    directory.added_nodes = nodes - node->config->nodes;
+    for (uint32_t i = 0; i < nodes; i++)
+        free_bytes[i] = status == MCOMP_OK ? region_free_bytes(&directory, i) : node->size;
+    if (status == MCOMP_OK)
+        region_directory_free(&directory);
+    return nodes;
+}
+
+static enum execute_result reply_layout(const struct node *node, const struct wire_request *request,
+                                        struct reply *reply)
+{
+    Mcomp__V1__DiagnoseResult result = MCOMP__V1__DIAGNOSE_RESULT__INIT;
+    char *hosts[2 * GRID_NODES_MAX];
+    uint64_t free_bytes[GRID_NODES_MAX];
+    for (uint32_t i = 0; i < config_listed_nodes(node->config); i++) {
+        const struct config_node *addresses = config_addresses(node->config, i);
+        hosts[result.n_hosts++] = (char *)addresses->address.host;
+        hosts[result.n_hosts++] = (char *)addresses->second_address.host;
+    }
+    result.hosts = hosts;
+    result.free_bytes = free_bytes;
+    result.n_free_bytes = measure_free_memory(node, free_bytes);
+    return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_DIAGNOSE, &result);
+}
+
 enum execute_result run_diagnose(const struct executor *executor, const struct wire_request *request,
                                  struct reply *reply)
 {
     const struct node *node = executor->node;
+    if (request->full->diagnose->layout)
+        return reply_layout(node, request, reply);
     uint32_t nodes = config_node_count(node->config);
     struct peer_result *probed = arena_alloc(executor->arena, nodes * sizeof *probed);
     Mcomp__V1__PeerState *peers[GRID_NODES_MAX];

@@ -22,6 +22,7 @@
 #include "server/join/responder.h"
 #include "server/journal/follower.h"
 #include "server/migration/shared.h"
+#include "server/monitor/machine_status.h"
 #include "server/monitor/op_diagnose.h"
 #include "server/monitor/process_status.h"
 #include "server/recovery/lost_memory.h"
@@ -293,9 +294,12 @@ static void fill_copies(const struct backup *backup, Mcomp__V1__StatusResult *st
         status->copy_role = MCOMP__V1__COPY_ROLE__COPY_ROLE_FILLING;
 }
 
-/** Builds a status reply. It has no activity counters, so any user may see it. */
-static struct outgoing *build_status(const struct backup *backup, const Mcomp__V1__Request *request, bool is_outside)
+/** Builds a status reply. It has no activity counters, so any user may see all but the machine's details. */
+static struct outgoing *build_status(const struct backup_conn *conn, const Mcomp__V1__Request *request, bool is_outside)
 {
+    const struct backup *backup = conn->backup;
+    const struct identity *identity = channel_peer(&conn->stream.channel);
+    struct err denial;
     char text[REPLY_TEXT_BYTES], join_text[JOIN_TEXT_BYTES];
     Mcomp__V1__OperationCount none = MCOMP__V1__OPERATION_COUNT__INIT;
     Mcomp__V1__StatusResult status = MCOMP__V1__STATUS_RESULT__INIT;
@@ -316,6 +320,10 @@ static struct outgoing *build_status(const struct backup *backup, const Mcomp__V
     status.migration = migration_get_status(NULL, backup->config, &migration);
     fill_copies(backup, &status, text);
     server_fill_journal(backup->config, &backup->journal.node, &status);
+    if (!identity || rights_admit_monitor(NULL, identity, &denial))
+        machine_status_fill(&status);
+    else
+        status.slow_sync_ns = 0;
     membership_fill_status(&status, join_text);
     struct advertised_location location;
     advertise_location(backup->config, request->status, is_outside, &location, &status);
@@ -438,7 +446,7 @@ static struct outgoing *handle_client(struct backup_conn *conn, const uint8_t *b
     else if (request->op_case == MCOMP__V1__REQUEST__OP_DIAGNOSE)
         out = build_diagnosis(conn, request->id);
     else if (request->op_case == MCOMP__V1__REQUEST__OP_STATUS)
-        out = build_status(backup, request, outside_port_has_accepted(conn->stream.channel.fd));
+        out = build_status(conn, request, outside_port_has_accepted(conn->stream.channel.fd));
     else
         out = build_redirect(backup, request->id, outside_port_has_accepted(conn->stream.channel.fd));
     mcomp__v1__request__free_unpacked(request, NULL);

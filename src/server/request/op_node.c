@@ -92,7 +92,7 @@ uint64_t status_reply_size(const struct wire_request *request)
                                                       : 0u) *
                          GRID_NODES_MAX * STATUS_ADDRESS_BYTES;
     addresses += query->locate_plus_one ? (CONFIG_PROCESSES + 1u) * STATUS_ADDRESS_BYTES : 0;
-    uint64_t texts = JOIN_TEXT_BYTES + 2 * ERR_TEXT_BYTES + sizeof(struct migration_status);
+    uint64_t texts = JOIN_TEXT_BYTES + 3 * ERR_TEXT_BYTES + sizeof(struct migration_status);
     return small_reply_size(request) + texts + (tls_context_get_default() ? STATUS_USERS_MAX * STATUS_USER_BYTES : 0) +
            addresses;
 }

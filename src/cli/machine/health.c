@@ -1,0 +1,403 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/machine/health.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdarg.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/units.h"
+
+#define DISK_RESERVE_BYTES (UINT64_C(256) << 20) /* A disk is full if less than this, and less than 1 %, is free. */
+#define MEMORY_FREE_PERCENT 20u                  /* As in the alert McompGridNearlyFull. */
+#define NS_PER_S UINT64_C(1000000000)
+#define SEE_DOCTOR "run 'mcomp doctor'"
+
+static const struct {
+    const char *name, *check, *problem;
+    enum health health;
+} kinds[CAUSE_KINDS] = {
+    [CAUSE_CERTIFICATE_EXPIRED] = {"certificate_expired", "certificate", "certificate expired", HEALTH_DEGRADED},
+    [CAUSE_GRID_DOWN] = {"grid_down", "servers", NULL, HEALTH_DOWN},
+    [CAUSE_MACHINE_DOWN] = {"machine_down", "machine", "not responding", HEALTH_DEGRADED},
+    [CAUSE_DISK_FULL] = {"disk_full", "disk", "disk full", HEALTH_DEGRADED},
+    [CAUSE_DISK_FAILED] = {"disk_failed", "disk", "disk failing", HEALTH_DEGRADED},
+    [CAUSE_PROCESS_DOWN] = {"process_down", "process", "server down", HEALTH_DEGRADED},
+    [CAUSE_NODE_UNAVAILABLE] = {"node_unavailable", NULL, "node unavailable", HEALTH_DOWN},
+    [CAUSE_GRID_FULL] = {"grid_full", "grid", NULL, HEALTH_DEGRADED},
+    [CAUSE_DISK_SLOW] = {"disk_slow", "disk", "disk slow", HEALTH_WARNING},
+    [CAUSE_COUNCIL] = {"council", NULL, NULL, HEALTH_DEGRADED},
+    [CAUSE_ONE_COPY] = {"one_copy", NULL, NULL, HEALTH_DEGRADED},
+    [CAUSE_SNAPSHOTS] = {"snapshots", NULL, NULL, HEALTH_WARNING},
+    [CAUSE_MEMORY_LOW] = {"memory_low", "grid", NULL, HEALTH_WARNING},
+    [CAUSE_CERTIFICATE_EXPIRING] = {"certificate_expiring", NULL, NULL, HEALTH_WARNING},
+};
+
+/* ---- processes, numbered 2 * node + side ---- */
+
+static const struct process_state *get_process(const struct grid_view *view, uint32_t process)
+{
+    return &view->survey.state[process / 2][process % 2];
+}
+
+static uint32_t get_machine(const struct grid_view *view, uint32_t process)
+{
+    return view->machines.of[process / 2][process % 2];
+}
+
+static const struct mcomp_error *get_error(const struct grid_view *view, uint32_t process)
+{
+    return view->config->copies > 1 || process % 2 ? &get_process(view, process)->error
+                                                   : &view->survey.outage[process / 2];
+}
+
+static bool is_silent(const struct grid_view *view, uint32_t process)
+{
+    enum mcomp_status status = get_error(view, process)->status;
+    return status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED;
+}
+
+/** Returns the process that serves the node, or else its home process. */
+static uint32_t find_primary(const struct grid_view *view, uint32_t node)
+{
+    return 2 * node + view->survey.state[node][1].is_serving;
+}
+
+static bool is_available(const struct grid_view *view, uint32_t node)
+{
+    const struct process_state *primary = get_process(view, find_primary(view, node));
+    return primary->has_responded && primary->is_serving && primary->restore_state == MCOMP_RESTORE_STATE_NONE;
+}
+
+static bool has_two_copies(const struct grid_view *view, uint32_t node)
+{
+    uint32_t primary = find_primary(view, node);
+    return is_available(view, node) && get_process(view, primary)->has_backup &&
+           get_process(view, primary ^ 1)->has_responded;
+}
+
+static void summarize_machines(struct grid_view *view)
+{
+    memset(view->machine, 0, view->machines.count * sizeof *view->machine);
+    view->is_redacted = false;
+    for (uint32_t i = 0; i < 2 * view->survey.nodes; i++) {
+        const struct process_state *process = get_process(view, i);
+        if (get_machine(view, i) == NO_MACHINE)
+            continue;
+        struct machine_state *machine = &view->machine[get_machine(view, i)];
+        machine->nodes.has[i / 2] = true;
+        machine->processes++;
+        machine->silent += is_silent(view, i);
+        if (!process->has_responded)
+            continue;
+        view->is_redacted |= process->is_redacted;
+        machine->responding++;
+        machine->serves.has[i / 2] |= process->is_serving && is_available(view, i / 2);
+        machine->copies.has[i / 2] |= process->role == MCOMP_COPY_ROLE_BACKUP;
+        if (process->disk_bytes && (!machine->disk || process->disk_free_bytes < machine->disk->disk_free_bytes))
+            machine->disk = process;
+        if (!machine->version || strverscmp(process->version, machine->version) < 0)
+            machine->version = process->version;
+    }
+}
+
+/* ---- causes ---- */
+
+/** Adds a cause that affects the nodes of a machine, or all nodes with NO_MACHINE. Returns NULL if the machine already
+ *  has one of this kind, or if the list is full. */
+static struct cause *PRINTF_LIKE(5, 6) add_cause(struct grid_view *view, enum cause_kind kind, uint32_t machine,
+                                                 const char *remedy, const char *format, ...)
+{
+    struct causes *causes = &view->causes;
+    const char *host = machine == NO_MACHINE ? NULL : view->machines.host[machine];
+    if (host && !view->machine[machine].problem)
+        view->machine[machine].problem = kinds[kind].problem;
+    view->health = kinds[kind].health > view->health ? kinds[kind].health : view->health;
+    uint32_t at = 0;
+    for (; at < causes->count && causes->item[at].kind <= kind; at++)
+        if (causes->item[at].kind == kind && causes->item[at].host == host)
+            return NULL;
+    if (causes->count == CAUSES_MAX)
+        return NULL;
+    struct cause *cause = &causes->item[at];
+    memmove(cause + 1, cause, (causes->count++ - at) * sizeof *cause);
+    *cause = (struct cause){.kind = kind, .name = kinds[kind].name, .check = kinds[kind].check, .host = host};
+    for (uint32_t node = 0; node < view->survey.nodes; node++)
+        cause->nodes.has[node] = !host || view->machine[machine].nodes.has[node];
+    snprintf(cause->remedy, sizeof cause->remedy, "%s", remedy);
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(cause->text, sizeof cause->text, format, args);
+    va_end(args);
+    return cause;
+}
+
+/** Formats a remedy, which lives until the end of the enclosing block. */
+#define REMEDY_AT(view, remedy, machine) \
+    runner_format_remedy((view)->survey.runner, remedy, (view)->machines.host[machine], (char[ERR_TEXT_BYTES]){0})
+
+/** Reports a handshake that failed because the certificate of the CA or of this client has expired. */
+static void check_other_certificate(struct grid_view *view, const char *error)
+{
+    const char *start = strstr(error, "the certificate of ");
+    if (start && strstr(start, " expired at "))
+        add_cause(view, CAUSE_CERTIFICATE_EXPIRED, NO_MACHINE,
+                  strstr(start, "of an authority") ? RENEW_CA_TEXT
+                                                   : "run 'mcomp cert renew', and give this client its new certificate",
+                  "%.*s", (int)strcspn(start, ","), start);
+    else if (strstr(error, "our certificate has expired"))
+        add_cause(view, CAUSE_CERTIFICATE_EXPIRED, NO_MACHINE, "run 'mcomp cert renew', or set the clock that is wrong",
+                  "the servers find that the certificate of this client has expired");
+}
+
+/** An expired certificate shows in the status on an old connection, and in the handshake's error on a new one. */
+static void check_certificates(struct grid_view *view)
+{
+    const uint64_t now_s = clock_utc_ns() / NS_PER_S;
+    uint64_t first_end_s = UINT64_MAX;
+    uint32_t machine = NO_MACHINE;
+    struct node_set expired = {0};
+    char nodes[NODE_SET_TEXT_BYTES], when[CLOCK_TEXT_BYTES];
+    for (uint32_t i = 0; i < 2 * view->survey.nodes; i++) {
+        const uint64_t end_s = get_process(view, i)->certificate_end_s, ca_end_s = get_process(view, i)->ca_end_s;
+        const char *error = get_error(view, i)->text;
+        first_end_s = end_s && end_s < first_end_s ? end_s : first_end_s;
+        first_end_s = ca_end_s && ca_end_s < first_end_s ? ca_end_s : first_end_s;
+        if (ca_end_s && ca_end_s < now_s) {
+            add_cause(view, CAUSE_CERTIFICATE_EXPIRED, NO_MACHINE, RENEW_CA_TEXT,
+                      "the certificate of the CA has expired");
+        } else if (get_machine(view, i) != NO_MACHINE &&
+                   ((end_s && end_s < now_s) ||
+                    (strstr(error, "certificate of node") && strstr(error, " expired at ")))) {
+            machine = get_machine(view, i);
+            view->machine[machine].problem = kinds[CAUSE_CERTIFICATE_EXPIRED].problem;
+            expired.has[i / 2] = true;
+        } else {
+            check_other_certificate(view, error);
+        }
+    }
+    if (machine != NO_MACHINE) {
+        struct cause *cause =
+            add_cause(view, CAUSE_CERTIFICATE_EXPIRED, NO_MACHINE, REMEDY_AT(view, REMEDY_RENEW, machine),
+                      "the certificate of %s has expired", node_set_format(&expired, nodes));
+        if (cause)
+            cause->nodes = expired;
+    } else if (first_end_s >= now_s && first_end_s <= now_s + EXPIRY_WARNING_S) {
+        add_cause(view, CAUSE_CERTIFICATE_EXPIRING, NO_MACHINE, SEE_DOCTOR, "a certificate expires at %s",
+                  clock_format_utc(first_end_s * NS_PER_S, when));
+    }
+}
+
+static void check_machines(struct grid_view *view)
+{
+    bool is_any_alive = false, is_in_contact[MACHINES_MAX] = {false};
+    for (uint32_t i = 0; i < view->machines.count; i++)
+        is_any_alive |= view->machine[i].silent < view->machine[i].processes;
+    if (!is_any_alive) {
+        add_cause(view, CAUSE_GRID_DOWN, NO_MACHINE, REMEDY_AT(view, REMEDY_START_GRID, 0), "no server responds");
+        return;
+    }
+    for (uint32_t i = 0; i < 2 * view->survey.nodes; i++)
+        if (get_machine(view, i) != NO_MACHINE)
+            is_in_contact[get_machine(view, i)] |= get_process(view, i ^ 1)->has_backup;
+    for (uint32_t i = 0; i < view->machines.count; i++)
+        if (machine_is_down(&view->machine[i]))
+            add_cause(view, CAUSE_MACHINE_DOWN, i, REMEDY_AT(view, REMEDY_START_MACHINE, i), "machine %s is down%s",
+                      view->machines.host[i], is_in_contact[i] ? ", or cannot be reached from here" : "");
+}
+
+bool health_is_disk_full(const char *error)
+{
+    return (strstr(error, strerror(ENOSPC)) || strstr(error, strerror(EDQUOT))) && !strstr(error, "/dev/shm");
+}
+
+/** Returns why a process is no backup, in its own words or else in those of its primary. */
+static const char *get_refusal(const struct grid_view *view, uint32_t index)
+{
+    const struct process_state *process = get_process(view, index), *partner = get_process(view, index ^ 1);
+    if (process->has_responded)
+        return process->role == MCOMP_COPY_ROLE_PRIMARY ? "" : process->role_text;
+    return partner->role == MCOMP_COPY_ROLE_PRIMARY ? partner->role_text : "";
+}
+
+static void check_disk(struct grid_view *view, uint32_t index)
+{
+    const struct process_state *process = get_process(view, index);
+    const uint32_t machine = get_machine(view, index);
+    const char *host = view->machines.host[machine], *make_space = REMEDY_AT(view, REMEDY_FREE_DISK, machine);
+    char amount[UNITS_TEXT_BYTES];
+    if (process->disk_free_bytes < DISK_RESERVE_BYTES && process->disk_free_bytes < process->disk_bytes / 100)
+        add_cause(view, CAUSE_DISK_FULL, machine, make_space, "the disk of machine %s is full (%s free in %s)", host,
+                  units_format_bytes(process->disk_free_bytes, amount), process->disk_directory);
+    else if (health_is_disk_full(process->journal_error) || health_is_disk_full(get_refusal(view, index)))
+        add_cause(view, CAUSE_DISK_FULL, machine, make_space,
+                  "the disk of machine %s is full (no space for the journal)", host);
+    else if (view->snapshot_leader == index / 2 && process->is_serving && health_is_disk_full(view->snapshot_error))
+        add_cause(view, CAUSE_DISK_FULL, machine, make_space,
+                  "the disk of machine %s is full (no space for a snapshot)", host);
+    else if (process->journal_error[0])
+        add_cause(view, CAUSE_DISK_FAILED, machine,
+                  "check that disk and the kernel's log, and repair or replace the disk",
+                  "machine %s cannot write to its disk", host);
+    else if (process->slow_sync_ns)
+        add_cause(view, CAUSE_DISK_SLOW, machine, REMEDY_AT(view, REMEDY_FASTER_DISK, machine),
+                  "the disk of machine %s is slow (a sync takes %s)", host,
+                  units_format_duration(process->slow_sync_ns, amount));
+}
+
+/** Reports the silent servers of a machine on which others respond. */
+static void check_servers(struct grid_view *view, uint32_t machine)
+{
+    struct node_set silent = {0};
+    char nodes[NODE_SET_TEXT_BYTES];
+    if (!view->machine[machine].silent || machine_is_down(&view->machine[machine]))
+        return;
+    for (uint32_t i = 0; i < 2 * view->survey.nodes; i++)
+        silent.has[i / 2] |= get_machine(view, i) == machine && is_silent(view, i);
+    struct cause *cause = add_cause(view, CAUSE_PROCESS_DOWN, machine, REMEDY_AT(view, REMEDY_READ_LOG, machine),
+                                    "the server of %s on machine %s does not respond", node_set_format(&silent, nodes),
+                                    view->machines.host[machine]);
+    if (!cause)
+        return;
+    cause->nodes = silent;
+    if (view->config->copies < 2 && view->survey.runner == RUNNER_UNKNOWN)
+        cause->check = NULL; /* doctor's finding about the node says the same */
+}
+
+/** Reports what no failed machine, disk or process explains. */
+static void check_nodes(struct grid_view *view)
+{
+    struct node_set single = {0};
+    char nodes[NODE_SET_TEXT_BYTES];
+    const char *reason = NULL;
+    for (uint32_t node = 0; node < view->survey.nodes; node++) {
+        const uint32_t index = find_primary(view, node), machine = get_machine(view, index);
+        const struct process_state *primary = get_process(view, index);
+        if (primary->restore_state == MCOMP_RESTORE_STATE_LOST)
+            add_cause(view, CAUSE_NODE_UNAVAILABLE, machine, "run 'mcomp recover'",
+                      "node %" PRIu32 " has lost its memory", node);
+        else if (primary->restore_state != MCOMP_RESTORE_STATE_NONE)
+            add_cause(view, CAUSE_NODE_UNAVAILABLE, NO_MACHINE, SEE_DOCTOR,
+                      "the restore of a snapshot has not finished");
+        else if (causes_find(&view->causes, CAUSED_BY_OUTAGE, node))
+            continue;
+        else if (!is_available(view, node))
+            add_cause(view, CAUSE_NODE_UNAVAILABLE, machine, SEE_DOCTOR, "node %" PRIu32 " does not serve this client",
+                      node);
+        else if (view->config->copies > 1 && !view->is_redacted && !has_two_copies(view, node)) {
+            single.has[node] = true;
+            reason = primary->role_text[0] ? primary->role_text : "the backup refuses this client";
+        }
+    }
+    if (reason)
+        add_cause(view, CAUSE_ONE_COPY, NO_MACHINE, SEE_DOCTOR, "there is only one copy of %s (%s)",
+                  node_set_format(&single, nodes), reason);
+    for (uint32_t i = 0; i < 2 * view->survey.nodes; i++)
+        if (get_process(view, i)->council_problem[0] && !causes_find(&view->causes, CAUSED_BY_OUTAGE, MCOMP_NO_NODE))
+            add_cause(view, CAUSE_COUNCIL, NO_MACHINE, SEE_DOCTOR,
+                      "a server of node %" PRIu32 " has no contact with a leader of the council", i / 2);
+}
+
+static void check_memory(struct grid_view *view)
+{
+    char free_text[UNITS_TEXT_BYTES], total_text[UNITS_TEXT_BYTES], remedy[2 * ERR_TEXT_BYTES];
+    const bool uses_added_nodes = get_process(view, find_primary(view, view->config->nodes - 1))->uses_added_nodes;
+    uint64_t free_bytes = 0, total_bytes = 0;
+    bool has_refused = false, has_empty_node = false;
+    for (uint32_t node = 0; node < (uses_added_nodes ? view->survey.nodes : view->config->nodes); node++) {
+        free_bytes += view->free_bytes[node];
+        has_empty_node |= node >= view->config->nodes && view->free_bytes[node] == view->config->segment_size;
+        total_bytes += view->config->segment_size;
+        has_refused |= get_process(view, find_primary(view, node))->has_refused_growth;
+    }
+    /* A server keeps its refusal until the next attempt, although memory may have been added or freed since. */
+    has_refused &= !uses_added_nodes || (!has_empty_node && free_bytes < total_bytes / 2);
+    const bool is_low = free_bytes < total_bytes / 100 * MEMORY_FREE_PERCENT;
+    if (!view->has_memory || (!has_refused && !is_low))
+        return;
+    snprintf(remedy, sizeof remedy, "delete data ('mcomp region list' shows what uses the memory), or %s%s",
+             uses_added_nodes ? "" : "set migration = \"full\" in mcomp.cfg and ",
+             REMEDY_AT(view, REMEDY_ADD_MEMORY, 0));
+    add_cause(view, has_refused ? CAUSE_GRID_FULL : CAUSE_MEMORY_LOW, NO_MACHINE, remedy,
+              "the grid's memory is %sfull (%s of %s free%s)", has_refused ? "" : "nearly ",
+              units_format_bytes(free_bytes, free_text), units_format_bytes(total_bytes, total_text),
+              is_low ? "" : ", which a growing structure cannot use");
+}
+
+/* ---- the verdict ---- */
+
+/** Returns NULL if all nodes would go on serving without any one machine. Otherwise returns the reason as the end of a
+ *  sentence, which is empty if a cause gives it. */
+static const char *find_weakness(const struct grid_view *view)
+{
+    uint32_t votes[MACHINES_MAX] = {0}, present = 0;
+    if (view->config->copies < 2)
+        return ", because it keeps only one copy of its data";
+    if (causes_find(&view->causes, CAUSED_BY_OUTAGE | CAUSED_BY(CAUSE_COUNCIL), MCOMP_NO_NODE))
+        return "";
+    for (uint32_t node = 0; node < view->survey.nodes; node++) {
+        if (view->machines.of[node][0] == view->machines.of[node][1])
+            return ", because both copies of a node are on one";
+        if (!has_two_copies(view, node))
+            return "";
+    }
+    const uint32_t members = get_process(view, 0)->council_members;
+    for (; present < members && present < view->survey.nodes; present++)
+        votes[view->machines.of[present][0]]++;
+    for (uint32_t i = 0; members && i < view->machines.count; i++)
+        if (present - votes[i] <= members / 2)
+            return ", because too many council members are on one";
+    return NULL;
+}
+
+static void conclude(struct grid_view *view)
+{
+    const struct causes *causes = &view->causes;
+    struct node_set unavailable = {0};
+    char nodes[NODE_SET_TEXT_BYTES], more[48] = "", outlook[ERR_TEXT_BYTES];
+    uint32_t down = 0;
+    for (uint32_t node = 0; node < view->survey.nodes; node++) {
+        unavailable.has[node] = !is_available(view, node);
+        down += unavailable.has[node];
+    }
+    const char *weakness = find_weakness(view);
+    view->can_lose_machine = !weakness;
+    view->health = down ? HEALTH_DOWN : view->is_redacted && !causes->count ? HEALTH_UNKNOWN : view->health;
+    if (down)
+        snprintf(outlook, sizeof outlook, "the data of %s is unavailable", node_set_format(&unavailable, nodes));
+    else if (view->is_redacted)
+        snprintf(outlook, sizeof outlook, "only a user with monitor = true can see whether it is healthy");
+    else if (weakness)
+        snprintf(outlook, sizeof outlook, "it cannot afford to lose %s machine%s",
+                 causes_find(causes, CAUSED_BY(CAUSE_MACHINE_DOWN), MCOMP_NO_NODE) ? "another" : "a", weakness);
+    else
+        snprintf(outlook, sizeof outlook, "it can lose any one machine");
+    if (causes->count > 1)
+        snprintf(more, sizeof more, ", and %" PRIu32 " more problem%s", causes->count - 1,
+                 causes->count > 2 ? "s" : "");
+    static const char *const verdicts[] = {"is healthy", "serves all its data", "needs attention", "is degraded",
+                                           "is down"};
+    snprintf(view->sentence, sizeof view->sentence, "The grid %s%s%s%s; %s.",
+             down && down < view->survey.nodes ? "is partly down" : verdicts[view->health], causes->count ? ": " : "",
+             causes->count ? causes->item[0].text : "", more, outlook);
+}
+
+void health_assess(struct grid_view *view)
+{
+    view->causes.count = 0;
+    view->health = HEALTH_HEALTHY;
+    summarize_machines(view);
+    check_certificates(view);
+    check_machines(view);
+    for (uint32_t i = 0; i < 2 * view->survey.nodes; i++)
+        if (get_machine(view, i) != NO_MACHINE)
+            check_disk(view, i);
+    for (uint32_t i = 0; i < view->machines.count; i++)
+        check_servers(view, i);
+    check_nodes(view);
+    check_memory(view);
+    if (view->snapshot_error[0] && !causes_find(&view->causes, CAUSED_BY_OUTAGE, MCOMP_NO_NODE))
+        add_cause(view, CAUSE_SNAPSHOTS, NO_MACHINE, SEE_DOCTOR, "snapshots fail");
+    conclude(view);
+}

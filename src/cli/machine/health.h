@@ -1,0 +1,50 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** The contents of a view, and the assessment of a grid's health from what its processes have reported. */
+#ifndef CLI_MACHINE_HEALTH_H
+#define CLI_MACHINE_HEALTH_H
+
+#include "cli/admin/processes.h"
+#include "cli/machine/machines.h"
+
+enum health { HEALTH_HEALTHY, HEALTH_UNKNOWN, HEALTH_WARNING, HEALTH_DEGRADED, HEALTH_DOWN };
+
+struct machine_state {
+    struct node_set nodes, serves, copies; /* Joined nodes that have a process here, their primary, or their backup. */
+    uint32_t processes, responding, silent;
+    const struct process_state *disk; /* The process with the least free disk space, or NULL. */
+    const char *version;              /* The oldest one, or NULL. */
+    const char *problem;              /* Its first cause in a few words, or NULL. */
+};
+
+static inline bool machine_is_down(const struct machine_state *machine)
+{
+    return machine->processes > 0 && machine->silent == machine->processes;
+}
+
+struct grid_view {
+    const struct config *config;
+    struct mcomp *grid;
+    struct process_survey survey;
+    struct machines machines;
+    bool has_server_hosts; /* `machines` is from a server, and not from this client's addresses. */
+    bool has_memory;
+    uint64_t free_bytes[GRID_NODES_MAX];
+    char snapshot_error[ERR_TEXT_BYTES]; /* Why snapshots fail, or empty. */
+    uint32_t snapshot_leader;            /* MCOMP_NO_NODE if unknown. */
+
+    /* Set by health_assess(): */
+    struct machine_state machine[MACHINES_MAX];
+    struct causes causes;
+    enum health health;
+    bool is_redacted; /* The user lacks the right to monitor, so can_lose_machine is unknown. */
+    bool can_lose_machine;
+    char sentence[3 * ERR_TEXT_BYTES];
+};
+
+/** Derives the machines' states, the causes and the health. No I/O. */
+void health_assess(struct grid_view *view);
+
+/** Returns true if an error message reports a full disk. */
+bool health_is_disk_full(const char *error);
+
+#endif

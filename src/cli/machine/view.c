@@ -1,0 +1,269 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/machine/view.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/units.h"
+#include "cli/machine/health.h"
+#include "cli/output/output.h"
+#include "client/call.h"
+#include "client/handle.h"
+#include "snapclient/exchange.h"
+
+#define SNAPD_TIMEOUT_MS 1000u
+#define SNAPD_ATTEMPTS 2u /* node 0, and the leader that it names */
+
+struct grid_view *grid_view_open(const struct cli *cli, struct mcomp *grid, const struct config *config)
+{
+    struct grid_view *view = calloc(1, sizeof *view);
+    if (!view)
+        return NULL;
+    view->config = config;
+    view->grid = grid;
+    if (process_survey_open(&view->survey, cli, grid, config))
+        return view;
+    grid_view_close(view);
+    return NULL;
+}
+
+void grid_view_close(struct grid_view *view)
+{
+    if (view)
+        process_survey_free(&view->survey);
+    free(view);
+}
+
+/* ---- querying ---- */
+
+static bool handle_layout(const struct query *query, const Mcomp__V1__Response *response)
+{
+    struct grid_view *view = query->arg;
+    const Mcomp__V1__DiagnoseResult *layout = response->diagnose;
+    if (response->result_case != MCOMP__V1__RESPONSE__RESULT_DIAGNOSE || layout->n_hosts / 2 > GRID_NODES_MAX)
+        return false;
+    for (size_t i = 0; i < layout->n_hosts; i += 2)
+        if (!layout->hosts[i][0])
+            return false;
+    if (layout->n_hosts / 2 >= view->survey.nodes) {
+        machines_from_hosts(&view->machines, (const char *const *)layout->hosts, (uint32_t)layout->n_hosts / 2);
+        view->has_server_hosts = true;
+    }
+    view->has_memory = layout->n_free_bytes >= view->survey.nodes;
+    if (view->has_memory)
+        memcpy(view->free_bytes, layout->free_bytes, view->survey.nodes * sizeof *view->free_bytes);
+    return true;
+}
+
+/** Asks for the servers' own host names, which forwarded ports hide, and for the free memory. Prefers the directory's
+ *  node, because only that one knows the latter. */
+static void query_layout(struct grid_view *view, uint32_t timeout_ms)
+{
+    view->has_memory = false;
+    if (!view->has_server_hosts || view->machines.nodes < view->survey.nodes)
+        machines_from_config(&view->machines, view->config);
+    for (uint32_t i = 0; i < view->survey.nodes; i++) {
+        uint32_t node = (view->config->nodes - 1 + i) % view->survey.nodes;
+        const struct process_state *pair = view->survey.state[node];
+        Mcomp__V1__Diagnose request = MCOMP__V1__DIAGNOSE__INIT;
+        struct mcomp_error ignored;
+        if (view->survey.outage[node].status != MCOMP_OK || pair[0].is_redacted || pair[1].is_redacted)
+            continue;
+        request.layout = true;
+        request.peers = &node; /* so that a server of 0.5 probes no others */
+        request.n_peers = 1;
+        (void)!call_node(view->grid, WIRE_OP_DIAGNOSE, node, &request, handle_layout, view, timeout_ms, &ignored);
+        return;
+    }
+}
+
+/** Asks the snapshot leader for its last error. Snapshot processes are optional, so their absence is none. */
+static void query_snapshots(struct grid_view *view, uint32_t timeout_ms)
+{
+    const uint64_t deadline_ns =
+        exchange_deadline(UINT64_C(1000000) * (timeout_ms < SNAPD_TIMEOUT_MS ? timeout_ms : SNAPD_TIMEOUT_MS));
+    view->snapshot_leader = MCOMP_NO_NODE;
+    view->snapshot_error[0] = 0;
+    for (uint32_t i = 0, node = 0; i < SNAPD_ATTEMPTS && node < view->survey.nodes; i++) {
+        struct exchange exchange = {0};
+        exchange_response *response = NULL;
+        struct err ignored;
+        if (view->survey.outage[node].status != MCOMP_OK || !view->config->node[node].snapshot_address.host[0])
+            return;
+        if (exchange_open(&exchange, view->config, NULL, node, deadline_ns, &ignored) != MCOMP_OK ||
+            exchange_ask_round(&exchange, false, deadline_ns, &response, &ignored) != MCOMP_OK) {
+            node++;
+        } else if (response->round_status->leader != node) {
+            node = response->round_status->leader;
+        } else {
+            snprintf(view->snapshot_error, sizeof view->snapshot_error, "%s", response->round_status->last_error);
+            view->snapshot_leader = node;
+            node = MCOMP_NO_NODE;
+        }
+        mcomp__snapshot__v1__response__free_unpacked(response, NULL);
+        exchange_close(&exchange);
+    }
+}
+
+static void complete(struct grid_view *view, uint32_t timeout_ms)
+{
+    query_layout(view, timeout_ms);
+    query_snapshots(view, timeout_ms);
+    health_assess(view);
+}
+
+void grid_view_refresh_nodes(struct grid_view *view, uint32_t nodes, const struct mcomp_error *const *outages,
+                             uint32_t timeout_ms)
+{
+    process_survey_run(&view->survey, nodes, outages, timeout_ms);
+    complete(view, timeout_ms);
+}
+
+void grid_view_refresh(struct grid_view *view, uint32_t timeout_ms)
+{
+    struct process_survey *survey = &view->survey;
+    bool has_grown = false;
+    process_survey_run(survey, config_node_count(view->config), NULL, timeout_ms);
+    for (uint32_t i = 0; i < 2 * survey->nodes; i++)
+        has_grown |= survey->state[i / 2][i % 2].node_count > survey->nodes;
+    if (has_grown && mcomp_refresh_nodes(view->grid, timeout_ms, NULL) == MCOMP_OK) {
+        config_copy_added_nodes(view->config, &view->grid->config);
+        process_survey_run(survey, config_node_count(view->config), NULL, timeout_ms);
+    }
+    complete(view, timeout_ms);
+}
+
+/* ---- output ---- */
+
+struct memory_use {
+    bool is_known;
+    uint64_t used_bytes, free_bytes;
+};
+
+/** Sums the memory of a machine's nodes, or of all nodes if `machine` is NULL. */
+static struct memory_use sum_memory(const struct grid_view *view, const struct machine_state *machine)
+{
+    struct memory_use sum = {.is_known = view->has_memory && (!machine || machine->responding)};
+    for (uint32_t node = 0; node < view->survey.nodes; node++) {
+        if (machine && !machine->nodes.has[node])
+            continue;
+        sum.free_bytes += view->free_bytes[node];
+        sum.used_bytes += view->config->segment_size - view->free_bytes[node];
+    }
+    return sum;
+}
+
+static const char *get_state_name(const struct machine_state *machine)
+{
+    if (!machine->processes)
+        return "joining";
+    if (machine_is_down(machine))
+        return "down";
+    return machine->problem ? "degraded" : machine->responding ? "up" : "unknown";
+}
+
+static json_t *bytes_json(bool is_known, uint64_t bytes)
+{
+    return is_known ? output_json_number(bytes) : json_null();
+}
+
+static json_t *text_json(const char *text)
+{
+    return text ? output_json_text(text) : json_null();
+}
+
+static json_t *nodes_json(const struct node_set *set)
+{
+    json_t *list = json_array();
+    for (uint32_t node = 0; node < GRID_NODES_MAX; node++)
+        if (set->has[node])
+            json_array_append_new(list, json_integer(node));
+    return list;
+}
+
+static json_t *machine_json(const struct grid_view *view, uint32_t index)
+{
+    const struct machine_state *machine = &view->machine[index];
+    const struct process_state *disk = machine->disk;
+    const struct memory_use memory = sum_memory(view, machine);
+    json_t *object =
+        json_pack("{s:o, s:s}", "host", text_json(view->machines.host[index]), "state", get_state_name(machine));
+    json_object_set_new(object, "problem", text_json(machine->problem));
+    json_object_set_new(object, "nodes", nodes_json(&machine->nodes));
+    json_object_set_new(object, "serves", nodes_json(&machine->serves));
+    json_object_set_new(object, "copies", nodes_json(&machine->copies));
+    json_object_set_new(object, "memory_used_bytes", bytes_json(memory.is_known, memory.used_bytes));
+    json_object_set_new(object, "memory_free_bytes", bytes_json(memory.is_known, memory.free_bytes));
+    json_object_set_new(object, "disk_bytes", disk ? output_json_number(disk->disk_bytes) : json_null());
+    json_object_set_new(object, "disk_free_bytes", disk ? output_json_number(disk->disk_free_bytes) : json_null());
+    json_object_set_new(object, "version", text_json(machine->version));
+    return object;
+}
+
+static json_t *health_json(const struct grid_view *view)
+{
+    static const char *const names[] = {"healthy", "unknown", "warning", "degraded", "down"};
+    json_t *causes = json_array();
+    for (const struct cause *cause = view->causes.item; cause < view->causes.item + view->causes.count; cause++)
+        json_array_append_new(causes,
+                              json_pack("{s:s, s:o, s:o, s:o}", "kind", cause->name, "machine", text_json(cause->host),
+                                        "text", text_json(cause->text), "remedy", text_json(cause->remedy)));
+    return json_pack("{s:s, s:o, s:o, s:o}", "state", names[view->health], "text", text_json(view->sentence),
+                     "can_lose_machine", view->is_redacted ? json_null() : json_boolean(view->can_lose_machine),
+                     "causes", causes);
+}
+
+json_t *grid_view_json(const struct grid_view *view)
+{
+    const struct memory_use memory = sum_memory(view, NULL);
+    json_t *machines = json_array();
+    for (uint32_t i = 0; i < view->machines.count; i++)
+        json_array_append_new(machines, machine_json(view, i));
+    return json_pack("{s:o, s:o, s:o, s:o, s:o}", "health", health_json(view), "memory_bytes",
+                     output_json_number(memory.used_bytes + memory.free_bytes), "memory_used_bytes",
+                     bytes_json(memory.is_known, memory.used_bytes), "memory_free_bytes",
+                     bytes_json(memory.is_known, memory.free_bytes), "machines", machines);
+}
+
+static void fill_text(struct table_cell *cell, const char *text)
+{
+    snprintf(cell->text, sizeof cell->text, "%.*s", (int)sizeof cell->text - 1, text ? text : "-");
+}
+
+static void fill_bytes(struct table_cell *cell, bool is_known, uint64_t bytes)
+{
+    char text[UNITS_TEXT_BYTES];
+    fill_text(cell, is_known ? units_format_bytes(bytes, text) : NULL);
+}
+
+static void fill_nodes(struct table_cell *cell, const struct node_set *set)
+{
+    char text[NODE_SET_TEXT_BYTES];
+    fill_text(cell, strchr(node_set_format(set, text), ' ') ? text : NULL);
+}
+
+bool grid_view_fill_table(const struct grid_view *view, struct table *table)
+{
+    static const struct table_column columns[] = {
+        {"MACHINE", false, 0},    {"STATE", false, 0},      {"SERVES", false, 0},   {"COPIES", false, 1},
+        {"MEMORY USED", true, 2}, {"MEMORY FREE", true, 0}, {"DISK FREE", true, 1}, {"VERSION", false, 3}};
+    *table = (struct table){.columns = columns, .column_count = sizeof columns / sizeof *columns};
+    for (uint32_t i = 0; i < view->machines.count; i++) {
+        const struct machine_state *machine = &view->machine[i];
+        const struct memory_use memory = sum_memory(view, machine);
+        const bool is_down = machine_is_down(machine);
+        struct table_cell *cell = table_row(table);
+        if (!cell)
+            return false;
+        fill_text(cell++, view->machines.host[i]);
+        cell->colour = is_down ? COLOUR_RED : machine->problem || !machine->responding ? COLOUR_YELLOW : COLOUR_GREEN;
+        fill_text(cell++, machine->problem && !is_down ? machine->problem : get_state_name(machine));
+        fill_nodes(cell++, &machine->serves);
+        fill_nodes(cell++, &machine->copies);
+        fill_bytes(cell++, memory.is_known, memory.used_bytes);
+        fill_bytes(cell++, memory.is_known, memory.free_bytes);
+        fill_bytes(cell++, machine->disk != NULL, machine->disk ? machine->disk->disk_free_bytes : 0);
+        fill_text(cell, machine->version);
+    }
+    return true;
+}

@@ -1,0 +1,84 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""The machines and the grid's health in `machine list` and `status`, and the causes that `doctor` reports."""
+
+import json
+import os
+import re
+import unittest
+from unittest import mock
+
+from lib import case
+from lib.grid import Grid
+from lib.incidents import INCIDENTS, SEGMENT_BYTES, IncidentGrid
+from lib.waiting import wait_until
+
+
+def wait_for_output(grid: Grid, pattern: str, *command: str) -> str:
+    def read_match() -> str:
+        text = grid.mcomp("--timeout", "3s", *command, check=False).stdout.decode()
+        return text if re.search(pattern, text) else ""
+
+    return wait_until(read_match, what=f"{pattern} from {command}")
+
+
+def wait_for_view(grid: Grid, pattern: str) -> dict:
+    return json.loads(wait_for_output(grid, pattern, "--json", "machine", "list"))
+
+
+class Health(unittest.TestCase):
+    def test_each_incident_is_named_first(self) -> None:
+        with IncidentGrid() as grid:
+            wait_for_output(grid, r"; it can lose any one machine\.\n$", "status")
+            for name, cause in INCIDENTS.items():
+                with grid.incident(name):
+                    if name == "slow_disk":  # the test machine's own disk may be slow too
+                        wait_for_output(grid, f"hint +disk +{cause}", "doctor")
+                        wait_for_view(grid, cause)
+                        continue
+                    wait_for_output(grid, rf"^BAD +\w+ +{cause}.*\n +remedy: .*\n +effect: ", "doctor")
+                    view = wait_for_view(grid, f"The grid [a-z ]+: {cause}")
+                    if name == "dead_machine":
+                        self.check_dead_machine(grid, view)
+
+    def check_dead_machine(self, grid: Grid, view: dict) -> None:
+        dead = view["machines"][1]
+        self.assertEqual((dead["state"], dead["nodes"], dead["serves"], dead["version"]), ("down", [0, 1], [], None))
+        self.assertIs(view["health"]["can_lose_machine"], False)
+
+        def find_only_cause() -> list[dict]:
+            findings = json.loads(grid.mcomp("--json", "--timeout", "5s", "doctor", check=False).stdout)
+            roots = [one.get("id") for one in findings if one["state"] == "bad" and "cause" not in one]
+            return findings if roots == ["machine_down:127.0.0.2"] else []
+
+        cause, *others = wait_until(find_only_cause, what="one cause for all problems")
+        self.assertRegex(cause["remedy"], r"systemctl start mcomp.*mcomp machine replace 127\.0\.0\.2")
+        self.assertIn("council", [one["check"] for one in others if one.get("cause") == cause["id"]])
+
+    def test_memory_disk_and_rights(self) -> None:
+        with Grid(nodes=2, segment_size=SEGMENT_BYTES, tls=True) as grid:
+            grid.mcomp("region", "create", "first", "1MiB")
+            before = wait_for_view(grid, r'"memory_used_bytes": ?\d.*"disk_bytes": ?\d')
+            grid.mcomp("region", "create", "second", "2MiB")
+            after = wait_for_view(grid, r'"memory_used_bytes": ?\d')
+            self.assertEqual(before["memory_free_bytes"] - after["memory_free_bytes"], 2 << 20)
+            self.assertIn("it cannot afford to lose a machine, because it keeps only one copy", after["health"]["text"])
+            with open(grid.config, "a", encoding="utf-8") as file:
+                file.write('user "app" { read = "0..4KiB" }\n')
+            for node in range(2):
+                grid.kill(node)
+                grid.restart(node)
+            user = grid.authorities[grid.name].user("app").environment()
+            with mock.patch.dict(os.environ, user):
+                view = json.loads(grid.mcomp("--json", "machine", "list").stdout)
+            self.assertEqual(view["health"]["state"], "unknown")
+            self.assertEqual((view["memory_free_bytes"], view["machines"][0]["disk_bytes"]), (None, None))
+
+    def test_a_pod_gets_remedies_for_kubernetes(self) -> None:
+        with Grid(nodes=2, environment={"MCOMP_RUNNER": "container", "KUBERNETES_SERVICE_HOST": "unused"}) as grid:
+            grid.kill(1)
+            wait_for_output(grid, r"^BAD +process +the server of node 1 .*\n +remedy: +run 'kubectl ", "doctor")
+
+
+if __name__ == "__main__":
+    case.main()

@@ -1,0 +1,100 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** The assessment of a grid's health, from made-up reports of three nodes with two copies. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "cli/machine/health.h"
+
+#define NODES 3u
+#define MIB (UINT64_C(1) << 20)
+
+static struct grid_view view;
+static struct process_state processes[NODES][2];
+static struct mcomp_error outages[NODES];
+
+static int set_up(void **state UNUSED)
+{
+    static const struct config config = {.nodes = NODES, .copies = 2, .segment_size = MIB};
+    view = (struct grid_view){.config = &config, .survey = {.state = processes, .outage = outages, .nodes = NODES}};
+    machines_from_hosts(&view.machines, (const char *[]){"a", "b", "b", "c", "c", "a"}, NODES);
+    for (uint32_t i = 0; i < 2 * NODES; i++)
+        processes[i / 2][i % 2] = (struct process_state){
+            .has_responded = true, .is_serving = i % 2 == 0, .has_backup = true, .council_members = NODES};
+    return 0;
+}
+
+static void expect(enum health health, const char *text)
+{
+    health_assess(&view);
+    if (!strstr(view.sentence, text))
+        fail_msg("%s", view.sentence);
+    assert_int_equal(view.health, health);
+}
+
+static void placement_decides_whether_a_machine_can_be_lost(void **state UNUSED)
+{
+    expect(HEALTH_HEALTHY, "The grid is healthy; it can lose any one machine.");
+    machines_from_hosts(&view.machines, (const char *[]){"a", "b", "a", "c", "c", "a"}, NODES);
+    expect(HEALTH_HEALTHY, "too many council members");
+    machines_from_hosts(&view.machines, (const char *[]){"a", "b", "b", "b", "c", "a"}, NODES);
+    expect(HEALTH_HEALTHY, "both copies");
+    assert_false(view.can_lose_machine);
+}
+
+static void a_machine_is_down_once_all_its_servers_are(void **state UNUSED)
+{
+    processes[0][0].has_backup = false;
+    expect(HEALTH_DEGRADED, "only one copy of node 0");
+    processes[0][1] = (struct process_state){.error.status = MCOMP_UNAVAILABLE};
+    expect(HEALTH_DEGRADED, "the server of node 0 on machine b does not respond;");
+    processes[1][0] = processes[0][1];
+    expect(HEALTH_DOWN, "machine b is down, or cannot be reached from here; the data of node 1 is unavailable");
+    processes[1][1] = processes[0][0];
+    expect(HEALTH_DEGRADED, "machine b is down; it cannot afford to lose another machine");
+}
+
+static void a_disk_is_full_by_its_space_or_by_an_error(void **state UNUSED)
+{
+    processes[1][1].disk_bytes = MIB * MIB;
+    processes[1][1].disk_free_bytes = 1000 * MIB;
+    expect(HEALTH_HEALTHY, "healthy");
+    processes[1][1].disk_free_bytes = MIB;
+    expect(HEALTH_DEGRADED, "the disk of machine c is full");
+    snprintf(view.snapshot_error, sizeof view.snapshot_error, "cannot write x: No space left on device");
+    expect(HEALTH_DEGRADED, "the disk of machine a is full (no space for a snapshot), and 1 more problem;");
+}
+
+static void certificates_expire_on_open_connections(void **state UNUSED)
+{
+    for (uint32_t node = 0; node < NODES; node++)
+        processes[node][0].certificate_end_s = 1;
+    expect(HEALTH_DEGRADED, "the certificate of nodes 0-2 has expired; it cannot");
+}
+
+static void remedies_name_the_service_or_pod(void **state UNUSED)
+{
+    char text[ERR_TEXT_BYTES];
+    assert_string_equal(runner_format_remedy(runner_parse("compose"), REMEDY_READ_LOG, "node-1", text),
+                        "run 'docker compose logs node-1' to see why");
+    assert_string_equal(runner_format_remedy(RUNNER_KUBERNETES, REMEDY_READ_LOG, "mcomp-1.mcomp.grid.svc", text),
+                        "run 'kubectl --namespace grid logs mcomp-1' to see why");
+    assert_string_equal(runner_format_remedy(RUNNER_KUBERNETES, REMEDY_READ_LOG, "mcomp-1.mcomp", text),
+                        "run 'kubectl logs mcomp-1' to see why");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup(placement_decides_whether_a_machine_can_be_lost, set_up),
+        cmocka_unit_test_setup(a_machine_is_down_once_all_its_servers_are, set_up),
+        cmocka_unit_test_setup(a_disk_is_full_by_its_space_or_by_an_error, set_up),
+        cmocka_unit_test_setup(certificates_expire_on_open_connections, set_up),
+        cmocka_unit_test(remedies_name_the_service_or_pod),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
