@@ -31,6 +31,7 @@ FAILED_OVER = 4  # the same with two copies
 TABLE = """
 01440 status
 01xxx doctor
+01440 machine list
 01440 recover
 01444 copies
 01441 copies --wait 1ms

@@ -53,6 +53,8 @@ SMALL = {
     "node_count",
     "initial_nodes",
     "disks",
+    "serves",
+    "copies",
 }
 MAPS = {"latency_ns", "errors_by_status"}  # members that map names to numbers, from a run of at most a day
 
@@ -114,6 +116,7 @@ class Json(unittest.TestCase):
         calls: tuple[tuple[str | int, ...], ...] = (
             ("status",),
             ("doctor",),
+            ("machine list",),
             ("read", 64, 8),
             ("read", 1 << 40, 8),
             ("write", 64),
