@@ -120,7 +120,10 @@ enum mcomp_status place_read_snapshot_directory(struct snapshot_reader *reader, 
                                    read_snapshot,
                                    reader,
                                    NULL};
-    return region_directory_read(directory, &source, err);
+    enum mcomp_status status = region_directory_read(directory, &source, err);
+    if (status == MCOMP_OK)
+        region_directory_index(directory);
+    return status;
 }
 
 enum mcomp_status place_find_snapshot_region(struct snapshot_reader *reader, const char *name,

@@ -149,7 +149,8 @@ static enum mcomp_status find_gap(struct create_context *context, const struct r
         spans[count++] = context->used[i];
     for (size_t i = 0; i < limits->excluded_count; i++)
         spans[count++] = limits->excluded[i];
-    /* The placeholder never moves, so it prefers the page before the directory, where it divides no free memory. */
+    /* The placeholder does not migrate, so it prefers the page before the directory, where it divides no free memory.
+     */
     uint64_t *address = &context->entry.info.address, end = region_directory_start(directory);
     spans[count] = (struct region_span){0, end > REGION_PAGE_BYTES ? end - REGION_PAGE_BYTES : 0};
     *found = (region_is_placeholder(&context->entry) &&
@@ -211,7 +212,7 @@ static enum mcomp_status check_in_place_range(const struct create_context *conte
     return MCOMP_OK;
 }
 
-static enum mcomp_status report_no_space(const struct create_context *context, bool is_full)
+static enum mcomp_status report_no_space(const struct create_context *context, uint32_t slots, bool is_full)
 {
     const char *hint =
         context->used_count ? " (bytes that are not zero count as in use, also where they have no name)" : "";
@@ -220,9 +221,7 @@ static enum mcomp_status report_no_space(const struct create_context *context, b
     char size[UNITS_TEXT_BYTES];
     struct err err;
     if (is_full)
-        (void)err_set(
-            &err, MCOMP_RESOURCE_EXHAUSTED,
-            "the region directory is full: drop one that is not needed, or keep several things in one region");
+        (void)region_report_full(slots, MCOMP_RESOURCE_EXHAUSTED, &err);
     else if (context->spec.node != MCOMP_NO_NODE)
         (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "node %" PRIu32 " has no %s in a row that are free%s: %s",
                       context->spec.node, units_format_bytes(context->entry.info.bytes, size), hint,
@@ -309,7 +308,7 @@ static enum mcomp_status try_create(struct create_context *context, struct regio
         *again = has_dropped || (!found && has_new_nodes(context, directory));
         return has_dropped ? region_clear_dropped(&context->call, directory, 0)
                : *again    ? MCOMP_OK
-                           : report_no_space(context, found);
+                           : report_no_space(context, directory->header.slots, found);
     }
     if (!region_set_address(directory, entry, entry->info.address)) {
         *again = true;

@@ -9,11 +9,18 @@
 #include "base/suggest.h"
 #include "base/text.h"
 
+#define SPARE_SLOTS 64u /* Read beyond `used`, which may rise meanwhile. */
+
 static int compare_by_address(const void *a, const void *b)
 {
     uint64_t left = ((const struct region_entry *)a)->info.address,
              right = ((const struct region_entry *)b)->info.address;
     return left < right ? -1 : left > right;
+}
+
+void region_sort_entries(struct region_entry *entries, size_t count)
+{
+    qsort(entries, count, sizeof *entries, compare_by_address);
 }
 
 static enum mcomp_status read_header(const struct region_source *source, struct region_header *header, struct err *err)
@@ -37,57 +44,76 @@ static enum mcomp_status read_entries(const struct region_source *source, uint32
     return status;
 }
 
-static enum mcomp_status decode_entries(struct region_directory *directory, const uint8_t *bytes, struct err *err)
+enum mcomp_status region_directory_decode_entry(const struct region_directory *directory, uint32_t slot,
+                                                const uint8_t bytes[REGION_ENTRY_BYTES], struct region_entry *entry,
+                                                struct err *err)
 {
-    uint32_t used = directory->header.used;
-    directory->count = 0;
-    for (uint32_t slot = 0; slot < used; slot++) {
+    entry->slot = slot;
+    enum mcomp_status status = region_entry_decode(bytes, region_directory_start(directory), entry, err);
+    if (status == MCOMP_OK && entry->is_extended &&
+        (entry->info.address < directory->grid_bytes ||
+         (entry->info.address + entry->info.bytes - 1) / directory->segment_bytes >= GRID_NODES_MAX))
+        return err_set(err, MCOMP_DATA_LOSS,
+                       "entry %" PRIu32 " of the region directory is damaged: a program wrote over it", slot);
+    return status;
+}
+
+/** Decodes the used slots, of which the first ends at `end`. */
+static enum mcomp_status decode_entries(struct region_directory *directory, const uint8_t *end, struct err *err)
+{
+    directory->entries = reallocarray(NULL, directory->header.slots + (size_t)1, sizeof *directory->entries);
+    if (!directory->entries)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the region directory");
+    for (uint32_t slot = 0; slot < directory->header.used; slot++) {
         struct region_entry *entry = &directory->entries[directory->count];
-        entry->slot = slot;
-        enum mcomp_status status = region_entry_decode(bytes + (used - 1 - slot) * REGION_ENTRY_BYTES,
-                                                       region_directory_start(directory), entry, err);
+        end -= REGION_ENTRY_BYTES;
+        enum mcomp_status status = region_directory_decode_entry(directory, slot, end, entry, err);
         if (status != MCOMP_OK)
             return status;
-        if (entry->is_extended &&
-            (entry->info.address < directory->grid_bytes ||
-             (entry->info.address + entry->info.bytes - 1) / directory->segment_bytes >= GRID_NODES_MAX))
-            return err_set(err, MCOMP_DATA_LOSS,
-                           "entry %" PRIu32 " of the region directory is damaged: a program wrote over it", slot);
         directory->count += entry->state != REGION_FREE;
     }
-    qsort(directory->entries, directory->count, sizeof *directory->entries, compare_by_address);
+    region_sort_entries(directory->entries, directory->count);
     return MCOMP_OK;
+}
+
+/** Reads the entries, and the header again. Leaves directory->entries NULL if they may be inconsistent. */
+static enum mcomp_status try_read(struct region_directory *directory, const struct region_source *source,
+                                  struct err *err)
+{
+    struct region_header *header = &directory->header;
+    const struct region_header before = *header;
+    uint32_t slots = before.slots - before.used > SPARE_SLOTS ? before.used + SPARE_SLOTS : before.slots;
+    /* A large directory may change faster than it can be read, so one atomic read includes the header. */
+    bool is_atomic = before.used > REGION_SLOTS_DEFAULT && region_directory_bytes(slots) <= source->atomic_bytes &&
+                     source->atomic_bytes != UINT64_MAX;
+    size_t length = (size_t)(is_atomic ? slots : before.used) * REGION_ENTRY_BYTES;
+    uint8_t *bytes = malloc(length + REGION_HEADER_BYTES);
+    if (!bytes)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the region directory");
+    enum mcomp_status status = is_atomic
+                                   ? source->read(source->self, region_header_address(source->grid_bytes) - length,
+                                                  bytes, length + REGION_HEADER_BYTES, err)
+                                   : read_entries(source, before.used, bytes, err);
+    if (status == MCOMP_OK)
+        status = is_atomic ? region_header_decode(bytes + length, source->segment_bytes, header, err)
+                           : read_header(source, header, err);
+    /* Every update increments the generation atomically. */
+    if (status == MCOMP_OK && header->slots < before.slots)
+        status = err_set(err, MCOMP_ABORTED, "the region directory was recreated while it was being read: try again");
+    else if (status == MCOMP_OK && header->used <= length / REGION_ENTRY_BYTES &&
+             (is_atomic || header->generation == before.generation))
+        status = decode_entries(directory, bytes + length, err);
+    free(bytes);
+    return status;
 }
 
 enum mcomp_status region_directory_read(struct region_directory *directory, const struct region_source *source,
                                         struct err *err)
 {
     *directory = (struct region_directory){.grid_bytes = source->grid_bytes, .segment_bytes = source->segment_bytes};
-    struct region_header *header = &directory->header, after;
-    enum mcomp_status status = read_header(source, header, err);
-    if (status != MCOMP_OK)
-        return status;
-    size_t capacity = header->slots;
-    uint8_t *bytes = malloc(capacity * REGION_ENTRY_BYTES);
-    directory->entries = calloc(capacity + 1, sizeof *directory->entries);
-    if (!bytes || !directory->entries)
-        status = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the region directory");
-    /* Every update increments the generation atomically, so the entries are consistent if it is the same before and
-     * after reading them. */
-    while (status == MCOMP_OK) {
-        status = read_entries(source, header->used, bytes, err);
-        if (status == MCOMP_OK)
-            status = read_header(source, &after, err);
-        if (status != MCOMP_OK || after.generation == header->generation)
-            break;
-        if (after.slots != capacity)
-            status =
-                err_set(err, MCOMP_ABORTED, "the region directory was recreated while it was being read: try again");
-        *header = after;
-    }
-    if (status == MCOMP_OK)
-        status = decode_entries(directory, bytes, err);
-    free(bytes);
+    enum mcomp_status status = read_header(source, &directory->header, err);
+    while (status == MCOMP_OK && !directory->entries)
+        status = try_read(directory, source, err);
     if (status != MCOMP_OK)
         region_directory_free(directory);
     return status;
@@ -96,8 +122,31 @@ enum mcomp_status region_directory_read(struct region_directory *directory, cons
 void region_directory_free(struct region_directory *directory)
 {
     free(directory->entries);
+    free(directory->index);
     directory->entries = NULL;
+    directory->index = NULL;
     directory->count = 0;
+}
+
+void region_directory_index(struct region_directory *directory)
+{
+    free(directory->index);
+    directory->index = name_index_create(directory->header.slots);
+    for (size_t i = 0; i < directory->count; i++)
+        name_index_append(directory->index, directory->entries[i].info.name);
+}
+
+const char *region_full_remedy(uint32_t slots)
+{
+    return slots >= REGION_SLOTS_MAX      ? "drop a region that is not needed, or keep several things in one"
+           : slots < REGION_SLOTS_DEFAULT ? "drop a region that is not needed, or use a larger segment_size"
+                                          : "drop a region that is not needed, or raise max_regions in mcomp.cfg";
+}
+
+enum mcomp_status region_report_full(uint32_t slots, enum mcomp_status code, struct err *err)
+{
+    return err_set(err, code, "the region directory is full: it has %" PRIu32 " entries; %s", slots,
+                   region_full_remedy(slots));
 }
 
 uint8_t *region_directory_encode(const struct region_directory *directory)
@@ -122,7 +171,7 @@ uint64_t region_directory_start(const struct region_directory *directory)
 
 const struct region_entry *region_find(const struct region_directory *directory, const char *name)
 {
-    for (size_t i = 0; i < directory->count; i++) {
+    FOR_EACH_CANDIDATE (i, directory, name) {
         const struct region_entry *entry = &directory->entries[i];
         if (entry->state == REGION_IN_USE && region_names_are_equal(entry->info.name, name))
             return entry;
@@ -156,12 +205,14 @@ enum mcomp_status region_lookup(const struct region_directory *directory, const 
 uint32_t region_find_migration_slot(const struct region_directory *directory)
 {
     uint32_t slots = directory->header.slots;
-    for (uint32_t slot = 0; slot < slots; slot++) {
-        bool taken = false;
-        for (size_t i = 0; i < directory->count && !taken; i++)
-            taken = directory->entries[i].slot == slot;
-        if (!taken)
-            return slot;
+    for (uint32_t first = 0; first < slots; first += REGION_SLOTS_MAX) { /* The format allows more slots. */
+        bool is_taken[REGION_SLOTS_MAX] = {false};
+        for (size_t i = 0; i < directory->count; i++)
+            if (directory->entries[i].slot - first < REGION_SLOTS_MAX)
+                is_taken[directory->entries[i].slot - first] = true;
+        for (uint32_t slot = first; slot < slots && slot - first < REGION_SLOTS_MAX; slot++)
+            if (!is_taken[slot - first])
+                return slot;
     }
     return slots;
 }
@@ -227,10 +278,11 @@ enum mcomp_status region_list_parts(const struct region_directory *directory, co
         return status;
     parts->count = 1;
     parts->is_ranged = hash_range_is_set(parts->entry[0]->range);
-    for (size_t i = 0; i < directory->count && parts->count < REGION_DICT_PARTS_MAX; i++) {
+    FOR_EACH_CANDIDATE (i, directory, base_name) {
         const struct region_entry *entry = &directory->entries[i];
-        if (entry->state == REGION_IN_USE && hash_range_is_set(entry->range) == parts->is_ranged &&
-            region_part_number(&entry->info, base_of_entry) && strcmp(base_of_entry, base_name) == 0)
+        if (parts->count < REGION_DICT_PARTS_MAX && entry->state == REGION_IN_USE &&
+            hash_range_is_set(entry->range) == parts->is_ranged && region_part_number(&entry->info, base_of_entry) &&
+            strcmp(base_of_entry, base_name) == 0)
             parts->entry[parts->count++] = entry;
     }
     qsort(parts->entry, parts->count, sizeof(const struct region_entry *), compare_parts);

@@ -4,6 +4,7 @@
 #define CORE_REGIONS_DIRECTORY_H
 
 #include "core/regions/format.h"
+#include "core/regions/name_index.h"
 
 /** Callbacks for reading a grid's memory. */
 struct region_source {
@@ -22,6 +23,7 @@ struct region_directory {
     struct region_header header;
     struct region_entry *entries; /* owned; all entries except free ones, sorted by address */
     size_t count;
+    struct name_index *index; /* owned; NULL unless region_directory_index() was called */
 };
 
 /** Reads a consistent copy of the whole directory.
@@ -30,6 +32,24 @@ struct region_directory {
 MUST_CHECK enum mcomp_status region_directory_read(struct region_directory *directory,
                                                    const struct region_source *source, struct err *err);
 void region_directory_free(struct region_directory *directory);
+
+/** Builds the index, which makes searches by name take constant time. Call it again after renaming or reordering
+ *  entries. If memory is short, searches stay linear. */
+void region_directory_index(struct region_directory *directory);
+
+/** Like region_entry_decode(), and also checks an extended entry against the grid's shape. */
+MUST_CHECK enum mcomp_status region_directory_decode_entry(const struct region_directory *directory, uint32_t slot,
+                                                           const uint8_t bytes[REGION_ENTRY_BYTES],
+                                                           struct region_entry *entry, struct err *err);
+
+/** Sorts entries by address. */
+void region_sort_entries(struct region_entry *entries, size_t count);
+
+/** Describes a directory with this many slots as full, with the remedy. Returns `code`. */
+enum mcomp_status region_report_full(uint32_t slots, enum mcomp_status code, struct err *err);
+
+/** Returns what to do about a full directory with this many slots. */
+const char *region_full_remedy(uint32_t slots);
 
 /** Encodes the whole directory, from region_directory_start() to the end of its header page. The caller frees the
  *  result. Returns NULL if out of memory. */

@@ -26,6 +26,7 @@
 #define REGION_PART_ALIGNMENT ((uint64_t)64 << 10) /* minimum alignment that every client gives a part's region */
 #define REGION_SLOTS_DEFAULT 1008u                 /* slots in a new directory: 256 KiB including the header */
 #define REGION_SLOTS_MAX 16368u                    /* slots in a fully enlarged directory: 4 MiB */
+#define REGION_LARGE_SEGMENT_BYTES (256u << 20)    /* new grids with nodes of this size get REGION_SLOTS_MAX */
 #define REGION_SLOTS_RESERVED 16u       /* slots at the end of a full-size directory that only migrations use */
 #define REGION_EXTENDED_ADDRESS_AT 208u /* offset of the address in an extended entry */
 /* the region that extended entries point to in the fields that legacy clients read */

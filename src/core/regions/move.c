@@ -93,6 +93,10 @@ static enum mcomp_status find_space_on_node(const struct region_move *move, cons
         *found = !other && used == at + shift->bytes;
         shift->to = at;
         at = align_up(used + 1, self);
+        /* The entries are mostly sorted, so one pass skips most of them. */
+        for (; other && other < moved->entries + moved->count; other++)
+            if (other != self && other->info.address < at + shift->bytes && region_end(other) > at)
+                at = align_up(region_end(other), self);
     }
     return MCOMP_OK;
 }

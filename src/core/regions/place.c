@@ -5,29 +5,38 @@
 #include "base/limits.h"
 #include "core/regions/lock_table.h"
 
-/** Returns the lowest aligned address in [from, to) at which the region fits without overlapping anything, or
- *  UINT64_MAX. */
-static uint64_t first_fit(const struct region_directory *directory, const struct region_spec *spec,
+uint64_t region_first_fit(const struct region_directory *directory, const struct region_spec *spec,
                           const struct region_span *used, size_t used_count, uint64_t from, uint64_t to)
 {
-    for (uint64_t at = from;;) {
-        at = (at + spec->alignment - 1) & ~(spec->alignment - 1);
-        if (at < from || at > to || to - at < spec->bytes)
-            return UINT64_MAX;
-        uint64_t next = at;
-        for (size_t i = 0; i < directory->count; i++) {
-            const struct mcomp_region_info *info = &directory->entries[i].info;
-            if (info->address < at + spec->bytes && info->address + info->bytes > next)
-                next = info->address + info->bytes;
+    const uint64_t mask = spec->alignment - 1;
+    uint64_t at = (from + mask) & ~mask, before;
+    /* If both lists are sorted, the first pass finds the address, and the second confirms it. */
+    do {
+        before = at;
+        for (size_t entry = 0, span = 0;;) {
+            const struct mcomp_region_info *info = entry < directory->count ? &directory->entries[entry].info : NULL;
+            struct region_span next;
+            if (at < from || at > to || to - at < spec->bytes)
+                return UINT64_MAX;
+            if (span < used_count && (!info || used[span].from < info->address)) {
+                next = used[span++];
+            } else if (info) {
+                next = (struct region_span){info->address, info->address + info->bytes};
+                entry++;
+            } else {
+                break;
+            }
+            if (next.from < at + spec->bytes && next.to > at)
+                at = next.to < to ? (next.to + mask) & ~mask : UINT64_MAX;
         }
-        for (size_t i = 0; i < used_count; i++) {
-            if (used[i].from < at + spec->bytes && used[i].to > next)
-                next = used[i].to;
-        }
-        if (next == at)
-            return at;
-        at = next;
-    }
+    } while (at != before);
+    return at;
+}
+
+uint64_t region_directory_reserve(const struct region_directory *directory)
+{
+    return directory->header.slots > REGION_SLOTS_DEFAULT ? region_directory_bytes(directory->header.slots)
+                                                          : directory_bytes_for(directory->segment_bytes);
 }
 
 struct region_span region_area(const struct region_directory *directory, bool added)
@@ -37,7 +46,7 @@ struct region_span region_area(const struct region_directory *directory, bool ad
         return (struct region_span){0, region_directory_start(directory)};
     /* The end of the last node stays free, because the directory moves there when the data is restored into a grid that
      * starts with all these nodes. */
-    return (struct region_span){begin, bytes ? begin + bytes - directory_bytes_for(directory->segment_bytes) : begin};
+    return (struct region_span){begin, bytes ? begin + bytes - region_directory_reserve(directory) : begin};
 }
 
 struct region_span region_node_area(const struct region_directory *directory, uint32_t node)
@@ -71,10 +80,10 @@ static uint64_t choose_in_area(const struct region_directory *directory, const s
          node * segment < area.to && address == UINT64_MAX && spec->bytes <= segment; node++) {
         const struct region_span on_node = region_node_area(directory, (uint32_t)node);
         if (spec->node == MCOMP_NO_NODE || spec->node == node)
-            address = first_fit(directory, spec, used, used_count, on_node.from, on_node.to);
+            address = region_first_fit(directory, spec, used, used_count, on_node.from, on_node.to);
     }
     return address == UINT64_MAX && spec->node == MCOMP_NO_NODE
-               ? first_fit(directory, spec, used, used_count, area.from, area.to)
+               ? region_first_fit(directory, spec, used, used_count, area.from, area.to)
                : address;
 }
 

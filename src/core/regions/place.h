@@ -25,6 +25,24 @@ struct region_span region_node_area(const struct region_directory *directory, ui
 /** Returns the number of bytes in region_node_area() that belong to no region. */
 uint64_t region_free_bytes(const struct region_directory *directory, uint32_t node);
 
+/** Returns the length that the directory takes at the end of its node, and would need on the last added node. */
+uint64_t region_directory_reserve(const struct region_directory *directory);
+
+/** Returns the lowest aligned address in [from, to) at which the region overlaps no entry and no `used` range, or
+ *  UINT64_MAX. Ignores spec->node. Takes linear time if both lists are sorted. */
+uint64_t region_first_fit(const struct region_directory *directory, const struct region_spec *spec,
+                          const struct region_span *used, size_t used_count, uint64_t from, uint64_t to);
+
+/** Returns the first address from `address` on that is followed by `bytes` outside all regions, rounded up to the
+ *  alignment, which is a power of 2. It may be beyond the grid. */
+static inline uint64_t region_skip_occupied(const struct region_directory *directory, uint64_t address, uint64_t bytes,
+                                            uint64_t alignment)
+{
+    const struct region_spec spec = {bytes, alignment, MCOMP_NO_NODE};
+    uint64_t at = region_first_fit(directory, &spec, NULL, 0, address, INT64_MAX);
+    return at < INT64_MAX ? at : INT64_MAX;
+}
+
 /** Finds the lowest address at which the region fits on a single node. If there is none and no node was requested,
  *  finds the lowest address overall. Tries both on the initial nodes first, and then on the added ones. Avoids existing
  *  regions, dropped regions that are not yet zeroed, and the `used` ranges (in any order). Returns false if there is no

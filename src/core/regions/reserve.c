@@ -18,7 +18,7 @@ uint64_t region_growth_allowance(const struct region_directory *directory, const
     char buffer[MCOMP_REGION_NAME_BYTES];
     const char *base_name = region_part_number(&entry->info, buffer) ? buffer : entry->info.name;
     uint64_t own_bytes = 0, free_bytes = 0;
-    for (size_t i = 0; i < directory->count; i++)
+    FOR_EACH_CANDIDATE (i, directory, base_name)
         own_bytes += region_is_part_of(&directory->entries[i], base_name) ? directory->entries[i].info.bytes : 0;
     for (uint32_t node = 0; node < nodes; node++)
         free_bytes += region_free_bytes(directory, node);

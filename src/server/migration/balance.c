@@ -78,21 +78,26 @@ static int compare_largest_first(const void *a, const void *b)
 static size_t list_groups(struct migration_context *context, struct group *groups)
 {
     const struct region_directory *directory = &context->directory;
+    struct name_index *index = name_index_create(directory->count);
     size_t count = 0;
     for (const struct region_entry *entry = directory->entries; entry < directory->entries + directory->count;
          entry++) {
         struct migration_part part;
         if (!is_structure(entry) || migration_read_part(context, entry, &part) != MCOMP_OK || part.is_pinned)
             continue;
-        struct group *group = groups;
-        while (group < groups + count &&
-               (group->count == GROUP_MAX || !have_same_name(group->name[0], entry->info.name)))
-            group++;
-        count += group == groups + count;
+        size_t i = name_index_first(index, count, entry->info.name);
+        while (i < count && (groups[i].count == GROUP_MAX || !have_same_name(groups[i].name[0], entry->info.name)))
+            i = name_index_next(index, count, i);
+        if (i >= count) {
+            name_index_append(index, entry->info.name);
+            i = count++;
+        }
+        struct group *group = &groups[i];
         group->address = group->count ? group->address : entry->info.address;
         memcpy(group->name[group->count++], entry->info.name, sizeof entry->info.name);
         group->bytes += entry->info.bytes;
     }
+    free(index);
     qsort(groups, count, sizeof *groups, compare_largest_first);
     return count;
 }

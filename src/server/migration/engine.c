@@ -208,8 +208,8 @@ static enum mcomp_status create_target(struct migration *migration)
         return migration_fail(context, MCOMP_FAILED_PRECONDITION,
                               "a migration needs the name of region %s: drop that region", entry->info.name);
     if (entry->slot == context->directory.header.slots)
-        return migration_fail(context, MCOMP_FAILED_PRECONDITION,
-                              "the region directory is full: drop a region that is not needed");
+        return migration_fail(context, MCOMP_FAILED_PRECONDITION, "the region directory is full: %s",
+                              region_full_remedy(context->directory.header.slots));
     if (!region_set_address(&context->directory, entry, plan->address)) {
         enum mcomp_status status = region_ensure_placeholder(&context->call, &context->directory);
         return status == MCOMP_OK ? migration_fail(context, MCOMP_ABORTED, "the region directory has changed") : status;

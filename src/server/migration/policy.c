@@ -359,6 +359,12 @@ static enum mcomp_status report_no_space(struct growth *growth, uint64_t request
             "no node has space for more than its %s, and its name is too long for more parts: copy it to "
             "a name of up to %u characters. Nothing stored is lost",
             size, MCOMP_DICT_SPREAD_NAME_MAX);
+    uint32_t slots = context->directory.header.slots;
+    if (may_split(growth) && region_find_free_slot(&context->directory) == slots)
+        return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED,
+                              "it needs another part beyond its %s, but the region directory is full: it has %" PRIu32
+                              " entries; %s. Nothing stored is lost",
+                              size, slots, region_full_remedy(slots));
     if (context->has_other_rights)
         return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED,
                               REGION_OTHER_RIGHTS_TEXT " is larger than its %s: give its users more "

@@ -31,7 +31,7 @@ static uint32_t count_nodes(const struct region_directory *directory)
 uint64_t split_part_bytes(const struct region_directory *directory)
 {
     /* The placeholder may take one alignment. */
-    uint64_t reserved = directory_bytes_for(directory->segment_bytes) + 2 * REGION_PART_ALIGNMENT;
+    uint64_t reserved = region_directory_reserve(directory) + 2 * REGION_PART_ALIGNMENT;
     uint64_t usable = directory->segment_bytes > reserved ? directory->segment_bytes - reserved : 0,
              parts = PARTS_PER_GRID / count_nodes(directory);
     parts = parts < PARTS_PER_NODE_MAX ? parts : PARTS_PER_NODE_MAX;

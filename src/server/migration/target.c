@@ -234,7 +234,7 @@ enum mcomp_status migration_find_target(struct migration_context *context, const
             region_find_overlap(&context->directory, address, claimed_end(address + bytes), NULL);
         struct config_range difference;
         if (other) {
-            address = align_up(other->info.address + other->info.bytes);
+            address = region_skip_occupied(&context->directory, address, claimed_end(bytes), REGION_PART_ALIGNMENT);
         } else if (address < plan->avoided.to && plan->avoided.from < address + bytes) {
             address = align_up(plan->avoided.to);
         } else if (find_other_rights(part, address, address + bytes, &difference)) {

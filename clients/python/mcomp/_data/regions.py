@@ -213,7 +213,7 @@ class Directory:
     def decode(self, data: bytes) -> Directory:
         """Parses the entries from `data`, which holds all slots that were ever used, the highest first."""
         found = (
-            self.decode_entry(place, data[len(data) - (place + 1) * ENTRY_BYTES :][:ENTRY_BYTES])
+            self.decode_entry(place, data[len(data) - (place + 1) * ENTRY_BYTES : len(data) - place * ENTRY_BYTES])
             for place in range(self.used)
         )
         self.entries = sorted((entry for entry in found if entry), key=lambda entry: entry.info.address)

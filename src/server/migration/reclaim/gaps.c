@@ -11,6 +11,7 @@
 #include "server/migration/split.h"
 #include "server/migration/update.h"
 
+#define FAILED_COPIES_MAX 64u
 #define MOVES_MAX 256u /* Then the caller plans again. */
 
 /** A region, rounded outwards to whole blocks. */
@@ -63,7 +64,8 @@ static enum mcomp_status load_map(struct node_map *map)
         extent->is_movable =
             !info->in_place && migration_read_part(context, &directory->entries[i], &extent->part) == MCOMP_OK;
         /* A small region may share the part's last block. */
-        bool is_alone = !region_find_overlap(directory, extent->from, end, &directory->entries[i]);
+        bool is_alone = extent[-1].to <= extent->from &&
+                        (i + 1 == directory->count || directory->entries[i + 1].info.address >= end);
         extent->min_slide = extent->is_movable && is_alone ? resize_min_slide(context, &extent->part) : 0;
     }
     map->extent[map->count++] = (struct extent){.from = round_down(area.to), .to = round_down(area.to)};
@@ -103,6 +105,24 @@ static enum mcomp_status copy_away(const struct node_map *map, const struct exte
             return migration_run(context, part, &plan);
     }
     return report_no_move(map);
+}
+
+/** The parts for which copy_away() has found no gap. */
+struct failed_copies {
+    uint32_t count;
+    uint64_t min_bytes;
+};
+
+/** Like copy_away(), to any node. Each search takes linear time, so after many failures only shorter parts are tried.
+ */
+static enum mcomp_status try_copy_away(const struct node_map *map, const struct extent *extent,
+                                       struct region_span avoided, struct failed_copies *failed)
+{
+    uint64_t bytes = extent->part.entry.info.bytes;
+    if (!extent->is_movable || (++failed->count > FAILED_COPIES_MAX && bytes >= failed->min_bytes))
+        return report_no_move(map);
+    failed->min_bytes = bytes < failed->min_bytes ? bytes : failed->min_bytes;
+    return copy_away(map, extent, avoided, true);
 }
 
 /** Moves a part into an adjacent gap. A copy is simpler if the gap has space for it. */
@@ -164,10 +184,11 @@ static enum mcomp_status widen_gap(const struct node_map *map, struct extent *pi
          direction -= 2)
         status = slide_away(map, pivot, direction, missing);
     avoided = (struct region_span){low->to, high->from > avoided.to ? high->from : avoided.to};
+    struct failed_copies failed = {.min_bytes = UINT64_MAX};
     for (struct extent *extent = pivot + 1; status == MCOMP_RESOURCE_EXHAUSTED && extent <= high; extent++)
-        status = copy_away(map, extent, avoided, true);
+        status = try_copy_away(map, extent, avoided, &failed);
     for (struct extent *extent = pivot; status == MCOMP_RESOURCE_EXHAUSTED && extent > low; extent--)
-        status = copy_away(map, extent - 1, avoided, true);
+        status = try_copy_away(map, extent - 1, avoided, &failed);
     return status;
 }
 

@@ -56,8 +56,8 @@ static enum mcomp_status describe_freed(struct migration_context *context, uint6
     entry->state = REGION_DROPPED;
     context->needs_clean_up = true;
     if (entry->slot == context->directory.header.slots || !region_set_address(&context->directory, entry, address))
-        return migration_fail(context, MCOMP_FAILED_PRECONDITION,
-                              "the region directory is full: drop a region that is not needed");
+        return migration_fail(context, MCOMP_FAILED_PRECONDITION, "the region directory is full: %s",
+                              region_full_remedy(context->directory.header.slots));
     return MCOMP_OK;
 }
 
