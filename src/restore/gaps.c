@@ -68,8 +68,8 @@ enum mcomp_status gap_find(struct gap_finder *finder, const struct region_spec *
     const struct region_span area = region_node_area(finder->directory, spec->node);
     *address = GAP_NONE;
     for (from = from > area.from ? from : area.from;;) {
-        uint64_t at = (from + spec->alignment - 1) & ~(spec->alignment - 1), used = at;
-        if (at > area.to || area.to - at < spec->bytes)
+        uint64_t at = region_first_fit(finder->directory, spec, NULL, 0, from, area.to), used = at;
+        if (at == UINT64_MAX)
             return MCOMP_OK;
         const struct region_span span = {at, at + spec->bytes};
         const struct region_entry *other = find_owner(finder, span.from, span.to);

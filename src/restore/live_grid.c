@@ -118,6 +118,7 @@ static enum mcomp_status plan_placement(const struct restore_plan *plan, struct 
         .nodes = plan->nodes,
         .lost = plan->only,
         .rights = plan->rights,
+        .max_regions = plan->max_regions,
         .uses_added_nodes = plan->uses_added_nodes,
         .changes = changes,
     };

@@ -69,9 +69,11 @@ enum mcomp_status part_read(const struct region_source *source, const struct reg
         return status;
     memcpy(part->header, page, sizeof part->header);
     part->is_pinned = dict_is_pinned(&part->dict, page);
+    /* The copy in an extended region may name the placeholder's address from before the directory was enlarged. */
+    uint64_t start = address < directory->grid_bytes ? region_directory_start(directory)
+                                                     : region_header_address(directory->grid_bytes);
     part->has_copy = part->dict.first >= sizeof page &&
-                     region_entry_decode(page + REGION_ENTRY_COPY_AT, region_directory_start(directory), &part->entry,
-                                         &ignored) == MCOMP_OK &&
+                     region_entry_decode(page + REGION_ENTRY_COPY_AT, start, &part->entry, &ignored) == MCOMP_OK &&
                      part->entry.info.address == address &&
                      part_get_base_name(&part->entry, directory->segment_bytes, part->base_name);
     if (shrink_record_applies(&part->dict))
@@ -93,8 +95,17 @@ enum mcomp_status part_list_add(struct part_list *list, const struct part *part,
         list->items = larger;
         list->capacity = capacity;
     }
+    if (!list->index)
+        list->index = name_index_create(REGION_SLOTS_MAX);
+    name_index_append(list->index, part->base_name);
     list->items[list->count++] = *part;
     return MCOMP_OK;
+}
+
+void part_list_free(struct part_list *list)
+{
+    free(list->items);
+    free(list->index);
 }
 
 const struct part *part_list_find_address(const struct part_list *list, uint64_t address)
@@ -107,7 +118,7 @@ const struct part *part_list_find_address(const struct part_list *list, uint64_t
 
 const struct part *part_list_find_structure(const struct part_list *list, const char *base_name)
 {
-    for (size_t i = 0; i < list->count; i++)
+    FOR_EACH_CANDIDATE (i, list, base_name)
         if (strcmp(list->items[i].base_name, base_name) == 0)
             return &list->items[i];
     return NULL;
@@ -116,7 +127,7 @@ const struct part *part_list_find_structure(const struct part_list *list, const 
 /** Returns the number of parts with which the dictionary of `part` was created, or 0 if the list does not show it. */
 static uint32_t count_equal_parts(const struct part_list *list, const struct part *part)
 {
-    for (size_t i = 0; list && i < list->count; i++) {
+    FOR_EACH_CANDIDATE (i, list, part->base_name) {
         const struct part *first = &list->items[i];
         if (strcmp(first->entry.info.name, part->base_name) == 0 && first->dict.seed == part->dict.seed &&
             !hash_range_is_set(first->dict.range))
@@ -133,7 +144,7 @@ void part_list_set_keys(struct part_list *list, const struct part_list *fallback
         if (hash_range_is_set(part->keys))
             continue;
         uint32_t number = region_parse_part_name(part->entry.info.name, NULL), parts = count_equal_parts(list, part);
-        parts = parts ? parts : count_equal_parts(fallback, part);
+        parts = parts || !fallback ? parts : count_equal_parts(fallback, part);
         if (number < parts)
             part->keys = hash_range_of_equal_part(number, parts);
     }

@@ -29,6 +29,7 @@ struct part {
 struct part_list {
     struct part *items; /* owned */
     size_t count, capacity;
+    struct name_index *index; /* owned; by base_name */
 };
 
 /** The state of one call of placement_adjust(). */
@@ -125,6 +126,8 @@ static inline uint64_t part_claimed_bytes(const struct part *part)
 
 /** Appends a copy of `part`. Errors: RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status part_list_add(struct part_list *list, const struct part *part, struct err *err);
+
+void part_list_free(struct part_list *list);
 
 /** Returns the part at this address, or NULL. */
 const struct part *part_list_find_address(const struct part_list *list, uint64_t address);

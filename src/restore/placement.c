@@ -40,6 +40,8 @@ static enum mcomp_status read_directory(const struct placement *placement, const
     wrapper.read = read_checked;
     wrapper.self = &checked;
     enum mcomp_status status = region_directory_read(directory, &wrapper, err);
+    if (status == MCOMP_OK)
+        region_directory_index(directory);
     directory->added_nodes = placement->input->nodes - (uint32_t)(source->grid_bytes / source->segment_bytes);
     *state = status == MCOMP_OK ? DIRECTORY_VALID : status == MCOMP_NOT_FOUND ? DIRECTORY_ABSENT : DIRECTORY_UNUSABLE;
     if (status == MCOMP_OK || checked.status != MCOMP_OK || status == MCOMP_RESOURCE_EXHAUSTED ||
@@ -83,7 +85,7 @@ static enum mcomp_status load_old_parts(struct placement *placement, struct err 
 static const struct part *find_source(const struct placement *placement, const struct region_entry *entry,
                                       const char *base_name)
 {
-    for (size_t i = 0; i < placement->old_parts.count; i++) {
+    FOR_EACH_CANDIDATE (i, &placement->old_parts, base_name) {
         const struct part *old = &placement->old_parts.items[i];
         bool has_keys =
             hash_range_is_set(entry->range)
@@ -106,7 +108,7 @@ static enum mcomp_status check_siblings(const struct placement *placement, const
     *fits = !hash_range_is_set(old->keys); /* a region that is only named like a part */
     if (*fits)
         return MCOMP_OK;
-    for (size_t i = 0; i < current->count; i++) {
+    FOR_EACH_CANDIDATE (i, current, old->base_name) {
         const struct region_entry *entry = &current->entries[i];
         if (!part_get_base_name(entry, current->segment_bytes, base_name) || strcmp(base_name, old->base_name) != 0)
             continue;
@@ -316,7 +318,7 @@ enum mcomp_status placement_adjust(const struct placement_input *input, struct o
         status = follow_directory(&placement, &current, overlay, err);
     region_directory_free(&current);
     region_directory_free(&placement.old);
-    free(placement.old_parts.items);
+    part_list_free(&placement.old_parts);
     return status == MCOMP_OK && overlay->out_of_memory
                ? err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the recovery")
                : status;

@@ -49,6 +49,7 @@ struct placement_input {
     const struct placement_rights *rights; /* borrowed; NULL on a grid without security */
     /* borrowed; NULL unless users have rights by name. Empty if the directory's node survived */
     const struct name_tables *tables;
+    uint32_t max_regions;              /* the setting, up to which a rebuilt directory may be enlarged */
     bool uses_added_nodes;             /* structures may migrate to added nodes */
     struct placement_changes *changes; /* output; must be empty at first */
 };

@@ -257,6 +257,7 @@ enum mcomp_status rearrange_parts(const struct placement *placement, struct regi
 {
     struct layout layout = {.placement = placement, .directory = *directory};
     layout.gaps = (struct gap_finder){.placement = placement, .directory = &layout.directory};
+    layout.directory.index = NULL;
     layout.directory.entries = calloc(directory->count, sizeof *directory->entries);
     layout.items = calloc(directory->count, sizeof *layout.items);
     if (!layout.directory.entries || !layout.items) {
@@ -277,5 +278,6 @@ enum mcomp_status rearrange_parts(const struct placement *placement, struct regi
     free(layout.items);
     region_directory_free(directory);
     *directory = layout.directory;
+    region_directory_index(directory);
     return status;
 }

@@ -36,6 +36,7 @@ struct rebuild {
     struct part_list survivors;
     struct gap_finder gaps;
     struct region_directory *directory; /* its entries are not sorted; room for header.slots of them */
+    bool is_full;                       /* an entry has found no slot */
 };
 
 /* ---- entries ---- */
@@ -50,7 +51,7 @@ static bool belongs_to(const struct rebuild *rebuild, const struct region_entry 
 /** Returns true if a surviving part of the dictionary has a hash range. Then all its parts need one. */
 static bool has_ranged_survivor(const struct rebuild *rebuild, const char *base_name)
 {
-    for (size_t i = 0; i < rebuild->survivors.count; i++)
+    FOR_EACH_CANDIDATE (i, &rebuild->survivors, base_name)
         if (hash_range_is_set(rebuild->survivors.items[i].dict.range) &&
             strcmp(rebuild->survivors.items[i].base_name, base_name) == 0)
             return true;
@@ -101,11 +102,21 @@ static bool add_entry(struct rebuild *rebuild, const struct region_entry *entry)
     bool overlaps = is_memory_taken(directory, &entry->info) && !DEFECT(NO_OVERLAP);
     if (overlaps || (entry->state == REGION_IN_USE && region_find(directory, entry->info.name)))
         return false;
+    if (entry->info.address < directory->grid_bytes && entry_span(entry).to > region_directory_start(directory)) {
+        if (entry->state == REGION_IN_USE && !entry->is_protected && !region_is_structure_name(entry->info.name) &&
+            !region_is_lock_table(&entry->info))
+            placement_report(rebuild->placement,
+                             "the region %s is left out, because the enlarged region directory has its memory",
+                             entry->info.name);
+        return false;
+    }
     if (directory->count == directory->header.slots) {
+        rebuild->is_full = true;
         placement_report(rebuild->placement, "the region %s has lost its name, because the region directory is full",
                          entry->info.name);
         return false;
     }
+    name_index_append(directory->index, entry->info.name);
     directory->entries[directory->count++] = *entry;
     return true;
 }
@@ -315,9 +326,10 @@ static bool next_missing_range(const struct rebuild *rebuild, const char *base_n
     const struct region_directory *directory = rebuild->directory;
     for (*next = *next > keys.first ? *next : keys.first; *next <= keys.last;) {
         uint64_t first = *next, end = keys.last + UINT64_C(1);
-        for (size_t i = 0; i < directory->count && *next == first; i++) {
+        FOR_EACH_CANDIDATE (i, directory, base_name) {
             const struct region_entry *entry = &directory->entries[i];
-            if (!hash_range_is_set(entry->range) || entry->range.last < first || !belongs_to(rebuild, entry, base_name))
+            if (*next != first || !hash_range_is_set(entry->range) || entry->range.last < first ||
+                !belongs_to(rebuild, entry, base_name))
                 continue;
             if (entry->range.first <= first)
                 *next = entry->range.last + UINT64_C(1);
@@ -432,6 +444,7 @@ static void remove_incomplete(struct rebuild *rebuild)
         for (size_t i = directory->count; i-- > 0;)
             if (belongs_to(rebuild, &directory->entries[i], base_name))
                 directory->entries[i] = directory->entries[--directory->count];
+        region_directory_index(directory);
     }
 }
 
@@ -445,6 +458,7 @@ static enum mcomp_status fill_gaps(struct rebuild *rebuild, enum selection selec
 static enum mcomp_status add_all_entries(struct rebuild *rebuild, enum selection preferred, struct err *err)
 {
     rebuild->directory->count = 0;
+    region_directory_index(rebuild->directory);
     rebuild->placement->input->changes->count = 0;
     add_listed_plain_regions(rebuild);
     add_survivors(rebuild);
@@ -471,7 +485,7 @@ static enum mcomp_status add_all_entries(struct rebuild *rebuild, enum selection
 /** Returns the snapshot's entry for the same region, or NULL. */
 static const struct region_entry *find_same_region(const struct region_directory *old, const struct region_entry *entry)
 {
-    for (size_t i = 0; i < old->count; i++)
+    FOR_EACH_CANDIDATE (i, old, entry->info.name)
         if (old->entries[i].info.id == entry->info.id && strcmp(old->entries[i].info.name, entry->info.name) == 0)
             return &old->entries[i];
     return NULL;
@@ -587,7 +601,7 @@ static enum mcomp_status add_to_overlay(const struct region_directory *old, stru
     uint64_t start = region_directory_start(directory), length = directory->grid_bytes - start;
     uint8_t *before = region_directory_encode(old), *after = region_directory_encode(directory);
     bool has_memory = before && after;
-    if (has_memory && memcmp(before, after, length) != 0) {
+    if (has_memory && (old->header.slots != directory->header.slots || memcmp(before, after, length) != 0)) {
         directory->header.generation++;
         region_header_encode(&directory->header, after + (region_header_address(directory->grid_bytes) - start));
         overlay_add_data(overlay, start, length, after);
@@ -605,7 +619,11 @@ enum mcomp_status rebuild_directory(const struct placement *placement, struct re
     char base_name[MCOMP_REGION_NAME_BYTES];
     *directory = placement->old;
     directory->count = 0;
-    directory->entries = calloc(directory->header.slots + 1, sizeof *directory->entries);
+    directory->index = NULL;
+    uint32_t max_slots = region_configured_slots(directory->segment_bytes, placement->input->max_regions);
+    if (max_slots <= REGION_SLOTS_DEFAULT || max_slots < directory->header.slots)
+        max_slots = directory->header.slots;
+    directory->entries = calloc(max_slots + 1, sizeof *directory->entries);
     if (!directory->entries)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the region directory");
     report_missing_tables(placement);
@@ -613,6 +631,11 @@ enum mcomp_status rebuild_directory(const struct placement *placement, struct re
     size_t reported = strlen(placement->problem);
     if (status == MCOMP_OK)
         status = add_all_entries(&rebuild, ALL_STRUCTURES, err);
+    if (rebuild.is_full && directory->header.slots < max_slots) { /* It was enlarged after the snapshot. */
+        placement->problem[reported] = 0;
+        directory->header.slots = max_slots;
+        status = add_all_entries(&rebuild, ALL_STRUCTURES, err);
+    }
     if (status == MCOMP_OK && find_incomplete(&rebuild, WITH_SURVIVOR, base_name)) {
         placement->problem[reported] = 0;
         status = add_all_entries(&rebuild, WITH_SURVIVOR, err);
@@ -621,7 +644,7 @@ enum mcomp_status rebuild_directory(const struct placement *placement, struct re
         status = err_set(err, MCOMP_RESOURCE_EXHAUSTED,
                          "the snapshot leaves no space on the lost nodes for the missing parts of %s: rewind all nodes",
                          base_name);
-    free(rebuild.survivors.items);
+    part_list_free(&rebuild.survivors);
     if (status != MCOMP_OK)
         return status;
     number_entries(placement, directory);

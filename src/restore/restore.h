@@ -43,6 +43,7 @@ struct restore_plan {
     bool follows_migrations;              /* needs `only`; put the structures' data where they are now (placement.h) */
     /* with follows_migrations: if a needed node does not respond, restore the bytes as they are, and warn */
     bool skips_silent_nodes;
+    uint32_t max_regions;                  /* as in placement_input */
     bool uses_added_nodes;                 /* as in placement_input */
     const struct relocator *relocator;     /* required with follows_migrations */
     const struct placement_rights *rights; /* borrowed; for follows_migrations on a secured grid, else NULL */

@@ -304,11 +304,14 @@ static enum evidence get_evidence(const struct placement *placement, const struc
     return old && old->dict.seed == part->dict.seed ? EVIDENCE_SEED : part->has_copy ? EVIDENCE_COPY : EVIDENCE_ADDRESS;
 }
 
-static bool parts_conflict(const struct part *a, const struct part *b)
+static bool parts_overlap(const struct part *a, const struct part *b)
 {
     const struct region_span left = entry_span(&a->entry), right = entry_span(&b->entry);
-    if (left.from < right.to && right.from < left.to)
-        return true;
+    return left.from < right.to && right.from < left.to;
+}
+
+static bool parts_conflict(const struct part *a, const struct part *b)
+{
     if (strcmp(a->base_name, b->base_name) != 0)
         return false;
     return a->dict.seed != b->dict.seed || (a->keys.first <= b->keys.last && b->keys.first <= a->keys.last);
@@ -331,7 +334,9 @@ static enum mcomp_status accept_candidate(const struct placement *placement, con
 {
     bool is_usable = hash_range_is_set(part->keys);
     for (size_t i = 0; i < survivors->count && is_usable; i++)
-        is_usable = !parts_conflict(part, &survivors->items[i]);
+        is_usable = !parts_overlap(part, &survivors->items[i]);
+    FOR_EACH_CANDIDATE (i, survivors, part->base_name)
+        is_usable = is_usable && !parts_conflict(part, &survivors->items[i]);
     if (is_usable)
         return part_list_add(survivors, part, err);
     if (part->has_copy)
@@ -354,6 +359,6 @@ enum mcomp_status survivors_find(const struct placement *placement, struct part_
         for (size_t i = 0; i < candidates.count && status == MCOMP_OK; i++)
             if (get_evidence(placement, &candidates.items[i]) == evidence)
                 status = accept_candidate(placement, &candidates.items[i], survivors, err);
-    free(candidates.items);
+    part_list_free(&candidates);
     return status;
 }

@@ -218,6 +218,7 @@ static bool run_plan(struct recovery *recovery, struct restore_plan *plan, const
     plan->nodes = survey_count_nodes(plan->grid);
     partial_restore_protect_users(plan, recovery->options.config);
     plan->relocator = &live_relocator;
+    plan->max_regions = recovery->options.config->max_regions;
     plan->uses_added_nodes = recovery->options.config->migration == CONFIG_MIGRATION_FULL;
     plan->timeout_ms = STEP_TIMEOUT_MS;
     plan->stop_fd = recovery->stop_fd;

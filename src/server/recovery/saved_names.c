@@ -28,11 +28,14 @@ enum mcomp_status saved_names_write(const struct config *config, uint64_t segmen
                                     const struct region_directory *directory, struct err *err)
 {
     char path[STATE_PATH_BYTES];
-    size_t length = directory->grid_bytes - region_directory_start(directory);
+    /* The unused slots of an enlarged directory are left out. */
+    size_t whole = directory->grid_bytes - region_directory_start(directory),
+           length = region_directory_bytes(directory->header.used);
+    length = length > DIRECTORY_BYTES_MAX ? length : whole < DIRECTORY_BYTES_MAX ? whole : DIRECTORY_BYTES_MAX;
     uint8_t *encoded = region_directory_encode(directory), *bytes = encoded ? malloc(length + TRAILER_BYTES) : NULL;
     enum mcomp_status code;
     if (bytes) {
-        memcpy(bytes, encoded, length);
+        memcpy(bytes, encoded + whole - length, length);
         le64_put(bytes + length, segment_id);
         le64_put(bytes + length + 8, crc32c(0, bytes, length + 8));
         code = durable_file_write(config->state, strrchr(format_path(path, config), '/') + 1, bytes,
@@ -51,7 +54,7 @@ enum mcomp_status saved_names_write(const struct config *config, uint64_t segmen
 
 struct names_file {
     uint64_t address; /* grid address of the first byte */
-    uint8_t bytes[DIRECTORY_BYTES_MAX + TRAILER_BYTES];
+    uint8_t bytes[REGION_SLOTS_MAX * REGION_ENTRY_BYTES + REGION_PAGE_BYTES + TRAILER_BYTES];
 };
 
 static enum mcomp_status read_bytes(void *self, uint64_t address, void *bytes, size_t length, struct err *err)
@@ -98,10 +101,12 @@ static bool keeps_name(const struct region_directory *directory, const struct re
         return false;
     if (!part_get_base_name(entry, directory->segment_bytes, name))
         return has_surviving_memory(directory, entry, lost) || entry == region_find_placeholder(directory);
-    for (const struct region_entry *other = directory->entries; other < directory->entries + directory->count; other++)
+    FOR_EACH_CANDIDATE (i, directory, name) {
+        const struct region_entry *other = &directory->entries[i];
         if (has_surviving_memory(directory, other, lost) &&
             part_get_base_name(other, directory->segment_bytes, other_name) && strcmp(name, other_name) == 0)
             return true;
+    }
     return false;
 }
 
@@ -118,9 +123,14 @@ bool saved_names_load(const struct config *config, const bool *lost, struct regi
     free(file);
     if (!is_valid)
         return false;
-    for (size_t i = directory->count; i-- > 0;)
+    region_directory_index(directory);
+    for (size_t i = 0; i < directory->count; i++)
         if (!keeps_name(directory, &directory->entries[i], lost))
+            directory->entries[i].state = REGION_FREE;
+    for (size_t i = directory->count; i-- > 0;)
+        if (directory->entries[i].state == REGION_FREE)
             directory->entries[i] = directory->entries[--directory->count];
+    region_directory_index(directory);
     directory->header.generation++;
     if (directory->count > 0)
         return true;
