@@ -255,6 +255,7 @@ func (c *conn) hello(unixKey uint64) *Error {
 		ProtocolVersion: protocolVersion, Grid: config.Grid, SegmentSize: config.SegmentSize, Nodes: uint32(len(config.Nodes)),
 		NodePlusOne: uint32(n.number + 1), Client: config.Client, TakesFarewell: true, SupportsGrowth: true, UnixKey: unixKey,
 		ProtectStructures: !config.UnprotectStructures,
+		OverwritesDirectory: config.UnprotectStructures,
 		Program:           strings.TrimPrefix(config.Client, clientPrefix), Library: library, ProcessId: uint64(os.Getpid()),
 	}}}
 	if n.grid.end.Load() == endOwn {

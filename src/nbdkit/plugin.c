@@ -197,14 +197,19 @@ static void plugin_unload(void)
 
 /* ---- a client connects ---- */
 
-static bool has_directory(void)
+/** Returns true if the grid has a region directory, even a damaged one. Sets *slots if it is valid. */
+static bool has_directory(uint32_t *slots)
 {
     uint8_t bytes[REGION_HEADER_BYTES];
-    struct region_header ignored;
+    struct region_header header;
     struct mcomp_error error;
     struct err err;
-    return mcomp_read(grid, region_header_address(mcomp_size(grid)), bytes, sizeof bytes, GREETING_MS, &error) == MCOMP_OK &&
-           region_header_decode(bytes, mcomp_segment_size(grid), &ignored, &err) != MCOMP_NOT_FOUND;
+    if (mcomp_read(grid, region_header_address(mcomp_size(grid)), bytes, sizeof bytes, GREETING_MS, &error) != MCOMP_OK)
+        return false;
+    enum mcomp_status status = region_header_decode(bytes, mcomp_segment_size(grid), &header, &err);
+    if (status == MCOMP_OK)
+        *slots = header.slots;
+    return status != MCOMP_NOT_FOUND;
 }
 
 /** Give the bytes up to `end` a name, so that no region or lock is placed where the disk is zero. If a region has some of them already, or if there is no
@@ -226,11 +231,14 @@ static void name_bytes(uint64_t end)
 static void keep_names_out(void)
 {
     static atomic_bool told;
-    uint64_t directory = region_entry_address(mcomp_size(grid), region_default_slots(mcomp_segment_size(grid)) - 1) / REGION_PAGE_BYTES * REGION_PAGE_BYTES;
+    uint32_t slots = region_default_slots(mcomp_segment_size(grid));
     uint64_t end = settings.offset + settings.size;
-    if (end > directory) {
+    if (end + region_directory_bytes(slots) > mcomp_size(grid))
         grid_set_end_usage(grid, END_USE_OWN);
-        if (!has_directory())
+    bool exists = end + region_directory_bytes(REGION_SLOTS_MAX) > mcomp_size(grid) && has_directory(&slots);
+    uint64_t directory = mcomp_size(grid) - region_directory_bytes(slots);
+    if (end > directory) {
+        if (!exists)
             return;
         if (!atomic_exchange(&told, true))
             nbdkit_error("this disk covers the names of the grid's regions and locks: writing to it destroys them. To use both, make the disk a region");

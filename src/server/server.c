@@ -27,6 +27,8 @@
 #include "server/monitor/disks_status.h"
 #include "server/monitor/machine_status.h"
 #include "server/monitor/process_status.h"
+#include "server/names/directory_cache.h"
+#include "server/names/directory_extent.h"
 #include "server/names/name_fetcher.h"
 #include "server/names/region_service.h"
 #include "server/recovery/first_start.h"
@@ -426,6 +428,11 @@ enum mcomp_status server_start(struct server *server, struct err *err)
         code = txn_sessions_open(&server->node.sessions, server->node.segment, actor_count(&server->config), err);
     if (code == MCOMP_OK && !(server->node.structures = structure_table_open()))
         code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for counts of dictionaries");
+    if (code == MCOMP_OK)
+        directory_extent_update(&server->node);
+    if (code == MCOMP_OK && (!(server->node.directory = directory_cache_create()) ||
+                             (directory_extent_max_bytes() > DIRECTORY_BYTES_MAX && !(server->node.directory_map = structure_map_create(&server->node)))))
+        code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the region directory");
     if (code == MCOMP_OK && server->config.protect_structures && !(server->node.structure_map = structure_map_create(&server->node)))
         code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for protect_structures");
     structure_map_scan(&server->node);
@@ -499,6 +506,8 @@ void server_stop(struct server *server)
     migration_shared_close(server->node.migration);
     structure_table_close(server->node.structures);
     free(server->node.structure_map);
+    free(server->node.directory_map);
+    directory_cache_free(server->node.directory);
     free(server->node.cache_reads);
     free(server->node.job_caches);
     membership_detach();

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "config/endpoint.h"
+#include "core/regions/format.h"
 
 #define DATA_DIRECTORY "/var/lib/mcomp"
 #define FIRST_PORT 7100u
@@ -297,6 +298,10 @@ void init_plan_print(const struct init_plan *plan, FILE *out)
         out,
         "  # memory that each node contributes\nnodes        = %u  # do not change: further nodes get an added_node section\n",
         plan->nodes);
+    bool has_large_directory = plan->segment_size >= REGION_LARGE_SEGMENT_BYTES;
+    if (has_large_directory)
+        fprintf(out, "max_regions  = %u  # each region, queue, log and part of a dictionary counts\n",
+                REGION_SLOTS_MAX);
     fputs("migration    = \"full\"  # dictionaries, queues and logs may use all nodes; needs clients of 0.4 or later\n"
           "large_values = true  # values and jobs may exceed 1 MiB\n"
           "protect_structures = true  # refuse writes and locks by address inside them\n"
@@ -314,12 +319,13 @@ void init_plan_print(const struct init_plan *plan, FILE *out)
     }
     print_snapshot_section(plan, out);
     if (plan->is_production)
-        fputs("state             = \"" DATA_DIRECTORY "\"\n"
-              "journal_directory = \"" DATA_DIRECTORY "/journal\"\n\n"
-              "security { }\n"
-              "# To keep several applications apart, give each its own user, names and quota.\n"
-              "user \"app\" { names = \"*\"  quota = \"all\"  max_names = 1000 }\n",
-              out);
+        fprintf(out,
+                "state             = \"" DATA_DIRECTORY "\"\n"
+                "journal_directory = \"" DATA_DIRECTORY "/journal\"\n\n"
+                "security { }\n"
+                "# To keep several applications apart, give each its own user, names and quota.\n"
+                "user \"app\" { names = \"*\"  quota = \"all\"  max_names = %u }\n",
+                has_large_directory ? REGION_SLOTS_MAX : 1000);
     if (plan->is_production)
         print_metrics_settings(plan, out);
 }

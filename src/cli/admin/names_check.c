@@ -9,6 +9,7 @@
 
 #include "cli/data/quota_output.h"
 #include "client/regions/directory_access.h"
+#include "client/regions/max_regions.h"
 #include "core/regions/lock_table.h"
 
 #define WARN_PERCENT 80u /* as in the alerts McompQuotaNearlyUsed and McompDirectoryNearlyFull */
@@ -116,16 +117,33 @@ static void check_overlaps(struct findings *findings, const struct quota_report 
 
 /* ---- the directory ---- */
 
-static void check_slots(struct findings *findings, const struct region_directory *directory)
+/** Reports a directory that is smaller than max_regions. Returns true if it is. */
+static bool check_enlargement(struct findings *findings, const struct region_call *call, uint32_t slots)
 {
+    struct max_regions setting;
+    if (!max_regions_query(call->grid, mcomp_nodes(call->grid) - 1, &setting, call->timeout_ms) ||
+        setting.slots <= slots || setting.slots <= REGION_SLOTS_DEFAULT)
+        return false;
+    report(findings, GRADE_HINT, "directory",
+           "it has %" PRIu32 " entries, not the %" PRIu32 " of max_regions, because %s", slots, setting.slots,
+           setting.problem[0] ? setting.problem : "the server is still enlarging it");
+    return true;
+}
+
+static void check_slots(struct findings *findings, const struct region_directory *directory, bool is_enlarging)
+{
+    const uint32_t max_slots = region_configured_slots(directory->segment_bytes, REGION_SLOTS_MAX);
     const uint32_t slots = directory->header.slots;
     size_t locks = 0;
-    char about_locks[ERR_TEXT_BYTES] = "";
+    char about_locks[ERR_TEXT_BYTES] = "", enlarge[ERR_TEXT_BYTES] = "";
     bool is_full = region_find_free_slot(directory) == slots;
     if (!is_full && used_percent(directory->count, slots) < WARN_PERCENT)
         return;
     for (size_t i = 0; i < directory->count; i++)
         locks += region_may_be_lock(&directory->entries[i].info);
+    if (!is_enlarging && max_slots > slots && max_slots > REGION_SLOTS_DEFAULT)
+        snprintf(enlarge, sizeof enlarge,
+                 "set max_regions = %" PRIu32 " in mcomp.cfg and restart the servers one at a time, or ", max_slots);
     if (locks > directory->count / 4)
         snprintf(about_locks, sizeof about_locks,
                  ". %zu look like locks, which need no entry if programs of version 0.5 take them by name, without "
@@ -134,8 +152,8 @@ static void check_slots(struct findings *findings, const struct region_directory
     report(
         findings, is_full ? GRADE_BAD : GRADE_HINT, "directory",
         "regions use %zu of its %" PRIu32 " entries, so %s can create a dictionary, queue, log "
-        "or region: drop some of what 'mcomp region list' shows, and limit applications with names and max_names in mcomp.cfg%s",
-        directory->count, slots, is_full ? "nobody" : "soon nobody", about_locks);
+        "or region: %sdrop some of what 'mcomp region list' shows, and limit applications with names and max_names in mcomp.cfg%s",
+        directory->count, slots, is_full ? "nobody" : "soon nobody", enlarge, about_locks);
 }
 
 static void check_suspects(struct findings *findings, const struct region_directory *directory)
@@ -165,8 +183,9 @@ static void check_directory(struct findings *findings, const struct region_call 
                call->error->text);
     if (status != MCOMP_OK)
         return;
+    bool is_enlarging = check_enlargement(findings, call, directory.header.slots);
     if (sees_all)
-        check_slots(findings, &directory);
+        check_slots(findings, &directory, is_enlarging);
     check_suspects(findings, &directory);
     region_directory_free(&directory);
 }

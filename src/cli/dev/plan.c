@@ -10,6 +10,7 @@
 
 #include "base/durable_file.h"
 #include "base/units.h"
+#include "core/regions/format.h"
 
 #define MIB (UINT64_C(1) << 20)
 #define SMALLEST_SIZE MIB
@@ -117,6 +118,8 @@ static void print_config(const struct plan *plan, FILE *out)
                                "\nstate = \"%s\"\n",
             plan->grid, plan->segment_size, plan->nodes, plan->copies, PLAN_STATE_DIRECTORY);
     fputs("migration = \"full\"\nlarge_values = true\nprotect_structures = true\nsmall_structures = true\n", out);
+    if (plan->segment_size >= REGION_LARGE_SEGMENT_BYTES)
+        fprintf(out, "max_regions = %u\n", REGION_SLOTS_MAX);
     if (plan->journal)
         fputs("journal = \"always\"\njournal_directory = \"" PLAN_JOURNAL_DIRECTORY "\"\n", out);
     for (uint32_t node = 0; node < plan->nodes; node++) {

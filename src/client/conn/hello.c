@@ -35,6 +35,7 @@ void hello_send(struct conn *conn, uint64_t unix_key)
     hello.supports_growth = true;
     hello.protect_structures = grid->protect_structures;
     hello.observer = grid->is_observer;
+    hello.overwrites_directory = !grid->protect_structures;
     hello.unix_key = unix_key;
     hello.end_use = (Mcomp__V1__EndUse)grid->end_use;
     request.id = ID_HELLO;

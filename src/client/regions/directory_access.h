@@ -7,12 +7,20 @@
 
 struct region_policy;
 
+/** A decoded directory in this process. */
+struct region_cache {
+    /** Copies the directory, as region_directory_read() would, if it is undamaged and has this header. */
+    bool (*copy)(const void *arg, const uint8_t header[REGION_HEADER_BYTES], struct region_directory *directory);
+    const void *arg;
+};
+
 /** Context of one API call. */
 struct region_call {
     struct mcomp *grid;
     uint32_t timeout_ms;                /* timeout for each request */
     struct mcomp_error *error;          /* never NULL */
     const struct region_policy *policy; /* NULL unless a node acts for a user; see policy.h */
+    const struct region_cache *cache;   /* NULL except on the directory's node */
 };
 
 /** Copies an internal error into call->error. Returns its code. */
@@ -73,6 +81,11 @@ MUST_CHECK enum mcomp_status region_store_entry(const struct region_call *call,
 MUST_CHECK enum mcomp_status region_store_entries(const struct region_call *call,
                                                   const struct region_directory *directory,
                                                   const struct region_entry *const *entries, size_t count, bool *raced);
+
+/** Raises the number of slots, whose memory must be free. Does nothing if the directory has changed since it was read.
+ */
+MUST_CHECK enum mcomp_status region_store_slots(const struct region_call *call,
+                                                const struct region_directory *directory, uint32_t slots);
 
 /** Like mcomp_region_create(), for an additional part of a multi-node dictionary whose part 0 is `first`. Errors:
  *  ABORTED if `first` no longer exists. */

@@ -89,7 +89,16 @@ enum mcomp_status region_load_directory(const struct region_call *call, struct r
     };
     struct err err;
     call->error->status = MCOMP_OK;
-    enum mcomp_status status = region_directory_read(directory, &source, &err);
+    *directory = (struct region_directory){0};
+    /* The header is read by a request even with a cache, since only the reply shows that it is current and durable. */
+    uint8_t header[REGION_HEADER_BYTES];
+    enum mcomp_status status =
+        call->cache ? read_grid(&reader, region_header_address(source.grid_bytes), header, sizeof header, &err)
+                    : MCOMP_OK;
+    if (status == MCOMP_OK && !(call->cache && call->cache->copy(call->cache->arg, header, directory)))
+        status = region_directory_read(directory, &source, &err);
+    if (status == MCOMP_OK)
+        region_directory_index(directory);
     directory->added_nodes = known_added_nodes(call->grid);
     if (status == MCOMP_OK)
         return status;
@@ -168,6 +177,19 @@ enum mcomp_status region_store_entry(const struct region_call *call, const struc
                                      const struct region_entry *entry, bool *raced)
 {
     return region_store_entries(call, directory, &entry, 1, raced);
+}
+
+enum mcomp_status region_store_slots(const struct region_call *call, const struct region_directory *directory,
+                                     uint32_t slots)
+{
+    uint8_t before[REGION_HEADER_BYTES], after[REGION_HEADER_BYTES];
+    struct region_header header = directory->header;
+    bool raced;
+    region_header_encode(&header, before);
+    header.generation++;
+    header.slots = slots;
+    region_header_encode(&header, after);
+    return commit_update(call, before, after, NULL, 0, &raced);
 }
 
 static enum mcomp_status report_directory_range_in_use(const struct region_call *call, uint64_t begin, uint64_t used)

@@ -472,6 +472,11 @@ static void format_required_ranges(const struct config_ranges *ranges, uint64_t 
                                    char out[RANGES_BYTES])
 {
     uint64_t end = config_grid_bytes(rules.config), directory = end - directory_bytes_for(rules.config->segment_size);
+    uint64_t enlarged =
+        ((uint64_t)rules.config->max_regions / 16 + 1 + (rules.config->max_regions % 16 != 0)) * PAGE_BYTES;
+    uint64_t limit = rules.config->segment_size / 16 / PAGE_BYTES * PAGE_BYTES;
+    if (limit > DIRECTORY_BYTES_MAX && enlarged > DIRECTORY_BYTES_MAX) /* as in region_configured_slots() */
+        directory = end - (enlarged < limit ? enlarged : limit);
     if (from >= directory && to <= end) {
         from = directory;
         to = end;

@@ -82,6 +82,8 @@ static __attribute__((noinline)) void greet(struct conn *conn, const Mcomp__V1__
     conn->takes_farewell |= hello->takes_farewell;
     conn->caller.supports_growth = hello->supports_growth;
     conn->caller.guarded = hello->protect_structures ? conn->io->executor.node->structure_map : NULL;
+    if (!conn->caller.guarded && !hello->overwrites_directory)
+        conn->caller.guarded = conn->io->executor.node->directory_map;
     /* Go's Dict.Add returns an int64, and libmcomp before 0.5 promises the delta's type. Both would read a real sum as 0. */
     conn->caller.has_typed_sums = fnmatch("mcomp-go/*", hello->library, 0) == 0 || fnmatch("libmcomp/0.[34].*", hello->library, 0) == 0;
     conn->caller.needs_exact_epoch = fnmatch("libmcomp/0.[34].*", hello->library, 0) == 0 && conn->io->executor.node->config->copies == 1 &&

@@ -8,6 +8,7 @@
 #include "base/le.h"
 #include "base/limits.h"
 #include "base/lock_guard.h"
+#include "server/names/directory_cache.h"
 #include "storage/segment/txn/transaction.h"
 
 #define BUSY_ATTEMPTS 50u         /* Other requests hold a stripe for microseconds, and a client retries after 10 ms. */
@@ -40,7 +41,8 @@ struct lock_cells {
 
     bool is_current; /* `directory` and the index were read under `header`. */
     uint8_t header[REGION_HEADER_BYTES];
-    struct region_directory directory;
+    struct directory_image *image;     /* holds a reference, or is NULL */
+    struct region_directory directory; /* borrows the entries of `image` */
     uint64_t announced[ANNOUNCED_MAX]; /* Hashes of names. */
     uint32_t announced_count;
 
@@ -205,16 +207,14 @@ static enum segment_outcome load_table(struct lock_cells *cells, const struct mc
     return outcome;
 }
 
-struct directory_reader {
-    const struct node *node;
-    enum segment_outcome outcome;
-};
-
-static enum mcomp_status read_directory_bytes(void *self, uint64_t address, void *bytes, size_t length, struct err *err)
+static enum segment_outcome acquire_image(const struct node *node, struct directory_image **image)
 {
-    struct directory_reader *reader = self;
-    reader->outcome = read_bytes(reader->node, address, bytes, length);
-    return reader->outcome == SEGMENT_DONE ? MCOMP_OK : err_set(err, MCOMP_UNAVAILABLE, "the directory is busy");
+    for (unsigned attempt = 1;; attempt++) {
+        enum segment_outcome outcome = directory_cache_acquire(node, false, image);
+        if (outcome != SEGMENT_BUSY || attempt == BUSY_ATTEMPTS)
+            return outcome;
+        sched_yield();
+    }
 }
 
 /** Returns the lock table, or NULL if this node has none that it can use. */
@@ -250,25 +250,22 @@ static void apply_entries(struct lock_cells *cells)
 static enum segment_outcome load(struct lock_cells *cells)
 {
     const struct node *node = cells->node;
-    struct directory_reader reader = {node, SEGMENT_DONE};
-    const struct region_source source = {.grid_bytes = node->base + node->size,
-                                         .segment_bytes = node->size,
-                                         .atomic_bytes = PAGE_BYTES,
-                                         .read = read_directory_bytes,
-                                         .self = &reader};
-    struct err err;
-    region_directory_free(&cells->directory);
-    enum mcomp_status status = region_directory_read(&cells->directory, &source, &err);
-    if (status == MCOMP_RESOURCE_EXHAUSTED)
-        return SEGMENT_UNDONE;
-    if (reader.outcome != SEGMENT_DONE)
-        return reader.outcome;
+    struct directory_image *image;
+    enum segment_outcome outcome = acquire_image(node, &image);
+    if (outcome != SEGMENT_DONE)
+        return outcome;
+    enum mcomp_status status = image->damage.code;
+    directory_image_release(cells->image);
+    cells->image = image;
+    cells->directory = image->directory;
+    if (status != MCOMP_OK)
+        cells->directory.count = 0;
     const struct mcomp_region_info *table = find_table(cells);
     if (!table || table->id != cells->table.id || table->created_ns != cells->table.created_ns ||
         table->address != cells->table.address || table->bytes != cells->table.bytes) {
         cells->location = UINT64_MAX;
         free_index(cells);
-        enum segment_outcome outcome = table ? load_table(cells, table) : SEGMENT_DONE;
+        outcome = table ? load_table(cells, table) : SEGMENT_DONE;
         if (outcome != SEGMENT_DONE)
             return outcome;
     }
@@ -343,8 +340,8 @@ bool cells_have_header(const struct lock_cells *cells, const uint8_t header[REGI
 bool cells_keep_all_names(const struct lock_cells *cells)
 {
     /* The table may have been created for a smaller directory. */
-    return !cells->count ||
-           (cells->bound_count <= cells->directory.header.slots && cells->bound_count < cells->count / 2);
+    return !cells->count || (cells->bound_count <= cells->directory.header.slots &&
+                             cells->bound_count <= REGION_SLOTS_DEFAULT && cells->bound_count < cells->count / 2);
 }
 
 bool cells_describe(const struct lock_cells *cells, uint64_t address, struct lock_cell_info *info)
@@ -599,6 +596,6 @@ void cells_free(struct lock_cells *cells)
     if (!cells)
         return;
     free_index(cells);
-    region_directory_free(&cells->directory);
+    directory_image_release(cells->image);
     free(cells);
 }

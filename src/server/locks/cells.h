@@ -48,7 +48,8 @@ const struct region_directory *cells_get_directory(const struct lock_cells *cell
 
 bool cells_have_header(const struct lock_cells *cells, const uint8_t header[REGION_HEADER_BYTES]);
 
-/** Returns true while the table has no more names than the directory has slots. Until then, no name loses its cell. */
+/** Returns true while the table has no more names than a new directory has slots. Until then, no name loses its cell.
+ */
 bool cells_keep_all_names(const struct lock_cells *cells);
 
 struct lock_cell_info {

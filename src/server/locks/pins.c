@@ -10,6 +10,7 @@
 #include "server/locks/lock_rights.h"
 #include "server/names/quota.h"
 #include "server/names/region_rules.h"
+#include "server/names/region_service.h"
 
 #define LISTED_ID_BASE (UINT64_C(1) << 48) /* Above the id of any region. */
 #define GUEST_PINS_DIVISOR 4u              /* Guest pins may take this fraction of the directory. */
@@ -76,8 +77,7 @@ static enum mcomp_status check_room(const struct pin_call *call, const struct re
     if (journal_writer_refuses_changes(call->executor->node->journal))
         return err_set(call->err, MCOMP_FAILED_PRECONDITION, "the node cannot write its journal: run 'mcomp doctor'");
     if (slot == directory->header.slots)
-        return err_set(call->err, MCOMP_FAILED_PRECONDITION,
-                       "the region directory is full: drop a region that is not needed");
+        return region_report_full(slot, MCOMP_FAILED_PRECONDITION, call->err);
     if (!rights)
         return MCOMP_OK;
     if (region_rules_check_slot(rights, directory->header.slots, slot, call->err) != MCOMP_OK)
@@ -142,8 +142,10 @@ static enum mcomp_status check_no_stranded_table(const struct lock_cells *cells,
 static enum segment_outcome guard_entries(struct lock_cells *cells, struct pin_call *call)
 {
     const struct region_directory *directory = cells_get_directory(cells);
-    if (!cells_have_header(cells, call->expected_header))
+    if (!cells_have_header(cells, call->expected_header)) {
+        region_service_yield(call->executor->node->regions, directory->count);
         return SEGMENT_DONE;
+    }
     for (uint32_t i = 0; i < call->txn->item_count; i++) {
         struct region_entry entry = {0};
         uint64_t address;

@@ -109,7 +109,8 @@ static enum mcomp_status bind_name(struct lock_cells *cells, const struct execut
         return MCOMP_OK;
     if (result == BIND_RETRY)
         return report_busy(err);
-    return result == BIND_ANNOUNCED ? refer_to_region(err) : report_full(cells, result, err);
+    bool is_undersized = table.to - table.from < directory_bytes_for(node->size); /* Regions can hold more locks. */
+    return result == BIND_ANNOUNCED || is_undersized ? refer_to_region(err) : report_full(cells, result, err);
 }
 
 enum mcomp_status lock_resolve_name(struct lock_cells *cells, const struct executor *executor,

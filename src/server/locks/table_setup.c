@@ -9,11 +9,13 @@
 
 #define RECLAIM_WAIT_NS UINT64_C(2000000000)
 #define TABLE_BYTES_MAX (4u << 20)
-#define SEGMENT_DIVISOR 128u /* The table takes this fraction of a segment, but at least as much as the directory. */
+#define SEGMENT_DIVISOR                                                                          \
+    128u /* The table takes this fraction of a segment, but at least as much as a new directory. \
+          */
 
 struct setup {
     const struct region_runner *runner;
-    uint64_t lowest; /* The table must not start below this address. */
+    struct region_span allowed; /* The table must be within these addresses. */
     struct region_spans excluded;
 };
 
@@ -27,7 +29,8 @@ static enum mcomp_status admit(void *arg, const struct region_directory *directo
     const struct region_grant grant = {
         .rights = &rights, .total_bytes = config_total_bytes(setup->runner->config), .basis = REGION_BY_TRUST};
     setup->excluded.count = 0;
-    region_rules_add_span(&setup->excluded, 0, setup->lowest);
+    region_rules_add_span(&setup->excluded, 0, setup->allowed.from);
+    region_rules_add_span(&setup->excluded, setup->allowed.to, INT64_MAX);
     if (rights.config)
         region_rules_add_foreign_ranges(&setup->excluded, &grant, NULL);
     rights_release_config(rights.config);
@@ -60,12 +63,14 @@ static enum mcomp_status create_table(const struct region_call *call, uint64_t b
 static enum mcomp_status place_table(const struct region_call *call, struct setup *setup,
                                      const struct region_directory *directory)
 {
-    uint64_t end = region_directory_start(directory), least = directory->grid_bytes - end;
+    uint32_t slots = region_configured_slots(directory->segment_bytes, setup->runner->config->max_regions);
+    uint64_t start = region_directory_start(directory), least = directory_bytes_for(directory->segment_bytes);
+    uint64_t end = slots > directory->header.slots ? directory->grid_bytes - region_directory_bytes(slots) : start;
     uint64_t bytes = directory->segment_bytes / SEGMENT_DIVISOR / REGION_PAGE_BYTES * REGION_PAGE_BYTES;
     bytes = bytes < least ? least : bytes < TABLE_BYTES_MAX ? bytes : TABLE_BYTES_MAX;
-    setup->lowest = end > bytes ? end - bytes : 0;
+    setup->allowed = (struct region_span){end > bytes ? end - bytes : 0, end};
     enum mcomp_status status = create_table(call, bytes);
-    setup->lowest = 0;
+    setup->allowed = (struct region_span){0, start};
     if (status == MCOMP_RESOURCE_EXHAUSTED)
         status = create_table(call, bytes);
     if (status != MCOMP_RESOURCE_EXHAUSTED)
@@ -74,15 +79,24 @@ static enum mcomp_status place_table(const struct region_call *call, struct setu
     reclaim_start(&reclaim, (struct reclaim_options){.node = reclaim.nodes - 1, .gap_bytes = bytes});
     (void)reclaim_wait(&reclaim, clock_mono_ns() + RECLAIM_WAIT_NS);
     status = create_table(call, bytes);
-    return status == MCOMP_RESOURCE_EXHAUSTED && bytes > least ? create_table(call, least) : status;
+    if (status == MCOMP_RESOURCE_EXHAUSTED && bytes > least)
+        status = create_table(call, least);
+    /* Even a small table keeps released names out of the directory. It leaves a page for the placeholder. */
+    setup->allowed.to = start > REGION_PAGE_BYTES ? start - REGION_PAGE_BYTES : 0;
+    for (uint64_t pages = least / REGION_PAGE_BYTES / 2; pages > 0 && status == MCOMP_RESOURCE_EXHAUSTED; pages /= 2)
+        status = create_table(call, pages * REGION_PAGE_BYTES);
+    return status;
 }
 
 enum mcomp_status lock_table_set_up(const struct region_runner *runner, struct mcomp_error *error)
 {
     struct setup setup = {.runner = runner};
     const struct region_policy policy = {admit, check_progress, &setup};
-    const struct region_call call = {
-        .grid = runner->grid, .timeout_ms = runner->timeout_ms, .error = error, .policy = &policy};
+    const struct region_call call = {.grid = runner->grid,
+                                     .timeout_ms = runner->timeout_ms,
+                                     .error = error,
+                                     .policy = &policy,
+                                     .cache = &runner->cache};
     struct region_directory directory;
     enum mcomp_status status = region_load_or_create_directory(&call, &directory);
     if (status != MCOMP_OK)

@@ -9,32 +9,10 @@
 #include "server/names/directory_change.h"
 #include "server/names/name_rights.h"
 
-/* ---- the directory's extent ---- */
-
-static _Atomic uint64_t last_known_bytes; /* the directory's length when its header was last readable, or 0 */
-
-/** Returns the address at which the directory starts, or will start once it is created. Never waits, because a lock
- *  request cannot be deferred, and a fence must not wait for changes to other entries. Only a restore changes the
- *  result. */
-static uint64_t find_directory_start(const struct node *node)
-{
-    uint64_t end = node->base + node->size, known = atomic_load_explicit(&last_known_bytes, memory_order_relaxed),
-             bytes = directory_bytes_for(node->size);
-    uint8_t encoded[REGION_HEADER_BYTES];
-    struct region_header header;
-    struct err ignored;
-    if (segment_read(node->segment, node->size - REGION_PAGE_BYTES, sizeof encoded, encoded, false) != SEGMENT_DONE)
-        return end - (known ? known : bytes);
-    if (region_header_decode(encoded, node->size, &header, &ignored) == MCOMP_OK && header.slots <= REGION_SLOTS_MAX)
-        bytes = end - region_entry_address(end, header.slots - 1) / REGION_PAGE_BYTES * REGION_PAGE_BYTES;
-    if (bytes != known)
-        atomic_store_explicit(&last_known_bytes, bytes, memory_order_relaxed);
-    return end - bytes;
-}
-
 bool directory_guard_allows_read(const struct node *node, const struct rights *rights, uint64_t from, uint64_t to)
 {
-    return directory_guard_is_near(node, to) && rights_have_patterns(rights) && from >= find_directory_start(node);
+    return directory_guard_is_near(node, to) && rights_have_patterns(rights) &&
+           from >= directory_extent_find_start(node);
 }
 
 /* ---- hiding entries ---- */
@@ -98,7 +76,7 @@ static bool touches_directory(const struct node *node, struct directory_view *vi
     if (length == 0 || !directory_guard_is_near(node, address + length))
         return false;
     if (view->filter.from == UINT64_MAX)
-        view->filter.from = find_directory_start(node);
+        view->filter.from = directory_extent_find_start(node);
     return address + length > view->filter.from;
 }
 

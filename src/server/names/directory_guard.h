@@ -5,6 +5,7 @@
 #define SERVER_NAMES_DIRECTORY_GUARD_H
 
 #include "base/limits.h"
+#include "server/names/directory_extent.h"
 #include "server/request/execute.h"
 #include "storage/segment/txn/transaction.h"
 
@@ -22,7 +23,7 @@ struct directory_view {
 /** Returns true if a range that ends at `end` may reach into the directory. Cheap enough for the fast paths. */
 static inline bool directory_guard_is_near(const struct node *node, uint64_t end)
 {
-    return __builtin_expect(end + DIRECTORY_BYTES_MAX > node->base + node->size, 0) &&
+    return __builtin_expect(end + directory_extent_max_bytes() > node->base + node->size, 0) &&
            node->number == node->config->nodes - 1;
 }
 

@@ -6,8 +6,7 @@
 #include "server/migration/engine.h"
 #include "server/names/log_budget.h"
 
-/** Returns true if the region is a structure, or is about to be freed. Only its node knows whether it can move. */
-static bool is_movable(const struct region_entry *entry)
+bool displace_is_movable(const struct region_entry *entry)
 {
     return entry->state == REGION_DROPPED || migration_is_target(entry) ||
            (region_is_structure_name(entry->info.name) && !entry->info.type[0] && !entry->info.in_place);
@@ -45,7 +44,7 @@ bool displace_could_fit(const struct region_directory *directory, const struct r
     empty.count = 0;
     for (size_t i = 0; i < directory->count; i++) {
         const struct region_entry *entry = &directory->entries[i];
-        if (!is_movable(entry))
+        if (!displace_is_movable(entry))
             region_rules_add_span(&fixed, span_of(entry).from, span_of(entry).to);
         else if (!region_is_log_name(entry->info.name))
             max_bytes += entry->info.bytes;
@@ -68,7 +67,7 @@ static uint64_t count_moved_bytes(const struct region_directory *directory, cons
     for (size_t i = 0; i < directory->count; i++) {
         if (!count_overlap(span_of(&directory->entries[i]), span))
             continue;
-        if (!is_movable(&directory->entries[i]))
+        if (!displace_is_movable(&directory->entries[i]))
             return UINT64_MAX;
         bytes += directory->entries[i].info.bytes;
     }
@@ -120,8 +119,10 @@ bool displace_choose_span(const struct region_directory *directory, const struct
         return false;
     for (uint32_t node = 0; node < count_nodes(directory); node++)
         search.free_bytes[node] = region_free_bytes(directory, node);
-    for (size_t i = 0; i < directory->count; i++)
-        consider_address(&search, span_of(&directory->entries[i]).to);
+    /* Each candidate takes linear time, so a large directory offers only a sample of its structures. */
+    for (size_t i = 0, step = directory->count / (REGION_SLOTS_DEFAULT + 1) + 1; i < directory->count; i++)
+        if (i % step == 0 || !displace_is_movable(&directory->entries[i]))
+            consider_address(&search, span_of(&directory->entries[i]).to);
     for (size_t i = 0; i < excluded->count; i++)
         consider_address(&search, excluded->item[i].to);
     for (uint32_t node = 0; node < count_nodes(directory); node++) {

@@ -5,6 +5,9 @@
 
 #include "server/names/region_rules.h"
 
+/** Returns true if the region is a structure, or is about to be freed. Only its node knows whether it can move. */
+bool displace_is_movable(const struct region_entry *entry);
+
 /** Returns false if the region would not fit however far structures shrank and moved. */
 bool displace_could_fit(const struct region_directory *directory, const struct region_spec *spec);
 

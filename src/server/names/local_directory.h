@@ -5,6 +5,7 @@
 
 #include "client/regions/listing.h"
 #include "core/regions/directory.h"
+#include "server/names/directory_cache.h"
 #include "server/request/reply.h"
 
 static inline bool node_holds_directory(const struct node *node)
@@ -18,11 +19,9 @@ static inline bool node_holds_directory(const struct node *node)
 MUST_CHECK enum mcomp_status local_directory_read(struct region_directory *directory, const struct node *node,
                                                   struct err *err);
 
-/** Lists the undamaged entries that are not free, sorted by address, given the header as it was just read. Describes
- *  any damage in *damage. Returns UNDONE if out of memory, and BUSY if the header has changed. Not for I/O threads.
- *  The caller frees the listing in any case. */
-enum segment_outcome local_directory_list(const struct node *node, const uint8_t header[REGION_HEADER_BYTES],
-                                          struct region_listing *listing, struct err *damage);
+/** Lists the entries that may be related to `name`, or all if that is empty, sorted by address. Returns false if out of
+ *  memory. The caller frees the listing. */
+bool local_directory_list(const struct region_directory *directory, const char *name, struct region_listing *listing);
 
 /** Returns the journal position that a reply with entries of the directory must wait for. */
 uint64_t local_directory_journal_position(const struct node *node);

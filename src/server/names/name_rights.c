@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "server/locks/lock_rights.h"
+#include "server/names/directory_extent.h"
 
 /** Returns true if [from, to) is the unused rest of a page that the user has a region in. A Map covers whole pages, and
  *  a Watch reveals when they change, but neither returns those bytes. Other requests get no right to them: a client
@@ -62,7 +63,10 @@ static enum mcomp_status check_by_name(void *arg, bool write, uint64_t from, uin
     if (from >= to)
         return MCOMP_OK;
     uint64_t grid_bytes = config_grid_bytes(check->node->config);
-    if (from < grid_bytes && from >= grid_bytes - directory_bytes_for(check->node->size))
+    uint64_t start = check->node->base + check->node->size == grid_bytes
+                         ? directory_extent_find_start(check->node)
+                         : grid_bytes - directory_bytes_for(check->node->size);
+    if (from < grid_bytes && from >= start)
         return name_rights_deny_directory(&check->rights, write, err);
     identity_text(&check->rights.identity, identity);
     check->is_denied = from - check->node->base < check->node->size;

@@ -3,14 +3,14 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "base/crc32.h"
+#include "base/le.h"
 #include "config/patterns.h"
 #include "core/regions/lock_table.h"
+#include "core/regions/place.h"
+#include "core/regions/reserve.h"
 #include "server/names/local_directory.h"
 #include "server/names/name_fetcher.h"
 #include "server/request/execute.h"
-
-#define DICTIONARY_BUCKETS 8192u /* a collision only adds parts that the caller does not need */
 
 enum mcomp_status check_list_regions(const struct node *node, const struct wire_request *request, struct err *err)
 {
@@ -85,13 +85,15 @@ static uint64_t mix(uint64_t hash, uint64_t word)
 }
 
 /** Returns a number that changes with each write to the directory, even one that bypasses its generation, and with each
- *  reload and restore. Call it before reading what it stands for. */
-static uint64_t hash_change_counters(const struct node *node)
+ *  reload and restore. Call it before reading the settings. */
+static uint64_t compute_version(const struct node *node, const struct directory_image *image)
 {
-    uint64_t writes = 0;
-    for (uint64_t offset = node->size - directory_bytes_for(node->size); offset < node->size; offset += PAGE_BYTES)
-        writes += segment_page_writes(node->segment, offset);
-    return mix(mix(mix(0, name_fetcher_get_memory_id(node->names)), atomic_load(&rights_version)), writes);
+    uint64_t hash = mix(mix(0, name_fetcher_get_memory_id(node->names)), atomic_load(&rights_version));
+    for (size_t at = 0; at < sizeof image->header; at += sizeof hash)
+        hash = mix(hash, le64_get(image->header + at));
+    for (uint32_t page = 0; page < image->pages; page++)
+        hash = mix(hash, image->writes[page]);
+    return hash | 1;
 }
 
 static bool matches_any_user(const struct config *config, const char *region_name)
@@ -105,73 +107,89 @@ static bool matches_any_user(const struct config *config, const char *region_nam
     return false;
 }
 
-static int compare_slots(const void *a, const void *b)
+/** What a listing has of one slot. */
+struct selection {
+    const struct region_entry *entry;
+    bool is_selected, overlaps;
+};
+
+/** Selects all parts of a dictionary if one of them starts in `span`. */
+static void select_parts(const struct region_directory *directory, const char *base_name, struct region_span span,
+                         struct selection *slots)
 {
-    uint32_t left = ((const struct listed_region *)a)->entry.slot,
-             right = ((const struct listed_region *)b)->entry.slot;
-    return left < right ? -1 : left > right;
+    bool is_local = false;
+    FOR_EACH_CANDIDATE (i, directory, base_name) {
+        const struct region_entry *entry = &directory->entries[i];
+        is_local = is_local || (span.from <= entry->info.address && entry->info.address < span.to &&
+                                region_is_part_of(entry, base_name));
+    }
+    if (!is_local)
+        return;
+    FOR_EACH_CANDIDATE (i, directory, base_name)
+        slots[directory->entries[i].slot].is_selected |= region_is_part_of(&directory->entries[i], base_name);
 }
 
-/** Returns a hash that all parts of a dictionary share. */
-static uint32_t hash_dictionary(const struct mcomp_region_info *info)
+/** Selects the entries with memory in `span`, and optionally the other parts of their dictionaries. */
+static void select_entries(const struct region_directory *directory, struct region_span span, bool with_parts,
+                           struct selection *slots)
 {
     char base_name[MCOMP_REGION_NAME_BYTES];
-    const char *name = region_parse_part_name(info->name, base_name) ? base_name : info->name;
-    return crc32_compute(name, strlen(name)) % DICTIONARY_BUCKETS;
-}
-
-/** Keeps the entries with memory in [from, to), and decides which of them grant rights. With listing->has_parts, also
- *  keeps the other parts of their dictionaries. The entries must be sorted by address. */
-static void select_entries(struct region_listing *listing, uint64_t from, uint64_t to)
-{
-    const struct config *config = rights_acquire_config();
     uint64_t covered = 0; /* the end of all regions that start earlier */
-    size_t count = 0;
-    bool is_wanted[DICTIONARY_BUCKETS] = {false};
-    for (size_t i = 0; listing->has_parts && i < listing->count; i++) {
-        const struct mcomp_region_info *info = &listing->region[i].entry.info;
-        is_wanted[hash_dictionary(info)] |= from <= info->address && info->address < to;
+    for (size_t i = 0; i < directory->count; i++) {
+        const struct region_entry *entry = &directory->entries[i];
+        struct selection *slot = &slots[entry->slot];
+        uint64_t end = entry->info.address + entry->info.bytes;
+        if (with_parts && !slot->is_selected && region_parse_part_name(entry->info.name, base_name))
+            select_parts(directory, base_name, span, slots);
+        slot->entry = entry;
+        slot->is_selected |= entry->info.address < span.to && span.from < end;
+        slot->overlaps = entry->info.address < covered || (i + 1 < directory->count && entry[1].info.address < end);
+        covered = end > covered && !region_is_lock_table(&entry->info) ? end : covered; /* it contains its pins */
     }
-    for (size_t i = 0; i < listing->count; i++) {
-        const struct region_entry entry = listing->region[i].entry;
-        uint64_t end = entry.info.address + entry.info.bytes;
-        bool overlaps =
-            entry.info.address < covered || (i + 1 < listing->count && listing->region[i + 1].entry.info.address < end);
-        covered = end > covered && !region_is_lock_table(&entry.info) ? end : covered; /* it contains its pins */
-        if ((entry.info.address < to && from < end) || is_wanted[hash_dictionary(&entry.info)])
-            listing->region[count++] =
-                (struct listed_region){entry, entry.state == REGION_IN_USE && !entry.is_suspect && !overlaps &&
-                                                  matches_any_user(config, entry.info.name)};
-    }
-    listing->count = count;
-    qsort(listing->region, count, sizeof *listing->region, compare_slots);
-    rights_release_config(config);
 }
 
-/** Reads the listing, which the caller frees. A missing or damaged header makes it empty. The header is read even if
- *  nothing was written, because a change that is only prepared here may already count as committed. Returns UNDONE if
- *  out of memory, and BUSY if the directory has changed meanwhile. */
+/** Lists the entries for the memory in `span`, and decides which of them grant rights. Returns false if out of memory.
+ */
+static bool fill_listing(const struct region_directory *directory, struct region_span span,
+                         struct region_listing *listing)
+{
+    struct selection *slots = calloc(directory->header.used, sizeof *slots);
+    listing->region = slots ? reallocarray(NULL, directory->header.slots, sizeof *listing->region) : NULL;
+    if (!listing->region) {
+        free(slots);
+        return false;
+    }
+    select_entries(directory, span, listing->has_parts, slots);
+    const struct config *config = rights_acquire_config();
+    for (const struct selection *slot = slots; slot < slots + directory->header.used; slot++) {
+        const struct region_entry *entry = slot->entry;
+        if (slot->is_selected)
+            listing->region[listing->count++] =
+                (struct listed_region){*entry, entry->state == REGION_IN_USE && !entry->is_suspect && !slot->overlaps &&
+                                                   matches_any_user(config, entry->info.name)};
+    }
+    rights_release_config(config);
+    free(slots);
+    return true;
+}
+
+/** Reads the listing, which the caller frees. A missing or damaged header makes it empty. Returns UNDONE if out of
+ *  memory. */
 static enum segment_outcome read_listing(const struct node *node, const Mcomp__V1__ListRegions *list,
                                          struct region_listing *listing)
 {
-    struct region_directory directory = {.grid_bytes = config_grid_bytes(node->config)};
-    uint64_t header_offset = region_header_address(directory.grid_bytes) - node->base,
-             counters = hash_change_counters(node);
-    uint8_t header[REGION_HEADER_BYTES];
-    struct err ignored;
-    enum segment_outcome outcome = segment_read(node->segment, header_offset, sizeof header, header, true);
+    const struct region_span span = {list->node * node->size, (list->node + 1) * node->size};
+    struct directory_image *image;
+    enum segment_outcome outcome = directory_cache_acquire(node, true, &image);
     if (outcome != SEGMENT_DONE)
         return outcome;
-    if (region_header_decode(header, node->size, &directory.header, &ignored) != MCOMP_OK)
-        directory.header = (struct region_header){0};
-    *listing = (struct region_listing){.version = mix(counters, directory.header.generation) | 1,
+    *listing = (struct region_listing){.version = compute_version(node, image),
                                        .has_parts = list->with_parts,
-                                       .directory_slots = directory.header.slots};
-    if (listing->version == list->known_version || directory.header.used == 0)
-        return SEGMENT_DONE;
-    outcome = local_directory_list(node, header, listing, &ignored);
-    if (outcome == SEGMENT_DONE)
-        select_entries(listing, list->node * node->size, (list->node + 1) * node->size);
+                                       .directory_slots = image->directory.header.slots};
+    if (listing->version != list->known_version && image->directory.count > 0 &&
+        !fill_listing(&image->directory, span, listing))
+        outcome = SEGMENT_UNDONE;
+    directory_image_release(image);
     return outcome;
 }
 
@@ -181,9 +199,7 @@ static enum execute_result list_directory(const struct executor *executor, const
     const struct node *node = executor->node;
     Mcomp__V1__ListRegionsResult result = MCOMP__V1__LIST_REGIONS_RESULT__INIT;
     struct region_listing listing = {0};
-    enum segment_outcome outcome;
-    while ((outcome = read_listing(node, request->full->list_regions, &listing)) == SEGMENT_BUSY)
-        region_listing_free(&listing);
+    enum segment_outcome outcome = read_listing(node, request->full->list_regions, &listing);
     if (outcome == SEGMENT_DONE && !build_result(executor, request->full->list_regions, &listing, &result))
         outcome = SEGMENT_UNDONE;
     region_listing_free(&listing);

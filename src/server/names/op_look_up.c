@@ -94,9 +94,15 @@ static enum execute_result search_directory(struct lookup *lookup, const struct 
                                          : reply_defer(reply, outcome);
     do {
         struct region_listing listing = {0};
-        outcome = segment_read(node->segment, region_header_address(node->size), sizeof header, header, true);
-        if (outcome == SEGMENT_DONE)
-            outcome = local_directory_list(node, header, &listing, &damage);
+        struct directory_image *image;
+        outcome = directory_cache_acquire(node, true, &image);
+        if (outcome != SEGMENT_DONE)
+            break;
+        memcpy(header, image->header, sizeof header);
+        damage = image->damage;
+        if (!local_directory_list(&image->directory, lookup->name, &listing))
+            outcome = SEGMENT_UNDONE;
+        directory_image_release(image);
         if (outcome == SEGMENT_DONE)
             outcome = lock_pins_list(lookup->executor, lookup->rights, lookup->name, header, &listing);
         if (outcome == SEGMENT_DONE && !collect_matches(lookup, &listing))

@@ -154,7 +154,9 @@ enum execute_result run_check_name(const struct executor *executor, const struct
         return reply_fail(node, request, reply, err.code, err.text);
     /* Only patterns hide entries. Any other user who can read the header has seen all of them, or has been refused. */
     uint64_t grid_bytes = config_grid_bytes(node->config);
-    uint64_t needed_bytes = rights_have_patterns(rights) ? directory_bytes_for(node->size) : REGION_PAGE_BYTES;
+    uint64_t needed_bytes = rights_have_patterns(rights)
+                                ? region_directory_bytes(region_configured_slots(node->size, node->config->max_regions))
+                                : REGION_PAGE_BYTES;
     bool sees_all =
         !rights || rights_check_range(rights, false, grid_bytes - needed_bytes, grid_bytes, &err) == MCOMP_OK;
     if (sees_all || rights_match_name(rights, false, name))

@@ -672,7 +672,8 @@ static void init_change(struct change *change, const struct region_runner *runne
                               .call = {.grid = runner->grid,
                                        .timeout_ms = runner->timeout_ms,
                                        .error = &result->error,
-                                       .policy = &change->policy}};
+                                       .policy = &change->policy,
+                                       .cache = &runner->cache}};
 }
 
 enum mcomp_status region_change_run(const struct region_runner *runner, const struct rights *rights,

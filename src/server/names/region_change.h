@@ -41,6 +41,7 @@ struct region_runner {
     /** Reports that the work starts over, because the directory has changed. */
     void (*report_conflict)(void *arg);
     void *arg;
+    struct region_cache cache;
 };
 
 /** Checks the request against the rights, without looking at the directory. Errors: PERMISSION_DENIED. */

@@ -202,11 +202,11 @@ enum mcomp_status region_rules_check_slot(const struct rights *rights, uint32_t 
     reserved = reserved < RESERVED_SLOTS_MAX ? reserved : RESERVED_SLOTS_MAX;
     if (!rights->user || slot < slots - reserved)
         return MCOMP_OK;
-    return err_set(
-        err, MCOMP_RESOURCE_EXHAUSTED,
-        "the region directory is full: users have %" PRIu32 " of its %" PRIu32 " entries, and the rest is for "
-        "administrators and migrations: drop a region that is not needed, or keep several things in one region",
-        slots - reserved, slots);
+    return err_set(err, MCOMP_RESOURCE_EXHAUSTED,
+                   "the region directory is full: users have %" PRIu32 " of its %" PRIu32
+                   " entries, and the rest is for "
+                   "administrators and migrations: %s",
+                   slots - reserved, slots, region_full_remedy(slots));
 }
 
 /* ---- placement ---- */

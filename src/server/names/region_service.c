@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "server/conn/tenants.h"
 #include "server/locks/table_setup.h"
+#include "server/names/enlarge.h"
 #include "server/names/local_directory.h"
 #include "server/recovery/restore_gate.h"
 #include "server/recovery/survey.h"
@@ -30,11 +31,12 @@
 /* After a node timed out, changes that need it fail at once for this long, which empties the queues of them. */
 #define SILENT_NODE_NS SECOND_NS
 #define IDLE_NS SECOND_NS                   /* The client is closed after this long without a change. */
-#define SWEEP_NS (5 * SECOND_NS)            /* Time between two searches for leftovers of drops. */
+#define SWEEP_NS (5 * SECOND_NS)            /* Time between two sweeps. */
 #define LOCK_TABLE_RETRY_NS (5 * SECOND_NS) /* Longer than the pause of a client that repeats a request. */
 #define STOP_GRACE_NS SECOND_NS
+#define YIELD_NS_PER_ENTRY UINT64_C(10000) /* Several times what another process needs to read and decode an entry. */
 
-/** A change, or without a request.op the clearing of leftovers or the creation of the lock table. */
+/** A change, or without a request.op a sweep or the creation of the lock table. */
 struct job {
     TAILQ_ENTRY(job) link; /* in its lane's queue, or in service->running */
     struct region_service *service;
@@ -73,6 +75,8 @@ struct region_service {
     bool is_stopping, has_lock_table_job;
     uint64_t lock_table_retry_ns; /* the last such job has failed, and no other starts before this time */
     uint64_t silent_until_ns[GRID_NODES_MAX];
+    uint64_t yield_until_ns;              /* no job starts before this time; 0 once one has started */
+    char enlarge_problem[ERR_TEXT_BYTES]; /* why the last attempt to enlarge the directory failed, or empty */
 };
 
 /* ---- replies ---- */
@@ -175,15 +179,37 @@ static bool is_node_failure(enum mcomp_status status, const struct mcomp_error *
            status != MCOMP_DATA_LOSS;
 }
 
+static void enlarge_if_needed(struct region_service *service, const struct region_runner *runner, bool is_new)
+{
+    const struct enlarge_options options = {service->node, service->listen_at, service->is_second, is_new};
+    struct mcomp_error error;
+    if (!enlarge_is_needed(service->node, is_new))
+        return;
+    const char *problem = enlarge_directory(runner, &options, &error) == MCOMP_OK ? "" : error.text;
+    LOCK_GUARD(&service->lock);
+    if (problem[0] && strcmp(problem, service->enlarge_problem) != 0)
+        log_line(LOG_WARN, "regions", "enlarge", "", "the region directory is smaller than max_regions, because %s",
+                 problem);
+    snprintf(service->enlarge_problem, sizeof service->enlarge_problem, "%s", problem);
+}
+
 static void *job_main(void *arg)
 {
     struct job *job = arg;
     struct region_service *service = job->service;
-    const struct region_runner runner = {service->node->config, service->grid,   choose_timeout_ms(job),
-                                         check_progress,        report_conflict, job};
+    const struct region_runner runner = {service->node->config,
+                                         service->grid,
+                                         choose_timeout_ms(job),
+                                         check_progress,
+                                         report_conflict,
+                                         job,
+                                         {directory_cache_copy, service->node}};
     struct region_result result = {0};
     enum mcomp_status status = MCOMP_OK;
     (void)pthread_setname_np(pthread_self(), "region-change");
+    /* Existing data gets its name first, since it may be where a larger directory would be. */
+    if (!job->request.op || (job->request.op == WIRE_OP_CREATE_REGION && !job->request.in_place))
+        enlarge_if_needed(service, &runner, job->request.op || job->is_for_lock_table);
     if (job->request.op)
         status = region_change_run(&runner, job->rights, &job->request, &result);
     else if (job->is_for_lock_table)
@@ -285,10 +311,10 @@ static struct job *take_job(struct region_service *service, bool ignore_limits)
 
 /* ---- the dispatcher ---- */
 
-/** Frees the jobs that are done. Returns the time until which one of the others should run alone, or 0. */
+/** Frees the jobs that are done. Returns the time until which no further job should start, or 0. */
 static uint64_t reap_jobs(struct region_service *service)
 {
-    uint64_t alone_until_ns = 0;
+    uint64_t alone_until_ns = service->yield_until_ns;
     for (struct job *job = TAILQ_FIRST(&service->running), *next; job; job = next) {
         next = TAILQ_NEXT(job, link);
         if (!job->is_done) {
@@ -307,6 +333,7 @@ static uint64_t reap_jobs(struct region_service *service)
 static void start_job(struct region_service *service, struct job *job)
 {
     uint64_t now_ns = clock_mono_ns();
+    service->yield_until_ns = 0;
     job->head_start_ns = HEAD_START_NS;
     job->alone_until_ns = now_ns + HEAD_START_NS;
     if (job->deadline_ns && now_ns >= job->deadline_ns) {
@@ -351,26 +378,25 @@ static void toggle_client(struct region_service *service)
 
 static bool has_leftovers(const struct node *node)
 {
-    struct region_directory directory;
-    struct err ignored;
+    struct directory_image *image;
     bool found = false;
     if (!rights_use_patterns() || restore_gate_is_closed(node->gate) ||
-        local_directory_read(&directory, node, &ignored) != MCOMP_OK)
+        directory_cache_acquire(node, true, &image) != SEGMENT_DONE)
         return false;
     const struct config *config = rights_acquire_config();
-    for (size_t i = 0; i < directory.count && !found; i++)
-        found = region_change_is_leftover(config, &directory.entries[i]);
+    for (size_t i = 0; image->damage.code == MCOMP_OK && i < image->directory.count && !found; i++)
+        found = region_change_is_leftover(config, &image->directory.entries[i]);
     rights_release_config(config);
-    region_directory_free(&directory);
+    directory_image_release(image);
     return found;
 }
 
-/** A drop can be interrupted, and its client need not return. The region would then count for a quota, and keep its
- *  data, for ever. */
+/** A sweep enlarges the directory, and clears leftovers: a drop can be interrupted, and its client need not return. The
+ * region would then count for a quota, and keep its data, for ever. */
 static void queue_sweep(struct region_service *service)
 {
     pthread_mutex_unlock(&service->lock);
-    bool is_needed = has_leftovers(service->node);
+    bool is_needed = has_leftovers(service->node) || enlarge_is_needed(service->node, false);
     pthread_mutex_lock(&service->lock);
     if (is_needed && !service->is_stopping && !find_lane(service, 0))
         (void)add_job(service, 0);
@@ -437,6 +463,21 @@ bool region_service_request_lock_table(struct region_service *service)
         pthread_cond_broadcast(&service->changed);
     }
     return true;
+}
+
+void region_service_yield(struct region_service *service, size_t entries)
+{
+    if (!service || entries <= REGION_SLOTS_DEFAULT)
+        return;
+    LOCK_GUARD(&service->lock);
+    if (!service->yield_until_ns)
+        service->yield_until_ns = clock_mono_ns() + entries * YIELD_NS_PER_ENTRY;
+}
+
+void region_service_get_problem(struct region_service *service, char text[ERR_TEXT_BYTES])
+{
+    LOCK_GUARD(&service->lock);
+    memcpy(text, service->enlarge_problem, ERR_TEXT_BYTES);
 }
 
 static void free_service(struct region_service *service)

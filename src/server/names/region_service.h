@@ -27,6 +27,13 @@ MUST_CHECK enum mcomp_status region_service_submit(struct region_service *servic
 /** Starts to create the lock table. Returns false if that has recently proved impossible. Does not block. */
 bool region_service_request_lock_table(struct region_service *service);
 
+/** Reports that a change of the directory has lost a race. If the directory is large, pauses the service, which reads
+ * it much faster than migrations and older clients do, and would always win. Does not block. Accepts NULL. */
+void region_service_yield(struct region_service *service, size_t entries);
+
+/** Copies the reason why the directory was not enlarged, which may be empty. Does not block. */
+void region_service_get_problem(struct region_service *service, char text[ERR_TEXT_BYTES]);
+
 /** Answers all requests, and refuses further ones. Call it while the node still serves: it waits a moment for the
  *  running changes. Accepts NULL. */
 void region_service_begin_stop(struct region_service *service);

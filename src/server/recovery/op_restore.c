@@ -6,6 +6,7 @@
 #include "core/snapshot/number.h"
 #include "server/journal/writer.h"
 #include "server/migration/shared.h"
+#include "server/names/directory_extent.h"
 #include "server/names/name_fetcher.h"
 #include "server/recovery/lost_memory.h"
 #include "server/request/execute.h"
@@ -75,7 +76,8 @@ enum execute_result run_new_region_epoch(const struct executor *executor, const 
     legacy_guard_stop_direct_reads(node); /* a client renews the epoch just before it creates the placeholder */
     const Mcomp__V1__NewRegionEpoch *range = request->full->new_region_epoch;
     uint64_t offset, length = node_clip_range(node, range->address, range->length, &offset);
-    if (reply->caller->guarded && length >= DICT_BLOCK_BYTES) /* A client that drops a structure zeroes it next. */
+    /* A client that drops a structure zeroes it next. */
+    if (reply->caller->guarded == executor->node->structure_map && length >= DICT_BLOCK_BYTES)
         structure_map_remove(node, offset);
     if (length)
         restore_gate_renew_range(node->gate, offset, length);
@@ -119,6 +121,7 @@ static enum mcomp_status start_serving(const struct node *node, uint32_t writer,
         lock_service_revoke_all(node->locks, writer);
         migration_forget_verdicts(node->migration);
         name_fetcher_discard(node->names);
+        directory_extent_update(node);
         structure_map_scan(node);
         raise_round(node, restore.round);
     }

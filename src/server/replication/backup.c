@@ -12,6 +12,7 @@
 #include "base/varint.h"
 #include "config/addresses.h"
 #include "copies.pb-c.h"
+#include "core/regions/format.h"
 #include "mcomp.pb-c.h"
 #include "net/daemon/outside_port.h"
 #include "net/daemon/rights.h"
@@ -312,6 +313,7 @@ static struct outgoing *build_status(const struct backup_conn *conn, const Mcomp
     status.server = (char *)SERVER_NAME;
     status.process_id = (uint64_t)getpid();
     status.uptime_ms = (clock_mono_ns() - backup->started_ns) / 1000000u;
+    status.max_regions = region_configured_slots(status.segment_size, backup->config->max_regions);
     status.connections = backup->count;
     status.connections_accepted = backup->accepted;
     status.delay_ns = delay_worst_ns(&backup->delay, clock_mono_ns());

@@ -88,7 +88,8 @@ static inline enum mcomp_status admission_validate(const struct node *node, cons
 /** Selects the rules that depend on a validated request, so that other requests do not pay for them. */
 static ALWAYS_INLINE void admission_add_rules(struct admission *admission, const struct wire_request *request)
 {
-    if (admission->caller->guarded && structure_guard_may_deny(admission->executor->node, request))
+    if (admission->caller->guarded &&
+        structure_guard_may_deny(admission->executor->node, admission->caller->guarded, request))
         admission->rules |= RULE_STRUCTURES;
 }
 

@@ -356,7 +356,8 @@ enum execute_result execute(const struct executor *executor, const struct wire_r
     admission_add_rules(&admission, request);
     enum execute_result executed = admission.rules ? run_checked(&admission, request, payload, reply)
                                                    : run_operation(executor, request, payload, reply);
-    if (!reply->caller->guarded && node->structure_map && executed == EXECUTED_DONE && reply->status == MCOMP_OK)
+    if (reply->caller->guarded != node->structure_map && node->structure_map && executed == EXECUTED_DONE &&
+        reply->status == MCOMP_OK)
         structure_guard_track_writes(node, request);
     if (__builtin_expect(node->journal != NULL, 0)) {
         reply->needs_disk = rights_use_patterns() && changes_owners(node, request);

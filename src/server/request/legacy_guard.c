@@ -6,6 +6,7 @@
 #include "base/limits.h"
 #include "base/test_defects.h"
 #include "core/regions/format.h"
+#include "server/names/directory_extent.h"
 
 #define NO_PLACEHOLDER UINT64_MAX
 
@@ -32,7 +33,8 @@ static bool has_added_nodes(const struct node *node)
 
 bool legacy_guard_may_deny(const struct node *node, uint64_t address, uint64_t length, bool is_write)
 {
-    return has_added_nodes(node) || (is_write && address + length + DIRECTORY_BYTES_MAX > node->base + node->size);
+    return has_added_nodes(node) ||
+           (is_write && address + length + directory_extent_max_bytes() > node->base + node->size);
 }
 
 void legacy_guard_stop_direct_reads(const struct node *node)

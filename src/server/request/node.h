@@ -48,6 +48,7 @@ struct node {
     struct waiting *waiting;
     struct structure_table *structures;   /* NULL if structures are not tracked. */
     struct structure_map *structure_map;  /* NULL without protect_structures. */
+    struct structure_map *directory_map;  /* Has only the directory. NULL unless that is here, and may be enlarged. */
     struct migration_shared *migration;   /* NULL if structures never migrate. */
     struct region_service *regions;       /* NULL on nodes that do not hold the region directory. */
     struct directory_cache *directory;    /* Used only on the node that holds the region directory. */

@@ -99,8 +99,7 @@ static enum mcomp_status check_drop(const struct node *node, const struct rights
     uint64_t grid_bytes = config_grid_bytes(node->config), header = region_header_address(grid_bytes);
     struct region_entry entry = {0};
     if (item->length != REGION_ENTRY_BYTES || item->address >= header ||
-        item->address < region_entry_address(grid_bytes, REGION_SLOTS_MAX) ||
-        (header - item->address) % REGION_ENTRY_BYTES ||
+        item->address + directory_extent_max_bytes() < grid_bytes || (header - item->address) % REGION_ENTRY_BYTES ||
         region_entry_decode(item->data, item->address, &entry, err) != MCOMP_OK || entry.state != REGION_DROPPED)
         return MCOMP_OK;
     enum mcomp_status code = rights_check(rights, true, entry.info.address, entry.info.address + entry.info.bytes, err);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Hello, StatusQuery and EndCopies: requests about the node. */
 #include "config/addresses.h"
+#include "server/names/region_service.h"
 #include "server/request/advertise.h"
 #include "server/request/execute.h"
 
@@ -168,6 +169,12 @@ enum execute_result run_status(const struct executor *executor, const struct wir
         connected_users_fill_status(executor->arena, &result);
     result.node_count = config_node_count(node->config);
     result.unprotected_structures = reply->caller->may_monitor && !node->config->protect_structures;
+    char directory_problem[ERR_TEXT_BYTES] = "";
+    result.directory_problem = directory_problem;
+    if (reply->caller->may_monitor)
+        result.max_regions = region_configured_slots(node->size, node->config->max_regions);
+    if (reply->caller->may_monitor && node->regions)
+        region_service_get_problem(node->regions, directory_problem);
     membership_fill_status(&result, join_text);
     for (uint32_t i = 0; request->full->status->snapshot_addresses && i < node->config->nodes; i++) {
         const Mcomp__V1__AddedNode other = advertise_node(node->config, i, reply->caller->is_outside);

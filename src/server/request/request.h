@@ -42,7 +42,7 @@ struct caller {
     /* The connection's restore claim, or NULL if any needed claim was already made. */
     struct restore_gate_claim *claim;
     struct traffic *traffic; /* Counters that the executing thread updates. */
-    /* The structures that the client may not change by address. NULL unless it and the grid have protect_structures. */
+    /* What the client may not change by address: the node's structure_map or directory_map, or NULL. */
     const struct structure_map *guarded;
     struct oplog_client client;
     uint64_t awaited_fetch; /* Set only in a retained request: the fetch of the name table that it has waited for. */

@@ -4,7 +4,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "core/regions/format.h"
+#include "core/regions/place.h"
+#include "server/names/directory_extent.h"
 #include "server/names/local_directory.h"
 #include "server/names/name_fetcher.h"
 
@@ -16,6 +17,7 @@
 struct guard {
     const struct executor *executor;
     const struct caller *caller;
+    const struct structure_map *map;
     const char *remedy;
     bool may_change_directory;
     struct err *err;
@@ -40,18 +42,14 @@ static bool find_entry(const struct executor *executor, uint64_t address, struct
     const struct node *node = executor->node;
     if (!node_holds_directory(node))
         return name_fetcher_find_entry(node->names, address, entry);
-    struct region_header header;
-    (void)read_directory_header(executor, &header);
-    for (uint32_t slot = 0; slot < header.used; slot++) {
-        uint8_t bytes[REGION_ENTRY_BYTES];
-        uint64_t offset = region_entry_address(node->size, slot);
-        struct err ignored;
-        if (segment_read(node->segment, offset, sizeof bytes, bytes, executor->may_sleep) == SEGMENT_DONE &&
-            region_entry_decode(bytes, node->base + offset, entry, &ignored) == MCOMP_OK &&
-            entry->state == REGION_IN_USE && entry->info.address == address)
-            return true;
-    }
-    return false;
+    struct directory_image *image;
+    if (directory_cache_acquire(node, executor->may_sleep, &image) != SEGMENT_DONE)
+        return false;
+    const struct region_entry *found = region_find_overlap(&image->directory, address, address + 1, NULL);
+    if (found)
+        *entry = *found;
+    directory_image_release(image);
+    return entry->state == REGION_IN_USE && entry->info.address == address;
 }
 
 static enum segment_outcome deny_access(const struct guard *guard, uint64_t offset,
@@ -72,20 +70,24 @@ static enum segment_outcome deny_access(const struct guard *guard, uint64_t offs
 static enum segment_outcome check_bytes(const struct guard *guard, uint64_t address, uint64_t length)
 {
     const struct node *node = guard->executor->node;
-    const struct structure_map *map = node->structure_map;
+    const struct structure_map *map = guard->map;
     uint64_t offset = address - node->base;
     if (length == 0 || !structure_map_may_overlap(map, offset, length))
         return SEGMENT_DONE;
-    if (offset >= map->directory && guard->may_change_directory)
+    bool guards_all = map == node->structure_map;
+    if (offset >= map->directory && guard->may_change_directory && address >= directory_extent_find_start(node))
         return SEGMENT_DONE;
-    struct structure_extent extent;
+    struct structure_extent extent = {0};
     enum segment_outcome outcome =
-        structure_map_find(node, offset, offset + length, guard->executor->may_sleep, &extent);
+        guards_all ? structure_map_find(node, offset, offset + length, guard->executor->may_sleep, &extent)
+                   : SEGMENT_DONE;
     if (outcome == SEGMENT_DONE && !extent.kind && offset + length > map->directory) {
         struct region_header header;
         outcome = read_directory_header(guard->executor, &header);
-        if (header.slots)
-            extent = (struct structure_extent){"region directory", map->directory, node->size};
+        uint64_t start = node->size - region_directory_bytes(header.slots),
+                 end = guards_all ? node->size : node->size - DIRECTORY_BYTES_MAX;
+        if (start < end && offset < end && offset + length > start)
+            extent = (struct structure_extent){"region directory", start, node->size};
     }
     return outcome == SEGMENT_DONE && extent.kind ? deny_access(guard, offset, &extent) : outcome;
 }
@@ -105,7 +107,8 @@ enum segment_outcome structure_guard_check(const struct executor *executor, cons
                                            const struct wire_request *request, struct err *err)
 {
     const struct wire_txn *txn = request->txn;
-    const struct guard guard = {executor, caller, WRITE_REMEDY, txn && compares_directory(executor->node, txn), err};
+    const struct guard guard = {
+        executor, caller, caller->guarded, WRITE_REMEDY, txn && compares_directory(executor->node, txn), err};
     if (!txn)
         return check_bytes(&guard, request->address, structure_guard_changed_bytes(request));
     enum segment_outcome outcome = SEGMENT_DONE;
@@ -118,7 +121,7 @@ enum segment_outcome structure_guard_check(const struct executor *executor, cons
 enum mcomp_status structure_guard_check_lock(const struct executor *executor, const struct caller *caller,
                                              uint64_t address, struct err *err)
 {
-    const struct guard guard = {executor, caller, LOCK_REMEDY, false, err};
+    const struct guard guard = {executor, caller, executor->node->structure_map, LOCK_REMEDY, false, err};
     enum segment_outcome outcome = check_bytes(&guard, address, ATOMIC_WORD_BYTES);
     if (outcome == SEGMENT_DONE)
         return MCOMP_OK;

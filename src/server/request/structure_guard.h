@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Enforces the setting protect_structures: refuses changes and locks by address inside a dictionary, queue, log or
  *  the region directory. See "Guarding structures" in docs/internals/regions.md. Call these functions inside the
- *  restore gate, and only if the node has a structure map. Thread-safe. */
+ *  restore gate, and only if the node has a map. Thread-safe.
+ *
+ *  The slots that max_regions adds are guarded without that setting, since older programs take them for free memory. */
 #ifndef SERVER_REQUEST_STRUCTURE_GUARD_H
 #define SERVER_REQUEST_STRUCTURE_GUARD_H
 
@@ -19,19 +21,20 @@ static inline uint64_t structure_guard_changed_bytes(const struct wire_request *
 }
 
 /** Returns false if structure_guard_check() is certain to allow a validated request. */
-static inline bool structure_guard_may_deny(const struct node *node, const struct wire_request *request)
+static inline bool structure_guard_may_deny(const struct node *node, const struct structure_map *map,
+                                            const struct wire_request *request)
 {
     const struct wire_txn *txn = request->txn;
     if (request->region_epoch) /* The client has opened the region by name. */
         return false;
     if (!txn) {
         uint64_t length = structure_guard_changed_bytes(request);
-        return length && structure_map_may_overlap(node->structure_map, request->address - node->base, length);
+        return length && structure_map_may_overlap(map, request->address - node->base, length);
     }
     for (uint32_t i = 0; i < txn->item_count; i++) {
         const struct txn_item *item = &txn->items[i];
         if (txn_item_changes(item) && item->length &&
-            structure_map_may_overlap(node->structure_map, item->address - node->base, item->length))
+            structure_map_may_overlap(map, item->address - node->base, item->length))
             return true;
     }
     return false;

@@ -6,6 +6,7 @@
 #include "base/limits.h"
 #include "base/lock_guard.h"
 #include "core/structures/stored_length.h"
+#include "server/names/directory_extent.h"
 #include "server/names/local_directory.h"
 #include "server/structures/structure_table.h"
 
@@ -35,14 +36,22 @@ static void cover_range(struct structure_map *map, uint64_t from, uint64_t to)
             set_hint(map, stripe, HINT_COVERED);
 }
 
+static void cover_directory(const struct node *node, struct structure_map *map)
+{
+    uint64_t bound = directory_extent_max_bytes(),
+             bytes = bound > DIRECTORY_BYTES_MAX ? bound : directory_bytes_for(node->size);
+    LOCK_GUARD(&map->lock);
+    map->directory = node->size - (node_holds_directory(node) ? bytes : 0);
+    cover_range(map, map->directory, node->size);
+}
+
 struct structure_map *structure_map_create(const struct node *node)
 {
     struct structure_map *map = calloc(1, sizeof *map + (node->size / STRIPE + 1) * sizeof *map->hints);
     if (!map)
         return NULL;
     map->lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
-    map->directory = node->size - (node_holds_directory(node) ? directory_bytes_for(node->size) : 0);
-    cover_range(map, map->directory, node->size);
+    cover_directory(node, map);
     return map;
 }
 
@@ -124,6 +133,7 @@ void structure_map_scan(const struct node *node)
 {
     if (!node->structure_map)
         return;
+    cover_directory(node, node->structure_map);
     scan_stripes(node, 0);
     if (node->base % STRIPE) /* Regions are aligned by their addresses in the grid. */
         scan_stripes(node, STRIPE - node->base % STRIPE);

@@ -17,8 +17,8 @@
 struct structure_map {
     pthread_mutex_t lock;       /* Held to change hints. */
     _Atomic uint64_t additions; /* A lookup discards no hint if this count changed while it read the headers. */
-    uint64_t directory;       /* Offset of the region directory's space, which always has hints, or the node's size. */
-    _Atomic uint32_t hints[]; /* One for each DICT_BLOCK_BYTES, and a spare one. 0 if no structure is there. */
+    uint64_t directory;         /* The region directory may start at this offset. The rest always has hints. */
+    _Atomic uint32_t hints[];   /* One for each DICT_BLOCK_BYTES, and a spare one. 0 if no structure is there. */
 };
 
 struct structure_extent {

@@ -5,7 +5,7 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 
-#define PROBES 16u
+#define PROBES 64u
 #define PLACE_BYTES 65536u
 #define ADDITIONS_PER_SWEEP 128u
 

@@ -7,7 +7,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define STRUCTURES_MAX 2048u /* Twice as many as the region directory can hold. */
+#define STRUCTURES_MAX 32768u /* Twice as many as the region directory can hold. */
 
 /* Periodic checks look at no more structures than this in a second, so that an idle node stays idle. */
 #define STRUCTURES_PER_TICK 512u

@@ -145,9 +145,10 @@ enum layout_needs {
     LAYOUT_NEEDS_OWNERS = 2, /* some sessions own words, whose lists take units */
     LAYOUT_NEEDS_JOURNAL = 4, /* a journal has all changes: only who goes on with it may make more (segment_options.journal) */
     LAYOUT_NEEDS_REPLAY = 8, /* the segment is being made from a journal, and is not whole yet */
+    LAYOUT_NEEDS_LARGE_DIRECTORY = 128, /* the region directory is longer than the 256 KiB that older servers guard */
     LAYOUT_NEEDS_GROWTH = 64 /* the grid has added nodes: see node_count.h */
 };
-#define LAYOUT_NEEDS_KNOWN (UINT64_C(1) | LAYOUT_NEEDS_JOURNAL | LAYOUT_NEEDS_REPLAY | LAYOUT_NEEDS_GROWTH)
+#define LAYOUT_NEEDS_KNOWN (UINT64_C(1) | LAYOUT_NEEDS_JOURNAL | LAYOUT_NEEDS_REPLAY | LAYOUT_NEEDS_GROWTH | LAYOUT_NEEDS_LARGE_DIRECTORY)
 #define LAYOUT_END_IS_USED (UINT64_C(1) << 63) /* in owner_number; numbers of locks have 48 bits */
 
 struct layout_header {

@@ -220,7 +220,7 @@ class Entries(EventLogTestCase):
         self.assertIn("longer", response["message"])
 
     def test_an_outdated_length_is_noticed_after_many_logs_were_dropped(self) -> None:
-        """The node's table of structures has 2,048 slots, and knows the lengths."""
+        """The node's table of structures knows the lengths, and is swept of dropped logs."""
         self.open()
         for number in range(1, 2100):
             self.part["id"] = number

@@ -26,6 +26,7 @@ export function encodeHello(context: Context, node: number | undefined, unixKey 
         takesFarewell: true,
         supportsGrowth: true,
         protectStructures: context.protectStructures,
+        overwritesDirectory: !context.protectStructures,
         unixKey,
         ...(isKnown && ours),
     };

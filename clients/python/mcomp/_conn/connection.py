@@ -341,6 +341,7 @@ class Connection(Receiver):
         hello.program, hello.library, hello.process_id = self.engine.program, f"python-mcomp/{VERSION}", os.getpid()
         hello.takes_farewell, hello.supports_growth, hello.unix_key = True, True, unix_key
         hello.protect_structures = self.engine.protect_structures
+        hello.overwrites_directory = not self.engine.protect_structures
         if self.engine.end is not None and self.engine.end.is_claimed:
             hello.end_use = END_USE_OWN
         self.rest = [memoryview(wire.frame(request))]

@@ -1,0 +1,224 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/names/directory_cache.h"
+
+#include <pthread.h>
+#include <stdlib.h>
+
+#include "base/lock_guard.h"
+#include "server/names/directory_extent.h"
+
+#define SLOTS_PER_PAGE (REGION_PAGE_BYTES / REGION_ENTRY_BYTES)
+
+struct directory_cache {
+    pthread_mutex_t lock; /* Guards the pointer. Images are built without it, so that I/O threads never wait long. */
+    struct directory_image *latest;
+};
+
+struct directory_cache *directory_cache_create(void)
+{
+    struct directory_cache *cache = malloc(sizeof *cache);
+    if (cache)
+        *cache = (struct directory_cache){.lock = PTHREAD_MUTEX_INITIALIZER};
+    return cache;
+}
+
+void directory_cache_free(struct directory_cache *cache)
+{
+    if (cache)
+        directory_image_release(cache->latest);
+    free(cache);
+}
+
+void directory_image_release(struct directory_image *image)
+{
+    if (!image || atomic_fetch_sub(&image->references, 1) > 1)
+        return;
+    region_directory_free(&image->directory);
+    free(image);
+}
+
+static struct directory_image *get_latest(struct directory_cache *cache)
+{
+    LOCK_GUARD(&cache->lock);
+    if (cache->latest)
+        cache->latest->references++;
+    return cache->latest;
+}
+
+static void set_latest(struct directory_cache *cache, struct directory_image *image)
+{
+    image->references++;
+    pthread_mutex_lock(&cache->lock);
+    struct directory_image *replaced = cache->latest;
+    cache->latest = image;
+    pthread_mutex_unlock(&cache->lock);
+    directory_image_release(replaced);
+}
+
+/* ---- building an image ---- */
+
+static uint64_t page_offset(const struct node *node, uint32_t page)
+{
+    return region_entry_address(node->size, (page + 1) * SLOTS_PER_PAGE - 1);
+}
+
+static bool is_current(const struct node *node, const struct directory_image *image,
+                       const uint8_t header[REGION_HEADER_BYTES])
+{
+    for (uint32_t page = 0; page < image->pages; page++)
+        if (image->writes[page] != segment_page_writes(node->segment, page_offset(node, page)))
+            return false;
+    return memcmp(image->header, header, REGION_HEADER_BYTES) == 0;
+}
+
+/** Creates an image without entries. Returns NULL if out of memory. */
+static struct directory_image *create_image(const struct node *node, const uint8_t header[REGION_HEADER_BYTES])
+{
+    struct region_directory directory = {.grid_bytes = node->base + node->size, .segment_bytes = node->size};
+    struct err damage = {0};
+    if (region_header_decode(header, node->size, &directory.header, &damage) != MCOMP_OK)
+        directory.header = (struct region_header){0};
+    uint32_t pages = (directory.header.used + SLOTS_PER_PAGE - 1) / SLOTS_PER_PAGE;
+    struct directory_image *image = malloc(sizeof *image + pages * sizeof *image->writes);
+    if (!image)
+        return NULL;
+    *image = (struct directory_image){.directory = directory, .damage = damage, .references = 1, .pages = pages};
+    memcpy(image->header, header, REGION_HEADER_BYTES);
+    return image;
+}
+
+/** Returns true if the entries that `old` has from this page are also those of `image`. */
+static bool can_reuse_page(const struct directory_image *image, const struct directory_image *old, uint32_t page)
+{
+    /* The last page of either may have slots that only the other uses. */
+    return old && page + 1 < old->pages && page + 1 < image->pages && old->writes[page] == image->writes[page] &&
+           old->damage.code == MCOMP_OK && old->directory.header.slots == image->directory.header.slots;
+}
+
+static enum segment_outcome decode_page(const struct node *node, struct directory_image *image, uint32_t page,
+                                        bool may_sleep)
+{
+    struct region_directory *directory = &image->directory;
+    uint8_t bytes[REGION_PAGE_BYTES];
+    uint32_t first = page * SLOTS_PER_PAGE, count = directory->header.used - first;
+    count = count < SLOTS_PER_PAGE ? count : SLOTS_PER_PAGE;
+    enum segment_outcome outcome = segment_read(node->segment, region_entry_address(node->size, first + count - 1),
+                                                (size_t)count * REGION_ENTRY_BYTES, bytes, may_sleep);
+    for (uint32_t i = 0; i < count && outcome == SEGMENT_DONE; i++) {
+        struct region_entry *entry = &directory->entries[directory->count];
+        const uint8_t *stored = bytes + (size_t)(count - 1 - i) * REGION_ENTRY_BYTES;
+        if (region_directory_decode_entry(directory, first + i, stored, entry, &image->damage) == MCOMP_OK)
+            directory->count += entry->state != REGION_FREE;
+    }
+    return outcome;
+}
+
+/** Merges the unchanged entries of `old` into the sorted entries of `image`, from the highest address down. */
+static void merge_unchanged(struct directory_image *image, const struct directory_image *old)
+{
+    struct region_entry *entries = image->directory.entries;
+    size_t decoded = image->directory.count;
+    for (size_t i = 0; i < old->directory.count; i++)
+        image->directory.count += can_reuse_page(image, old, old->directory.entries[i].slot / SLOTS_PER_PAGE);
+    for (size_t i = old->directory.count, end = image->directory.count; i-- > 0;) {
+        const struct region_entry *entry = &old->directory.entries[i];
+        if (!can_reuse_page(image, old, entry->slot / SLOTS_PER_PAGE))
+            continue;
+        while (decoded > 0 && entries[decoded - 1].info.address > entry->info.address)
+            entries[--end] = entries[--decoded];
+        entries[--end] = *entry;
+    }
+}
+
+/** Fills a new image. `old` may be NULL. Returns BUSY if the header has changed meanwhile. */
+static enum segment_outcome fill_image(const struct node *node, struct directory_image *image,
+                                       const struct directory_image *old, bool may_sleep)
+{
+    struct region_directory *directory = &image->directory;
+    uint8_t header[REGION_HEADER_BYTES];
+    directory->entries = reallocarray(NULL, directory->header.slots + (size_t)1, sizeof *directory->entries);
+    enum segment_outcome outcome = directory->entries ? SEGMENT_DONE : SEGMENT_UNDONE;
+    for (uint32_t page = 0; page < image->pages && outcome == SEGMENT_DONE; page++) {
+        image->writes[page] = segment_page_writes(node->segment, page_offset(node, page));
+        if (!can_reuse_page(image, old, page))
+            outcome = decode_page(node, image, page, may_sleep);
+    }
+    if (outcome == SEGMENT_DONE)
+        outcome = segment_read(node->segment, region_header_address(node->size), sizeof header, header, may_sleep);
+    if (outcome != SEGMENT_DONE)
+        return outcome;
+    if (memcmp(header, image->header, sizeof header) != 0)
+        return SEGMENT_BUSY;
+    region_sort_entries(directory->entries, directory->count);
+    if (old)
+        merge_unchanged(image, old);
+    region_directory_index(directory);
+    directory_extent_include(directory->header.slots);
+    return SEGMENT_DONE;
+}
+
+static enum segment_outcome try_acquire(const struct node *node, bool may_sleep, struct directory_image **image)
+{
+    uint8_t header[REGION_HEADER_BYTES];
+    enum segment_outcome outcome =
+        segment_read(node->segment, region_header_address(node->size), sizeof header, header, may_sleep);
+    if (outcome != SEGMENT_DONE)
+        return outcome;
+    struct directory_image *old = get_latest(node->directory);
+    if (old && is_current(node, old, header)) {
+        *image = old;
+        return SEGMENT_DONE;
+    }
+    struct directory_image *fresh = create_image(node, header);
+    outcome = fresh ? fill_image(node, fresh, old, may_sleep) : SEGMENT_UNDONE;
+    directory_image_release(old);
+    if (outcome != SEGMENT_DONE) {
+        directory_image_release(fresh);
+        return outcome;
+    }
+    set_latest(node->directory, fresh);
+    *image = fresh;
+    return SEGMENT_DONE;
+}
+
+enum segment_outcome directory_cache_acquire(const struct node *node, bool may_sleep, struct directory_image **image)
+{
+    enum segment_outcome outcome;
+    *image = NULL;
+    do
+        outcome = try_acquire(node, may_sleep, image);
+    while (outcome == SEGMENT_BUSY && may_sleep);
+    return outcome;
+}
+
+/* ---- copies ---- */
+
+enum mcomp_status directory_image_copy(const struct directory_image *image, struct region_directory *directory,
+                                       struct err *err)
+{
+    const struct region_directory *from = &image->directory;
+    *directory = (struct region_directory){
+        .grid_bytes = from->grid_bytes, .segment_bytes = from->segment_bytes, .header = from->header};
+    if (image->damage.code != MCOMP_OK) {
+        *err = image->damage;
+        return err->code;
+    }
+    directory->entries = reallocarray(NULL, from->header.slots + (size_t)1, sizeof *from->entries);
+    if (!directory->entries)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the region directory");
+    directory->count = from->count;
+    memcpy(directory->entries, from->entries, from->count * sizeof *from->entries);
+    return MCOMP_OK;
+}
+
+bool directory_cache_copy(const void *arg, const uint8_t header[REGION_HEADER_BYTES],
+                          struct region_directory *directory)
+{
+    struct directory_image *image;
+    struct err ignored;
+    bool is_copied = directory_cache_acquire(arg, true, &image) == SEGMENT_DONE &&
+                     memcmp(image->header, header, REGION_HEADER_BYTES) == 0 &&
+                     directory_image_copy(image, directory, &ignored) == MCOMP_OK;
+    directory_image_release(image);
+    return is_copied;
+}
