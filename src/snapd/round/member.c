@@ -12,8 +12,11 @@
 #include "base/memory.h"
 #include "base/priority.h"
 #include "base/test_defects.h"
+#include "core/snapshot/freeze.h"
+#include "core/snapshot/number.h"
 #include "snapd/exchange.h"
 #include "snapd/round/pace.h"
+#include "snapd/round/spool.h"
 #include "snapd/round/yield.h"
 #include "snapd/snapd.h"
 #include "storage/segment/capture/capture.h"
@@ -23,6 +26,7 @@ _Static_assert(CAPTURE_WINDOW_BYTES == SNAPSHOT_CHUNK_BYTES, "what is captured a
 #define PULLS_MAX 2u   /* that a leader asks for at once: their answers are in memory */
 #define SCAN_BYTES (UINT64_C(1) << 30) /* addresses that one Pull of a differential covers at most */
 #define SKIP_WINDOWS 64u /* unchanged windows skipped between two checks for other requests */
+#define WATCH_NS 10000000u /* between two checks of the preserved pages while no Pull is waiting */
 #define MARK_MS 150u   /* how long the server may take to a step of a mark: snapshots must not wait for long */
 #define SERVER_MS 250u /* how long the server may take to answer to anything but Freeze */
 
@@ -31,16 +35,24 @@ struct part {
     uint32_t round;    /* 0: none */
     uint64_t client;   /* the connection that the leader froze us over: the round ends with it */
     bool cut;
-    uint64_t position; /* captured up to here, bytes of the segment */
+    uint64_t position; /* sent to the leader up to here, bytes of the segment */
+    /* Pulls capture upwards from `position`, and the spool downwards from `spooled_from`. The capture is complete when they meet. */
+    uint64_t spooled_from;
+    struct spool *spool;  /* owned; NULL as long as the leader is fast enough */
+    uint64_t pulled_ns;   /* when a Pull last started or ended; 0 before the first */
+    uint32_t base_round;  /* as in the Pulls */
+    bool differential;
+    uint64_t stamp_token; /* when the capture was complete */
+    struct err failure;   /* for the next Pull; its code is MCOMP_OK if there is none */
 };
 
 struct member {
     struct snapd *snapd; /* borrowed */
     pthread_t thread;
-    pthread_mutex_t lock; /* guards: control, pulls, stop */
+    pthread_mutex_t lock; /* guards: control, pulls, stop, spool_is_ready */
     pthread_cond_t wake;  /* on the monotonic clock */
     struct task_list control, pulls;
-    bool stop;
+    bool stop, spool_is_ready;
     _Atomic uint32_t max_round;
 
     /* the thread's own */
@@ -58,6 +70,18 @@ struct member {
     uint32_t windows;        /* windows captured for the current Pull */
     uint32_t unchanged_windows; /* as in PullResult */
 };
+
+static void reset_part(struct part *part)
+{
+    spool_close(part->spool);
+    *part = (struct part){0};
+}
+
+/** Returns the bytes of the segment that are not captured yet. */
+static uint64_t count_uncaptured(const struct part *part)
+{
+    return part->position < part->spooled_from ? part->spooled_from - part->position : 0;
+}
 
 /* ---- attaching ---- */
 
@@ -77,7 +101,7 @@ static enum mcomp_status attach(struct member *member, struct err *err)
         log_line(LOG_INFO, "member", "attach", "", "the segment was deleted; looking for the new one");
     capture_close(member->capture);
     member->capture = NULL;
-    member->part.round = 0;
+    reset_part(&member->part);
     enum mcomp_status code = capture_open(&member->capture, config->grid, snapd_memory(member->snapd), config->nodes, config->segment_size, err);
     if (code != MCOMP_OK)
         return code;
@@ -124,11 +148,10 @@ static void begin_figures(struct member *member, uint64_t pause_ns)
     board_post_part(&member->snapd->board, &member->figures);
 }
 
-/** At the end of each Pull: often enough to look at. */
 static void post_figures(struct member *member, bool complete)
 {
     member->figures.pages_preserved = capture_preserved(member->capture);
-    member->figures.bytes_captured = member->part.position;
+    member->figures.bytes_captured = member->snapd->config->segment_size - count_uncaptured(&member->part);
     member->figures.capture_ns = clock_mono_ns() - member->cut_ns;
     member->figures.complete = complete;
     board_post_part(&member->snapd->board, &member->figures);
@@ -146,18 +169,24 @@ static void leave(struct member *member)
     if (!part->cut && capture_unfreeze(member->capture, part->round, SERVER_MS, &err) != MCOMP_OK)
         log_err(LOG_DEBUG, "member", "unfreeze", "", &err); /* its lease runs out */
     capture_end(member->capture, part->round);
-    part->round = 0;
+    reset_part(part);
+}
+
+/** Returns true if another leader is still pulling from the spool. The server protects a round only until its capture ends. */
+static bool serves_other_leader(const struct part *part, uint32_t round)
+{
+    return part->spool && round_leader(round) != round_leader(part->round) && clock_mono_ns() < part->pulled_ns + FREEZE_IDLE_NS;
 }
 
 static void run_freeze(struct member *member, struct task *task)
 {
     struct err err;
-    enum capture_freeze outcome;
-    uint32_t max_round = 0, patience_ms = task->lease_ms > 1 ? task->lease_ms / 2 : 1; /* so that the other half is left for the cut */
+    enum capture_freeze outcome = CAPTURE_BUSY;
+    uint32_t max_round = member->part.round, patience_ms = task->lease_ms > 1 ? task->lease_ms / 2 : 1; /* so that the other half is left for the cut */
     enum mcomp_status code = attach(member, &err);
     if (code == MCOMP_OK)
         code = memory_check(PULLS_MAX * EXCHANGE_PULL_BYTES, "a snapshot", &err);
-    if (code == MCOMP_OK) {
+    if (code == MCOMP_OK && !serves_other_leader(&member->part, task->round)) {
         capture_set_node_count(member->capture, task->node_count);
         code = capture_freeze(member->capture, task->round, task->lease_ms, patience_ms, &outcome, &max_round, &err);
     }
@@ -168,8 +197,10 @@ static void run_freeze(struct member *member, struct task *task)
         return;
     }
     note_max_round(member, max_round);
-    if (outcome == CAPTURE_FROZEN)
-        member->part = (struct part){.round = task->round, .client = task->client};
+    if (outcome == CAPTURE_FROZEN) {
+        reset_part(&member->part);
+        member->part = (struct part){.round = task->round, .client = task->client, .spooled_from = member->snapd->config->segment_size};
+    }
     Mcomp__Snapshot__V1__FreezeResult result = MCOMP__SNAPSHOT__V1__FREEZE_RESULT__INIT;
     result.outcome = outcome == CAPTURE_FROZEN ? MCOMP__SNAPSHOT__V1__FREEZE_RESULT__OUTCOME__OUTCOME_FROZEN
                      : outcome == CAPTURE_OLD  ? MCOMP__SNAPSHOT__V1__FREEZE_RESULT__OUTCOME__OUTCOME_OLD
@@ -332,6 +363,8 @@ static enum mcomp_status check_pull(const struct member *member, const struct ta
     if (task->offset != part->position)
         return err_set(err, MCOMP_ABORTED, "pages are captured once, in order: the next offset is %" PRIu64 ", not %" PRIu64, part->position,
                        task->offset);
+    if (part->spool && (task->base_round != part->base_round || task->differential != part->differential))
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "all Pulls of a round must have the same base_round and differential");
     return MCOMP_OK;
 }
 
@@ -351,6 +384,9 @@ static void begin_pull(struct member *member, struct task *task)
         return;
     }
     member->pull = task;
+    member->part.pulled_ns = clock_mono_ns();
+    member->part.base_round = task->base_round;
+    member->part.differential = task->differential;
     member->pull_end = task->offset + (!task->differential ? bytes : SCAN_BYTES < left ? SCAN_BYTES : left);
     member->windows = member->unchanged_windows = 0;
 }
@@ -360,18 +396,13 @@ static void end_pull(struct member *member)
 {
     struct task *task = member->pull;
     struct part *part = &member->part;
-    struct err err;
-    struct exchange_pull pull = {.next_offset = part->position, .pages_preserved = capture_preserved(member->capture),
+    struct exchange_pull pull = {.next_offset = part->position, .pages_preserved = member->figures.pages_preserved,
                                  .unchanged_windows = member->unchanged_windows};
     if (part->position == member->snapd->config->segment_size) {
-        if (capture_finish(member->capture, part->round, &err) != MCOMP_OK) {
-            fail_pull(member, &err);
-            return;
-        }
         pull.complete = true;
-        pull.stamp_token = capture_stamp_token(member->capture);
+        pull.stamp_token = part->stamp_token;
     }
-    post_figures(member, pull.complete);
+    part->pulled_ns = clock_mono_ns();
     if (task->own) {
         task->own->pages_preserved = pull.pages_preserved;
         task->own->stamp_token = pull.stamp_token;
@@ -385,16 +416,22 @@ static void end_pull(struct member *member)
     finish(member, task);
 }
 
+static struct yield_progress measure_progress(const struct member *member, uint64_t now_ns)
+{
+    const struct config *config = member->snapd->config;
+    return (struct yield_progress){.elapsed_ns = now_ns - member->cut_ns,
+                                   .position = config->segment_size - count_uncaptured(&member->part),
+                                   .size = config->segment_size,
+                                   .preserved = capture_preserved(member->capture) * SNAPSHOT_PAGE_BYTES,
+                                   .limit = config->snapshot.preserve_limit};
+}
+
 /** A window is captured: leave the processor to the server for a while, if it needs that. Where there is a rate_limit, that is what slows captures down. */
 static void give_way(struct member *member)
 {
     const struct config *config = member->snapd->config;
     uint64_t now_ns = clock_mono_ns();
-    const struct yield_progress progress = {.elapsed_ns = now_ns - member->cut_ns,
-                                            .position = member->part.position,
-                                            .size = config->segment_size,
-                                            .preserved = capture_preserved(member->capture) * SNAPSHOT_PAGE_BYTES,
-                                            .limit = config->snapshot.preserve_limit};
+    const struct yield_progress progress = measure_progress(member, now_ns);
     atomic_store(&member->snapd->hurries, yield_is_urgent(&progress));
     if (config->snapshot.rate_limit)
         return;
@@ -402,117 +439,218 @@ static void give_way(struct member *member)
     member->rest_end_ns = now_ns + yield_pause_ns(&member->yield, &progress);
 }
 
-/** Returns a bitmap of the next window's pages that may differ from the base. */
-static uint64_t find_changes(const struct member *member)
+/** Returns a bitmap of the window's pages that may differ from the base. */
+static uint64_t find_changes(const struct member *member, uint64_t offset)
 {
-    uint32_t base_round = member->pull->base_round;
-    return base_round ? capture_find_changes(member->capture, base_round + (DEFECT(DIFFERENTIAL_MISSES_STAMP) ? 1 : 0), member->part.position) : UINT64_MAX;
+    uint32_t base_round = member->part.base_round;
+    return base_round ? capture_find_changes(member->capture, base_round + (DEFECT(DIFFERENTIAL_MISSES_STAMP) ? 1 : 0), offset) : UINT64_MAX;
 }
 
-/** Skips some unchanged windows of a differential. Returns the changed pages of the window at which it stopped, or 0 if it has not reached one. */
-static uint64_t skip_unchanged(struct member *member)
+/** Captures a window, with its data in `data`. Returns false if a differential skips it, or if part.failure is set. */
+static bool capture_at(struct member *member, uint64_t offset, uint8_t *data, struct captured_window *out)
 {
     struct part *part = &member->part;
-    for (uint32_t i = 0; i < SKIP_WINDOWS && part->position < member->pull_end; i++) {
-        uint64_t changed = find_changes(member);
-        if (changed)
-            return changed;
-        capture_skip_window(member->capture, part->round, part->position);
-        part->position += chunk_window_bytes(member->snapd->config->segment_size, part->position);
+    struct capture_window window;
+    uint64_t k = member->snapd->config->segment_size, changed = find_changes(member, offset);
+    if (part->differential && !changed) {
+        capture_skip_window(member->capture, part->round, offset);
+        return false;
     }
+    *out = (struct captured_window){.offset = offset, .is_unchanged = !changed};
+    chunk_begin(&member->builder, k * member->snapd->node + offset, data);
+    if (capture_window(member->capture, part->round, offset, chunk_page(&member->builder), &window, &part->failure) != MCOMP_OK)
+        return false;
+    chunk_take(&member->builder, window.pages, window.crc32c);
+    if (part->differential)
+        chunk_end_delta(&member->builder, changed, &out->chunk);
+    out->has_chunk = part->differential ? out->chunk.pages || !DEFECT(DIFFERENTIAL_OMITS_ZEROED) : chunk_end(&member->builder, &out->chunk);
+    pace_take(&member->pace, part->differential ? (uint64_t)__builtin_popcountll(changed) * SNAPSHOT_PAGE_BYTES : chunk_window_bytes(k, offset),
+              clock_mono_ns());
+    give_way(member);
+    return true;
+}
+
+/** Adds a window, whose data is in exchange_pull_room(), to the answer of the current Pull. */
+static void add_window(struct member *member, const struct captured_window *window)
+{
+    struct task *task = member->pull;
+    if (window->has_chunk) {
+        exchange_pull_add(task->reply, &window->chunk);
+        if (task->own)
+            task->own->chunk[task->own->chunks++] = window->chunk;
+    }
+    member->unchanged_windows |= (uint32_t)window->is_unchanged << member->windows++;
+}
+
+/** Captures the lowest remaining window into the current Pull, or skips some unchanged ones. */
+static void capture_for_pull(struct member *member)
+{
+    struct part *part = &member->part;
+    struct captured_window window;
+    for (uint32_t i = 0; i < SKIP_WINDOWS && count_uncaptured(part) && part->position < member->pull_end && !part->failure.code; i++) {
+        uint64_t offset = part->position;
+        part->position += chunk_window_bytes(member->snapd->config->segment_size, offset);
+        if (capture_at(member, offset, exchange_pull_room(member->pull->reply), &window)) {
+            add_window(member, &window);
+            return;
+        }
+    }
+}
+
+static void wake_for_spool(void *arg)
+{
+    struct member *member = arg;
+    pthread_mutex_lock(&member->lock);
+    member->spool_is_ready = true;
+    pthread_cond_signal(&member->wake);
+    pthread_mutex_unlock(&member->lock);
+}
+
+/** Captures the highest remaining window into the spool, or skips some unchanged ones. Returns false if there is no need or no space. */
+static bool capture_for_spool(struct member *member, uint64_t now_ns)
+{
+    struct part *part = &member->part;
+    struct captured_window window;
+    const struct yield_progress progress = measure_progress(member, now_ns);
+    if (!part->spool && yield_needs_spool(&progress))
+        part->spool = spool_open(member->snapd->config->state, wake_for_spool, member);
+    uint8_t *data = part->spool ? spool_reserve(part->spool) : NULL;
+    for (uint32_t i = 0; data && i < SKIP_WINDOWS && count_uncaptured(part) && !part->failure.code; i++) {
+        part->spooled_from = chunk_window_of(progress.size, part->spooled_from - 1);
+        if (capture_at(member, part->spooled_from, data, &window)) {
+            spool_push(part->spool, &window);
+            break;
+        }
+    }
+    return data != NULL;
+}
+
+static void finish_capture(struct member *member)
+{
+    struct part *part = &member->part;
+    if (capture_finish(member->capture, part->round, &part->failure) != MCOMP_OK)
+        return;
+    part->stamp_token = capture_stamp_token(member->capture);
+    post_figures(member, true);
+    atomic_store(&member->snapd->hurries, false);
+    if (part->spool) /* the server can free the preserved pages long before End */
+        capture_end(member->capture, part->round);
+}
+
+/** Continues the capture. Like the other steps, it returns the time of the next step, unless a request or the spool wakes the thread earlier. */
+static uint64_t step_capture(struct member *member, uint64_t now_ns)
+{
+    struct part *part = &member->part;
+    uint64_t due_ns = now_ns + pace_wait_ns(&member->pace, now_ns);
+    if (due_ns < member->rest_end_ns)
+        due_ns = member->rest_end_ns;
+    if (due_ns > now_ns)
+        return due_ns;
+    if (member->pull)
+        capture_for_pull(member);
+    else if (!capture_for_spool(member, now_ns))
+        return now_ns + WATCH_NS;
+    if (part->failure.code)
+        return 0;
+    if (count_uncaptured(part))
+        post_figures(member, false);
+    else
+        finish_capture(member);
     return 0;
 }
 
-/** Captures the next window into the answer. `changed` is its result of find_changes(). */
-static enum mcomp_status add_window(struct member *member, uint64_t changed, struct err *err)
+/** Moves the next window from the spool to the current Pull. */
+static uint64_t step_unspool(struct member *member)
 {
-    struct task *task = member->pull;
     struct part *part = &member->part;
-    struct capture_window window;
-    Mcomp__Snapshot__V1__Chunk chunk;
-    uint64_t k = member->snapd->config->segment_size, address = k * member->snapd->node + part->position;
-    chunk_begin(&member->builder, address, exchange_pull_room(task->reply));
-    if (capture_window(member->capture, part->round, part->position, chunk_page(&member->builder), &window, err) != MCOMP_OK)
-        return err->code;
-    chunk_take(&member->builder, window.pages, window.crc32c);
-    if (task->differential)
-        chunk_end_delta(&member->builder, changed, &chunk);
-    if (task->differential ? chunk.pages || !DEFECT(DIFFERENTIAL_OMITS_ZEROED) : chunk_end(&member->builder, &chunk)) {
-        exchange_pull_add(task->reply, &chunk);
-        if (task->own)
-            task->own->chunk[task->own->chunks++] = chunk;
+    struct captured_window window;
+    uint64_t k = member->snapd->config->segment_size;
+    enum spool_result result = spool_pop(part->spool, &window, exchange_pull_room(member->pull->reply), &part->failure);
+    if (result == SPOOL_POPPED) {
+        add_window(member, &window);
+        part->position = window.offset + chunk_window_bytes(k, window.offset);
+    } else if (result == SPOOL_EMPTY) {
+        MC_ASSERT(part->differential);
+        part->position = k;
     }
-    member->unchanged_windows |= (uint32_t)!changed << member->windows++;
-    uint32_t bytes = chunk_window_bytes(k, address);
-    pace_take(&member->pace, task->differential ? (uint64_t)__builtin_popcountll(changed) * SNAPSHOT_PAGE_BYTES : bytes, clock_mono_ns());
-    part->position += bytes;
-    give_way(member);
-    return MCOMP_OK;
+    return result == SPOOL_WAIT ? UINT64_MAX : 0;
 }
 
-/** Captures the next window of the current Pull. */
-static void step_pull(struct member *member)
+static uint64_t step_pull(struct member *member)
 {
     struct task *task = member->pull;
     struct part *part = &member->part;
     struct err err;
-    priority_background(!atomic_load(&member->snapd->hurries));
+    priority_background(!atomic_load(&member->snapd->hurries) && !(part->spool && count_uncaptured(part)));
     if (part->round != task->round || atomic_load(&task->abandoned)) {
         err_set(&err, MCOMP_ABORTED, "round %08" PRIx32 " ended while its pages were being captured", task->round);
         fail_pull(member, &err);
-        return;
+        return 0;
     }
-    uint64_t changed = task->differential ? skip_unchanged(member) : find_changes(member);
-    if ((changed || !task->differential) && add_window(member, changed, &err) != MCOMP_OK)
+    uint64_t due_ns = part->failure.code ? 0 : count_uncaptured(part) ? step_capture(member, clock_mono_ns()) : step_unspool(member);
+    if (part->failure.code) {
+        int reason = part->spool ? spool_get_write_errno(part->spool) : 0;
+        err = part->failure;
+        if (reason)
+            err_set(&err, part->failure.code, "%s; it could not use a temporary file in %s: %s", part->failure.text, member->snapd->config->state,
+                    strerror(reason));
         fail_pull(member, &err);
-    else if (part->position == member->pull_end || member->windows == task->bytes / SNAPSHOT_CHUNK_BYTES)
+    } else if (part->position >= member->pull_end || member->windows == task->bytes / SNAPSHOT_CHUNK_BYTES) {
         end_pull(member);
+    }
+    return due_ns;
+}
+
+/** Uses the time in which the leader asks for nothing. */
+static uint64_t step_between_pulls(struct member *member)
+{
+    struct part *part = &member->part;
+    uint64_t now_ns = clock_mono_ns(), expiry_ns = part->pulled_ns + FREEZE_CAPTURE_NS;
+    priority_background(false); /* the spool is urgent, and so may be the next request */
+    if (!part->pulled_ns)
+        return UINT64_MAX;
+    if (now_ns < expiry_ns)
+        return count_uncaptured(part) && !part->failure.code ? step_capture(member, now_ns) : expiry_ns;
+    if (part->spool) /* a leader can vanish without closing its connection */
+        leave(member);
+    return UINT64_MAX;
 }
 
 /* ---- the thread ---- */
 
-static void wait_ns(struct member *member, uint64_t ns)
+/** Waits for a task, for the spool, or until `due_ns`. *task is NULL in the last two cases. Returns false if the thread must stop. */
+static bool next_work(struct member *member, uint64_t due_ns, struct task **task)
 {
-    (void)clock_cond_wait(&member->wake, &member->lock, clock_mono_ns() + ns);
-}
-
-/** Wait for something to do: *control is a task to run, or NULL and a window is to be captured. false: stop. */
-static bool next_work(struct member *member, struct task **control)
-{
-    bool work = false;
     pthread_mutex_lock(&member->lock);
-    while (!work && !member->stop) {
-        *control = task_list_take(&member->control);
-        if (*control) {
-            work = true;
-        } else if (!member->pull && !member->pulls.first) {
-            priority_background(false); /* who wakes us next may be in a hurry */
+    while (!member->stop) {
+        *task = task_list_take(&member->control);
+        if (!*task && !member->pull)
+            *task = task_list_take(&member->pulls);
+        if (*task || member->spool_is_ready || clock_mono_ns() >= due_ns)
+            break;
+        if (due_ns == UINT64_MAX)
             pthread_cond_wait(&member->wake, &member->lock);
-        } else {
-            uint64_t now_ns = clock_mono_ns(), pause_ns = pace_wait_ns(&member->pace, now_ns);
-            if (now_ns + pause_ns < member->rest_end_ns)
-                pause_ns = member->rest_end_ns - now_ns;
-            work = pause_ns == 0;
-            if (!work)
-                wait_ns(member, pause_ns);
-        }
+        else
+            (void)clock_cond_wait(&member->wake, &member->lock, due_ns);
     }
-    struct task *pull = work && !*control && !member->pull ? task_list_take(&member->pulls) : NULL;
+    member->spool_is_ready = false;
+    bool runs = !member->stop;
     pthread_mutex_unlock(&member->lock);
-    if (pull)
-        begin_pull(member, pull);
-    return work;
+    return runs;
 }
 
 static void *member_main(void *arg)
 {
     struct member *member = arg;
-    struct task *control = NULL;
-    while (next_work(member, &control)) {
-        if (control)
-            run_control(member, control);
-        else if (member->pull)
-            step_pull(member);
+    struct task *task = NULL;
+    for (uint64_t due_ns = 0; next_work(member, due_ns, &task);) {
+        due_ns = 0;
+        if (!task)
+            due_ns = member->pull ? step_pull(member) : step_between_pulls(member);
+        else if (task->op == TASK_PULL)
+            begin_pull(member, task);
+        else
+            run_control(member, task);
     }
     leave(member);
     return NULL;

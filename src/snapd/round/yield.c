@@ -6,6 +6,7 @@
 
 #define SERVER_BUSY_DIVISOR 8u /* the server is busy if it uses at least 1/SERVER_BUSY_DIVISOR of a CPU */
 #define IDLE_DIVISOR 4u        /* there is no contention if at least 1/IDLE_DIVISOR of all CPU time is idle */
+#define SPOOL_ALLOWANCE (1.0 / 32) /* this share of preserve_limit never starts a spool */
 
 void yield_begin(struct yield_state *yield, uint64_t interval_ns)
 {
@@ -68,6 +69,13 @@ bool yield_is_urgent(const struct yield_progress *progress)
     double left = 1 - (double)progress->position / (double)progress->size;
     return progress->limit < progress->size &&
            (double)progress->preserved > (1 - left * left) * (double)progress->limit;
+}
+
+bool yield_needs_spool(const struct yield_progress *progress)
+{
+    double left = 1 - (double)progress->position / (double)progress->size;
+    return progress->limit < progress->size &&
+           (double)progress->preserved > (SPOOL_ALLOWANCE + (1 - left * left) / 2) * (double)progress->limit;
 }
 
 uint64_t yield_pause_ns(struct yield_state *yield, const struct yield_progress *progress)

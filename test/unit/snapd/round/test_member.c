@@ -286,7 +286,7 @@ static int set_up(void **state)
     if (log_open("test", LOG_ERROR, NULL, &err) != MCOMP_OK)
         return -1;
     snprintf(fixture->config.grid, sizeof fixture->config.grid, "g");
-    fixture->config.segment_size = K;
+    fixture->config.segment_size = fixture->config.snapshot.preserve_limit = K;
     fixture->config.nodes = 3;
     fixture->snapd.config = &fixture->config;
     fixture->snapd.node = NODE;
