@@ -10,6 +10,8 @@
 
 #include "base/log.h"
 #include "base/units.h"
+#include "config/addresses.h"
+#include "config/keepers.h"
 #include "snapd/files/copying.h"
 #include "storage/snapshot/retention.h"
 
@@ -81,6 +83,13 @@ static bool is_same_file(const struct files *files, const Copy *copy)
     return same;
 }
 
+/** Only the receiver can tell: the leader does not know which of a node's machines answers. */
+static bool is_keeper(const struct files *files)
+{
+    const struct config_node *node = config_addresses(files->config, files->snapd->node);
+    return config_keeps_snapshots(files->config, files->snapd->second ? node->second_address.host : node->address.host);
+}
+
 /** Sets *outcome according to whether this node already has or wants the file. COPYING means that it should be
  *  fetched. */
 static enum mcomp_status classify_offer(const struct files *files, const Copy *copy, Outcome *outcome, struct err *err)
@@ -99,6 +108,8 @@ static enum mcomp_status classify_offer(const struct files *files, const Copy *c
         *outcome = SHARED;
     else if (own && snapshot_entry_is_intact(own))
         *outcome = KEPT;
+    else if (!is_keeper(files))
+        *outcome = UNWANTED;
     else if (own && !(own->is_orphan && lacks_base))
         code = err_set(err, MCOMP_FAILED_PRECONDITION, "a damaged file has its name: %s", own->problem);
     else if (code == MCOMP_OK && !own && !copy->is_base)

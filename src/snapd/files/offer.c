@@ -48,8 +48,10 @@ static void finish_offer(struct files *files, enum copies_outcome outcome, const
     if (!offer->is_of_base || outcome != COPIES_STORED) /* after its base, the differential is still due */
         copy_scheduler_on_result(&files->copies, offer->file, offer->node, outcome, now_ns);
     offer->is_of_base = false;
-    board_post_copies(&files->snapd->board, copy_scheduler_count_missing(&files->copies),
-                      offer->failed && err ? err->text : "");
+    /* A node that declines the file must not hide why another could not store it. */
+    uint32_t missing = copy_scheduler_count_missing(&files->copies);
+    const char *problem = err ? err->text : missing ? NULL : "";
+    board_post_copies(&files->snapd->board, missing, offer->failed ? problem : "");
 }
 
 /** Starts an offer by reading the file's metadata. Errors: NOT_FOUND if the file was deleted, and those of stat(2). */
