@@ -146,6 +146,7 @@ enum mcomp_status live_grid_adjust_image(const struct restore_plan *plan, struct
     bool has_reclaimed = false;
     for (uint32_t plans = 1;; plans++) {
         struct placement_changes changes = {0};
+        plan->relocator->clean_up(plan);
         enum mcomp_status status = plan_placement(plan, image, &changes, err);
         /* A file that proves to be damaged must leave nothing on the surviving nodes. */
         if (status == MCOMP_OK && changes.count && plan->reader) {

@@ -31,6 +31,8 @@ struct relocator {
     /** Applies the changes. Errors: ABORTED if they need a new plan; those of the image and the connection. */
     enum mcomp_status (*apply)(const struct restore_plan *plan, struct image *image,
                                const struct placement_changes *changes, struct err *err);
+    /** Erases what an interrupted `apply` has left outside regions. */
+    void (*clean_up)(const struct restore_plan *plan);
 };
 
 struct restore_plan {
@@ -43,10 +45,12 @@ struct restore_plan {
     bool follows_migrations;              /* needs `only`; put the structures' data where they are now (placement.h) */
     /* with follows_migrations: if a needed node does not respond, restore the bytes as they are, and warn */
     bool skips_silent_nodes;
-    uint32_t max_regions;                  /* as in placement_input */
-    bool uses_added_nodes;                 /* as in placement_input */
-    const struct relocator *relocator;     /* required with follows_migrations */
-    const struct placement_rights *rights; /* borrowed; for follows_migrations on a secured grid, else NULL */
+    uint32_t max_regions;                     /* as in placement_input */
+    bool uses_added_nodes;                    /* as in placement_input */
+    const struct relocator *relocator;        /* required with follows_migrations */
+    const char *state_directory;              /* borrowed; for the relocator */
+    char move_file[GRID_NAME_BYTES_MAX + 16]; /* its record of an unfinished move in that directory */
+    const struct placement_rights *rights;    /* borrowed; for follows_migrations on a secured grid, else NULL */
     /** Set only if users have rights by name. Adds a serving node's name table to `tables`. Errors: NOT_FOUND if it has
      *  none; those of the connection. */
     enum mcomp_status (*load_table)(const struct restore_plan *plan, uint32_t node, struct name_tables *tables,

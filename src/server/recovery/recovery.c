@@ -219,6 +219,9 @@ static bool run_plan(struct recovery *recovery, struct restore_plan *plan, const
     partial_restore_protect_users(plan, recovery->options.config);
     plan->relocator = &live_relocator;
     plan->max_regions = recovery->options.config->max_regions;
+    plan->state_directory = recovery->options.config->state;
+    snprintf(plan->move_file, sizeof plan->move_file, "%s.%" PRIu32 ".move", recovery->options.config->grid,
+             recovery->options.node);
     plan->uses_added_nodes = recovery->options.config->migration == CONFIG_MIGRATION_FULL;
     plan->timeout_ms = STEP_TIMEOUT_MS;
     plan->stop_fd = recovery->stop_fd;

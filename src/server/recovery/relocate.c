@@ -2,11 +2,15 @@
 #include "server/recovery/relocate.h"
 
 #include <inttypes.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/clock.h"
+#include "base/crc32c.h"
+#include "base/durable_file.h"
 #include "base/log.h"
 #include "client/regions/epochs.h"
 #include "client/regions/reclaim.h"
@@ -222,12 +226,22 @@ static enum mcomp_status write_chunk(struct relocation *work, const struct regio
     return status;
 }
 
+static bool is_zero(const uint8_t *data, size_t bytes)
+{
+    return data[0] == 0 && memcmp(data, data + 1, bytes - 1) == 0;
+}
+
+static uint64_t get_chunk_bytes(const struct relocation *work)
+{
+    uint64_t chunk = mcomp_max_message(work->call.grid) / 2;
+    return chunk < CHUNK_BYTES ? chunk : CHUNK_BYTES;
+}
+
 /** Copies a part from the image, except for its header, which it returns. Writing that makes the part valid. */
 static enum mcomp_status copy_part(struct relocation *work, const struct region_entry *target, struct region_span span,
                                    uint8_t header[DICT_HEADER_BYTES])
 {
-    uint64_t chunk = mcomp_max_message(work->call.grid) / 2;
-    chunk = chunk < CHUNK_BYTES ? chunk : CHUNK_BYTES;
+    uint64_t chunk = get_chunk_bytes(work);
     struct err err;
     if (image_read(work->image, span.from, DICT_HEADER_BYTES, header, &err) != MCOMP_OK)
         return region_set_error(&work->call, &err);
@@ -241,7 +255,7 @@ static enum mcomp_status copy_part(struct relocation *work, const struct region_
             status = fail(work, MCOMP_CANCELLED, "interrupted");
         else if (image_read(work->image, at, bytes, buffer, &err) != MCOMP_OK)
             status = region_set_error(&work->call, &err);
-        else if (buffer[0] != 0 || memcmp(buffer, buffer + 1, bytes - 1) != 0)
+        else if (!is_zero(buffer, bytes))
             status = write_chunk(work, target, at, buffer, bytes);
     }
     free(buffer);
@@ -268,14 +282,98 @@ static enum mcomp_status move_with_directory(struct relocation *work, const stru
     return status;
 }
 
-/** While the directory is lost, no region can be created, so the memory needs no reservation. */
+/* ---- moving a part while the directory is lost ----
+ *
+ * No region can be created, so the memory needs no reservation. But an interrupted copy would be data without a name,
+ * which bars the survivor from the next attempt. The move file lists what the copy writes, so that it can be erased. */
+
+struct planned_chunk {
+    uint64_t address;
+    uint32_t bytes, crc;
+};
+
+static void format_move_path(const struct restore_plan *plan, char path[PATH_MAX])
+{
+    snprintf(path, PATH_MAX, "%s/%s", plan->state_directory, plan->move_file);
+}
+
+/** Writes the move file. The recovery can do without it, so a failure is only logged. */
+static void record_move(struct relocation *work, struct region_span span)
+{
+    uint64_t chunk = get_chunk_bytes(work), count = 0;
+    struct planned_chunk *chunks = calloc((span.to - span.from) / chunk + 1, sizeof *chunks);
+    uint8_t *buffer = malloc(chunk);
+    struct err err;
+    enum mcomp_status status = err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "the node is out of memory");
+    for (uint64_t at = span.from + DICT_HEADER_BYTES; chunks && buffer && at < span.to; at += chunk) {
+        uint32_t bytes = (uint32_t)(span.to - at < chunk ? span.to - at : chunk);
+        status = image_read(work->image, at, bytes, buffer, &err);
+        if (status != MCOMP_OK)
+            break;
+        chunks[count++] = (struct planned_chunk){at, bytes, crc32c(0, buffer, bytes)};
+    }
+    if (status == MCOMP_OK)
+        status = durable_file_write(work->plan->state_directory, work->plan->move_file, chunks, count * sizeof *chunks,
+                                    &err);
+    if (status != MCOMP_OK)
+        log_err(LOG_WARN, "recover", "move", "", &err);
+    free(buffer);
+    free(chunks);
+}
+
+/** Zeroes the chunks that still have the recorded content, unless the part has got its header. */
+static enum mcomp_status erase_chunks(struct relocation *work, FILE *file, uint8_t *buffer)
+{
+    const struct restore_plan *plan = work->plan;
+    struct planned_chunk chunk;
+    if (fread(&chunk, sizeof chunk, 1, file) != 1)
+        return MCOMP_OK;
+    uint64_t node = chunk.address / mcomp_segment_size(plan->grid);
+    if (node >= plan->nodes || plan->only[node])
+        return MCOMP_OK;
+    enum mcomp_status status =
+        mcomp_read(plan->grid, chunk.address - DICT_HEADER_BYTES, buffer, DICT_HEADER_BYTES, plan->timeout_ms, NULL);
+    bool has_more = status == MCOMP_OK && is_zero(buffer, DICT_HEADER_BYTES);
+    while (has_more && chunk.bytes > 0 && chunk.bytes <= CHUNK_BYTES) {
+        status = mcomp_read(plan->grid, chunk.address, buffer, chunk.bytes, plan->timeout_ms, NULL);
+        if (status == MCOMP_OK && !is_zero(buffer, chunk.bytes) && crc32c(0, buffer, chunk.bytes) == chunk.crc)
+            status = write_chunk(work, NULL, chunk.address, memset(buffer, 0, chunk.bytes), chunk.bytes);
+        has_more = status == MCOMP_OK && fread(&chunk, sizeof chunk, 1, file) == 1;
+    }
+    return status;
+}
+
+static void erase_interrupted_move(const struct restore_plan *plan)
+{
+    char path[PATH_MAX];
+    struct relocation work;
+    format_move_path(plan, path);
+    FILE *file = fopen(path, "re");
+    if (!file)
+        return;
+    uint8_t *buffer = malloc(CHUNK_BYTES);
+    init_relocation(&work, plan, NULL);
+    if (buffer && erase_chunks(&work, file, buffer) == MCOMP_OK)
+        (void)unlink(path);
+    free(buffer);
+    fclose(file);
+}
+
 static enum mcomp_status move_without_directory(struct relocation *work, struct region_span span)
 {
+    char path[PATH_MAX];
     uint8_t header[DICT_HEADER_BYTES];
     enum mcomp_status status = check_unused(work, span);
+    if (status != MCOMP_OK)
+        return status;
+    record_move(work, span);
+    status = copy_part(work, NULL, span, header);
     if (status == MCOMP_OK)
-        status = copy_part(work, NULL, span, header);
-    return status == MCOMP_OK ? write_chunk(work, NULL, span.from, header, sizeof header) : status;
+        status = write_chunk(work, NULL, span.from, header, sizeof header);
+    format_move_path(work->plan, path);
+    if (status == MCOMP_OK)
+        (void)unlink(path);
+    return status;
 }
 
 /* ---- callbacks ---- */
@@ -335,4 +433,4 @@ static enum mcomp_status apply_changes(const struct restore_plan *plan, struct i
                               : err_set(err, status, "cannot make space for the snapshot's data: %s", work.error.text);
 }
 
-const struct relocator live_relocator = {find_used, reclaim_memory, apply_changes};
+const struct relocator live_relocator = {find_used, reclaim_memory, apply_changes, erase_interrupted_move};

@@ -4,13 +4,16 @@
 
 from __future__ import annotations
 
+import glob
 import itertools
+import os
 import re
 import unittest
 from typing import Any
 
 from lib import case
 from lib.grid import Grid
+from lib.journaled import Journaled
 from lib.memory_loss import lose_memory
 from lib.names import NamesGrid
 from lib.python_client import mcomp
@@ -28,6 +31,10 @@ class AutomaticWithNames(Automatic, NamesGrid):
     pass
 
 
+class AutomaticWithJournal(Automatic, Journaled):
+    pass
+
+
 def fill(values: Any, mib: float) -> dict[str, bytes]:
     entries = {f"key:{i}": b"%06d" % i * 500 for i in range(int(mib * MIB / 3000))}
     items = iter(entries.items())
@@ -40,9 +47,8 @@ class Shrunk(unittest.TestCase):
     """The nodes have 16 MiB, and the last one has the directory."""
 
     def start(self, nodes: int = 2, kind: type[Grid] = Automatic, **options: Any) -> None:
-        self.grid = self.enterContext(
-            kind(nodes=nodes, segment_size=16 * MIB, migration="full", server="shrink_after = 0", snapd=True, **options)
-        )
+        options.setdefault("server", "shrink_after = 0")
+        self.grid = self.enterContext(kind(nodes=nodes, segment_size=16 * MIB, migration="full", snapd=True, **options))
         self.client = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S))
 
     def create(self, name: str, mib: int, node: int = 0) -> Any:
@@ -133,8 +139,8 @@ class Shrunk(unittest.TestCase):
             self.assertIn(self.saved["key:7"], self.grid.mcomp_as("shop", "dict", "get", "values", "key:7").stdout)
             self.assertFalse(any(array.read(0, 4 * MIB)))
 
-    def test_part_that_had_moved_to_the_directory_node_returns_to_a_survivor(self) -> None:
-        self.start()
+    def move_to_directory_node(self) -> dict[str, bytes]:
+        """Leaves dict/moved on node 1, which has no space for the snapshot's data. Returns its entries."""
         self.create("dict/moved", 6)
         self.create("array", 9)
         saved = fill(self.client.dict("moved"), 3)
@@ -142,10 +148,47 @@ class Shrunk(unittest.TestCase):
         self.grid.mcomp("region", "grow", "dict/moved", "10MiB")
         self.assertEqual(self.node_of("dict/moved"), 1)
         wait_until(lambda: not any(self.client.read(0, 6 * MIB)), what="the old region to be zeroed")
+        return saved
+
+    def test_part_that_had_moved_to_the_directory_node_returns_to_a_survivor(self) -> None:
+        self.start()
+        saved = self.move_to_directory_node()
         self.reboot(1)
         self.assert_recovered()
         self.assertTrue(self.client.dict("moved").copy() == saved)
         self.assertEqual(self.node_of("dict/moved"), 0)
+
+    def start_with_journal(self) -> None:
+        """Short messages and slow syncs make a move last long enough to interrupt it."""
+        self.start(kind=AutomaticWithJournal, longer_ms=10, server="shrink_after = 0 max_message = 256KiB")
+
+    def recover_with_power_cuts(self, lost: int) -> None:
+        """Deletes a node's journal and state. Cuts all power while a part moves to the other node, and afterwards."""
+        grid = self.grid
+        grid.cut_power(lost)
+        for path in grid.journal(lost), *glob.glob(grid.path(f"state/{grid.name}.{lost}*")):
+            os.unlink(path)
+        grid.servers[lost] = grid.launch(lost)
+        wait_until(lambda: any("op=move" in server.log() for server in grid.servers.values()), what="the move")
+        wait_until(lambda: b"key:" in self.client.read((1 - lost) * 16 * MIB, MIB), what="the first entries")
+        for _ in range(2):
+            grid.cut_power(0, 1)
+            grid.start()
+            self.assert_recovered()
+
+    def test_move_to_a_survivor_outlasts_power_cuts(self) -> None:
+        self.start_with_journal()
+        self.shrink_after_snapshot()
+        self.create("array", 13)
+        self.recover_with_power_cuts(0)
+        self.assertEqual(self.node_of("dict/values"), 1)
+        self.assertEqual({info.name for info in self.client.regions()}, {"dict/values", "array"})
+
+    def test_move_without_the_directory_outlasts_power_cuts(self) -> None:
+        self.start_with_journal()
+        saved = self.move_to_directory_node()
+        self.recover_with_power_cuts(1)
+        self.assertTrue(self.client.dict("moved").copy() == saved)
 
     def test_unnamed_data_on_the_survivor_is_reported(self) -> None:
         self.start()
