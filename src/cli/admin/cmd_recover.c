@@ -597,6 +597,11 @@ static enum cli_exit report_state(const struct grid_state *state, unsigned choic
     /* A node that does not answer may be the one to recover. */
     if (code == CLI_DONE && state->unreachable && choice != CHOICE_COUNCIL)
         code = CLI_UNREACHABLE;
+    /* The other choices concern only lost nodes, so they are complete if there are none. */
+    if (code == CLI_DONE && choice == MCOMP_RECOVER_REWIND && !state->has_recovered_council) {
+        cli_message(state->cli, "the grid was not rewound: to replace its data, run 'mcomp snapshot restore newest'");
+        code = CLI_FAILED;
+    }
     if (state->cli->json)
         return cli_json_done(state->cli, output_json(state_json(state))) == CLI_DONE ? code : CLI_FAILED;
     if (state->unreachable || state->lost)
@@ -611,7 +616,7 @@ static enum cli_exit report_state(const struct grid_state *state, unsigned choic
         printf("start or replace the missing members, and run this command again\n");
     else if (state->has_recovered_council && code == CLI_DONE)
         printf("done: %" PRIu32 " of %" PRIu32 " nodes serve\n", state->serving, state->count);
-    else if (code != CLI_DONE)
+    else if (code != CLI_DONE && state->unreachable)
         printf("start the nodes that do not answer, and run this command again\n");
     else
         printf("no node that answers has lost its memory: there is nothing to recover\n");

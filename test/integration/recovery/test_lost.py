@@ -448,6 +448,10 @@ class SomeNodesLost(MemoryLossTestCase):
                 self.assertEqual(self.texts(grid), expected)
                 grid.start_snapd(1)
             self.assertIn(b"nothing to recover", grid.mcomp("recover").stdout)
+            for options in (), ("--json",):
+                refused = grid.mcomp(*options, "recover", "--yes", "rewind", check=False)
+                self.assertEqual(refused.returncode, 1)
+                self.assertIn(b"snapshot restore newest", refused.stdout + refused.stderr)
 
     def test_choices_do_not_mention_data_that_is_gone(self) -> None:
         """All nodes lost their memory, and one machine does not come back."""
