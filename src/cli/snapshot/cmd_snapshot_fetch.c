@@ -19,13 +19,14 @@
 #include "cli/snapshot/snapshot_argument.h"
 
 #define COPY_BUFFER_BYTES (1u << 20)
+#define AGE_NOT_GIVEN UINT64_MAX
 
 struct fetch_settings {
     const char *name, *file;
     uint64_t max_age_ns;
 };
 
-static const struct fetch_settings defaults = {.file = "."};
+static const struct fetch_settings defaults = {.file = ".", .max_age_ns = AGE_NOT_GIVEN};
 
 static const struct arg_spec options[] = {
     {.name = "max-age",
@@ -67,14 +68,29 @@ static enum mcomp_status copy_bytes(int from, int to, const char *name, struct i
     return status;
 }
 
+/** A snapshot has every user's data, so it must not inherit the mode of a file that is open to all. Access for only a
+ *  group is deliberate, and stays. */
+static void restrict_access(const struct cli *cli, const struct output_file *file)
+{
+    struct stat st;
+    if (file->direct || stat(file->path, &st) != 0 || !(st.st_mode & S_IRWXO))
+        return;
+    /* The old file changes too, since the data may have to be copied into it. */
+    if (fchmod(file->fd, 0600) == 0 && chmod(file->path, 0600) == 0)
+        cli_message(cli, "%s was open to all users, and now has mode 600", file->path);
+    else
+        cli_message(cli, "warning: %s is open to all users: its owner should run 'chmod 600' on it", file->path);
+}
+
 /** Copies the fetched snapshot to `path`. Errors: those of copy_bytes() and of creating the file. */
-static enum mcomp_status write_copy(const struct snapshot_argument *argument, const char *path, uint64_t bytes,
-                                    struct interrupt *interrupt, struct err *err)
+static enum mcomp_status write_copy(const struct cli *cli, const struct snapshot_argument *argument, const char *path,
+                                    uint64_t bytes, struct interrupt *interrupt, struct err *err)
 {
     struct output_file file;
     enum mcomp_status status = output_file_open(&file, path, bytes, 0600, err);
     if (status != MCOMP_OK)
         return status;
+    restrict_access(cli, &file);
     status = copy_bytes(argument->fd, file.fd, strcmp(path, "-") == 0 ? "standard output" : path, interrupt, err);
     if (status == MCOMP_OK)
         status = output_file_sync(&file, err);
@@ -116,7 +132,7 @@ static enum cli_exit save_snapshot(const struct cli *cli, const struct snapshot_
     }
     if (interrupt_open(&interrupt, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
-    enum mcomp_status status = write_copy(argument, path, (uint64_t)st.st_size, &interrupt, &err);
+    enum mcomp_status status = write_copy(cli, argument, path, (uint64_t)st.st_size, &interrupt, &err);
     interrupt_close(&interrupt);
     if (status == MCOMP_OK)
         return report_done(cli, argument, path, (uint64_t)st.st_size);
@@ -151,11 +167,14 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     struct snapshot_argument argument;
     if (cli->json && strcmp(settings->file, "-") == 0)
         return cli_quit(cli, CLI_USAGE, "FILE - and --json both use standard output: choose one");
-    if (settings->max_age_ns && settings->name[0] == '@')
+    if (settings->max_age_ns == 0)
+        return cli_quit(cli, CLI_USAGE, "no snapshot is as new as --max-age 0: give a time such as 1h, or omit it");
+    uint64_t max_age_ns = settings->max_age_ns == AGE_NOT_GIVEN ? 0 : settings->max_age_ns;
+    if (max_age_ns && settings->name[0] == '@')
         return cli_quit(cli, CLI_USAGE, "--max-age applies to snapshots, and not to a time: omit it");
     if (!check_writable(cli, settings->file))
         return CLI_FAILED;
-    enum cli_exit code = snapshot_argument_open_remote(cli, settings->name, settings->max_age_ns, &argument);
+    enum cli_exit code = snapshot_argument_open_remote(cli, settings->name, max_age_ns, &argument);
     if (code == CLI_DONE) {
         code = save_snapshot(cli, &argument, settings->file);
         snapshot_argument_close(&argument);

@@ -46,6 +46,19 @@ class Newest(unittest.TestCase):
             self.assertEqual([file["file"] for file in listed if file.get("abandoned")], [spoilt])
             self.assertRegex(grid.mcomp("snapshot", "list").stdout.decode(), f"{spoilt} +abandoned")
 
+    def test_max_age_of_zero_is_refused(self) -> None:
+        with Grid(snapd=True, start=False) as grid:
+            self.assertEqual(grid.mcomp("snapshot", "fetch", "--max-age", "0", "newest", check=False).returncode, 2)
+
+    def test_replaced_file_is_not_open_to_all(self) -> None:
+        with Grid(snapd=True) as grid:
+            name, path = snapshot(grid), grid.path("fetched")
+            grid.mcomp("snapshot", "fetch", name, path)
+            for before, after in (0o644, 0o600), (0o640, 0o640):
+                os.chmod(path, before)
+                grid.mcomp("snapshot", "fetch", name, path)
+                self.assertEqual(os.stat(path).st_mode & 0o777, after)
+
     def test_stale(self) -> None:
         with Grid(snapd=True, snapshot='interval = "100ms"') as grid:
             snapshot(grid)
