@@ -12,6 +12,10 @@ mcomp_add_test(releases-job_records ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/
 set_tests_properties(releases-job_records PROPERTIES TIMEOUT 3600 LABELS "compat/releases;long" SKIP_RETURN_CODE 77
   ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=3570;${python_environment}")
 
+mcomp_add_test(releases-rolling_upgrade ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_rolling_upgrade.py)
+set_tests_properties(releases-rolling_upgrade PROPERTIES TIMEOUT 3600 LABELS "compat/releases;long" SKIP_RETURN_CODE 77
+  ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=3570;${python_environment}")
+
 # The client tests of earlier releases, for each language that has a module here: see released_tests.py.
 file(GLOB modules CONFIGURE_DEPENDS test_released_*.py)
 foreach(module ${modules})
