@@ -29,7 +29,7 @@ SCHEMA = {
                14: ("pages_stored", "uint"), 15: ("pages_preserved", "uint"), 16: ("written_by", "string"), 17: ("lost_before", "*uint"),
                19: ("initial_nodes", "uint"), 127: ("padding", "bytes")},
     "Chunk": {1: ("address", "uint"), 2: ("pages", "fixed64"), 3: ("crc32c", "fixed32"), 4: ("compression", "uint"), 5: ("data_crc32c", "fixed32"),
-              6: ("data", "bytes")},
+              6: ("data", "bytes"), 7: ("is_delta", "bool"), 8: ("window_pages", "fixed64"), 9: ("window_crc32c", "fixed32")},
     "IndexBlock": {1: ("node", "uint"), 2: ("address", "*uint"), 3: ("offset", "*uint"), 4: ("crc32c", "*fixed32")},
     "Index": {1: ("first_address", "*uint"), 2: ("last_address", "*uint"), 3: ("offset", "*uint"), 4: ("crc32c", "*fixed32"), 5: ("chunks", "uint")},
     "Request": {1: ("id", "uint"), 2: ("grid", "string"), 8: ("freeze", "Freeze"), 9: ("cut", "Cut"), 10: ("unfreeze", "Unfreeze"),

@@ -432,8 +432,8 @@ static void give_way(struct member *member)
     const struct config *config = member->snapd->config;
     uint64_t now_ns = clock_mono_ns();
     const struct yield_progress progress = measure_progress(member, now_ns);
-    atomic_store(&member->snapd->hurries, yield_is_urgent(&progress));
-    if (config->snapshot.rate_limit)
+    atomic_store(&member->snapd->hurries, member->part.spool || yield_is_urgent(&progress));
+    if (config->snapshot.rate_limit || member->part.spool)
         return;
     yield_sample(&member->yield, now_ns, capture_server_ns(member->capture));
     member->rest_end_ns = now_ns + yield_pause_ns(&member->yield, &progress);
@@ -581,7 +581,7 @@ static uint64_t step_pull(struct member *member)
     struct task *task = member->pull;
     struct part *part = &member->part;
     struct err err;
-    priority_background(!atomic_load(&member->snapd->hurries) && !(part->spool && count_uncaptured(part)));
+    priority_background(!atomic_load(&member->snapd->hurries));
     if (part->round != task->round || atomic_load(&task->abandoned)) {
         err_set(&err, MCOMP_ABORTED, "round %08" PRIx32 " ended while its pages were being captured", task->round);
         fail_pull(member, &err);

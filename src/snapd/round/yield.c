@@ -4,8 +4,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#define SERVER_BUSY_DIVISOR 8u /* the server is busy if it uses at least 1/SERVER_BUSY_DIVISOR of a CPU */
-#define IDLE_DIVISOR 4u        /* there is no contention if at least 1/IDLE_DIVISOR of all CPU time is idle */
+#define SERVER_BUSY_DIVISOR 8u     /* the server is busy if it uses at least 1/SERVER_BUSY_DIVISOR of a CPU */
+#define IDLE_DIVISOR 4u            /* there is no contention if at least 1/IDLE_DIVISOR of all CPU time is idle */
 #define SPOOL_ALLOWANCE (1.0 / 32) /* this share of preserve_limit never starts a spool */
 
 void yield_begin(struct yield_state *yield, uint64_t interval_ns)
