@@ -10,7 +10,7 @@ kind: Kustomization
 resources: [../k8s]
 patches:
   - path: config.yaml
-  # Each pod has two journals of 5 x segment_size + 512 MiB, and snapshots.
+  # Each pod has two journals of 5 x segment_size + 512 MiB, and temporary files of 2 x segment_size. The first three keep snapshots.
   - target: { kind: StatefulSet, name: mcomp }
     patch: |
       - { op: replace, path: /spec/volumeClaimTemplates/0/spec/resources/requests/storage, value: 4Gi }

@@ -98,7 +98,7 @@ spec:
         - { name: fetched, emptyDir: {} }
   volumeClaimTemplates:
     - metadata:
-        name: snapshots # also holds the journals
+        name: snapshots # also holds the journals; only the first three pods keep snapshots
       spec:
         accessModes: [ReadWriteOnce]
         resources: { requests: { storage: 4Gi } }

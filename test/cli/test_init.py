@@ -48,8 +48,10 @@ class Files(InitCase):
     def test_snapshots_fit_size_and_durability(self):
         for size, durability, expected in (
             ("1GiB", "snapshots", '"60s"  full_interval = "1h"  keep = 5  compression = "none" }'),
-            ("1GiB", "two-copies-journal", '"10min"  full_interval = "1h"  keep = 2  compression = "zstd" }'),
-            ("64GiB", "snapshots", '"24h"  keep = 2  compression = "zstd"  preserve_limit = "64GiB" }'),
+            ("1GiB", "two-copies-journal", '"10min"  full_interval = "1h"  keep = 2  compression = "zstd"'),
+            ("64GiB", "snapshots", '"24h"  keep = 2  compression = "zstd" }'),
+            ("64GiB", "two-copies", 'preserve_limit = "8GiB" }'),
+            ("1GiB", "two-copies", 'preserve_limit = "256MiB" }'),
         ):
             self.generate("--size", size, "--durability", durability, "a", "b", "c")
             with open(f"{self.directory}/mcomp.cfg", encoding="utf-8") as file:
@@ -194,8 +196,22 @@ class Files(InitCase):
         self.assertIn("sudo mcomp-setup\n", steps)
         ports, mib = re.search(r"^ +a: TCP ports (.*); up to (\d+) MiB in /dev/shm$", steps, re.M).groups()
         self.assertEqual(ports, "7100, 7200, 7010, 7110")
-        # two segments, and half as much for preserved pages
-        self.assertTrue(2 * 1.5 < int(mib) / (16 << 10) < 2 * 1.6, mib)
+        # two segments, and an eighth as much for preserved pages
+        self.assertTrue(2 * 1.125 < int(mib) / (16 << 10) < 2 * 1.15, mib)
+
+    def test_only_three_machines_need_space_for_snapshots(self) -> None:
+        for nodes, gib, options in (3, 16, ()), (30, 64, ()), (3, 16, ("--shared-snapshots", "/mnt/s")):
+            hosts = [f"m{i}" for i in range(nodes)]
+            steps = self.init("--force", f"--size={gib}GiB", "--durability=two-copies-journal", *options, *hosts).stdout
+            needs = re.findall(r"([\d.]+) GiB of memory in all, and ([\d.]+) GiB of disk", steps)
+            self.assertEqual(len(needs), nodes)
+            for machine, (memory, disk) in enumerate(needs):
+                snapshots = 5 * nodes if machine < 3 and not options else 0
+                self.assertLessEqual(float(memory), 2.4 * gib)
+                self.assertTrue(12 <= float(disk) / gib - snapshots <= 12.5, steps)
+        self.assertIn("Shared storage: 240.0 GiB", steps)
+        for path in "", "nas:/export", '/a"b':
+            self.assertEqual(self.mcomp("init", "-o", "-", "--shared-snapshots", path, "a").returncode, 2)
 
 
 class Production(InitCase):

@@ -57,6 +57,13 @@ class Setup(unittest.TestCase):
         self.install("--replace-ca", "checkout/machines/a")
         self.assert_has_ca_of("checkout")
 
+    def test_the_service_may_write_to_shared_snapshots(self) -> None:
+        shared = f"{self.top}/unmounted"
+        self.mcomp("init", "--production", "lab", "--force", "--shared-snapshots", shared, *"abc")
+        self.assertIn(f"mount {shared},", self.install("lab/machines/a"))
+        override = self.top / "etc/systemd/system/mcomp.service.d/shared-snapshots.conf"
+        self.assertIn(f"\nReadWritePaths=-{shared}\n", override.read_text())
+
     def test_a_renewed_ca_needs_none(self) -> None:
         self.install("lab/machines/a")
         self.mcomp("-c", "lab/mcomp.cfg", "cert", "renew", "--all")

@@ -25,7 +25,7 @@
 
 struct init_settings {
     struct arg_list hosts;
-    const char *name, *output, *production;
+    const char *name, *output, *production, *shared_snapshots;
     uint64_t size;
     unsigned durability;
     bool force;
@@ -50,6 +50,11 @@ static const struct arg_spec options[] = {
      .value = "SIZE",
      .offset = offsetof(struct init_settings, size),
      .help = "memory that each node contributes; default 256MiB"},
+    {.name = "shared-snapshots",
+     .kind = ARG_FOLDER,
+     .value = "DIR",
+     .offset = offsetof(struct init_settings, shared_snapshots),
+     .help = "keep snapshots in DIR, which all machines mount,\ninstead of on the first three machines"},
     {.name = "name",
      .kind = ARG_TEXT,
      .value = "GRID",
@@ -101,6 +106,12 @@ static enum mcomp_status check_settings(const struct init_settings *settings, st
     if (settings->production && strcmp(settings->name, PACKAGE_GRID) == 0)
         return err_set(err, MCOMP_INVALID_ARGUMENT,
                        "--name: the Debian package's one-node grid is named \"" PACKAGE_GRID "\": choose another name");
+    const char *shared = settings->shared_snapshots;
+    if (shared && (shared[0] != '/' || !is_printable(shared) || strpbrk(shared, " \"'\\$%")))
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "--shared-snapshots: cannot use %s: give the mount's absolute path, such as /mnt/snapshots, "
+                       "without spaces, quotes, \\, $ or %%",
+                       text_quote(shared, quoted));
     if (!settings->output[0] || !is_printable(settings->output))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "--output: %s cannot appear in a command: choose another name",
                        text_quote(settings->output, quoted));
@@ -317,6 +328,7 @@ static enum cli_exit create_config(const struct cli *cli, const struct init_sett
     struct config config;
     struct err err;
     plan->grid = settings->name;
+    plan->shared_snapshots = settings->shared_snapshots;
     plan->segment_size = settings->size;
     plan->is_production = settings->production != NULL;
     plan->durability = settings->durability != DURABILITY_NOT_GIVEN ? (enum init_durability)settings->durability
@@ -393,8 +405,9 @@ static enum cli_exit locate_production(const struct cli *cli, struct init_settin
                         path);
     if (!settings->hosts.count && !exists)
         return cli_quit(cli, CLI_USAGE, "%s does not exist: name the hosts of a new grid", path);
-    if (!settings->hosts.count && (settings->name != defaults.name || settings->size != defaults.size ||
-                                   settings->durability != defaults.durability || settings->force))
+    if (!settings->hosts.count &&
+        (settings->name != defaults.name || settings->size != defaults.size ||
+         settings->durability != defaults.durability || settings->shared_snapshots || settings->force))
         return cli_quit(cli, CLI_USAGE, "without hosts, all settings come from %s: edit it, and omit the other options",
                         path);
     return CLI_DONE;

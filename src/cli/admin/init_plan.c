@@ -13,6 +13,7 @@
 #define SNAPSHOT_PORT_OFFSET 100u
 #define METRICS_PORT_OFFSET 200u
 #define METRICS_PORTS 40u /* Kept free from metrics_port on, since further servers of a machine take the next ones. */
+#define PRESERVE_BYTES_MIN (UINT64_C(256) << 20) /* enough for a capture that stalls briefly */
 #define TWO_COPIES_MACHINES_MIN 3u
 
 bool init_is_loopback(const struct config_endpoint *endpoint)
@@ -223,13 +224,12 @@ static void print_size(uint64_t bytes, FILE *out)
 static const struct snapshot_tier {
     uint64_t max_gib;
     const char *interval, *journaled_interval, *full_interval;
-    bool is_large;      /* disk space matters */
-    bool preserves_all; /* a full capture takes so long that writers may change every page */
+    bool is_large; /* disk space matters */
 } snapshot_tiers[] = {
-    {8, "60s", "10min", "1h", false, false},
-    {64, "5min", "30min", "6h", true, false},
-    {512, "30min", "2h", "24h", true, true},
-    {UINT64_MAX, "2h", "6h", "24h", true, true},
+    {8, "60s", "10min", "1h", false},
+    {64, "5min", "30min", "6h", true},
+    {512, "30min", "2h", "24h", true},
+    {UINT64_MAX, "2h", "6h", "24h", true},
 };
 
 static void print_snapshot_section(const struct init_plan *plan, FILE *out)
@@ -244,11 +244,17 @@ static void print_snapshot_section(const struct init_plan *plan, FILE *out)
             "snapshot { interval = \"%s\"  full_interval = \"%s\"  keep = %d  compression = \"%s\"",
             has_journal ? tier->journaled_interval : tier->interval, tier->full_interval, saves_space ? 2 : 5,
             saves_space ? "zstd" : "none");
-    if (tier->preserves_all) {
+    /* Where nothing but snapshots protects the data, the default lets them withstand more writes. */
+    if (plan->durability != INIT_SNAPSHOTS && plan->segment_size / 2 > PRESERVE_BYTES_MIN) {
+        uint64_t eighth = plan->segment_size / 8 / PAGE_BYTES * PAGE_BYTES;
         fputs("  preserve_limit = ", out);
-        print_size(plan->segment_size, out);
+        print_size(eighth > PRESERVE_BYTES_MIN ? eighth : PRESERVE_BYTES_MIN, out);
     }
-    fputs(plan->is_production ? "\n           directory = \"" DATA_DIRECTORY "/snapshots\" }\n" : " }\n", out);
+    if (plan->shared_snapshots)
+        fprintf(out, "\n           directory = \"%s\"  shared = true", plan->shared_snapshots);
+    else if (plan->is_production)
+        fputs("\n           directory = \"" DATA_DIRECTORY "/snapshots\"", out);
+    fputs(" }\n", out);
 }
 
 /** Returns the start of a range of ports that no process uses. It follows node 0's port, so that grids can share

@@ -12,7 +12,8 @@
 enum init_durability { INIT_SNAPSHOTS, INIT_JOURNAL_1S, INIT_JOURNAL_ALWAYS, INIT_TWO_COPIES, INIT_TWO_COPIES_JOURNAL };
 
 struct init_plan {
-    const char *grid; /* borrowed */
+    const char *grid;             /* borrowed */
+    const char *shared_snapshots; /* borrowed; a directory that all machines mount, or NULL */
     uint64_t segment_size;
     enum init_durability durability;
     bool is_production; /* with TLS, users, and the data paths of the packages */

@@ -5,6 +5,7 @@
 
 #include "base/clock.h"
 #include "base/units.h"
+#include "config/keepers.h"
 #include "storage/snapshot/file.h"
 
 #define CHECK "snapshots"
@@ -14,9 +15,26 @@
 #define SHORT_ROUND_NS UINT64_C(2000000000) /* shorter rounds say more about the machine's load than about the grid */
 #define BUSY_PERCENT 25u
 
+/** Reports a machine that may have to store the next snapshot, but could not. The leader has its own check. */
+static void check_keeper_space(struct findings *findings, const Mcomp__Snapshot__V1__RoundStatus *status)
+{
+    const struct config *config = findings->config;
+    char free_text[UNITS_TEXT_BYTES], need_text[UNITS_TEXT_BYTES];
+    uint64_t need = 2 * config_total_bytes(config);
+    if (status->leader == status->node || config->snapshot.shared || config->snapshot.copies < 2 ||
+        status->directory_problem[0] || status->directory_free_bytes >= need ||
+        !config_keeps_snapshots(config, config->node[status->node].address.host))
+        return;
+    findings_addf(findings, status->node, GRADE_HINT, CHECK,
+                  "node %" PRIu32 " keeps copies, and has %s of free disk space; the copy of a full grid may need %s",
+                  status->node, units_format_bytes(status->directory_free_bytes, free_text),
+                  units_format_bytes(need, need_text));
+}
+
 void snapshot_check_files(struct findings *findings, const Mcomp__Snapshot__V1__RoundStatus *status, bool has_recovered)
 {
     char when[CLOCK_TEXT_BYTES];
+    check_keeper_space(findings, status);
     if (has_recovered && status->damaged_files)
         findings_addf(findings, status->node, GRADE_BAD, CHECK,
                       "the recovery may have fallen back to older data, because node %" PRIu32

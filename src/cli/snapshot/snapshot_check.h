@@ -6,8 +6,8 @@
 #include "cli/inspect/findings.h"
 #include "snapshot.pb-c.h"
 
-/** Reports a node's damaged files, or else its last verification. `status` must include the newest file. Set
- *  `has_recovered` if the node has recently replaced lost memory. */
+/** Reports a node's lack of space, and its damaged files or else its last verification. `status` must include the
+ * newest file. Set `has_recovered` if the node has recently replaced lost memory. */
 void snapshot_check_files(struct findings *findings, const Mcomp__Snapshot__V1__RoundStatus *status,
                           bool has_recovered);
 
