@@ -55,6 +55,16 @@ uint32_t cli_other_timeout_ms(const struct cli *cli, uint32_t without_ms)
     return ms >= MCOMP_NO_TIMEOUT ? MCOMP_NO_TIMEOUT : (uint32_t)ms;
 }
 
+/** Returns true for the commands that monitor the grid. Their requests must not show in the figures that they report. */
+static bool is_observer(const char *command)
+{
+    static const char *const observers[] = {"doctor", "machine list", "region list", "status", "top", "web"};
+    for (size_t i = 0; command && i < sizeof observers / sizeof *observers; i++)
+        if (strcmp(command, observers[i]) == 0)
+            return true;
+    return false;
+}
+
 static enum mcomp_status open_grid(const struct cli *cli, uint32_t sessions, bool measuring, struct mcomp **grid)
 {
     struct mcomp_error error = {0};
@@ -69,6 +79,8 @@ static enum mcomp_status open_grid(const struct cli *cli, uint32_t sessions, boo
     if (cli_connect(cli) != CLI_DONE)
         return MCOMP_UNAVAILABLE;
     enum mcomp_status status = mcomp_open(grid, cli->config_path, &options, &error);
+    if (status == MCOMP_OK)
+        (*grid)->is_observer = is_observer(cli->command);
     if (status == MCOMP_OK && cli->connect && !locator_set_seeds((*grid)->locator, cli->url.addresses)) {
         mcomp_close(*grid);
         status = error_memory(&error);

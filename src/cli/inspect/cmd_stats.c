@@ -35,7 +35,10 @@ static const struct table_column columns[COLUMNS] = {
 
 static uint64_t mean_ns(const struct mcomp_operation_stats *stats)
 {
-    return stats->count.count ? stats->latency.sum_ns / stats->count.count : 0;
+    uint64_t measured = 0; /* The count also includes the requests of monitoring tools. */
+    for (uint32_t i = 0; i < stats->latency.buckets; i++)
+        measured += stats->latency.count[i];
+    return measured ? stats->latency.sum_ns / measured : 0;
 }
 
 /** node NULL: all together. */
@@ -55,6 +58,8 @@ static bool add_row(struct table *table, const char *node, const struct mcomp_op
     units_format_duration(mean_ns(stats), row[COLUMN_MEAN].text);
     for (size_t i = 0; i < sizeof percents / sizeof *percents; i++)
         units_format_duration(mcomp_latency_percentile(&stats->latency, percents[i]), row[COLUMN_P50 + i].text);
+    for (size_t i = COLUMN_MEAN; stats->latency.buckets == 0 && i < COLUMNS; i++)
+        snprintf(row[i].text, TABLE_CELL_BYTES, "-");
     return true;
 }
 

@@ -18,6 +18,7 @@
 #include "core/locks/lockmgr.h"
 #include "net/tls/channel.h"
 #include "server/conn/connected_users.h"
+#include "server/conn/latency.h"
 #include "server/conn/tenants.h"
 #include "server/request/execute.h"
 #include "server/request/feed.h"
@@ -83,6 +84,7 @@ struct conn {
     uint32_t kept, in_flight; /* requests that are kept; of these, those that count against IN_FLIGHT_MAX */
     uint64_t active_ns; /* monotonic: last byte in or out */
     uint64_t received_ns; /* the last byte in */
+    struct conn_latency latency;
     uint64_t refused_ns;  /* the same, of the last request that was refused because the server stops */
     uint32_t refusals;    /* how many, not counting those that were in flight together */
     _Atomic uint32_t revocations; /* how often the client has lost rights; workers look at it */

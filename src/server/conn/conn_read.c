@@ -320,8 +320,12 @@ static void record_latency(struct conn *conn)
     if (!conn->io->stats.batch_operations)
         return;
     waiting_notify_change(&conn->io->server->waiting);
+    if (conn->awaiting.waits || conn->latency.is_off) {
+        latency_defer_batch(conn);
+        return;
+    }
     uint64_t now_ns = conn->active_ns > conn->received_ns ? conn->active_ns : clock_mono_ns();
-    stats_batch(&conn->io->stats, now_ns - conn->received_ns);
+    stats_batch(&conn->io->stats, now_ns - conn->latency.arrived_ns);
 }
 
 /** Sends the replies of a batch that consumed `done` of `count` bytes. Returns true if the next batch must run at once,
@@ -374,10 +378,15 @@ static size_t receive_some(struct conn *conn, uint8_t *to, size_t space)
 {
     ssize_t n = channel_recv(&conn->channel, to, space);
     if (n > 0) {
-        conn->active_ns = conn->received_ns = clock_mono_ns();
+        conn->active_ns = conn->received_ns = conn->latency.arrived_ns = clock_mono_ns();
+        if (__builtin_expect(conn->latency.readable_ns != 0, 0)) {
+            conn->latency.arrived_ns = conn->latency.readable_ns;
+            conn->latency.readable_ns = 0;
+        }
         stat_add(&conn->io->stats.bytes_in, (uint64_t)n);
         return (size_t)n;
     }
+    conn->latency.readable_ns = 0;
     if (n == 0)
         conn->state = CONN_CLOSING; /* half-closed: the client may still read its replies */
     else if (errno != EAGAIN && errno != EWOULDBLOCK)
@@ -450,12 +459,13 @@ static bool handle_shutdown_or_discard(struct conn *conn)
 static size_t receive_remainder(struct conn *conn, uint8_t *part, size_t count, size_t space)
 {
     size_t header;
-    uint64_t body, received_ns = conn->received_ns;
+    uint64_t body, received_ns = conn->received_ns, arrived_ns = conn->latency.arrived_ns;
     if (!conn_may_execute(conn) || wire_frame_peek(part, count, frame_limit(conn), &header, &body) != WIRE_FRAME_PART ||
         body > REMAINDER_BYTES_MAX || header + body > count + space || space == 0)
         return 0;
     size_t n = receive_some(conn, part + count, space);
-    conn->received_ns = received_ns; /* latency counts from the arrival of the earlier requests */
+    conn->received_ns = received_ns;
+    conn->latency.arrived_ns = arrived_ns; /* latency counts from the arrival of the earlier requests */
     return n;
 }
 

@@ -80,6 +80,7 @@ static __attribute__((noinline)) void greet(struct conn *conn, const Mcomp__V1__
 {
     conn->caller.hello_done = true;
     conn->takes_farewell |= hello->takes_farewell;
+    conn->latency.is_off = hello->observer;
     conn->caller.supports_growth = hello->supports_growth;
     conn->caller.guarded = hello->protect_structures ? conn->io->executor.node->structure_map : NULL;
     if (!conn->caller.guarded && !hello->overwrites_directory)

@@ -60,6 +60,8 @@ static void reader_cb(struct ev_loop *loop, ev_io *watcher, int events UNUSED)
     struct conn *conn = watcher->data;
     /* conn_settle() restarts the reader once the replies are confirmed */
     if (__builtin_expect(conn->awaiting.waits, 0)) {
+        if (!conn->latency.readable_ns)
+            conn->latency.readable_ns = clock_mono_ns();
         ev_io_stop(loop, watcher);
         return;
     }
@@ -146,7 +148,7 @@ void conn_open(struct io_thread *io, struct conn *conn)
     }
     conn->io = io;
     conn_set_rights(conn, rights);
-    conn->active_ns = conn->received_ns = clock_mono_ns();
+    conn->active_ns = conn->received_ns = conn->latency.arrived_ns = clock_mono_ns();
     conn->stopping = io->draining;
     conn->caller.conn = conn;
     conn->caller.claim = &conn->claim;
@@ -205,8 +207,12 @@ void conn_complete_request(struct conn *conn, struct retained_request *retained)
     }
     if (retained->vote.generation)
         txn_sessions_announce_prepare(conn->io->server->node.sessions, &retained->vote, false);
-    if (!retained->is_counted && conn->state != CONN_DEAD)
+    if (!retained->is_counted && conn->state != CONN_DEAD) {
         conn_count(conn, &retained->request.message, retained->status, 0);
+        retained->unmeasured = stats_take(&conn->io->stats, retained->request.message.op);
+        if (retained->waiter.wait.kind == WAIT_LOCK)
+            retained->start_ns = clock_mono_ns();
+    }
     connected_users_add_traffic(&conn->user, &retained->traffic);
     if (!retained->reply) {
         conn->broken = true; /* the client must not wait forever for the missing reply */
@@ -214,6 +220,7 @@ void conn_complete_request(struct conn *conn, struct retained_request *retained)
         /* else a lock or watch replies later */
         conn_set_reply_position(conn, retained->reply_bytes, retained->position);
         conn_note_reply(conn, retained->request.message.op, retained->needs_disk);
+        latency_defer(conn, retained->request.message.op, retained->unmeasured, retained->start_ns);
         conn_append(conn, retained->reply, retained->reply_bytes);
         retained->reply = NULL;
     }
@@ -262,6 +269,7 @@ static void free_closed_conn(struct conn *conn)
         txn_cleanup_disconnect(io->server->cleanup, conn->caller.connection);
     TAILQ_REMOVE(&io->conns, conn, link);
     rights_free(conn->rights);
+    free(conn->latency.deferred);
     tenants_release(&io->server->tenants, conn->caller.tenant);
     free(conn);
     if (io->draining && TAILQ_EMPTY(&io->conns))
@@ -286,6 +294,7 @@ static void close_socket(struct conn *conn)
     conn_drop_pending(conn);
     conn_expect_vote(conn, NULL);
     conn_drop_out(conn);
+    latency_record_deferred(conn, clock_mono_ns()); /* a client that gave up has waited at least this long */
     watch_free_all(conn);
     lock_service_disconnect(conn);
     if (conn->kept > 0)

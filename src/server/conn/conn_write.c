@@ -183,7 +183,10 @@ static size_t send_some(struct conn *conn, struct iovec *parts, size_t count)
 static void send_buffered(struct conn *conn)
 {
     struct iovec part = {conn->out + conn->out_at, conn->out_end - conn->out_at};
-    conn->out_at += send_some(conn, &part, 1);
+    size_t sent = send_some(conn, &part, 1);
+    conn->out_at += sent;
+    if (!conn->awaiting.waits)
+        latency_record_deferred(conn, sent ? conn->active_ns : clock_mono_ns());
     account_unsent_output(conn);
     if (conn_has_unsent(conn))
         return;

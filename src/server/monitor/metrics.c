@@ -153,11 +153,11 @@ static void put_operations(FILE *out, const struct stats *all)
                 fprintf(out, "%s{operation=\"%s\"} %" PRIu64 "\n", counters[i].name, server_operations[op].name, stat_get(counter));
         }
     }
-    fputs("# HELP mcomp_operation_duration_seconds Time from the receipt of a request to its answer.\n"
+    fputs("# HELP mcomp_operation_duration_seconds Time from request to response, with waits for disk and backup, but not for jobs, locks or events.\n"
           "# TYPE mcomp_operation_duration_seconds histogram\n",
           out);
     for (int op = 0; op < WIRE_OP_COUNT; op++)
-        if (stat_get(&all->operation[op].count) && !(server_operations[op].flags & OP_DEFERRED_REPLY)) /* which waits because it is asked to */
+        if (stat_get(&all->operation[op].count) && op != WIRE_OP_WATCH) /* which waits because it is asked to */
             put_latency(out, server_operations[op].name, &all->operation[op]);
 }
 

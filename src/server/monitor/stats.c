@@ -21,6 +21,12 @@ uint64_t stats_bucket_end(uint32_t bucket)
     return (uint64_t)(SUB_BUCKETS + (bucket & (SUB_BUCKETS - 1)) + 1) << shift;
 }
 
+void stats_add_latency(struct stats *stats, enum wire_op op, uint32_t count, uint64_t latency_ns)
+{
+    stat_add(&stats->operation[op].latency[bucket_of(latency_ns)], count);
+    stat_add(&stats->operation[op].latency_sum_ns, latency_ns * count);
+}
+
 void stats_batch(struct stats *stats, uint64_t latency_ns)
 {
     uint32_t bucket = bucket_of(latency_ns);
@@ -38,7 +44,7 @@ void stats_merge(struct stats *into, const struct stats *from)
     for (int op = 0; op < WIRE_OP_COUNT; op++) {
         struct stat_operation *to = &into->operation[op];
         const struct stat_operation *operation = &from->operation[op];
-        if (stat_get(&operation->count) == 0)
+        if (stat_get(&operation->count) == 0 && stat_get(&operation->latency_sum_ns) == 0)
             continue;
         stat_add(&to->count, stat_get(&operation->count));
         stat_add(&to->errors, stat_get(&operation->errors));

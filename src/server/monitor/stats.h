@@ -71,6 +71,18 @@ static inline void stats_count_many(struct stats *stats, enum wire_op op, uint32
     stats->batch_operations |= UINT64_C(1) << op;
 }
 
+/** Removes the requests of one operation from the batch, and returns their number. Owner only. */
+static inline uint32_t stats_take(struct stats *stats, enum wire_op op)
+{
+    uint32_t count = stats->batch[op];
+    stats->batch[op] = 0;
+    stats->batch_operations &= ~(UINT64_C(1) << op);
+    return count;
+}
+
+/** Records the latency of `count` requests from stats_take(), which another thread may have counted. Owner only. */
+void stats_add_latency(struct stats *stats, enum wire_op op, uint32_t count, uint64_t latency_ns);
+
 /** All requests counted since the last call took so long. Owner only. */
 void stats_batch(struct stats *stats, uint64_t latency_ns);
 

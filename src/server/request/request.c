@@ -61,6 +61,8 @@ static void run_request(struct task *task, const struct executor *worker)
                           .wait = retained->waiter.wait,
                           .position = UINT64_MAX};
     enum execute_result executed = EXECUTED_DONE;
+    if (wait_kind_polls_pages(retained->waiter.wait.kind))
+        retained->start_ns = clock_mono_ns();
     retained->reply = reply.at = malloc(retained->reply_capacity);
     if (retained->reply) {
         reply.limit = reply.at + retained->reply_capacity;
@@ -91,7 +93,7 @@ static void run_request(struct task *task, const struct executor *worker)
     } else {
         if (retained->waiter.fifo)
             waiting_job_done(executor->node->waiting, retained);
-        stats_batch(executor->stats, clock_mono_ns() - retained->received_ns);
+        retained->unmeasured = stats_take(executor->stats, retained->request.message.op);
         free(retained->frame); /* free the frame early, since it may be large */
         retained->frame = NULL;
     }
@@ -120,6 +122,7 @@ struct retained_request *request_retain(struct conn *conn, const struct request 
         .conn = conn,
         .caller = conn->caller,
         .received_ns = conn->received_ns,
+        .start_ns = conn->latency.arrived_ns,
         .deadline_ns = message->timeout_ms ? clock_mono_ns() + message->timeout_ms * UINT64_C(1000000) : 0,
         .bytes = sizeof *retained + bytes + reply_bytes,
         .reply_capacity = reply_bytes < REPLY_SMALL_BYTES ? REPLY_SMALL_BYTES : reply_bytes,

@@ -68,6 +68,10 @@ struct retained_request {
     uint64_t received_ns, deadline_ns; /* Monotonic times. The deadline is 0 if there is none. */
     uint64_t bytes;                    /* Bytes charged to buffers.in until the request is freed. */
     uint64_t reply_capacity;           /* Size of the reply buffer. */
+    /* Start of its latency: its arrival, or the end of a wait that the client asked for, as for a job, lock or event.
+     */
+    uint64_t start_ns;
+    uint32_t unmeasured; /* Result of stats_take() after it was counted. */
     /* The connection's revocation count when the request was authorized. It must not start if that has grown. */
     uint32_t revocations;
     bool in_flight;            /* Counts toward the in-flight limits. */
