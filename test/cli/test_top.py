@@ -23,6 +23,8 @@ class Top(unittest.TestCase):
             screen.wait_for(r"^ all  up ")
             self.assertIn("OPS/S", screen.wait_for(r"^NODE "))
             screen.wait_for(r"no snapshot_address is known")
+            screen.wait_for(r"^The grid ")
+            screen.wait_for(r"^127\.0\.0\.1 +up +0,1 .*iB ")
             screen.press("p")
             screen.wait_for("PAUSED")
             screen.press("p", "+")

@@ -81,7 +81,9 @@ static bool print_json(const struct sampler *sampler)
     for (uint32_t i = 0; nodes && i < sampler->count; i++)
         json_array_append_new(nodes, sample_json(&sampler->nodes[i]));
     json_t *snapshot = sampler->round ? snapshot_status_json(sampler->config, sampler->round->round_status) : json_null();
-    json_t *document = json_pack("{s:o, s:o, s:o}", "time_ns", output_json_number(clock_utc_ns()), "nodes", nodes, "snapshot", snapshot);
+    json_t *document = json_pack("{s:o, s:o, s:o, s:o, s:o, s:O?}", "time_ns", output_json_number(clock_utc_ns()), "nodes", nodes, "snapshot", snapshot,
+                                 "p50_ns", output_json_number(mcomp_latency_percentile(&sampler->all.latency, 50)), "p99_ns",
+                                 output_json_number(mcomp_latency_percentile(&sampler->all.latency, 99)), "grid", sampler->view);
     return output_json_line(document, stdout);
 }
 
@@ -109,6 +111,7 @@ static enum cli_exit print_all(const struct cli *cli, struct sampler *sampler, c
         return cli_fail_err(cli, &err);
     enum cli_exit code = CLI_DONE;
     sampler_look(sampler); /* rates need two looks */
+    sampler->needs_view = cli->json && settings->count;
     for (uint64_t look = 0; code == CLI_DONE && (settings->count == 0 || look < settings->count); look++) {
         if (!wait_for_look(sampler, settings->interval_ns, &interrupt)) {
             code = interrupt.taken ? CLI_INTERRUPTED : cli_end_by_sigpipe();
@@ -149,7 +152,7 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     if (snapshot_configure(cli, &config) == MCOMP_OK) {
         if (cli->connect)
             (void)!discover_snapd_addresses(grid, &config, NULL);
-        if (!sampler_open(&sampler, grid, &config, cli_timeout_ms(cli)))
+        if (!sampler_open(&sampler, cli, grid, &config))
             cli_message(cli, "out of memory");
         else if (!settings->plain && !cli->json && screen_possible(cli))
             code = top_screen(cli, &sampler, settings->interval_ns, settings->count);
@@ -168,7 +171,7 @@ const struct command command_top = {
     .name = "top",
     .timeout_ms = 2000,
     .summary = "show live rates and latencies of all nodes",
-    .description = "Show, every second: operations and bytes for each node, latencies in the server,\n"
+    .description = "Show, every second: health and machines, each node's calls, bytes and latencies,\n"
                    "connections, transactions, and the progress of the current snapshot or the age\n"
                    "of the last one. On a terminal it runs in full screen, with keys to sort, pause\n"
                    "and scroll; otherwise it prints a line each time, or an object with --json.",

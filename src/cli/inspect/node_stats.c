@@ -17,9 +17,9 @@ static void query_node(void *arg, uint32_t node)
     const struct stats_query *query = arg;
     struct node_stats *stats = &query->nodes[node];
     stats->node = node;
-    stats->list = calloc(MCOMP_OPERATIONS_MAX, sizeof *stats->list);
+    stats->list = calloc(NODE_STATS_MAX, sizeof *stats->list);
     if (stats->list)
-        stats->status = mcomp_node_stats(query->grid, node, stats->list, MCOMP_OPERATIONS_MAX, &stats->count, query->timeout_ms, &stats->error);
+        stats->status = mcomp_node_stats(query->grid, node, stats->list, NODE_STATS_MAX, &stats->count, query->timeout_ms, &stats->error);
 }
 
 struct node_stats *node_stats_ask(struct mcomp *grid, uint32_t timeout_ms, uint32_t *count)
@@ -52,14 +52,14 @@ struct mcomp_operation_stats *node_stats_find(const struct node_stats *stats, co
 
 bool node_stats_sum(const struct node_stats *nodes, uint32_t count, struct node_stats *sum)
 {
-    *sum = (struct node_stats){.list = calloc(MCOMP_OPERATIONS_MAX, sizeof *sum->list)};
+    *sum = (struct node_stats){.list = calloc(NODE_STATS_MAX, sizeof *sum->list)};
     if (!sum->list)
         return false;
     for (uint32_t i = 0; i < count; i++)
         for (size_t at = 0; at < nodes[i].count; at++) {
             const struct mcomp_operation_stats *from = &nodes[i].list[at];
             struct mcomp_operation_stats *to = node_stats_find(sum, from->operation);
-            if (!to && sum->count < MCOMP_OPERATIONS_MAX) {
+            if (!to && sum->count < NODE_STATS_MAX) {
                 to = &sum->list[sum->count++];
                 memcpy(to->operation, from->operation, sizeof to->operation);
             }

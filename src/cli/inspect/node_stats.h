@@ -7,6 +7,8 @@
 
 #include "mcomp_look.h"
 
+#define NODE_STATS_MAX 64u /* Servers have more kinds of operation than MCOMP_OPERATIONS_MAX. */
+
 struct node_stats {
     uint32_t node;
     enum mcomp_status status;

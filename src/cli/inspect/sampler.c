@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/inspect/sampler.h"
 
+#include <fnmatch.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -21,23 +22,35 @@ static double rate(uint64_t now, uint64_t before, double seconds)
     return seconds > 0 && now >= before ? (double)(now - before) / seconds : 0;
 }
 
-/** The latencies of what touches bytes. false: they cannot be told. */
-static bool ask_latency(const struct asked *asked, struct mcomp_latency *latency)
+/** Returns true if the operation carries an application's call, as opposed to upkeep, monitoring or the second phase of a transaction. The dashboard in
+ *  docs/grafana has the same list. */
+static bool is_call(const char *operation)
 {
-    static const char *const names[] = {"read", "write", "add", "cas", "multi", "execute", "prepare", "decide", "resolve"};
+    static const char *const patterns[] = {"read", "write", "add", "cas", "multi", "execute", "prepare", "steps", "prepare-steps", "dict-*", "job-*",
+                                           "log-read", "take", "release", "holders", "look-up", "open-part", "*-region"};
+    for (size_t i = 0; i < sizeof patterns / sizeof *patterns; i++)
+        if (fnmatch(patterns[i], operation, 0) == 0)
+            return true;
+    return false;
+}
+
+/** Sums the latencies and errors of all calls. Returns false if they are unknown. */
+static bool ask_latency(const struct asked *asked, struct mcomp_latency *latency, uint64_t *errors)
+{
     struct mcomp_error ignored;
-    struct node_stats stats = {.list = calloc(MCOMP_OPERATIONS_MAX, sizeof *stats.list)};
+    struct node_stats stats = {.list = calloc(NODE_STATS_MAX, sizeof *stats.list)};
     *latency = (struct mcomp_latency){0};
     enum mcomp_status status = MCOMP_RESOURCE_EXHAUSTED;
     if (stats.list)
-        status = mcomp_node_stats(asked->sampler->grid, asked->sample->node, stats.list, MCOMP_OPERATIONS_MAX, &stats.count, asked->sampler->timeout_ms,
+        status = mcomp_node_stats(asked->sampler->grid, asked->sample->node, stats.list, NODE_STATS_MAX, &stats.count, asked->sampler->timeout_ms,
                                   &ignored);
     bool ok = status == MCOMP_OK;
     asked->sample->is_hidden = status == MCOMP_PERMISSION_DENIED;
-    for (size_t i = 0; ok && i < sizeof names / sizeof *names; i++) {
-        const struct mcomp_operation_stats *operation = node_stats_find(&stats, names[i]);
-        if (operation)
-            mcomp_latency_add(latency, &operation->latency);
+    for (size_t i = 0; ok && i < stats.count; i++) {
+        if (!is_call(stats.list[i].operation))
+            continue;
+        mcomp_latency_add(latency, &stats.list[i].latency);
+        *errors += stats.list[i].count.errors;
     }
     free(stats.list);
     return ok;
@@ -48,7 +61,8 @@ static void take_latencies(struct asked *asked, double seconds)
 {
     struct node_sample *sample = asked->sample;
     struct mcomp_latency all;
-    bool told = ask_latency(asked, &all);
+    uint64_t errors = 0;
+    bool told = ask_latency(asked, &all, &errors);
     if (told && sample->latency_told && seconds > 0) {
         sample->latency = all;
         mcomp_latency_since(&sample->latency, &sample->latency_all);
@@ -56,7 +70,9 @@ static void take_latencies(struct asked *asked, double seconds)
         for (uint32_t i = 0; i < sample->latency.buckets; i++)
             count += sample->latency.count[i];
         sample->operations = (double)count / seconds;
+        sample->errors = rate(errors, sample->errors_all, seconds);
     }
+    sample->errors_all = errors;
     sample->latency_all = all;
     sample->latency_told = told;
 }
@@ -65,7 +81,7 @@ static void take_rates(struct asked *asked, const struct mcomp_node_status *now)
 {
     struct node_sample *sample = asked->sample;
     const struct mcomp_node_status *before = &sample->status;
-    double seconds = now->process_id == before->process_id ? asked->seconds : 0;
+    double seconds = now->process_id == before->process_id && sample->state <= NODE_RESTORING ? asked->seconds : 0;
     sample->operations = rate(node_operations(now), node_operations(before), seconds);
     sample->errors = rate(node_errors(now), node_errors(before), seconds);
     sample->bytes_in = rate(now->bytes_in, before->bytes_in, seconds);
@@ -171,21 +187,26 @@ void sampler_look(struct sampler *sampler)
     struct asked asked[] = {{.sampler = sampler, .seconds = sampler->looked_ns ? (double)(now_ns - sampler->looked_ns) / 1e9 : 0},
                             {.sampler = sampler, .is_for_leader = true}};
     run_parallel(run_look, asked, sizeof *asked, sizeof asked / sizeof *asked);
+    json_decref(sampler->view);
+    sampler->view = view_poller_get(sampler->poller, sampler->needs_view);
     add_up(sampler);
     remember(&sampler->all);
     sampler->looked_ns = now_ns;
 }
 
-bool sampler_open(struct sampler *sampler, struct mcomp *grid, const struct config *config, uint32_t timeout_ms)
+bool sampler_open(struct sampler *sampler, const struct cli *cli, struct mcomp *grid, const struct config *config)
 {
-    *sampler = (struct sampler){.grid = grid, .config = config, .timeout_ms = timeout_ms, .count = mcomp_nodes(grid)};
+    *sampler = (struct sampler){.grid = grid, .config = config, .timeout_ms = cli_timeout_ms(cli), .count = mcomp_nodes(grid)};
     sampler->nodes = calloc(GRID_NODES_MAX, sizeof *sampler->nodes);
-    return sampler->nodes;
+    sampler->poller = view_poller_start(cli, grid, config);
+    return sampler->nodes && sampler->poller;
 }
 
 void sampler_close(struct sampler *sampler)
 {
     mcomp__snapshot__v1__response__free_unpacked(sampler->round, NULL);
+    view_poller_stop(sampler->poller);
+    json_decref(sampler->view);
     free(sampler->nodes);
 }
 

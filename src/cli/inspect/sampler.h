@@ -6,6 +6,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "cli/machine/poller.h"
 #include "config/config.h"
 #include "mcomp_look.h"
 #include "snapclient/exchange.h"
@@ -23,8 +24,9 @@ struct node_sample {
     bool is_hidden;                  /* the user lacks the right to monitor, so the counters and rates are unknown, and zero */
     /* Since the look before, for each second. Zero at the first look, and when the server was started anew. */
     double operations, bytes_in, bytes_out, transactions, errors;
-    struct mcomp_latency latency;    /* of the operations that touch bytes */
+    struct mcomp_latency latency;    /* of the applications' calls */
     struct mcomp_latency latency_all; /* of all since the server started; for the next look */
+    uint64_t errors_all;             /* failed calls since the server started */
     bool latency_told;               /* the last look has latency_all */
     float history[SAMPLER_HISTORY];  /* operations, the newest at history_end - 1, round and round */
     uint32_t history_end, history_count;
@@ -39,11 +41,14 @@ struct sampler {
     struct node_sample *nodes;   /* owned */
     struct node_sample all;      /* sums; state: the worst */
     exchange_response *round;    /* owned: what the process that leads snapshots says; NULL: none does */
+    struct view_poller *poller;  /* owned */
+    json_t *view;                /* owned: machines and health, see grid_view_json(); NULL until they are known */
+    bool needs_view;             /* sampler_look() waits until they are */
     bool is_round_hidden;        /* round is NULL because the user lacks the right to see snapshots */
 };
 
 /** The caller calls sampler_close(). false: no memory. */
-bool sampler_open(struct sampler *sampler, struct mcomp *grid, const struct config *config, uint32_t timeout_ms);
+bool sampler_open(struct sampler *sampler, const struct cli *cli, struct mcomp *grid, const struct config *config);
 void sampler_close(struct sampler *sampler);
 
 /** Ask all nodes, side by side, and the process that leads. Takes timeout_ms at most, and as much again for the latter. */

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/clock.h"
 #include "base/units.h"
@@ -14,8 +15,8 @@
 #include "cli/output/screen.h"
 #include "cli/snapshot/snapshot.h"
 
-#define FIRST_ROW 5
-#define HISTORY_COLUMN 88
+#define MACHINES_ROW 4
+#define HISTORY_COLUMN 93
 #define BAR_CELLS 24u
 
 enum order { BY_NODE, BY_OPERATIONS, BY_BYTES, BY_LATENCY };
@@ -153,6 +154,79 @@ static void sort(const struct top *top, const struct node_sample **sorted)
     }
 }
 
+/** Returns a string member of a JSON object, or "". */
+static const char *text_of(const json_t *object, const char *key)
+{
+    const char *text = json_string_value(json_object_get(object, key));
+    return text ? text : "";
+}
+
+/** Formats a member that is a number of bytes, or null. */
+static const char *bytes_of(const json_t *object, const char *key, char text[UNITS_TEXT_BYTES])
+{
+    const json_t *bytes = json_object_get(object, key);
+    return json_is_number(bytes) ? units_format_bytes((uint64_t)json_number_value(bytes), text) : "-";
+}
+
+/** Formats a member that is an array of node numbers. */
+static const char *nodes_of(const json_t *object, const char *key, char text[UNITS_TEXT_BYTES])
+{
+    const json_t *nodes = json_object_get(object, key);
+    size_t used = 0;
+    for (size_t i = 0; i < json_array_size(nodes) && used < UNITS_TEXT_BYTES; i++)
+        used += (size_t)snprintf(text + used, UNITS_TEXT_BYTES - used, "%s%d", i ? "," : "", (int)json_integer_value(json_array_get(nodes, i)));
+    return used ? text : "-";
+}
+
+/** Returns the colour for the state of a machine or of the grid's health. */
+static enum screen_tone tone_of(const json_t *object)
+{
+    const char *state = text_of(object, "state");
+    if (strcmp(state, "up") == 0 || strcmp(state, "healthy") == 0)
+        return text_of(object, "problem")[0] ? SCREEN_WARN : SCREEN_GOOD;
+    return strcmp(state, "down") == 0 || strcmp(state, "degraded") == 0 ? SCREEN_BAD : SCREEN_WARN;
+}
+
+static void draw_machine(const struct top *top, const json_t *machine, int host_width, int y)
+{
+    char text[5][UNITS_TEXT_BYTES];
+    screen_put(y, 0, COLS, "%-*s  %-9s %-7s %-7s %10s %10s %10s  %-8s %s", host_width, text_of(machine, "host"), "", nodes_of(machine, "serves", text[0]),
+               nodes_of(machine, "copies", text[1]), bytes_of(machine, "memory_used_bytes", text[2]), bytes_of(machine, "memory_free_bytes", text[3]),
+               bytes_of(machine, "disk_free_bytes", text[4]), text_of(machine, "version"), text_of(machine, "problem"));
+    attron(screen_colour(&top->screen, tone_of(machine)));
+    screen_put(y, host_width + 2, COLS, "%s", text_of(machine, "state"));
+    attroff(screen_colour(&top->screen, tone_of(machine)));
+}
+
+/** Draws the health, and as many machines as fit into a quarter of the screen, troubled ones first. Returns the next free row. */
+static int draw_view(const struct top *top)
+{
+    const json_t *health = json_object_get(top->sampler->view, "health"), *machines = json_object_get(top->sampler->view, "machines"), *machine;
+    int y = MACHINES_ROW, host_width = sizeof "MACHINE" - 1;
+    size_t i, omitted = 0;
+    attron(screen_colour(&top->screen, tone_of(health)));
+    screen_put(1, 0, COLS, "%s", health ? text_of(health, "text") : "Checking the machines.");
+    attroff(screen_colour(&top->screen, tone_of(health)));
+    json_array_foreach (machines, i, machine)
+        host_width = MAX(host_width, (int)strlen(text_of(machine, "host")));
+    attron(A_BOLD);
+    screen_put(y++, 0, COLS, "%-*s  STATE     SERVES  COPIES        USED       FREE  DISK FREE  VERSION", host_width, "MACHINE");
+    attroff(A_BOLD);
+    for (int is_good = 0; is_good <= 1; is_good++) {
+        json_array_foreach (machines, i, machine) {
+            if ((tone_of(machine) == SCREEN_GOOD) != is_good)
+                continue;
+            if (y <= MACHINES_ROW + LINES / 4)
+                draw_machine(top, machine, host_width, y++);
+            else
+                omitted++;
+        }
+    }
+    if (omitted)
+        screen_put(y++, 0, COLS, "and %zu more: see 'mcomp machine list'", omitted);
+    return y + 1;
+}
+
 static void draw(const struct top *top)
 {
     const struct node_sample *sorted[GRID_NODES_MAX];
@@ -168,15 +242,16 @@ static void draw(const struct top *top)
                units_format_duration(top->interval_ns, interval), top->paused ? "  PAUSED" : "");
     attroff(screen_colour(&top->screen, SCREEN_HEAD));
     top_snapshot_text(sampler, text, sizeof text);
-    screen_put(1, 0, COLS, "%s", text);
+    screen_put(2, 0, COLS, "%s", text);
+    int y = draw_view(top);
     attron(A_BOLD);
-    screen_put(3, 0, COLS, "NODE  STATE          OPS/S         IN/S        OUT/S      P50      P99  CONNS    TXN/S PREP  HISTORY OF OPS/S");
+    screen_put(y++, 0, COLS, "NODE  STATE          OPS/S         IN/S        OUT/S      P50      P99  CONNS    TXN/S PREP  HISTORY OF OPS/S");
     attroff(A_BOLD);
-    draw_node(top, &sampler->all, "all", 4);
+    draw_node(top, &sampler->all, "all", y++);
     sort(top, sorted);
-    for (uint32_t i = top->first; i < sampler->count && FIRST_ROW + (int)(i - top->first) < LINES - 1; i++) {
+    for (uint32_t i = top->first; i < sampler->count && y < LINES - 1; i++) {
         snprintf(name, sizeof name, "%" PRIu32, sorted[i]->node);
-        draw_node(top, sorted[i], name, FIRST_ROW + (int)(i - top->first));
+        draw_node(top, sorted[i], name, y++);
     }
     attron(screen_colour(&top->screen, SCREEN_HEAD));
     mvhline(LINES - 1, 0, ' ', COLS);
