@@ -19,6 +19,7 @@ EMBED_FILE(grid, "grid.js")
 EMBED_FILE(layout, "layout.js")
 EMBED_FILE(changes, "changes.js")
 EMBED_FILE(colours, "colours.js")
+EMBED_FILE(machines, "machines.js")
 EMBED_FILE(map, "map.js")
 EMBED_FILE(memory, "memory.js")
 EMBED_FILE(panel, "panel.js")
@@ -46,6 +47,7 @@ static const struct web_file files[] = {
     ENTRY(layout, "/layout.js", SCRIPT),
     ENTRY(changes, "/changes.js", SCRIPT),
     ENTRY(colours, "/colours.js", SCRIPT),
+    ENTRY(machines, "/machines.js", SCRIPT),
     ENTRY(map, "/map.js", SCRIPT),
     ENTRY(memory, "/memory.js", SCRIPT),
     ENTRY(panel, "/panel.js", SCRIPT),

@@ -9,6 +9,7 @@
 #include "base/text.h"
 
 #define POINTS_MAX 360u
+#define STARTUP_NS UINT64_C(120000000000) /* Time for a grid that is started together with `mcomp web` to come up. */
 #define NS_PER_MS 1000000u
 
 void history_open(struct history *history)
@@ -49,8 +50,7 @@ static double summarize_nodes(const json_t *nodes, char outage[HISTORY_TEXT_BYTE
     for (size_t i = 0; i < json_array_size(nodes); i++) {
         const json_t *node = json_array_get(nodes, i);
         const char *state = json_string_value(json_object_get(node, "state"));
-        operations += json_number_value(json_object_get(node, "operations_per_s")) +
-                      json_number_value(json_object_get(node, "transactions_per_s"));
+        operations += json_number_value(json_object_get(node, "operations_per_s"));
         if (json_is_true(json_object_get(node, "partial")))
             operations = NAN;
         if (!state || strcmp(state, "up") != 0) {
@@ -66,10 +66,38 @@ static double summarize_nodes(const json_t *nodes, char outage[HISTORY_TEXT_BYTE
     return operations;
 }
 
+/** Describes the machines that are down in `outage`. Leaves it unchanged if there are none. */
+static void summarize_machines(const json_t *machines, char outage[HISTORY_TEXT_BYTES])
+{
+    if (json_array_size(machines) < 2) /* The nodes' state says as much, and is newer. */
+        return;
+    for (size_t i = 0, down = 0; i < json_array_size(machines); i++) {
+        const char *state, *host;
+        if (json_unpack(json_array_get(machines, i), "{s:s, s:s}", "state", &state, "host", &host) != 0 ||
+            strcmp(state, "down") != 0)
+            continue;
+        if (++down == 1)
+            snprintf(outage, HISTORY_TEXT_BYTES, "machine %.64s down", host);
+        else
+            snprintf(outage, HISTORY_TEXT_BYTES, "%zu of %zu machines down", down, json_array_size(machines));
+    }
+}
+
+/** Removes the outages that only show how the grid started. Call it when the grid is up for the first time. */
+static void drop_startup_locked(struct history *history, uint64_t now_ns)
+{
+    if (history->events > HISTORY_EVENTS || now_ns - history->event[0].from_ns > STARTUP_NS)
+        return;
+    while (history->events > 0 && history->event[history->events - 1].is_outage)
+        history->events--;
+}
+
 bool history_add_sample(struct history *history, const json_t *sample)
 {
     char text[HISTORY_TEXT_BYTES];
     double operations = summarize_nodes(json_object_get(sample, "nodes"), text);
+    if (!text[0])
+        summarize_machines(json_object_get(json_object_get(sample, "grid"), "machines"), text);
     pthread_mutex_lock(&history->lock);
     uint64_t now_ns = clock_mono_ns();
     struct history_slot *slot = &history->slot[slot_number(now_ns) % HISTORY_SLOTS];
@@ -87,6 +115,9 @@ bool history_add_sample(struct history *history, const json_t *sample)
         add_event_locked(history, text, true, now_ns);
     if (has_changed)
         history->outage = text[0] ? history->events : 0;
+    if (!text[0] && !history->has_been_up)
+        drop_startup_locked(history, now_ns);
+    history->has_been_up |= !text[0];
     pthread_mutex_unlock(&history->lock);
     return has_changed;
 }

@@ -34,7 +34,8 @@ struct history {
     struct history_slot slot[HISTORY_SLOTS];
     struct history_event event[HISTORY_EVENTS]; /* ring buffer */
     uint64_t events;                            /* number of events recorded so far */
-    uint64_t outage; /* number of the current outage's event, counted from 1, or 0 if all nodes are up */
+    uint64_t outage;  /* number of the current outage's event, counted from 1, or 0 if all nodes are up */
+    bool has_been_up; /* a sample has shown no outage */
 };
 
 /** Initializes the history, which must be zero-filled. */

@@ -26,18 +26,31 @@ static void drop_oldest(struct watcher *watcher)
     *line = NULL;
 }
 
+static const json_t *health_state(const json_t *view)
+{
+    const json_t *state = json_object_get(json_object_get(view, "health"), "state");
+    return state ? state : json_null();
+}
+
 static void store_sample(struct watcher *watcher, const char *text, size_t bytes)
 {
     json_t *sample = json_loadb(text, bytes, 0, NULL);
     /* the child also prints errors on standard output */
     bool is_sample = json_is_array(json_object_get(sample, "nodes"));
-    if (is_sample && history_add_sample(watcher->history, sample))
+    json_t *view = json_incref(json_object_get(sample, "grid"));
+    if (is_sample &&
+        (history_add_sample(watcher->history, sample) || !json_equal(health_state(view), health_state(watcher->view))))
         response_cache_invalidate(watcher->responses);
+    json_object_del(sample, "grid");
+    char *line = is_sample ? json_dumps(sample, JSON_COMPACT) : NULL;
     json_decref(sample);
-    char *line = is_sample ? strndup(text, bytes) : NULL;
-    if (!line)
+    if (!line) {
+        json_decref(view);
         return;
+    }
     pthread_mutex_lock(&watcher->lock);
+    json_decref(watcher->view);
+    watcher->view = view;
     while (watcher->first < watcher->next &&
            (watcher->next - watcher->first == WATCHER_LINES || watcher->bytes + bytes > WATCHER_BYTES))
         drop_oldest(watcher);
@@ -133,6 +146,8 @@ char *watcher_poll(struct watcher *watcher, uint64_t from, uint32_t wait_ms)
     else
         fputs("\"\"", out);
     json_decref(problem);
+    fputs(",\"view\":", out);
+    json_dumpf(watcher->view ? watcher->view : json_null(), out, JSON_COMPACT | JSON_ENCODE_ANY);
     fputs(",\"seconds\":[", out);
     for (uint64_t n = from > watcher->first ? from : watcher->first; n < watcher->next; n++) {
         fputs(watcher->line[n % WATCHER_LINES], out);
@@ -172,6 +187,7 @@ void watcher_close(struct watcher *watcher)
     close(watcher->stop[0]);
     while (watcher->first < watcher->next)
         drop_oldest(watcher);
+    json_decref(watcher->view);
     pthread_cond_destroy(&watcher->updated);
     pthread_mutex_destroy(&watcher->lock);
 }

@@ -28,6 +28,7 @@ struct watcher {
     char *line[WATCHER_LINES]; /* owned; ring buffer of samples, without newlines */
     uint64_t first, next;      /* sequence numbers of the oldest and the next line, starting at 1 */
     uint64_t newest_ns;        /* when the newest line arrived, monotonic */
+    json_t *view;              /* owned; machines and health of the newest sample, which the lines omit */
     size_t bytes;
     bool is_stopping;
     char problem[ERR_TEXT_BYTES]; /* why no samples are arriving, or empty */
@@ -41,8 +42,8 @@ void watcher_cancel_polls(struct watcher *watcher);
 void watcher_close(struct watcher *watcher);
 
 /** Waits up to `wait_ms` for line number `from`, and returns all lines from there on as {"next": N, "now_ms": N,
- *  "age_ms": N, "problem": TEXT, "seconds": [...]}. now_ms is this machine's wall clock, and age_ms the age of the
- *  newest line. The caller frees the text. Returns NULL if out of memory. */
+ *  "age_ms": N, "problem": TEXT, "view": {...}, "seconds": [...]}. now_ms is this machine's wall clock, and age_ms the
+ * age of the newest line. The caller frees the text. Returns NULL if out of memory. */
 char *watcher_poll(struct watcher *watcher, uint64_t from, uint32_t wait_ms);
 
 #endif

@@ -398,6 +398,12 @@ class Api(unittest.TestCase):
             self.assertEqual(states(), {"ok"})
             self.assertTrue(any(value is not None for value in web.json("history", seconds=600)["activity"]))
 
+    def test_the_start_of_a_grid_is_no_outage(self) -> None:
+        with Grid(segment_size="4MiB", start=False) as grid, Web(grid) as web:
+            wait_until(lambda: web.json("history", seconds=600)["events"], what="the missing node")
+            grid.start()
+            wait_until(lambda: not web.json("history", seconds=600)["events"], what="an empty timeline")
+
     def test_reads_from_a_snapshot(self):
         with Grid(nodes=2, segment_size="2MiB", snapd=True) as grid, Web(grid, "--write") as web:
             grid.mcomp("write", "4096", "--text", "before")

@@ -15,6 +15,7 @@ from collections.abc import Iterator
 
 from lib import browser, case
 from lib.grid import Grid, Port
+from lib.incidents import INCIDENTS, IncidentGrid
 from lib.journaled import Journaled
 from lib.names import NamesGrid
 from lib.python_client import mcomp
@@ -87,6 +88,7 @@ class Page(unittest.TestCase):
     def test_zoom_to_a_word_and_watch_it_change(self):
         self.grid.mcomp("write", "0x401230", "--text", "hello")
         page = self.open()
+        self.tab(page, "Map")
         page.run("document.getElementById('map').focus()")
         page.type("00401230")
         page.wait(f"{BODY}.includes('hello')", "the word")
@@ -101,7 +103,7 @@ class Page(unittest.TestCase):
         node = self.grid.list_node()
         page.wait(f"{BODY}.includes('node 2 has not joined')", "the reason")
         self.grid.start_added(node)
-        page.wait(f"{BODY}.includes('3 of 3 up') && {TEXT.format('crumbs')}.includes('12 MiB')", "the node")
+        page.wait(f"{BODY}.includes('3 of 3 served') && {TEXT.format('crumbs')}.includes('12 MiB')", "the node")
         self.grid.mcomp("write", "0x801230", "--text", "hello")
         self.search(page, "0x801230")
         page.wait(f"{BODY}.includes('hello')", "its bytes")
@@ -124,6 +126,49 @@ class Page(unittest.TestCase):
         )
         page.wait("document.querySelectorAll('#body tbody tr').length === 1", "the entry by its key")
         self.assertEqual(page.errors, [])
+
+    def test_the_list_is_filtered_sorted_and_paged(self) -> None:
+        name = f"Zoë & 東京 {MARKUP}+1"
+        with mcomp.Grid(self.grid.config, timeout=PATIENCE_S) as grid:
+            grid.dict(name)["greeting"] = "word " * 20
+            for i in range(101):
+                grid.create_region(f"a{i}", 4096)
+        page = self.open()
+        first = "document.querySelector('#body td').textContent"
+        self.tab(page, "Data")
+        page.wait(f"{BODY}.includes('1–100 of 102')", "the first page")
+        self.press(page, "Next ›")
+        self.assertEqual(page.run(first), "a100")
+        self.press(page, "Size")
+        self.assertEqual(page.run(first), f"dict/{name}")
+        page.run("document.querySelector('.search').focus()")
+        page.type("ZOE\u0308")
+        self.press(page, f"dict/{name}")
+        page.wait(f"{BODY}.includes('greeting')", "the entry")
+        self.assertTrue(page.run("(a => a.scrollWidth <= a.clientWidth)(document.querySelector('#body td a'))"))
+        self.press(page, "‹ All regions")
+        self.assertIn("1–1 of 1 matching", page.run(BODY))
+        self.assertEqual(page.errors, [])
+
+    def check_incident(self, name: str) -> browser.Browser:
+        self.grid = self.enterContext(IncidentGrid())
+        page = self.open()
+        page.wait(f"{BODY}.includes('3 up') && {BODY}.includes(' free of ')", "machines and memory")
+        self.enterContext(self.grid.incident(name))
+        page.wait(f"RegExp({INCIDENTS[name]!r}, 'i').test(document.querySelector('.verdict h2').textContent)", name)
+        return page
+
+    def test_a_dead_machine_is_named(self) -> None:
+        page = self.check_incident("dead_machine")
+        page.wait("document.querySelector('[aria-label=Machines] tbody tr').textContent.includes('down')", "its row")
+        page.wait("/machine .* down/.test(document.querySelector('[aria-label=Events]').textContent)", "the event")
+        page.wait("document.querySelector('.check.bad summary').textContent.includes('consequence')", "the finding")
+
+    @case.only_in_full_runs
+    def test_each_incident_is_named(self) -> None:
+        for name in INCIDENTS:
+            self.check_incident(name)
+            self.doCleanups()
 
     def test_an_array_shows_its_elements(self):
         with mcomp.Grid(self.grid.config, timeout=PATIENCE_S) as grid:
@@ -212,6 +257,7 @@ class Page(unittest.TestCase):
             self.grid.mcomp("region", "create", name, size, "--node", "0")
         page = self.open()
         page.wait("document.querySelectorAll('#places option').length === 2", "the regions")
+        self.tab(page, "Map")
         self.search(page, "first")  # the map centres on the enclosing square, whose middle belongs to the second region
         idle(1)
         self.assertRegex(page.run(TEXT.format("crumbs")), "node 0›first$")
@@ -443,23 +489,24 @@ class Page(unittest.TestCase):
 
     def test_a_node_that_dies_while_it_is_watched(self):
         page = self.open(width=390, height=844)
-        page.wait(f"{BODY}.includes('2 of 2 up')", "both nodes")
+        page.wait(f"{BODY}.includes('2 of 2 served')", "both nodes")
         self.grid.kill(1)
-        page.wait(f"{BODY}.includes('1 of 2 up')", "the loss")
+        page.wait(f"{BODY}.includes('1 of 2 served')", "the loss")
         # The page rightly says "no data" and "Not live" whenever a sample is late.
         page.wait(f"{TEXT.format('health')} === '▲ 1 node down'", "the warning")
         self.grid.kill(0)
-        page.wait(f"{BODY}.includes('0 of 2 up')", "the loss of all")
+        page.wait(f"{BODY}.includes('0 of 2 served')", "the loss of all")
         page.wait(
             f"{TEXT.format('health')} === '▲ all nodes down' && {TEXT.format('live')} === '▲ Grid down'",
             "both warnings",
         )
         page.wait(
-            "document.querySelector('.check.bad').textContent.includes('servers: ')", "a finding with its subject"
+            "document.querySelector('.verdict.bad') && document.querySelector('.check.bad strong').textContent",
+            "a finding with its subject",
         )
         self.grid.restart(0)
         self.grid.restart(1)
-        page.wait(f"{BODY}.includes('2 of 2 up') && {TEXT.format('live')} === '● Live'", "the nodes again")
+        page.wait(f"{BODY}.includes('2 of 2 served') && {TEXT.format('live')} === '● Live'", "the nodes again")
         page.wait(
             "document.querySelector('table[aria-label=Events]').textContent.includes('2 of 2 nodes down')", "the event"
         )
@@ -469,13 +516,13 @@ class Page(unittest.TestCase):
         page, port = self.enterContext(browser.Browser()), self.enterContext(contextlib.closing(Port()))
         with Web(self.grid, port=port) as first:
             page.open(first.address)
-            page.wait(f"{BODY}.includes('2 of 2 up')", "both nodes")
+            page.wait(f"{BODY}.includes('2 of 2 served')", "both nodes")
         page.wait(f"{TEXT.format('problem')}.includes('Shown is what was known at')", "the warning")
         self.assertEqual([page.run(TEXT.format(name)) for name in ("health", "live")], ["▲ no data", "▲ Not live"])
-        self.assertNotIn("2 of 2 up", page.run(BODY))
+        self.assertNotIn("2 of 2 served", page.run(BODY))
         with Web(self.grid, "--write", port=port) as second:
             page.open(second.address)  # differs only after #
-            page.wait(f"{TEXT.format('rights')} === 'may write' && {BODY}.includes('2 of 2 up')", "the new server")
+            page.wait(f"{TEXT.format('rights')} === 'may write' && {BODY}.includes('2 of 2 served')", "the new server")
 
     def test_missing_rights_are_named(self) -> None:
         self.enterContext(unittest.mock.patch.dict(os.environ))
@@ -508,7 +555,7 @@ class Page(unittest.TestCase):
         )
         self.assertNotIn("payroll", page.run(BODY))
         self.search(page, "payroll")
-        page.wait(f"{TEXT.format('hover')}.includes('that you may see')", "the reason")
+        page.wait(f"{TEXT.format('problem')}.includes('that you may see')", "the reason")
         self.press(page, "dict/shop:cart")
         page.wait(f"{BODY}.includes('apples')", "the entry")
 
@@ -516,6 +563,7 @@ class Page(unittest.TestCase):
     def test_the_clock_and_the_names_of_regions_fit(self) -> None:
         self.grid.mcomp("region", "create", "a-region-with-a-rather-long-name", "512KiB")
         page = self.open(width=390, height=844)
+        self.tab(page, "Map")
         page.run("window.labels = []; CanvasRenderingContext2D.prototype.fillText = (text) => labels.push(text)")
         page.wait("labels.some((text) => text.startsWith('a-region'))", "the name on the map")
         self.search(page, "@-2d")
@@ -532,9 +580,9 @@ class Page(unittest.TestCase):
         page = self.open(width=390, height=844)
         for text, why in (("nowhere", "There is no region with nowhere"), ("@25:61", "Write a time as")):
             self.search(page, text)
-            self.assertIn(why, page.run("document.querySelector('.foot').innerText"))
+            self.assertIn(why, page.run("document.querySelector('#banner').innerText"))
         self.search(page, "0x1000")
-        self.assertNotIn("Write a time as", page.run(TEXT.format("hover")))
+        self.assertNotIn("Write a time as", page.run(TEXT.format("problem")))
 
     def test_without_the_token_there_is_nothing(self):
         web = self.enterContext(Web(self.grid))

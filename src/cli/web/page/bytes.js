@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The Bytes tab: a hex dump around the selected byte, and the numbers that start there. */
+/** The panel of the Map tab: a hex dump around the selected byte, and the numbers that start there. */
 import {rowVersions} from "./changes.js";
 import {grid, regionAt} from "./grid.js";
 import {isByteKnown, memory} from "./memory.js";
@@ -77,7 +77,7 @@ function drawHex(parts, address) {
     fillTable(parts.numbers, ["Little-endian", ">Value"], rows);
 }
 
-/** Creates the Bytes tab. @param {number} address @returns {import("./text.js").View} */
+/** Creates the panel of the Map tab. @param {number} address @returns {import("./text.js").View} */
 export function createBytesTab(address) {
     const parts = {where: el("span"), hex: el("div", {className: "hex"}), numbers: table("Numbers")};
     return {

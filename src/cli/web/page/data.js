@@ -11,6 +11,7 @@ import {
     bytes,
     clock,
     count,
+    createFilter,
     el,
     fillTable,
     heading,
@@ -22,12 +23,22 @@ import {
     baseName,
 } from "./text.js";
 
-const ROWS = 200;
+const ROWS = 100;
+const collator = new Intl.Collator(undefined, {numeric: true});
+/** @typedef {{region: Region, size: number, entries: number, parts: Region[]}} Row */
+/** @type {Record<string, (a: Row, b: Row) => number>} */
+const ORDERS = {
+    Name: (a, b) => collator.compare(a.region.name, b.region.name),
+    Size: (a, b) => b.size - a.size,
+    Entries: (a, b) => (b.entries || 0) - (a.entries || 0),
+};
+/** The position in the list of regions, which is kept while one of them is open. */
+const listing = {filter: "", order: "Name", page: 0};
 
 /** @typedef {import("./grid.js").Region} Region @typedef {import("./text.js").View} View */
 /** Callbacks that the panel gives to the tab.
- *  @typedef {{select: (region: Region | null) => void, showByte: (address: number) => void, reload: () => void}}
- *  Navigation */
+ *  @typedef {{select: (region: Region | null) => void, showByte: (address: number) => void, reload: () => void,
+ *  showOnMap: (from: number, end: number) => void}} Navigation */
 
 /** Returns the kind of structure that the region's name implies, or null. The contents are not checked.
  *  @param {Region} region */
@@ -47,9 +58,9 @@ function extentOf(region) {
 }
 
 /** Describes what a region holds. @param {Region} region */
-function kindOf(region) {
+function kindOf(region, parts = partsOf(region)) {
     const {structure} = region;
-    if (partsOf(region).some((part) => part.structure?.damaged)) return "▲ damaged";
+    if (parts.some((part) => part.structure?.damaged)) return "▲ damaged";
     if (structure) return structure.kind === "queue" ? "jobs" : structure.kind;
     return structureOf(region) ? "unknown" : region.type ? "array" : "bytes";
 }
@@ -71,7 +82,7 @@ function listRegions() {
     const all = new Map(
         grid.regions.map((region) => [
             region.name,
-            {region, size: region.bytes, entries: Number(region.structure?.entries)},
+            {region, size: region.bytes, entries: Number(region.structure?.entries), parts: [region]},
         ]),
     );
     for (const [name, {region, size, entries}] of all) {
@@ -79,6 +90,7 @@ function listRegions() {
         if (whole === undefined) continue;
         whole.size += size;
         whole.entries += entries;
+        whole.parts.push(region);
         all.delete(name);
     }
     return [...all.values()];
@@ -133,80 +145,112 @@ function describeQuota() {
     );
 }
 
+/** Returns the cells of a region in the list. @param {Row} row @param {boolean} is_lock @param {Navigation} navigation */
+function regionCells({region, size, entries, parts}, is_lock, navigation) {
+    const name = escapeText(region.name, Infinity),
+        nodes = new Set();
+    for (const {at, end} of parts) {
+        for (let node = Math.floor(at / grid.node_bytes); node * grid.node_bytes < end; node++) nodes.add(node);
+    }
+    const go = () => {
+        openRegion(region, navigation);
+    };
+    return [
+        {text: name, title: name, go},
+        `${is_lock ? "lock" : kindOf(region, parts)}${region.is_read_only ? ", read-only" : ""}`,
+        [...nodes].sort((a, b) => a - b).join(", "),
+        !structureOf(region) ? "" : Number.isNaN(entries) ? "?" : count(entries),
+        bytes(size),
+    ];
+}
+
+/** Creates the controls that filter, sort and page the list of regions. @param {() => void} draw */
+function createListControls(draw) {
+    const change = (/** @type {Partial<typeof listing>} */ values) => {
+        Object.assign(listing, {page: 0}, values);
+        draw();
+    };
+    const hint = "Filter by name",
+        search = el("input", {
+            className: "search",
+            placeholder: hint,
+            ariaLabel: hint,
+            spellcheck: false,
+            autocomplete: "off",
+            value: listing.filter,
+        });
+    search.oninput = () => change({filter: search.value});
+    const orders = Object.keys(ORDERS).map((order) =>
+        el("button", {type: "button", role: "radio", onclick: () => change({order})}, order),
+    );
+    const turn = (/** @type {string} */ label, /** @type {number} */ step) =>
+        el("button", {type: "button", className: "do", onclick: () => change({page: listing.page + step})}, label);
+    const previous = turn("‹ Previous", -1),
+        next = turn("Next ›", 1);
+    return {
+        node: el(
+            "div",
+            {className: "controls"},
+            search,
+            el("div", {className: "seg", role: "radiogroup", ariaLabel: "Sort by"}, orders),
+            previous,
+            next,
+        ),
+        update: (/** @type {number} */ pages) => {
+            for (const button of orders) button.ariaChecked = String(button.textContent === listing.order);
+            previous.hidden = next.hidden = pages < 2;
+            previous.disabled = listing.page === 0;
+            next.disabled = listing.page >= pages - 1;
+        },
+    };
+}
+
 /** Creates the list of all regions and locks. @param {Navigation} navigation @returns {View} */
 function createRegionList(navigation) {
     let /** @type {any[]} */ locks = [],
-        limit = ROWS;
-    const hint = "Find a region",
-        caption = el("span"),
+        sorted = {of: /** @type {Region[]} */ ([]), order: "", rows: /** @type {Row[]} */ ([])};
+    const caption = el("span"),
         regions = table("Regions"),
         held = el("span"),
-        locks_table = table("Locks");
-    const search = el("input", {
-        className: "search",
-        placeholder: hint,
-        ariaLabel: hint,
-        spellcheck: false,
-        autocomplete: "off",
-        oninput: () => {
-            draw();
-        },
-    });
-    const more = el(
-        "button",
-        {
-            type: "button",
-            className: "do",
-            hidden: true,
-            onclick: () => {
-                limit += ROWS;
-                draw();
-            },
-        },
-        "Show more",
-    );
-    const locks_box = el("div", {className: "after", hidden: true}, heading("Locks", held), locks_table);
-    const quota = el("p", {className: "muted small"});
-    const draw = () => {
-        setText(quota, describeQuota());
-        const matchesSearch = (/** @type {{name: string}} */ {name}) =>
-            name.toLowerCase().includes(search.value.toLowerCase());
-        const all = listRegions(),
-            found = all.filter(({region}) => matchesSearch(region)),
+        locks_table = table("Locks"),
+        locks_box = el("div", {className: "after", hidden: true}, heading("Locks", held), locks_table),
+        quota = el("p", {className: "muted small"}),
+        controls = createListControls(draw);
+    function draw() {
+        if (sorted.of !== grid.regions || sorted.order !== listing.order)
+            sorted = {of: grid.regions, order: listing.order, rows: listRegions().sort(ORDERS[listing.order])};
+        const matches = createFilter(listing.filter),
+            found = sorted.rows.filter(({region}) => matches(region)),
+            pages = Math.ceil(found.length / ROWS),
             lock_names = new Set(locks.map((lock) => lock.name));
+        listing.page = Math.max(0, Math.min(listing.page, pages - 1));
+        const first = listing.page * ROWS,
+            rows = found.slice(first, first + ROWS),
+            range = rows.length ? `${first + 1}–${first + rows.length} of ${found.length}` : "none";
+        controls.update(pages);
+        setText(quota, describeQuota());
         setText(
             caption,
             grid.regions_ms
-                ? `${Math.min(limit, found.length)} of ${all.length}`
+                ? `${range}${listing.filter && " matching"}`
                 : grid.regions_problem
                   ? "unknown"
                   : "loading …",
         );
-        more.hidden = found.length <= limit;
         fillTable(
             regions,
-            ["Region", "Kind", ">Entries", ">Size"],
-            found.slice(0, limit).map(({region, size, entries}) => ({
-                key: region.name,
-                cells: [
-                    {
-                        text: escapeText(region.name),
-                        go: () => {
-                            openRegion(region, navigation);
-                        },
-                    },
-                    `${lock_names.has(region.name) ? "lock" : kindOf(region)}${region.is_read_only ? ", read-only" : ""}`,
-                    !structureOf(region) ? "" : Number.isNaN(entries) ? "?" : count(entries),
-                    bytes(size),
-                ],
+            ["Name", "Kind", "Nodes", ">Entries", ">Size"],
+            rows.map((row) => ({
+                key: row.region.name,
+                cells: regionCells(row, lock_names.has(row.region.name), navigation),
             })),
         );
         locks_box.hidden = locks.length === 0;
         setText(held, `${locks.filter((lock) => lock.total).length} held`);
-        drawLocks(locks_table, locks.filter(matchesSearch));
-    };
+        drawLocks(locks_table, locks.filter(matches));
+    }
     return {
-        nodes: [search, heading("Regions", caption), quota, regions, more, locks_box],
+        nodes: [controls.node, heading("Structures and regions", caption), quota, regions, locks_box],
         draw,
         problem: () =>
             grid.regions_problem &&
@@ -226,7 +270,7 @@ function createRegionList(navigation) {
 const backButton = (label, navigation) =>
     el(
         "p",
-        {},
+        {className: "actions"},
         el(
             "button",
             {
@@ -285,14 +329,20 @@ function createRegionView(region, navigation) {
         const advice =
             structure || current?.type
                 ? ""
-                : ". These are bytes without a structure that mcomp knows: zoom in, or open Bytes.";
+                : ". These are bytes without a structure that mcomp knows: the map shows them.";
         const type = current?.type ? ` of ${describeArray(current)}` : "";
         setText(place, current ? `${kindOf(current)}${type}, ${extentOf(current)}${advice}` : absent);
     };
+    const actions = backButton("‹ All regions", navigation),
+        onclick = () => {
+            const {at, end} = grid.regions.find((one) => one.name === region.name) ?? region;
+            navigation.showOnMap(at, end);
+        };
+    actions.append(el("button", {type: "button", className: "do", onclick}, "Show on the map"));
     return {
         nodes: [
-            backButton("‹ All regions", navigation),
-            heading(escapeText(region.name), caption),
+            actions,
+            heading(escapeText(region.name, Infinity), caption),
             place,
             ...(rows?.nodes ?? []),
             restoreButton(region),

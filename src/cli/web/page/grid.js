@@ -96,6 +96,8 @@ export const grid = {
     regions_problem: "",
     /** @type {any[]} recent samples from `mcomp top`, one per second */
     seconds: [],
+    /** @type {any} machines and health, as `mcomp machine list` reports them; null until they are known */
+    view: null,
     /** @type {Map<string, string>} banner messages by source; each source clears only its own */
     problems: new Map(),
     /** @type {number} Unix time of the newest sample in ms, or 0 */
@@ -284,9 +286,7 @@ export function pollGrid() {
         clock_offset_ms = update.now_ms - Date.now();
         if (update.problem) throw new Error(update.problem);
         next = update.next;
-        // transactions include changes to dictionaries, queues and logs
-        for (const node of update.seconds.flatMap((/** @type {any} */ second) => second.nodes))
-            node.operations = node.operations_per_s + node.transactions_per_s;
+        grid.view = update.view;
         if ((update.seconds.at(-1)?.nodes.length ?? 0) > grid.nodes) {
             await loadGridInfo();
             notify("nodes");
@@ -301,7 +301,7 @@ export function pollGrid() {
     });
     repeat("regions", async () => {
         await loadRegions();
-        return 4000;
+        return 4000 + grid.regions.length; // a long list is expensive for the nodes and the browser
     });
     setInterval(() => {
         if (!document.hidden) notify("tick");

@@ -36,13 +36,14 @@ import {
 } from "./map.js";
 import {pollSoon, colouredBy, pollMemory, memory} from "./memory.js";
 import {drawPanel, initPanel, openTab, rebuildPanel, shown} from "./panel.js";
-import {$, bytes, dateTime, el, hex, errorText, setText, escapeText} from "./text.js";
+import {$, bytes, createFilter, dateTime, el, hex, errorText, setText, escapeText} from "./text.js";
 import {drawActions, initSnapshots} from "./snapshots.js";
 import {drawTime, goTo, initTimeline, timelineCallbacks} from "./time.js";
 
 const MODES = {time: "Last write", writes: "Writes", changed: "Changes"};
 const TYPING_MS = 1200,
     CLICK_PX = 5,
+    SUGGESTIONS = 50,
     RECONNECT_MS = 3000;
 
 /* ---- breadcrumbs and legend ---- */
@@ -172,12 +173,22 @@ function selectByte(address) {
     $("say").textContent = describeAddress(address);
 }
 
-/** Shows why a search failed. On narrow screens, the line is visible only then.
- *  @param {string} reason empty to clear the message */
+/** Shows why a search failed. @param {string} reason empty to clear the message */
 function showSearchError(reason) {
-    $("hover").classList.toggle("miss", Boolean(reason));
-    $("hover").textContent = reason || ADVICE;
-    if (reason) $("say").textContent = reason;
+    setProblem("action", reason);
+}
+
+/** Offers the first names that contain the search text. */
+function suggestNames() {
+    const matches = createFilter($("search").value),
+        names = grid.regions
+            .filter(matches)
+            .slice(0, SUGGESTIONS)
+            .map((region) => region.name),
+        places = $("places");
+    // update the options only if they changed, since that closes an open list
+    if (places.drawn !== names.join()) places.replaceChildren(...names.map((value) => el("option", {value})));
+    places.drawn = names.join();
 }
 
 /** Goes to an address, a time such as "@16:44", or a region whose name contains the text. @param {string} text */
@@ -186,15 +197,14 @@ function search(text) {
         number = /^(0x)?[0-9a-f]+$/i.test(requested) ? parseInt(requested, 16) : NaN;
     const region =
         grid.regions.find((one) => one.name === requested) ??
-        (Number.isNaN(number) || !/^0x/i.test(requested)
-            ? grid.regions.find((one) => one.name.toLowerCase().includes(requested.toLowerCase()))
-            : undefined);
+        (Number.isNaN(number) || !/^0x/i.test(requested) ? grid.regions.find(createFilter(requested)) : undefined);
     showSearchError("");
     if (!requested || (requested.startsWith("@") && goTo(requested.slice(1).trim()))) return;
     if (region) {
         shown.region = region;
         showRange(region.at, region.end);
-        openTab("data");
+        if (shown.tab === "bytes") selectByte(region.at);
+        else openTab("data");
     } else if (number < grid.total) {
         showRange(number - (number % 256), number - (number % 256) + 256);
         selectByte(number);
@@ -343,12 +353,7 @@ function drawProblems() {
 /** Redraws the page after a state change. @param {string} what the event name, as passed to listeners */
 function update(what) {
     if (what === "regions") {
-        const names = grid.regions.map((region) => region.name),
-            places = $("places");
-        if (places.drawn !== names.join())
-            // update the options only if they changed, since that closes an open list
-            places.replaceChildren(...names.map((value) => el("option", {value})));
-        places.drawn = names.join();
+        suggestNames();
         drawCrumbs();
     }
     if (what === "nodes") {
@@ -437,6 +442,7 @@ async function main() {
         event.preventDefault();
         search($("search").value);
     };
+    $("search").oninput = suggestNames;
     $("in").onclick = () => {
         zoom(2);
     };

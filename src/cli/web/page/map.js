@@ -424,7 +424,7 @@ function drawNodeNames() {
         context.fillStyle = is_up ? colours.css.muted : colours.css.bad;
         if (state && (!is_up || (wide > 130 && !state.partial)))
             context.fillText(
-                is_up ? `${count(state.operations)} ops/s` : `▲ ${wide > 150 ? reason : ""}`,
+                is_up ? `${count(state.operations_per_s)} ops/s` : `▲ ${wide > 150 ? reason : ""}`,
                 x + wide,
                 y - 8,
             );
@@ -436,7 +436,7 @@ function draw() {
         stepAnimation();
         onViewChange();
     }
-    if (!is_dirty) return;
+    if (!is_dirty || !memory.is_visible) return;
     is_dirty = has_hatching = false;
     pixels.fill(colours.surface);
     owners.fill(0);
@@ -469,6 +469,7 @@ export const kinds = () => Object.entries(colours.kinds);
 
 export function resize() {
     const box = $("stage").getBoundingClientRect(),
+        range = fitted,
         was_all = !layout || isZoomedOut(),
         at = layout && !was_all ? centreAddress() : -1;
     dpr = Math.min(2, devicePixelRatio || 1);
@@ -480,7 +481,9 @@ export function resize() {
     pixels = new Uint32Array(image.data.buffer);
     owners = new Uint16Array(pixels.length);
     layout = arrange(grid.nodes, grid.node_bytes, width, height);
-    if (was_all || at < 0) {
+    if (range) {
+        showRange(range[0], range[1]);
+    } else if (was_all || at < 0) {
         animateTo(allView(), true);
     } else {
         const [x, y] = positionOf(layout, at);
@@ -516,5 +519,5 @@ export function describeAddress(address) {
     const region = grid.regions[regionAt(address)],
         node = Math.floor(address / grid.node_bytes);
     const outside = grid.quota ? "no region that you may see" : "no region";
-    return `${hex(address, grid.digits)}  node ${node}, ${region ? `${region.name} + ${bytes(address - region.at)}` : outside}`;
+    return `${hex(address, grid.digits)}  node ${node}, ${region ? `${escapeText(region.name)} + ${bytes(address - region.at)}` : outside}`;
 }

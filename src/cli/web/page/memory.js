@@ -42,9 +42,11 @@ export const memory = {
     requested: {by: "time", cell: PAGE, tiles: new Map(), pages: []},
     /** @type {() => void} called when new data has arrived */
     changed: () => {},
-    /** @type {number | null} the page that the Bytes tab shows, which need not be in view */
+    /** @type {number | null} the page that the Map tab shows, which need not be in view */
     selected_page: null,
     lit_until: 0,
+    /** False while a tab covers the map, which then needs no data. */
+    is_visible: false,
 };
 
 /** Returns the colouring mode. Views of the past highlight later writes. Comparisons highlight the differences. */
@@ -162,7 +164,7 @@ export const pollSoon = () => {
 export function pollMemory() {
     repeat("memory", async () => {
         const {moment} = grid;
-        if (!grid.is_moment_missing)
+        if (memory.is_visible && !grid.is_moment_missing)
             await Promise.all([fetchTiles(), fetchPages()]).catch((error) => {
                 if (moment === grid.moment && !grid.is_moment_missing) throw error;
             });

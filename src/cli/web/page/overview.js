@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The Overview tab: findings, load, nodes, events and snapshots. It always describes the present. */
+/** The Overview tab: health, machines, load, findings, nodes, events and snapshots. It always describes the present. */
 import {grid, isLive, fetchJson} from "./grid.js";
-import {drawFindings} from "./health.js";
+import {drawFindings, drawVerdict} from "./health.js";
 import {listEvents} from "./history.js";
-import {showRange} from "./map.js";
+import {createTiles, drawMachines} from "./machines.js";
 import {fillSnapshots, snapshotButton} from "./snapshots.js";
 import {
     bytes,
@@ -31,12 +31,12 @@ const byteRate = (n) => `${bytes(n)}/s`;
 const CHARTS = [
     {
         name: "Operations",
-        of: (/** @type {any} */ second) => total(second, "operations"),
+        of: (/** @type {any} */ second) => total(second, "operations_per_s"),
         text: (/** @type {number} */ n) => `${count(n)}/s`,
     },
     {
         name: "Latency p99",
-        of: (/** @type {any} */ second) => Math.max(0, ...second.nodes.map((/** @type {any} */ node) => node.p99_ns)),
+        of: (/** @type {any} */ second) => second.p99_ns,
         text: (/** @type {number} */ ns) => (ns ? formatNanoseconds(ns) : "–"),
     }, // 0 means that there were no requests
     {name: "Into the grid", of: (/** @type {any} */ second) => total(second, "bytes_in_per_s"), text: byteRate},
@@ -91,15 +91,16 @@ function createChart({name, of, text}) {
 /** Draws the table of nodes.
  *  @param {any} nodes_table
  *  @param {any} caption
- *  @param {any[]} statuses what `mcomp status` reports for each node */
-function drawNodes(nodes_table, caption, statuses) {
+ *  @param {any[]} statuses what `mcomp status` reports for each node
+ *  @param {import("./data.js").Navigation} navigation */
+function drawNodes(nodes_table, caption, statuses, navigation) {
     const optional = OPTIONAL.filter(({field}) => statuses.some((status) => field in status)),
         all = grid.seconds.at(-1)?.nodes ?? [];
     const isUp = (/** @type {any} */ node) => node.state === "up",
         up = all.filter(isUp),
         down = all.filter((/** @type {any} */ node) => !isUp(node));
     const busiest = up
-        .toSorted((/** @type {any} */ a, /** @type {any} */ b) => b.operations - a.operations)
+        .toSorted((/** @type {any} */ a, /** @type {any} */ b) => b.operations_per_s - a.operations_per_s)
         .slice(0, NODES);
     const nodes =
         up.length > NODES
@@ -108,7 +109,7 @@ function drawNodes(nodes_table, caption, statuses) {
     setText(
         caption,
         isLive()
-            ? `${up.length} of ${grid.nodes} up${up.length > NODES ? `; the busiest ${NODES} of those` : ""}`
+            ? `${up.length} of ${grid.nodes} served${up.length > NODES ? `; the busiest ${NODES} of those` : ""}`
             : "unknown",
     );
     const heads = ["Node", ">Operations", ">p99", ">Connections", ...optional.map(({name}) => `>${name}`)];
@@ -122,7 +123,7 @@ function drawNodes(nodes_table, caption, statuses) {
                 load =
                     is_up && !node.partial
                         ? [
-                              `${count(node.operations)}/s`,
+                              `${count(node.operations_per_s)}/s`,
                               node.p99_ns ? formatNanoseconds(node.p99_ns) : "–",
                               count(node.connections),
                           ]
@@ -132,7 +133,7 @@ function drawNodes(nodes_table, caption, statuses) {
                 ...optional.map(({field}) => (is_up ? escapeText(String(status?.[field] ?? "–")) : "–")),
             ];
             const go = () => {
-                showRange(node.node * grid.node_bytes, (node.node + 1) * grid.node_bytes);
+                navigation.showOnMap(node.node * grid.node_bytes, (node.node + 1) * grid.node_bytes);
             };
             return {key: String(node.node), cells: [{text: `node ${node.node}`, go}, ...values]};
         }),
@@ -177,10 +178,16 @@ function drawEvents(events_table, caption) {
     );
 }
 
-/** Creates the Overview tab. @returns {import("./text.js").View} */
-export function createOverviewTab() {
+/** @param {...any} children */
+const card = (...children) => el("section", {className: "card"}, ...children);
+
+/** Creates the Overview tab. @param {import("./data.js").Navigation} navigation @returns {import("./text.js").View} */
+export function createOverviewTab(navigation) {
     const [checked, minutes, up, newest, taken] = Array.from({length: 5}, () => el("span"));
     const findings = el("div"),
+        verdict = el("section", {role: "status"}),
+        tiles = createTiles(),
+        machines = table("Machines"),
         charts = CHARTS.map(createChart),
         nodes = table("Nodes"),
         events = table("Events"),
@@ -191,8 +198,10 @@ export function createOverviewTab() {
     let /** @type {any[]} */ statuses = [];
     const draw = () => {
         drawFindings(findings, checked);
-        for (const chart of charts) chart.draw();
-        drawNodes(nodes, up, statuses);
+        drawVerdict(verdict);
+        drawMachines(machines);
+        for (const figure of [...tiles, ...charts]) figure.draw();
+        drawNodes(nodes, up, statuses, navigation);
         drawGrowth(growth, statuses);
         drawEvents(events, newest);
         fillSnapshots(snapshots, taken, snapshots_problem);
@@ -203,23 +212,31 @@ export function createOverviewTab() {
     };
     return {
         nodes: [
-            heading(`To do${suffix}`, checked),
-            findings,
-            heading(`Work${suffix}`, minutes),
+            grid.moment &&
+                el("p", {className: "muted"}, "The overview shows the present. Data and Map show the chosen time."),
+            verdict,
             el(
                 "div",
-                {className: "charts"},
-                charts.map(({node}) => node),
+                {className: "tiles"},
+                tiles.map(({node}) => node),
             ),
-            heading(`Nodes${suffix}`, up),
-            nodes,
-            growth,
-            heading("Snapshots", taken),
-            snapshots_problem,
-            snapshots,
-            snapshotButton(),
-            heading("Events", newest),
-            events,
+            card(machines, growth),
+            card(
+                heading(`Load${suffix}`, minutes),
+                el(
+                    "div",
+                    {className: "charts"},
+                    charts.map(({node}) => node),
+                ),
+            ),
+            el(
+                "div",
+                {className: "columns"},
+                card(heading(`Findings${suffix}`, checked), findings),
+                card(heading(`Nodes${suffix}`, up), nodes),
+                card(heading("Snapshots", taken), snapshots_problem, snapshots, snapshotButton()),
+                card(heading("Events", newest), events),
+            ),
         ],
         draw,
         load: async () => {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The panel next to the map. It shows one tab, reloads it periodically, and warns when its contents are incomplete or
- *  stale. */
+/** The panel. It shows one tab, reloads it periodically, and warns when its contents are incomplete or stale. It
+ *  covers the map, except in the Map tab and in comparisons. */
 import {createBytesTab} from "./bytes.js";
 import {createClientsTab} from "./clients.js";
 import {createDataTab} from "./data.js";
@@ -20,7 +20,7 @@ const RELOAD_MS = 2000,
 export const shown = {
     tab: "overview",
     /** @type {import("./grid.js").Region | null} the region open in the Data tab */ region: null,
-    /** The address shown in the Bytes tab. */ address: 0,
+    /** The address shown in the Map tab. */ address: 0,
 };
 
 /** @type {import("./data.js").Navigation} */
@@ -34,6 +34,11 @@ const navigation = {
         showRange(address - (address % 256), address - (address % 256) + 256);
         openTab("bytes");
     },
+    showOnMap: (from, end) => {
+        shown.address = from;
+        showRange(from, end);
+        openTab("bytes");
+    },
     reload: () => {
         void reload();
     },
@@ -41,9 +46,9 @@ const navigation = {
 
 /** @type {Record<string, {label: string, create: () => View}>} */
 const TABS = {
-    overview: {label: "Overview", create: createOverviewTab},
+    overview: {label: "Overview", create: () => createOverviewTab(navigation)},
     data: {label: "Data", create: () => createDataTab(shown.region, navigation)},
-    bytes: {label: "Bytes", create: () => createBytesTab(shown.address)},
+    bytes: {label: "Map", create: () => createBytesTab(shown.address)},
     clients: {label: "Clients", create: createClientsTab},
 };
 
@@ -96,6 +101,9 @@ export function rebuildPanel() {
     const body = $("body");
     current = createTabState(TABS[shown.tab].create());
     body.replaceChildren(current.notice, ...current.view.nodes.filter(Boolean));
+    memory.is_visible = shown.tab === "bytes" || (shown.tab === "data" && grid.base !== null);
+    document.body.classList.toggle("with-map", memory.is_visible);
+    body.dataset.tab = shown.tab;
     body.scrollTop = 0;
     body.ariaLabel = TABS[shown.tab].label;
     for (const button of $("tabs").children)

@@ -93,6 +93,14 @@ export const errorText = (error) => escapeText(/** @type {Error} */ (error).mess
  *  @returns {string} */
 export const baseName = (region) => region.replace(/^dict-\d+\//, "dict/");
 
+/** Returns a test for names that contain `text`, whatever their case and Unicode normalization.
+ *  @param {string} text */
+export function createFilter(text) {
+    const fold = (/** @type {string} */ name) => name.normalize().toUpperCase(),
+        part = fold(text);
+    return (/** @type {{name: string}} */ {name}) => !part || fold(name).includes(part);
+}
+
 /** The contents of a tab. `draw` updates them from what the page already knows. `load` fetches more, and may return a
  *  warning; its argument returns false once a later call has superseded it. `problem` returns an error that does not
  *  come from `load`.
@@ -129,9 +137,16 @@ export const setText = (element, text) => {
     if (element && element.textContent !== text) element.textContent = text;
 };
 
+/** Gives an element a bar, or removes it. @param {any} element @param {number} [share] from 0 to 1 */
+export function setShare(element, share) {
+    element.classList.toggle("meter", Number.isFinite(share));
+    if (share !== undefined) element.style.setProperty("--share", `${100 * share}%`);
+}
+
 /** Updates a table in place, changing only the cells that differ. A header that starts with ">" is right-aligned. A
  *  cell is a string, {text, title}, {text, go} for a button, or {text, expand} for a value that can be opened. A cell
- *  with `span` covers that many columns, and continues the row above.
+ *  with `span` covers that many columns, and continues the row above. `tone` colours a cell, and `share` gives it
+ *  a bar that is filled to that fraction.
  *  @param {any} table
  *  @param {string[]} headers
  *  @param {{key: string, cells: any[]}[]} rows */
@@ -173,7 +188,7 @@ export function fillTable(table, headers, rows) {
 
 /** Updates one table cell; see fillTable(). @param {any} cell @param {any} value */
 function setCell(cell, value) {
-    const {text, go, expand, title, disabled, span} =
+    const {text, go, expand, title, disabled, span, tone, share} =
         typeof value === "object" ? value : /** @type {any} */ ({text: value});
     const tag = go ? "BUTTON" : expand ? "A" : undefined;
     if (cell.firstElementChild?.tagName !== tag)
@@ -182,6 +197,8 @@ function setCell(cell, value) {
         );
     cell.classList.toggle("value", Boolean(expand));
     cell.classList.toggle("detail", Boolean(span));
+    cell.dataset.tone = tone ?? "";
+    setShare(cell, share);
     cell.colSpan = span ?? 1;
     const target = cell.firstElementChild ?? cell;
     if (target.textContent !== String(text)) target.textContent = text;
