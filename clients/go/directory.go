@@ -84,23 +84,6 @@ var (
 	regionType = regexp.MustCompile(`^[<>|](?:[biufcSV]([1-9][0-9]*)|U([1-9][0-9]*)|[mM]([1-9][0-9]*)(?:\[[A-Za-z0-9]+\])?)$`)
 )
 
-// storedName returns a name as the directory stores it. A colon is stored as ".-", because older clients would reject the whole directory.
-func storedName(name string) string { return strings.ReplaceAll(name, ":", ".-") }
-
-// shownName is the inverse of storedName. This package keeps and compares region names in this spelling.
-func shownName(name string) string { return strings.ReplaceAll(name, ".-", ":") }
-
-// isRegionName reports whether a name is valid, in either spelling.
-func isRegionName(name string) bool { return regionName.MatchString(storedName(name)) }
-
-func checkRegionName(name string) *Error {
-	if isRegionName(name) {
-		return nil
-	}
-	return failf(InvalidArgument, "%q is not a name for a region: use 1 to 64 letters, digits and characters of '._-/:', beginning with a letter; "+
-		"a colon counts as two", name)
-}
-
 // A RegionInfo describes a region as recorded in the directory.
 type RegionInfo struct {
 	Name      string

@@ -95,7 +95,7 @@ func (e *Error) Error() string {
 	} else if e.address != "" {
 		text += e.address + ": "
 	}
-	text += e.Text
+	text += showNames(e.Text)
 	for i, span := range e.Spans {
 		if i == 3 {
 			return text + fmt.Sprintf("; and %d more", len(e.Spans)-i)

@@ -50,6 +50,7 @@ type LockOptions struct {
 // Lock acquires a named lock, such as "billing", waiting in FIFO order. A name that nobody holds or awaits costs nothing. "jobs+64" denotes a lock
 // within a region, and "0x1000" a lock at an address; zero bytes are a free lock. options may be nil. The caller must call Release.
 func (g *Grid) Lock(ctx context.Context, place string, options *LockOptions) (*Lock, error) {
+	place = encodeLockName(place)
 	for {
 		if isLockName(place) {
 			lock, err := g.takeLock(ctx, place, g.lockByNameAddress(), options)
@@ -73,7 +74,7 @@ func (g *Grid) Lock(ctx context.Context, place string, options *LockOptions) (*L
 
 func isLockName(place string) bool {
 	name, _, _ := strings.Cut(place, "+")
-	return isRegionName(name) && !strings.ContainsRune(place, 0) && utf8.ValidString(place)
+	return isPlainName(name) && !strings.ContainsRune(place, 0) && utf8.ValidString(place)
 }
 
 // lockByNameAddress returns the address that makes the directory's node resolve the name in a lock request.
@@ -151,8 +152,12 @@ func (g *Grid) Membership(ctx context.Context, place string, options *LockOption
 
 // FindLock resolves a lock name, in the syntax of Lock, to the address of the lock's 8 bytes. The name then has a region until that is dropped.
 func (g *Grid) FindLock(ctx context.Context, place string) (uint64, error) {
+	if fail := checkRegionName(place); fail != nil {
+		return 0, fail.of("lock", nil, nil)
+	}
+	place = encodeLockName(place)
 	name, offset, inRegion := strings.Cut(place, "+")
-	if !isRegionName(name) {
+	if !isPlainName(name) {
 		name, offset, inRegion = "", place, true
 	}
 	address := uint64(0)
@@ -169,7 +174,7 @@ func (g *Grid) FindLock(ctx context.Context, place string) (uint64, error) {
 		region, err := g.lockRegion(ctx, name, address)
 		if err == nil && !inRegion && (region.Length != lockBytes || region.Type != "") {
 			return 0, failf(InvalidArgument, "region %s does not hold a lock: name the lock %s.lock, or write %s+0 if it may take the first %d bytes",
-				name, name, name, wordBytes).of("lock", nil, nil)
+				region.Name, name, name, wordBytes).of("lock", nil, nil)
 		}
 		if err == nil {
 			address, err = region.At(address, wordBytes)
@@ -296,6 +301,7 @@ func (g *Grid) WatchLock(ctx context.Context, place string) func(yield func(*Loc
 
 // pollLock waits until a lock's version differs from seen. address and held are from the previous result, whose Address is the one that was requested.
 func (g *Grid) pollLock(ctx context.Context, place string, address, seen uint64, held bool) (*pbHoldersResult, error) {
+	place = encodeLockName(place)
 	ask := func(address uint64) (*pbHoldersResult, error) {
 		query := &pbHolders{Address: address, Lock: place, Seen: seen, WaitMs: uint32(lockPollWait.Milliseconds())}
 		response, fail := g.nodeAt(address).ask(ctx, &pbRequest{Op: &pbRequest_Holders{Holders: query}},

@@ -148,7 +148,7 @@ func TestMembers(t *testing.T) {
 	if at, err := one.FindLock(ctx, "data+0"); err != nil || at != data.Address {
 		t.Errorf("%#x, %v", at, err)
 	}
-	for place, want := range map[string]Status{"data": InvalidArgument, "0x2001": InvalidArgument, "a lock": InvalidArgument, "0x7fffffff0": OutOfRange,
+	for place, want := range map[string]Status{"data": InvalidArgument, "0x2001": InvalidArgument, "a\tlock": InvalidArgument, "0x7fffffff0": OutOfRange,
 		"some+4": InvalidArgument, "some+64": NotFound} {
 		if _, err = one.Lock(ctx, place, nil); !errors.Is(err, want) {
 			t.Errorf("%s: %v, want %v", place, err, want)

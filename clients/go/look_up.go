@@ -84,7 +84,7 @@ func (g *Grid) search(ctx context.Context, name string, fallback ...int) (*direc
 	}
 	ctx, cancel := g.withTimeout(ctx)
 	defer cancel()
-	_, result, err := g.sendLookUp(ctx, &pbLookUp{Name: name}, len(g.nodes)-1, fallback)
+	_, result, err := g.sendLookUp(ctx, &pbLookUp{Name: encodeName(name)}, len(g.nodes)-1, fallback)
 	switch {
 	case err != nil:
 		return nil, err

@@ -102,6 +102,7 @@ func (g *Grid) Regions(ctx context.Context) (all []RegionInfo, err error) {
 			all = append(all, e.RegionInfo)
 		}
 	}
+	g.readFullNames(ctx, all)
 	return all, nil
 }
 

@@ -83,7 +83,7 @@ func TestRegionVectors(t *testing.T) {
 			}
 		}
 		for _, one := range c.Names {
-			if isRegionName(one.Name) != one.Valid {
+			if isPlainName(one.Name) != one.Valid {
 				t.Errorf("name %q: want %v", one.Name, one.Valid)
 			}
 		}
@@ -182,8 +182,8 @@ func TestRegions(t *testing.T) {
 	refused(err, AlreadyExists, "exists already")
 	_, err = g.Region(ctx, "job")
 	refused(err, NotFound, "did you mean jobs?")
-	_, err = g.CreateRegion(ctx, NewRegion{Name: "0x10", Length: 1})
-	refused(err, InvalidArgument, "beginning with a letter")
+	_, err = g.CreateRegion(ctx, NewRegion{Name: "a\tb", Length: 1})
+	refused(err, InvalidArgument, "control characters")
 	_, err = g.CreateRegion(ctx, NewRegion{Name: "prices", Type: "<f8", Shape: []uint64{100, 3}, OnNode: true, Node: 1})
 	check(err)
 	prices, err := g.GrowRegion(ctx, "prices", 200*24)

@@ -274,7 +274,7 @@ func (o *opener) createLater(ctx context.Context, e *regionEntry, first *pbOpenP
 	found, err := o.send(ctx, e, e.hashes.toggleID(o.first.hashes.toggleID(first.Id)), &pbOpenPart{Dict: options})
 	if errors.Is(err, NotFound) {
 		return nil, failf(FailedPrecondition, "the region %s is left from an earlier dictionary %s: run 'mcomp region drop %s', which drops this one, too",
-			e.Name, o.name, o.region).of("open_part", nil, nil)
+			e.Name, o.name, encodeName(o.region)).of("open_part", nil, nil)
 	}
 	return found, err
 }
@@ -285,7 +285,7 @@ func (o *opener) send(ctx context.Context, e *regionEntry, id uint64, create *pb
 	if create != nil {
 		open, create.ExpectedBytes = create, o.expectedBytes[e.Name]
 	}
-	open.Count = o.count
+	open.Count, open.FullName = o.count, o.label()
 	found, err := o.grid.sendOpen(ctx, e, id, open)
 	options := found.GetDict().GetOptions()
 	if err == nil && e.hashes != (hashRange{options.GetHashFirst(), options.GetHashLast()}) {
@@ -304,7 +304,7 @@ func (o *opener) send(ctx context.Context, e *regionEntry, id uint64, create *pb
 		return nil, nil
 	case e.suspect && errors.Is(err, PermissionDenied):
 		return nil, failf(PermissionDenied, "region %s is suspect, because a recovery could not verify whose data it holds: an administrator must drop it, "+
-			"or run 'mcomp region trust %s'", e.Name, e.Name).of("open_part", nil, nil)
+			"or run 'mcomp region trust %s'", e.Name, encodeName(e.Name)).of("open_part", nil, nil)
 	}
 	return nil, err
 }

@@ -57,7 +57,7 @@ func (s *structure) checkNew() *Error {
 		return failf(InvalidArgument, "%d bytes are too few for %s: use 1 MiB or more", s.size, s.name)
 	case parts > len(s.grid.nodes):
 		return failf(InvalidArgument, "%s cannot be on %d nodes: the grid has %d", s.name, parts, len(s.grid.nodes))
-	case parts > 1 && len(storedName(s.name)) > partNameMax:
+	case parts > 1 && len(s.storedName()) > partNameMax:
 		return failf(InvalidArgument, "the name of a dictionary on several nodes has up to %d characters; a colon counts as two", partNameMax)
 	}
 	return nil
@@ -74,7 +74,7 @@ func (s *structure) create(ctx context.Context, number int, first *regionEntry) 
 	if region, expected, err = s.requestPart(ctx, name, first); !errors.Is(err, errNoRegionService) {
 		return region, expected, err
 	}
-	start := int(crc32.ChecksumIEEE([]byte(storedName(s.name)))%uint32(initial)) + number
+	start := int(crc32.ChecksumIEEE([]byte(s.storedName()))%uint32(initial)) + number
 	for attempt := 0; attempt < g.TotalNodes(); attempt++ {
 		node := attempt
 		if attempt < initial { // added nodes come last, since older clients cannot use them

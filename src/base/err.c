@@ -8,6 +8,7 @@
 #include <string.h>
 #include <sys/resource.h>
 
+#include "base/name.h"
 #include "base/text.h"
 
 static enum mcomp_status code_of_errno(int sys_errno)
@@ -62,6 +63,7 @@ static void PRINTF_LIKE(2, 0) print(struct err *err, const char *format, va_list
 {
     if (vsnprintf(err->text, sizeof err->text, format, args) >= (int)sizeof err->text)
         err->text[text_whole(err->text, sizeof err->text - 1)] = 0;
+    name_show_in_message(err->text, sizeof err->text);
 }
 
 static bool is_limited(int resource)

@@ -8,7 +8,7 @@
 #include "base/suggest.h"
 #include "base/text.h"
 #include "base/units.h"
-#include "core/regions/format.h"
+#include "cli/name_argument.h"
 
 #define LONG_BASE 1000 /* above every letter: val of long option i of set s is LONG_BASE + s·ARG_OPTIONS_MAX + i */
 
@@ -62,22 +62,6 @@ static enum mcomp_status parse_length(const char *text, uint64_t *bytes, struct 
     return status;
 }
 
-/** Whether the name is one is for the grid to say; here it only must look like one. */
-static enum mcomp_status parse_place(const char *text, struct arg_place *place, struct err *err)
-{
-    char name[MCOMP_REGION_NAME_BYTES + 1];
-    size_t length = strcspn(text, "+");
-    *place = (struct arg_place){0};
-    if (!((text[0] >= 'a' && text[0] <= 'z') || (text[0] >= 'A' && text[0] <= 'Z')))
-        return units_parse_bytes(text, &place->address, err);
-    snprintf(name, sizeof name, "%.*s", (int)(length < sizeof name ? length : sizeof name - 1), text);
-    enum mcomp_status status = region_check_name(name, err);
-    if (status == MCOMP_OK && text[length] == '+')
-        status = units_parse_bytes(text + length + 1, &place->address, err);
-    place->region = text;
-    return status;
-}
-
 enum mcomp_status args_value(const struct arg_spec *spec, const char *text, void *target, struct err *err)
 {
     void *to = (char *)target + spec->offset;
@@ -88,8 +72,10 @@ enum mcomp_status args_value(const struct arg_spec *spec, const char *text, void
     case ARG_TEXT:
     case ARG_FILE:
     case ARG_FOLDER:
-    case ARG_REGION:
         *(const char **)to = text;
+        return MCOMP_OK;
+    case ARG_REGION:
+        *(const char **)to = name_argument_encode(text);
         return MCOMP_OK;
     case ARG_LENGTH:
         if (strcmp(text, "all") == 0) {
@@ -98,7 +84,9 @@ enum mcomp_status args_value(const struct arg_spec *spec, const char *text, void
         }
         return parse_length(text, to, err);
     case ARG_PLACE:
-        return parse_place(text, to, err);
+        return name_argument_parse_place(text, to, err);
+    case ARG_LOCK:
+        return name_argument_parse_lock(text, to, err);
     case ARG_BYTES:
         return units_parse_bytes(text, to, err);
     case ARG_INTEGER:

@@ -15,8 +15,9 @@ enum arg_kind {
     ARG_TEXT,     /* const char *, borrowed from argv */
     ARG_FILE,     /* the same, the name of a file */
     ARG_FOLDER,   /* the same, the name of a folder */
-    ARG_REGION,   /* the same, the name of a region */
+    ARG_REGION,   /* const char *, the stored name of a region */
     ARG_PLACE,    /* struct arg_place: an address, or NAME or NAME+OFFSET of a region. With a name, an operand of ARG_LENGTH may be left out */
+    ARG_LOCK,     /* struct arg_place: the place of a lock */
     ARG_BYTES,    /* uint64_t; units_parse_bytes() */
     ARG_LENGTH,   /* uint64_t; the same, or "all" = ARG_ALL, which an operand is, too, that is left out */
     ARG_INTEGER,  /* uint64_t; units_parse_integer(), negative ones in two's complement */

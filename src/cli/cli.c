@@ -10,6 +10,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/name.h"
 #include "base/units.h"
 #include "cli/output/out.h"
 #include "cli/output/output.h"
@@ -20,6 +21,7 @@ PRINTF_LIKE(2, 0) static void tell(const struct cli *cli, const char *format, va
 {
     char text[2 * MCOMP_ERROR_TEXT_BYTES];
     vsnprintf(text, sizeof text, format, args);
+    name_show_in_message(text, sizeof text);
     fprintf(stderr, "mcomp: %s%s%s\n", cli->command ? cli->command : "", cli->command ? ": " : "", OUTPUT_ESCAPED(text));
 }
 

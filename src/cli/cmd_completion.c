@@ -66,7 +66,7 @@ static void bash_kind(const struct arg_spec *spec)
     const char *words = words_of(spec);
     if (spec->kind == ARG_FILE || spec->kind == ARG_FOLDER) {
         printf(" kind=%s", spec->kind == ARG_FILE ? "files" : "folders");
-    } else if (spec->kind == ARG_PLACE || spec->kind == ARG_REGION) {
+    } else if (spec->kind == ARG_PLACE || spec->kind == ARG_LOCK || spec->kind == ARG_REGION) {
         printf(words ? " words=\"%s $(_mcomp_regions)\"" : "%s words=$(_mcomp_regions)", words ? words : "");
     } else if (words) {
         printf(" words='");
@@ -135,9 +135,9 @@ static void bash_operands(const struct command *command)
 static const char regions[] = "# The names of the grid's regions, if it answers.\n"
                               "_mcomp_regions()\n"
                               "{\n"
-                              "    mcomp --timeout 1s region list 2>/dev/null | while read -r name address rest; do\n"
-                              "        [[ $address != 0x* ]] || echo \"$name\"\n"
-                              "    done\n"
+                              "    # Only stored names: the shell would expand what others contain.\n"
+                              "    mcomp --timeout 1s --json region list 2>/dev/null | grep -o '\"stored_name\": *\"[A-Za-z0-9._/:-]*' |\n"
+                              "        cut -d '\"' -f 4 | grep -v '^dict-[0-9]*/'\n"
                               "}\n";
 
 /** What may stand behind "COMMAND OPTION", or as operand N in "COMMAND N". */
@@ -282,7 +282,7 @@ static void zsh_value(const struct arg_spec *spec, const char *name)
     printf(":%s:", name);
     if (spec->kind == ARG_FILE || spec->kind == ARG_FOLDER) {
         printf("_files%s", spec->kind == ARG_FOLDER ? " -/" : "");
-    } else if (spec->kind == ARG_PLACE || spec->kind == ARG_REGION) {
+    } else if (spec->kind == ARG_PLACE || spec->kind == ARG_LOCK || spec->kind == ARG_REGION) {
         printf("{compadd -- %s%s$(_mcomp_regions)}", words ? words : "", words ? " " : "");
     } else if (words) {
         putchar('(');

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/name.h"
 #include "mcomp.h"
 
 #include <stdarg.h>
@@ -25,6 +26,7 @@ enum mcomp_status error_set(struct mcomp_error *error, enum mcomp_status status,
     va_start(args, format);
     vsnprintf(error->text, sizeof error->text, format, args);
     va_end(args);
+    name_show_in_message(error->text, sizeof error->text);
     return status;
 }
 

@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Warnings about settings that are valid but probably unintended. They are not errors because tests run everything on
  * one machine. */
+#include <ctype.h>
 #include <arpa/inet.h>
 #include <string.h>
 
+#include "base/name.h"
 #include "base/text.h"
 #include "config/internal.h"
 #include "config/patterns.h"
@@ -225,6 +227,26 @@ static void advise_on_keywords(const struct config_user *user, const char *key, 
             user->name, key, word, word);
 }
 
+/** Warns of the first prefix that is longer than what a hashed name keeps. */
+static void advise_on_long_prefixes(const struct config_user *user, const struct config_patterns *patterns,
+                                    struct advice_collector *advice)
+{
+    for (size_t i = 0; i < patterns->count; i++) {
+        const char *text = patterns->item[i].text;
+        size_t width = !isalpha((unsigned char)*text);
+        for (const char *at = text; *at; at++)
+            width += *at == ':' ? 2 : 1;
+        if (patterns->item[i].is_prefix && width > NAME_STEM_MAX) {
+            add_advice(
+                advice,
+                "the pattern %s* of user \"%s\" does not match long names, of which only %u characters are stored: "
+                "use a shorter prefix if the user needs such names",
+                text, user->name, NAME_STEM_MAX);
+            return;
+        }
+    }
+}
+
 static void advise_on_users(const struct config *config, struct advice_collector *advice)
 {
     size_t overlaps = 0;
@@ -232,6 +254,8 @@ static void advise_on_users(const struct config *config, struct advice_collector
         const struct config_user *user = &config->user[i];
         advise_on_keywords(user, "names", &user->names, advice);
         advise_on_keywords(user, "read_names", &user->read_names, advice);
+        advise_on_long_prefixes(user, &user->names, advice);
+        advise_on_long_prefixes(user, &user->read_names, advice);
         if (user->names.count && user->quota < STRUCTURE_BYTES_MIN)
             add_advice(
                 advice,

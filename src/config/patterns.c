@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/name.h"
 #include "base/text.h"
 #include "config/internal.h"
 
@@ -67,10 +68,22 @@ static bool pattern_matches(const struct config_pattern *pattern, const char *na
     return pattern->is_prefix || !*name;
 }
 
+/** Like pattern_matches(), but ignores what the encoding of a name has added: a first letter, and everything from the
+ *  marker on. The marker starts with '_', so most requests need not look for it. */
+static bool pattern_matches_stored(const struct config_pattern *pattern, const char *name)
+{
+    char stem[MCOMP_REGION_NAME_BYTES];
+    bool matches = pattern_matches(pattern, name);
+    if (matches && !pattern->is_prefix)
+        return true;
+    bool may_differ = *name == NAME_ADDED_LETTER || (matches && strchr(pattern->text, '_'));
+    return may_differ && name_get_stem(name, stem) ? pattern_matches(pattern, stem) : matches;
+}
+
 bool patterns_match_stripped(const struct config_patterns *patterns, const char *name)
 {
     for (size_t i = 0; name && i < patterns->count; i++) {
-        if (pattern_matches(&patterns->item[i], name))
+        if (pattern_matches_stored(&patterns->item[i], name))
             return true;
     }
     return false;

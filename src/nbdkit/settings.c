@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/name.h"
 #include "base/units.h"
 #include "core/regions/format.h"
 
@@ -26,6 +27,8 @@ static enum mcomp_status take_size(struct settings *settings, const char *value,
 
 static enum mcomp_status take_region(struct settings *settings, const char *value, struct err *err)
 {
+    char stored[MCOMP_REGION_NAME_BYTES];
+    value = name_encode_if_valid(value, stored);
     enum mcomp_status status = region_check_name(value, err);
     if (status == MCOMP_OK)
         snprintf(settings->region, sizeof settings->region, "%s", value);

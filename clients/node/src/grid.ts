@@ -27,7 +27,8 @@ import {withJSON} from "./base/json.js";
 import {releaseJobs} from "./structures/leases.js";
 import {List} from "./base/lists.js";
 import {Log, type LogOptions, LogStore} from "./structures/logs.js";
-import {checkLockAddress, decodeLockState, type Lock, lockByNameAddress, type LockOptions, Locks, type LockState, mayBeLockName} from "./data/locks.js";
+import {checkLockAddress, decodeLockState, encodeLockName, type Lock, lockByNameAddress,
+    type LockOptions, Locks, type LockState, mayBeLockName} from "./data/locks.js";
 import {checkMapRequest, decodeDiagnosis, decodePrepared, decodeStats, decodeWriteMap, type Diagnosis, type Fields, fieldsOf, type OperationStats,
     type PreparedTransaction, type WriteMap} from "./data/stats.js";
 import {MessagePiece, type MultiPart, MultiPiece, ReadPiece, WritePiece} from "./conn/piece.js";
@@ -36,6 +37,7 @@ import {growRegion} from "./structures/placement.js";
 import {Plan} from "./txn/plan.js";
 import {isConfigAbsent, openDefaultGrid} from "./base/default_grid.js";
 import {largeTempDirectory} from "./base/platform.js";
+import {withFullNames} from "./regions/full_names.js";
 import type {Region} from "./regions/region.js";
 import {type NewRegion, Regions} from "./regions/regions.js";
 import {RegionService} from "./regions/service.js";
@@ -524,7 +526,7 @@ export class Grid extends EventEmitter {
         const {timeoutMs = this.timeoutMs, signal} = options;
         const poll = async (address: bigint, seen: bigint) => {
             const node = nodeOf(this.context, address), waitMs = seen ? LOCK_LOOK : 0;
-            const value = {address, lock: String(place), seen, waitMs}, options = {timeoutMs: timeoutMs + waitMs, signal};
+            const value = {address, lock: encodeLockName(String(place)), seen, waitMs}, options = {timeoutMs: timeoutMs + waitMs, signal};
             return (await this.ask(node, {case: "holders", value}, "holders", decodeLockState, options, this.watches.reserve(node, 0).conn)).value;
         };
         const ignoreDeclined = (error: unknown) => {
@@ -550,7 +552,7 @@ export class Grid extends EventEmitter {
         checkOptions("findLock", options);
         if (typeof place !== "string")
             return checkLockAddress(this.context, place);
-        const [name, offset] = place.split(/\+(.*)/s, 2) as [string, string?], bytes = parseSize(offset ?? "0");
+        const [name, offset] = encodeLockName(place).split(/\+(.*)/s, 2) as [string, string?], bytes = parseSize(offset ?? "0");
         if (bytes === undefined)
             throw new McompError({status: "INVALID_ARGUMENT",
                 text: `${JSON.stringify(place)} is no place for a lock: write NAME, or NAME+OFFSET as in jobs+64`});
@@ -688,7 +690,7 @@ export class Grid extends EventEmitter {
     /** All regions that the user may see, in the order of their addresses. */
     async regions(options: CallOptions = {}): Promise<RegionInfo[]> {
         checkOptions("regions", options);
-        return this.names(withDeadline(options, this.timeoutMs)).list();
+        return withFullNames(await this.names(withDeadline(options, this.timeoutMs)).list(), (ranges) => this.multi(ranges, options));
     }
 
     /** Give a name to bytes that are zero and have none, or, with `at`, to those that are there.

@@ -115,7 +115,7 @@ describe("dictionaries", () => {
             await grid.dropRegion("dict/one", options); // this region may occupy the middle of the grid
             await grid.createRegion("dict/long", {length: 17 * MIB}, options);
             assert.match((await failure(grid.dict("long").get("x", options))).message, /--node/);
-            assert.equal((await failure(grid.dict("no names").get("x", options))).status, "INVALID_ARGUMENT");
+            assert.equal((await failure(grid.dict("no\tnames").get("x", options))).status, "INVALID_ARGUMENT");
         }),
     );
 

@@ -91,7 +91,7 @@ describe("job queues", () => {
             for (const call of [
                 () => mails.put("x".repeat(MIB + 1)),
                 () => mails.put(1, {delayMs: -1}),
-                () => grid.jobs("no names").put(1),
+                () => grid.jobs("no\tnames").put(1),
             ])
                 assert.equal((await failure(call())).status, "INVALID_ARGUMENT");
             for (const options of [

@@ -265,7 +265,7 @@ async function testInvalidArguments([grid]: readonly Grid[]): Promise<void> {
         grid!.lock(0, {leaseMs: 30001}),
         grid!.lock(0, {name: "x".repeat(257)}),
         grid!.lock("some+4"),
-        grid!.lock("some+x"),
+        grid!.lock("some+\t"),
     ];
     const errors = await Promise.all([...wrong, grid!.lock(2 * MIB), grid!.lock("some+64")].map(failure));
     assert.deepEqual(

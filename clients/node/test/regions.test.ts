@@ -2,6 +2,7 @@
 // Tests the region directory against the test vectors, and regions against real servers.
 import assert from "node:assert/strict";
 import {describe, test} from "node:test";
+import {isPlainName} from "../src/base/names.js";
 import {
     canonicalType,
     Directory,
@@ -9,7 +10,6 @@ import {
     type Entry,
     ENTRY_BYTES,
     HEADER_BYTES,
-    isValidName,
     PAGE,
     shownName,
     State,
@@ -118,7 +118,7 @@ describe("regions.json", () => {
                 );
                 assert.equal(found === undefined ? null : `${found}`, vector.address);
             }
-            for (const {name, valid} of vector.names ?? []) assert.equal(isValidName(name), valid, name);
+            for (const {name, valid} of vector.names ?? []) assert.equal(isPlainName(name), valid, name);
             for (const {given, shown, stored} of vector.spellings ?? [])
                 assert.deepEqual([shownName(given), storedName(given)], [shown, stored]);
             for (const {type, bytes} of vector.types ?? []) assert.equal(`${typeBytes(type)}`, bytes, type);
@@ -146,7 +146,7 @@ describe("regions", () => {
             assert.equal((await failure(grid.createRegion("jobs", {length: 1}))).status, "ALREADY_EXISTS");
             assert.equal((await grid.createRegion("jobs", {length: 100000, orOpen: true})).info.id, jobs.info.id);
             assert.match((await failure(grid.region("job"))).message, /did you mean jobs\?/);
-            assert.match((await failure(grid.createRegion("0x10", {length: 1}))).message, /beginning with a letter/);
+            assert.match((await failure(grid.createRegion("a\tb", {length: 1}))).message, /control characters/);
             await grid.createRegion("prices", {type: "<f8", shape: [100, 3], node: 1});
             assert.deepEqual((await grid.growRegion("prices", 200 * 24)).info.shape, [200n, 3n]);
             assert.equal((await failure(grid.growRegion("prices", 4801))).status, "INVALID_ARGUMENT");

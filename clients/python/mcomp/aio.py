@@ -35,7 +35,7 @@ from ._conn.connection import Connection
 from ._conn.engine import Engine, Watcher
 from ._conn.line_locks import LineLocks
 from ._conn.ops import Op, Why
-from ._data import calls
+from ._data import calls, full_names
 from ._data import epochs
 from ._data import growth
 from ._data import locks
@@ -588,7 +588,7 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncWorkerMixin, AsyncLogMixin):
 
     async def regions(self, *, timeout: Duration | None = None) -> list[RegionInfo]:
         """As :meth:`mcomp.Grid.regions`."""
-        return await self._steps(named.list_regions(self.config), timeout)
+        return await self._steps(full_names.list_regions(self.config), timeout)
 
     async def create_region(self, name: str, length: Size | None = None, *, dtype: Any = None, shape: int | Sequence[int] | None = None,
                             alignment: Size | None = None, node: int | None = None, at: int | None = None, exist_ok: bool = False,

@@ -12,6 +12,8 @@ import re
 from typing import Any, NamedTuple, Optional
 from collections.abc import Sequence
 
+from ._base.names import show_in_message
+
 
 class Status(enum.IntEnum):
     """Statuses as in mcomp.proto."""
@@ -64,6 +66,7 @@ class Error(Exception):
     status = Status.UNKNOWN
 
     def __init__(self, text: str, *, node: int | None = None, spans: Sequence[Span] = ()) -> None:
+        text = show_in_message(text)
         super().__init__(text)
         self.args = (text,)  # OSError.__init__() skips this for a class with its own __new__(), since Python 3.14
         #: Number of the node to blame, or None.

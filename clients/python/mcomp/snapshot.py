@@ -13,7 +13,7 @@ from google.protobuf.message import DecodeError
 
 from ._base import wire
 from ._base.portable import read_at
-from ._data import record_types
+from ._data import full_names, record_types
 from ._data.calls import Data, view_of
 from ._data.regions import RegionInfo, read_directory
 from .errors import DataLoss, NotFound, OutOfRange
@@ -281,7 +281,7 @@ class Snapshot:
     def regions(self) -> list[RegionInfo]:
         """Those that there were when it was taken, in the order of their addresses."""
         try:
-            return read_directory(self._initial_size, self.header.segment_size, self.read).regions()
+            return full_names.with_full_names(read_directory(self._initial_size, self.header.segment_size, self.read).regions(), self.read)
         except NotFound:
             return []
 

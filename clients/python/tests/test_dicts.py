@@ -192,7 +192,7 @@ class Dictionaries(unittest.TestCase):
             lambda: one.put("", 1),
             lambda: one.add("most", 1),
             lambda: one.put("x", 1, expire=0),
-            lambda: self.grid.dict("no names"),
+            lambda: self.grid.dict("no\tnames"),
             lambda: self.grid.dict("one", "1 mile"),
             lambda: self.grid.dict("two", 1 << 16),
         ):

@@ -197,7 +197,7 @@ class Queues(unittest.TestCase):
         for call in (
             lambda: mails.put("x" * ((1 << 20) + 1)),
             lambda: mails.put(1, delay=-1),
-            lambda: self.grid.jobs("no names"),
+            lambda: self.grid.jobs("no\tnames"),
             lambda: self.grid.jobs("short", lease=0.5).take(),
             lambda: self.grid.jobs("many", attempts=10001).put(1),
         ):

@@ -116,7 +116,7 @@ class Logs(unittest.TestCase):
             lambda: orders.append("x" * 60001),
             lambda: list(orders.read(-1)),
             lambda: list(orders.read(wait=-1)),
-            lambda: self.grid.log("no names"),
+            lambda: self.grid.log("no\tnames"),
             lambda: self.grid.log("short", 1000),
         ):
             self.assertRaises(mcomp.InvalidArgument, call)

@@ -207,7 +207,7 @@ class WithoutTls(unittest.TestCase):
             self.real.mcomp("dict", "put", f"tenant:{number}", "key", "1")
             self.assertEqual(grid.region(f"dict/tenant.-{number}").info.address // (8 * MIB), node)
         self.assertEqual({info.name for info in grid.regions()}, {f"dict/tenant:{number}" for number in range(4)})
-        self.assertRaisesRegex(mcomp.InvalidArgument, "counts as two", grid.create_region, "a" * 63 + ":", 8)
+        self.assertRaisesRegex(mcomp.InvalidArgument, "255 bytes", grid.create_region, "a" * 255 + ":", 8)
         self.assertRaises(mcomp.InvalidArgument, grid.dict, "a" * 54 + ":", nodes=2)
 
     def test_the_suspect_flag_is_kept(self):

@@ -154,7 +154,7 @@ class Regions(unittest.TestCase):
         self.grid.create_region("sessions", 100)
         with self.assertRaisesRegex(mcomp.NotFound, "did you mean sessions"):
             self.grid.region("session")
-        self.assertRaises(mcomp.InvalidArgument, self.grid.region, "0x10")
+        self.assertRaises(mcomp.InvalidArgument, self.grid.region, "a\tb")
         self.assertRaises(mcomp.AlreadyExists, self.grid.create_region, "sessions", 100)
         self.assertRaises(mcomp.AlreadyExists, self.grid.create_region, "sessions", 101, exist_ok=True)
         self.assertEqual(

@@ -137,10 +137,7 @@ class Regions(unittest.TestCase):
                 elif "taken" in case:
                     self.check_place(case)
                 for one in case.get("names", ()):
-                    if one["valid"]:
-                        _regions.check_name(one["name"])
-                    else:
-                        self.assertRaises(mcomp.InvalidArgument, _regions.check_name, one["name"])
+                    self.assertEqual(_regions.names.is_plain(one["name"]), one["valid"])
                 for one in case.get("spellings", ()):
                     shown = _regions.check_name(one["given"])
                     self.assertEqual((shown, _regions.stored_name(shown)), (one["shown"], one["stored"]))

@@ -62,7 +62,7 @@ static const struct arg_spec options[] = {
 
 static const struct arg_spec operands[] = {
     {.name = "PLACE",
-     .kind = ARG_PLACE,
+     .kind = ARG_LOCK,
      .words = "list",
      .offset = offsetof(struct lock_settings, location),
      .help = "name of the lock; or NAME+OFFSET of a region, or an\naddress"},

@@ -17,7 +17,7 @@ struct list_settings {
 
 static const struct arg_spec operands[] = {
     {.name = "PLACE",
-     .kind = ARG_PLACE,
+     .kind = ARG_LOCK,
      .offset = offsetof(struct list_settings, location),
      .help = "name of the lock; or NAME+OFFSET of a region, or an\naddress"},
 };

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/name.h"
 #include "base/units.h"
 #include "cli/commands.h"
 #include "cli/data/array_region.h"
@@ -200,7 +201,7 @@ static const struct arg_spec create_operands[] = {
     {.name = "NAME",
      .kind = ARG_TEXT,
      .offset = offsetof(struct create_settings, name),
-     .help = "1 to 64 letters, digits and characters of ._-/:,\nbeginning with a letter; a colon counts as two"},
+     .help = "any text of up to 255 bytes"},
     {.name = "SIZE",
      .kind = ARG_BYTES,
      .optional = true,
@@ -250,7 +251,8 @@ static enum cli_exit create_region(const struct cli *cli, const struct create_se
         if (cli->json)
             code = region_print(cli, info, &(struct structure){0}, mcomp_segment_size(grid));
         else
-            printf("%s: %s at 0x%" PRIx64 "\n", info->name, units_format_bytes(info->bytes, size), info->address);
+            printf("%s: %s at 0x%" PRIx64 "\n", OUTPUT_NAME(info->name), units_format_bytes(info->bytes, size),
+                   info->address);
         mcomp_region_close(region);
     }
     mcomp_close(grid);
@@ -478,7 +480,8 @@ static enum cli_exit run_drop(const struct cli *cli, struct mcomp *grid, const v
         return cli_fail(cli, &error, false);
     if (array_region_drop_fields(cli, grid, settings->name) != CLI_DONE)
         return CLI_FAILED;
-    return cli->json ? cli_json_done(cli, output_json(json_pack("{s:s}", "dropped", settings->name))) : CLI_DONE;
+    return cli->json ? cli_json_done(cli, output_json(json_pack("{s:s}", "dropped", NAME_SHOWN(settings->name))))
+                     : CLI_DONE;
 }
 
 const struct command command_region_drop = {

@@ -2,6 +2,7 @@
 /** mcomp region scrub and mcomp region unpin. */
 #include <stdio.h>
 
+#include "base/name.h"
 #include "cli/commands.h"
 #include "cli/output/output.h"
 #include "cli/structures/maintenance.h"
@@ -34,8 +35,8 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const struct
         MCOMP_OK)
         return cli_fail(cli, &error, false);
     if (cli->json)
-        return cli_json_done(cli, output_json(json_pack("{s:s}", result, settings->name)));
-    printf("%s is %s\n", settings->name, result);
+        return cli_json_done(cli, output_json(json_pack("{s:s}", result, NAME_SHOWN(settings->name))));
+    printf("%s is %s\n", OUTPUT_NAME(settings->name), result);
     return CLI_DONE;
 }
 

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/name.h"
 #include "cli/commands.h"
 #include "cli/data/suspects.h"
 #include "cli/output/output.h"
@@ -68,11 +69,11 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
             return cli_fail(cli, &error, false);
     } while (result.raced);
     if (cli->json)
-        return cli_json_done(
-            cli, output_json(json_pack("{s:s, s:b}", "trusted", result.name, "was_suspect", result.count > 0)));
+        return cli_json_done(cli, output_json(json_pack("{s:s, s:b}", "trusted", NAME_SHOWN(result.name), "was_suspect",
+                                                        result.count > 0)));
     printf(result.count ? "%s is trusted: users whose patterns match it can use it again\n"
                         : "%s is not suspect: nothing was changed\n",
-           result.name);
+           OUTPUT_NAME(result.name));
     return CLI_DONE;
 }
 

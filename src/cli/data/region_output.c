@@ -7,6 +7,7 @@
 
 #include "base/clock.h"
 #include "base/limits.h"
+#include "base/name.h"
 #include "base/units.h"
 #include "cli/data/quota_output.h"
 #include "cli/output/output.h"
@@ -120,6 +121,7 @@ static bool fill_row(struct table *table, const struct region_summary *summary, 
     if (!row)
         return false;
     snprintf(row[COLUMN_NAME].text, TABLE_CELL_BYTES, "%s", info->name);
+    row[COLUMN_NAME].long_text = strdup(NAME_SHOWN(info->name));
     snprintf(row[COLUMN_ADDRESS].text, TABLE_CELL_BYTES, "0x%08" PRIx64, info->address);
     snprintf(row[COLUMN_SIZE].text, TABLE_CELL_BYTES, "%s", units_format_bytes(info->bytes, text));
     format_node_list(summary, row[COLUMN_NODES].text, TABLE_CELL_BYTES);
@@ -144,13 +146,14 @@ static json_t *region_json(const struct mcomp_region_info *info, const struct st
         json_array_append_new(shape, output_json_number(info->shape[i]));
     for (uint64_t node = info->address / segment_size; node <= (info->address + info->bytes - 1) / segment_size; node++)
         json_array_append_new(nodes, json_integer((json_int_t)node));
-    return json_pack("{s:s, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:b, s:o, s:o, s:b}", "name", info->name, "address",
-                     output_json_number(info->address), "length", output_json_number(info->bytes), "nodes", nodes,
-                     "type", info->type[0] ? json_string(info->type) : json_null(), "shape", shape, "id",
-                     output_json_number(info->id), "alignment", output_json_number(info->alignment), "created_ns",
-                     output_json_number(info->created_ns), "in_place", info->in_place, "structure",
-                     structure_json(structure), "part_of", is_extra_part ? json_string(base_name) : json_null(),
-                     "suspect", structure->is_suspect);
+    return json_pack(
+        "{s:s, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:b, s:o, s:o, s:b, s:s}", "name", NAME_SHOWN(info->name),
+        "address", output_json_number(info->address), "length", output_json_number(info->bytes), "nodes", nodes, "type",
+        info->type[0] ? json_string(info->type) : json_null(), "shape", shape, "id", output_json_number(info->id),
+        "alignment", output_json_number(info->alignment), "created_ns", output_json_number(info->created_ns),
+        "in_place", info->in_place, "structure", structure_json(structure), "part_of",
+        is_extra_part ? json_string(NAME_SHOWN(base_name)) : json_null(), "suspect", structure->is_suspect,
+        "stored_name", info->name);
 }
 
 static json_t *list_json(const struct mcomp_region_info *list, const struct structure *structures, size_t count,
@@ -213,7 +216,9 @@ enum cli_exit region_print(const struct cli *cli, const struct mcomp_region_info
     if (cli->json)
         return cli_json_done(cli, output_json(region_json(info, structure, segment_size)));
     format_nodes(info, segment_size, nodes, sizeof nodes);
-    printf("name       %s\n", info->name);
+    printf("name       %s\n", OUTPUT_NAME(info->name));
+    if (strcmp(NAME_SHOWN(info->name), info->name) != 0)
+        printf("stored as  %s\n", info->name);
     printf("addresses  0x%" PRIx64 " to 0x%" PRIx64 "\n", info->address, info->address + info->bytes - 1);
     printf("size       %s\n", output_bytes(info->bytes, size));
     printf("nodes      %s%s\n", nodes, info->one_node ? ", and never beyond" : "");
@@ -232,6 +237,6 @@ enum cli_exit region_print(const struct cli *cli, const struct mcomp_region_info
     if (info->in_place)
         puts("created over existing data, which stays when the region is dropped");
     if (structure->is_suspect)
-        printf(REGION_SUSPECT_FORMAT "\n", info->name, info->name);
+        printf(REGION_SUSPECT_FORMAT "\n", OUTPUT_NAME(info->name), info->name);
     return CLI_DONE;
 }

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/name.h"
 #include "base/units.h"
 #include "cli/commands.h"
 #include "cli/inspect/heat.h"
@@ -122,7 +123,8 @@ static bool print_json(const struct heat *heat)
     for (size_t i = 0; regions && i < heat->region_count; i++) {
         const struct mcomp_region_info *region = &heat->regions[i];
         if (region->address < heat->address + heat->length && region->address + region->bytes > heat->address)
-            json_array_append_new(regions, json_pack("{s:s, s:o, s:o}", "name", region->name, "address", output_json_number(region->address), "length",
+            json_array_append_new(regions, json_pack("{s:s, s:o, s:o}", "name", NAME_SHOWN(region->name),
+                                                 "address", output_json_number(region->address), "length",
                                                      output_json_number(region->bytes)));
     }
     return output_json(json_pack("{s:o, s:o, s:o, s:o, s:o, s:o, s:o}", "address", output_json_number(heat->address), "length",

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/name.h"
 #include "cli/output/output.h"
 
 #define MERGE_MIN 3u /* Fewer similar findings than this are printed separately. */
@@ -92,6 +93,10 @@ void findings_add(struct findings *findings, uint32_t node, enum grade grade, co
     }
     struct finding *finding = &findings->items[findings->count++];
     *finding = (struct finding){.node = node, .grade = grade, .check = check};
+    char shown[FINDING_BYTES];
+    (void)snprintf(shown, sizeof shown, "%s", text);
+    name_show_in_message(shown, sizeof shown);
+    text = shown;
     finding->summary_bytes = (int)strcspn(text, REMEDY);
     const char *marker = text + finding->summary_bytes;
     (void)snprintf(finding->text, sizeof finding->text, "%.*s%s", finding->summary_bytes, text,

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/name.h"
 #include "base/parallel.h"
 #include "base/text.h"
 #include "base/units.h"
@@ -73,8 +74,8 @@ bool growth_format_migration(const struct node_growth *growth, uint32_t node, ch
     if (growth->target_node != node)
         snprintf(target, sizeof target, "to node %" PRIu32, growth->target_node);
     snprintf(text, GROWTH_TEXT_BYTES, "node %" PRIu32 " is migrating %s%s %s: %u %% of %s", node,
-             is_later_part || growth->is_split ? "a part of " : "", is_later_part ? name : growth->region, target,
-             percent, units_format_bytes(growth->total_bytes, size));
+             is_later_part || growth->is_split ? "a part of " : "", OUTPUT_NAME(is_later_part ? name : growth->region),
+             target, percent, units_format_bytes(growth->total_bytes, size));
     return true;
 }
 
@@ -82,7 +83,7 @@ static json_t *running_migration_json(const struct node_growth *growth)
 {
     if (!growth->region[0])
         return json_null();
-    return json_pack("{s:o, s:i, s:b, s:o, s:o}", "region", output_json_text(growth->region), "node",
+    return json_pack("{s:o, s:i, s:b, s:o, s:o}", "region", output_json_text(NAME_SHOWN(growth->region)), "node",
                      (int)growth->target_node, "split", growth->is_split, "copied_bytes",
                      output_json_number(growth->copied_bytes), "total_bytes", output_json_number(growth->total_bytes));
 }

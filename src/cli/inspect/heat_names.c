@@ -5,7 +5,10 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text.h"
 #include "cli/inspect/heat.h"
+#include "cli/output/output.h"
+#include "client/regions/full_name.h"
 
 void heat_load_names(struct heat *heat, struct mcomp *grid, uint32_t timeout_ms)
 {
@@ -24,6 +27,7 @@ void heat_load_names(struct heat *heat, struct mcomp *grid, uint32_t timeout_ms)
             count = heat->region_count = 0;
     } while (count > heat->region_count);
     heat->region_count = count;
+    region_learn_names(grid, heat->regions, count, timeout_ms);
 }
 
 bool heat_region_cells(const struct heat *heat, const struct heat_part *part, const struct mcomp_region_info *region,
@@ -64,8 +68,7 @@ static void fit_last_label(char *line, uint32_t columns)
         bar[0] = '|';
         bar[1] = 0;
     } else {
-        line[columns] = 0;
-        line[columns - 1] = '>';
+        memcpy(line + text_whole(line, columns - 1), ">", 2);
     }
 }
 
@@ -83,7 +86,7 @@ bool heat_format_row_labels(const struct heat *heat, const struct heat_part *par
             put_text(line, size, end, "|", "");
         end = UINT32_MAX;
         if (begins)
-            put_text(line, size, span.first - row, "|", heat->regions[i].name);
+            put_text(line, size, span.first - row, "|", OUTPUT_NAME(heat->regions[i].name));
         if (span.ends && span.last >= row && span.last + 1 < row + columns)
             end = span.last + 1 - row;
     }

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/le.h"
+#include "base/name.h"
 #include "base/text.h"
 #include "core/regions/directory.h"
 #include "core/structures/dict.h"
@@ -128,7 +129,7 @@ const char *place_names_describe(struct place_names *names, uint64_t address, ch
         const struct mcomp_region_info *region = &entry->info;
         if (entry->state != REGION_IN_USE || address < region->address || address - region->address >= region->bytes)
             continue;
-        size_t used = (size_t)snprintf(text, PLACE_NAMES_BYTES, "%s", region->name);
+        size_t used = strlen(text_reveal(text, PLACE_NAMES_BYTES / 2, NAME_SHOWN(region->name)));
         uint64_t offset = address - region->address;
         if (!describe_structure_offset(names, region, offset, text + used, PLACE_NAMES_BYTES - used) && offset > 0)
             snprintf(text + used, PLACE_NAMES_BYTES - used, "+0x%" PRIx64, offset);

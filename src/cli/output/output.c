@@ -103,7 +103,7 @@ bool output_put_escaped(FILE *out, const char *data, size_t bytes, enum output_e
 
 /* ---- tables ---- */
 
-#define SHOWN_CELL_BYTES (4 * TABLE_CELL_BYTES) /* each byte may become \xNN */
+#define SHOWN_CELL_BYTES OUTPUT_ESCAPED_BYTES
 
 /** Escapes a cell's text. Returns the number of characters in the result. */
 static size_t show_cell(const char *text, char shown[SHOWN_CELL_BYTES])
@@ -131,9 +131,16 @@ struct table_cell *table_row(struct table *table)
 
 void table_free(struct table *table)
 {
+    for (size_t i = 0; i < table->rows * table->column_count; i++)
+        free(table->cells[i].long_text);
     free(table->cells);
     table->cells = NULL;
     table->rows = table->room = 0;
+}
+
+static const char *cell_text(const struct table_cell *cell)
+{
+    return cell->long_text ? cell->long_text : cell->text;
 }
 
 static size_t total_width(const struct table *table, const size_t *widths)
@@ -152,8 +159,8 @@ static void choose_widths(const struct table *table, unsigned width, size_t *wid
         widths[c] = strlen(table->columns[c].title);
         for (size_t r = 0; r < table->rows; r++) {
             char shown[SHOWN_CELL_BYTES];
-            size_t length = show_cell(table->cells[r * table->column_count + c].text, shown);
-            if (length > widths[c])
+            size_t length = show_cell(cell_text(&table->cells[r * table->column_count + c]), shown);
+            if (length > widths[c] && (length < TABLE_CELL_BYTES || !table->cells[r * table->column_count + c].long_text))
                 widths[c] = length;
         }
         if (table->columns[c].optional > highest)
@@ -186,7 +193,7 @@ static void print_row(const struct table *table, const size_t *widths, size_t ro
         const struct table_column *column = &table->columns[c];
         const char *tint = !colour ? NULL : cells ? cells[c].colour : COLOUR_BOLD;
         if (widths[c])
-            print_cell(out, cells ? cells[c].text : column->title, widths[c], column->right, c == last, tint);
+            print_cell(out, cells ? cell_text(&cells[c]) : column->title, widths[c], column->right, c == last, tint);
         if (widths[c] || c == last)
             fputs(c == last ? "\n" : "  ", out);
     }

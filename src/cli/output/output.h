@@ -38,6 +38,9 @@ const char *output_bytes(uint64_t bytes, char buf[OUTPUT_BYTES_BYTES]);
 #define OUTPUT_ESCAPED(text) text_reveal((char[OUTPUT_ESCAPED_BYTES]){0}, OUTPUT_ESCAPED_BYTES, (text))
 #define OUTPUT_ESCAPED_BYTES 4608u
 
+/** Like OUTPUT_ESCAPED(), for a stored name. Needs base/name.h. */
+#define OUTPUT_NAME(stored) OUTPUT_ESCAPED(NAME_SHOWN(stored))
+
 enum output_escaping {
     OUTPUT_COLUMN, /* unsafe and invalid bytes, and backslashes, become \xNN: one column of a line, from which the bytes can be recovered */
     OUTPUT_LINES,  /* the same, but line feeds, tabs and backslashes stay: for reading on a terminal */
@@ -71,6 +74,7 @@ struct table {
     size_t rows, room;
     struct table_cell {
         char text[TABLE_CELL_BYTES];
+        char *long_text;    /* owned; if not NULL, it is shown instead of `text` */
         const char *colour; /* NULL: none */
     } *cells;               /* owned; rows · column_count */
 };

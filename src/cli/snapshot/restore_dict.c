@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/le.h"
+#include "base/name.h"
 #include "cli/output/output.h"
 #include "cli/place.h"
 #include "cli/snapshot/restore_io.h"
@@ -595,7 +596,7 @@ static enum cli_exit report(const struct cli *cli, const struct dict_restore *re
                                   restore->is_evicted_unknown ? json_null() : output_json_number(restore->evicted))));
     printf("dictionary %s is as of %s: %" PRIu64 " entries, of which %" PRIu64 " were stored again; %" PRIu64
            " newer ones were removed",
-           restore->name, snapshot_format_time(cut_utc_ns, when), entries, sent->stored, removed);
+           OUTPUT_ESCAPED(restore->name), snapshot_format_time(cut_utc_ns, when), entries, sent->stored, removed);
     if (restore->evicted)
         printf("; the cache evicted %" PRIu64, restore->evicted);
     putchar('\n');
@@ -680,8 +681,10 @@ static enum mcomp_status find_old_regions(struct dict_restore *restore, const st
 enum cli_exit restore_dict(const struct cli *cli, const struct restore_part *part,
                            const struct mcomp_region_info *region)
 {
-    struct dict_restore restore = {
-        .cli = cli, .part = part, .name = region->name + sizeof REGION_DICT_PREFIX - 1, .region_name = region->name};
+    struct dict_restore restore = {.cli = cli,
+                                   .part = part,
+                                   .name = NAME_SHOWN(region->name) + sizeof REGION_DICT_PREFIX - 1,
+                                   .region_name = region->name};
     struct err err;
     if (strchr(part->location.region, '+') || part->length != ARG_ALL)
         return cli_quit(cli, CLI_USAGE,

@@ -16,6 +16,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/name.h"
 #include "base/units.h"
 #include "cli/output/output.h"
 #include "cli/snapshot/serve/structures.h"
@@ -497,7 +498,7 @@ static enum cli_exit report(struct restore *restore)
     char size[UNITS_TEXT_BYTES], when[SNAPSHOT_TIME_BYTES];
     struct live_region live;
     if (!restore->cli->json) {
-        printf("restored %s of region %s as of %s", units_format_bytes(old->bytes, size), old->name,
+        printf("restored %s of region %s as of %s", units_format_bytes(old->bytes, size), OUTPUT_NAME(old->name),
                snapshot_format_time(cut_utc_ns, when));
         if (restore->moved)
             printf(", and added the %s of the newer %s: %" PRIu64, restore->items, restore->kind, restore->moved);

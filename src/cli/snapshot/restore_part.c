@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/name.h"
 #include "base/units.h"
 #include "cli/data/suspects.h"
 #include "cli/output/output.h"
@@ -97,7 +98,7 @@ static enum cli_exit restore_bytes(const struct cli *cli, const struct restore_p
 {
     struct arg_place from = part->location, to;
     uint64_t length = part->length;
-    char size[UNITS_TEXT_BYTES], when[SNAPSHOT_TIME_BYTES], what[MCOMP_REGION_NAME_BYTES + 32] = "of the grid";
+    char size[UNITS_TEXT_BYTES], when[SNAPSHOT_TIME_BYTES], what[OUTPUT_ESCAPED_BYTES + 32] = "of the grid";
     enum cli_exit code = place_resolve_in_snapshot(cli, part->reader, &from, &length);
     if (code == CLI_DONE)
         code = restore_verify_range(cli, part, from.address, length);
@@ -109,7 +110,7 @@ static enum cli_exit restore_bytes(const struct cli *cli, const struct restore_p
     snapshot_format_time(snapshot_reader_header(part->reader)->cut_utc_ns, when);
     units_format_bytes(length, size);
     if (info)
-        snprintf(what, sizeof what, "of region %s", info->name);
+        snprintf(what, sizeof what, "of region %s", OUTPUT_NAME(info->name));
     if (!part->yes) {
         fprintf(stderr, "This replaces %s %s with the bytes of %s.\nAre you sure? [y/N] ", size, what, when);
         if (!cli_is_agreed())

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/name.h"
 #include "cli/commands.h"
 #include "cli/output/output.h"
 #include "cli/structures/overrun.h"
@@ -136,16 +137,16 @@ static enum mcomp_status move_structure(struct repair *repair)
 static enum cli_exit print_result(const struct cli *cli, const char *name, uint32_t blocks, uint32_t lost)
 {
     if (cli->json)
-        return cli_json_done(cli, output_json(json_pack("{s:s, s:b, s:o}", "name", name, "repaired", blocks > 0,
-                                                        "lost_blocks", output_json_number(lost))));
+        return cli_json_done(cli, output_json(json_pack("{s:s, s:b, s:o}", "name", NAME_SHOWN(name), "repaired",
+                                                        blocks > 0, "lost_blocks", output_json_number(lost))));
     if (blocks == 0)
-        printf("%s does not extend beyond its region: nothing was changed\n", name);
+        printf("%s does not extend beyond its region: nothing was changed\n", OUTPUT_NAME(name));
     else if (lost == 0)
-        printf("%s is repaired, with all of its %" PRIu32 " blocks\n", name, blocks);
+        printf("%s is repaired, with all of its %" PRIu32 " blocks\n", OUTPUT_NAME(name), blocks);
     else
         printf("%s is repaired, but %" PRIu32 " of its %" PRIu32
                " blocks had been overwritten, and their entries are lost\n",
-               name, lost, blocks);
+               OUTPUT_NAME(name), lost, blocks);
     return CLI_DONE;
 }
 

@@ -69,7 +69,7 @@ void structure_warn_of_prefix(const struct cli *cli, struct mcomp *grid, const s
     size_t length = strcspn(group, " ");
     if (!name || !region_is_structure_name(name) || strncmp(name, group, length) != 0 || name[length] != '/')
         return;
-    char doubled[2 * MCOMP_REGION_NAME_BYTES];
+    char doubled[MCOMP_FULL_NAME_BYTES];
     struct mcomp_region *region = NULL;
     snprintf(doubled, sizeof doubled, "%.*s/%s", (int)length, group, name);
     if (mcomp_region_open(grid, doubled, &region, cli_timeout_ms(cli), NULL) == MCOMP_NOT_FOUND)

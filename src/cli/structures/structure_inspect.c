@@ -5,6 +5,7 @@
 
 #include "base/limits.h"
 #include "cli/structures/structure.h"
+#include "client/regions/full_name.h"
 #include "client/structures/dict_request.h"
 #include "core/structures/dict_clock.h"
 #include "core/structures/dict_layout.h"
@@ -282,6 +283,7 @@ struct structure *structure_inspect_all(const struct structure_inspection *call,
     bool is_down[GRID_NODES_MAX] = {0}, has_stopped = false;
     for (size_t i = 0; all && i < count;) {
         struct batch batch = {call, items, items};
+        size_t first = i;
         uint64_t node = regions[i].address / segment_bytes, bytes = 0;
         for (; i < count && regions[i].address / segment_bytes == node && batch.end < items + BATCH_REGIONS_MAX &&
                bytes < BATCH_BYTES_MAX;
@@ -293,6 +295,8 @@ struct structure *structure_inspect_all(const struct structure_inspection *call,
         }
         if (batch.end > items)
             inspect_neighbours(batch, call->stops_at_outage ? &has_stopped : &is_down[node]);
+        if (!has_stopped && !is_down[node])
+            region_learn_names(call->grid, regions + first, i - first, call->read_timeout_ms);
     }
     return all;
 }

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/name.h"
 #include "cli/web/regions.h"
 #include "storage/snapshot/file.h"
 
@@ -267,8 +268,8 @@ static json_t *region_to_json(const struct changed_region *region, const char *s
     snprintf(address, sizeof address, "%" PRIu64, region->from);
     snprintf(length, sizeof length, "%" PRIu64, region->to - region->from);
     uint64_t pages = (region->to - 1) / CHANGES_PAGE_BYTES - region->from / CHANGES_PAGE_BYTES + 1;
-    return json_pack("{s:s, s:s, s:s, s:s, s:I, s:I, s:I, s:I}", "name", region->name, "address_str", address,
-                     "length_str", length, "state", state, "bytes", (json_int_t)region->bytes, "pages",
+    return json_pack("{s:s, s:s, s:s, s:s, s:I, s:I, s:I, s:I}", "name", NAME_SHOWN(region->name), "address_str",
+                     address, "length_str", length, "state", state, "bytes", (json_int_t)region->bytes, "pages",
                      (json_int_t)region->pages, "all_pages", (json_int_t)pages, "usual_pages",
                      baseline ? (json_int_t)baseline->pages : (json_int_t)-1);
 }

@@ -7,6 +7,7 @@
 
 #include <jansson.h>
 
+#include "base/name.h"
 #include "base/text.h"
 #include "cli/web/regions.h"
 #include "core/regions/lock_table.h"
@@ -36,8 +37,8 @@ static json_t *lock_json(struct mcomp *grid, const struct mcomp_region_info *reg
     error->status = mcomp_lock_watch(grid, region->address, 0, 0, &state, holders, HOLDERS_MAX, error);
     if (error->status != MCOMP_OK || (state.number == 0 && state.holders + state.waiting + state.unclaimed == 0))
         return NULL;
-    return json_pack("{s:s, s:b, s:I, s:I, s:I, s:o}", "name", region->name, "shared", state.shared, "total",
-                     (json_int_t)state.holders, "waiting", (json_int_t)state.waiting, "unclaimed",
+    return json_pack("{s:s, s:b, s:I, s:I, s:I, s:o}", "name", NAME_SHOWN(region->name), "shared", state.shared,
+                     "total", (json_int_t)state.holders, "waiting", (json_int_t)state.waiting, "unclaimed",
                      (json_int_t)state.unclaimed, "holders",
                      holders_json(holders, state.holders < HOLDERS_MAX ? state.holders : HOLDERS_MAX));
 }

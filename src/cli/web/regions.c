@@ -6,6 +6,7 @@
 
 #include <jansson.h>
 
+#include "client/regions/full_name.h"
 #include "mcomp_look.h"
 
 #define TIMEOUT_MS 20000u
@@ -26,8 +27,10 @@ enum mcomp_status regions_list_all(struct mcomp *grid, struct mcomp_region_info 
         code = mcomp_region_list(grid, *list, capacity, &total, TIMEOUT_MS, &error);
     }
     *count = total < capacity ? total : capacity; /* regions may have been created between the two calls */
-    if (code == MCOMP_OK)
+    if (code == MCOMP_OK) {
+        region_learn_names(grid, *list, *count, TIMEOUT_MS);
         return code;
+    }
     free(*list);
     *list = NULL;
     return err_set(err, error.status, "%s", error.text);
@@ -65,7 +68,8 @@ static enum mcomp_status list_written(struct mcomp *grid, uint32_t since_round, 
             (region[i].address + region[i].bytes + MCOMP_PAGE_BYTES - 1) / MCOMP_PAGE_BYTES * MCOMP_PAGE_BYTES;
         code = count_written(grid, from, end, since_round, &pages, err);
         if (pages)
-            json_array_append_new(list, json_pack("{s:s, s:I}", "name", region[i].name, "pages", (json_int_t)pages));
+            json_array_append_new(
+                list, json_pack("{s:s, s:I}", "name", NAME_SHOWN(region[i].name), "pages", (json_int_t)pages));
         *named += pages;
     }
     free(region);

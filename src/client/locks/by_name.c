@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "client/locks/by_name.h"
 
+#include "base/name.h"
 #include "client/handle.h"
 #include "client/locks/lock_session.h"
 #include "client/regions/region_io.h"
@@ -16,6 +17,8 @@ enum mcomp_status mcomp_lock_take_named(struct mcomp *grid, const char *place, c
 {
     if (!place)
         return error_null(error, "the name");
+    char stored[MCOMP_REGION_NAME_BYTES];
+    place = name_is_address(place) ? place : name_encode_lock(place, stored);
     uint64_t deadline_ns = region_io_deadline_ns(grid, timeout_ms), address;
     enum mcomp_status status = options ? lock_check_options(options, error) : MCOMP_OK;
     if (status != MCOMP_OK)
@@ -47,6 +50,8 @@ enum mcomp_status mcomp_lock_watch_named(struct mcomp *grid, const char *place, 
 {
     if (!place)
         return error_null(error, "the name");
+    char stored[MCOMP_REGION_NAME_BYTES];
+    place = name_is_address(place) ? place : name_encode_lock(place, stored);
     struct lock_holders holders = {state, list, capacity, 0};
     Mcomp__V1__Holders request = holders_by_name(grid, place);
     enum mcomp_status status =

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/name.h"
 #include "base/units.h"
 #include "client/handle.h"
 #include "client/regions/epochs.h"
@@ -409,6 +410,8 @@ enum mcomp_status mcomp_region_create(struct mcomp *grid, const char *name, uint
 {
     if (!name)
         return error_null(error, "the name");
+    char stored[MCOMP_REGION_NAME_BYTES];
+    name = name_encode_if_valid(name, stored);
     return region_create_part(grid, name, bytes, options, NULL, region, timeout_ms, error);
 }
 

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/name.h"
 #include "client/handle.h"
 #include "client/regions/epochs.h"
 #include "client/regions/look_up.h"
@@ -273,6 +274,8 @@ enum mcomp_status mcomp_region_drop(struct mcomp *grid, const char *name, uint32
 {
     if (!name)
         return error_null(error, "the name");
+    char stored[MCOMP_REGION_NAME_BYTES];
+    name = name_encode_if_valid(name, stored);
     struct mcomp_error local_error;
     struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
     enum mcomp_status status = drop_remotely(&call, name);

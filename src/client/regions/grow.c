@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/name.h"
 #include "client/handle.h"
 #include "client/regions/epochs.h"
 #include "client/regions/grow_structure.h"
@@ -251,6 +252,8 @@ enum mcomp_status mcomp_region_grow(struct mcomp *grid, const char *name, uint64
 {
     if (!name)
         return error_null(error, "the name");
+    char stored[MCOMP_REGION_NAME_BYTES];
+    name = name_encode_if_valid(name, stored);
     struct mcomp_error local_error;
     struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
     uint64_t deadline_ns = region_io_deadline_ns(grid, timeout_ms);

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/name.h"
 #include "base/units.h"
 #include "client/handle.h"
 #include "client/regions/directory_access.h"
@@ -53,12 +54,14 @@ enum mcomp_status mcomp_lock_find(struct mcomp *grid, const char *location, uint
         return error_null(error, "the name");
     struct mcomp_error local_error;
     struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
-    char name[MCOMP_REGION_NAME_BYTES + 1]; /* one extra byte, so that an overlong name is still rejected later */
+    char name[MCOMP_FULL_NAME_BYTES + 1]; /* one extra byte, so that an overlong name is still rejected later */
     struct mcomp_region *region;
     struct err err;
+    char stored[MCOMP_REGION_NAME_BYTES];
+    bool is_number = name_is_address(location);
+    location = is_number ? location : name_encode_lock(location, stored);
     size_t name_bytes = strcspn(location, "+");
     uint64_t offset = 0;
-    bool is_number = !((location[0] >= 'a' && location[0] <= 'z') || (location[0] >= 'A' && location[0] <= 'Z'));
     enum mcomp_status status = MCOMP_OK;
     if (is_number || location[name_bytes])
         status = units_parse_bytes(is_number ? location : location + name_bytes + 1, &offset, &err);

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/limits.h"
+#include "base/name.h"
 #include "client/handle.h"
 #include "client/regions/epochs.h"
 #include "client/regions/handle.h"
@@ -112,6 +113,8 @@ enum mcomp_status mcomp_region_open(struct mcomp *grid, const char *name, struct
 {
     if (!name)
         return error_null(error, "the name");
+    char stored[MCOMP_REGION_NAME_BYTES];
+    name = name_encode_if_valid(name, stored);
     struct mcomp_error local_error;
     struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
     struct region_entry entry = {0};

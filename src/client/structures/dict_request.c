@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "base/name.h"
 #include "client/call.h"
 #include "client/direct/direct_dict.h"
 #include "client/op.h"
@@ -587,6 +588,9 @@ enum mcomp_status dict_open_part(struct mcomp *grid, struct wire_part *part, str
     open.jobs = args->create && args->kind == LOCATION_JOBS ? &jobs : NULL;
     open.log = args->create && args->kind == LOCATION_LOG ? &log : NULL;
     open.count = args->count;
+    char name[MCOMP_FULL_NAME_BYTES];
+    if (args->region && name_has_label(args->region) && strcmp(name_show(args->region, name), args->region) != 0)
+        open.full_name = strchr(name, '/') + 1;
     open.expected_bytes = args->create ? args->expected_bytes : 0;
     struct query query = query_create(WIRE_OP_OPEN_PART, &open, handle_open_result, &opened);
     query.request.region_epoch = args->region_epoch;

@@ -67,6 +67,7 @@ struct open_part_args {
     struct hash_range range;       /* for a new part of a dictionary with hash ranges */
     uint32_t attempts;             /* for a new job queue: attempts per job */
     uint64_t expected_bytes;       /* for a new dictionary or job queue: OpenPart.expected_bytes */
+    const char *region;            /* stored name, for OpenPart.full_name; or NULL */
     bool count;                    /* count the entries, to fill all of `state` or `jobs` */
     uint64_t region_epoch;         /* region epoch that the node must have, or 0 for any */
     enum location_kind found;      /* output: the kind of structure in the region */

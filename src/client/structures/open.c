@@ -7,6 +7,8 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/name.h"
+#include "base/text.h"
 #include "client/handle.h"
 #include "client/regions/directory_access.h"
 #include "client/regions/epochs.h"
@@ -254,6 +256,7 @@ static enum mcomp_status open_part(const struct mcomp_dict *dict, bool may_creat
                                    struct open_part_args *args, uint64_t deadline_ns, struct mcomp_error *error)
 {
     args->create = false;
+    args->region = dict->region;
     args->region_epoch = found->region_epoch;
     args->kind = dict->location.kind;
     args->cache = dict->cache;
@@ -526,12 +529,13 @@ enum mcomp_status structure_handle_open(struct mcomp_dict *dict, const char *nam
     dict->location.refresh = refresh_location;
     if (!name)
         return error_null(error, "the name");
+    char given[MCOMP_FULL_NAME_BYTES], stored[MCOMP_REGION_NAME_BYTES], quoted[TEXT_QUOTE_BYTES];
+    (void)snprintf(given, sizeof given, "%s%s", kinds[dict->location.kind].prefix, name);
+    if (!name_encode(given, stored) || region_parse_name(stored, dict->region, &err) != MCOMP_OK)
+        return FAIL(error, MCOMP_INVALID_ARGUMENT, "%s is not a name for a %s: " NAME_RULE_TEXT,
+                    text_quote(name, quoted), kinds[dict->location.kind].name);
     const char *note = strchr(name, ':') ? "; a colon counts as two" : "";
-    size_t length = region_stored_name_length(name);
-    char given[MCOMP_REGION_NAME_BYTES];
-    if (length > MCOMP_DICT_NAME_MAX)
-        return FAIL(error, MCOMP_INVALID_ARGUMENT, "the name of a %s has up to %u characters%s",
-                    kinds[dict->location.kind].name, MCOMP_DICT_NAME_MAX, note);
+    size_t length = region_stored_name_length(strchr(stored, '/') + 1);
     if (dict->nodes > 1 && length > MCOMP_DICT_SPREAD_NAME_MAX)
         return FAIL(error, MCOMP_INVALID_ARGUMENT,
                     "the name of a dictionary on several nodes has up to %u characters%s", MCOMP_DICT_SPREAD_NAME_MAX,
@@ -542,9 +546,6 @@ enum mcomp_status structure_handle_open(struct mcomp_dict *dict, const char *nam
     if (dict->bytes && dict->bytes < STRUCTURE_BYTES_MIN)
         return FAIL(error, MCOMP_INVALID_ARGUMENT, "%" PRIu64 " bytes are too few for %s: use 1 MiB or more",
                     dict->bytes, name);
-    (void)snprintf(given, sizeof given, "%s%s", kinds[dict->location.kind].prefix, name);
-    if (region_parse_name(given, dict->region, &err) != MCOMP_OK)
-        return set_error(error, &err);
     enum mcomp_status status = structure_locate(dict, &args, timeout_ms, error);
     if (status == MCOMP_OK)
         structure_compare_options(dict, &args);

@@ -51,6 +51,7 @@ static enum mcomp_status open_part(struct ranged_lookup *lookup, uint32_t index,
     struct wire_part part = {entry->info.address, entry->info.bytes,
                              create && lookup->seed ? hash_range_toggle_id(entry->range, lookup->seed) : 0};
     struct open_part_args args = {.create = create,
+                                  .region = entry->info.name,
                                   .kind = LOCATION_DICT,
                                   .cache = lookup->dict->cache,
                                   .range = entry->range,

@@ -7,6 +7,7 @@
 
 #include "base/le.h"
 #include "base/limits.h"
+#include "base/name.h"
 #include "base/text.h"
 
 #define VERSION 1u
@@ -238,17 +239,11 @@ static bool is_digit(char c)
 
 enum mcomp_status region_check_name(const char *name, struct err *err)
 {
-    char quoted[TEXT_QUOTE_BYTES];
-    size_t length = 0;
-    while (length <= NAME_BYTES && name[length] &&
-           (is_letter(name[length]) || is_digit(name[length]) || strchr("._-/:", name[length])))
-        length++;
-    if (name[length] == 0 && region_stored_name_length(name) <= NAME_BYTES && is_letter(name[0]))
+    char quoted[TEXT_QUOTE_BYTES], stored[MCOMP_REGION_NAME_BYTES];
+    if (name_is_plain(name))
         return MCOMP_OK;
-    return err_set(
-        err, MCOMP_INVALID_ARGUMENT,
-        "%s is not a name for a region: use 1 to %u letters, digits and characters of '._-/:', beginning with a letter%s",
-        text_quote(name, quoted), NAME_BYTES, strchr(name, ':') ? "; a colon counts as two" : "");
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is not a name for a region: %s", text_quote(name, quoted),
+                   name_encode(name, stored) ? "this request needs its stored spelling" : NAME_RULE_TEXT);
 }
 
 /** Returns the next character of a name in either spelling, and advances past it. */

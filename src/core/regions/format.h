@@ -139,8 +139,7 @@ void region_entry_encode(const struct region_entry *entry, uint8_t bytes[REGION_
 /* Earlier releases reject a directory that has a colon in a name, so entries store it as ".-". Names in memory, as in
  * struct region_entry, have the colon. Users may write either. */
 
-/** Validates a region name in either spelling. Errors: INVALID_ARGUMENT, with a message that lists the allowed
- *  characters. */
+/** Validates a plain name (base/name.h) in either spelling. Errors: INVALID_ARGUMENT. */
 MUST_CHECK enum mcomp_status region_check_name(const char *name, struct err *err);
 
 /** Like region_check_name(), and copies the name to `canonical` with a colon for each ".-". */

@@ -12,6 +12,7 @@
 #include "base/clock.h"
 #include "base/lock_guard.h"
 #include "base/log.h"
+#include "base/name.h"
 #include "config/addresses.h"
 #include "config/file_status.h"
 #include "config/patterns.h"
@@ -572,6 +573,8 @@ enum mcomp_status rights_deny_name(const struct rights *rights, bool write, cons
         err_append(
             err,
             ": `read_names` lets this user only read it. If it does not exist yet, its owner or an administrator must create it first");
+    else if (pattern && name_get_stem(pattern, (char[MCOMP_REGION_NAME_BYTES]){0}))
+        add_remedy(rights, err, "a pattern for the start of this name in %s", write ? "names" : "names or read_names");
     else if (creates && pattern)
         add_remedy(rights, err, "\"%s\" in names (or in read_names, to only read it)", pattern);
     else if (pattern)

@@ -12,6 +12,7 @@
 
 #include "base/clock.h"
 #include "base/crc32c.h"
+#include "base/name.h"
 #include "base/text.h"
 #include "client/regions/range.h"
 #include "client/structures/open.h"
@@ -98,54 +99,46 @@ static const char *const kind_names[] = {[RESOURCE_REGION] = "region",
 
 /* ---- names ---- */
 
-static bool is_letter(uint8_t c)
+static const char *const prefixes[] = {[RESOURCE_REGION] = "",
+                                       [RESOURCE_DICTIONARY] = REGION_DICT_PREFIX,
+                                       [RESOURCE_QUEUE] = REGION_JOBS_PREFIX,
+                                       [RESOURCE_LOG] = REGION_LOG_PREFIX};
+
+/** Copies the name's region to `stored`. Returns false if the name is invalid. */
+static bool encode_name(const char *prefix, ProtobufCBinaryData name, char stored[MCOMP_REGION_NAME_BYTES])
 {
-    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z');
+    char text[MCOMP_FULL_NAME_BYTES];
+    if (name.len == 0 || strlen(prefix) + name.len >= sizeof text || memchr(name.data, 0, name.len))
+        return false;
+    *(char *)mempcpy(stpcpy(text, prefix), name.data, name.len) = 0;
+    return name_encode(text, stored);
 }
 
-static bool is_name_character(uint8_t c)
+bool resource_names_are_equal(enum resource_kind kind, ProtobufCBinaryData a, ProtobufCBinaryData b)
 {
-    return is_letter(c) || (c >= '0' && c <= '9') || c == '.' || c == '_' || c == '-' || c == '/' || c == ':';
-}
-
-/** Returns the character at *at, which is a colon for ".-", and advances past it. */
-static uint8_t next_name_character(ProtobufCBinaryData name, size_t *at)
-{
-    bool is_colon = name.data[*at] == '.' && *at + 1 < name.len && name.data[*at + 1] == '-';
-    *at += is_colon ? 2 : 1;
-    return is_colon ? ':' : name.data[*at - 1];
-}
-
-bool resource_names_are_equal(ProtobufCBinaryData a, ProtobufCBinaryData b)
-{
-    size_t at_a = 0, at_b = 0;
-    while (at_a < a.len && at_b < b.len)
-        if (next_name_character(a, &at_a) != next_name_character(b, &at_b))
-            return false;
-    return at_a == a.len && at_b == b.len;
+    char stored_a[MCOMP_REGION_NAME_BYTES], stored_b[MCOMP_REGION_NAME_BYTES];
+    if (a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0))
+        return true;
+    return encode_name(prefixes[kind], a, stored_a) && encode_name(prefixes[kind], b, stored_b) &&
+           region_names_are_equal(stored_a, stored_b);
 }
 
 enum mcomp_status resource_check_name(enum resource_kind kind, ProtobufCBinaryData name, char text[RESOURCE_NAME_BYTES],
                                       struct err *err)
 {
-    size_t limit = kind == RESOURCE_REGION ? MCOMP_REGION_NAME_BYTES - 1 : MCOMP_DICT_NAME_MAX;
-    size_t valid = 0, stored = 0;
-    char shown[TEXT_QUOTE_BYTES];
+    char stored[MCOMP_REGION_NAME_BYTES], shown[TEXT_QUOTE_BYTES];
     if (name.len == 0)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the name of the %s is required", kind_names[kind]);
-    while (valid < name.len && stored <= limit && is_name_character(name.data[valid]))
-        stored += name.data[valid++] == ':' ? 2 : 1;
-    if (valid == name.len && stored <= limit && (kind != RESOURCE_REGION || is_letter(name.data[0]))) {
-        for (size_t at = 0; at < name.len;)
-            *text++ = (char)next_name_character(name, &at);
-        *text = 0;
-        return MCOMP_OK;
+    if (!encode_name(prefixes[kind], name, stored)) {
+        text_escape(shown, sizeof shown, (const char *)name.data, name.len);
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "\"%s\" is not a valid name for a %s: " NAME_RULE_TEXT, shown,
+                       kind_names[kind]);
     }
-    text_escape(shown, sizeof shown, (const char *)name.data, name.len);
-    return err_set(err, MCOMP_INVALID_ARGUMENT,
-                   "\"%s\" is not a valid name for a %s: use 1 to %zu letters, digits and characters of '._-/:'%s%s",
-                   shown, kind_names[kind], limit, kind == RESOURCE_REGION ? ", beginning with a letter" : "",
-                   memchr(name.data, ':', name.len) ? "; a colon counts as two" : "");
+    *(char *)mempcpy(text, name.data, name.len) = 0;
+    bool is_plain = strcmp(text, stored + strlen(prefixes[kind])) == 0;
+    for (char *at = text; is_plain && (at = strstr(at, ".-")); *at = ':')
+        memmove(at, at + 1, strlen(at));
+    return MCOMP_OK;
 }
 
 enum mcomp_status resource_check_unreserved(const char *name, struct err *err)

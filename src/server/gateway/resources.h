@@ -13,7 +13,7 @@
 #include "mcomp_region.h"
 #include "server/gateway/rpc.h"
 
-#define RESOURCE_NAME_BYTES MCOMP_REGION_NAME_BYTES
+#define RESOURCE_NAME_BYTES MCOMP_FULL_NAME_BYTES
 
 enum resource_kind { RESOURCE_REGION, RESOURCE_DICTIONARY, RESOURCE_QUEUE, RESOURCE_LOG };
 
@@ -47,10 +47,10 @@ void resource_refresh(struct rpc *rpc, struct resource *resource, bool create, r
  *  before. */
 bool resource_is_fresh(const struct rpc *rpc, const struct resource *resource);
 
-/** Returns true if the two are the same name. A colon may also be written ".-". */
-bool resource_names_are_equal(ProtobufCBinaryData a, ProtobufCBinaryData b);
+/** Returns true if the two are spellings of the same name. */
+bool resource_names_are_equal(enum resource_kind kind, ProtobufCBinaryData a, ProtobufCBinaryData b);
 
-/** Checks a name, and copies it as a C string, with a colon for each ".-". Errors: INVALID_ARGUMENT. */
+/** Checks a name, and copies it as a C string. A plain name gets a colon for each ".-". Errors: INVALID_ARGUMENT. */
 MUST_CHECK enum mcomp_status resource_check_name(enum resource_kind kind, ProtobufCBinaryData name,
                                                  char text[RESOURCE_NAME_BYTES], struct err *err);
 

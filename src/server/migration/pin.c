@@ -1,9 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/migration/pin.h"
 
+#include "base/name.h"
+#include "core/regions/entry_copy.h"
 #include "core/structures/dict_pin.h"
 #include "core/structures/shrink_record.h"
 #include "server/structures/dict_lookup.h"
+
+_Static_assert(NAME_LABEL_AT + NAME_LABEL_BYTES <= REGION_ENTRY_COPY_AT, "a migration copies the label");
 
 struct pin_context {
     const struct structure_ref *structure;
@@ -24,9 +28,9 @@ static enum step_result run_store(struct segment_step *step, const uint8_t *byte
     return STEP_DONE;
 }
 
-static enum segment_outcome store_word(const struct executor *executor, struct pin_context *context)
+static enum segment_outcome store_field(const struct executor *executor, struct pin_context *context)
 {
-    struct segment_step step = {.span = {{context->structure->offset, SHRINK_RECORD_END, true}},
+    struct segment_step step = {.span = {{context->structure->offset, REGION_ENTRY_COPY_AT, true}},
                                 .span_count = 1,
                                 .store_bytes = context->store.length,
                                 .run = run_store,
@@ -47,8 +51,8 @@ enum segment_outcome pin_store(const struct executor *executor, const struct str
     if (outcome != SEGMENT_DONE || dict_is_pinned(dict, start) == is_pinned)
         return outcome;
     uint32_t pin = is_pinned ? DICT_PIN_SET : DICT_PIN_REMOVED;
-    return store_word(executor,
-                      &(struct pin_context){structure, err, {structure->offset + DICT_PIN_AT, sizeof pin, &pin}});
+    return store_field(executor,
+                       &(struct pin_context){structure, err, {structure->offset + DICT_PIN_AT, sizeof pin, &pin}});
 }
 
 enum segment_outcome pin_store_floor(const struct executor *executor, const struct structure_ref *structure,
@@ -61,5 +65,19 @@ enum segment_outcome pin_store_floor(const struct executor *executor, const stru
         segment_read(executor->node->segment, offset, sizeof old_bytes, &old_bytes, executor->may_sleep);
     if (outcome != SEGMENT_DONE || (only_first && old_bytes != SHRINK_FLOOR_UNKNOWN))
         return outcome;
-    return store_word(executor, &(struct pin_context){structure, err, {offset, sizeof floor_bytes, &floor_bytes}});
+    return store_field(executor, &(struct pin_context){structure, err, {offset, sizeof floor_bytes, &floor_bytes}});
+}
+
+enum segment_outcome pin_store_label(const struct executor *executor, const struct structure_ref *structure,
+                                     const struct dict *dict, const char *name, struct err *err)
+{
+    char label[NAME_LABEL_BYTES] = "", old[NAME_LABEL_BYTES];
+    uint64_t offset = structure->offset + NAME_LABEL_AT;
+    if (dict->first < DICT_TABLE_AT) /* An unaligned log may have entries there. */
+        return SEGMENT_DONE;
+    memcpy(label, name, strnlen(name, NAME_LENGTH_MAX));
+    enum segment_outcome outcome = segment_read(executor->node->segment, offset, sizeof old, old, executor->may_sleep);
+    if (outcome != SEGMENT_DONE || memcmp(label, old, sizeof old) == 0)
+        return outcome;
+    return store_field(executor, &(struct pin_context){structure, err, {offset, sizeof label, label}});
 }

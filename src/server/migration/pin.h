@@ -16,4 +16,8 @@ MUST_CHECK enum segment_outcome pin_store_floor(const struct executor *executor,
                                                 const struct dict *dict, uint64_t floor_bytes, bool only_first,
                                                 struct err *err);
 
+/** Like pin_store(), for the full name that listings show (base/name.h). */
+MUST_CHECK enum segment_outcome pin_store_label(const struct executor *executor, const struct structure_ref *structure,
+                                                const struct dict *dict, const char *name, struct err *err);
+
 #endif

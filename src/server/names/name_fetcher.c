@@ -339,6 +339,12 @@ const struct name_table *name_fetcher_lock_table(struct name_fetcher *fetcher)
     return fetcher->is_discarded || !fetcher->is_for_patterns ? NULL : fetcher->table;
 }
 
+const struct name_table *name_fetcher_lock_any_table(struct name_fetcher *fetcher)
+{
+    pthread_mutex_lock(&fetcher->lock);
+    return fetcher->is_discarded ? NULL : fetcher->table;
+}
+
 static bool is_down_locked(const struct name_fetcher *fetcher)
 {
     return fetcher->unanswered_ns && clock_mono_ns() - fetcher->unanswered_ns >= OUTAGE_NS;

@@ -45,6 +45,9 @@ const struct name_table *name_fetcher_get_table(const struct name_fetcher *fetch
 const struct name_table *name_fetcher_lock_table(struct name_fetcher *fetcher);
 void name_fetcher_unlock_table(struct name_fetcher *fetcher);
 
+/** Like name_fetcher_lock_table(), with or without patterns. For display only. */
+const struct name_table *name_fetcher_lock_any_table(struct name_fetcher *fetcher);
+
 /** Like name_fetcher_lock_table(), with or without patterns, but returns NULL unless the directory's node has stopped
  *  responding. Requests a fetch to find that out. Sets *region_epoch to this node's epoch from before the entries were
  *  last read. */

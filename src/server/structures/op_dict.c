@@ -248,7 +248,7 @@ static enum execute_result request_length(const struct executor *executor, const
     return EXECUTED_WAIT;
 }
 
-/** Pins the part for a legacy client, and runs OpenPart.maintenance. */
+/** Pins the part for a legacy client, stores its full name, and runs OpenPart.maintenance. */
 static enum segment_outcome maintain_part(const struct executor *executor, const Mcomp__V1__OpenPart *open,
                                           struct reply *reply, const struct dict *dict, uint32_t *next_block,
                                           struct err *err)
@@ -271,6 +271,9 @@ static enum segment_outcome maintain_part(const struct executor *executor, const
     else if (!reply->caller->supports_growth && reply->caller->may_create &&
              !journal_writer_refuses_changes(node->journal))
         outcome = pin_store(executor, &structure, dict, true, err);
+    if (outcome == SEGMENT_DONE && open->full_name[0] && reply->caller->may_create &&
+        !journal_writer_refuses_changes(node->journal))
+        outcome = pin_store_label(executor, &structure, dict, open->full_name, err);
     if (outcome == SEGMENT_DONE && maintenance && maintenance->floor_bytes)
         outcome =
             pin_store_floor(executor, &structure, dict, maintenance->floor_bytes, maintenance->only_first_floor, err);
@@ -332,7 +335,7 @@ enum execute_result run_open_part(const struct executor *executor, const struct 
             &err, err.code,
             "the region is empty, and only a user whose  names  match it may create a dictionary, queue or log there");
     Mcomp__V1__MaintenanceResult maintained = MCOMP__V1__MAINTENANCE_RESULT__INIT;
-    if (outcome == SEGMENT_DONE && (open->maintenance || !reply->caller->supports_growth))
+    if (outcome == SEGMENT_DONE && (open->maintenance || open->full_name[0] || !reply->caller->supports_growth))
         outcome = maintain_part(executor, open, reply, &dict, &maintained.next_block, &err);
     if (outcome == SEGMENT_UNDONE && err.code == MCOMP_NOT_FOUND)
         outcome = report_tombstone(executor, &structure, &err);

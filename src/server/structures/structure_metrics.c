@@ -5,11 +5,17 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/name.h"
 #include "core/regions/place.h"
 #include "server/names/local_directory.h"
+#include "server/names/name_fetcher.h"
 #include "server/names/quota_metrics.h"
 
 /* ---- names ---- */
+
+#define REGION_INFO_HELP                                                                                 \
+    "# HELP mcomp_region_info Names of dictionaries, queues and logs, by the address of their region.\n" \
+    "# TYPE mcomp_region_info gauge\n"
 
 /** Writes the size and the free memory of the nodes that structures may migrate to. */
 static void write_capacity(FILE *out, const struct config *config, struct region_directory *directory)
@@ -31,6 +37,45 @@ static void write_capacity(FILE *out, const struct config *config, struct region
         free_bytes);
 }
 
+/** Writes a sample of mcomp_region_info. Leaves a hashed name to the structure's node, which has the full one. */
+static void write_name(FILE *out, const struct node *node, const struct mcomp_region_info *region)
+{
+    char label[NAME_LABEL_BYTES], shown[MCOMP_FULL_NAME_BYTES];
+    uint64_t offset = region->address - node->base;
+    if (name_has_label(region->name)) {
+        if (offset > node->size - REGION_PAGE_BYTES)
+            return;
+        if (segment_read(node->segment, offset + NAME_LABEL_AT, sizeof label, label, true) == SEGMENT_DONE)
+            name_learn(label);
+    }
+    fprintf(out, "mcomp_region_info{address=\"0x%08" PRIx64 "\",name=\"", region->address);
+    for (const char *at = name_show(region->name, shown); *at; at++) {
+        if (*at == '"' || *at == '\\')
+            fputc('\\', out);
+        fputc(*at, out);
+    }
+    fputs("\"} 1\n", out);
+}
+
+/** Writes the names that the directory's node leaves to this one. */
+static void write_hashed_names(FILE *out, const struct node *node)
+{
+    const struct name_table *table = name_fetcher_lock_any_table(node->names);
+    struct mcomp_region_info *regions = table ? calloc(table->listing.count + 1, sizeof *regions) : NULL;
+    size_t count = 0;
+    for (size_t i = 0; regions && i < table->listing.count; i++) {
+        const struct region_entry *entry = &table->listing.region[i].entry;
+        if (entry->state == REGION_IN_USE && name_has_label(entry->info.name))
+            regions[count++] = entry->info;
+    }
+    name_fetcher_unlock_table(node->names);
+    if (count > 0)
+        fputs(REGION_INFO_HELP, out);
+    for (size_t i = 0; i < count; i++)
+        write_name(out, node, &regions[i]);
+    free(regions);
+}
+
 /** Writes mcomp_region_info, which maps addresses to names. Also registers this node's structures, so that they are
  *  counted even if no client has used them yet. */
 static void write_names(FILE *out, const struct node *node)
@@ -38,8 +83,10 @@ static void write_names(FILE *out, const struct node *node)
     const struct executor executor = {.node = node, .may_sleep = true};
     struct region_directory directory;
     struct err err;
-    if (!node_holds_directory(node))
+    if (!node_holds_directory(node)) {
+        write_hashed_names(out, node);
         return;
+    }
     enum mcomp_status status = local_directory_read(&directory, node, &err);
     if (status == MCOMP_NOT_FOUND) /* nothing has been created yet */
         quota_metrics_put(out, &(struct region_directory){.header.slots = region_default_slots(node->size)});
@@ -47,16 +94,13 @@ static void write_names(FILE *out, const struct node *node)
         return;
     write_capacity(out, node->config, &directory);
     quota_metrics_put(out, &directory);
-    fputs(
-        "# HELP mcomp_region_info Names of dictionaries, queues and logs, by the address of their region.\n# TYPE mcomp_region_info gauge\n",
-        out);
+    fputs(REGION_INFO_HELP, out);
     for (size_t i = 0; i < directory.count; i++) {
         const struct region_entry *entry = &directory.entries[i];
         const struct mcomp_region_info *region = &entry->info;
         if (entry->state != REGION_IN_USE || !region_is_structure_name(region->name))
             continue;
-        /* Names need no escaping. */
-        fprintf(out, "mcomp_region_info{address=\"0x%08" PRIx64 "\",name=\"%s\"} 1\n", region->address, region->name);
+        write_name(out, node, region);
         const struct structure_ref structure = {
             .offset = region->address - node->base, .length = region->bytes, .kind = DICTIONARY_ANY};
         struct dict dict;

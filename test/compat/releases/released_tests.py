@@ -27,6 +27,19 @@ from lib.releases import COMMITS
 TOP = Path(releases.TOP)
 BUILD = Path(os.environ.get("MCOMP_BUILD") or TOP / "build" / "release").resolve()
 
+# Released tests use these as examples of invalid names, which are valid now. Replacing them keeps the rest of each test.
+INVALID_NAMES = {
+    '"no names"': r'"no\tnames"',
+    '"a lock": Invalid': r'"a\tlock": Invalid',
+    '"some+x"': r'"some+\t"',
+    '{"name": "a b"}': r'{"name": "a\tb"}',
+    'Name: "0x10"': r'Name: "a\tb"',
+    'createRegion("0x10"': r'createRegion("a\tb"',
+    'region, "0x10"': r'region, "a\tb"',
+    "beginning with a letter": "control characters",
+    '"counts as two", grid.create_region, "a" * 63': '"255 bytes", grid.create_region, "a" * 255',
+}
+
 
 class ReleasedTests:
     """The cases of each language's TestCase."""
@@ -82,7 +95,17 @@ def checkout(test: unittest.TestCase, release: str) -> Path:
         vectors = json.loads(path.read_text(encoding="utf-8"))
         vectors["cases"] = [case for case in vectors["cases"] if case["name"] != name]
         path.write_text(json.dumps(vectors), encoding="utf-8")
+    _replace_invalid_names(tree)
     return tree
+
+
+def _replace_invalid_names(tree: Path) -> None:
+    for pattern in "clients/go/*_test.go", "clients/node/test/*.ts", "clients/python/tests/**/*.py", "test/**/*_user.c":
+        for path in tree.glob(pattern):
+            text = path.read_text(encoding="utf-8")
+            for old, new in INVALID_NAMES.items():
+                text = text.replace(old, new)
+            path.write_text(text, encoding="utf-8")
 
 
 def _build_directory(_directory: str, names: list[str]) -> list[str]:

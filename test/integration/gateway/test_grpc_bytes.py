@@ -177,7 +177,7 @@ class Regions(SharedGrid):
         )
 
     def test_invalid_names(self):
-        for name in ("a\0b", "1a", "a b", "ä", "a" * 65, "a" * 100000):
+        for name in ("a\0b", "a\tb", "a" * 256, "a" * 100000):
             self.assert_refused(
                 Status.INVALID_ARGUMENT, "not a valid name for a region", self.client.Read, region=name, length=1
             )

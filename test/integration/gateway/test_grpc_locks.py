@@ -250,7 +250,7 @@ class Methods(GatewayCase):
         refuse = functools.partial(self.assert_refused, Status.INVALID_ARGUMENT)
         for method in (self.a.AcquireLock, self.a.WatchLock):
             refuse("lock is empty", method)
-            for name in ("4096", "a\0b", "a" * 200):
+            for name in ("a\0b", "a" * 256):
                 refuse("not a valid name", method, lock=name)
             for name in ("dict/x", "jobs/x", "log/x+8", "dict-1/x"):
                 refuse("are reserved", method, lock=name)

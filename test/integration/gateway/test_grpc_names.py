@@ -107,10 +107,10 @@ class Names(GatewayCase):
         shop.AppendLog(log=colon, value=ONE)
         self.assertFalse(shop.ReadLog(log=colon, read_token=shop.ReadLog(log=stored).read_token).entries)
         self.assertTrue(shop.DropResource(log=stored).dropped)
-        longest = "shop:" + "x" * 53
+        longest = "shop:" + "x" * 250
         shop.Put(dictionary=longest, key="k", value=ONE)
         self.assert_refused(
-            Status.INVALID_ARGUMENT, "a colon counts as two", shop.Put, dictionary=longest + "x", key="k", value=ONE
+            Status.INVALID_ARGUMENT, "255 bytes", shop.Put, dictionary=longest + "x", key="k", value=ONE
         )
 
     def test_a_hidden_name_looks_like_a_missing_one(self):

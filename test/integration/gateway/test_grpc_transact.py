@@ -516,7 +516,7 @@ class IdempotencyKeys(SharedGrid):
             {"key": "k"},
             {"dictionary": self.outcomes},
             {**self.key, "key": "k" * 1025},
-            {**self.key, "dictionary": "no name"},
+            {**self.key, "dictionary": "no\tname"},
             {**self.key, "ttl_ms": 2**62},
         ):
             self.assert_refused(

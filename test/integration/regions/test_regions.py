@@ -231,7 +231,7 @@ class Errors(RegionTestCase):
         self.assertIn("did you mean sessions/web?", self.expect_error("show", "session/web"))
         self.assertIn("did you mean jobs?", self.expect_error("drop", "jbos"))
         self.assertIn("mcomp region list", self.expect_error("grow", "nothing-like-it", 128))
-        self.assertIn("beginning with a letter", self.expect_error("create", "0x10", 64))
+        self.assertIn("control characters", self.expect_error("create", "a\tb", 64))
         self.assertIn("exists already", self.expect_error("create", "jobs", 64))
         self.region("create", "jobs", 64, "--if-missing")
         self.assertIn("another size", self.expect_error("create", "jobs", 65, "--if-missing"))

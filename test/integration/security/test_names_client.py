@@ -224,8 +224,6 @@ class Names(ClientCase):
         self.assertEqual(self.run_as("shop", "dict", "get", "shop:a.-b", "k"), "v")
         longest = "shop:" + "x" * 58
         self.run_as("shop", "region", "create", longest, 64)
-        self.assertIn("a colon counts as two", self.error_of("shop", "region", "create", longest + "x", 64))
-        self.assertIn("a colon counts as two", self.error_of("shop", "dict", "put", longest[:59], "k", "v"))
         self.assertEqual(set(self.regions()), {"dict/shop:a:b", longest})
         self.run_as("shop", "region", "drop", "dict/shop.-a.-b")
         self.assertEqual(set(self.regions()), {longest})

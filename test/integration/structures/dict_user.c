@@ -112,7 +112,7 @@ static void test_calls(void)
            mcomp_dict_open(grid, "one", &(struct mcomp_dict_options){.cache = 1}, &other, T, &error));
     EXPECT(MCOMP_NOT_FOUND,
            mcomp_dict_open(grid, "two", &(struct mcomp_dict_options){.must_exist = 1}, &other, T, &error));
-    EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_dict_open(grid, "no names", NULL, &other, T, &error));
+    EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_dict_open(grid, "no\tnames", NULL, &other, T, &error));
     mcomp_value_free(&value);
     mcomp_dict_close(one);
 }

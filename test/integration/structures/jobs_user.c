@@ -145,7 +145,7 @@ static void test_calls(void)
     CHECK(has_counts(one, 0, 2, 0, 0));
     EXPECT(MCOMP_NOT_FOUND,
            mcomp_jobs_open(grid, "two", &(struct mcomp_jobs_options){.must_exist = 1}, &other, T, &error));
-    EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_jobs_open(grid, "no names", NULL, &other, T, &error));
+    EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_jobs_open(grid, "no\tnames", NULL, &other, T, &error));
     EXPECT(MCOMP_INVALID_ARGUMENT,
            mcomp_jobs_open(grid, "three", &(struct mcomp_jobs_options){.attempts = 10001}, &other, T, &error));
     mcomp_value_free(&job.value);

@@ -2,6 +2,7 @@
 // What can fail, and how it is told.
 import {Status} from "../gen/mcomp_pb.js";
 import {forJSON, withJSON} from "./json.js";
+import {showNames} from "./names.js";
 
 /** Name of a status, as in the protocol. */
 export type StatusName = Exclude<keyof typeof Status, "UNSPECIFIED" | "OK">;
@@ -63,7 +64,7 @@ export class McompError extends Error {
 
     /** */
     constructor(failure: Failure) {
-        super(failure.text, failure.cause === undefined ? undefined : {cause: failure.cause});
+        super(showNames(failure.text), failure.cause === undefined ? undefined : {cause: failure.cause});
         this.name = failure.status === "CANCELLED" ? "AbortError" : "McompError";
         this.status = failure.status;
         this.node = failure.node;

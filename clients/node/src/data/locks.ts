@@ -4,9 +4,11 @@
 // locks, which keeps its lock requests in order.
 import {randomBytes} from "node:crypto";
 import {hostname, uptime} from "node:os";
+import {parseSize} from "../base/config.js";
 import {callAt, type Context, now} from "../base/context.js";
 import {McompError, type Why} from "../base/errors.js";
 import {withJSON} from "../base/json.js";
+import {encodeName, isPlainName, isValidName, shownName} from "../base/names.js";
 import {checkWord, type Integer, nodeOf, type Shape, toBigInt, WORD_BYTES} from "../base/split.js";
 import {warnOnce} from "../base/warnings.js";
 import {Call, type CallOptions} from "../conn/call.js";
@@ -205,7 +207,14 @@ export function checkLockAddress(shape: Shape, lockAddress: Integer): bigint {
 
 /** Returns true if the directory's node should be asked to resolve the place. */
 export function mayBeLockName(place: unknown): place is string {
-    return typeof place === "string" && /^[ -~]{1,256}$/.test(place);
+    return typeof place === "string" && isValidName(place);
+}
+
+/** Returns the spelling that requests use. Only a plain name can have an offset, and a phone number is none. */
+export function encodeLockName(place: string): string {
+    const plus = place.indexOf("+"),
+        offset = plus > 0 && isPlainName(place.slice(0, plus)) ? parseSize(place.slice(plus + 1)) : undefined;
+    return offset !== undefined && offset < 1n << 64n && !/:\+\d{10}/.test(place) ? place : encodeName(place);
 }
 
 /** Returns the address that makes the directory's node resolve the name in a lock request. */
@@ -481,7 +490,7 @@ class AcquireCall extends Call<Lock | undefined> {
         return {
             status: "DEADLINE_EXCEEDED",
             node: this.nodeLocks.conn.node,
-            text: `the lock ${this.lock.place || `at 0x${this.lock.address.toString(16)}`} is held by others`,
+            text: `the lock ${shownName(this.lock.place) || `at 0x${this.lock.address.toString(16)}`} is held by others`,
         };
     }
 
@@ -562,7 +571,8 @@ export class Locks {
     /** Acquires a lock by address or by name. Returns undefined if the node declines to resolve the name.
      *  Errors: McompError INVALID_ARGUMENT, and any error from the node. */
     async acquire(target: bigint | string, options: LockOptions, lookupMs: number): Promise<Lock | undefined> {
-        const [address, place] = typeof target === "string" ? [lockByNameAddress(this.context), target] : [target, ""];
+        const [address, place] =
+            typeof target === "string" ? [lockByNameAddress(this.context), encodeLockName(target)] : [target, ""];
         const {shared = false, name = (this.defaultName ??= `${hostname()} ${process.pid}`), leaseMs} = options,
             node = nodeOf(this.context, address);
         const fail = (text: string) => new McompError({status: "INVALID_ARGUMENT", text});

@@ -2,6 +2,7 @@
 // Encodes and decodes the region directory, whose format is in docs/internals/regions.md. Does no I/O.
 import {NODES_MAX} from "../base/config.js";
 import {fail} from "../base/errors.js";
+import {isValidName, NAME_BYTES_MAX, shownName, STORED_NAME, storedName} from "../base/names.js";
 import {roundUp} from "../base/split.js";
 import {editDistance} from "../base/suggest.js";
 
@@ -21,7 +22,6 @@ export const PLACEHOLDER = "mcomp/placeholder",
 export const PLAIN_FIELDS = {address: 16, length: 24, type: 48, dimensions: 72},
     EXTENDED_FIELDS = {address: 208, length: 216, type: 224, dimensions: 76};
 const HASHES_AT = 248;
-const NAME = /^[A-Za-z][A-Za-z0-9._/-]{0,63}$/;
 const TYPE = /^[<>|](?:[biufcSV]([1-9]\d*)|U([1-9]\d*)|[mM]([1-9]\d*)(?:\[[A-Za-z0-9]+\])?)$/;
 
 export enum State {
@@ -85,29 +85,14 @@ export interface Span {
     readonly to: bigint;
 }
 
-/** Returns a name as the directory stores it. A colon is stored as ".-", because older clients would reject the whole
- *  directory. */
-export function storedName(name: string): string {
-    return name.replaceAll(":", ".-");
-}
-
-/** The inverse of storedName(). This package keeps and compares region names in this spelling. */
-export function shownName(name: string): string {
-    return name.replaceAll(".-", ":");
-}
-
-/** Returns true if a name is valid, in either spelling. */
-export function isValidName(name: string): boolean {
-    return NAME.test(storedName(name));
-}
+export {isValidName, shownName, storedName};
 
 /** Throws INVALID_ARGUMENT unless the name is valid. */
 export function validateName(name: string): void {
     if (!isValidName(name))
         throw fail(
             "INVALID_ARGUMENT",
-            `${JSON.stringify(name)} is not a name for a region: use 1 to 64 letters, digits and characters of '._-/:', beginning ` +
-                "with a letter; a colon counts as two",
+            `${JSON.stringify(name)} is not a name for a region: use 1 to ${NAME_BYTES_MAX} bytes of UTF-8 text without control characters`,
         );
 }
 
@@ -405,7 +390,7 @@ export class Directory {
         if (
             id === 0n ||
             (state !== State.IN_USE && state !== State.DROPPED) ||
-            !NAME.test(stored) ||
+            !STORED_NAME.test(stored) ||
             dimensions > DIMENSIONS_MAX ||
             entry.length === 0n ||
             !isPlaced ||
@@ -420,7 +405,8 @@ export class Directory {
      *  name. */
     find(name: string): Entry {
         const named = this.entries.filter((entry) => entry.state === State.IN_USE),
-            found = named.find((entry) => entry.name === shownName(name));
+            shown = shownName(name),
+            found = named.find((entry) => entry.name === shown);
         if (found) return found;
         const [nearest] = named
             .map((entry) => ({name: entry.name, far: editDistance(name, entry.name)}))

@@ -3,6 +3,7 @@
 // release, the directory is accessed with ordinary reads and transactions.
 import type {Context} from "../base/context.js";
 import {fail, hasStatus, ignoreStatus, McompError} from "../base/errors.js";
+import {encodeName} from "../base/names.js";
 import {type Integer, nodeOf, roundUp, toBigInt, toLength} from "../base/split.js";
 import {warnOnce} from "../base/warnings.js";
 import type {CallOptions} from "../conn/call.js";
@@ -241,7 +242,7 @@ export class Regions {
      *  That is not enough for changing the directory. While its node does not respond, the `fallback` nodes may answer.
      *  Errors: NOT_FOUND if there is no directory. */
     private async search(name: string, fallback: readonly number[] = []): Promise<Directory> {
-        const found = await this.service.lookUp(isValidName(name) ? name : "", fallback);
+        const found = await this.service.lookUp(isValidName(name) ? encodeName(name) : "", fallback);
         if (found?.slots === 0) throw fail("NOT_FOUND", "the grid has no regions yet");
         return found ? this.learnNodes(found) : this.load();
     }

@@ -3,11 +3,12 @@
 import {create} from "@bufbuild/protobuf";
 import {crc32} from "../base/crc32.js";
 import {fail} from "../base/errors.js";
+import {storedBody} from "../base/names.js";
 import {warnOnce} from "../base/warnings.js";
 import type {CallOptions} from "../conn/call.js";
 import {withExplicitDeadline} from "../conn/retries.js";
 import {DictClearSchema, type DictScanResult, type OpenPartResult} from "../gen/mcomp_pb.js";
-import {type HashRange, storedName} from "../regions/directory.js";
+import type {HashRange} from "../regions/directory.js";
 import type {GridAccess} from "./access.js";
 import type {DictionaryOptions} from "./dictionary.js";
 import {equalRange, PARTS_MAX} from "./parts.js";
@@ -25,7 +26,7 @@ function countNodes({grid}: GridAccess, name: string, nodes: number | "all"): nu
             `nodes = ${nodes}: ${name} can be on 1 to ${Math.min(all, PARTS_MAX)} nodes of this grid`,
         );
     const count = nodes === "all" ? Math.min(all, PARTS_MAX) : nodes;
-    if (count > 1 && storedName(name).length > NAME_MAX)
+    if (count > 1 && storedBody(`dict/${name}`).length > NAME_MAX)
         throw fail(
             "INVALID_ARGUMENT",
             `the name of a dictionary on several nodes has up to ${NAME_MAX} characters; a colon counts as two`,

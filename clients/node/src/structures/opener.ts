@@ -3,6 +3,7 @@
 // rules.
 import {create} from "@bufbuild/protobuf";
 import {fail, hasStatus, ignoreStatus} from "../base/errors.js";
+import {encodeName, labelOf} from "../base/names.js";
 import {nodeOf} from "../base/split.js";
 import type {CallOptions} from "../conn/call.js";
 import {type OpenPartResult, type Part, PartSchema} from "../gen/mcomp_pb.js";
@@ -220,7 +221,7 @@ export class Opener {
             throw fail(
                 "FAILED_PRECONDITION",
                 `the region ${entry.name} is left from an earlier dictionary ${this.spec.name}: run 'mcomp region drop ` +
-                    `${this.spec.region}', which drops this one, too`,
+                    `${encodeName(this.spec.region)}', which drops this one, too`,
             );
         return found;
     }
@@ -235,6 +236,7 @@ export class Opener {
             const fields = {
                 ...creation,
                 count: this.request.count,
+                fullName: labelOf(this.spec.region, this.spec.name),
                 expectedBytes: this.expectedBytes.get(entry.name) ?? 0n,
             };
             const found = await sendOpen(this.access, entry, id, fields, this.options),
@@ -263,7 +265,7 @@ export class Opener {
                 throw fail(
                     "PERMISSION_DENIED",
                     `region ${entry.name} is suspect, because a recovery could not verify whose data it holds: an administrator ` +
-                        `must drop it, or run 'mcomp region trust ${entry.name}'`,
+                        `must drop it, or run 'mcomp region trust ${encodeName(entry.name)}'`,
                 );
             throw error;
         }

@@ -2,11 +2,12 @@
 // Creates and grows the regions of dictionaries, queues and logs.
 import {crc32} from "../base/crc32.js";
 import {hasStatus, ignoreStatus, McompError} from "../base/errors.js";
+import {storedBody} from "../base/names.js";
 import {roundUp} from "../base/split.js";
 import type {CallOptions} from "../conn/call.js";
 import {callOptions, Retries} from "../conn/retries.js";
 import {MigrationMode} from "../gen/mcomp_pb.js";
-import {type Entry, hasEntry, storedName, validateName} from "../regions/directory.js";
+import {type Entry, hasEntry, validateName} from "../regions/directory.js";
 import type {Region} from "../regions/region.js";
 import {type Created, keyOfEntry, uniqueCreationTime} from "../regions/service.js";
 import {type GridAccess, requestOpen, sendOpen, type StructureSpec} from "./access.js";
@@ -145,7 +146,7 @@ async function placeRegion(
     const {grid, context} = access,
         regions = access.regions(options),
         name = regionOfPart(spec.region, part);
-    const start = crc32(Buffer.from(storedName(spec.name))) + part;
+    const start = crc32(Buffer.from(storedBody(spec.region))) + part;
     const initial = grid.config.nodes.length; // added nodes come last, since older clients cannot use them
     let noSpace: unknown;
     for (

@@ -21,7 +21,7 @@ from .._base.status import NodeStatus, PreparedTransaction
 from .._base.units import Duration, Size, to_bytes, to_seconds, warn_unless_integer
 from .._base.url import File, Url, is_url
 from .._conn.line_locks import HOLD_MAX_S, LineLockRequest, LineLocks
-from .._data import calls
+from .._data import calls, full_names
 from .._data import growth
 from .._data import locks
 from .._data import own_writes, record_types, region_requests
@@ -405,7 +405,7 @@ class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
 
     def regions(self, *, timeout: Duration | None = None) -> list[RegionInfo]:
         """All regions in the order of their addresses."""
-        return self._steps(named.list_regions(self.config), timeout)
+        return self._steps(full_names.list_regions(self.config), timeout)
 
     def create_region(self, name: str, length: Size | None = None, *, dtype: Any = None, shape: int | Sequence[int] | None = None,
                       alignment: Size | None = None, node: int | None = None, at: int | None = None, exist_ok: bool = False,

@@ -22,7 +22,7 @@ import time
 from collections import deque
 from typing import TYPE_CHECKING, Any, Callable
 
-from .._base import wire
+from .._base import names, wire
 from .._base.hooks import logger
 from .._base.portable import boot_time as now
 from .._base.threads import GreenletHandle, has_gevent, start_thread, unpatched
@@ -416,7 +416,7 @@ class Locker:
             if was_first and ticket.state == PENDING and (ticket.wait or error) and time.monotonic() < ticket.deadline:
                 self._send_acquire(ticket)
                 return
-            place = ticket.place or f"at {ticket.address:#x}"
+            place = names.shown_name(ticket.place) or f"at {ticket.address:#x}"
             error = TimedOut(f"the lock {place} is held by others", node=node_state.conn.node)
         ticket.done(error)
         if (

@@ -3,14 +3,16 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import inspect
 import operator
+import re
 import threading
 import weakref
 from typing import TYPE_CHECKING, Any, Callable, NoReturn
 
-from .._base import wire
+from .._base import names, wire
 from .._base.hooks import warn_once
 from .._base.portable import boot_time as now
 from .._base.portable import call_after_fork
@@ -36,12 +38,22 @@ EXCLUSIVE = 0xFFFF
 
 def may_be_name(place: str | int) -> bool:
     """Returns true if the directory's node should be asked to resolve the place."""
-    return isinstance(place, str) and 0 < len(place) <= NAME_BYTES_MAX and place.isascii() and place.isprintable()
+    return isinstance(place, str) and names.is_name(place)
+
+
+def _encode_place(place: str) -> str:
+    """Returns the spelling that requests use. Only a plain name can have an offset, and a phone number is none."""
+    name, plus, offset = place.partition("+")
+    if plus and names.is_plain(name) and not (name.endswith(":") and re.match("[0-9]{10}", offset)):
+        with contextlib.suppress(ValueError):
+            if _size("offset", offset) < 1 << 64:
+                return place
+    return names.encode(place)
 
 
 def _split_target(config: Config, target: str | int) -> tuple[int, str]:
     """Returns the fields `address` and `lock` of a request for a name, or for a valid address."""
-    return (config.size - 1, target) if isinstance(target, str) else (target, "")
+    return (config.size - 1, _encode_place(target)) if isinstance(target, str) else (target, "")
 
 
 class Ticket:
@@ -319,7 +331,7 @@ def resolve_address(options: Options, target: str | int) -> named.Steps[int]:
         warn_once("a bool as the place of a lock counts as an address: pass the name of the lock")
     if not isinstance(target, str):
         return check_lock(config, operator.index(target))
-    name, plus, text = target.partition("+")
+    name, plus, text = _encode_place(target).partition("+")
     try:
         offset = _size("offset", text) if plus else 0
     except ValueError as error:
@@ -342,7 +354,7 @@ def resolve_address(options: Options, target: str | int) -> named.Steps[int]:
             info = yield from named.look_up(config, name)
     if not plus and (info.length != LOCK_BYTES or info.dtype):
         raise InvalidArgument(
-            f"region {name} does not hold a lock: name the lock {name}.lock, or write {name}+0 if it may take the first "
+            f"region {info.name} does not hold a lock: name the lock {name}.lock, or write {name}+0 if it may take the first "
             f"{wire.WORD_BYTES} bytes"
         )
     return check_lock(config, named.RegionBase(info).address(offset, wire.WORD_BYTES))

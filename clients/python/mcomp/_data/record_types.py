@@ -10,6 +10,7 @@ import importlib
 import warnings
 from typing import TYPE_CHECKING, Any
 
+from .._base import names
 from .._txn.plan import COMPARE, WRITE, Item, Plan
 from ..errors import (
     AlreadyExists,
@@ -105,9 +106,14 @@ def element_type(info: RegionInfo) -> Any:
     )
 
 
+def _fields_name(name: str) -> str:
+    return names.shown_name(names.encode(name) + SUFFIX)
+
+
 def find_fields(infos: Iterable[RegionInfo], name: str) -> RegionInfo | None:
     """Returns the region that lists the fields of the array with this name, or None."""
-    return next((info for info in infos if info.name == name + SUFFIX and info.dtype == f">S{info.length}"), None)
+    fields_name = _fields_name(name)
+    return next((info for info in infos if info.name == fields_name and info.dtype == f">S{info.length}"), None)
 
 
 def with_fields(info: RegionInfo, fields: bytes) -> RegionInfo:
@@ -122,10 +128,10 @@ def _open(grid: Any, info: RegionInfo) -> RegionBase:
 
 
 def _look_up_fields(grid: Any, name: str) -> Steps[RegionInfo | None]:
-    if not regions.is_name(name + SUFFIX):
+    if not names.is_plain(names.encode(name) + SUFFIX):
         return None
     return find_fields(
-        (yield from regions.list_regions(grid.config, name + SUFFIX, regions.any_node(grid.config))), name
+        (yield from regions.list_regions(grid.config, _fields_name(name), regions.any_node(grid.config))), name
     )
 
 
@@ -141,7 +147,7 @@ def load_fields(grid: Any, opening: Steps[RegionInfo]) -> Steps[RegionInfo]:
 
 def _store_fields(grid: Any, name: str, fields: bytes) -> Steps[None]:
     """Stores the fields of an array. Raises AlreadyExists if others are stored, so the first of several creators wins."""
-    spec = regions.region_spec(grid.config, name + SUFFIX, None, f">S{len(fields)}", (), None, None, None)
+    spec = regions.region_spec(grid.config, _fields_name(name), None, f">S{len(fields)}", (), None, None, None)
     with contextlib.suppress(AlreadyExists):
         stored = yield from region_requests.create(grid._options, spec, None, True)
         region, extent = _open(grid, stored), (stored.address, stored.length)
@@ -160,7 +166,7 @@ def create(grid: Any, spec: RegionInfo, fields: str | None, node: int | None, ex
     """Creates a region. Its fields are stored first, so that no client finds the array without them."""
     is_new = False
     if fields is not None:
-        if not regions.is_name(spec.name + SUFFIX):
+        if not names.is_plain(names.encode(spec.name) + SUFFIX):
             raise InvalidArgument(
                 f"the name {spec.name} is too long: an array of records may have {64 - len(SUFFIX)} characters"
             )
@@ -188,10 +194,10 @@ def _drop_fields(grid: Any, name: str) -> Steps[None]:
         if (yield from _look_up_fields(grid, name)) and all(
             info.name != name for info in (yield from regions.list_regions(grid.config, name))
         ):
-            yield from region_requests.drop(grid._options, name + SUFFIX)
+            yield from region_requests.drop(grid._options, _fields_name(name))
 
 
 def drop(grid: Any, name: str) -> Steps[None]:
     """Drops a region and its list of fields."""
     yield from region_requests.drop(grid._options, name)
-    yield from _drop_fields(grid, regions.shown_name(name))
+    yield from _drop_fields(grid, names.shown_name(name))

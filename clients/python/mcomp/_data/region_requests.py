@@ -12,7 +12,7 @@ import os
 import time
 from typing import TYPE_CHECKING, Any
 
-from .._base import wire
+from .._base import names, wire
 from .._base.hooks import logger
 from .._conn.ops import NodeOp, Piece
 from ..errors import AlreadyExists, Error, NotFound, Status
@@ -60,7 +60,7 @@ def _send(options: Options, kind: int, fields: dict[str, Any], length: int = 0) 
 
 def region_key(info: RegionInfo) -> dict[str, Any]:
     """Returns the fields of a RegionKey message."""
-    return {"name": info.name, "id": info.id, "created_ns": info.created_ns}
+    return {"name": names.encode(info.name), "id": info.id, "created_ns": info.created_ns}
 
 
 def look_up(options: Options, name: str) -> Steps[RegionInfo]:
@@ -77,7 +77,7 @@ def look_up(options: Options, name: str) -> Steps[RegionInfo]:
 def check_visible(options: Options, name: str) -> Steps[None]:
     """Raises PermissionDenied if the directory hides this name from the user."""
     if options.identity is not None:
-        yield from _send(options, wire.CHECK_NAME, {"name": regions.check_name(name)})
+        yield from _send(options, wire.CHECK_NAME, {"name": names.encode(regions.check_name(name))})
 
 
 def send_create(options: Options, fields: dict[str, Any]) -> Steps[tuple[RegionInfo, int] | None]:
@@ -100,7 +100,7 @@ def create(options: Options, spec: RegionInfo, node: int | None, exist_ok: bool)
     config = options.config
     yield from regions.check_node(config, node)
     fields = {
-        "name": spec.name,
+        "name": names.encode(spec.name),
         "length": spec.length,
         "node_plus_one": 0 if node is None else node + 1,
         "in_place": spec.in_place,
@@ -155,7 +155,7 @@ def grow(options: Options, name: str, length: int) -> Steps[RegionInfo]:
 
 def drop(options: Options, name: str) -> Steps[None]:
     """Drops a region, or a partitioned dictionary with all its parts."""
-    if options.identity is None and not regions.is_name(name):
+    if options.identity is None and not names.is_name(name):
         raise NotFound(f"there is no region {name!r}")
     name = regions.check_name(name)
     infos = yield from regions.list_regions(options.config, name)

@@ -18,6 +18,8 @@ import warnings
 from collections.abc import Awaitable, Generator, Sequence
 from typing import Any, Callable, NamedTuple, TypeVar
 
+from .._base import names
+from .._base.names import NAME, is_name, shown_name, stored_name
 from .._base.units import warn_unless_integer
 from ..config import NODES_MAX, Config
 from .calls import Call, Items, new_region_epoch, read, write_map
@@ -53,8 +55,6 @@ IN_USE, DROPPED = 1, 2
 IN_PLACE, ONE_NODE, PROTECTED, EXTENDED, SUSPECT = 1, 2, 4, 8, 16
 # name prefixes of the regions of data structures, each on one node
 DICT_PREFIX, JOBS_PREFIX, LOG_PREFIX = "dict/", "jobs/", "log/"
-NAME = re.compile(r"[A-Za-z][A-Za-z0-9._/-]{0,63}")  # as stored
-STORED_COLON = ".-"  # earlier releases reject a directory with a colon in a name
 PART_ALIGNMENT = 64 << 10  # minimum alignment that all clients give to dictionary regions
 # a later part of a partitioned dictionary; the first is "dict/NAME"
 LATER_PART = re.compile(r"dict-(?:[1-9]\d?|1\d\d|2[0-4]\d|25[0-5])/(.+)")
@@ -137,30 +137,12 @@ class Entry(NamedTuple):
         )
 
 
-def stored_name(name: str) -> str:
-    """Returns a name as the directory stores it. Hashes and length limits apply to this spelling."""
-    return name.replace(":", STORED_COLON)
-
-
-def shown_name(name: str) -> str:
-    """Returns a name in either spelling with its colons. All names in memory have this spelling."""
-    return name.replace(STORED_COLON, ":")
-
-
-def is_name(name: str) -> bool:
-    """Returns true if a region may have this name, in either spelling."""
-    return NAME.fullmatch(stored_name(name)) is not None
-
-
 def check_name(name: str) -> str:
     """Returns the shown spelling of a region's name. Raises InvalidArgument."""
     if not isinstance(name, str):
         raise TypeError(f"a region's name is a str, not {type(name).__name__}")
     if not is_name(name):
-        raise InvalidArgument(
-            f"{name!r} is not a name for a region: use 1 to 64 letters, digits and characters of '._-/:', beginning with a letter"
-            + ("; a colon counts as two" if ":" in name else "")
-        )
+        raise InvalidArgument(f"{name!r} is not a name for a region: {names.RULE}")
     return shown_name(name)
 
 
@@ -913,7 +895,7 @@ def search(config: Config, name: str, fallback: Sequence[int] = ()) -> Steps[Dir
     """Returns at least the entries of a region and of its other parts, or all entries if the name is empty. That is
     not enough for changing the directory. While its node does not respond, the nodes in `fallback` may answer. Raises
     NotFound if there is no directory."""
-    _, found = yield from send_look_up(config.nodes - 1, fallback, name=name)
+    _, found = yield from send_look_up(config.nodes - 1, fallback, name=names.encode(name))
     if found is None:
         return (yield from load(config))
     directory = yield from decode_listed(config, found.directory_slots, found.regions)

@@ -15,11 +15,11 @@ import time
 import zlib
 from typing import Any, Callable, NamedTuple
 
-from .._base import wire
+from .._base import names, wire
 from .._base.hooks import warn_once
 from .._base.units import Duration, Size, warn_unless_flags, warn_unless_integer
 from .._data.calls import result, run_plan
-from .._data.regions import DICT_PREFIX, Steps, stored_name
+from .._data.regions import DICT_PREFIX, Steps
 from .._data.retries import NO_RETRIES
 from ..errors import Conflict, Error, FailedPrecondition, InvalidArgument, KeyNotFound, NotFound, Status
 from .key_locks import KeyLock
@@ -166,7 +166,7 @@ class DictOps(Structure):
             warn_unless_integer(nodes, "nodes")
         self.has_node_count = nodes is not None
         self.nodes = 1 if nodes is None or nodes == 1 else parse_node_count(nodes, grid.config.nodes)
-        if self.nodes > 1 and len(stored_name(name)) > PARTITIONED_NAME_MAX:
+        if self.nodes > 1 and len(names.stored_name(DICT_PREFIX + name)) - len(DICT_PREFIX) > PARTITIONED_NAME_MAX:
             raise InvalidArgument(
                 f"the name of a dictionary on several nodes has up to {PARTITIONED_NAME_MAX} characters"
             )

@@ -7,6 +7,7 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING, Any
 
+from .._base import names
 from .._data import regions
 from .._data.lookup_request import send_look_up
 from .._data.regions import RegionInfo, Steps
@@ -73,7 +74,7 @@ class Opener:
         """Returns the parts in order, up to a gap or one that an earlier dictionary may have left."""
         parts = [first]
         while True:
-            info = self.regions.get(f"dict-{len(parts)}/{self.structure.name}")
+            info = self.regions.get(self._part_name(len(parts)))
             if info is None or regions.parent_dictionary(info) != first.name or info._hashes or info.id < first.id:
                 return parts
             parts.append(info)
@@ -96,7 +97,7 @@ class Opener:
         state, count = self.structure.check_state(found), max(1, found.dict.options.parts)
         parts = [PartLocation(first, found.id, equal_range(0, count))]
         for number in range(1, count):
-            info = yield from self._find_region(f"dict-{number}/{self.structure.name}", number, first)
+            info = yield from self._find_region(self._part_name(number), number, first)
             parts.append(PartLocation(info, found.id, equal_range(number, count)))
             if len(known) < count or self._must_open(parts[-1]):
                 later = (yield from self._send(info, found.id)) or (yield from self._create_later(info, found))
@@ -188,8 +189,11 @@ class Opener:
         except NotFound:
             raise FailedPrecondition(
                 f"the region {info.name} is left from an earlier dictionary {self.structure.name}: run 'mcomp region drop "
-                f"{first.name}', which drops this one, too"
+                f"{names.encode(first.name)}', which drops this one, too"
             ) from None
+
+    def _part_name(self, number: int) -> str:
+        return f"dict-{number}/{self.structure.region.partition('/')[2]}"
 
     def _send(self, info: RegionInfo, part_id: int, create: dict[str, Any] | None = None) -> Steps[Any]:
         """Sends OpenPart, with the options in `create` if the part may be created. Without them, returns None if the
@@ -200,7 +204,9 @@ class Opener:
             else {"count": self.count}
         )
         try:
-            found = yield from send_open(self.grid, info, self.seen, part_id, fields)
+            found = yield from send_open(
+                self.grid, info, self.seen, part_id, {**fields, "full_name": self.structure.label}
+            )
         except REGION_GONE_ERRORS:
             yield from self._check_unchanged(info)
             if create:

@@ -11,7 +11,7 @@ import math
 import time
 from typing import TYPE_CHECKING, Any, Callable
 
-from .._base import wire
+from .._base import names, wire
 from .._base.hooks import warn_once
 from .._base.units import Duration, Size, to_bytes, to_seconds, warn_unless_integer
 from .._data import regions
@@ -166,8 +166,9 @@ class Structure:
         if not name:
             warn_once("a dictionary, queue or log has an empty name: check the setting that the name comes from")
         self.region = regions.check_name(prefix + name)
+        self.label = name if names.has_label(self.region) and not names.is_plain(prefix + name) else ""
         # options are the fields for OpenPart
-        self.grid, self.name, self.options = grid, regions.shown_name(name), options
+        self.grid, self.name, self.options = grid, self.label or self.region[len(prefix) :], options
         self.length = to_bytes(size)
         if self.length is not None:
             if self.length < SIZE_MIN:

@@ -7,7 +7,7 @@ import itertools
 import zlib
 from typing import TYPE_CHECKING, Any
 
-from .._base import wire
+from .._base import names, wire
 from .._data import region_requests, regions
 from .._data.growth import refresh_nodes
 from .._data.regions import Directory, RegionInfo, Steps
@@ -95,7 +95,7 @@ def create_region(
     """Creates the region of part `number`, or finds the one that another client has just created. Returns it and the
     value for OpenPart.expected_bytes. Raises NotFound if `parent`, the first part, no longer exists."""
     fields = {
-        "name": name,
+        "name": names.encode(name),
         "structure": True,
         "length": given_length(structure),
         "may_start_small": may_start_small(structure),
@@ -127,7 +127,7 @@ def _place_region(
     """Chooses the node and length of a part's region, and creates it. Hashes the name to spread structures over the
     nodes."""
     config, last_error = structure.grid.config, ResourceExhausted("")
-    first = zlib.crc32(regions.stored_name(structure.name).encode()) + number
+    first = zlib.crc32(names.stored_name(structure.region).partition("/")[2].encode()) + number
     for attempt in itertools.count():
         if attempt >= config.total_nodes and attempt >= (yield refresh_nodes()):
             break

@@ -147,7 +147,7 @@ class OwnTests(SimpleTestCase):
         self.assertRaises(ImproperlyConfigured, GridCache, ["mcomp://127.0.0.1:1", "mcomp://127.0.0.1:2"], {})
 
     def test_wrong_settings_are_refused_at_startup(self):
-        for options in {"CLIENT_CLASS": "x"}, {"size": "lots"}, {"timeout": "3"}, {"name": "a b"}:
+        for options in {"CLIENT_CLASS": "x"}, {"size": "lots"}, {"timeout": "3"}, {"name": "a\tb"}:
             self.assertRaises(ImproperlyConfigured, GridCache, sys.argv[1], {"OPTIONS": options})
         self.assertRaises(ImproperlyConfigured, GridCache, "redis://127.0.0.1:1", {})
 

@@ -80,7 +80,8 @@ static bool parse_position(struct read_call *call)
         return false;
     }
     if (!token_parse(&token, TOKEN_LOG, request->read_token) || name.len == 0 ||
-        !resource_names_are_equal((ProtobufCBinaryData){strlen(token.name), (uint8_t *)token.name}, name)) {
+        !resource_names_are_equal(RESOURCE_LOG, (ProtobufCBinaryData){strlen(token.name), (uint8_t *)token.name},
+                                  name)) {
         rpc_fail(call->rpc, MCOMP_INVALID_ARGUMENT,
                  "read_token is not from a ReadLog of this log: pass it unchanged, or leave it empty to start over");
         return false;

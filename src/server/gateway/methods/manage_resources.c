@@ -9,6 +9,7 @@
 #include "api.pb-c.h"
 #include "base/log.h"
 #include "base/log_limit.h"
+#include "base/name.h"
 #include "client/handle.h"
 #include "client/regions/remote.h"
 #include "client/structures/open.h"
@@ -66,7 +67,9 @@ static struct operation_state *begin_operation(struct rpc *rpc, int field, Proto
         rpc_fail(rpc, err.code, "%s", err.text);
         return NULL;
     }
-    memcpy(stpcpy(state->region_name, kinds[state->kind].prefix), state->name, strlen(state->name) + 1);
+    char full_name[MCOMP_FULL_NAME_BYTES];
+    memcpy(stpcpy(full_name, kinds[state->kind].prefix), state->name, strlen(state->name) + 1);
+    (void)name_encode(full_name, state->region_name);
     return state;
 }
 

@@ -94,7 +94,8 @@ static bool parse_page_token(struct scan_call *call)
     struct dict_scan *scan = &call->scan;
     struct token token;
     if (!parse_next_token(&token, &rest) || name.len == 0 ||
-        !resource_names_are_equal((ProtobufCBinaryData){strlen(token.name), (uint8_t *)token.name}, name))
+        !resource_names_are_equal(RESOURCE_DICTIONARY, (ProtobufCBinaryData){strlen(token.name), (uint8_t *)token.name},
+                                  name))
         return false;
     uint64_t first = token.numbers[HEADER_FIRST_HASH];
     if (token.numbers[HEADER_PREFIX] != prefix_checksum(scan) || first > UINT32_MAX)

@@ -180,7 +180,8 @@ static void forget_regions(struct transaction *t)
     for (struct operation *operation = t->operations + t->count; operation-- > t->operations;) {
         for (const struct operation *earlier = t->operations;
              earlier < operation && is_in_region(operation) && operation->range.region; earlier++)
-            if (is_in_region(earlier) && resource_names_are_equal(earlier->range.name, operation->range.name))
+            if (is_in_region(earlier) &&
+                resource_names_are_equal(RESOURCE_REGION, earlier->range.name, operation->range.name))
                 operation->range.region = NULL;
     }
 }
@@ -403,7 +404,7 @@ static enum mcomp_status set_target(struct transaction *t, struct operation *ope
     char text[RESOURCE_NAME_BYTES];
     struct target *target = t->targets;
     while (target < t->targets + t->target_count &&
-           !(target->kind == kind && resource_names_are_equal(target->name, name)))
+           !(target->kind == kind && resource_names_are_equal(kind, target->name, name)))
         target++;
     if (target == t->targets + t->target_count) {
         if (resource_check_name(kind, name, text, err) != MCOMP_OK)
@@ -473,7 +474,8 @@ static enum mcomp_status parse_change(struct transaction *t, struct operation *o
         return err_set(err, MCOMP_INVALID_ARGUMENT,
                        "return_previous is not available in Transact: call Get first, and set if_version");
     const Mcomp__Api__V1__PutRequest *record = message == &t->record ? NULL : t->args.record;
-    if (record && change->kind == RESOURCE_DICTIONARY && resource_names_are_equal(change->name, record->dictionary) &&
+    if (record && change->kind == RESOURCE_DICTIONARY &&
+        resource_names_are_equal(change->kind, change->name, record->dictionary) &&
         bytes_equal((ProtobufCBinaryData){change->step.key_bytes, (uint8_t *)change->step.key}, record->key))
         return err_set(err, MCOMP_INVALID_ARGUMENT,
                        "its key is the idempotency_key: use a dictionary that holds only idempotency keys");

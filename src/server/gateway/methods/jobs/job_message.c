@@ -3,9 +3,10 @@
 
 #include <string.h>
 
+#include "base/name.h"
 #include "server/gateway/methods/values.h"
 
-_Static_assert(MCOMP_DICT_NAME_MAX <= TOKEN_NAME_BYTES_MAX, "a token can hold the name of any queue");
+_Static_assert(NAME_LENGTH_MAX <= TOKEN_NAME_BYTES_MAX, "a token can hold the name of any queue");
 _Static_assert((int)MCOMP_JOB_WAITING == (int)MCOMP__API__V1__JOB_STATE__JOB_STATE_READY &&
                    (int)MCOMP_JOB_DELAYED == (int)MCOMP__API__V1__JOB_STATE__JOB_STATE_DELAYED &&
                    (int)MCOMP_JOB_TAKEN == (int)MCOMP__API__V1__JOB_STATE__JOB_STATE_LEASED &&

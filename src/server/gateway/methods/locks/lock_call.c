@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/name.h"
 #include "client/submit.h"
 #include "core/regions/lock_table.h"
 #include "mcomp_lock.h"
@@ -32,24 +33,28 @@ static void on_lookup_done(void *arg)
         lookup->found(lookup->arg);
 }
 
-/** Checks what mcomp_lock_find() cannot see, or would take for an address. */
-static bool may_be_lock_name(ProtobufCBinaryData name)
+/** Sets lookup->text. Returns false if the name is invalid, or mcomp_lock_find() could take it for an address. */
+static bool encode_lock_name(struct lock_lookup *lookup)
 {
-    if (name.len == 0 || name.len > LOCK_NAME_BYTES_MAX || memchr(name.data, 0, name.len))
+    const ProtobufCBinaryData name = lookup->name;
+    char stored[MCOMP_REGION_NAME_BYTES];
+    if (name.len == 0 || name.len > NAME_LENGTH_MAX || memchr(name.data, 0, name.len))
         return false;
-    return (name.data[0] >= 'a' && name.data[0] <= 'z') || (name.data[0] >= 'A' && name.data[0] <= 'Z');
+    *(char *)mempcpy(lookup->text, name.data, name.len) = 0;
+    if (name_encode_lock(lookup->text, stored) == stored)
+        memcpy(lookup->text, stored, strlen(stored) + 1);
+    return !name_is_address(lookup->text);
 }
 
 void lock_look_up(struct lock_lookup *lookup)
 {
     struct err err;
-    if (!may_be_lock_name(lookup->name)) {
+    if (!encode_lock_name(lookup)) {
         rpc_fail(lookup->rpc, MCOMP_INVALID_ARGUMENT,
                  "lock is %s: set it to a name such as \"billing\", or to an offset in a region such as \"users+64\"",
                  lookup->name.len ? "not a valid name" : "empty");
         return;
     }
-    memcpy(lookup->text, lookup->name.data, lookup->name.len);
     if (resource_check_unreserved(lookup->text, &err) != MCOMP_OK) {
         rpc_fail(lookup->rpc, err.code, "lock: %s", err.text);
         return;

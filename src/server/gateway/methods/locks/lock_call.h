@@ -3,11 +3,12 @@
 #ifndef SERVER_GATEWAY_METHODS_LOCKS_LOCK_CALL_H
 #define SERVER_GATEWAY_METHODS_LOCKS_LOCK_CALL_H
 
+#include "base/name.h"
 #include "client/engine.h"
 #include "server/gateway/methods/locks/lock_token.h"
 
 #define LOCK_TICKET 1u /* the only ticket of each owner */
-#define LOCK_NAME_BYTES_MAX 128u
+
 #define NS_PER_MS UINT64_C(1000000)
 
 /** Finds the address for a lock request. At first this is the one that makes the directory's node resolve `text`.
@@ -20,8 +21,8 @@ struct lock_lookup {
     bool may_wait; /* the call will wait at the lock's node */
     void (*found)(void *arg);
     void *arg;
-    uint64_t started_ns, address;       /* set by the lookup */
-    char text[LOCK_NAME_BYTES_MAX + 1]; /* `name` as a string; set by the lookup */
+    uint64_t started_ns, address;   /* set by the lookup */
+    char text[NAME_LENGTH_MAX + 1]; /* the stored spelling of `name`; set by the lookup */
     enum mcomp_status status;
     struct mcomp_error error;
 };

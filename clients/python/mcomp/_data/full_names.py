@@ -1,0 +1,40 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Puts the full names of structures into a listing, where the directory has only their hashes."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+from typing import Callable
+
+from .._base.names import LABEL_AT, LABEL_BYTES, apply_label, has_label
+from ..config import Config
+from ..errors import Error
+from . import regions
+from .calls import multi
+from .regions import RegionInfo, Steps
+
+
+def _needs_label(info: RegionInfo) -> bool:
+    return has_label(info.name) and info.length >= LABEL_AT + LABEL_BYTES
+
+
+def with_full_names(infos: list[RegionInfo], read: Callable[[int, int], bytes]) -> list[RegionInfo]:
+    """Returns the regions with the names that read(address, length) finds. Skips those that cannot be read."""
+    listed = list(infos)
+    for index, info in enumerate(infos):
+        if _needs_label(info):
+            with contextlib.suppress(Error):
+                label = read(info.address + LABEL_AT, LABEL_BYTES)
+                listed[index] = dataclasses.replace(info, name=apply_label(info.name, label))
+    return listed
+
+
+def list_regions(config: Config) -> Steps[list[RegionInfo]]:
+    """Returns all regions, for the application."""
+    infos = yield from regions.list_regions(config)
+    labels = {info.address + LABEL_AT: memoryview(bytearray(LABEL_BYTES)) for info in infos if _needs_label(info)}
+    if labels:
+        with contextlib.suppress(Error):  # the labels from other nodes still count
+            yield multi(config, list(labels.items()), ())
+    return with_full_names(infos, lambda address, _: bytes(labels[address]))
