@@ -198,3 +198,17 @@ func TestSuspectFlagIsKept(t *testing.T) {
 		t.Error(e, valid)
 	}
 }
+
+func TestUnwrittenDictionariesGiveWay(t *testing.T) {
+	s, _ := serveUsers(t, 2, map[string]string{"shop": `names = "*"  quota = "all"  max_names = 1`})
+	ctx, shop, value := patient(t), s.openAs(t, "shop"), 0
+	first, second := shop.Dict("first"), shop.Dict("second")
+	for _, dict := range []*Dict{first, second, first, second} {
+		expectOK(t, errorOf(dict.Get(ctx, "k", &value)))
+	}
+	expectOK(t, first.Put(ctx, "k", 1))
+	expectError(t, second.Put(ctx, "k", 2), ResourceExhausted, "max_names")
+	if _, err := first.Get(ctx, "k", &value); err != nil || value != 1 {
+		t.Fatal(value, err)
+	}
+}

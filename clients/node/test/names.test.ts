@@ -157,6 +157,24 @@ test("rights by name", (t) =>
         }
     }));
 
+test("unwritten dictionaries give way", () =>
+    TestGrid.withClient(
+        {nodes: 2, segment_size: 32 * MIB, users: {shop: `names = "*"  quota = "all"  max_names = 1`}},
+        async (_, servers) => {
+            const shop = await servers.openAs("shop");
+            try {
+                const first = shop.dict("first"),
+                    second = shop.dict("second");
+                for (const dict of [first, second, first, second]) assert.equal(await dict.get("k"), undefined);
+                await first.set("k", 1);
+                await assertFails(second.set("k", 2), "RESOURCE_EXHAUSTED", /max_names/);
+                assert.equal(await first.get("k"), 1);
+            } finally {
+                await shop.close();
+            }
+        },
+    ));
+
 test("a region in a user's range causes a warning", () =>
     TestGrid.withClient({segment_size: 32 * MIB, users: {ana: `write = "0..31MiB"`}}, async (admin) => {
         const warned = once(process, "warning");

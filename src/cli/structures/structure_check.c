@@ -40,8 +40,10 @@ struct shortage {
 
 /** The memory of a dictionary or queue, summed over its parts. */
 struct footprint {
-    uint64_t floor_bytes, used_bytes; /* It does not shrink below floor_bytes. */
-    bool is_older;                    /* A server before 0.5 has created it, so it does not shrink at all. */
+    uint64_t floor_bytes, used_bytes;   /* It does not shrink below floor_bytes. */
+    bool is_older;                      /* A server before 0.5 has created it, so it does not shrink at all. */
+    uint32_t empty_parts;               /* Parts with a hash range and no entries. */
+    uint64_t empty_hashes, empty_bytes; /* The sums of their ranges and lengths. */
 };
 
 struct checker {
@@ -112,8 +114,7 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
     unsigned percent = structure_used_percent(structure);
     uint64_t next_bytes = dict_grown_length(entry->info.bytes), max_bytes;
     /* A log that is below its capacity has overwritten entries, and has not grown since. */
-    if (structure->is_small_log && structure->dropped > 0 &&
-        structure->used_bytes + 3 * DICT_BLOCK_BYTES > entry->info.bytes)
+    if (structure->is_small_log && structure->dropped > 0)
         report(checker, STRUCTURE_GRADE_HINT, STRUCTURE_LOG,
                "%s could not grow to its capacity, and has overwritten entries early: add a node, drop a region, or "
                "raise its user's quota",
@@ -186,9 +187,15 @@ static void report_shortages(struct checker *checker, const struct region_direct
     }
 }
 
-static void add_footprint(struct footprint *footprint, const struct mcomp_region_info *region,
+static void add_footprint(struct footprint *footprint, const struct region_entry *entry,
                           const struct structure *structure)
 {
+    const struct mcomp_region_info *region = &entry->info;
+    if (hash_range_is_set(entry->range) && structure->entries == 0) {
+        footprint->empty_parts++;
+        footprint->empty_hashes += UINT64_C(1) + entry->range.last - entry->range.first;
+        footprint->empty_bytes += region->bytes;
+    }
     footprint->used_bytes += structure->used_bytes;
     if (region->in_place)
         return;
@@ -196,8 +203,8 @@ static void add_footprint(struct footprint *footprint, const struct mcomp_region
     footprint->is_older |= structure->floor_bytes == SHRINK_FLOOR_UNKNOWN;
 }
 
-/** Reports the structures that do not shrink by themselves: older ones, and if memory is short, those with a large size
- *  that they do not use. */
+/** Reports the structures that do not shrink by themselves: older ones, empty split ones, and if memory is short, those
+ * with a large size that they do not use. */
 static void report_fixed_sizes(struct checker *checker, const struct region_directory *directory, bool is_short)
 {
     bool has_older = false;
@@ -206,6 +213,14 @@ static void report_fixed_sizes(struct checker *checker, const struct region_dire
         const char *region = directory->entries[i].info.name;
         char text[ERR_TEXT_BYTES], size[UNITS_TEXT_BYTES], used[UNITS_TEXT_BYTES];
         has_older |= footprint->is_older;
+        if (footprint->empty_parts > 1 && footprint->empty_hashes > UINT32_MAX) {
+            snprintf(text, sizeof text,
+                     "%s is empty, but keeps %" PRIu32
+                     " parts with %s, since parts never merge: while no program writes to it, "
+                     "'mcomp region drop %s' frees their memory and names",
+                     region, footprint->empty_parts, units_format_bytes(footprint->empty_bytes, size), region);
+            checker->report(checker->arg, STRUCTURE_GRADE_HINT, "capacity", text);
+        }
         if (!is_short || footprint->floor_bytes < SPARSE_BYTES_MIN ||
             footprint->floor_bytes < directory->segment_bytes / SPARSE_SEGMENT_DIVISOR ||
             footprint->used_bytes >= footprint->floor_bytes / 100 * SPARSE_PERCENT)
@@ -307,7 +322,7 @@ static enum mcomp_status check_region(struct checker *checker, const struct regi
         return MCOMP_OK;
     }
     if (structure->kind == STRUCTURE_DICTIONARY || structure->kind == STRUCTURE_QUEUE)
-        add_footprint(&checker->footprint[find_first_region(directory, entry)], region, structure);
+        add_footprint(&checker->footprint[find_first_region(directory, entry)], entry, structure);
     if (structure->failed_jobs)
         report_failed_jobs(checker, region, structure->failed_jobs);
     return check_capacity(checker, directory, entry, structure, error);

@@ -96,7 +96,8 @@ static void parse_header(struct item *item, bool scans_jobs)
                                   : STRUCTURE_DICTIONARY;
     info->parts = dict->parts ? dict->parts : 1;
     info->is_part = dict->parts > 1 || hash_range_is_set(dict->range);
-    info->is_small_log = dict->is_log && log_is_below_capacity(dict, le64_get(item->header + LOG_CAPACITY_AT));
+    info->is_small_log = dict->is_log && dict->used == dict->blocks &&
+                         log_is_below_capacity(dict, le64_get(item->header + LOG_CAPACITY_AT));
     info->room_bytes = dict->is_log ? log_room_bytes(dict, le64_get(item->header + LOG_CAPACITY_AT))
                                     : (uint64_t)dict->blocks * DICT_BLOCK_BYTES;
     memcpy(&shrink, item->header + SHRINK_RECORD_AT, sizeof shrink);
@@ -131,6 +132,7 @@ static bool count_log(struct item *item, const uint8_t *header)
     info->entries = next > item->oldest.first ? next - item->oldest.first : 0;
     info->dropped = item->oldest.first - 1;
     info->used_bytes = info->entries ? (uint64_t)(item->dict.used - 1) * DICT_BLOCK_BYTES + newest.end : 0;
+    info->used_bytes = info->used_bytes < info->room_bytes ? info->used_bytes : info->room_bytes;
     return true;
 }
 

@@ -13,6 +13,7 @@
 
 #define LOG_SHORTFALL_BYTES 4096u
 #define LOG_SMALL_BYTES (UINT64_C(4) * DICT_BLOCK_BYTES - LOG_SHORTFALL_BYTES) /* The initial length. */
+#define LOG_BLOCK_PAIR_BYTES (DICT_BLOCK_BYTES - 1024u) /* What two blocks retain at least, rounded down to KiB. */
 
 /** Returns true if a log that starts small has this length at some point on the way to its capacity. */
 static inline bool log_is_growing_length(uint64_t bytes)
@@ -42,12 +43,17 @@ static inline bool log_is_below_capacity(const struct dict *log, uint64_t capaci
     return log_has_started_small(log, capacity) && (capacity - log->first) / DICT_BLOCK_BYTES > log->blocks;
 }
 
-/** Returns the bytes of blocks that the log fills before it overwrites entries. If it has grown by itself after it
- *  wrapped around, the new blocks count only once the ring reaches them. */
+/** Returns the room that the log reports. Once it has its capacity, that is the length of its blocks. Until then, it is
+ *  what the log retains with entries of any length: a block is closed only if the next entry does not fit, so any two
+ *  successive blocks hold as much as a full one. If the log has grown by itself after it wrapped around, the new blocks
+ *  count only once the ring reaches them. */
 static inline uint64_t log_room_bytes(const struct dict *log, uint64_t capacity)
 {
     bool has_wrapped = log_has_started_small(log, capacity) && log->current + 1 < log->used;
-    return (uint64_t)(has_wrapped ? log->used : log->blocks) * DICT_BLOCK_BYTES;
+    struct dict ring = *log;
+    ring.blocks = has_wrapped ? log->used : log->blocks;
+    return log_is_below_capacity(&ring, capacity) ? (uint64_t)(ring.blocks / 2) * LOG_BLOCK_PAIR_BYTES
+                                                  : (uint64_t)ring.blocks * DICT_BLOCK_BYTES;
 }
 
 #endif

@@ -66,5 +66,6 @@ enum structure_status structure_count_log(struct structure_source source, const 
     if (!bytes)
         return STRUCTURE_UNREADABLE;
     usage->room_bytes = log_room_bytes(dict, le64_get(bytes));
+    usage->used_bytes = usage->used_bytes < usage->room_bytes ? usage->used_bytes : usage->room_bytes;
     return STRUCTURE_OK;
 }

@@ -13,6 +13,8 @@
 
 #define DEMANDS_MAX 128u /* If all records are busy, waiting requests repeat their demands later. */
 #define RECLAIMS_MAX 128u
+#define DROPS_MAX 128u
+#define WRITE_EXPECTED_NS UINT64_C(2000000000)
 #define VERDICT_VALID_NS UINT64_C(1000000000)
 #define RETRY_PAUSE_NS UINT64_C(250000000)
 
@@ -25,6 +27,11 @@ struct demand_record {
     uint64_t due_ns; /* QUEUED: the thread takes it no earlier. The oldest goes first */
     uint64_t taken_ns, answered_ns;
     char problem[MIGRATION_PROBLEM_BYTES];
+};
+
+struct drop_record {
+    uint64_t id, write_expected_until_ns;
+    char region[MCOMP_REGION_NAME_BYTES];
 };
 
 struct migration_shared {
@@ -42,6 +49,8 @@ struct migration_shared {
     uint64_t last_ticket, taken_ticket, finished_ticket;
     struct migration_status status;
     struct demand_record record[DEMANDS_MAX];
+    uint64_t drop_count;
+    struct drop_record drop[DROPS_MAX]; /* a ring, indexed by drop_count */
 };
 
 struct migration_shared *migration_shared_open(const struct node *node)
@@ -293,8 +302,8 @@ bool migration_is_awaited(struct migration_shared *shared, uint64_t id, uint64_t
 
 static bool is_same_reclaim(const struct reclaim_request *a, const struct reclaim_request *b)
 {
-    return a->is_tight == b->is_tight && a->gap_bytes == b->gap_bytes && strcmp(a->user, b->user) == 0 &&
-           a->vacate.from == b->vacate.from && a->vacate.to == b->vacate.to;
+    return a->is_tight == b->is_tight && a->drops_unwritten == b->drops_unwritten && a->gap_bytes == b->gap_bytes &&
+           strcmp(a->user, b->user) == 0 && a->vacate.from == b->vacate.from && a->vacate.to == b->vacate.to;
 }
 
 uint64_t migration_request_reclaim(struct migration_shared *shared, struct reclaim_request request)
@@ -337,6 +346,37 @@ void migration_finish_reclaim(struct migration_shared *shared)
     pthread_mutex_lock(&shared->lock);
     shared->finished_ticket = shared->taken_ticket;
     pthread_mutex_unlock(&shared->lock);
+}
+
+void migration_record_drop(struct migration_shared *shared, uint64_t id, const char *region)
+{
+    pthread_mutex_lock(&shared->lock);
+    struct drop_record *drop = &shared->drop[shared->drop_count++ % DROPS_MAX];
+    *drop = (struct drop_record){.id = id};
+    snprintf(drop->region, sizeof drop->region, "%s", region);
+    pthread_mutex_unlock(&shared->lock);
+}
+
+void migration_report_missed_part(struct migration_shared *shared, uint64_t id)
+{
+    if (!shared)
+        return;
+    pthread_mutex_lock(&shared->lock);
+    for (uint32_t i = 0; i < DROPS_MAX && i < shared->drop_count; i++)
+        if (shared->drop[i].id == id)
+            shared->drop[i].write_expected_until_ns = clock_mono_ns() + WRITE_EXPECTED_NS;
+    pthread_mutex_unlock(&shared->lock);
+}
+
+bool migration_expects_write(struct migration_shared *shared, const char *region)
+{
+    uint64_t now_ns = clock_mono_ns();
+    bool is_expected = false;
+    pthread_mutex_lock(&shared->lock);
+    for (const struct drop_record *drop = shared->drop; drop < shared->drop + DROPS_MAX; drop++)
+        is_expected |= now_ns < drop->write_expected_until_ns && strcmp(drop->region, region) == 0;
+    pthread_mutex_unlock(&shared->lock);
+    return is_expected;
 }
 
 /* ---- moving entries within a part ---- */

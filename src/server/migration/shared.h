@@ -115,6 +115,16 @@ bool migration_is_reclaiming(struct migration_shared *shared, uint64_t ticket);
 bool migration_take_reclaim(struct migration_shared *shared, struct reclaim_request *request);
 void migration_finish_reclaim(struct migration_shared *shared);
 
+/** Remembers that an unwritten dictionary is dropped. Only the most recent ones are kept. */
+void migration_record_drop(struct migration_shared *shared, uint64_t id, const char *region);
+
+/** Reports that a step did not find the part with this id. Accepts NULL. */
+void migration_report_missed_part(struct migration_shared *shared, uint64_t id);
+
+/** Returns true if a step has just missed a dropped dictionary of this name, and so is about to write its successor.
+ *  If that were dropped too, a transaction on more dictionaries than fit would recreate them in turn for ever. */
+bool migration_expects_write(struct migration_shared *shared, const char *region);
+
 /* ---- moving entries within a part ---- */
 
 /** Keeps out the requests that read many blocks of a part without locks, and so could miss an entry that moves. Waits

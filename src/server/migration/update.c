@@ -43,7 +43,7 @@ uint32_t update_directory(struct update *update, const struct region_entry *entr
 {
     const struct region_directory *directory = &update->context->directory;
     struct region_header header = directory->header;
-    update->entries = malloc(count * REGION_ENTRY_BYTES);
+    update->entries = calloc(count, REGION_ENTRY_BYTES);
     update->lengths = malloc(count * sizeof *update->lengths);
     if (!update->entries || !update->lengths)
         update->status = migration_fail(update->context, MCOMP_UNAVAILABLE, "the node is out of memory");
@@ -51,7 +51,8 @@ uint32_t update_directory(struct update *update, const struct region_entry *entr
         const struct region_entry *entry = &entries[i];
         header.used = entry->slot < header.used ? header.used : entry->slot + 1;
         header.next_id = entry->info.id < header.next_id ? header.next_id : entry->info.id + 1;
-        region_entry_encode(entry, update->entries + i * REGION_ENTRY_BYTES);
+        if (entry->state != REGION_FREE)
+            region_entry_encode(entry, update->entries + i * REGION_ENTRY_BYTES);
         update_write(update, region_entry_address(directory->grid_bytes, entry->slot),
                      update->entries + i * REGION_ENTRY_BYTES, REGION_ENTRY_BYTES);
     }

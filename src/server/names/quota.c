@@ -78,6 +78,19 @@ const struct config_user *quota_find_tightest(const struct config *config, const
     return NULL;
 }
 
+const struct config_user *quota_find_short_of_names(const struct config *config,
+                                                    const struct region_directory *directory, const char *region_name,
+                                                    uint32_t count)
+{
+    for (size_t i = 0; i < config->users; i++) {
+        const struct config_user *user = &config->user[i];
+        if (patterns_match(&user->names, region_name) &&
+            (uint64_t)quota_get_usage(user, directory).names + count > user->max_names)
+            return user;
+    }
+    return NULL;
+}
+
 static enum mcomp_status check_user(const struct config_user *user, const struct region_directory *directory,
                                     struct quota_usage more, bool may_name, struct err *err)
 {

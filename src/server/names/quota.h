@@ -34,6 +34,11 @@ uint64_t quota_get_free_bytes(const struct config_user *users, size_t user_count
 const struct config_user *quota_find_tightest(const struct config *config, const struct region_directory *directory,
                                               const char *region_name);
 
+/** Returns a user whose `max_names` does not allow `count` more regions of this name, or NULL. */
+const struct config_user *quota_find_short_of_names(const struct config *config,
+                                                    const struct region_directory *directory, const char *region_name,
+                                                    uint32_t count);
+
 /** Checks that `more` fits into the quotas of all users whose `names` match the region. Asking for 0 bytes or 0 names
  *  always passes that limit. Errors: RESOURCE_EXHAUSTED; the message names the setting. It reveals the name and usage
  * only of `requester`, or of the region's only owner if that is NULL. */

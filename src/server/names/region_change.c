@@ -23,9 +23,10 @@
 #define RECLAIM_RETRY_NS UINT64_C(500000000)
 #define RECLAIM_RETRIES_MAX 60u
 #define VACATE_ATTEMPTS_MAX 3u
+#define DROP_ROUNDS_MAX 16u
 
 /** What a change that failed with RESOURCE_EXHAUSTED lacks. */
-enum shortage { LACKS_MEMORY, LACKS_QUOTA, LACKS_SLOT };
+enum shortage { LACKS_MEMORY, LACKS_QUOTA, LACKS_NAME, LACKS_SLOT };
 
 struct change {
     const struct region_runner *runner;
@@ -37,8 +38,9 @@ struct change {
     struct region_call call;
     struct region_spans excluded;
     uint64_t generation; /* of the directory at the last admission; 0 before the first */
+    uint64_t next_id;    /* of the same directory */
     enum shortage shortage;
-    const struct config_user *quota_user; /* with LACKS_QUOTA, the user who lacks memory; NULL if names are lacking */
+    const struct config_user *quota_user; /* the user who has LACKS_QUOTA or LACKS_NAME */
     bool has_whole_log;                   /* the last attempt gave a log its capacity, although it could start small */
     bool overflows;                       /* other users' ranges are no longer avoided */
     bool may_overflow;                    /* the last admission excluded such ranges, and the region could use them */
@@ -120,7 +122,10 @@ static enum mcomp_status check_quotas(struct change *change, const struct region
                     changed->info.name, more, err) != MCOMP_OK) {
         bool lacks_bytes = more.bytes > quota_get_free_bytes(change->config->user, change->config->users, directory,
                                                              changed->info.name);
-        change->quota_user = lacks_bytes ? quota_find_tightest(change->config, directory, changed->info.name) : NULL;
+        change->quota_user = lacks_bytes
+                                 ? quota_find_tightest(change->config, directory, changed->info.name)
+                                 : quota_find_short_of_names(change->config, directory, changed->info.name, more.names);
+        change->shortage = lacks_bytes ? LACKS_QUOTA : LACKS_NAME;
         return err_wrap(err, err->code, "cannot %s %s", change->grant.action, changed->info.name);
     }
     change->shortage = LACKS_SLOT;
@@ -165,6 +170,7 @@ static enum mcomp_status admit(void *arg, const struct region_directory *directo
     if (change->generation && change->generation != directory->header.generation)
         change->runner->report_conflict(change->runner->arg);
     change->generation = directory->header.generation;
+    change->next_id = directory->header.next_id;
     if (changed && !old && region_is_placeholder(changed)) { /* it holds no data, and counts for nobody */
         change->excluded.count = 0;
         region_rules_add_private_pages(&change->excluded, change->config, directory, NULL);
@@ -244,7 +250,7 @@ static enum mcomp_status choose_default_length(struct change *change, const stru
     *bytes = expected;
     change->result->expected_bytes = 0;
     change->has_whole_log = false;
-    bool may_start_small = is_log ? expected > 4 * small : change->request->may_start_small;
+    bool may_start_small = is_log ? expected > 2 * small : change->request->may_start_small;
     if (may_start_small && small > free_bytes && change->config->small_structures)
         *bytes = small; /* The refusal names the length that would have been enough. */
     if (!may_start_small || small > most || small > free_bytes)
@@ -364,7 +370,7 @@ static bool is_obstacle(const struct change *change, const struct region_entry *
         return region_change_is_leftover(change->config, entry);
     if (entry->is_suspect && !change->grant.rights->writes_all) /* its memory may hold another user's data */
         return false;
-    if (change->shortage == LACKS_QUOTA)
+    if (change->shortage == LACKS_QUOTA || change->shortage == LACKS_NAME)
         return share_quota(change->config, request->key.name, entry->info.name);
     if (request->op == WIRE_OP_GROW_REGION)
         return entry->info.address > change->old.info.address &&
@@ -400,6 +406,7 @@ static enum mcomp_status try_change(struct change *change)
 {
     const struct region_request *request = change->request;
     change->shortage = LACKS_MEMORY;
+    change->quota_user = NULL;
     return request->op == WIRE_OP_CREATE_REGION ? create(change)
                                                 : region_grow_for_user(&change->call, &request->key, request->length);
 }
@@ -537,6 +544,22 @@ static enum mcomp_status create_in_new_gap(struct change *change, struct reclaim
     return lacks_room(change, status) ? displace_structures(change, reclaim) : status;
 }
 
+/** Has the nodes drop unwritten dictionaries, and tries again. Repeats that if the change meets another limit, or if
+ *  others have created regions in the meantime. */
+static enum mcomp_status drop_unwritten_and_retry(struct change *change, struct reclaim *reclaim)
+{
+    for (uint32_t round = 1;; round++) {
+        const struct config_user *user = change->quota_user;
+        uint64_t next_id = change->next_id;
+        const struct reclaim_options options = {
+            .node = MCOMP_NO_NODE, .drops_unwritten = true, .user = user ? user->name : NULL};
+        enum mcomp_status status = retry_after_reclaim(change, reclaim, options);
+        if (!lacks_room(change, status) || round == DROP_ROUNDS_MAX ||
+            (user == change->quota_user && next_id == change->next_id))
+            return status;
+    }
+}
+
 /** Makes structures give up unused memory for a change that lacks room. The remedies are those of
  *  server/migration/reclaim/shortage.c, which also applies them if a structure cannot grow. */
 static enum mcomp_status reclaim_and_retry(struct change *change)
@@ -549,7 +572,9 @@ static enum mcomp_status reclaim_and_retry(struct change *change)
     if (change->config->migration == CONFIG_MIGRATION_OFF ||
         (!is_placed && region_is_structure_name(request->key.name)))
         return status;
-    if (change->shortage == LACKS_QUOTA && change->quota_user) {
+    if (change->shortage != LACKS_MEMORY || !is_placed || could_fit(change, &reclaim))
+        status = drop_unwritten_and_retry(change, &reclaim);
+    if (lacks_room(change, status) && change->shortage == LACKS_QUOTA && change->quota_user) {
         options.user = change->quota_user->name;
         status = retry_after_reclaim(change, &reclaim, options);
     }

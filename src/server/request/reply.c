@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/request/reply.h"
 
+#include "server/migration/shared.h"
 #include "server/request/advertise.h"
 #include "server/request/operations.h"
 #include "server/request/request.h"
@@ -28,6 +29,15 @@ static uint32_t foreign_node_of(const struct node *node, const struct wire_reque
     return found;
 }
 
+static void report_missed_parts(const struct node *node, const struct wire_request *request)
+{
+    bool has_steps = request->op == WIRE_OP_EXECUTE_STEPS || request->op == WIRE_OP_PREPARE_STEPS;
+    const Mcomp__V1__Items *items = has_steps && request->full ? wire_steps(request->full) : NULL;
+    for (size_t i = 0; items && i < items->n_steps; i++)
+        if (items->steps[i]->part)
+            migration_report_missed_part(node->migration, items->steps[i]->part->id);
+}
+
 uint8_t *reply_put_error_for(const struct node *node, const struct caller *caller, uint8_t *out,
                              const struct wire_request *request, enum mcomp_status status, const char *text)
 {
@@ -49,6 +59,8 @@ uint8_t *reply_put_error_for(const struct node *node, const struct caller *calle
         epoch.region_epoch = segment_region_epoch(node->segment);
         response.result_case = MCOMP__V1__RESPONSE__RESULT_NEW_REGION_EPOCH;
         response.new_region_epoch = &epoch;
+    } else if (status == MCOMP_NOT_FOUND) {
+        report_missed_parts(node, request);
     }
     return wire_put_message_within(out, REPLY_SMALL_BYTES, &response.base);
 }

@@ -12,6 +12,7 @@ from lib.waiting import PATIENCE_S, wait_until
 
 KIB, MIB = 1 << 10, 1 << 20
 BLOCK, SMALL = 64 * KIB, 252 * KIB
+SMALL_ROOM = 63 * KIB
 
 
 def value_of(number: int) -> bytes:
@@ -27,7 +28,7 @@ class LogGrowth(unittest.TestCase):
     def create_small(self, name: str) -> None:
         """Creates a small log on node 0, as version 0.5 did."""
         self.client.create_region(f"log/{name}", SMALL, alignment=BLOCK, node=0)
-        self.assertEqual(self.client.log(name).state().room, 2 * BLOCK)
+        self.assertEqual(self.client.log(name).state().room, SMALL_ROOM)
 
     def append(self, name: str, count: int) -> None:
         """Appends alone and in transactions, with two handles whose lengths become outdated."""
@@ -56,7 +57,9 @@ class LogGrowth(unittest.TestCase):
 
     def test_the_first_logs_get_their_capacity_and_later_ones_grow_to_it(self) -> None:
         self.start()
-        self.assertEqual([self.client.log(name).state().room // BLOCK for name in "abcd"], [30, 28, 27, 2])
+        self.assertEqual(
+            [self.client.log(name).state().room for name in "abcd"], [30 * BLOCK, 28 * BLOCK, 27 * BLOCK, SMALL_ROOM]
+        )
         self.grid.mcomp("log", "append", "neighbour", "x")
         self.assert_capacity("d", 26 * BLOCK)
 
@@ -66,7 +69,26 @@ class LogGrowth(unittest.TestCase):
             shop.create_region("ballast", 15 * MIB + 512 * KIB)
             shop.log("a").state()
             shop.drop_region("ballast")
-            self.assertEqual([shop.log(name).state().room // BLOCK for name in "abcd"], [2, 15, 15, 2])
+            self.assertEqual(
+                [shop.log(name).state().room for name in "abcd"], [SMALL_ROOM, 15 * BLOCK, 15 * BLOCK, SMALL_ROOM]
+            )
+
+    def test_in_a_small_quota_they_start_small_and_keep_their_room(self) -> None:
+        grid = self.enterContext(NamesGrid({"shop": 'names = "*" quota = "8MiB"'}))
+        with grid.acting_as("shop"), mcomp.Grid(grid.config, timeout=PATIENCE_S) as shop:
+            rooms = {name: shop.log(name).state().room for name in "abcde"}
+            lengths = [len(shop.region(f"log/{name}")) for name in rooms]
+            self.assertEqual(lengths, [512 * KIB] * 2 + [SMALL] * 3)
+            shop.create_region("ballast", 8 * MIB - sum(lengths))
+            for name, length in ("c", 8200), ("d", 22000), ("e", 33000):
+                log = shop.log(name)
+                for _ in range(20):
+                    log.append(bytes(length))
+                    state = log.state()
+                    self.assertLessEqual(state.used, state.room)
+                    if state.first > 1:
+                        self.assertGreaterEqual((state.last - state.first + 1) * length, rooms[name])
+                self.assertGreater(state.first, 1)
 
     def test_it_grows_beside_data_outside_regions(self) -> None:
         self.start("compatible")
@@ -116,7 +138,7 @@ class LogGrowth(unittest.TestCase):
         self.grid.kill()  # discards the cached refusal
         self.grid.restart()
         wait_until(lambda: len(self.client.region("log/first")) > SMALL, what="the log to grow")
-        self.assertEqual(self.client.log("first").state().room, 2 * BLOCK)  # The next append still overwrites.
+        self.assertEqual(self.client.log("first").state().room, SMALL_ROOM)  # The next append still overwrites.
         self.append("first", 10)
         self.assert_entries("first", 5, 15)
 

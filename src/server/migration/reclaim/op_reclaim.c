@@ -16,6 +16,7 @@ enum execute_result run_reclaim(const struct executor *executor, const struct wi
         return reply_fail(node, request, reply, MCOMP_FAILED_PRECONDITION,
                           "nothing shrinks with migration = \"off\": change that setting");
     struct reclaim_request work = {.is_tight = reclaim->tight,
+                                   .drops_unwritten = reclaim->drop_unwritten,
                                    .gap_bytes = reclaim->gap_bytes,
                                    .vacate = {reclaim->vacate_from, reclaim->vacate_to}};
     snprintf(work.user, sizeof work.user, "%s", reclaim->user);

@@ -104,13 +104,19 @@ static enum mcomp_status plan_after(struct shortage *shortage, bool is_finished)
                : status;
 }
 
-/** Shrinks the structures whose memory could help, and plans again. */
+/** Shrinks the structures whose memory could help, and plans again. Unwritten dictionaries go first. */
 static enum mcomp_status shrink_structures(struct shortage *shortage, bool is_tight)
 {
     const struct migration_context *context = shortage->context;
     bool is_local = shortage->lack.fills_node && !shortage->lack.user[0] && !is_memory_scarce(context);
-    const struct reclaim_options options = {
-        .node = is_local ? context->node->number : MCOMP_NO_NODE, .is_tight = is_tight, .user = shortage->lack.user};
+    const struct space_lack lack = shortage->lack;
+    struct reclaim_options options = {
+        .node = is_local ? context->node->number : MCOMP_NO_NODE, .drops_unwritten = true, .user = lack.user};
+    enum mcomp_status status = plan_after(shortage, reclaim_memory(shortage, options));
+    if (status != MCOMP_RESOURCE_EXHAUSTED)
+        return status;
+    options.drops_unwritten = false;
+    options.is_tight = is_tight;
     return plan_after(shortage, reclaim_memory(shortage, options));
 }
 

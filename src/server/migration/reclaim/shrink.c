@@ -15,6 +15,7 @@
 #include "server/migration/reclaim/gaps.h"
 #include "server/migration/reclaim/pack.h"
 #include "server/migration/reclaim/resize.h"
+#include "server/migration/reclaim/unwritten.h"
 #include "server/migration/shared.h"
 #include "server/migration/update.h"
 #include "server/recovery/restore_gate.h"
@@ -324,11 +325,22 @@ static enum mcomp_status start_next_part(struct shrinker *shrinker)
     return status;
 }
 
+static void drop_next_batch(struct shrinker *shrinker)
+{
+    enum mcomp_status status = unwritten_drop_batch(shrinker->context, shrinker->request.user, &shrinker->next_address);
+    if (status != MCOMP_OK && status != MCOMP_NOT_FOUND)
+        log_line(LOG_DEBUG, "migration", "drop", "", "%s", shrinker->context->call.error->text);
+    if (status != MCOMP_OK)
+        finish_round(shrinker);
+}
+
 void shrinker_continue(struct shrinker *shrinker)
 {
     struct migration_context *context = shrinker->context;
     if (!context->call.grid || restore_gate_is_closed(context->node->gate))
         finish_round(shrinker);
+    else if (shrinker->request.drops_unwritten)
+        drop_next_batch(shrinker);
     else if ((shrinker->pack ? continue_packing(shrinker) : start_next_part(shrinker)) != MCOMP_OK)
         log_line(LOG_DEBUG, "migration", "shrink", "", "%s", context->call.error->text);
 }

@@ -1,0 +1,171 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Structures start small, and dictionaries that were only read give way when memory or names run short."""
+
+import concurrent.futures
+import json
+import unittest
+from typing import Any
+
+from lib import case
+from lib.grid import Grid
+from lib.names import NamesGrid
+from lib.python_client import mcomp
+from lib.waiting import PATIENCE_S
+from lib.wire import Connection
+
+KIB, MIB = 1 << 10, 1 << 20
+SMALLEST = 256 * KIB
+VALUE = b"v" * 3000
+
+
+class EmptyTestCase(unittest.TestCase):
+    def start(self, nodes: int, mib: int, kind: Any = Grid, **options: Any) -> None:
+        options = {"migration": "full", "protect_structures": True, "small_structures": True, **options}
+        self.grid = self.enterContext(kind(nodes=nodes, segment_size=mib * MIB, **options))
+        self.client = self.connect()
+
+    def connect(self) -> mcomp.Grid:
+        return self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S))
+
+    def connect_as(self, user: str) -> mcomp.Grid:
+        with self.grid.acting_as(user):
+            return self.connect()
+
+    def lengths(self) -> dict[str, int]:
+        return {info.name: info.length for info in self.client.regions() if not info.name.startswith("migration/")}
+
+    def read_missing(self, count: int, prefix: str = "cart:") -> None:
+        for number in range(count):
+            self.assertIsNone(self.client.dict(f"{prefix}{number}").get("apples"))
+
+
+class Sizes(EmptyTestCase):
+    def test_structures_grow_from_the_smallest_length_and_return_to_it(self) -> None:
+        self.start(2, 32)
+        values, jobs, sized = self.client.dict("values"), self.client.jobs("jobs"), self.client.dict("sized", size=MIB)
+        values["short"] = sized["short"] = 1
+        jobs.put(1)
+        self.assertTrue(self.client.limiter("rate", 10, per=60).allow("key"))
+        expected = {"dict/values": SMALLEST, "jobs/jobs": SMALLEST, "dict/rate": SMALLEST, "dict/sized": MIB}
+        self.assertEqual(self.lengths(), expected)
+        long = VALUE * 300
+        self.client.transaction().put(values, "long", long).put(values, "other", long).commit()
+        jobs.put(long)
+        self.assertEqual([values.pop("long"), values.pop("other")], [long, long])
+        for data in 1, long:
+            with jobs.take() as job:
+                self.assertEqual(job.data, data)
+        self.grid.mcomp("region", "shrink")
+        self.assertEqual(self.lengths(), expected)
+
+    def test_doctor_names_an_empty_split_dictionary(self) -> None:
+        def has_hint() -> bool:
+            findings = json.loads(self.grid.mcomp("doctor", "--json", check=False).stdout)
+            return any("dict/values is empty" in finding["text"] for finding in findings)
+
+        self.start(2, 8)
+        values = self.client.dict("values")
+        for first in range(0, 3000, 100):
+            values.put_many({str(first + i): VALUE for i in range(100)})
+        self.assertIn("dict-1/values", self.lengths())
+        self.assertFalse(has_hint())
+        values.clear()
+        self.assertTrue(has_hint())
+
+
+class Unwritten(EmptyTestCase):
+    def test_only_unwritten_dictionaries_without_options_are_dropped(self) -> None:
+        self.start(2, 8)
+        client = self.client
+        client.dict("written")["key"] = client.dict("emptied")["key"] = 1
+        del client.dict("emptied")["key"]
+        for values in client.dict("sized", size=MIB), client.dict("wide", nodes=2), client.cache("cache"):
+            values.get("key")
+        client.jobs("jobs").take(wait=0)
+        client.log("log").state()
+        kept = self.lengths()
+        handles = [client.dict(f"open:{number}") for number in range(5)]
+        self.assertEqual([values.get("key") for values in handles], [None] * 5)
+        self.read_missing(70)
+        self.assertEqual({name: length for name, length in self.lengths().items() if "cart" not in name}, kept)
+        self.assertEqual((handles[0].get("key"), list(handles[1])), (None, []))
+        handles[2]["key"] = 2
+        handles[3].put_many({"key": 3})
+        client.transaction().put(handles[4], "key", 4).commit()
+        self.assertEqual([client.dict(f"open:{number}")["key"] for number in (2, 3, 4)], [2, 3, 4])
+
+    def test_they_make_way_for_regions_and_growth(self) -> None:
+        for small_structures, count in (True, 26), (False, 6):
+            self.start(1, 8, small_structures=small_structures)
+            self.read_missing(count)
+            self.client.create_region("large", 6 * MIB)
+            self.client.drop_region("large")
+            values = self.client.dict("values")
+            values["first"] = 1
+            self.read_missing(count)
+            values.put_many({str(number): VALUE for number in range(1500)})
+            self.assertEqual(len(values), 1501)
+
+    def test_they_make_way_in_a_full_directory(self) -> None:
+        self.start(1, 1)
+        self.read_missing(2)
+        with self.assertRaisesRegex(mcomp.ResourceExhausted, "directory"):
+            for number in range(300):
+                self.client.create_region(f"plain{number}", 8, alignment=64)
+        self.assertFalse([name for name in self.lengths() if "cart" in name])
+
+    def test_reads_cost_a_user_neither_names_nor_quota(self) -> None:
+        users = {
+            "shop": 'names = "shop:*" quota = "all" max_names = 3',
+            "bank": 'names = "bank:*" quota = "768KiB"',
+            "viewer": 'read_names = "shop:shown, bank:shown"',
+        }
+        self.start(2, 8, NamesGrid, users=users)
+        self.read_missing(1, "other:")
+        for user, setting in ("shop", "`max_names`"), ("bank", "`quota`"):
+            client = self.connect_as(user)
+            first = client.dict(f"{user}:first")
+            self.assertEqual((len(client.dict(f"{user}:shown")), len(first)), (0, 0))
+            self.read_missing(4, f"{user}:")
+            client.dict(f"{user}:second")["key"] = 1
+            self.assertNotIn(f"dict/{user}:first", self.lengths())
+            first["key"] = 1
+            self.assertRaisesRegex(mcomp.ResourceExhausted, setting, client.dict(f"{user}:third").put, "key", 1)
+            self.assertIsNone(self.connect_as("viewer").dict(f"{user}:shown").get("key"))
+        self.assertIn("dict/other:0", self.lengths())
+
+    def test_a_transaction_on_too_many_new_dictionaries_is_refused(self) -> None:
+        self.start(2, 8, NamesGrid, users={"shop": 'names = "*" quota = "all" max_names = 1'})
+        shop = self.connect_as("shop")
+        with self.assertRaisesRegex(mcomp.ResourceExhausted, "`max_names`"):
+            shop.transaction().put(shop.dict("first"), "key", 1).put(shop.dict("second"), "key", 1).commit()
+
+    def test_a_concurrent_first_write_takes_effect_once(self) -> None:
+        self.start(2, 32)
+        nodes = [self.enterContext(Connection(self.grid.port(node))) for node in range(2)]
+        total = self.client.dict("total")
+        rounds = case.scale(200, 20)
+
+        def write(client: mcomp.Grid, number: int) -> None:
+            values = client.dict(f"values:{number}")
+            for _ in range(1 + number % 5):
+                self.assertIsNone(values.get("count"))
+            if number % 2:
+                values.add("count", 1)
+            else:
+                client.transaction().add(values, "count", 1).add(client.dict("total"), "count", 1).commit()
+
+        with concurrent.futures.ThreadPoolExecutor(3) as pool:
+            clients = [self.connect() for _ in range(3)]
+            for future in [pool.submit(write, clients[number % 3], number) for number in range(rounds)]:
+                for _ in range(5):
+                    for node in nodes:
+                        node.call("reclaim", drop_unwritten=True)
+                future.result()
+        self.assertEqual([self.client.dict(f"values:{number}").get("count") for number in range(rounds)], [1] * rounds)
+        self.assertEqual(total["count"], (rounds + 1) // 2)
+
+
+if __name__ == "__main__":
+    case.main()
