@@ -5,6 +5,7 @@
 
 #include "base/clock.h"
 #include "base/keep_alive.h"
+#include "config/addresses.h"
 #include "net/link/connector.h"
 
 #define ADDRESS_TIMEOUT_S 3. /* time for one address to connect and answer the greeting before the next is tried */
@@ -257,10 +258,12 @@ void dialler_connect(struct dialler *dialler, uint32_t node)
     init_conns(dialler, node + 1);
     dial->next_address = 0;
     dial->got_not_serving = false;
-    if (dial->reuse_addresses) {
+    const struct config_node *addresses = config_addresses(dialler->config, node);
+    if (dial->reuse_addresses && dial->looked_up == addresses) {
         connect_next_address(dial);
         return;
     }
+    dial->looked_up = addresses;
     dial->state = DIAL_LOOKING_UP;
     lookup_ask(dialler->lookup, node);
 }

@@ -38,8 +38,9 @@ struct dialler_conn {
     struct dialler *dialler; /* borrowed */
     uint32_t node;
     enum dial_state state;
-    struct resolved resolved;           /* addresses for the current attempt */
-    size_t first_address, next_address; /* next_address counts from first_address, wrapping around */
+    struct resolved resolved;            /* addresses for the current attempt */
+    const struct config_node *looked_up; /* the source of `resolved`; a move replaces this record */
+    size_t first_address, next_address;  /* next_address counts from first_address, wrapping around */
     bool got_not_serving;   /* during this attempt, a process replied that it does not currently serve the node */
     bool reuse_addresses;   /* reuse the resolved addresses for the next attempt */
     uint32_t failures;      /* consecutive failed attempts */
