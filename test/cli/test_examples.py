@@ -259,7 +259,8 @@ class Examples(unittest.TestCase):
         in_help_text: set[str] = set()
         for name in commands():
             lines = help_examples(name)
-            self.run_examples(name, lines)
+            if not re.match("machine (add|re)", name):  # test_machine_change.py runs these in a network of its own
+                self.run_examples(name, lines)
             in_help_text |= {line.partition(" #")[0].strip() for line in lines}
         for name in sorted(os.listdir(PAGES)):
             lines = man_page_examples(name) if name.endswith(".1") and name.startswith("mcomp") else []

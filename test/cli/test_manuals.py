@@ -24,7 +24,7 @@ PAGES = {"mcomp.1": ("--help",), "mcomp-status.1": ("status", "--help"), "mcomp-
 GROUPS = {"mcomp-cert.1": ("cert", ("init", "node", "user", "admin", "renew", "list", "show")),
           "mcomp-dict.1": ("dict", ("create", "get", "put", "add", "remove", "entry", "ttl", "renew", "persist", "list", "clear",
                                     "load", "save", "status", "check")),
-          "mcomp-machine.1": ("machine", ("list",)),
+          "mcomp-machine.1": ("machine", ("list", "add", "replace", "remove", "revoke")),
           "mcomp-limiter.1": ("limiter", ("allow", "peek", "reset")),
           "mcomp-jobs.1": ("jobs", ("put", "schedule", "take", "work", "get", "cancel", "list", "failed", "retry", "remove", "status")),
           "mcomp-log.1": ("log", ("append", "read", "list", "status")),

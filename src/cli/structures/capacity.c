@@ -148,8 +148,8 @@ static void report_free_memory(const struct capacity *capacity, structure_report
         units_format_bytes(free_bytes, free_text), units_format_bytes(total_bytes, total_text),
         !is_short ? ""
         : capacity->mode == CONFIG_MIGRATION_FULL
-            ? ": add a node with an added_node section in mcomp.cfg, or drop regions"
-            : ": add a node with an added_node section in mcomp.cfg and set migration = \"full\", or drop regions");
+            ? ": add a node with 'mcomp machine add --new-node HOST', or drop regions"
+            : ": add a node with 'mcomp machine add --new-node HOST' and set migration = \"full\", or drop regions");
     report(arg, is_short ? STRUCTURE_GRADE_HINT : STRUCTURE_GRADE_OK, "capacity", text);
 }
 

@@ -1,0 +1,31 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Checks a plan against the state of the running grid. */
+#ifndef CLI_MACHINE_PREFLIGHT_H
+#define CLI_MACHINE_PREFLIGHT_H
+
+#include "cli/machine/plan.h"
+#include "mcomp.h"
+
+struct preflight {
+    struct server_report {
+        bool responds;
+        bool is_current;              /* it is a primary or an in-sync backup */
+        bool is_alone;                /* it is a primary without a backup */
+        bool is_outdated;             /* it has other addresses than the file */
+        uint32_t joined;              /* its node count */
+        char problem[ERR_TEXT_BYTES]; /* why it does not respond */
+    } server[SERVERS_MAX];
+};
+
+/** Queries the servers of plan->config in parallel. The file at its path supplies the settings for TLS. */
+void preflight_query(struct preflight *state, const struct machine_plan *plan, uint32_t timeout_ms);
+
+/** Returns true if any server of the machine has responded. */
+bool preflight_is_up(const struct preflight *state, const struct machine_plan *plan, uint32_t machine);
+
+/** Checks that the moves lose no data and stop no node. Errors: UNAVAILABLE if no server has responded;
+ *  FAILED_PRECONDITION. */
+MUST_CHECK enum mcomp_status preflight_check_moves(const struct preflight *state, const struct machine_plan *plan,
+                                                   struct err *err);
+
+#endif
