@@ -432,8 +432,9 @@ static void give_way(struct member *member)
     const struct config *config = member->snapd->config;
     uint64_t now_ns = clock_mono_ns();
     const struct yield_progress progress = measure_progress(member, now_ns);
-    atomic_store(&member->snapd->hurries, member->part.spool || yield_is_urgent(&progress));
-    if (config->snapshot.rate_limit || member->part.spool)
+    bool is_at_risk = member->part.spool || yield_needs_spool(&progress); /* a capture that lacks CPU time never gets to open a spool */
+    atomic_store(&member->snapd->hurries, is_at_risk || yield_is_urgent(&progress));
+    if (config->snapshot.rate_limit || is_at_risk)
         return;
     yield_sample(&member->yield, now_ns, capture_server_ns(member->capture));
     member->rest_end_ns = now_ns + yield_pause_ns(&member->yield, &progress);

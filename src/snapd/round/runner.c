@@ -182,7 +182,7 @@ static bool has_to_hurry(const struct runner *runner)
     for (uint32_t i = 0; i < runner->round.nodes; i++) {
         progress.position = runner->collect.node[i].got;
         progress.preserved = runner->preserved[i] * SNAPSHOT_PAGE_BYTES;
-        if (progress.position < progress.size && yield_is_urgent(&progress))
+        if (progress.position < progress.size && (yield_is_urgent(&progress) || yield_needs_spool(&progress)))
             return true;
     }
     return false;

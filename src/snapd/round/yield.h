@@ -56,7 +56,7 @@ void yield_add_sample(struct yield_state *yield, const struct cpu_sample *sample
 bool yield_is_urgent(const struct yield_progress *progress);
 
 /** Returns true if writers are on course to use more than about half of preserve_limit. The capture should then stop
- *  waiting for the leader. */
+ *  yielding, and stop waiting for the leader. */
 bool yield_needs_spool(const struct yield_progress *progress);
 
 /** Returns how long the caller should pause now, and charges that to the budget. */

@@ -6,13 +6,15 @@ import contextlib
 import itertools
 import os
 import random
+import signal
 import subprocess
 import unittest
 from pathlib import Path
 
 from lib import case
 from lib.grid import Grid
-from lib.snapshots import BUSY, CHUNK, FROZEN, PAGE, Exchange, File, directory, status, take
+from lib.replicated import HOME, ReplicatedGrid
+from lib.snapshots import BUSY, CHUNK, FROZEN, PAGE, Exchange, File, begin_collection, directory, status, take
 from lib.stalls import Late, repeat_if_stalled
 from lib.waiting import wait_until
 from lib.wire import Connection
@@ -170,6 +172,27 @@ class Spool(unittest.TestCase):
             file.write(bytes(PAGE))
         self.assertIn("cannot read back", self.pull_rest()["message"])
         self.assert_snapshot_works()
+
+
+@case.only_in_full_runs
+class Failover(unittest.TestCase):
+    def test_between_capture_and_pull(self) -> None:
+        settings = "interval = 0 preserve_limit = 1MiB rate_limit = 2MiB"
+        with ReplicatedGrid(segment_size=K, snapd=True, snapshot=settings) as grid, Exchange(grid) as exchange:
+            address, old, new = K + 14 * MIB, b"o" * 3 * CHUNK, b"n" * 3 * CHUNK
+            grid.mcomp("load", "-", address, stdin=old)
+            self.assertTrue(begin_collection(grid, exchange))
+            wait_until(lambda: status(grid, 1)["part"]["bytes_captured"], what="the first Pull")
+            grid.snapshot_processes[0, HOME].kill(signal.SIGSTOP)
+            grid.mcomp("load", "-", address, stdin=new)
+            wait_until(lambda: status(grid, 1)["part"]["complete"], what="the capture")
+            grid.kill_process(1, HOME)
+            grid.mcomp("write", K, "--text", "x")
+            grid.snapshot_processes[0, HOME].kill(signal.SIGCONT)
+            answer = exchange.receive()
+            image = File(os.path.join(directory(grid), answer["take_snapshot"]["file"])).image()
+            # The leader repeats the round with the new primary.
+            self.assertTrue((image[K : K + 1], image[address : address + len(new)]) == (b"x", new))
 
 
 if __name__ == "__main__":
