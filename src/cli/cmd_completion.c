@@ -137,7 +137,7 @@ static const char regions[] = "# The names of the grid's regions, if it answers.
                               "{\n"
                               "    # Only stored names: the shell would expand what others contain.\n"
                               "    mcomp --timeout 1s --json region list 2>/dev/null | grep -o '\"stored_name\": *\"[A-Za-z0-9._/:-]*' |\n"
-                              "        cut -d '\"' -f 4 | grep -v '^dict-[0-9]*/'\n"
+                              "        cut -d '\"' -f 4 | sed '/^dict-[0-9]*[/]/d'\n"
                               "}\n";
 
 /** What may stand behind "COMMAND OPTION", or as operand N in "COMMAND N". */

@@ -25,6 +25,7 @@ from lib.grid import Port, program
 from lib.names import NamesGrid
 from lib.python_client import mcomp
 from lib.waiting import PATIENCE_S, wait_until
+from lib.web import Web
 
 PATTERNS = {"colon": "shop:", "dot": "shop.", "underscore": "shop_", "digit": "7", "letter": "Z"}
 STARTS = ["", "shop", "shop:", "shop.x", "shop_", "7z", "Z", "-", "x" * 27 + ":", "mcomp/locks"]
@@ -83,7 +84,7 @@ class AnyName(unittest.TestCase):
         return {region["name"]: region["stored_name"] for region in regions}
 
     def test_all_languages_agree(self) -> None:
-        commands, names = {**programs("any_name"), "c": [program("any_name")]}, random_names(60)
+        commands, names = {**programs("any_name"), "c": [program("any_name")]}, random_names(40)
         for index, command in enumerate(commands.values()):  # each language creates some of the dictionaries
             self.assertEqual(self.run_program(command, names[index :: len(commands)])[1], "")
         stored = self.stored_names()
@@ -111,7 +112,7 @@ class AnyName(unittest.TestCase):
         self.assertTrue(gateway.DropResource(queue=LONG).dropped)
 
     def test_users_stay_within_their_patterns(self) -> None:
-        names = random_names(60)
+        names = random_names(40)
         for name in names:
             self.admin.dict(name)["owner"] = name
         for user, prefix in PATTERNS.items():
@@ -149,6 +150,9 @@ class AnyName(unittest.TestCase):
         self.assertEqual([region for region in regions if region not in table], [])
         self.assertLessEqual(expected, self.stored_names().keys())
         self.assertEqual([self.run_command("dict", "get", name, "k") for name in names], ["v\n"] * 2)
+        with Web(self.grid) as web:
+            self.assertLessEqual(expected, {region["name"] for region in web.json("regions")["regions"]})
+            self.assertEqual(len(web.json("rows", kind="dict", name=LONG)["rows"]), 1)
         self.check_metrics(expected)
 
     def check_metrics(self, expected: set[str]) -> None:

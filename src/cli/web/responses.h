@@ -14,7 +14,7 @@
 #include "base/err.h"
 
 #define RESPONSE_CACHE_ENTRIES 64u
-#define RESPONSE_KEY_BYTES 2300u /* fits a command line with a dictionary's name and a key */
+#define RESPONSE_KEY_BYTES 2500u /* fits a command line with a dictionary's name and a key */
 
 struct web_response {
     unsigned code; /* HTTP status */

@@ -196,7 +196,7 @@ class Plugin(Checks):
                                 (("timeout=50000h",), "longer than 49 days"),
                                 (("sise=5",), 'no setting "sise"; there are config, region, offset, size and timeout'),
                                 (("region=x", "size=1MiB"), "size: region= says where the disk is, and how long"),
-                                (("region=7up",), "region: "),
+                                (("region=7\tup",), "region: "),
                                 (("config=other.cfg",), "one nbdkit serves one grid")):
                 self.assertIn(text, told(grid.config, *words))
             self.assertIn("/nowhere.cfg", told("config=nowhere.cfg"))
