@@ -12,14 +12,19 @@
 #include "client/structures/dict_operation.h"
 #include "client/structures/structure_query.h"
 #include "client/structures/wait.h"
+#include "core/structures/dict_long.h"
 
 #define KEY_BYTES_MAX 1024u
-#define VALUE_BYTES_MAX (1u << 20)
-#define MESSAGE_OVERHEAD_BYTES 4096u /* space that a message needs in addition to the value */
 #define UPDATE_PAUSE_FIRST_MS                                                              \
     2u /* longest pause after an update's first conflict; it doubles with each further one \
         */
 #define UPDATE_PAUSE_LAST_MS 64u
+
+enum mcomp_status mcomp_dict_drop(struct mcomp_dict *dict, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    enum mcomp_status status = mcomp_region_drop(dict->grid, dict->region, timeout_ms, error);
+    return status == MCOMP_NOT_FOUND ? MCOMP_OK : status;
+}
 
 /* ---- values ---- */
 
@@ -32,23 +37,17 @@ struct wire_value dict_value_to_wire(const struct mcomp_value *value)
 }
 
 static ALWAYS_INLINE enum mcomp_status check_value_size(const struct mcomp *grid, const struct wire_value *value,
-                                                        struct err *err)
+                                                        bool large_values, struct err *err)
 {
-    if (value->bytes > VALUE_BYTES_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT,
-                       "the value has %zu bytes: use up to %u, and store longer ones in parts, or in a region",
-                       value->bytes, VALUE_BYTES_MAX);
-    if (value->bytes + MESSAGE_OVERHEAD_BYTES > grid->config.server.max_message)
-        return err_set(err, MCOMP_INVALID_ARGUMENT,
-                       "the value has %zu bytes, for which server.max_message = %" PRIu64
-                       " is too small: use 2MiB or more",
-                       value->bytes, mcomp_max_message(grid));
-    return MCOMP_OK;
+    uint64_t max_message = grid->config.server.max_message;
+    return value->bytes <= dict_long_max_bytes(max_message, large_values)
+               ? MCOMP_OK
+               : dict_long_refuse(value->bytes, max_message, err);
 }
 
 enum mcomp_status dict_check_value_size(const struct mcomp *grid, const struct wire_value *value, struct err *err)
 {
-    return check_value_size(grid, value, err);
+    return check_value_size(grid, value, grid->config.large_values, err);
 }
 
 enum mcomp_status dict_check_value_syntax(const struct wire_value *value, struct err *err)
@@ -69,7 +68,7 @@ enum mcomp_status dict_check_value_syntax(const struct wire_value *value, struct
 static ALWAYS_INLINE enum mcomp_status check_value(const struct mcomp_dict *dict, const struct wire_value *value,
                                                    struct err *err)
 {
-    enum mcomp_status status = check_value_size(dict->grid, value, err);
+    enum mcomp_status status = check_value_size(dict->grid, value, true, err);
     if (status == MCOMP_OK && (value->type < WIRE_VALUE_DATA || value->type > WIRE_VALUE_JSON))
         return err_set(
             err, MCOMP_INVALID_ARGUMENT,

@@ -5,13 +5,17 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
+#include "client/handle.h"
 #include "client/regions/directory_access.h"
 #include "client/regions/region_io.h"
 #include "client/structures/jobs_request.h"
 #include "client/structures/wait.h"
+#include "mcomp_txn.h"
 
-#define WAIT_MS_MAX 60000u /* longest wait that a node accepts */
-#define LEASE_MS 30000u    /* default lease */
+#define WAIT_MS_MAX 60000u       /* longest wait that a node accepts */
+#define LEASE_MS 30000u          /* default lease */
+#define BATCH_JOBS 100u          /* most steps in a transaction */
+#define BATCH_BYTES (128u << 10) /* fits into the max_message of any node that has queues */
 
 static enum mcomp_status set_error(struct mcomp_error *error, const struct err *err)
 {
@@ -59,6 +63,11 @@ void mcomp_jobs_close(struct mcomp_jobs *jobs)
     lease_renewer_close(&jobs->renewer);
     structure_handle_close(&jobs->structure);
     free(jobs);
+}
+
+enum mcomp_status mcomp_jobs_drop(struct mcomp_jobs *jobs, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    return mcomp_dict_drop(&jobs->structure, timeout_ms, error);
 }
 
 enum mcomp_status mcomp_jobs_refresh(struct mcomp_jobs *jobs, uint32_t timeout_ms, struct mcomp_error *error)
@@ -220,6 +229,70 @@ enum mcomp_status mcomp_jobs_put(struct mcomp_jobs *jobs, struct mcomp_value val
     return execute_sync(jobs, build_put_step(&value, delay_ms, number), 0, timeout_ms, error);
 }
 
+/** Returns how many of the values go into one transaction. Servers of 0.5 would number long jobs before short ones. */
+static size_t count_batch(const struct mcomp_value *values, size_t count)
+{
+    size_t taken = 1, total = dict_value_to_wire(values).bytes;
+    for (bool is_long = total > WIRE_BATCH_VALUE_BYTES_MAX; taken < count && taken < BATCH_JOBS; taken++) {
+        size_t bytes = dict_value_to_wire(&values[taken]).bytes;
+        total += bytes;
+        if (total > BATCH_BYTES || (bytes > WIRE_BATCH_VALUE_BYTES_MAX) != is_long)
+            break;
+    }
+    return taken;
+}
+
+static enum mcomp_status put_batch(struct mcomp_jobs *jobs, const struct mcomp_value *values, size_t count,
+                                   uint64_t delay_ms, uint64_t *numbers, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    struct mcomp_txn *txn = NULL;
+    enum mcomp_status status = mcomp_txn_begin(jobs->structure.grid, &txn, error);
+    for (size_t i = 0; i < count && status == MCOMP_OK; i++)
+        status = mcomp_txn_jobs_put(txn, jobs, values[i], delay_ms, numbers ? &numbers[i] : NULL, error);
+    if (status == MCOMP_OK)
+        status = mcomp_txn_commit(txn, timeout_ms, NULL, error);
+    mcomp_txn_end(txn);
+    return status;
+}
+
+enum mcomp_status mcomp_jobs_put_many(struct mcomp_jobs *jobs, const struct mcomp_value *values, size_t count,
+                                      uint64_t delay_ms, uint64_t *numbers, uint32_t timeout_ms,
+                                      struct mcomp_error *error)
+{
+    struct err err;
+    if (numbers)
+        memset(numbers, 0, count * sizeof *numbers);
+    if (count > 0 && !values)
+        return error_null(error, "the array of values");
+    for (size_t i = 0; i < count; i++) {
+        const struct wire_value value = dict_value_to_wire(&values[i]);
+        if (dict_check_value(&jobs->structure, &value, &err) != MCOMP_OK) {
+            (void)err_wrap(&err, err.code, "item %zu", i);
+            return set_error(error, &err);
+        }
+    }
+    enum mcomp_status status = MCOMP_OK;
+    for (size_t done = 0, batch; done < count && status == MCOMP_OK; done += batch) {
+        batch = count_batch(values + done, count - done);
+        status = put_batch(jobs, values + done, batch, delay_ms, numbers ? numbers + done : NULL, timeout_ms, error);
+    }
+    return status;
+}
+
+enum mcomp_status mcomp_jobs_clear(struct mcomp_jobs *jobs, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    struct jobs_step step = {.kind = JOBS_CLEAR, .results.number = &step.number};
+    struct err err;
+    enum mcomp_status status;
+    do
+        status = execute_sync(jobs, step, 0, timeout_ms, error);
+    while (status == MCOMP_OK && step.number != 0);
+    if (status != MCOMP_UNIMPLEMENTED)
+        return status;
+    (void)err_set(&err, status, JOBS_CANNOT_CLEAR_TEXT);
+    return set_error(error, &err);
+}
+
 enum mcomp_status mcomp_jobs_put_unique(struct mcomp_jobs *jobs, const void *key, size_t key_bytes,
                                         struct mcomp_value value, uint64_t delay_ms, uint64_t *number, int *added,
                                         uint32_t timeout_ms, struct mcomp_error *error)
@@ -307,6 +380,12 @@ enum mcomp_status mcomp_jobs_retry(struct mcomp_jobs *jobs, const struct mcomp_j
                                    uint32_t timeout_ms, struct mcomp_error *error)
 {
     return finish_job(jobs, job, build_retry_step(job, delay_ms, unused), timeout_ms, error);
+}
+
+enum mcomp_status mcomp_jobs_postpone(struct mcomp_jobs *jobs, const struct mcomp_job *job, uint64_t delay_ms,
+                                      uint32_t timeout_ms, struct mcomp_error *error)
+{
+    return mcomp_jobs_retry(jobs, job, delay_ms, 1, timeout_ms, error);
 }
 
 enum mcomp_status mcomp_jobs_retry_with_error(struct mcomp_jobs *jobs, const struct mcomp_job *job, uint64_t delay_ms,

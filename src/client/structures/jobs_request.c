@@ -88,7 +88,7 @@ static struct wire_job_step convert_step(const struct jobs_step *step, char reas
 _Static_assert((int)JOBS_PUT == (int)WIRE_JOB_PUT && (int)JOBS_TAKE == (int)WIRE_JOB_TAKE &&
                    (int)JOBS_KEEP == (int)WIRE_JOB_KEEP && (int)JOBS_DONE == (int)WIRE_JOB_DONE &&
                    (int)JOBS_RETRY == (int)WIRE_JOB_RETRY && (int)JOBS_PUT_UNIQUE == (int)WIRE_JOB_PUT_UNIQUE &&
-                   (int)JOBS_CANCEL == (int)WIRE_JOB_CANCEL,
+                   (int)JOBS_CANCEL == (int)WIRE_JOB_CANCEL && (int)JOBS_CLEAR == (int)WIRE_JOB_CLEAR,
                "kinds have the fields' numbers");
 
 uint8_t *jobs_pack_step(const struct jobs_step *step, size_t *bytes)

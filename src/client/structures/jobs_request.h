@@ -14,8 +14,12 @@ enum jobs_step_kind { /* field numbers in message Step */
                       JOBS_DONE = 11,
                       JOBS_RETRY = 12,
                       JOBS_PUT_UNIQUE = 18,
-                      JOBS_CANCEL = 19
+                      JOBS_CANCEL = 19,
+                      JOBS_CLEAR = 20 /* `number` is the cursor */
 };
+
+#define JOBS_CANNOT_CLEAR_TEXT \
+    "the queue's server is of an earlier release, which cannot clear it: upgrade the servers first"
 
 /** Where to store the results of a step. Each pointer may be NULL. */
 struct jobs_results {

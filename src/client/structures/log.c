@@ -56,6 +56,11 @@ const char *mcomp_log_ignored_options(const struct mcomp_log *log)
     return mcomp_dict_ignored_options(&log->structure);
 }
 
+enum mcomp_status mcomp_log_drop(struct mcomp_log *log, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    return mcomp_dict_drop(&log->structure, timeout_ms, error);
+}
+
 void mcomp_log_close(struct mcomp_log *log)
 {
     if (!log)

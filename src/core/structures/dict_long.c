@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "core/structures/dict_long.h"
 
+#include <inttypes.h>
+
 #include "core/structures/dict_block.h"
 
 _Static_assert(sizeof(struct dict_piece) == 24 && sizeof(struct dict_long_ref) == 16, "format");
@@ -10,6 +12,20 @@ _Static_assert((UNITS_END - UNITS_BEGIN) /
                        ((sizeof(struct entry_header) + sizeof(struct dict_piece) + 1 + UNIT - 1) / UNIT) ==
                    DICT_BLOCK_PIECES_MAX,
                "a piece has a byte or more");
+
+enum mcomp_status dict_long_refuse(uint64_t bytes, uint64_t max_message, struct err *err)
+{
+    uint64_t limit = dict_long_max_bytes(max_message, true);
+    if (bytes <= limit)
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "a value of %" PRIu64
+                       " bytes: values have up to 1 MiB in this grid. Set large_values = true in mcomp.cfg",
+                       bytes);
+    return err_set(err, MCOMP_INVALID_ARGUMENT,
+                   "a value of %" PRIu64 " bytes: with server.max_message = %" PRIu64 ", values have up to %" PRIu64
+                   ". Store it in parts, or %s",
+                   bytes, max_message, limit, bytes > DICT_LONG_BYTES_MAX ? "in a region" : "raise that setting");
+}
 
 bool dict_block_has_pieces(const uint8_t header[DICT_BLOCK_HEADER_BYTES])
 {

@@ -446,7 +446,7 @@ static enum dict_status eval_step_on_job(const struct jobs_step_input *view, con
     if (status != DICT_DONE)
         return status == DICT_REFUSED ? refuse_step(change, is_cancel ? DICT_ABSENT : DICT_JOB_LOST) : status;
     change->removed = rank_job(&job, view->started_us);
-    if (is_cancel && job.phase == JOB_TAKEN &&
+    if (is_cancel && !step->even_if_taken && job.phase == JOB_TAKEN &&
         jobs_due_us(&job, view->started_us) > jobs_now_us(&view->head, view->now_us))
         return refuse_step(change, DICT_JOB_TAKEN);
     /* Until the failure is stored, the worker's token stays valid, so that it may still finish the job. */

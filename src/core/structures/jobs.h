@@ -49,14 +49,15 @@ struct job {
 };
 
 /** Kinds of steps on a queue. The values match the field numbers of the protocol's Step. */
-enum job_step_kind { JOB_PUT = 8, JOB_TAKE, JOB_KEEP, JOB_DONE, JOB_RETRY, JOB_CANCEL = 19 };
+enum job_step_kind { JOB_PUT = 8, JOB_TAKE, JOB_KEEP, JOB_DONE, JOB_RETRY, JOB_CANCEL = 19, JOB_CLEAR };
 
 struct job_step {
     enum job_step_kind kind; /* 0 if this is not a queue step. */
-    /* KEEP, DONE, RETRY, CANCEL: the job. PUT: a reserved job number, or 0 for the next free one. */
+    /* KEEP, DONE, RETRY, CANCEL: the job. PUT: a reserved job number, or 0 for the next free one. CLEAR: the cursor. */
     uint64_t number, token;
     uint64_t after_ms;       /* PUT, RETRY: the delay. TAKE, KEEP: the lease. At most DICT_EXPIRE_MS_MAX. */
     bool refund_attempt;     /* RETRY: do not count this attempt. */
+    bool even_if_taken;      /* CANCEL: also remove a job that a worker has. */
     struct dict_value value; /* PUT: the job's payload. */
     /* PUT: the de-duplication key, if any. CANCEL: a key instead of a number. RETRY: the error text, in UTF-8. */
     struct job_details details;

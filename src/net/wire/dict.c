@@ -474,6 +474,7 @@ uint8_t *wire_job_step_put(uint8_t *out, const struct wire_part *part, const str
         break;
     case WIRE_JOB_KEEP:
     case WIRE_JOB_DONE:
+    case WIRE_JOB_CLEAR:
         end = field_put(field_put(field_put(end, TAG_VARINT_1, step->number), TAG_VARINT_2, step->token), TAG_VARINT_3,
                         step->lease_ms);
         break;

@@ -13,7 +13,8 @@ enum wire_job_step_kind { /* field numbers in message Step */
                           WIRE_JOB_DONE = 11,
                           WIRE_JOB_RETRY = 12,
                           WIRE_JOB_PUT_UNIQUE = 18,
-                          WIRE_JOB_CANCEL = 19
+                          WIRE_JOB_CANCEL = 19,
+                          WIRE_JOB_CLEAR = 20 /* `number` is the cursor */
 };
 
 /** An operation on a job queue. Fields that do not apply to its kind are 0. */

@@ -304,6 +304,9 @@ void rpc_respond(struct rpc *rpc, const ProtobufCMessage *response)
 {
     if (!rpc->stream || grpc_stream_send(rpc->stream, response))
         finish(rpc, &(struct rpc_result){.response = response});
+    else if (protobuf_c_message_get_packed_size(response) > GRPC_MESSAGE_BYTES_MAX)
+        fail(rpc, MCOMP_RESOURCE_EXHAUSTED,
+             "the response exceeds gRPC's limit of 4 MiB: read such long values with a client library", false);
     else
         fail(rpc, MCOMP_RESOURCE_EXHAUSTED,
              "the gateway has no memory left for the response: request less at a time, or raise server.max_buffers",

@@ -21,8 +21,6 @@
 #include "server/names/log_budget.h"
 #include "storage/segment/segment.h"
 
-/* A step can need more space than a quarter of a small part, because a value has up to 1 MiB. */
-#define STEP_BYTES_MAX (4 * (uint64_t)DICT_LONG_BYTES_MAX)
 #define LAST_MEMORY_TEXT "the last free memory is kept for parts that are full"
 
 /** The search for space for one part. */
@@ -425,7 +423,11 @@ static enum mcomp_status meet_demand(struct growth *growth, const struct space_d
     if (demand->min_bytes)
         return extend_or_move(growth, demand->min_bytes, demand->min_bytes);
     bool is_full = demand->need == SPACE_FULL;
-    if (dict_is_short_of_space(dict) || (is_full && unused_bytes < STEP_BYTES_MAX))
+    /* A step with a long value can need more space than a quarter of a small part. */
+    const struct config *config = growth->context->node->config;
+    uint64_t step_bytes =
+        4 * (config->large_values ? dict_long_max_bytes(config->server.max_message, true) : DICT_LONG_COMPATIBLE_BYTES);
+    if (dict_is_short_of_space(dict) || (is_full && unused_bytes < step_bytes))
         return may_split(growth) ? grow_or_split(growth, is_full) : grow(growth, is_full);
     /* A client has extended it, and now a single slot overflows its block. */
     if (is_full && dict_table_is_too_small(dict, bytes))

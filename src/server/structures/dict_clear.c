@@ -1,8 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/structures/dict_clear.h"
 
+#include "server/migration/shared.h"
 #include "server/structures/dict_lookup.h"
+#include "server/structures/job_queue.h"
+#include "server/structures/long_value/long_value.h"
 #include "storage/segment/layout.h"
+
+/* ---- dictionaries ---- */
 
 struct clear_context {
     const struct executor *executor;
@@ -74,4 +79,113 @@ enum segment_outcome dict_clear_execute(const struct executor *executor, struct 
         step.span[1] = (struct step_span){context.line << LAYOUT_LINE_SHIFT, 1, true};
         step.span_count = 2;
     }
+}
+
+/* ---- job queues ---- */
+
+#define QUEUE_WORK_MAX 2000u /* A step visits no further block after this many jobs, pieces and runs of slots. */
+
+struct queue_clear {
+    const struct executor *executor;
+    const struct step *step;
+    struct err *err;
+    enum segment_outcome outcome;
+    uint32_t work;
+    uint64_t cursor; /* A position as in a scan, which stays valid when the queue is resized. */
+};
+
+static void report_damage(struct queue_clear *clear)
+{
+    (void)err_set(clear->err, MCOMP_DATA_LOSS, "a job is damaged: a program wrote over it. Drop the queue");
+    clear->outcome = SEGMENT_UNDONE;
+}
+
+static void remove_job(void *arg, uint64_t hash, const struct dict_entry *entry)
+{
+    struct queue_clear *clear = arg;
+    struct job job;
+    if (!jobs_parse_entry(entry, &job))
+        report_damage(clear);
+    if (clear->outcome != SEGMENT_DONE)
+        return;
+    uint8_t answer[STEP_RESULT_BYTES];
+    struct step step = {.structure = clear->step->structure,
+                        .job = {.kind = JOB_CANCEL, .number = job.number, .even_if_taken = true},
+                        .encode = clear->step->encode,
+                        .answer_bytes = sizeof answer};
+    struct step_txn txn = {.steps = &step, .step_count = 1, .answer = answer, .answer_bytes = sizeof answer};
+    clear->outcome = job_queue_execute(clear->executor, &txn, clear->err);
+    clear->work += 1 + dict_piece_count(step.refs.removed.bytes);
+    if (clear->outcome == SEGMENT_DONE && txn.result.answer.says == TXN_COMMITTED && step.refs.removed.id)
+        long_value_remove(clear->executor, &step.structure, hash, &step.refs.removed);
+}
+
+/** Empties the blocks from the cursor on, and advances it. It becomes 0 after the last block. */
+static void remove_jobs(struct queue_clear *clear)
+{
+    const struct structure_ref *structure = &clear->step->structure;
+    struct executor reader = *clear->executor;
+    struct dictionary_run run;
+    struct arena blocks; /* Holds one block at a time. */
+    arena_init(&blocks);
+    reader.arena = &blocks;
+    clear->outcome = dictionary_read_header(&reader, structure, &run.dict, clear->err);
+    if (clear->outcome == SEGMENT_DONE && dict_slot_of_position(&run.dict, clear->cursor) >= run.dict.slots)
+        clear->cursor = 0; /* The queue was dropped, and created again with fewer slots. */
+    while (clear->outcome == SEGMENT_DONE && clear->work++ < QUEUE_WORK_MAX) {
+        arena_reset(&blocks);
+        run.slot = (uint32_t)dict_slot_of_position(&run.dict, clear->cursor);
+        clear->outcome = migration_excludes_reader(reader.node->migration, structure->offset)
+                             ? SEGMENT_MIGRATING
+                             : dictionary_read_run(&reader, structure, &run, clear->err);
+        if (clear->outcome != SEGMENT_DONE)
+            break;
+        if (run.block && dict_for_each(&run.dict, run.block, 0, remove_job, clear) != DICT_DONE)
+            report_damage(clear);
+        clear->cursor = run.until < run.dict.slots ? dict_position_of_slot(&run.dict, run.until) : 0;
+        if (clear->cursor == 0)
+            break;
+    }
+    arena_close(&blocks);
+}
+
+static enum step_result record_cursor(struct segment_step *step, const uint8_t *bytes)
+{
+    const struct queue_clear *clear = step->arg;
+    if (structure_is_sealed(&clear->step->structure, bytes))
+        return STEP_SEALED;
+    clear->step->encode(clear->step, NULL, &(struct job){.number = clear->cursor});
+    return STEP_DONE;
+}
+
+/** Returns false for a request that was repeated or given up, which must not remove the jobs that were put since. */
+static bool is_new_request(const struct executor *executor, const struct lane_id *id)
+{
+    struct lane_view view;
+    if (!id)
+        return true;
+    segment_lane_view(executor->node->segment, id->session, id->lane, &view);
+    return view.generation == id->generation && view.sequence < id->sequence;
+}
+
+enum segment_outcome job_clear_execute(const struct executor *executor, struct step_txn *txn, struct err *err)
+{
+    struct queue_clear clear = {.executor = executor,
+                                .step = txn->steps,
+                                .err = err,
+                                .outcome = SEGMENT_DONE,
+                                .cursor = txn->steps->job.number};
+    struct segment_step step = {.span = {{clear.step->structure.offset, DICT_HEADER_BYTES, true}},
+                                .span_count = 1,
+                                .answer_bytes = txn->answer_bytes,
+                                .run = record_cursor,
+                                .arg = &clear};
+    struct segment_items items = {.step = &step, .answer = txn->answer};
+    if (!executor->may_sleep)
+        return SEGMENT_BUSY;
+    txn->steps->answer = txn->answer;
+    err->code = MCOMP_OK;
+    if (is_new_request(executor, txn->id))
+        remove_jobs(&clear);
+    return clear.outcome == SEGMENT_DONE ? step_txn_submit(executor, txn, &items) : clear.outcome;
 }

@@ -56,7 +56,8 @@ enum mcomp_status check_dict_put_many(const struct node *node, const struct wire
     enum mcomp_status code = check_batch(node, put->part, put->n_items, err);
     for (size_t i = 0; code == MCOMP_OK && i < put->n_items; i++) {
         if (dict_check_key(&put->items[i]->key, err) != MCOMP_OK ||
-            dict_parse_value(put->items[i]->value, (uint32_t)long_value_max_bytes(node), &step.value, err) != MCOMP_OK)
+            dict_parse_value(put->items[i]->value, DICT_LONG_BYTES_MAX, &step.value, err) != MCOMP_OK ||
+            (step.value.bytes > DICT_VALUE_BYTES_MAX && long_value_check_new(node, step.value.bytes, err) != MCOMP_OK))
             return err_wrap(err, err->code, "item %zu", i);
     }
     return code == MCOMP_OK ? dict_parse_expiry(put->expire_ms, &step, err) : code;

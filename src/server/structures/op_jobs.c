@@ -97,6 +97,9 @@ enum mcomp_status job_step_parse(const Mcomp__V1__Step *from, struct job_step *s
         return parse_put_unique(from->job_put_unique, step, err);
     case MCOMP__V1__STEP__STEP_JOB_CANCEL:
         return parse_cancel(from->job_cancel, step, err);
+    case MCOMP__V1__STEP__STEP_JOB_CLEAR:
+        step->number = from->job_clear->cursor;
+        return MCOMP_OK;
     case MCOMP__V1__STEP__STEP_JOB_TAKE:
         return parse_lease(from->job_take->lease_ms, step, err);
     case MCOMP__V1__STEP__STEP_JOB_KEEP:
@@ -119,7 +122,8 @@ _Static_assert((int)MCOMP__V1__STEP__STEP_JOB_PUT == (int)JOB_PUT &&
                    (int)MCOMP__V1__STEP__STEP_JOB_KEEP == (int)JOB_KEEP &&
                    (int)MCOMP__V1__STEP__STEP_JOB_DONE == (int)JOB_DONE &&
                    (int)MCOMP__V1__STEP__STEP_JOB_RETRY == (int)JOB_RETRY &&
-                   (int)MCOMP__V1__STEP__STEP_JOB_CANCEL == (int)JOB_CANCEL,
+                   (int)MCOMP__V1__STEP__STEP_JOB_CANCEL == (int)JOB_CANCEL &&
+                   (int)MCOMP__V1__STEP__STEP_JOB_CLEAR == (int)JOB_CLEAR,
                "steps have the same numbers in messages and in src/core/structures");
 _Static_assert((int)MCOMP__V1__REFUSAL__REFUSAL_NO_JOB == (int)DICT_NO_JOB &&
                    (int)MCOMP__V1__REFUSAL__REFUSAL_JOB_LOST == (int)DICT_JOB_LOST &&

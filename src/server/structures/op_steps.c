@@ -142,9 +142,10 @@ static enum mcomp_status check_transaction(const struct node *node, const struct
         if (step.job.kind == JOB_TAKE)
             return err_set(err, MCOMP_INVALID_ARGUMENT,
                            "step %" PRIu32 " is job_take: take a job in a transaction of its own", i);
-        if (step.dict.kind == DICT_CLEAR)
+        if (step.dict.kind == DICT_CLEAR || step.job.kind == JOB_CLEAR)
             return err_set(err, MCOMP_INVALID_ARGUMENT,
-                           "step %" PRIu32 " is dict_clear: it must be the only content of execute_steps", i);
+                           "step %" PRIu32 " is %s_clear: it must be the only content of execute_steps", i,
+                           step.job.kind ? "job" : "dict");
         appended += step.dict.kind == DICT_APPEND ? step.dict.value.bytes : 0;
         keys += step_has_job_key(&step);
         stored += multi_step_stored_bytes(&step);

@@ -229,7 +229,7 @@ static void encode_job_result(const struct step *step, const struct dict_step_re
         return;
     }
     Mcomp__V1__StepResult result = MCOMP__V1__STEP_RESULT__INIT;
-    result.number = step->job.kind == JOB_PUT ? job->number : 0;
+    result.number = step->job.kind == JOB_PUT || step->job.kind == JOB_CLEAR ? job->number : 0;
     if (answer) {
         result.found = answer->found;
         result.next_period_ms = answer->retry_ms;
@@ -279,8 +279,8 @@ HOT_PATH enum mcomp_status step_parse(const struct node *node, const Mcomp__V1__
 {
     bool is_job = (message->step_case >= MCOMP__V1__STEP__STEP_JOB_PUT &&
                    message->step_case <= MCOMP__V1__STEP__STEP_JOB_RETRY) ||
-                  message->step_case == MCOMP__V1__STEP__STEP_JOB_PUT_UNIQUE ||
-                  message->step_case == MCOMP__V1__STEP__STEP_JOB_CANCEL;
+                  (message->step_case >= MCOMP__V1__STEP__STEP_JOB_PUT_UNIQUE &&
+                   message->step_case <= MCOMP__V1__STEP__STEP_JOB_CLEAR);
     step->dict = (struct dict_step){0};
     step->job.kind = (enum job_step_kind)0;
     enum mcomp_status code =
@@ -298,11 +298,7 @@ HOT_PATH enum mcomp_status step_parse(const struct node *node, const Mcomp__V1__
     step->is_full = false;
     uint32_t value_bytes = is_job ? step->job.value.bytes : step->dict.value.bytes;
     if (value_bytes <= DICT_VALUE_BYTES_MAX || step->dict.kind == DICT_APPEND ||
-        value_bytes <= long_value_max_bytes(node))
+        long_value_check_new(node, value_bytes, err) == MCOMP_OK)
         return MCOMP_OK;
-    (void)err_set(err, MCOMP_INVALID_ARGUMENT,
-                  "a value of %" PRIu32 " bytes: with server.max_message = %" PRIu64 ", values have up to %" PRIu64
-                  ". Use 2MiB or more",
-                  value_bytes, node->max_message, long_value_max_bytes(node));
     return step_wrap_error(step, err);
 }

@@ -144,6 +144,18 @@ class Steps(JobQueueTestCase):
             self.assertEqual(self.take(session.id(sequence)), job)
             self.commit("job_done", **self.job_ref(job))
 
+    def test_repeated_clear_spares_later_jobs(self) -> None:
+        self.open()
+        session = txn.Session(self.connection)
+        self.put("x" * 500000)
+        self.assertEqual(self.commit("job_clear", session.id(1))["number"], 0)
+        self.put("y" * 500000)
+        self.commit("job_clear", session.id(1))
+        response = self.connection.call("execute_steps", items={"steps": [{"part": self.part, "job_clear": {}}] * 2})
+        self.assertEqual((response["status"], self.counts()), ("INVALID_ARGUMENT", (1, 0, 0, 0)))
+        self.commit("job_clear", cursor=2**64 - 1)
+        self.assertEqual(self.counts(), (0, 0, 0, 0))
+
     def test_full_queue_refuses_puts_and_keeps_its_jobs(self) -> None:
         self.open()
         while True:

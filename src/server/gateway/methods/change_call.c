@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/gateway/methods/change_call.h"
 
+#include "config/config.h"
 #include "core/structures/dict_long.h"
 #include "mcomp.pb-c.h"
+#include "server/gateway/http2/transport.h"
 
-/* a response with the longest value and key */
-#define VALUE_RESPONSE_BYTES (DICT_LONG_BYTES_MAX + 2 * DICT_KEY_BYTES_MAX)
 #define WAITING_VALUE_BYTES_MAX 16384u
 #define PAUSE_MS_MAX 64u
 
@@ -72,14 +72,22 @@ static void submit_change(void *arg, struct resource *resource)
         rpc_fail_with(rpc, &error, MCOMP_NOT_DONE);
 }
 
-/** A step that returns a value must reserve memory for the longest one, although most are short. Only a few dozen such
+/** Returns the size of a response with the longest value and key. */
+static size_t max_response_bytes(const struct config *config)
+{
+    size_t bytes =
+        dict_long_max_bytes(config->server.max_message, config->large_values) + 2 * (size_t)DICT_KEY_BYTES_MAX;
+    return bytes < GRPC_MESSAGE_BYTES_MAX ? bytes : GRPC_MESSAGE_BYTES_MAX;
+}
+
+/** A step that returns a value must reserve memory for the longest one, although most are short. Only a few such
  *  reservations fit, but each lasts only for one round trip, so a call waits for its turn. A large request does not,
  *  because it may itself hold the memory that the others are waiting for. */
 static void reserve_and_submit(struct change_call *call)
 {
     struct rpc *rpc = call->rpc;
     call->pause_ms = call->pause_ms == 0 ? 1 : call->pause_ms < PAUSE_MS_MAX ? 2 * call->pause_ms : PAUSE_MS_MAX;
-    if (rpc_reserve_response(rpc, VALUE_RESPONSE_BYTES)) {
+    if (rpc_reserve_response(rpc, max_response_bytes(rpc_config(rpc)))) {
         submit_change(call, call->resource);
     } else if (call->change.step.value.bytes > WAITING_VALUE_BYTES_MAX || rpc_time_left_ms(rpc) <= call->pause_ms ||
                rpc_is_interrupted(rpc)) {

@@ -14,12 +14,16 @@
 #include "server/structures/structure_clock.h"
 #include "server/structures/structure_table.h"
 
-#define REDO_OVERHEAD_BYTES (4u << 10) /* Space that a record needs in addition to the value. */
-
 uint64_t long_value_max_bytes(const struct node *node)
 {
-    uint64_t limit = node->max_message - REDO_OVERHEAD_BYTES;
-    return limit < DICT_LONG_BYTES_MAX ? limit : DICT_LONG_BYTES_MAX;
+    return dict_long_max_bytes(node->max_message, true);
+}
+
+enum mcomp_status long_value_check_new(const struct node *node, uint32_t bytes, struct err *err)
+{
+    if (bytes <= dict_long_max_bytes(node->max_message, node->config->large_values))
+        return MCOMP_OK;
+    return dict_long_refuse(bytes, node->max_message, err);
 }
 
 enum mcomp_status long_value_check(const struct node *node, const struct dict_long_ref *ref, struct err *err)
@@ -30,8 +34,8 @@ enum mcomp_status long_value_check(const struct node *node, const struct dict_lo
     if (ref->bytes > long_value_max_bytes(node))
         return err_set(err, MCOMP_FAILED_PRECONDITION,
                        "the value has %" PRIu32 " bytes, for which server.max_message = %" PRIu64
-                       " is too small: use 2MiB or more",
-                       ref->bytes, node->max_message);
+                       " is too small: use %" PRIu32 " or more",
+                       ref->bytes, node->max_message, ref->bytes + DICT_LONG_OVERHEAD_BYTES);
     return MCOMP_OK;
 }
 

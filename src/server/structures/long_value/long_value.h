@@ -8,8 +8,12 @@
 #include "core/structures/dict_long.h"
 #include "server/structures/dict_lookup.h"
 
-/** Returns the maximum length of a value on this node. The value must fit into a request and into a recorded answer. */
+/** Returns the length of the longest value that the node can return. That does not depend on large_values, so stored
+ *  values stay readable when the setting is removed. */
 uint64_t long_value_max_bytes(const struct node *node);
+
+/** Checks the length of a value that is to be stored. Errors: INVALID_ARGUMENT. */
+MUST_CHECK enum mcomp_status long_value_check_new(const struct node *node, uint32_t bytes, struct err *err);
 
 /** A long value whose pieces have been stored. */
 struct long_value {

@@ -79,6 +79,8 @@ static enum segment_outcome execute_once(const struct executor *executor, struct
         return multi_step_execute(executor, txn, err);
     if (txn->steps->dict.kind == DICT_CLEAR)
         return dict_clear_execute(executor, txn, err);
+    if (txn->steps->job.kind == JOB_CLEAR)
+        return job_clear_execute(executor, txn, err);
     return (txn->steps->job.kind                   ? job_queue_execute
             : txn->steps->dict.kind == DICT_APPEND ? event_log_append
                                                    : dictionary_execute)(executor, txn, err);
