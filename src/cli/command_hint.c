@@ -10,7 +10,7 @@
 /** Actions with similar meanings, here and in other tools. The first that a group has is suggested. */
 static const char *const synonyms[] = {
     " put append write set mset hset setex setnx insert update push enqueue send publish ",
-    " remove drop reset delete del hdel rm unset unlink ",
+    " remove reset drop delete del hdel rm unset unlink ",
     " get read show peek mget hget cat tail ",
     " list ls keys scan ",
     " status show info stats count size len ",

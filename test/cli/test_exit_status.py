@@ -100,6 +100,12 @@ s1sss jobs schedule q digest --key digest --every 1h --timeout 2s
 01440 log read l
 01440 log list l
 01440 log status l
+01440 jobs clear q
+01440 jobs drop q
+01440 log drop l
+01440 limiter drop limits
+01440 dict put gone k v
+01440 dict drop gone
 01xx0 snapshot now
 01400 snapshot status
 01400 snapshot list

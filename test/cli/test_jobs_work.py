@@ -44,6 +44,17 @@ class Work(unittest.TestCase):
         _, problem = worker.communicate(timeout=RUN_S)
         self.assertEqual(worker.returncode, code, problem)
 
+    def test_lines_postpone_clear_and_drop(self):
+        put = ("jobs", "put", "q", "--attempts", "1", "--type", "integer", "--lines", "-")
+        self.assertIn("line 2", run(*put, config=self.grid.config, stdin=b"7\nx\n").stderr)
+        self.assertEqual(run(*put, config=self.grid.config, stdin=b"7\r\n\n8").stdout, "1\n2\n")
+        for options in ("--postpone", "1h"), ():
+            self.jobs("work", "q", "--count", 1, *options, "--", "sh", "-c", "exit 75")
+        self.assertEqual(self.states(), ["1\tdelayed\t0\t7", "2\tfailed\t1\t8"])
+        self.jobs("clear", "q")
+        self.assertEqual(self.states(), [])
+        self.assertEqual([self.jobs("drop", "q").returncode for _ in range(2)], [0, 1])
+
     def test_queues_have_priority_and_nothing_passes_through_a_shell(self):
         text = "$(echo no); 'x' \\ *"
         self.jobs("put", "low", text)

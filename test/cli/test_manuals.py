@@ -23,11 +23,11 @@ PAGES = {"mcomp.1": ("--help",), "mcomp-status.1": ("status", "--help"), "mcomp-
          "mcomp-web.1": ("web", "--help"), "mcomp-dev.1": ("dev", "--help"), "mcomp-config.1": ("config", "check", "--help")}
 GROUPS = {"mcomp-cert.1": ("cert", ("init", "node", "user", "admin", "renew", "list", "show")),
           "mcomp-dict.1": ("dict", ("create", "get", "put", "add", "remove", "entry", "ttl", "renew", "persist", "list", "clear",
-                                    "load", "save", "status", "check")),
+                                    "load", "save", "status", "check", "drop")),
           "mcomp-machine.1": ("machine", ("list", "add", "replace", "remove", "revoke")),
-          "mcomp-limiter.1": ("limiter", ("allow", "peek", "reset")),
-          "mcomp-jobs.1": ("jobs", ("put", "schedule", "take", "work", "get", "cancel", "list", "failed", "retry", "remove", "status")),
-          "mcomp-log.1": ("log", ("append", "read", "list", "status")),
+          "mcomp-limiter.1": ("limiter", ("allow", "peek", "reset", "drop")),
+          "mcomp-jobs.1": ("jobs", ("put", "schedule", "take", "work", "get", "cancel", "list", "failed", "retry", "remove", "status", "clear", "drop")),
+          "mcomp-log.1": ("log", ("append", "read", "list", "status", "drop")),
           "mcomp-region.1": ("region", ("list", "show", "create", "grow", "drop", "trust", "repair", "scrub", "shrink", "unpin")),
           "mcomp-snapshot.1": ("snapshot", ("now", "status", "list", "fetch", "show", "verify", "read", "diff", "restore"))}  # one page for several commands
 OTHERS = ("mcompd.8", "mcomp-setup.8", "mcomp-snapd.8", "mcomp.cfg.5", "libmcomp.3", "nbdkit-mcomp-plugin.1")

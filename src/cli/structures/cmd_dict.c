@@ -161,6 +161,7 @@ const struct command command_dict_get = {
 /* ---- put, add ---- */
 
 struct put_settings {
+    const char *file;
     const char *name, *key, *text, *version;
     struct arg_list more; /* Further keys and values, alternating. */
     uint64_t expire_ns;
@@ -197,6 +198,7 @@ static const struct arg_spec put_options[] = {
      .value = "text|integer|real|json",
      .offset = offsetof(struct put_settings, type),
      .help = "what programs get: default text"},
+    VALUE_FILE_OPTION(put_settings),
 };
 static const struct arg_spec put_operands[] = {
     DICTIONARY_NAME_OPERAND(put_settings),
@@ -204,7 +206,8 @@ static const struct arg_spec put_operands[] = {
     {.name = "VALUE",
      .kind = ARG_TEXT,
      .offset = offsetof(struct put_settings, text),
-     .help = "the value, up to 1 MiB"},
+     .optional = true,
+     .help = "the value, unless --file is given"},
     {.name = "KEY VALUE...",
      .kind = ARG_LIST,
      .optional = true,
@@ -218,6 +221,7 @@ struct put_request {
     struct mcomp_value values[ARG_OPERANDS_MAX / 2];
     size_t count;
     struct mcomp_put_options options;
+    char *buffer; /* The contents of --file. */
 };
 
 static enum cli_exit parse_put(const struct cli *cli, const struct put_settings *settings, struct put_request *request)
@@ -242,8 +246,10 @@ static enum cli_exit parse_put(const struct cli *cli, const struct put_settings 
     for (size_t i = 0; i < request->count; i++) {
         const char *text = i ? settings->more.items[2 * i - 1] : settings->text;
         request->keys[i] = key_from_text(i ? settings->more.items[2 * i - 2] : settings->key);
-        if (!value_parse(text, settings->type, &request->values[i]))
-            return cli_quit(cli, CLI_USAGE, "'%s' is not of the type given by --type", text);
+        enum cli_exit code =
+            value_from_arguments(cli, text, settings->file, settings->type, &request->buffer, &request->values[i]);
+        if (code != CLI_DONE)
+            return code;
     }
     return CLI_DONE;
 }
@@ -278,12 +284,13 @@ static enum cli_exit run_put(const struct cli *cli, struct mcomp *grid, const vo
 {
     const struct put_settings *settings = opaque;
     struct mcomp_dict *dict = NULL;
-    struct put_request request;
+    struct put_request request = {0};
     enum cli_exit code = parse_put(cli, settings, &request);
     if (code == CLI_DONE)
         code = dictionary_open(cli, grid, settings->name, !settings->if_present && !request.options.version, &dict);
     if (code == CLI_DONE)
         code = request.count > 1 ? put_many(cli, dict, &request) : put_one(cli, dict, settings, &request);
+    free(request.buffer);
     mcomp_dict_close(dict);
     return code;
 }

@@ -307,3 +307,37 @@ const struct command command_jobs_status = {
     .run_on_grid = run_status,
     .sessions = 1,
 };
+
+/* ---- clear ---- */
+
+struct clear_settings {
+    const char *name;
+};
+
+static const struct arg_spec clear_operands[] = {JOB_QUEUE_NAME_OPERAND(clear_settings)};
+
+static enum cli_exit run_clear(const struct cli *cli, struct mcomp *grid, const void *opaque)
+{
+    const char *name = ((const struct clear_settings *)opaque)->name;
+    struct mcomp_jobs *jobs = NULL;
+    struct mcomp_error error;
+    enum cli_exit code = job_queue_open(cli, grid, name, &jobs);
+    if (code == CLI_DONE && mcomp_jobs_clear(jobs, cli_timeout_ms(cli), &error) != MCOMP_OK)
+        code = cli_fail(cli, &error, false);
+    if (code == CLI_DONE && cli->json)
+        code = cli_json_done(cli, output_json(json_pack("{s:o}", "cleared", output_json_text(name))));
+    mcomp_jobs_close(jobs);
+    return code;
+}
+
+const struct command command_jobs_clear = {
+    .name = "jobs clear",
+    .summary = "remove all jobs of a queue",
+    .description = "Remove all jobs of queue NAME, including taken and failed ones, without asking.\n"
+                   "Programs can go on using it.",
+    .examples = "  mcomp jobs clear mails",
+    .operands = ARG_TABLE(clear_operands),
+    .settings_bytes = sizeof(struct clear_settings),
+    .run_on_grid = run_clear,
+    .sessions = 1,
+};

@@ -5,6 +5,7 @@
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -17,7 +18,7 @@
 #define RETRY_PAUSE_MS 500u
 
 struct put_settings {
-    const char *name, *text, *key;
+    const char *name, *text, *key, *file, *lines;
     uint64_t delay_ns, every_ns, attempts;
     unsigned type;
 };
@@ -40,10 +41,7 @@ struct put_settings {
 static const struct put_settings defaults = {.every_ns = ARG_NOT_GIVEN};
 static const struct arg_spec operands[] = {
     JOB_QUEUE_NAME_OPERAND(put_settings),
-    {.name = "VALUE",
-     .kind = ARG_TEXT,
-     .offset = offsetof(struct put_settings, text),
-     .help = "what the worker gets, up to 1 MiB"},
+    {.name = "VALUE", .kind = ARG_TEXT, .offset = offsetof(struct put_settings, text), .help = "what the worker gets"},
 };
 
 struct put_result {
@@ -51,12 +49,10 @@ struct put_result {
     int added;
 };
 
-/** Checks the arguments, and parses the job's value. */
-static enum cli_exit check_settings(const struct cli *cli, const struct put_settings *settings,
-                                    struct mcomp_value *value)
+static enum cli_exit check_settings(const struct cli *cli, const struct put_settings *settings)
 {
-    if (!value_parse(settings->text, settings->type, value))
-        return cli_quit(cli, CLI_USAGE, "'%s' is not of the type given by --type", settings->text);
+    if (settings->lines && (settings->text || settings->file || settings->key))
+        return cli_quit(cli, CLI_USAGE, "--lines cannot be combined with VALUE, --file or --key");
     if (settings->key && (!settings->key[0] || strlen(settings->key) > MCOMP_JOB_KEY_MAX))
         return cli_quit(cli, CLI_USAGE, "--key must have 1 to %u bytes", MCOMP_JOB_KEY_MAX);
     if (settings->every_ns == 0)
@@ -68,22 +64,27 @@ static enum cli_exit check_settings(const struct cli *cli, const struct put_sett
     return CLI_DONE;
 }
 
+static enum mcomp_status open_queue(const struct cli *cli, struct mcomp *grid, const struct put_settings *settings,
+                                    struct mcomp_jobs **jobs, struct mcomp_error *error)
+{
+    const struct mcomp_jobs_options options = {.attempts = (uint32_t)settings->attempts};
+    enum mcomp_status status = mcomp_jobs_open(grid, settings->name, &options, jobs, cli_timeout_ms(cli), error);
+    if (status == MCOMP_OK && mcomp_jobs_ignored_options(*jobs))
+        cli_message(cli, "warning: %s", mcomp_jobs_ignored_options(*jobs));
+    return status;
+}
+
 /** Puts the job. If *jobs is NULL, first opens or creates the queue, which the caller must close. */
 static enum mcomp_status put_job(const struct cli *cli, struct mcomp *grid, const struct put_settings *settings,
                                  struct mcomp_value value, struct mcomp_jobs **jobs, struct put_result *result,
                                  struct mcomp_error *error)
 {
-    const struct mcomp_jobs_options options = {.attempts = (uint32_t)settings->attempts};
     const uint32_t timeout_ms = cli_timeout_ms(cli);
     const char *key = settings->key;
-    const bool was_open = *jobs;
-    enum mcomp_status status =
-        was_open ? MCOMP_OK : mcomp_jobs_open(grid, settings->name, &options, jobs, timeout_ms, error);
+    enum mcomp_status status = *jobs ? MCOMP_OK : open_queue(cli, grid, settings, jobs, error);
     *result = (struct put_result){.added = 1};
     if (status != MCOMP_OK)
         return status;
-    if (!was_open && mcomp_jobs_ignored_options(*jobs))
-        cli_message(cli, "warning: %s", mcomp_jobs_ignored_options(*jobs));
     if (!key)
         return mcomp_jobs_put(*jobs, value, args_ceil_ms(settings->delay_ns), &result->number, timeout_ms, error);
     if (settings->every_ns == ARG_NOT_GIVEN)
@@ -99,6 +100,14 @@ static json_t *result_json(const struct put_result *result)
                      "next_period_ms", result->next_ms ? output_json_number(result->next_ms) : NULL);
 }
 
+static enum cli_exit print_added_job(const struct cli *cli, const struct put_result *result)
+{
+    if (cli->json)
+        return cli_finish_output(cli, cli_json_done(cli, output_json_line(result_json(result), stdout)));
+    printf("%" PRIu64 "\n", result->number);
+    return cli_finish_output(cli, CLI_DONE);
+}
+
 /* ---- put ---- */
 
 static const struct arg_spec put_options[] = {
@@ -110,19 +119,81 @@ static const struct arg_spec put_options[] = {
     KEY_OPTION("add nothing while an earlier job with this key is\nwaiting, delayed or taken"),
     EVERY_OPTION(
         "with --key: instead, add nothing if a job with the\nkey was added in the current period of this length"),
+    VALUE_FILE_OPTION(put_settings),
+    {.name = "lines",
+     .kind = ARG_TEXT,
+     .value = "FILE",
+     .offset = offsetof(struct put_settings, lines),
+     .help = "add a job for each line that is not empty; - is\nstandard input"},
     TYPE_OPTION,
     JOB_QUEUE_ATTEMPTS_OPTION(put_settings),
 };
 
-static enum cli_exit run_put(const struct cli *cli, struct mcomp *grid, const void *opaque)
+static const struct arg_spec put_operands[] = {
+    JOB_QUEUE_NAME_OPERAND(put_settings),
+    {.name = "VALUE",
+     .kind = ARG_TEXT,
+     .optional = true,
+     .offset = offsetof(struct put_settings, text),
+     .help = "what the worker gets, unless it comes from a file"},
+};
+
+/** The jobs of --lines. */
+struct job_lines {
+    struct mcomp_value *values;
+    uint64_t *numbers;
+    size_t count;
+};
+
+/** Splits the text in place. The caller frees the arrays of *lines, also after an error. */
+static enum cli_exit parse_lines(const struct cli *cli, char *text, size_t bytes, unsigned type,
+                                 struct job_lines *lines)
 {
-    const struct put_settings *settings = opaque;
+    size_t total = 1;
+    for (size_t i = 0; i < bytes; i++)
+        total += text[i] == '\n';
+    lines->values = calloc(total, sizeof *lines->values);
+    lines->numbers = calloc(total, sizeof *lines->numbers);
+    if (!lines->values || !lines->numbers)
+        return cli_quit(cli, CLI_FAILED, "out of memory");
+    text[bytes] = '\n';
+    for (size_t line = 1; line <= total; line++) {
+        char *end = rawmemchr(text, '\n');
+        size_t length = (size_t)(end - text) - (end > text && end[-1] == '\r');
+        text[length] = '\0';
+        if (length > 0 && !value_parse_bytes(text, length, type, &lines->values[lines->count++]))
+            return cli_quit(cli, CLI_USAGE, "line %zu is not of the type given by --type; nothing was added", line);
+        text = end + 1;
+    }
+    return CLI_DONE;
+}
+
+static enum cli_exit put_lines(const struct cli *cli, struct mcomp *grid, const struct put_settings *settings,
+                               const struct job_lines *lines)
+{
+    struct mcomp_jobs *jobs;
+    struct mcomp_error error;
+    size_t added = 0;
+    if (open_queue(cli, grid, settings, &jobs, &error) != MCOMP_OK)
+        return cli_fail(cli, &error, false);
+    enum mcomp_status status = mcomp_jobs_put_many(jobs, lines->values, lines->count, args_ceil_ms(settings->delay_ns),
+                                                   lines->numbers, cli_timeout_ms(cli), &error);
+    mcomp_jobs_close(jobs);
+    enum cli_exit code = CLI_DONE;
+    for (; added < lines->count && lines->numbers[added]; added++)
+        if (code == CLI_DONE)
+            code = print_added_job(cli, &(struct put_result){.number = lines->numbers[added], .added = 1});
+    if (status != MCOMP_OK && added > 0)
+        cli_message(cli, "the first %zu of %zu jobs were added", added, lines->count);
+    return status == MCOMP_OK ? code : cli_fail(cli, &error, true);
+}
+
+static enum cli_exit put_one(const struct cli *cli, struct mcomp *grid, const struct put_settings *settings,
+                             struct mcomp_value value)
+{
     struct mcomp_jobs *jobs = NULL;
-    struct mcomp_value value;
     struct mcomp_error error;
     struct put_result result;
-    if (check_settings(cli, settings, &value) != CLI_DONE)
-        return CLI_USAGE;
     enum mcomp_status status = put_job(cli, grid, settings, value, &jobs, &result, &error);
     bool was_sent = jobs != NULL;
     mcomp_jobs_close(jobs);
@@ -136,6 +207,28 @@ static enum cli_exit run_put(const struct cli *cli, struct mcomp *grid, const vo
     return CLI_DONE;
 }
 
+static enum cli_exit run_put(const struct cli *cli, struct mcomp *grid, const void *opaque)
+{
+    const struct put_settings *settings = opaque;
+    struct job_lines lines = {0};
+    struct mcomp_value value = {0};
+    char *buffer = NULL;
+    size_t bytes = 0;
+    if (check_settings(cli, settings) != CLI_DONE)
+        return CLI_USAGE;
+    enum cli_exit code =
+        settings->lines ? value_read_file(cli, settings->lines, &buffer, &bytes)
+                        : value_from_arguments(cli, settings->text, settings->file, settings->type, &buffer, &value);
+    if (code == CLI_DONE && settings->lines)
+        code = parse_lines(cli, buffer, bytes, settings->type, &lines);
+    if (code == CLI_DONE)
+        code = settings->lines ? put_lines(cli, grid, settings, &lines) : put_one(cli, grid, settings, value);
+    free(lines.values);
+    free(lines.numbers);
+    free(buffer);
+    return code;
+}
+
 const struct command command_jobs_put = {
     .name = "jobs put",
     .summary = "add a job to a queue",
@@ -144,7 +237,7 @@ const struct command command_jobs_put = {
     .examples = "  mcomp jobs put mails '{\"to\": \"ana\"}' --type json --delay 10s\n"
                 "  mcomp jobs put mails ana --key welcome-ana",
     .options = ARG_TABLE(put_options),
-    .operands = ARG_TABLE(operands),
+    .operands = ARG_TABLE(put_operands),
     .defaults = &defaults,
     .settings_bytes = sizeof defaults,
     .run_on_grid = run_put,
@@ -167,14 +260,6 @@ static void exit_on_signal(int number UNUSED)
     _exit(CLI_DONE);
 }
 
-static enum cli_exit print_added_job(const struct cli *cli, const struct put_result *result)
-{
-    if (cli->json)
-        return cli_finish_output(cli, cli_json_done(cli, output_json_line(result_json(result), stdout)));
-    printf("%" PRIu64 "\n", result->number);
-    return cli_finish_output(cli, CLI_DONE);
-}
-
 static enum cli_exit run_schedule(const struct cli *cli, struct mcomp *grid, const void *opaque)
 {
     const struct put_settings *settings = opaque;
@@ -184,7 +269,8 @@ static enum cli_exit run_schedule(const struct cli *cli, struct mcomp *grid, con
     struct put_result result;
     if (settings->every_ns == ARG_NOT_GIVEN)
         return cli_quit(cli, CLI_USAGE, "--every is missing: give the length of the period, and a --key");
-    if (check_settings(cli, settings, &value) != CLI_DONE)
+    if (value_from_arguments(cli, settings->text, NULL, settings->type, NULL, &value) != CLI_DONE ||
+        check_settings(cli, settings) != CLI_DONE)
         return CLI_USAGE;
     (void)signal(SIGINT, exit_on_signal);
     (void)signal(SIGTERM, exit_on_signal);

@@ -12,6 +12,7 @@
 #include <string.h>
 #include <sys/eventfd.h>
 #include <sys/wait.h>
+#include <sysexits.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -41,11 +42,12 @@
 
 struct work_settings {
     const char *names, *backoff;
-    uint64_t count, attempts, wait_ns, grace_ns, lease_ns, pause_ns, max_pause_ns;
+    uint64_t count, attempts, wait_ns, grace_ns, lease_ns, pause_ns, max_pause_ns, postpone_ns;
 };
 
 static const struct work_settings defaults = {.backoff = "1",
                                               .wait_ns = ARG_NOT_GIVEN,
+                                              .postpone_ns = ARG_NOT_GIVEN,
                                               .grace_ns = 8 * NS_PER_S,
                                               .lease_ns = 30 * NS_PER_S,
                                               .pause_ns = 10 * NS_PER_S,
@@ -66,6 +68,8 @@ static const struct arg_spec options[] = {
      .offset = offsetof(struct work_settings, backoff),
      .help = "multiply the pause by this after each attempt, and\nshorten it at random by up to half; default 1: off"},
     TIME_OPTION("max-pause", max_pause_ns, "limit of the growing pause; default 1h"),
+    TIME_OPTION("postpone", postpone_ns,
+                "if COMMAND exits with 75, put the job off for this\nlong without using an attempt"),
     TIME_OPTION("grace", grace_ns, "that the running job gets after a signal; default 8s"),
     TIME_OPTION("lease", lease_ns, "until the job of a dead worker is available again;\ndefault 30s"),
     {.name = "wait",
@@ -206,7 +210,7 @@ static bool wait_for_exit(const struct work *work, struct job_process *process, 
 
 /* ---- one job ---- */
 
-enum job_outcome { OUTCOME_DONE, OUTCOME_ERROR, OUTCOME_INTERRUPTED, OUTCOME_LOST };
+enum job_outcome { OUTCOME_DONE, OUTCOME_ERROR, OUTCOME_INTERRUPTED, OUTCOME_LOST, OUTCOME_POSTPONED };
 
 /** Waits until the command exits or must stop. A command that had to be terminated has not done its job, whatever its
  *  exit status. */
@@ -226,6 +230,8 @@ static enum job_outcome supervise(const struct work *work, struct job_process *p
     /* A service manager may signal the command together with the worker. That is not the job's fault. */
     const bool was_stopped_too = mcomp_worker_time_left_ms(work->worker) != MCOMP_NO_TIMEOUT &&
                                  (code == SIGNAL_CODE + SIGTERM || code == SIGNAL_CODE + SIGINT);
+    if (has_exited && code == EX_TEMPFAIL && work->settings->postpone_ns != ARG_NOT_GIVEN)
+        return OUTCOME_POSTPONED;
     return !has_exited || was_stopped_too ? OUTCOME_INTERRUPTED : code == 0 ? OUTCOME_DONE : OUTCOME_ERROR;
 }
 
@@ -234,12 +240,13 @@ static enum mcomp_status settle_job(const struct work *work, struct mcomp_jobs *
                                     enum job_outcome outcome, const char *reason, struct mcomp_error *error)
 {
     const uint64_t pause_ms = work->settings->pause_ns ? mcomp_backoff_ms(&work->options.backoff, job->attempts) : 0;
+    const uint64_t delay_ms = outcome == OUTCOME_POSTPONED ? args_ceil_ms(work->settings->postpone_ns) : 0;
     const uint32_t timeout_ms = cli_timeout_ms(work->cli);
     for (bool is_repeated = false;; is_repeated = true) {
         enum mcomp_status status = outcome == OUTCOME_DONE ? mcomp_jobs_done(jobs, job, timeout_ms, error)
                                    : outcome == OUTCOME_ERROR
                                        ? mcomp_jobs_retry_with_error(jobs, job, pause_ms, reason, timeout_ms, error)
-                                       : mcomp_jobs_retry(jobs, job, 0, 1, timeout_ms, error);
+                                       : mcomp_jobs_postpone(jobs, job, delay_ms, timeout_ms, error);
         if (!long_wait_is_outage(status) || mcomp_worker_time_left_ms(work->worker) == 0)
             return status;
         if (!is_repeated)
@@ -254,7 +261,8 @@ static enum cli_exit report_outcome(const struct cli *cli, const char *queue, co
     static const char *const names[] = {[OUTCOME_DONE] = "done",
                                         [OUTCOME_ERROR] = "error",
                                         [OUTCOME_INTERRUPTED] = "interrupted",
-                                        [OUTCOME_LOST] = "lost"};
+                                        [OUTCOME_LOST] = "lost",
+                                        [OUTCOME_POSTPONED] = "postponed"};
     if (cli->json) {
         json_t *line = json_pack("{s:s, s:o, s:i, s:s, s:o}", "queue", queue, "number", output_json_number(job->number),
                                  "attempts", (int)job->attempts, "outcome", names[outcome], "error",

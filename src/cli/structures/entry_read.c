@@ -12,7 +12,7 @@
 #include "cli/structures/entry_json.h"
 #include "cli/structures/value.h"
 
-#define ENTRY_BYTES_MAX ((size_t)16 << 20) /* Limit on an entry's encoded size in the file. */
+#define ENTRY_BYTES_MAX ((size_t)100 << 20) /* Limit on an entry in the file. JSON takes up to 6 bytes for one. */
 #define END_OF_FILE (-1)
 
 static bool ends_with(const char *text, const char *end)
@@ -68,7 +68,7 @@ static enum mcomp_status append_text(struct entry_reader *reader, const void *by
 {
     if (reader->bytes + count > ENTRY_BYTES_MAX)
         return err_set(err, MCOMP_INVALID_ARGUMENT,
-                       "it is longer than 16 MiB: is a line end or a closing quote missing?");
+                       "it is longer than 100 MiB: is a line end or a closing quote missing?");
     if (reader->bytes + count >= reader->capacity) {
         size_t capacity = 2 * (reader->bytes + count) + 256;
         char *text = realloc(reader->text, capacity);

@@ -149,3 +149,52 @@ bool value_put_column(const struct mcomp_value *value)
     free(text);
     return true;
 }
+
+#define FILE_BYTES_MAX ((size_t)256 << 20)
+
+/** Reads the rest of a file into *text, and appends a NUL. Returns 0 or an errno. */
+static int read_stream(FILE *file, char **text, size_t *bytes)
+{
+    for (size_t capacity = 4096; capacity <= FILE_BYTES_MAX; capacity *= 2) {
+        char *grown = realloc(*text, capacity);
+        if (!grown)
+            return ENOMEM;
+        *text = grown;
+        *bytes += fread(grown + *bytes, 1, capacity - *bytes, file);
+        if (*bytes < capacity) {
+            grown[*bytes] = '\0';
+            return ferror(file) ? errno : 0;
+        }
+    }
+    return EFBIG;
+}
+
+enum cli_exit value_read_file(const struct cli *cli, const char *path, char **text, size_t *bytes)
+{
+    const bool is_stdin = strcmp(path, "-") == 0;
+    FILE *file = is_stdin ? stdin : fopen(path, "re");
+    *text = NULL;
+    *bytes = 0;
+    int error = file ? read_stream(file, text, bytes) : errno;
+    if (file && !is_stdin)
+        (void)fclose(file);
+    if (file && !error)
+        return CLI_DONE;
+    cli_message(cli, "cannot read %s: %s", path, error == EFBIG ? "it has 256 MiB or more; split it" : strerror(error));
+    return CLI_FAILED;
+}
+
+enum cli_exit value_from_arguments(const struct cli *cli, const char *text, const char *path, unsigned type,
+                                   char **buffer, struct mcomp_value *value)
+{
+    size_t bytes;
+    if (text && path)
+        return cli_quit(cli, CLI_USAGE, "give either VALUE or --file");
+    if (!text && !path)
+        return cli_quit(cli, CLI_USAGE, "VALUE is missing: give it, or --file");
+    if (path && value_read_file(cli, path, buffer, &bytes) != CLI_DONE)
+        return CLI_FAILED;
+    if (path ? value_parse_bytes(*buffer, bytes, type, value) : value_parse(text, type, value))
+        return CLI_DONE;
+    return cli_quit(cli, CLI_USAGE, "'%s' is not of the type given by --type", path ? path : text);
+}

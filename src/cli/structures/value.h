@@ -33,4 +33,20 @@ bool value_parse_bytes(const char *text, size_t bytes, unsigned type, struct mco
 bool value_parse_integer(const char *text, int64_t *value);
 bool value_parse_real(const char *text, double *value);
 
+/* The option --file, which replaces the operand VALUE. `settings` is the tag of the command's settings struct. */
+#define VALUE_FILE_OPTION(settings)             \
+    {.name = "file",                            \
+     .kind = ARG_TEXT,                          \
+     .value = "FILE",                           \
+     .offset = offsetof(struct settings, file), \
+     .help = "read the value from this file; - is standard input"}
+
+/** Reads a file, or standard input if `path` is "-", and appends a NUL. Reports any error. The caller frees *text. */
+enum cli_exit value_read_file(const struct cli *cli, const char *path, char **text, size_t *bytes);
+
+/** Parses the operand VALUE or the file of --file, of which exactly one must be NULL. Reports any error. The value
+ *  borrows `text` or *buffer. The caller sets that to NULL before, and frees it. */
+enum cli_exit value_from_arguments(const struct cli *cli, const char *text, const char *path, unsigned type,
+                                   char **buffer, struct mcomp_value *value);
+
 #endif

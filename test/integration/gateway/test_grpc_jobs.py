@@ -314,7 +314,7 @@ class Methods(JobsCase):
             ("PutJob", {"queue": queue}, "value is required"),
             ("PutJob", {**put, "queue": ""}, "queue"),
             ("PutJob", {**put, "value": api.Value(json="{")}, "not valid JSON"),
-            ("PutJob", {**put, "value": api.Value(data=bytes(MIB + 1))}, "the value has 1048577 bytes"),
+            ("PutJob", {**put, "value": api.Value(data=bytes(MIB + 1))}, "a value of 1048577 bytes"),
             ("PutJob", {**put, "dedup_key": "k" * 257}, "dedup_key has 257 bytes"),
             ("PutJob", {**put, "dedup_key": "k", "binary_dedup_key": b"k"}, "both set"),
             ("PutJob", {**put, "delay_ms": forever}, "delay_ms .* hundred years"),
@@ -596,6 +596,35 @@ class SmallNodes(JobsCase):
         self.assertRegex(caught.exception.details(), "is full")
         self.assertTrue(is_not_applied(caught.exception))
         self.assertEqual(len(self.listed()), added)
+
+
+class LargeQueues(JobsCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.grid = cls.enterClassContext(
+            Grid(nodes=2, segment_size="64MiB", server='max_message = "8MiB"', large_values=True, small_structures=True)
+        )
+
+    def test_clear(self):
+        self.client.Clear(queue=self.queue)
+        self.assertNotIn(f"jobs/{self.queue}", self.regions())
+        self.grid.mcomp("jobs", "put", self.queue, "--lines", "-", stdin=b"job\n" * 5000)
+        job = self.take()
+        with self.assertRaisesRegex(grpc.RpcError, "set only one"):
+            self.client.Clear(queue=self.queue, dictionary="d")
+        self.other.Clear(queue=self.queue)
+        self.assertIsNone(self.take())
+        self.assertFalse(self.client.FinishJob(job_token=job.job_token).finished)
+
+    def test_longest_value(self):
+        value, entry = "x" * (4 * MIB - 4096), {"dictionary": "d", "key": "k" * 1024}
+        self.put(value)
+        self.assertTrue(self.take().value.text == value)
+        self.client.Put(**entry, value=text(value))
+        self.assertTrue(self.other.Get(**entry).entry.value.text == value)
+        self.grid.mcomp("dict", "put", *entry.values(), "--file", "-", stdin=b"x" * 4 * MIB)
+        with self.assertRaisesRegex(grpc.RpcError, "limit of 4 MiB"):
+            self.other.Get(**entry)
 
 
 if __name__ == "__main__":
