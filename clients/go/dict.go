@@ -20,7 +20,7 @@ import (
 //	found, err := sessions.Get(ctx, "ana", &cart)
 //
 // Each single-key call is atomic and is applied exactly once, even if a server is killed. If a call fails and Unchanged returns false, it may have been
-// applied. Keys are 1 to 1024 bytes long; Python and JavaScript see keys that are not UTF-8 as bytes. Values are typed and limited to 1 MiB: strings, []byte,
+// applied. Keys are 1 to 1024 bytes long; Python and JavaScript see keys that are not UTF-8 as bytes. Values are typed and below 4 MiB: strings, []byte,
 // integers and floats are stored natively, and everything else is encoded with encoding/json. See also Config.StrictValues.
 type Dict struct{ dictBase }
 

@@ -59,6 +59,9 @@ func (d *Dict) PutMany(ctx context.Context, entries any, options ...DictOption) 
 		return fail.of(b.op, nil, nil)
 	}
 	b.expireMs = resolved.expireMs
+	if err := b.putLongestFirst(ctx); err != nil {
+		return err
+	}
 	return b.run(ctx)
 }
 

@@ -137,6 +137,9 @@ func (b *batch) runRound(ctx context.Context) (hasMoved, hasProgress bool, _ err
 		return false, false, err
 	}
 	shares := b.distribute(parts)
+	if len(shares) == 0 {
+		return false, false, nil
+	}
 	concurrently(len(shares), func(i int) { shares[i].err = b.runShare(ctx, shares[i].region, shares[i].items) })
 	for _, share := range shares {
 		if share.err != nil && share.err != errMoved {

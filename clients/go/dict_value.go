@@ -12,7 +12,10 @@ import (
 	"unsafe"
 )
 
-const valueBytesMax = 1 << 20
+const (
+	valueBytesMax        = 16 << 20
+	valueBytesCompatible = 1 << 20 // only the nodes know whether they accept longer values
+)
 
 // bytesOf returns the bytes of a string without copying them. They must not be modified.
 func bytesOf(text string) []byte { return unsafe.Slice(*(**byte)(unsafe.Pointer(&text)), len(text)) }
@@ -56,7 +59,8 @@ func checkExact(value any, encoded *pbValue) error {
 }
 
 func valueTooLong(bytes int) *Error {
-	return failf(InvalidArgument, "a value of %d bytes: values have up to 1 MiB. Store it in parts, or in a region", bytes)
+	return failf(InvalidArgument,
+		"a value of %d bytes: values have up to 16 MiB, or 1 MiB without the setting large_values. Store it in parts, or in a region", bytes)
 }
 
 // checkValueBytes returns an error if a value is too long for this grid.
@@ -65,7 +69,7 @@ func (g *Grid) checkValueBytes(bytes int) *Error {
 		return valueTooLong(bytes)
 	}
 	if most := g.config.MaxMessage; uint64(bytes) > most {
-		return failf(InvalidArgument, "a value of %d bytes: server.max_message = %d is too small. Use 2MiB or more", bytes, most)
+		return failf(InvalidArgument, "a value of %d bytes: server.max_message = %d is too small. Raise it, or store the value in parts", bytes, most)
 	}
 	return nil
 }

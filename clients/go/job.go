@@ -103,6 +103,15 @@ func (j *Job) RetryWithError(ctx context.Context, delay time.Duration, reason er
 	return j.finish(func() (bool, error) { return j.hold.queue.updateJob(ctx, "job_retry", j.newRetryStep(delay, reason)) })
 }
 
+// Postpone returns the job to the queue without using an attempt, to become available after delay. found has the same meaning as for Done.
+func (j *Job) Postpone(ctx context.Context, delay time.Duration) (found bool, err error) {
+	j.hold.queue.grid.checkUnit("the delay of a job", delay)
+	j.hold.isDone.Store(false)
+	step := j.newRetryStep(delay, nil)
+	step.GetJobRetry().Unused = true
+	return j.finish(func() (bool, error) { return j.hold.queue.updateJob(ctx, "job_retry", step) })
+}
+
 func (j *Job) newRetryStep(delay time.Duration, reason error) *pbStep {
 	return &pbStep{Step: &pbStep_JobRetry{JobRetry: &pbJobRetry{Number: j.Number, Token: j.hold.token, DelayMs: delayMs(delay), Error: failureText(reason)}}}
 }

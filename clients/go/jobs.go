@@ -40,7 +40,7 @@ var jobGracePeriod = 10 * time.Second
 //	})
 //
 // No job is lost if a process is killed. A job may run twice if its worker dies or is disconnected for longer than the lease, but only one worker can complete
-// it. A job's value has the same types as in a Dict, and is limited to 1 MiB.
+// it. A job's value has the same types and limit as in a Dict.
 type Queue struct {
 	structure
 	lease, pause, maxPause time.Duration

@@ -89,6 +89,14 @@ func (s *structure) stepInRegion(ctx context.Context, op string, at partSelector
 	}
 }
 
+// Drop deletes the dictionary, limiter, queue or log, if it exists, and frees its memory. Using it again creates an empty one.
+func (s *structure) Drop(ctx context.Context) error {
+	if err := s.grid.DropRegion(ctx, s.region); !errors.Is(err, NotFound) {
+		return err
+	}
+	return nil
+}
+
 // valueOfStep returns the value that a step stores in a dictionary or queue, or nil.
 func valueOfStep(step *pbStep) *pbValue {
 	switch s := step.Step.(type) {

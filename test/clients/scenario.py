@@ -22,6 +22,8 @@ PARAMETERS = {
             "count items clear take done retry counts failed read state drop lookup cancel errors retry_failed remove_failed",
             "name",
         ),
+        ("push_many", "name values"),
+        ("postpone clear_jobs drop_dict drop_queue drop_log", "name"),
         ("take_any", "name second"),
         ("transaction", "steps"),
     )

@@ -107,6 +107,44 @@ class RightsByName(unittest.TestCase):
                     self.assertIn("names", runner.message)
 
 
+class LargeValues(unittest.TestCase):
+    def test_new_structures_grow_for_them(self) -> None:
+        grid = self.enterContext(
+            Grid(nodes=1, segment_size="64MiB", tls=False, migration="full", large_values=True, small_structures=True)
+        )
+        longest, long, call = b"ab" * ((2 << 20) - 2048), "x" * (1 << 20) + "y", scenario.operation
+        steps = [
+            (call("put")("d", "k", longest), True),
+            (call("get")("d", "k"), longest),
+            (call("put_many")("d", ["a", "b", "a"], [1, 2, long]), None),
+            (call("get_many")("d", ["a", "b"]), [[long], [2]]),
+            (call("put_many")("d", ["c", "k"], [1, longest + b"!"]), Failure("INVALID_ARGUMENT")),
+            (call("count")("d"), 3),
+            (call("push_many")("r", [bytes(3900)] * 150), [*range(1, 151)]),
+            (call("push_many")("q", [long, 1]), ...),
+            (call("take")("q"), [long, 1]),
+            (call("drop_dict")("d"), None),
+            (call("drop_queue")("q"), None),
+            (call("drop_queue")("r"), None),
+        ]
+        for name, command in runner_commands().items():
+            with (
+                self.subTest(name),
+                subprocess.Popen(
+                    [*command, *[grid.config] * 3],
+                    env=environment(grid.config),
+                    text=True,
+                    stdin=subprocess.PIPE,
+                    stdout=subprocess.PIPE,
+                ) as process,
+            ):
+                runner = Runner(name, process)
+                for step, expected in steps:
+                    result = runner.run(step)
+                    self.assertTrue(expected in (..., result), f"{step['op']}: {result!r:.200} {runner.message}")
+                    self.assertEqual("max_message" in runner.message, isinstance(result, Failure), runner.message)
+
+
 class NodeDown(unittest.TestCase):
     """New clients read a dictionary while the node of its first part, or of the directory, is down."""
 

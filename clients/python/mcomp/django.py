@@ -28,7 +28,7 @@ from ._structures.waits import OUTAGE
 from .config import NODES_MAX
 
 __all__ = ["GridCache"]
-_KEY_BYTES_MAX, _VALUE_BYTES_MAX = 1024, 1 << 20
+_KEY_BYTES_MAX = 1024
 _CULL_OPTIONS = ("MAX_ENTRIES", "CULL_FREQUENCY")  # ignored, since the cache is limited in bytes
 _OPTIONS = ("name", "size", "nodes", "evict", "IGNORE_EXCEPTIONS", *list(inspect.signature(Grid).parameters)[1:])
 _MISS_TIMEOUT_S = 0.5  # the default timeout with IGNORE_EXCEPTIONS
@@ -126,22 +126,12 @@ class GridCache(BaseCache):  # type: ignore[misc]
         full: str = self.make_and_validate_key(key, version)
         return full if len(full.encode()) <= _KEY_BYTES_MAX else "sha256:" + hashlib.sha256(full.encode()).hexdigest()
 
-    def _fits(self, key: str, stored: int | bytes) -> bool:
-        """Returns false if the value is too long for a cache that may evict. For any other, storing it raises an
-        error."""
-        if isinstance(stored, int) or len(stored) <= _VALUE_BYTES_MAX or not self._options.get("evict", True):
-            return True
-        logging.getLogger("mcomp").warning(
-            "%r is not cached: its value has %d bytes, and the limit is 1 MiB", key, len(stored)
-        )
-        return False
-
     def _put(self, key: str, stored: int | bytes, expire: float | None, if_absent: bool = False) -> bool:
         """Returns false if the key exists and `if_absent` is set, or if the value is too long for a cache that may
         evict."""
         try:
-            return self._fits(key, stored) and bool(self._entries.put(key, stored, expire=expire, if_absent=if_absent))
-        except FailedPrecondition as error:  # only the node knows the limit of a small cache
+            return bool(self._entries.put(key, stored, expire=expire, if_absent=if_absent))
+        except (FailedPrecondition, InvalidArgument) as error:  # too long for the cache, or for the grid
             if isinstance(stored, int) or not self._options.get("evict", True):
                 raise
             self._entries.get(key)  # raises the error again if the cache itself is unusable
@@ -225,14 +215,16 @@ class GridCache(BaseCache):  # type: ignore[misc]
 
     def _set_many(self, data: Mapping[Any, Any], timeout: Any, version: int | None) -> list[Any]:
         expire, items = self.get_backend_timeout(timeout), {key: _dump(value) for key, value in data.items()}
-        failed = [key for key, stored in items.items() if not self._fits(key, stored)]
-        self._entries.delete_many([self._key(key, version) for key in (items if expire == 0 else failed)])
+        names = {key: self._key(key, version) for key in items}
+        failed: list[Any] = []
         if expire == 0:
+            self._entries.delete_many(names.values())
             return failed
-        names = {key: self._key(key, version) for key in items if key not in failed}
         try:
             self._entries.put_many([(name, items[key]) for key, name in names.items()], expire=expire)
-        except FailedPrecondition:  # find the values that are too long for a small cache
+        except (FailedPrecondition, InvalidArgument):  # find the values that are too long
+            if not self._options.get("evict", True):
+                raise
             failed += [key for key, name in names.items() if not self._put(name, items[key], expire)]
             self.delete_many(failed, version)
         return failed

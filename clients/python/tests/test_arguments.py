@@ -43,6 +43,7 @@ KINDS = {
     "KEYS": (["key"], [None, "key", b"key", [None], [["key"]]]),
     "ITEMS": ({"key": 1}, [None, "ab", ["ab"], [{"key": "a", "value": 1}], {None: 1}, {"key": COROUTINE}]),
     "VALUE": (1, [NOW, {1}, [math.nan], [COROUTINE], object(), generator_function()]),
+    "VALUES": ([1], [None, 1, "ab", b"ab", {"key": 1}, [NOW], [COROUTINE]]),
     "DELTA": (1, [None, math.nan, math.inf, True, "1"]),
     "NUMBER": (0, [None, math.nan, 0.5, "0"]),
     "NODE": (0, [math.nan, 0.5, "0", -1]),
@@ -104,6 +105,7 @@ grid.limiter(NAME, COUNT, per=PERIOD).allow(new, COUNT)
 grid.limiter("limits", 5).peek(KEY, COUNT)
 grid.jobs(NAME, SIZE, attempts=COUNT, lease=SECONDS, pause=SECONDS, max_pause=SECONDS).counts()
 queue.put(VALUE, delay=SECONDS, key=TEXT)
+queue.put_many(VALUES, delay=SECONDS)
 queue.put_unique(KEY, VALUE)
 queue.put_periodic(KEY, VALUE, PERIOD)
 queue.get(KEY)

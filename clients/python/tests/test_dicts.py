@@ -85,6 +85,15 @@ class Dictionaries(unittest.TestCase):
         counters["c"] = 2**53 + 1
         self.assertRaisesRegex(TypeError, "mix with reals", counters.add, "c", 0.5)
 
+    def test_numpy_scalars_are_numbers(self):
+        numbers = self.grid.dict("numbers")
+        numbers.put_many({"i": np.uint8(7), "f": np.float32(0.5), "b": np.bool_(True), "j": {"n": [np.int64(-1)]}})
+        self.assertEqual(repr([numbers[key] for key in "ifbj"]), "[7, 0.5, True, {'n': [-1]}]")
+        self.assertEqual(numbers.add("i", 1), 8)
+        self.assertRaises(mcomp.InvalidArgument, numbers.put, "x", np.uint64(1 << 63))
+        for value in np.timedelta64(1, "ns"), np.complex64(1), np.arange(1):
+            self.assertRaises(TypeError, numbers.put, "x", value)
+
     def test_old_server_gives_upgrade_hint(self) -> None:
         with (
             real.Grid(segment_size=8 * MIB, tls=False) as grid,

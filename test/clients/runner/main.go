@@ -264,6 +264,30 @@ func runJobControl(s step) (value any, err error) {
 		})
 		return value, err
 	}
+	return runBulkChange(s)
+}
+
+func runBulkChange(s step) (any, error) {
+	switch s.Op {
+	case "push_many":
+		values, all := []any{}, []any{}
+		for _, value := range s.Values {
+			values = append(values, untag(value))
+		}
+		numbers, err := s.queue().PutManyAfter(ctx, s.delay(), values)
+		for _, number := range numbers {
+			all = append(all, number)
+		}
+		return all, err
+	case "clear_jobs":
+		return nil, s.queue().Clear(ctx)
+	case "drop_dict":
+		return nil, s.dict().Drop(ctx)
+	case "drop_queue":
+		return nil, s.queue().Drop(ctx)
+	case "drop_log":
+		return nil, s.log().Drop(ctx)
+	}
 	return runQueueOrLog(s)
 }
 
@@ -301,6 +325,8 @@ func runQueueOrLog(s step) (any, error) {
 		return jobs[s.Name].Done(ctx)
 	case "retry":
 		return jobs[s.Name].RetryWithError(ctx, s.delay(), errors.New(text(s.Error)))
+	case "postpone":
+		return jobs[s.Name].Postpone(ctx, s.delay())
 	case "counts":
 		counts, err := s.queue().Counts(ctx)
 		return []any{counts.Waiting, counts.Delayed, counts.Taken, counts.Failed}, err

@@ -162,6 +162,12 @@ const OPERATIONS = {
     },
     done: (step, txn) => call(txn, jobs.get(step.name), "done"),
     retry: (step, txn) => call(txn, jobs.get(step.name), "retry", {delayMs: step.delay_ms, error: untag(step.error)}),
+    postpone: (step) => jobs.get(step.name).postpone(step.delay_ms ?? 0),
+    push_many: (step) => queue(step).putMany(untag(step.values), {delayMs: step.delay_ms}),
+    clear_jobs: (step) => queue(step).clear(),
+    drop_dict: (step) => dict(step).drop(),
+    drop_queue: (step) => queue(step).drop(),
+    drop_log: (step) => log(step).drop(),
     counts: (step) =>
         queue(step)
             .counts()

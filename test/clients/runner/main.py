@@ -209,6 +209,24 @@ class Runner:
             txn, self.jobs[step["name"]], "retry", seconds(step, "delay_ms") or 0, error=untag(step.get("error"))
         )
 
+    def op_postpone(self, step: Step) -> Any:
+        return self.jobs[step["name"]].postpone(seconds(step, "delay_ms") or 0)
+
+    def op_push_many(self, step: Step) -> Any:
+        return self.queue(step).put_many(untag(step["values"]), delay=seconds(step, "delay_ms") or 0)
+
+    def op_clear_jobs(self, step: Step) -> Any:
+        return self.queue(step).clear()
+
+    def op_drop_dict(self, step: Step) -> Any:
+        return self.dict(step).drop()
+
+    def op_drop_queue(self, step: Step) -> Any:
+        return self.queue(step).drop()
+
+    def op_drop_log(self, step: Step) -> Any:
+        return self.log(step).drop()
+
     def op_counts(self, step: Step) -> Any:
         return self.queue(step).counts()
 

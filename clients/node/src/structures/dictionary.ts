@@ -214,7 +214,7 @@ function toTtlMs({leftMs}: DictEntry): number {
 /** A key-value store in the grid, shared by clients in all languages. Open one with {@link Grid.dict} or {@link
  *  Grid.cache}. It has the methods of a `Map`, but they return promises, and {@link count} replaces `size`.
  *
- *  Values are strings, numbers, bigints, Uint8Arrays, or anything that JSON can represent, up to 1 MiB. Reads return a
+ *  Values are strings, numbers, bigints, Uint8Arrays, or anything that JSON can represent, below 4 MiB. Reads return a
  *  copy: to change a value, store it again. Integers have 64 bits; those beyond 2^53 are returned as bigints, even
  *  inside objects and arrays. Other values are converted as by JSON.stringify(); see `strictValues`.
  *
@@ -482,6 +482,12 @@ export class Dictionary<Value = unknown, K extends Key = string> {
         }
     }
 
+    /** Deletes the dictionary, if it exists, and frees its memory. Using it again creates an empty one. */
+    async drop(options: CallOptions = {}): Promise<void> {
+        checkOptions("drop", options);
+        await this.store.drop(options);
+    }
+
     // ---- batches ----
 
     /** Returns the values of those keys that exist, with one round trip for each node. Each key is read atomically, but
@@ -598,6 +604,12 @@ export class Limiter {
         private readonly perMs: number,
         private readonly strict: boolean,
     ) {}
+
+    /** Deletes the limiter, if it exists, and frees its memory. Using it again creates an empty one. */
+    async drop(options: CallOptions = {}): Promise<void> {
+        checkOptions("drop", options);
+        await this.entries.drop(options);
+    }
 
     private request(key: string, count: number): DictAllow {
         checkInteger("the limit of a limiter", this.limit);

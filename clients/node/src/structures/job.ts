@@ -2,6 +2,7 @@
 // A job, as a worker takes it or a lookup finds it.
 import {types} from "node:util";
 import {now} from "../base/context.js";
+import {checkDuration} from "../base/arguments.js";
 import {fail, hasStatus} from "../base/errors.js";
 import {checkOptions, OPTIONS} from "../base/options.js";
 import {type CallOptions, checkTimeout} from "../conn/call.js";
@@ -162,6 +163,16 @@ export class Job<Value = unknown> {
         const {delayMs = 0, error} = options;
         this.#checkWritable();
         return await this.#endAfter(this.#store.retry(this.#lease, {delayMs, error}, options));
+    }
+
+    /** Releases the job without using an attempt, to be taken again after `delayMs`. Returns false as {@link done}
+     *  does. */
+    async postpone(delayMs: number, options: CallOptions = {}): Promise<boolean> {
+        checkOptions("postpone", options);
+        if (typeof delayMs !== "number") throw new TypeError("pass the delay in milliseconds, as in postpone(5000)");
+        checkDuration("delayMs", delayMs);
+        this.#checkWritable();
+        return await this.#endAfter(this.#store.retry(this.#lease, {delayMs, unused: true}, options));
     }
 
     /** Calls `work` with the job's data, and completes the job when that succeeds. An error goes to `onError`, not to

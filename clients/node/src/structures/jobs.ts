@@ -53,6 +53,23 @@ export class Queue<Value = unknown> {
         return Number((await this.store.step(this.store.putStep(value, delayMs, key).step, options)).number);
     }
 
+    /** Adds a job for each value, in order, and returns their numbers. One round trip adds up to 100 jobs. All values are
+     *  validated first, but the call is not atomic: an error says how many jobs were added. */
+    async putMany(values: Iterable<Value>, options: DelayOptions = {}): Promise<number[]> {
+        checkOptions("putMany", options, OPTIONS.delay, arguments[2]); // eslint-disable-line prefer-rest-params
+        if (
+            typeof values === "string" ||
+            values instanceof Uint8Array ||
+            typeof values?.[Symbol.iterator] !== "function"
+        )
+            throw new TypeError("pass the values as an array, or another iterable");
+        const {delayMs = 0} = options;
+        return await this.store.putMany(
+            Array.from(values, (value) => this.store.putStep(value, delayMs).step),
+            options,
+        );
+    }
+
     /** Adds a job unless its key is in use, which it is until the earlier job is done, is cancelled or has failed.
      *  `number` is that of the job with the key. */
     async putUnique(key: JobKey, value: Value, options: DelayOptions = {}): Promise<{number: number; added: boolean}> {
@@ -161,6 +178,18 @@ export class Queue<Value = unknown> {
     /** Supports `for await (const job of mails)`. See {@link each}. */
     [Symbol.asyncIterator](): AsyncGenerator<Job<Value>, void, undefined> {
         return this.each();
+    }
+
+    /** Removes all jobs, including taken and failed ones. Jobs that other handles put meanwhile may stay. */
+    async clear(options: CallOptions = {}): Promise<void> {
+        checkOptions("clear", options);
+        await this.store.clear(options);
+    }
+
+    /** Deletes the queue, if it exists, and frees its memory. Using it again creates an empty one. */
+    async drop(options: CallOptions = {}): Promise<void> {
+        checkOptions("drop", options);
+        await this.store.drop(options);
     }
 
     /** Returns the number of jobs in each state. */

@@ -7,7 +7,7 @@ import {fail} from "../base/errors.js";
 import {warnOnce} from "../base/warnings.js";
 
 const DEPTH_MAX = 512; // maximum nesting of arrays and objects in strict mode, in all clients
-const LENGTH_MAX = 1 << 20; // the maximum value length, so serialization can stop there
+const LENGTH_MAX = 16 << 20; // the maximum value length, so serialization can stop there
 const SURROGATE = /\p{Surrogate}/u; // with the u flag, this matches only unpaired surrogates
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*|NaN|-?Infinity/g;
 const NEEDS_ESCAPE = /["\\\p{Cc}\p{Surrogate}]/u;
@@ -135,7 +135,7 @@ export function stringifyValue(value: unknown, strict: boolean): string {
     if (text.length > LENGTH_MAX)
         throw fail(
             "INVALID_ARGUMENT",
-            "the value is too long as JSON: values have up to 1 MiB. Store it in parts, or in a region",
+            "the value is too long as JSON: values have up to 16 MiB, or 1 MiB without the setting large_values. Store it in parts, or in a region",
         );
     return text;
 }

@@ -133,6 +133,12 @@ export class Log<Value = unknown> {
     /** @internal */
     constructor(private readonly store: LogStore) {}
 
+    /** Deletes the log, if it exists, and frees its memory. Using it again creates an empty one. */
+    async drop(options: CallOptions = {}): Promise<void> {
+        checkOptions("drop", options);
+        await this.store.drop(options);
+    }
+
     /** @internal Returns the transaction step for append(). */
     appendStep(value: Value): StepItem {
         return this.store.appendStep(value);

@@ -3,7 +3,7 @@
 import {inspect, types} from "node:util";
 import {create} from "@bufbuild/protobuf";
 import type {Context} from "../base/context.js";
-import {fail} from "../base/errors.js";
+import {fail, McompError} from "../base/errors.js";
 import type {Integer} from "../base/split.js";
 import type {CallOptions} from "../conn/call.js";
 import {withExplicitDeadline} from "../conn/retries.js";
@@ -22,11 +22,21 @@ import {
     Refusal,
     type StepResult,
 } from "../gen/mcomp_pb.js";
+import {Run} from "../txn/run.js";
 import type {GridAccess} from "./access.js";
 import type {Job} from "./job.js";
 import {Lease, type LeaseQueue, renewalIntervalMs} from "./leases.js";
+import {selectBatch, valueBytes} from "./step_group.js";
 import type {StepItem} from "./step_transaction.js";
-import {awaitAll, type StepOp, type StepOptions, StepRefusedError, Structure} from "./structure.js";
+import {
+    awaitAll,
+    checkNoKey,
+    type StepOp,
+    type StepOptions,
+    StepRefusedError,
+    StepWork,
+    Structure,
+} from "./structure.js";
 import {encode, encodeText} from "./values.js";
 
 const PREFIX = "jobs/"; // prefix of the region name
@@ -34,6 +44,7 @@ const EXIT_TIMEOUT_MS = 1000; // time to release a job when the program exits
 const KEY_BYTES_MAX = 256,
     ERROR_BYTES_MAX = 1000;
 const ATTEMPTS = 5;
+const MESSAGE_OVERHEAD_BYTES = 4096; // what a node needs of max_message besides the value
 const BULK_JOBS = 64; // failed jobs that are retried or removed concurrently
 
 /** Options of {@link Grid.jobs}. */
@@ -218,6 +229,66 @@ export class QueueStore extends Structure implements LeaseQueue {
                 periodMs: BigInt(periodMs),
             }),
         };
+    }
+
+    /** Executes puts in order, and returns the numbers of their jobs. */
+    async putMany(steps: readonly StepOp[], options: CallOptions): Promise<number[]> {
+        const limit = this.context.config.maxMessage - MESSAGE_OVERHEAD_BYTES,
+            tooLong = steps.findIndex((step) => valueBytes(step) > limit);
+        if (tooLong >= 0)
+            throw fail(
+                "INVALID_ARGUMENT",
+                `item ${tooLong}: a value of ${valueBytes(steps[tooLong]!)} bytes: server.max_message allows ${limit}. Raise it, or store the value in parts`,
+            );
+        const timed = withExplicitDeadline(options),
+            numbers: number[] = [];
+        try {
+            await this.order.run(0, false, timed, async () => {
+                while (numbers.length < steps.length)
+                    for (const {number} of await this.putBatch(selectBatch(steps, numbers.length), timed))
+                        numbers.push(Number(number));
+            });
+        } catch (cause) {
+            if (!(cause instanceof McompError) || numbers.length === 0) throw cause;
+            const {status, node, ranges, message} = cause;
+            throw new McompError({
+                status,
+                node,
+                ranges,
+                cause,
+                text: `${message}; the first ${numbers.length} jobs were added`,
+            });
+        }
+        return numbers;
+    }
+
+    /** Executes all puts in one transaction. If the queue must be opened or grown, executes only the first. */
+    private async putBatch(steps: readonly StepOp[], options: CallOptions): Promise<readonly StepResult[]> {
+        this.access.checkOpen();
+        const location = this.cachedLocation(0);
+        if (location && steps.length > 1) {
+            const work = new StepWork(location, steps, {});
+            try {
+                if (await new Run(this.context, work, options, this.defaultMs, false, "job_put").run())
+                    return work.results;
+            } catch (error) {
+                this.invalidateIfMoved(location, error);
+            }
+        }
+        return [await this.step(steps[0]!, options, false)];
+    }
+
+    async clear(options: CallOptions): Promise<void> {
+        checkNoKey("clear", options);
+        const timed = withExplicitDeadline(options);
+        await this.order.run(0, false, timed, async () => {
+            let cursor = 0n;
+            do
+                cursor = (
+                    await this.step({case: "jobClear", value: {$typeName: "mcomp.v1.JobClear", cursor}}, timed, false)
+                ).number;
+            while (cursor > 0n);
+        });
     }
 
     async get(numberOrKey: number | JobKey, options: CallOptions): Promise<JobMessage | undefined> {

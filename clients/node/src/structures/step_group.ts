@@ -17,6 +17,7 @@ const STEPS_MAX = 100; // the node's limit
 const STEP_BYTES = 96; // what a step stores besides its key and value
 const DICT_BYTES = 16 << 10; // the steps on one key share a block
 const QUEUE_BYTES = 512 << 10;
+const BATCH_BYTES = 128 << 10; // fits into the max_message of any node that has queues
 const DEADLINE_SPREAD = 0.1; // fraction of its timeout by which a member may time out early
 
 /** The kinds of steps that may join a group, and the maximum bytes of such a group. */
@@ -33,7 +34,7 @@ const GROUP_BYTES = new Map<StepOp["case"], number>([
 
 type PutFields = Partial<Pick<DictPut, "key" | "value">>;
 
-function valueBytes(step: StepOp): number {
+export function valueBytes(step: StepOp): number {
     return contentOf((step.value as PutFields).value?.value)?.length ?? 0;
 }
 
@@ -55,6 +56,16 @@ export function collectGroup(first: Ticket, maxMessage: number): Ticket[] {
         members.push(claim.ticket);
     }
     return members;
+}
+
+/** Returns the puts of jobs from index `start` on that go into one transaction. */
+export function selectBatch(steps: readonly StepOp[], start: number): StepOp[] {
+    const batch = steps.slice(start, start + STEPS_MAX);
+    let bytes = 0;
+    const end = batch.findIndex(
+        (step) => (bytes += valueBytes(step)) > BATCH_BYTES || isLong(step) !== isLong(batch[0]!),
+    );
+    return end < 0 ? batch : batch.slice(0, Math.max(end, 1));
 }
 
 /** A transaction in flight that has the steps of several calls. */

@@ -115,6 +115,12 @@ export function keyOf(step: StepOp): Uint8Array | 0 {
     return step.case === "jobPutUnique" ? 0 : ((step.value as {key?: Uint8Array} | undefined)?.key ?? 0);
 }
 
+/** Refuses `drop(key)` and the like, which would remove far more than the caller meant. */
+export function checkNoKey(call: string, options: unknown): void {
+    if (typeof options !== "object" || (options !== null && Symbol.iterator in options))
+        throw new TypeError(`${call}() removes everything, and takes only options: omit the argument`);
+}
+
 /** Like Promise.all(), but waits for all promises even if one is rejected, so that no request is in flight when the
  *  caller gets the error. */
 export async function awaitAll<Result>(promises: readonly Promise<Result>[]): Promise<Result[]> {
@@ -171,6 +177,17 @@ export abstract class Structure extends BackingRegions {
         }
     }
 
+    /** Deletes the structure, if it exists, after the earlier calls on it. */
+    async drop(options: CallOptions): Promise<void> {
+        checkNoKey("drop", options);
+        const timed = withExplicitDeadline(options);
+        try {
+            await this.order.run("all", false, timed, () => this.access.regions(timed).drop(this.region));
+        } catch (error) {
+            if (!hasStatus(error, "NOT_FOUND")) throw error;
+        }
+    }
+
     /** Counts the contents of a queue or log, after the earlier calls on it. */
     protected async inspect(options: CallOptions): Promise<OpenPartResult> {
         options = withExplicitDeadline(options);
@@ -184,7 +201,7 @@ export abstract class Structure extends BackingRegions {
         if (length > maxMessage)
             throw fail(
                 "INVALID_ARGUMENT",
-                `a value of ${length} bytes: server.max_message = ${maxMessage} is too small. Use 2MiB or more`,
+                `a value of ${length} bytes: server.max_message = ${maxMessage} is too small. Raise it, or store the value in parts`,
             );
     }
 

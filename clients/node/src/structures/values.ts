@@ -9,14 +9,14 @@ import {checkWellFormed, parseValue, stringifyValue} from "./json_value.js";
 
 const INT64_MIN = -(1n << 63n),
     INT64_MAX = (1n << 63n) - 1n,
-    VALUE_BYTES_MAX = 1 << 20;
+    VALUE_BYTES_MAX = 16 << 20;
 
 /** Returns the bytes. Errors: INVALID_ARGUMENT if they exceed the maximum value size. */
 function checkSize<Bytes extends Content>(bytes: Bytes): Bytes {
     if (bytes.length > VALUE_BYTES_MAX)
         throw fail(
             "INVALID_ARGUMENT",
-            `a value of ${bytes.length} bytes: values have up to 1 MiB. Store it in parts, or in a region`,
+            `a value of ${bytes.length} bytes: values have up to 16 MiB, or 1 MiB without the setting large_values. Store it in parts, or in a region`,
         );
     return bytes;
 }

@@ -121,6 +121,10 @@ class AsyncDictionary:
         """Like :meth:`mcomp.Dictionary.clear`."""
         await self._order.run_batch(self._entries.clear())
 
+    async def drop(self) -> None:
+        """Like :meth:`mcomp.Dictionary.drop`."""
+        await self._order.run_batch(self._entries.drop())
+
     def items(self) -> AsyncIterator[tuple[Any, Any]]:
         """Like :meth:`mcomp.Dictionary.items`, for ``async for``."""
         return self.scan()
@@ -156,6 +160,10 @@ class AsyncLimiter:
     async def reset(self, key: Any) -> None:
         """Like :meth:`mcomp.Limiter.reset`."""
         await self._grid._steps_within(self._entries.remove(key), None)
+
+    async def drop(self) -> None:
+        """Like :meth:`mcomp.Limiter.drop`."""
+        await self._grid._steps(self._entries.drop(), None)
 
 
 class AsyncDictMixin:

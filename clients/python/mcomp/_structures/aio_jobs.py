@@ -6,7 +6,7 @@ from __future__ import annotations
 import asyncio
 import math
 import os
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 from typing import TYPE_CHECKING, Any
 
 from .._base.units import Duration, Size, to_seconds
@@ -22,6 +22,7 @@ from .queue_ops import (
     Key,
     QueueOps,
     encode_key,
+    postpone_fields,
     retry_fields,
     retry_policy,
 )
@@ -59,6 +60,10 @@ class AsyncJob(BaseJob):
     async def retry(self, delay: Duration = 0, *, error: str | BaseException | None = None) -> bool:
         """Like :meth:`mcomp.Job.retry`."""
         return await self._finish(Ending("job_retry", retry_fields(delay, error)), Wait(0, self._steps.region))
+
+    async def postpone(self, delay: Duration) -> bool:
+        """Like :meth:`mcomp.Job.postpone`."""
+        return await self._finish(Ending("job_retry", postpone_fields(delay)), Wait(0, self._steps.region))
 
     def _interrupt(self) -> None:
         """Cancels the task in the `async with` block if the job is overdue. Called by the event loop."""
@@ -163,6 +168,10 @@ class AsyncQueue:
         """Like :meth:`mcomp.Queue.put`."""
         return int((await self._order.append(*self._steps.put_step(value, delay, key))).number)
 
+    async def put_many(self, values: Iterable[Any], *, delay: Duration = 0) -> list[int]:
+        """Like :meth:`mcomp.Queue.put_many`."""
+        return await self._order.run_batch(self._steps.put_many(values, delay))
+
     async def put_unique(self, key: Key, value: Any, *, delay: Duration = 0) -> tuple[int, bool]:
         """Like :meth:`mcomp.Queue.put_unique`."""
         found = await self._order.append(*self._steps.put_step(value, delay, encode_key(key)))
@@ -214,6 +223,14 @@ class AsyncQueue:
             assert job is not None
             yield job
             del job
+
+    async def clear(self) -> None:
+        """Like :meth:`mcomp.Queue.clear`."""
+        await self._order.run_batch(self._steps.clear())
+
+    async def drop(self) -> None:
+        """Like :meth:`mcomp.Queue.drop`."""
+        await self._order.run_batch(self._steps.drop())
 
     async def counts(self) -> JobCounts:
         """Like :meth:`mcomp.Queue.counts`."""

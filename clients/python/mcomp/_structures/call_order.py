@@ -204,7 +204,8 @@ class CallOrder:
             return
         try:
             timeout = self._time_left(turn, appends[0].called_at)
-            results = await regions.run_async(self._commit(appends), self._run_unreported, timeout, for_all=True)
+            steps = self.structure.commit_steps([(item.kind, item.fields) for item in appends])
+            results = await regions.run_async(steps, self._run_unreported, timeout, for_all=True)
         except Exception as error:
             if not isinstance(error, OUTAGE):
                 turn.answered_at = time.monotonic()
@@ -218,14 +219,6 @@ class CallOrder:
         for item, found in zip(appends, results):
             if not item.result.cancelled():
                 item.result.set_result(found)
-
-    def _commit(self, appends: list[_Append]) -> Steps[list[Any]]:
-        if len(appends) == 1:
-            return [(yield from self.structure.step(appends[0].kind, appends[0].fields))]
-        transaction = self.grid.transaction()
-        for item in appends:
-            transaction._step(self.structure, item.kind, item.fields, item.kind, lambda found: found)
-        return list((yield from transaction._commit_steps(0, 0)).steps)
 
     def _run_unreported(self, call: Call[Any], timeout: float) -> Any:
         if call.plan is not None and call.plan.request == wire.EXECUTE_STEPS:

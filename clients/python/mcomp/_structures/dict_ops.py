@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import copy
 import math
-import numbers
 import random
 import time
 import zlib
@@ -87,9 +86,6 @@ def pack_put(
 
 def encode_delta(delta: float) -> dict[str, Any]:
     """Returns the field of a DictAdd. Raises TypeError."""
-    number: Any = delta
-    if hasattr(number, "dtype") and isinstance(number, numbers.Real):  # a NumPy scalar
-        delta = int(delta) if isinstance(number, numbers.Integral) else float(delta)
     value = encode(delta)
     if not value.keys() & {"integer", "real"}:
         raise TypeError(f"{delta!r} is not a number")

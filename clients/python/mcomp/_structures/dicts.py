@@ -35,7 +35,7 @@ class Dictionary(MutableMapping[Any, Any]):
     """A mapping stored in the grid, which programs in all languages can share. Created by :meth:`mcomp.Grid.dict` and
     :meth:`mcomp.Grid.cache`.
 
-    Values are str, bytes, int, float or anything JSON-serializable, up to 1 MiB. Reading returns a copy: to change a
+    Values are str, bytes, int, float or anything JSON-serializable, below 4 MiB. Reading returns a copy: to change a
     value, assign it again. Each method on a single key takes effect atomically and once, even if a server dies. Methods
     that build a dictionary, such as copy() and ``|``, return a local dict.
     """
@@ -239,6 +239,10 @@ class Dictionary(MutableMapping[Any, Any]):
         """Remove all entries, atomically in each part. The time that it takes does not depend on their number."""
         self._grid._steps(self._entries.clear(), None)
 
+    def drop(self) -> None:
+        """Delete the dictionary, if it exists, and free its memory. Using it again creates an empty one."""
+        self._grid._steps(self._entries.drop(), None)
+
 
 class Limiter:
     """A per-key rate limiter. Created by :meth:`mcomp.Grid.limiter`."""
@@ -263,6 +267,10 @@ class Limiter:
     def reset(self, key: Any) -> None:
         """Forget the key's requests, so that it has its whole limit again."""
         self._grid._steps_within(self._entries.remove(key), None)
+
+    def drop(self) -> None:
+        """Delete the limiter, if it exists, and free its memory. Using it again creates an empty one."""
+        self._grid._steps(self._entries.drop(), None)
 
 
 class DictMixin:

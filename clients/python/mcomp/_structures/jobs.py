@@ -6,7 +6,7 @@ from __future__ import annotations
 import math
 import os
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from types import FrameType
 from typing import Any
 
@@ -27,6 +27,7 @@ from .queue_ops import (
     QueueOps,
     encode_error,
     encode_key,
+    postpone_fields,
     retry_fields,
     retry_policy,
 )
@@ -223,6 +224,11 @@ class Job(BaseJob):
         failed, and keeps the first 1000 bytes of ``error``. A failed job starts over. Otherwise like done()."""
         return self._finish(Ending("job_retry", retry_fields(delay, error)), Wait(0, self._steps.region))
 
+    def postpone(self, delay: Duration) -> bool:
+        """Return the job to the queue without using an attempt, to be taken again after ``delay`` seconds. Otherwise
+        like done()."""
+        return self._finish(Ending("job_retry", postpone_fields(delay)), Wait(0, self._steps.region))
+
     def _interrupt(self, frame: FrameType | None) -> None:
         """Raises KeyboardInterrupt if the job is overdue and this thread is in its `with` block. Called by a signal
         handler, with the interrupted frame."""
@@ -282,6 +288,12 @@ class Queue:
         returned."""
         number: int = self._grid._steps_within(self._steps.put(value, delay, key), None)[0]
         return number
+
+    def put_many(self, values: Iterable[Any], *, delay: Duration = 0) -> list[int]:
+        """Add a job for each value, in order, and return their numbers. One round trip adds up to 100 jobs. All values
+        are validated first, but the call is not atomic: an error says how many jobs were added."""
+        numbers: list[int] = self._grid._steps(self._steps.put_many(values, delay), None)
+        return numbers
 
     def put_unique(self, key: Key, value: Any, *, delay: Duration = 0) -> tuple[int, bool]:
         """Like :meth:`put` with a key. Returns the job's number, and whether the job was added."""
@@ -346,6 +358,14 @@ class Queue:
             assert job is not None
             yield job
             del job  # drop the reference, or the job's lease would be renewed while we wait for the next job
+
+    def clear(self) -> None:
+        """Remove all jobs, including taken and failed ones. Jobs that are put meanwhile may stay."""
+        self._grid._steps(self._steps.clear(), None)
+
+    def drop(self) -> None:
+        """Delete the queue, if it exists, and free its memory. Using it again creates an empty one."""
+        self._grid._steps(self._steps.drop(), None)
 
     def counts(self) -> JobCounts:
         """Return the number of jobs in each state."""

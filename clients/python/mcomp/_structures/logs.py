@@ -156,6 +156,10 @@ class Log:
         found: LogState = self._grid._steps_within(self._events.state(), None)
         return found
 
+    def drop(self) -> None:
+        """Delete the log, if it exists, and free its memory. Using it again creates an empty one."""
+        self._grid._steps(self._events.drop(), None)
+
 
 class AsyncLog:
     """Like :class:`mcomp.Log`, with coroutines, and for ``async for``."""
@@ -189,6 +193,10 @@ class AsyncLog:
         """Like :meth:`mcomp.Log.state`."""
         found: LogState = await self._grid._steps_within(self._events.state(), None)
         return found
+
+    async def drop(self) -> None:
+        """Like :meth:`mcomp.Log.drop`."""
+        await self._order.run_batch(self._events.drop())
 
 
 class LogMixin:

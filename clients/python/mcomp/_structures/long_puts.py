@@ -14,7 +14,7 @@ from ..errors import InvalidArgument, NotFound
 from .dict_ops import DictOps
 from .layout import Layout, PartLocation
 from .parts import STEPS_MAX, Refused, StepPlan, StepShare, pack_step
-from .values import VALUE_BYTES_MAX
+from .values import COMPATIBLE_BYTES_MAX
 
 TRANSACTION_BYTES_MAX = 512 << 10  # it needs space for both the old and the new values
 
@@ -91,12 +91,15 @@ def name_key(key: bytes, error: InvalidArgument) -> InvalidArgument:
 def put_long_items(entries: DictOps, items: dict[bytes, wire.Rope], suffix: bytes) -> Steps[None]:
     """Stores the items, after checking their sizes. `suffix` has the other fields of each DictPut."""
     config = entries.grid.config
-    if config.max_message < 2 * VALUE_BYTES_MAX:
-        longest = max(items, key=lambda key: len(items[key]))
-        try:
-            pack_step(config, "dict_put", pack_put(items[longest], suffix))
-        except InvalidArgument as error:
-            raise name_key(longest, error) from None
+    longest = max(items, key=lambda key: len(items[key].content))
+    put = pack_put(items[longest], suffix)
+    try:
+        pack_step(config, "dict_put", put)
+    except InvalidArgument as error:
+        raise name_key(longest, error) from None
+    if len(items[longest].content) > COMPATIBLE_BYTES_MAX:  # first, so that nothing is stored if the node refuses it
+        yield from entries.step("dict_put", put, key=longest)
+        del items[longest]
     pending = list(reversed(items))
     while pending:
         layout = entries.layout or (yield from entries.get_layout())

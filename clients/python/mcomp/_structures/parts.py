@@ -7,14 +7,16 @@ Operations are generators of calls, so that the blocking and the asyncio interfa
 
 from __future__ import annotations
 
+import contextlib
 import math
 import time
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Callable
 
 from .._base import names, wire
 from .._base.hooks import warn_once
 from .._base.units import Duration, Size, to_bytes, to_seconds, warn_unless_integer
-from .._data import regions
+from .._data import region_requests, regions
 from .._data.calls import result, run_plan
 from .._data.regions import Steps
 from .._txn.coordinator import Reason, Says
@@ -75,7 +77,7 @@ def pack_step(config: Config, kind: str, message: Message | wire.Rope) -> wire.P
     )
     if len(step) > config.max_message:
         raise InvalidArgument(
-            f"a value of about {len(step)} bytes: server.max_message = {config.max_message} is too small. Use 2MiB or more"
+            f"a value of about {len(step)} bytes: server.max_message = {config.max_message} is too small. Raise it, or store the value in parts"
         )
     return step
 
@@ -184,6 +186,20 @@ class Structure:
         from .call_order import CallOrder  # imported lazily, since asyncio is slow to load
 
         return CallOrder(self)
+
+    def drop(self) -> Steps[None]:
+        """Deletes the structure, if it exists."""
+        with contextlib.suppress(NotFound):
+            yield from region_requests.drop(self.grid._options, self.region)
+
+    def commit_steps(self, steps: Sequence[tuple[str, dict[str, Any]]]) -> Steps[list[Any]]:
+        """Executes steps, given by kind and fields, in one transaction. Returns their StepResults."""
+        if len(steps) == 1:
+            return [(yield from self.step(*steps[0]))]
+        transaction = self.grid.transaction()
+        for kind, fields in steps:
+            transaction._step(self, kind, fields, kind, lambda found: found)
+        return list((yield from transaction._commit_steps(0, 0)).steps)
 
     def read_state(self) -> Steps[Any]:
         """Returns the structure's current state, with its contents counted."""

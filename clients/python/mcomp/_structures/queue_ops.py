@@ -7,21 +7,23 @@ from __future__ import annotations
 import math
 import operator
 import random
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple, Union
 
 from .._base import wire
 from .._base.units import Duration, Size, to_seconds, warn_unless_integer
 from .._data.regions import JOBS_PREFIX, Steps
-from ..errors import FailedPrecondition, InvalidArgument, StepRefused
+from ..errors import Error, FailedPrecondition, InvalidArgument, StepRefused
 from .layout import Layout
 from .parts import JOB_LOST, NO_JOB, SECONDS_MAX, Refused, Structure, check_integer
-from .values import Serializer
+from .values import SHORT_BYTES_MAX, Serializer
 
 ATTEMPTS, LEASE_S, PAUSE_S, MAX_PAUSE_S = 5, 30.0, 10.0, 3600.0  # defaults of Grid.jobs()
 ATTEMPTS_MAX, LEASE_MAX_S = 10000, 86400
 KEY_BYTES_MAX, ERROR_BYTES_MAX = 256, 1000
-BATCH_JOBS = 100  # jobs that one transaction retries or removes: a node accepts no more steps
+BATCH_JOBS = 100  # jobs that one transaction changes: a node accepts no more steps
+BATCH_BYTES = 128 << 10  # fits into the max_message of any node that has queues
+MESSAGE_OVERHEAD_BYTES = 4096  # what a node needs of max_message besides the value
 TAKEN, FAILED = 2, 3  # enum JobPhase
 ABSENT, JOB_TAKEN = 2, 9  # enum Refusal
 Key = Union[str, bytes]
@@ -117,6 +119,11 @@ def retry_fields(delay: Duration, error: str | BaseException | None) -> dict[str
     return {"delay_ms": milliseconds(delay, "delay"), "error": encode_error(error)}
 
 
+def postpone_fields(delay: Duration) -> dict[str, Any]:
+    """Like retry_fields(), for an attempt that does not count."""
+    return {"delay_ms": milliseconds(delay, "delay"), "unused": True}
+
+
 # ---- operations ----
 
 
@@ -168,6 +175,46 @@ class QueueOps(Structure):
         new."""
         found = yield from self.step(*self.put_step(value, delay, key))
         return found.number, not found.found
+
+    def put_many(self, values: Iterable[Any], delay: Duration) -> Steps[list[int]]:
+        """Validates and encodes all values now, and returns the steps that add them."""
+        if isinstance(values, (str, bytes, bytearray, memoryview, Mapping)):
+            raise TypeError(f"a {type(values).__name__} is a single job: pass a list of values, or use put()")
+        delay_ms, limit = milliseconds(delay, "delay"), self.grid.config.max_message - MESSAGE_OVERHEAD_BYTES
+        batches: list[list[Any]] = []
+        total, was_long = 0, None
+        for index, value in enumerate(map(self.codec.encode, values)):
+            (content,) = value.values()
+            size = len(content) if isinstance(content, bytes) else 0
+            if size > limit:
+                raise InvalidArgument(
+                    f"item {index}: a value of {size} bytes: server.max_message allows {limit}. Raise it, or store the value in parts"
+                )
+            is_long = size > SHORT_BYTES_MAX  # servers of 0.5 would number long jobs before short ones
+            if is_long != was_long or len(batches[-1]) == BATCH_JOBS or total + size > BATCH_BYTES:
+                batches.append([])
+                total, was_long = 0, is_long
+            batches[-1].append(("job_put", {"value": value, "delay_ms": delay_ms}))
+            total += size
+        return self._put_batches(batches)
+
+    def _put_batches(self, batches: list[list[Any]]) -> Steps[list[int]]:
+        numbers: list[int] = []
+        try:
+            for batch in batches:
+                results = yield from self.commit_steps(batch)
+                numbers += [found.number for found in results]
+        except Error as error:
+            if numbers:
+                error.args = (f"{error}; the first {len(numbers)} jobs were added",)
+            raise
+        return numbers
+
+    def clear(self) -> Steps[None]:
+        """Removes all jobs."""
+        cursor = 0
+        while cursor := (yield from self.step("job_clear", {"cursor": cursor})).number:
+            pass
 
     def periodic_fields(self, key: Key, value: Any, every: Duration) -> dict[str, Any]:
         """Validates a periodic job, and returns the argument for put_periodic()."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import importlib
 import json
+import sys
 from contextvars import ContextVar
 from types import ModuleType
 from typing import Any, Callable, Protocol
@@ -15,7 +16,8 @@ from typing import Any, Callable, Protocol
 from .._base import wire
 from ..errors import FailedPrecondition, InvalidArgument
 
-VALUE_BYTES_MAX = 1 << 20
+VALUE_BYTES_MAX = 16 << 20
+COMPATIBLE_BYTES_MAX = 1 << 20  # only the nodes know whether they accept longer values
 SHORT_BYTES_MAX = 4000  # a node stores longer values in pieces
 JSON_DEPTH_MAX = 512  # maximum nesting of arrays and objects with strict_values
 TOO_DEEP = f"the value has more than {JSON_DEPTH_MAX} levels of nesting: flatten it"
@@ -25,13 +27,29 @@ DATA_TAG, TEXT_TAG = TAGS["data"][0], TAGS["text"][0]
 COPIED_BYTES_MAX = 32768  # copying a longer value into each enclosing message costs more than a Rope
 Value = wire.MESSAGES["mcomp.v1.Value"]
 is_serializing = ContextVar("is_serializing", default=False)  # true while a serializer converts a value to be stored
-_dump_json = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), allow_nan=False).encode
+NUMPY_TYPES = {"b": bool, "i": int, "u": int, "f": float}  # by dtype.kind
+
+
+def _from_numpy(value: Any) -> Any:
+    """Returns the number or bool in a NumPy scalar, or None for any other object."""
+    if isinstance(value, getattr(sys.modules.get("numpy"), "generic", ())) and value.dtype.kind in NUMPY_TYPES:
+        return NUMPY_TYPES[value.dtype.kind](value)
+    return None
+
+
+class _JsonEncoder(json.JSONEncoder):
+    def default(self, o: Any) -> Any:
+        number = _from_numpy(o)
+        return super().default(o) if number is None else number
+
+
+_dump_json = _JsonEncoder(ensure_ascii=False, separators=(",", ":"), allow_nan=False).encode
 
 
 def _check_length(content: bytes) -> bytes:
     if len(content) > VALUE_BYTES_MAX:
         raise InvalidArgument(
-            f"a value of {len(content)} bytes: values have up to 1 MiB. Store it in parts, or in a region"
+            f"a value of {len(content)} bytes: values have up to 16 MiB, or 1 MiB without the setting large_values. Store it in parts, or in a region"
         )
     return content
 
@@ -77,6 +95,8 @@ def encode(value: Any) -> dict[str, Any]:
         if not -(1 << 63) <= value < 1 << 63:
             raise InvalidArgument(f"{value} does not fit into 64 bits: store it as a str")
         return {"integer": value}
+    if not isinstance(value, CONTAINERS) and (number := _from_numpy(value)) is not None:
+        return encode(number)
     return {"json": _encode_json(value)}
 
 

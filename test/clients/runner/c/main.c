@@ -223,6 +223,11 @@ static enum mcomp_status run_clear(struct call *call)
     return mcomp_dict_clear(call->dict, LAST_ARGUMENTS);
 }
 
+static enum mcomp_status run_drop_dict(struct call *call)
+{
+    return mcomp_dict_drop(call->dict, LAST_ARGUMENTS);
+}
+
 /* ---- batches ---- */
 
 /** The keys and values of a step. Without values in the step, `values` is zeroed. */
@@ -363,6 +368,41 @@ static enum mcomp_status run_retry(struct call *call)
         return run_retry_with_error(call);
     return call->txn ? mcomp_txn_jobs_retry(call->txn, QUEUE_JOB, option(call, "delay_ms"), &error)
                      : as_boolean(call, mcomp_jobs_retry(QUEUE_JOB, option(call, "delay_ms"), 0, LAST_ARGUMENTS));
+}
+
+static enum mcomp_status run_postpone(struct call *call)
+{
+    return as_boolean(call, mcomp_jobs_postpone(QUEUE_JOB, option(call, "delay_ms"), LAST_ARGUMENTS));
+}
+
+static enum mcomp_status run_push_many(struct call *call)
+{
+    const json_t *tagged = json_object_get(call->step, "values");
+    size_t count = json_array_size(tagged);
+    struct mcomp_value *values = calloc(count + 1, sizeof *values);
+    uint64_t *numbers = calloc(count + 1, sizeof *numbers);
+    for (size_t i = 0; i < count; i++)
+        values[i] = untag(json_array_get(tagged, i));
+    enum mcomp_status status =
+        mcomp_jobs_put_many(call->handle->jobs, values, count, option(call, "delay_ms"), numbers, LAST_ARGUMENTS);
+    call->result = json_array();
+    for (size_t i = 0; i < count; i++) {
+        json_array_append_new(call->result, tag_count(numbers[i]));
+        free_untagged(values[i]);
+    }
+    free(values);
+    free(numbers);
+    return status;
+}
+
+static enum mcomp_status run_clear_jobs(struct call *call)
+{
+    return mcomp_jobs_clear(call->handle->jobs, LAST_ARGUMENTS);
+}
+
+static enum mcomp_status run_drop_queue(struct call *call)
+{
+    return mcomp_jobs_drop(call->handle->jobs, LAST_ARGUMENTS);
 }
 
 static enum mcomp_status run_counts(struct call *call)
@@ -517,6 +557,11 @@ static enum mcomp_status run_state(struct call *call)
     return status;
 }
 
+static enum mcomp_status run_drop_log(struct call *call)
+{
+    return mcomp_log_drop(call->handle->log, LAST_ARGUMENTS);
+}
+
 /* ---- dispatch ---- */
 
 static enum mcomp_status run_step(const json_t *step, struct mcomp_txn *txn, json_t *reply);
@@ -588,6 +633,12 @@ static const struct operation {
                   {"take", QUEUE, run_take},
                   {"done", QUEUE, run_done},
                   {"retry", QUEUE, run_retry},
+                  {"postpone", QUEUE, run_postpone},
+                  {"push_many", QUEUE, run_push_many},
+                  {"clear_jobs", QUEUE, run_clear_jobs},
+                  {"drop_queue", QUEUE, run_drop_queue},
+                  {"drop_dict", DICT, run_drop_dict},
+                  {"drop_log", LOG, run_drop_log},
                   {"counts", QUEUE, run_counts},
                   {"failed", QUEUE, run_failed},
                   {"append", LOG, run_append},
