@@ -88,7 +88,8 @@ class WrongUsage(Folder):
         self.refused("stauts", text="'status'")
         self.refused("config", "chekc", text="'config check'")
         for typed, meant in (("dict set", "dict put"), ("dict delete", "dict remove"), ("region rm", "region drop"), ("snapshot create", "snapshot now"),
-                             ("jobs pop", "jobs take"), ("log clear", "mcomp help log"), ("limiter delete", "limiter reset"), ("dict merge", "mcomp help dict")):
+                             ("jobs pop", "jobs take"), ("log clear", "mcomp help log"),
+                             ("limiter delete", "limiter reset"), ("dict merge", "mcomp help dict")):
             self.refused(*typed.split(), text=f"'{meant}'")
         self.refused("hlep", text="'help'")
         self.refused("help", "wirte", text="'write'")
