@@ -85,7 +85,8 @@ class Dictionaries(unittest.TestCase):
         counters["c"] = 2**53 + 1
         self.assertRaisesRegex(TypeError, "mix with reals", counters.add, "c", 0.5)
 
-    def test_numpy_scalars_are_numbers(self):
+    def test_numpy_scalars_are_numbers(self) -> None:
+        self.open()
         numbers = self.grid.dict("numbers")
         numbers.put_many({"i": np.uint8(7), "f": np.float32(0.5), "b": np.bool_(True), "j": {"n": [np.int64(-1)]}})
         self.assertEqual(repr([numbers[key] for key in "ifbj"]), "[7, 0.5, True, {'n': [-1]}]")
