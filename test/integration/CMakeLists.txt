@@ -139,6 +139,7 @@ mcomp_integration_test(large_directory 3600)
 mcomp_integration_test(lookups 1800 address)
 mcomp_integration_test(added_regions 1800)
 mcomp_integration_test(split 1800)
+mcomp_integration_test(many_tenants 900)
 mcomp_integration_test(reserve 1800)
 mcomp_integration_test(protection 900 address thread)
 mcomp_integration_test(shrink 1800 address thread)
@@ -276,6 +277,10 @@ if(NOT MCOMP_SANITIZE)
   set_property(TEST integration-shrink_large integration-split_large integration-migration_large integration-grpc_bank_large
     APPEND PROPERTY ENVIRONMENT MCOMP_TEST_LARGE=1)
   set_property(TEST integration-shrink_large integration-split_large integration-migration_large integration-grpc_bank_large APPEND PROPERTY LABELS long)
+  mcomp_some_integration_tests(many_tenants_large many_tenants 0 Tenants)
+  set_property(TEST integration-many_tenants_large APPEND PROPERTY ENVIRONMENT MCOMP_TEST_LARGE=1)
+  set_property(TEST integration-many_tenants_large APPEND PROPERTY LABELS long)
+  set_property(TEST integration-many_tenants_large PROPERTY RUN_SERIAL ON) # it takes 13 GiB of shared memory
 endif()
 
 if(NOT MCOMP_SANITIZE)
