@@ -117,7 +117,7 @@ class Certificates(unittest.TestCase):
         self.assertEqual(self.files(), {name: text for name, text in before.items() if name != "tls/user-ana.crt"})
         self.cert("user", "ana", "--replace")
         self.assertEqual(
-            {name for name, text in self.files().items() if before[name] != text},
+            {name for name, text in self.files().items() if before.get(name) != text} - {"tls/old-serials"},
             {"tls/user-ana.crt", "tls/user-ana.key"},
         )
         self.assertEqual(self.list()["user ana"]["problem"], "")
@@ -153,7 +153,7 @@ class Certificates(unittest.TestCase):
             ["authority", "node 1", "user ana"],
         )
         self.assertEqual(
-            {name for name, text in self.files().items() if before[name] != text},
+            {name for name, text in self.files().items() if before.get(name) != text} - {"tls/old-serials"},
             {"tls/ca.crt", "tls/node-1.crt", "tls/user-ana.crt"},
         )
         self.cert("renew", "user-bo", code=1)

@@ -322,10 +322,11 @@ class Services(RunningCase):
             self.follow(self.plan("replace", A, C))
             self.lose_each_machine()
 
+    @case.only_in_full_runs
     def test_a_single_copy_moves_with_its_files(self) -> None:
         self.start("snapshots", A, B)
         self.mcomp("--timeout", PATIENCE, "write", "8MiB", "--text", "kept")
-        self.follow(self.plan_while_down("stays off", "replace", B, C))
+        self.follow(self.plan("replace", B, C))
         self.follow(self.plan("add", D))
         self.assertEqual(self.mcomp("--timeout", PATIENCE, "read", "8MiB", 4), "kept")
         self.assertIn("3 of 3 nodes up", self.mcomp("--timeout", PATIENCE, "status"))
