@@ -71,17 +71,24 @@ class IncidentGrid(DurableGrid):
         self.wait_for_two_copies()
         yield from getattr(self, f"_{name}")()
 
+    def sustain(self, name: str) -> None:
+        """Repeats the load that reveals an incident. Servers forget a slow disk when idle, and a full grid at a
+        takeover, so call this while waiting for a report."""
+        if name == "full_grid":
+            self._fill()
+        elif name in ("slow_disk", "full_disk"):
+            self._write(2)
+
     def _write(self, node: int) -> None:
         """Makes both processes of a node sync their journals. Writes zeros, and never into a structure."""
         self.mcomp("write", node * SEGMENT_BYTES + SEGMENT_BYTES // 2, stdin=bytes(8), check=False)
 
     def _write_until_slow(self) -> None:
-        def has_noticed(node: int, side: int) -> bool:
-            self._write(node)
-            return bool(self.status(node, side).get("slow_sync_ns"))
+        def has_noticed() -> bool:
+            self._write(2)
+            return bool(self.status(2, HOME).get("slow_sync_ns"))
 
-        for process in self.processes_of(2):
-            wait_until(lambda process=process: has_noticed(*process), what="slow syncs")
+        wait_until(has_noticed, what="slow syncs")
 
     def _slow_disk(self) -> Iterator[None]:
         with self.disk_fault(2, "slow"):
@@ -90,7 +97,7 @@ class IncidentGrid(DurableGrid):
         for node in (1, 2) * 4:
             self._write(node)
 
-    def _full_grid(self) -> Iterator[None]:
+    def _fill(self) -> None:
         entries = b"".join(b'{"key":"%d","value":"%s"}\n' % (key, b"x" * 3000) for key in range(5000))
 
         def is_refused() -> bool:
@@ -98,6 +105,9 @@ class IncidentGrid(DurableGrid):
             return any(self.status(*one).get("migration", {}).get("problem") for one in self.all_processes())
 
         wait_until(is_refused, what="a dictionary that cannot grow")
+
+    def _full_grid(self) -> Iterator[None]:
+        self._fill()
         yield
         self.mcomp("region", "drop", "dict/sessions")
 

@@ -525,7 +525,10 @@ static void survey_processes(const struct cli *cli, struct report *report)
         cli_message(cli, "out of memory: the machines, the council and the certificates are not checked");
         return;
     }
-    grid_view_refresh_nodes(report->view, report->count, outages, cli_timeout_ms(cli));
+    if (cli->json) /* which has no verdict */
+        process_survey_run(&report->view->survey, report->count, outages, cli_timeout_ms(cli));
+    else
+        grid_view_refresh_nodes(report->view, report->count, outages, cli_timeout_ms(cli));
     process_survey_check_council(&report->view->survey, &findings);
     (void)process_survey_check_certificates(&report->view->survey, &findings);
     findings_warn(&findings, cli);

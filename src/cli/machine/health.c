@@ -287,7 +287,7 @@ static void check_nodes(struct grid_view *view)
                       node);
         else if (view->config->copies > 1 && !view->is_redacted && !has_two_copies(view, node)) {
             single.has[node] = true;
-            reason = primary->role_text[0] ? primary->role_text : "the backup refuses this client";
+            reason = primary->role_text[0] ? primary->role_text : "this client cannot use the backup";
         }
     }
     if (reason)
@@ -314,15 +314,16 @@ static void check_memory(struct grid_view *view)
     /* A server keeps its refusal until the next attempt, although memory may have been added or freed since. */
     has_refused &= !uses_added_nodes || (!has_empty_node && free_bytes < total_bytes / 2);
     const bool is_low = free_bytes < total_bytes / 100 * MEMORY_FREE_PERCENT;
-    if (!view->has_memory || (!has_refused && !is_low))
+    if (!has_refused && !(view->has_memory && is_low))
         return;
     snprintf(remedy, sizeof remedy, "delete data ('mcomp region list' shows what uses the memory), or %s%s",
              uses_added_nodes ? "" : "set migration = \"full\" in mcomp.cfg and ",
              REMEDY_AT(view, REMEDY_ADD_MEMORY, 0));
+    char figures[ERR_TEXT_BYTES];
+    snprintf(figures, sizeof figures, " (%s of %s free%s)", units_format_bytes(free_bytes, free_text),
+             units_format_bytes(total_bytes, total_text), is_low ? "" : ", which a growing structure cannot use");
     add_cause(view, has_refused ? CAUSE_GRID_FULL : CAUSE_MEMORY_LOW, NO_MACHINE, remedy,
-              "the grid's memory is %sfull (%s of %s free%s)", has_refused ? "" : "nearly ",
-              units_format_bytes(free_bytes, free_text), units_format_bytes(total_bytes, total_text),
-              is_low ? "" : ", which a growing structure cannot use");
+              "the grid's memory is %sfull%s", has_refused ? "" : "nearly ", view->has_memory ? figures : "");
 }
 
 /* ---- the verdict ---- */

@@ -11,6 +11,7 @@
 #include "client/handle.h"
 #include "snapclient/exchange.h"
 
+#define LAYOUT_TIMEOUT_MS 5000u /* the request needs a worker, and all may be busy */
 #define SNAPD_TIMEOUT_MS 1000u
 #define SNAPD_ATTEMPTS 2u /* node 0, and the leader that it names */
 
@@ -107,7 +108,7 @@ static void query_snapshots(struct grid_view *view, uint32_t timeout_ms)
 
 static void complete(struct grid_view *view, uint32_t timeout_ms)
 {
-    query_layout(view, timeout_ms);
+    query_layout(view, timeout_ms < LAYOUT_TIMEOUT_MS ? timeout_ms : LAYOUT_TIMEOUT_MS);
     query_snapshots(view, timeout_ms);
     health_assess(view);
 }

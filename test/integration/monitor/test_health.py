@@ -14,30 +14,34 @@ from lib.incidents import INCIDENTS, SEGMENT_BYTES, IncidentGrid
 from lib.waiting import wait_until
 
 
-def wait_for_output(grid: Grid, pattern: str, *command: str) -> str:
+def wait_for_output(grid: Grid, pattern: str, *command: str, incident: str = "") -> str:
     def read_match() -> str:
         text = grid.mcomp("--timeout", "3s", *command, check=False).stdout.decode()
-        return text if re.search(pattern, text) else ""
+        if re.search(pattern, text):
+            return text
+        if isinstance(grid, IncidentGrid):
+            grid.sustain(incident)
+        return ""
 
     return wait_until(read_match, what=f"{pattern} from {command}")
 
 
-def wait_for_view(grid: Grid, pattern: str) -> dict:
-    return json.loads(wait_for_output(grid, pattern, "--json", "machine", "list"))
+def wait_for_view(grid: Grid, pattern: str, incident: str = "") -> dict:
+    return json.loads(wait_for_output(grid, pattern, "--json", "machine", "list", incident=incident))
 
 
 class Health(unittest.TestCase):
     def test_each_incident_is_named_first(self) -> None:
-        with IncidentGrid() as grid:
+        with IncidentGrid(snapd=False) as grid:
             wait_for_output(grid, r"; it can lose any one machine\.\n$", "status")
             for name, cause in INCIDENTS.items():
                 with grid.incident(name):
                     if name == "slow_disk":  # the test machine's own disk may be slow too
-                        wait_for_output(grid, f"hint +disk +{cause}", "doctor")
-                        wait_for_view(grid, cause)
+                        wait_for_output(grid, f"hint +disk +{cause}", "doctor", incident=name)
+                        wait_for_view(grid, cause, name)
                         continue
-                    wait_for_output(grid, rf"^BAD +\w+ +{cause}.*\n +remedy: .*\n +effect: ", "doctor")
-                    view = wait_for_view(grid, f"The grid [a-z ]+: {cause}")
+                    wait_for_output(grid, rf"^BAD +\w+ +{cause}.*\n +remedy: .*\n +effect: ", "doctor", incident=name)
+                    view = wait_for_view(grid, f"The grid [a-z ]+: {cause}", name)
                     if name == "dead_machine":
                         self.check_dead_machine(grid, view)
 
