@@ -728,7 +728,10 @@ static void report_broken_links(struct doctor *doctor, struct broken_links *link
             to.has[other] = memcmp(&links[other].from, &links[i].from, sizeof to) == 0;
             links[other].problem = to.has[other] ? NULL : links[other].problem;
         }
-        find_effect(doctor, strstr(problem, "expired") ? CAUSED_BY(CAUSE_CERTIFICATE_EXPIRED) : 0, MCOMP_NO_NODE, GRADE_BAD, "network",
+        bool has_outage = false; /* probes also fail during a takeover at either end */
+        for (uint32_t node = 0; node < count; node++)
+            has_outage |= (to.has[node] || links[i].from.has[node]) && causes_find(doctor->findings.causes, CAUSED_BY_OUTAGE, node);
+        find_effect(doctor, has_outage ? CAUSED_BY_OUTAGE : 0, MCOMP_NO_NODE, GRADE_BAD, "network",
                     "%s cannot reach %s" REMEDY ": %s; transactions between them can hang", node_set_format(&links[i].from, sources),
              node_set_format(&to, targets), problem);
     }
@@ -828,7 +831,8 @@ static void check_snapshots(struct doctor *doctor, const struct patient *patient
     if (leader->directory_problem[0])
         find(doctor, GRADE_BAD, "snapshots", "node %" PRIu32 ", the leader, cannot write to its folder: %s", leader->node, leader->directory_problem);
     else if (leader->directory_free_bytes < need)
-        find(doctor, GRADE_HINT, "snapshots", "node %" PRIu32 ", the leader, has %s of free disk space; a full snapshot may need %s", leader->node,
+        find_effect(doctor, CAUSED_BY(CAUSE_DISK_FULL), leader->node, GRADE_HINT, "snapshots",
+             "node %" PRIu32 ", the leader, has %s of free disk space; a full snapshot may need %s", leader->node,
              units_format_bytes(leader->directory_free_bytes, have), units_format_bytes(need, want));
     check_last_snapshot(doctor, leader, newest);
     snapshot_check_schedule(&doctor->findings, leader);

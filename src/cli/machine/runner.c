@@ -39,7 +39,7 @@ static const char *const templates[REMEDIES][RUNNERS] = {
     [REMEDY_FASTER_DISK][RUNNER_KUBERNETES] = "give the volume of $P more IOPS, or a faster storage class",
     [REMEDY_FASTER_DISK][RUNNER_DEV] = "stop other work on that disk, or give 'mcomp dev --data' a faster one",
 
-    [REMEDY_ADD_MEMORY][RUNNER_UNKNOWN] = "add memory with 'mcomp machine add HOST'",
+    [REMEDY_ADD_MEMORY][RUNNER_UNKNOWN] = "add memory with 'mcomp machine add --new-node HOST'",
     [REMEDY_ADD_MEMORY][RUNNER_COMPOSE] = "add nodes to the Compose project, as in docs/run/containers.md",
     [REMEDY_ADD_MEMORY][RUNNER_KUBERNETES] = "add pods to the StatefulSet, as in docs/run/containers.md",
     [REMEDY_ADD_MEMORY][RUNNER_DEV] = "start a new grid with a larger 'mcomp dev --size'",
@@ -49,7 +49,8 @@ static const char *const templates[REMEDIES][RUNNERS] = {
     [REMEDY_RENEW][RUNNER_SYSTEMD] =
         "run 'mcomp cert renew', copy the new certificates to their machines, and run 'systemctl reload mcomp' there",
     [REMEDY_RENEW][RUNNER_COMPOSE] =
-        ("run 'docker compose run --rm init mcomp cert renew' and 'docker compose run --rm init', and for each node \"docker compose exec SERVICE sh -c 'kill -HUP 1'\""),
+        ("run 'docker compose run --rm init mcomp cert renew' and 'docker compose run --rm init', "
+         "and for each node \"docker compose exec SERVICE sh -c 'kill -HUP 1'\""),
     [REMEDY_RENEW][RUNNER_KUBERNETES] =
         "run 'mcomp cert renew', repeat 'mcomp init' and 'kubectl apply', and run '$K rollout restart statefulset/mcomp'",
 
