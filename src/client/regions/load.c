@@ -97,7 +97,7 @@ enum mcomp_status region_load_directory(const struct region_call *call, struct r
                     : MCOMP_OK;
     if (status == MCOMP_OK && !(call->cache && call->cache->copy(call->cache->arg, header, directory)))
         status = region_directory_read(directory, &source, &err);
-    if (status == MCOMP_OK)
+    if (status == MCOMP_OK && !directory->index)
         region_directory_index(directory);
     directory->added_nodes = known_added_nodes(call->grid);
     if (status == MCOMP_OK)

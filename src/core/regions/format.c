@@ -122,11 +122,9 @@ static bool decode_text_field(char *text, const uint8_t *field, size_t field_byt
 {
     memcpy(text, field, field_bytes);
     text[field_bytes] = 0;
-    for (size_t i = strlen(text); i < field_bytes; i++) {
-        if (field[i] != 0)
-            return false;
-    }
-    return true;
+    static const uint8_t zeros[NAME_BYTES];
+    size_t length = strlen(text);
+    return memcmp(field + length, zeros, field_bytes - length) == 0;
 }
 
 static bool is_array_consistent(const struct mcomp_region_info *info)
@@ -259,6 +257,10 @@ enum mcomp_status region_parse_name(const char *name, char canonical[MCOMP_REGIO
 {
     size_t length = 0;
     enum mcomp_status status = region_check_name(name, err);
+    if (status == MCOMP_OK && !strstr(name, ".-")) {
+        memmove(canonical, name, strlen(name) + 1);
+        return status;
+    }
     while (status == MCOMP_OK && *name)
         canonical[length++] = next_name_char(&name);
     canonical[length] = 0;
@@ -276,16 +278,18 @@ bool region_names_are_equal(const char *a, const char *b)
 
 size_t region_stored_name_length(const char *name)
 {
-    size_t length = 0;
-    for (; *name; name++)
-        length += *name == ':' ? 2 : 1;
+    size_t length = strlen(name);
+    for (; (name = strchr(name, ':')); name++)
+        length++;
     return length;
 }
 
 const char *region_stored_name(const char *name, char stored[MCOMP_REGION_NAME_BYTES])
 {
-    size_t length = 0;
-    for (; *name && length + (*name == ':') < NAME_BYTES; name++) {
+    size_t length = strcspn(name, ":");
+    length = length < NAME_BYTES ? length : NAME_BYTES;
+    memmove(stored, name, length);
+    for (name += length; *name && length + (*name == ':') < NAME_BYTES; name++) {
         if (*name == ':')
             stored[length++] = '.';
         stored[length++] = *name == ':' ? '-' : *name;

@@ -35,6 +35,15 @@ struct name_index *name_index_create(size_t capacity)
     return index;
 }
 
+struct name_index *name_index_copy(const struct name_index *index)
+{
+    if (!index)
+        return NULL;
+    size_t bytes = sizeof *index + (index->capacity + (size_t)2 * index->buckets) * sizeof *index->link;
+    struct name_index *copy = malloc(bytes);
+    return copy ? memcpy(copy, index, bytes) : NULL;
+}
+
 void name_index_append(struct name_index *index, const char *name)
 {
     if (!index || index->count == index->capacity)

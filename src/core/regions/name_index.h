@@ -20,6 +20,9 @@ struct name_index {
 /** Creates an empty index, which the caller frees with free(). Returns NULL if out of memory. */
 struct name_index *name_index_create(size_t capacity);
 
+/** Returns a copy, or NULL if `index` is NULL or memory is short. */
+struct name_index *name_index_copy(const struct name_index *index);
+
 /** Adds the next position. Does nothing if the index is NULL or full. */
 void name_index_append(struct name_index *index, const char *name);
 

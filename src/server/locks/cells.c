@@ -232,11 +232,16 @@ static const struct mcomp_region_info *find_table(const struct lock_cells *cells
 static void apply_entries(struct lock_cells *cells)
 {
     const struct region_directory *directory = &cells->directory;
-    for (uint32_t index = 0; index < cells->count; index++)
-        cells->cell[index].is_covered = cells->cell[index].is_pinned = false;
+    bool has_fewer_locks = cells->bound_count < directory->count; /* The names of the shorter list are looked up. */
+    for (uint32_t index = 0; index < cells->count; index++) {
+        struct cell *cell = &cells->cell[index];
+        cell->is_covered = cell->is_pinned = false;
+        if (has_fewer_locks && cell->is_bound && region_find(directory, cell->name))
+            remove_from_index(cells, index);
+    }
     for (const struct region_entry *entry = directory->entries; entry < directory->entries + directory->count;
          entry++) {
-        if (entry->state == REGION_IN_USE)
+        if (!has_fewer_locks && entry->state == REGION_IN_USE)
             remove_from_index(cells, *find_link(cells, entry->info.name));
         if (!region_is_pin_of(&entry->info, &cells->table))
             continue;

@@ -207,6 +207,7 @@ enum mcomp_status directory_image_copy(const struct directory_image *image, stru
     if (!directory->entries)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the region directory");
     directory->count = from->count;
+    directory->index = name_index_copy(from->index);
     memcpy(directory->entries, from->entries, from->count * sizeof *from->entries);
     return MCOMP_OK;
 }

@@ -99,7 +99,7 @@ static void end_lost_rights(const struct name_fetcher_options *options, const st
         const struct listed_region *region = &before->listing.region[i],
                                    *successor = name_table_find_successor(after, &region->entry);
         uint64_t offset, length = node_clip_range(node, region->entry.info.address, region->entry.info.bytes, &offset);
-        if (is_vacated(region, after))
+        if (!successor && is_vacated(region, after))
             vacate(options, &region->entry.info);
         if (region->grants_rights && !(successor && successor->grants_rights)) {
             /* waiting requests and watches are checked again, and clients verify their handles */

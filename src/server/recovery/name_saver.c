@@ -7,10 +7,12 @@
 #include "base/clock.h"
 #include "base/lock_guard.h"
 #include "base/log.h"
+#include "server/names/directory_cache.h"
 #include "server/recovery/saved_names.h"
 #include "storage/segment/segment.h"
 
 #define POLL_NS UINT64_C(250000000)
+#define ENTRIES_PER_POLL 4096u /* A larger directory is saved less often, which limits the writes to 4 MiB/s. */
 
 /** Identifies one state of the directory. */
 struct directory_version {
@@ -21,6 +23,7 @@ struct directory_version {
 struct name_saver {
     const struct node *node;
     struct directory_version saved;
+    size_t entries;  /* in the directory when it was last read */
     bool has_failed; /* the last write has failed */
     pthread_t thread;
     pthread_mutex_t lock; /* guards `stopping` */
@@ -28,50 +31,35 @@ struct name_saver {
     bool stopping;
 };
 
-static enum mcomp_status read_segment(void *self, uint64_t address, void *bytes, size_t length, struct err *err)
-{
-    const struct node *node = ((const struct name_saver *)self)->node;
-    if (segment_read(node->segment, address - node->base, length, bytes, false) != SEGMENT_DONE)
-        return err_set(err, MCOMP_ABORTED, "the region directory is being changed");
-    return MCOMP_OK;
-}
-
 /** Returns false if the node is not serving its data, or the directory is being changed. */
 static bool read_version(struct name_saver *saver, struct directory_version *version)
 {
     const struct node *node = saver->node;
     struct segment_restore restore;
-    struct err ignored;
     if (segment_restore_get(node->segment, &restore) != SEGMENT_RESTORE_NONE)
         return false;
     *version = (struct directory_version){.segment_id = segment_info(node->segment).id, .restore_id = restore.id};
-    return read_segment(saver, region_header_address(node->base + node->size), version->header, sizeof version->header,
-                        &ignored) == MCOMP_OK;
+    return segment_read(node->segment, region_header_address(node->size), sizeof version->header, version->header,
+                        false) == SEGMENT_DONE;
 }
 
 static void save_if_changed(struct name_saver *saver)
 {
     const struct node *node = saver->node;
-    const struct region_source source = {.grid_bytes = node->base + node->size,
-                                         .segment_bytes = node->size,
-                                         .atomic_bytes = node->max_message,
-                                         .read = read_segment,
-                                         .self = saver};
     struct directory_version before, after;
-    struct region_directory directory;
+    struct directory_image *image;
     struct err err;
     if (config_node_count(node->config) == 1 || !read_version(saver, &before) ||
         memcmp(&before, &saver->saved, sizeof before) == 0)
         return;
-    enum mcomp_status code = region_directory_read(&directory, &source, &err);
-    if (code != MCOMP_OK && code != MCOMP_ABORTED) {
+    if (directory_cache_acquire(node, false, &image) != SEGMENT_DONE)
+        return;
+    saver->entries = image->directory.count;
+    if (image->damage.code != MCOMP_OK) {
         saved_names_remove(node->config);
         saver->saved = before;
-    }
-    if (code != MCOMP_OK)
-        return;
-    if (read_version(saver, &after) && after.restore_id == before.restore_id) {
-        code = saved_names_write(node->config, before.segment_id, &directory, &err);
+    } else if (read_version(saver, &after) && after.restore_id == before.restore_id) {
+        enum mcomp_status code = saved_names_write(node->config, before.segment_id, &image->directory, &err);
         if (code == MCOMP_OK)
             saver->saved = before;
         else if (!saver->has_failed)
@@ -79,7 +67,7 @@ static void save_if_changed(struct name_saver *saver)
                      err.text);
         saver->has_failed = code != MCOMP_OK;
     }
-    region_directory_free(&directory);
+    directory_image_release(image);
 }
 
 /** Waits for one interval. Returns false if the thread is to stop. */
@@ -87,7 +75,8 @@ static bool wait_interval(struct name_saver *saver)
 {
     LOCK_GUARD(&saver->lock);
     if (!saver->stopping)
-        (void)clock_cond_wait(&saver->changed, &saver->lock, clock_mono_ns() + POLL_NS);
+        (void)clock_cond_wait(&saver->changed, &saver->lock,
+                              clock_mono_ns() + POLL_NS * (1 + saver->entries / ENTRIES_PER_POLL));
     return !saver->stopping;
 }
 

@@ -71,7 +71,7 @@ class DirectoryTestCase(unittest.TestCase):
         writer.write(self.end - PAGE, HEADER.pack(magic, version, slots, generation + 1, next_id + end, end))
 
     def doctor(self) -> str:
-        findings = json.loads(self.grid.mcomp("--json", "doctor", check=False).stdout)["findings"]
+        findings = json.loads(self.grid.mcomp("--json", "doctor", check=False).stdout)
         return "\n".join(finding["text"] for finding in findings)
 
     def set_max_regions(self, value: int | None, *nodes: int) -> None:
@@ -242,6 +242,7 @@ class Enlarging(DirectoryTestCase):
         self.assertEqual(values["key"], 1)
         self.client.drop_region("far")
         self.wait_until_enlarged()
+        self.grid.kill(1)
         self.grid.restart(1)
         self.assertEqual((values["key"], self.connect().dict("values")["key"]), (1, 1))
 
