@@ -10,6 +10,7 @@ import subprocess
 import sys
 import threading
 import unittest
+from collections.abc import Callable
 
 from lib import case, releases
 from lib.grid import Grid
@@ -38,6 +39,10 @@ with mcomp.Grid(sys.argv[1], timeout=240) as grid:
 """
 
 
+def encode_filler(region_id: int, slot: int) -> bytes:
+    return ENTRY.pack(region_id, 1, 0, 4 * MIB + 64 * slot, 8, 64, 1, b"filler%d" % slot)
+
+
 class DirectoryTestCase(unittest.TestCase):
     def start(self, kind: type[Grid] = Grid, **options) -> None:
         defaults = {"nodes": 2, "segment_size": K, "migration": "full", "max_regions": LARGE, "small_structures": True}
@@ -58,14 +63,11 @@ class DirectoryTestCase(unittest.TestCase):
     def slot_address(self, slot: int) -> int:
         return self.end - PAGE - (slot + 1) * ENTRY_BYTES
 
-    def fill_slots(self, end: int) -> None:
-        """Gives the unused slots below `end` to regions on node 0, much faster than requests would."""
+    def fill_slots(self, end: int, encode: Callable[[int, int], bytes] = encode_filler) -> None:
+        """Gives the unused slots below `end` to regions, much faster than requests would."""
         before = self.client.read(self.end - PAGE, HEADER.size)
         magic, version, slots, generation, next_id, used = HEADER.unpack(before)
-        entries = b"".join(
-            ENTRY.pack(next_id + slot, 1, 0, 4 * MIB + 64 * slot, 8, 64, 1, b"filler%d" % slot)
-            for slot in reversed(range(used, end))
-        )
+        entries = b"".join(encode(next_id + slot, slot) for slot in reversed(range(used, end)))
         writer = self.connect(protect_structures=False)
         writer.write(self.slot_address(end - 1), entries)
         writer.write(self.end - PAGE, HEADER.pack(magic, version, slots, generation + 1, next_id + end, end))
@@ -199,11 +201,11 @@ class Enlarging(DirectoryTestCase):
         self.assertNotIn("max_regions", self.doctor())
 
     def test_ranges_and_raw_data_are_left_alone(self) -> None:
-        self.start(NamesGrid, nodes=1, users={"raw": 'write = "0..62MiB"'})
+        self.start(NamesGrid, nodes=1, users={"raw": 'write = "1MiB..62MiB"'})
         self.client.write(61 * MIB, b"x")
         self.client.create_region("first", 8)
         self.wait_for_obstacle("a range of user raw is in the way")
-        self.grid.set_users({"raw": 'write = "0..60MiB"'})
+        self.grid.set_users({"raw": 'write = "1MiB..60MiB"'})
         self.wait_for_obstacle("data outside regions is in the way, at 0x3d00000")
         self.client.write(61 * MIB, b"\0")
         self.wait_until_enlarged()
@@ -278,7 +280,13 @@ class Recovery(DirectoryTestCase):
 
     @case.only_in_full_runs
     def test_a_lost_directory_of_16000_dictionaries(self) -> None:
+        def encode(region_id: int, slot: int) -> bytes:
+            address = slot % 3 * 1408 * MIB + slot // 3 * 256 * KIB
+            return ENTRY.pack(region_id, 1, 2, address, 256 * KIB, 64 * KIB, 1, b"dict/tenant%d" % (slot - 1))
+
         self.start(nodes=3, segment_size=1408 * MIB, snapd=True)
+        self.client.create_region("first", 8)
+        self.fill_slots(16001, encode)
         for number in range(16000):
             self.client.dict(f"tenant{number}")["key"] = number
         self.grid.mcomp("snapshot", "now")
