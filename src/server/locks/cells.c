@@ -8,7 +8,7 @@
 #include "base/le.h"
 #include "base/limits.h"
 #include "base/lock_guard.h"
-#include "server/names/directory_cache.h"
+#include "server/names/directory/cache.h"
 #include "storage/segment/txn/transaction.h"
 
 #define BUSY_ATTEMPTS 50u         /* Other requests hold a stripe for microseconds, and a client retries after 10 ms. */
@@ -37,6 +37,7 @@ struct lock_cells {
     struct lockmgr *manager;
     pthread_mutex_t *mutex;
     bool (*request_table)(const struct node *node);
+    void (*report_conflict)(struct region_service *service, size_t entries);
     uint64_t seed;
 
     bool is_current; /* `directory` and the index were read under `header`. */
@@ -471,6 +472,11 @@ bool cells_request_table(const struct lock_cells *cells)
     return cells->request_table(cells->node);
 }
 
+void cells_report_conflict(const struct lock_cells *cells)
+{
+    cells->report_conflict(cells->node->regions, cells->directory.count);
+}
+
 static bool is_announced(const struct lock_cells *cells, const char *name)
 {
     uint64_t hash = hash_name(cells, name);
@@ -582,7 +588,8 @@ enum segment_outcome cells_pin(struct lock_cells *cells, uint32_t writer, uint64
 }
 
 struct lock_cells *cells_create(const struct node *node, struct lockmgr *manager, pthread_mutex_t *mutex,
-                                bool (*request_table)(const struct node *node), uint64_t seed)
+                                bool (*request_table)(const struct node *node),
+                                void (*report_conflict)(struct region_service *service, size_t entries), uint64_t seed)
 {
     struct lock_cells *cells = calloc(1, sizeof *cells);
     if (!cells)
@@ -591,6 +598,7 @@ struct lock_cells *cells_create(const struct node *node, struct lockmgr *manager
     cells->manager = manager;
     cells->mutex = mutex;
     cells->request_table = request_table;
+    cells->report_conflict = report_conflict;
     cells->seed = seed;
     cells->location = UINT64_MAX;
     return cells;

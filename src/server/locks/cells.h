@@ -20,7 +20,8 @@ struct lock_cells;
 
 /** Returns NULL if out of memory. The arguments are borrowed. */
 struct lock_cells *cells_create(const struct node *node, struct lockmgr *manager, pthread_mutex_t *mutex,
-                                bool (*request_table)(const struct node *node), uint64_t seed);
+                                bool (*request_table)(const struct node *node),
+                                void (*report_conflict)(struct region_service *service, size_t entries), uint64_t seed);
 void cells_free(struct lock_cells *cells);
 
 /** Returns the lock service's mutex. */
@@ -29,6 +30,9 @@ pthread_mutex_t *cells_get_mutex(const struct lock_cells *cells);
 /** Has the table created in the background, after one on another node is dropped. Returns false if that is impossible.
  */
 bool cells_request_table(const struct lock_cells *cells);
+
+/** Tells the region service that a change of the directory has lost a race. */
+void cells_report_conflict(const struct lock_cells *cells);
 
 /** Discards what was read from the segment, because a restore has replaced it. */
 void cells_forget(struct lock_cells *cells);

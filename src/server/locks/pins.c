@@ -10,7 +10,6 @@
 #include "server/locks/lock_rights.h"
 #include "server/names/quota.h"
 #include "server/names/region_rules.h"
-#include "server/names/region_service.h"
 
 #define LISTED_ID_BASE (UINT64_C(1) << 48) /* Above the id of any region. */
 #define GUEST_PINS_DIVISOR 4u              /* Guest pins may take this fraction of the directory. */
@@ -143,7 +142,7 @@ static enum segment_outcome guard_entries(struct lock_cells *cells, struct pin_c
 {
     const struct region_directory *directory = cells_get_directory(cells);
     if (!cells_have_header(cells, call->expected_header)) {
-        region_service_yield(call->executor->node->regions, directory->count);
+        cells_report_conflict(cells);
         return SEGMENT_DONE;
     }
     for (uint32_t i = 0; i < call->txn->item_count; i++) {

@@ -5,7 +5,7 @@
 #define SERVER_NAMES_DIRECTORY_GUARD_H
 
 #include "base/limits.h"
-#include "server/names/directory_extent.h"
+#include "server/names/directory/extent.h"
 #include "server/request/execute.h"
 #include "storage/segment/txn/transaction.h"
 

@@ -3,7 +3,7 @@
 
 #include <stdlib.h>
 
-#include "server/names/directory_extent.h"
+#include "server/names/directory/extent.h"
 #include "storage/segment/changes/journaled.h"
 
 enum mcomp_status local_directory_read(struct region_directory *directory, const struct node *node, struct err *err)

@@ -5,7 +5,7 @@
 
 #include "client/regions/listing.h"
 #include "core/regions/directory.h"
-#include "server/names/directory_cache.h"
+#include "server/names/directory/cache.h"
 #include "server/request/reply.h"
 
 static inline bool node_holds_directory(const struct node *node)

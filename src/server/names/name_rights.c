@@ -4,7 +4,7 @@
 #include <inttypes.h>
 
 #include "server/locks/lock_rights.h"
-#include "server/names/directory_extent.h"
+#include "server/names/directory/extent.h"
 
 /** Returns true if [from, to) is the unused rest of a page that the user has a region in. A Map covers whole pages, and
  *  a Watch reveals when they change, but neither returns those bytes. Other requests get no right to them: a client

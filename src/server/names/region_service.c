@@ -9,7 +9,7 @@
 #include "base/log.h"
 #include "server/conn/tenants.h"
 #include "server/locks/table_setup.h"
-#include "server/names/enlarge.h"
+#include "server/names/directory/enlarge.h"
 #include "server/names/local_directory.h"
 #include "server/recovery/restore_gate.h"
 #include "server/recovery/survey.h"

@@ -7,7 +7,7 @@
 #include "base/clock.h"
 #include "base/lock_guard.h"
 #include "base/log.h"
-#include "server/names/directory_cache.h"
+#include "server/names/directory/cache.h"
 #include "server/recovery/saved_names.h"
 #include "storage/segment/segment.h"
 

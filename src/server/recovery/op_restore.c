@@ -6,7 +6,7 @@
 #include "core/snapshot/number.h"
 #include "server/journal/writer.h"
 #include "server/migration/shared.h"
-#include "server/names/directory_extent.h"
+#include "server/names/directory/extent.h"
 #include "server/names/name_fetcher.h"
 #include "server/recovery/lost_memory.h"
 #include "server/request/execute.h"

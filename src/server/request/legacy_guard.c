@@ -6,7 +6,7 @@
 #include "base/limits.h"
 #include "base/test_defects.h"
 #include "core/regions/format.h"
-#include "server/names/directory_extent.h"
+#include "server/names/directory/extent.h"
 
 #define NO_PLACEHOLDER UINT64_MAX
 

@@ -603,7 +603,8 @@ enum mcomp_status lock_service_start(struct lock_service **out, const struct nod
     *locks = (struct lock_service){.node = node, .tick.task.run = run_timers, .tick_ns = UINT64_MAX};
     enum mcomp_status code = lockmgr_open(&locks->owners, &options, now_ns, err);
     if (code == MCOMP_OK && node_holds_directory(node) &&
-        !(locks->cells = cells_create(node, locks->owners, &locks->lock, request_table_cb, options.seed)))
+        !(locks->cells =
+              cells_create(node, locks->owners, &locks->lock, request_table_cb, region_service_yield, options.seed)))
         code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for locks");
     if (code != MCOMP_OK) {
         lockmgr_close(locks->owners);

@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "core/regions/place.h"
-#include "server/names/directory_extent.h"
+#include "server/names/directory/extent.h"
 #include "server/names/local_directory.h"
 #include "server/names/name_fetcher.h"
 

@@ -6,7 +6,7 @@
 #include "base/limits.h"
 #include "base/lock_guard.h"
 #include "core/structures/stored_length.h"
-#include "server/names/directory_extent.h"
+#include "server/names/directory/extent.h"
 #include "server/names/local_directory.h"
 #include "server/structures/structure_table.h"
 

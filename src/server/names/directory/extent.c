@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "server/names/directory_extent.h"
+#include "server/names/directory/extent.h"
 
 #include "base/limits.h"
 #include "core/regions/format.h"

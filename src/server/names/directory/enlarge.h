@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Enlarges the region directory to max_regions, as a job of the region service. See "Enlarging it" in
  *  docs/internals/regions.md. */
-#ifndef SERVER_NAMES_ENLARGE_H
-#define SERVER_NAMES_ENLARGE_H
+#ifndef SERVER_NAMES_DIRECTORY_ENLARGE_H
+#define SERVER_NAMES_DIRECTORY_ENLARGE_H
 
 #include "server/names/region_change.h"
 #include "server/request/node.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "server/names/enlarge.h"
+#include "server/names/directory/enlarge.h"
 
 #include <inttypes.h>
 #include <stdarg.h>
@@ -11,9 +11,9 @@
 #include "client/regions/max_regions.h"
 #include "client/regions/reclaim.h"
 #include "core/regions/lock_table.h"
-#include "server/names/directory_cache.h"
+#include "server/names/directory/cache.h"
 #include "server/names/directory_change.h"
-#include "server/names/directory_extent.h"
+#include "server/names/directory/extent.h"
 #include "server/names/displace.h"
 #include "server/recovery/restore_gate.h"
 #include "server/recovery/survey.h"

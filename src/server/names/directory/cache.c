@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "server/names/directory_cache.h"
+#include "server/names/directory/cache.h"
 
 #include <pthread.h>
 #include <stdlib.h>
 
 #include "base/lock_guard.h"
-#include "server/names/directory_extent.h"
+#include "server/names/directory/extent.h"
 
 #define SLOTS_PER_PAGE (REGION_PAGE_BYTES / REGION_ENTRY_BYTES)
 
