@@ -16,10 +16,6 @@
 #define FAILURE "{\"error\""       /* start of an error document in --json output */
 
 static const struct list_endpoint lists[] = {
-    {.path = "/api/regions",
-     .word = {"region", "list"},
-     .kept_members = " name address_str length_str type shape structure part_of access ",
-     .cache_ms = 3000},
     {.path = "/api/doctor", .word = {"doctor"}, .cache_ms = 10000},
     {.path = "/api/clients", .word = {"clients"}, .cache_ms = 2000},
     {.path = "/api/status",
@@ -74,13 +70,12 @@ const struct list_endpoint *list_endpoint_find(const char *path)
 /** Removes the JSON members that the page does not need. With hundreds of nodes, the full output is a megabyte. */
 static void filter_members(const struct list_endpoint *list, struct command_output *output)
 {
-    json_t *json = json_loads(output->text, 0, NULL),
-           *items = json_is_array(json) ? json : json_object_get(json, "regions"), *item, *member;
+    json_t *json = json_loads(output->text, 0, NULL), *item, *member;
     const char *name;
     char pattern[64];
     size_t i;
     void *next;
-    json_array_foreach (items, i, item) {
+    json_array_foreach (json, i, item) {
         json_object_foreach_safe (item, next, name, member) {
             snprintf(pattern, sizeof pattern, " %s ", name);
             if (!strstr(list->kept_members, pattern))
@@ -88,7 +83,7 @@ static void filter_members(const struct list_endpoint *list, struct command_outp
         }
     }
     /* an error document has no items, and stays unchanged */
-    char *text = items ? json_dumps(json, JSON_COMPACT) : NULL;
+    char *text = json_is_array(json) ? json_dumps(json, JSON_COMPACT) : NULL;
     json_decref(json);
     if (!text)
         return;

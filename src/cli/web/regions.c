@@ -1,15 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/web/regions.h"
 
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include <jansson.h>
 
+#include "cli/data/quota_output.h"
+#include "cli/output/output.h"
+#include "cli/structures/structure.h"
 #include "client/regions/full_name.h"
+#include "core/regions/format.h"
 #include "mcomp_look.h"
 
 #define TIMEOUT_MS 20000u
+#define PROBE_TIMEOUT_MS 1000u /* a node that takes longer for a short read is skipped */
 /* memory covered by one request; bounds the delay for other clients */
 #define MAP_REQUEST_BYTES_MAX (UINT64_C(1) << 30)
 
@@ -34,6 +41,87 @@ enum mcomp_status regions_list_all(struct mcomp *grid, struct mcomp_region_info 
     free(*list);
     *list = NULL;
     return err_set(err, error.status, "%s", error.text);
+}
+
+/** Prints `prefix`, and then `text` as a JSON string. */
+static void print_string(FILE *out, const char *prefix, const char *text)
+{
+    json_t *string = json_string(text);
+    fputs(prefix, out);
+    if (!string || json_dumpf(string, out, JSON_ENCODE_ANY) != 0)
+        fputs("\"?\"", out);
+    json_decref(string);
+}
+
+static void print_region(FILE *out, const struct mcomp_region_info *region, const struct structure *structure,
+                         const char *access)
+{
+    static const char *const kinds[] = {[STRUCTURE_DICTIONARY] = "dictionary",
+                                        [STRUCTURE_CACHE] = "cache",
+                                        [STRUCTURE_QUEUE] = "queue",
+                                        [STRUCTURE_LOG] = "log"};
+    char base_name[MCOMP_REGION_NAME_BYTES];
+    print_string(out, "{\"name\":", NAME_SHOWN(region->name));
+    fprintf(out, ",\"address_str\":\"%" PRIu64 "\",\"length_str\":\"%" PRIu64 "\"", region->address, region->bytes);
+    if (region_part_number(region, base_name))
+        print_string(out, ",\"part_of\":", NAME_SHOWN(base_name));
+    if (access)
+        print_string(out, ",\"access\":", access);
+    if (region->type[0]) {
+        print_string(out, ",\"type\":", region->type);
+        fputs(",\"shape\":[", out);
+        for (uint32_t i = 0; i < region->dimensions; i++)
+            fprintf(out, "%s%" PRIu64, i ? "," : "", region->shape[i]);
+        fputs("]", out);
+    }
+    if (structure->kind != STRUCTURE_NONE)
+        fprintf(out, ",\"structure\":{\"kind\":\"%s\",\"entries\":%" PRIu64 ",\"damaged\":%s}", kinds[structure->kind],
+                structure->entries, structure->is_damaged ? "true" : "false");
+    fputs("}", out);
+}
+
+/** Inspects the regions, and lists them. `quota` is NULL unless the user has rights by name. */
+static struct web_response describe_regions(struct mcomp *grid, const struct mcomp_region_info *regions, size_t count,
+                                            const struct user_quota *quota)
+{
+    struct mcomp_error ignored;
+    const struct structure_inspection inspection = {
+        .grid = grid, .read_timeout_ms = PROBE_TIMEOUT_MS, .scan_timeout_ms = TIMEOUT_MS, .error = &ignored};
+    struct structure *structures = structure_inspect_all(&inspection, regions, count);
+    struct web_response response = {.code = 200};
+    FILE *out = structures ? open_memstream(&response.text, &response.bytes) : NULL;
+    if (out) {
+        char *quota_text = quota ? output_json_dump(quota_json(quota)) : NULL;
+        fprintf(out, "{\"quota\":%s,\"regions\":[", quota_text ? quota_text : "null");
+        free(quota_text);
+        for (size_t i = 0; i < count; i++) {
+            fputs(i ? "," : "", out);
+            print_region(out, &regions[i], &structures[i], quota ? quota_get_access(quota, regions[i].name) : NULL);
+        }
+        fputs("]}", out);
+    }
+    free(structures);
+    if (out && fclose(out) == 0)
+        return response;
+    free(response.text);
+    return response_from_error(503, "out of memory");
+}
+
+struct web_response regions_build_response(void *grid)
+{
+    struct mcomp_region_info *regions;
+    struct quota_report own;
+    struct mcomp_error error;
+    struct err err;
+    size_t count = 0;
+    if (regions_list_all(grid, &regions, &count, &err) != MCOMP_OK)
+        return response_from_error(502, err.text);
+    struct web_response response = quota_report_fetch_own(grid, &own, TIMEOUT_MS, &error) == MCOMP_OK
+                                       ? describe_regions(grid, regions, count, own.count ? own.users : NULL)
+                                       : response_from_error(502, error.text);
+    quota_report_free(&own);
+    free(regions);
+    return response;
 }
 
 /** Adds to *pages the number of pages in [from, end) written since the snapshot `since_round`. The range must be

@@ -14,6 +14,10 @@
 MUST_CHECK enum mcomp_status regions_list_all(struct mcomp *grid, struct mcomp_region_info **list, size_t *count,
                                               struct err *err);
 
+/** response_cache_get() callback for a grid: returns the members of `mcomp region list` that the page needs, without
+ *  those that are null. For thousands of regions, the command's full output takes seconds. */
+struct web_response regions_build_response(void *grid);
+
 /** Counts the pages of each region written since the snapshot `since_round`, as {"regions": [{"name": TEXT, "pages":
  *  N}], "unnamed_pages": N}. Omits unchanged regions. The caller frees the response's text. Errors: those of
  *  mcomp_map(). */

@@ -36,6 +36,7 @@
 #define WATCH_MS 15000u  /* long-poll timeout of /api/seconds */
 #define REFRESH_MS 1000u /* the page must also load while all nodes are down */
 #define ROWS_FRESH_MS 1000u
+#define REGIONS_FRESH_MS 3000u
 #define JOURNAL_FRESH_MS 5000u
 #define JSON "application/json"
 #define FILES "/files/" /* URL prefix of downloads, followed by a ticket */
@@ -238,6 +239,20 @@ static enum MHD_Result handle_list(struct web *web, struct MHD_Connection *conne
     if (moment)
         past_state_release(&web->moments, moment);
     return send_response(connection, &response, JSON, MHD_RESPMEM_MUST_FREE);
+}
+
+static enum MHD_Result handle_regions(struct web *web, struct MHD_Connection *connection)
+{
+    struct past_state *moment;
+    struct err err;
+    if (acquire_past_state(web, connection, &moment, &err) != MCOMP_OK)
+        return send_failure(connection, &err);
+    struct web_response response =
+        response_cache_get(&web->responses, moment ? moment->config : "regions", REGIONS_FRESH_MS,
+                           regions_build_response, moment ? moment->grid : web->options.grid);
+    if (moment)
+        past_state_release(&web->moments, moment);
+    return send_json(connection, response);
 }
 
 static enum MHD_Result handle_rows(struct web *web, struct MHD_Connection *connection)
@@ -459,6 +474,8 @@ static enum MHD_Result route_api_request(struct web *web, struct MHD_Connection 
         return handle_sample_poll(web, connection);
     if (strcmp(path, "/api/map") == 0 || strcmp(path, "/api/bytes") == 0)
         return handle_memory(web, connection, strcmp(path, "/api/map") == 0);
+    if (strcmp(path, "/api/regions") == 0)
+        return handle_regions(web, connection);
     if (strcmp(path, "/api/rows") == 0)
         return handle_rows(web, connection);
     if (strcmp(path, "/api/moment") == 0)

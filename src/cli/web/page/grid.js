@@ -199,9 +199,9 @@ async function loadRegions() {
                 end: at + size,
                 bytes: size,
                 structure: region.structure,
-                type: region.type,
+                type: region.type ?? null,
                 shape: region.shape,
-                part_of: region.part_of,
+                part_of: region.part_of ?? null,
                 is_read_only: region.access === "read-only",
             };
         });
