@@ -27,6 +27,7 @@ struct top {
     uint64_t interval_ns;
     enum order order;
     uint32_t first; /* row that is shown first */
+    int nodes_row;  /* where the table of nodes was drawn last */
     bool paused, utf8;
 };
 
@@ -227,7 +228,7 @@ static int draw_view(const struct top *top)
     return y + 1;
 }
 
-static void draw(const struct top *top)
+static void draw(struct top *top)
 {
     const struct node_sample *sorted[GRID_NODES_MAX];
     const struct sampler *sampler = top->sampler;
@@ -244,6 +245,9 @@ static void draw(const struct top *top)
     top_snapshot_text(sampler, text, sizeof text);
     screen_put(2, 0, COLS, "%s", text);
     int y = draw_view(top);
+    if (y != top->nodes_row) /* Repaint, since not all terminals can scroll a part of the screen. */
+        clearok(stdscr, TRUE);
+    top->nodes_row = y;
     attron(A_BOLD);
     screen_put(y++, 0, COLS, "NODE  STATE          OPS/S         IN/S        OUT/S      P50      P99  CONNS    TXN/S PREP  HISTORY OF OPS/S");
     attroff(A_BOLD);
