@@ -192,6 +192,7 @@ class ExitStatus(unittest.TestCase):
     def test_the_table_has_every_command(self) -> None:
         sources = "".join(path.read_text() for path in pathlib.Path(TOP, "src/cli").rglob("*.c"))
         names = re.findall(r'struct command command_\w+ = \{\s*\.name = "(.*?)"', sources)
+        names += [f"{group} drop" for group in re.findall(r'= DROP_COMMAND\("(\w+)"', sources)]
         self.assertEqual(len(names), pathlib.Path(TOP, "src/cli/commands.c").read_text().count("&command_"))
         tested = {max((name for name in names if f"{line} ".startswith(f"{name} ")), key=len) for _, line in ROWS}
         self.assertEqual(tested, set(names))
