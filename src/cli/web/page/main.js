@@ -394,7 +394,7 @@ async function main() {
     await connect();
     document.title = `${escapeText(grid.name, 60)} · mcomp`;
     $("grid").textContent = escapeText(grid.name, 60);
-    $("rights").textContent = grid.write ? "may write" : "read-only";
+    $("rights").textContent = grid.write ? "may write" : "read-only page";
     $("rights").title = grid.write ? "" : "mcomp web --write lets the page change something";
     $("modes").append(
         ...Object.entries(MODES).map(([by, name]) => {
