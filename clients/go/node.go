@@ -254,9 +254,9 @@ func (c *conn) hello(unixKey uint64) *Error {
 	request := &pbRequest{Id: 1, Op: &pbRequest_Hello{Hello: &pbHello{
 		ProtocolVersion: protocolVersion, Grid: config.Grid, SegmentSize: config.SegmentSize, Nodes: uint32(len(config.Nodes)),
 		NodePlusOne: uint32(n.number + 1), Client: config.Client, TakesFarewell: true, SupportsGrowth: true, UnixKey: unixKey,
-		ProtectStructures: !config.UnprotectStructures,
+		ProtectStructures:   !config.UnprotectStructures,
 		OverwritesDirectory: config.UnprotectStructures,
-		Program:           strings.TrimPrefix(config.Client, clientPrefix), Library: library, ProcessId: uint64(os.Getpid()),
+		Program:             strings.TrimPrefix(config.Client, clientPrefix), Library: library, ProcessId: uint64(os.Getpid()),
 	}}}
 	if n.grid.end.Load() == endOwn {
 		request.GetHello().EndUse = pbEndUse_END_USE_OWN
