@@ -66,10 +66,11 @@ static void mark_nodes(struct region_summary *summary, const struct mcomp_region
 
 /** Adds the other parts of a multi-node dictionary to its row. */
 static void add_parts(struct region_summary *summary, const struct mcomp_region_info *list,
-                      const struct structure *structures, size_t count, uint64_t segment_size)
+                      const struct structure *structures, const size_t *parts, size_t part_count, uint64_t segment_size)
 {
     char base_name[MCOMP_REGION_NAME_BYTES];
-    for (size_t i = 0; i < count; i++) {
+    for (size_t at = 0; at < part_count; at++) {
+        size_t i = parts[at];
         const struct structure *part = &structures[i];
         if (!region_part_number(&list[i], base_name) || strcmp(base_name, summary->info.name) != 0)
             continue;
@@ -188,16 +189,21 @@ enum cli_exit region_print_list(const struct cli *cli, const struct mcomp_region
     if (cli->json)
         return cli_json_done(cli, output_json(list_json(list, structures, count, segment_size, quota)));
     struct table table = {.columns = columns, .column_count = quota ? COLUMNS : COLUMN_ACCESS};
-    bool filled = true;
+    char base_name[MCOMP_REGION_NAME_BYTES];
+    size_t *parts = calloc(count + 1, sizeof *parts), part_count = 0; /* indexes of the further parts of dictionaries */
+    bool filled = parts != NULL;
+    for (size_t i = 0; i < count && filled; i++)
+        if (region_part_number(&list[i], base_name))
+            parts[part_count++] = i;
     for (size_t i = 0; i < count && filled; i++) {
         struct region_summary summary = {.info = list[i], .structure = structures[i]};
-        char base_name[MCOMP_REGION_NAME_BYTES];
         if (region_part_number(&list[i], base_name) && find_region(list, count, base_name))
             continue;
         mark_nodes(&summary, &list[i], segment_size);
-        add_parts(&summary, list, structures, count, segment_size);
+        add_parts(&summary, list, structures, parts, part_count, segment_size);
         filled = fill_row(&table, &summary, quota);
     }
+    free(parts);
     if (count == 0)
         print_empty_list(quota);
     else if (!cli_print_table(cli, &table, filled))
