@@ -121,7 +121,7 @@ static const struct arg_spec put_options[] = {
         "with --key: instead, add nothing if a job with the\nkey was added in the current period of this length"),
     VALUE_FILE_OPTION(put_settings),
     {.name = "lines",
-     .kind = ARG_TEXT,
+     .kind = ARG_FILE,
      .value = "FILE",
      .offset = offsetof(struct put_settings, lines),
      .help = "add a job for each line that is not empty; - is\nstandard input"},

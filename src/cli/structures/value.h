@@ -36,7 +36,7 @@ bool value_parse_real(const char *text, double *value);
 /* The option --file, which replaces the operand VALUE. `settings` is the tag of the command's settings struct. */
 #define VALUE_FILE_OPTION(settings)             \
     {.name = "file",                            \
-     .kind = ARG_TEXT,                          \
+     .kind = ARG_FILE,                          \
      .value = "FILE",                           \
      .offset = offsetof(struct settings, file), \
      .help = "read the value from this file; - is standard input"}
