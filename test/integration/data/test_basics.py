@@ -82,7 +82,7 @@ class CommandLine(unittest.TestCase):
 
     def test_wrong_usage_exits_2(self):
         with Grid(start=False) as grid:
-            for arguments in (("nonsense",), ("read",), ("read", "0"), ("read", "0zero", "1"), ("add", "0", "1.5"), ("read", "0", "1", "2")):
+            for arguments in (("nonsense",), ("read",), ("read", "0"), ("read", "0ze", "1"), ("add", "0", "1.5"), ("read", "0", "1", "2")):
                 self.assertEqual(grid.mcomp(*arguments, check=False).returncode, 2, arguments)
 
     def test_bench_reports_operations_and_no_errors(self):
