@@ -179,6 +179,18 @@ static bool is_node_failure(enum mcomp_status status, const struct mcomp_error *
            status != MCOMP_DATA_LOSS;
 }
 
+/** Removes "node N (ADDRESS): " from an error that this node gave its own client. The caller's client adds it again. */
+static void remove_own_prefix(const struct node *node, struct mcomp_error *error)
+{
+    char prefix[sizeof "node 4294967295 ("];
+    int length = snprintf(prefix, sizeof prefix, "node %u (", node->number);
+    const char *end = strncmp(error->text, prefix, (size_t)length) == 0 ? strstr(error->text, "): ") : NULL;
+    if (!end)
+        return;
+    end += strlen("): ");
+    memmove(error->text, end, strlen(end) + 1);
+}
+
 static void enlarge_if_needed(struct region_service *service, const struct region_runner *runner, bool is_new)
 {
     const struct enlarge_options options = {service->node, service->listen_at, service->is_second, is_new};
@@ -237,6 +249,7 @@ static void *job_main(void *arg)
             service->silent_until_ns[result.error.node] = clock_mono_ns() + SILENT_NODE_NS;
         status = has_timed_out && was_last_chance ? MCOMP_DEADLINE_EXCEEDED : MCOMP_UNAVAILABLE;
     }
+    remove_own_prefix(service->node, &result.error);
     answer(job, status, &result);
     job->is_done = true;
     pthread_cond_broadcast(&service->changed);

@@ -114,6 +114,7 @@ class Table(LockNamesCase):
         self.assertRaises(mcomp.CompareFailed, self.client.transaction().fence(first).commit)
         self.assertRaisesRegex(mcomp.FailedPrecondition, "511 lock names in use", self.client.lock, "first")
         self.assertRaisesRegex(mcomp.FailedPrecondition, "in use", self.client.drop_region, "mcomp/locks")
+        self.assertEqual(self.grid.mcomp("region", "drop", "mcomp/locks", check=False).stderr.count(b"node "), 1)
         held.pop().release()
         self.assertGreater(self.client.lock("first").number, first.number)
 
