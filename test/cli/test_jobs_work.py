@@ -70,6 +70,10 @@ class Work(unittest.TestCase):
         self.assertEqual(self.states("high") + self.states("low"), [])
         self.assertEqual(self.jobs("work", "high,low", "--wait", 0, "--", "echo", "no job").stdout, "")
 
+    def test_only_plain_names_form_a_list(self) -> None:
+        self.jobs("put", "Smith, J", "hello")
+        self.assertEqual(self.jobs("work", "Smith, J", "--wait", 0, "--", "cat").stdout, "hello")
+
     def test_a_failed_job_keeps_the_end_of_standard_error(self):
         self.jobs("put", "q", "x" * 100000, "--attempts", 2)  # more than a pipe holds, and never read
         script = r"import os, sys; print('out'); os.write(2, 'ä'.encode() * 100000 + b'\0\xff end!\n'); sys.exit(7)"

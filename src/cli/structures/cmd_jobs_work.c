@@ -16,6 +16,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/name.h"
 #include "cli/commands.h"
 #include "cli/output/out.h"
 #include "cli/output/output.h"
@@ -366,13 +367,26 @@ static enum cli_exit open_queues(struct work *work, struct mcomp *grid)
                : cli_fail(work->cli, &error, false);
 }
 
+/** Returns true if the text consists of plain names and commas. Any other text is the name of one queue. */
+static bool is_name_list(const char *text)
+{
+    char region[MCOMP_REGION_NAME_BYTES + 1];
+    for (size_t length; *text; text += length + (text[length] == ',')) {
+        length = strcspn(text, ",");
+        if (snprintf(region, sizeof region, REGION_JOBS_PREFIX "%.*s", (int)length, text) < 0 || !name_is_plain(region))
+            return false;
+    }
+    return true;
+}
+
 static enum cli_exit split_names(struct work *work)
 {
     char *rest = work->name_list = strdup(work->settings->names);
     if (!rest)
         return cli_quit(work->cli, CLI_FAILED, "out of memory");
+    const char *separators = is_name_list(rest) ? "," : "";
     while (rest) {
-        const char *name = strsep(&rest, ",");
+        const char *name = strsep(&rest, separators);
         if (!name[0] || work->queue_count == QUEUES_MAX)
             return cli_quit(work->cli, CLI_USAGE, "give 1 to %u names of queues, separated by commas", QUEUES_MAX);
         for (size_t i = 0; i < work->queue_count; i++)
