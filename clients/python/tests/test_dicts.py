@@ -95,6 +95,15 @@ class Dictionaries(unittest.TestCase):
         for value in np.timedelta64(1, "ns"), np.complex64(1), np.arange(1):
             self.assertRaises(TypeError, numbers.put, "x", value)
 
+    def test_numpy_scalars_are_keys_job_numbers_and_durations(self) -> None:
+        self.open()
+        jobs: Any = self.grid.jobs("numbers")
+        number = np.int64(jobs.put([{np.int64(3): {np.bool_(True): 1}}], delay=np.timedelta64(1, "h")))
+        self.assertEqual(jobs.get(number).data, [{"3": {"true": 1}}])
+        self.assertIsNone(jobs.take(np.timedelta64(1000, "ns")))
+        self.assertTrue(jobs.cancel(number))
+        self.assertRaisesRegex(TypeError, "no fixed length", jobs.put, 1, delay=np.timedelta64(1, "M"))
+
     def test_old_server_gives_upgrade_hint(self) -> None:
         with (
             real.Grid(segment_size=8 * MIB, tls=False) as grid,

@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import math
+import sys
 import time
 from collections.abc import Awaitable
 from datetime import date, timedelta
@@ -17,6 +18,16 @@ Duration = Union[float, timedelta]  #: a number means seconds
 Size = Union[int, str]  #: bytes, or a string with a unit, such as "64MB" or "1.5GiB"
 
 
+def _numpy_to_seconds(duration: Any) -> Any:
+    """Converts a timedelta64 to seconds, and returns anything else unchanged."""
+    np = sys.modules.get("numpy")
+    if np is None or not isinstance(duration, np.timedelta64):
+        return duration
+    if np.isnat(duration) or np.datetime_data(duration.dtype)[0] in ("Y", "M"):
+        raise TypeError(f"{duration!r} has no fixed length: use a number of seconds, or a unit of weeks or less")
+    return float(duration / np.timedelta64(1, "s"))
+
+
 @overload
 def to_seconds(duration: Duration) -> float: ...
 
@@ -27,6 +38,8 @@ def to_seconds(duration: None) -> None: ...
 
 def to_seconds(duration: Duration | None) -> float | None:
     """Converts a timedelta to seconds. Raises TypeError for text and dates. The caller checks the range."""
+    if hasattr(duration, "dtype"):
+        duration = _numpy_to_seconds(duration)
     if isinstance(duration, timedelta):
         return duration.total_seconds()
     if not duration:

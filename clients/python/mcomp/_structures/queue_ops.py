@@ -16,7 +16,7 @@ from .._data.regions import JOBS_PREFIX, Steps
 from ..errors import Error, FailedPrecondition, InvalidArgument, StepRefused
 from .layout import Layout
 from .parts import JOB_LOST, NO_JOB, SECONDS_MAX, Refused, Structure, check_integer
-from .values import SHORT_BYTES_MAX, Serializer
+from .values import SHORT_BYTES_MAX, Serializer, from_numpy
 
 ATTEMPTS, LEASE_S, PAUSE_S, MAX_PAUSE_S = 5, 30.0, 10.0, 3600.0  # defaults of Grid.jobs()
 ATTEMPTS_MAX, LEASE_MAX_S = 10000, 86400
@@ -89,6 +89,7 @@ def encode_key(key: Key) -> bytes:
 
 def _job_selector(job: int | Key) -> dict[str, Any]:
     """Returns the field of JobGet or JobCancel for a job's number or key."""
+    job = from_numpy(job)
     if not isinstance(job, int) or isinstance(job, bool):
         return {"key": encode_key(job)}  # type: ignore[arg-type]
     if not 0 < job < 1 << 64:

@@ -30,17 +30,24 @@ is_serializing = ContextVar("is_serializing", default=False)  # true while a ser
 NUMPY_TYPES = {"b": bool, "i": int, "u": int, "f": float}  # by dtype.kind
 
 
-def _from_numpy(value: Any) -> Any:
-    """Returns the number or bool in a NumPy scalar, or None for any other object."""
+def from_numpy(value: Any) -> Any:
+    """Returns the number or bool in a NumPy scalar, and any other object unchanged."""
     if isinstance(value, getattr(sys.modules.get("numpy"), "generic", ())) and value.dtype.kind in NUMPY_TYPES:
         return NUMPY_TYPES[value.dtype.kind](value)
-    return None
+    return value
+
+
+def _convert_numpy_keys(value: Any) -> Any:
+    """Returns a copy in which no key is a NumPy number."""
+    if isinstance(value, dict):
+        return {from_numpy(key): _convert_numpy_keys(member) for key, member in value.items()}
+    return [_convert_numpy_keys(member) for member in value] if isinstance(value, CONTAINERS) else value
 
 
 class _JsonEncoder(json.JSONEncoder):
     def default(self, o: Any) -> Any:
-        number = _from_numpy(o)
-        return super().default(o) if number is None else number
+        number = from_numpy(o)
+        return super().default(o) if number is o else number
 
 
 _dump_json = _JsonEncoder(ensure_ascii=False, separators=(",", ":"), allow_nan=False).encode
@@ -78,6 +85,10 @@ def _check_structure(value: Any) -> None:
 
 def _encode_json(value: Any) -> bytes:
     try:
+        try:
+            return _check_length(_dump_json(value).encode())
+        except TypeError:  # the json module has no hook for keys
+            value = _convert_numpy_keys(value)
         return _check_length(_dump_json(value).encode())
     except RecursionError:
         raise InvalidArgument(TOO_DEEP) from None
@@ -95,7 +106,7 @@ def encode(value: Any) -> dict[str, Any]:
         if not -(1 << 63) <= value < 1 << 63:
             raise InvalidArgument(f"{value} does not fit into 64 bits: store it as a str")
         return {"integer": value}
-    if not isinstance(value, CONTAINERS) and (number := _from_numpy(value)) is not None:
+    if not isinstance(value, CONTAINERS) and (number := from_numpy(value)) is not value:
         return encode(number)
     return {"json": _encode_json(value)}
 
