@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "cli/grid_nodes.h"
+#include "cli/name_argument.h"
 #include "cli/snapshot/snapshot.h"
 #include "client/regions/handle.h"
 #include "client/regions/range.h"
@@ -61,8 +62,13 @@ enum cli_exit place_open(const struct cli *cli, struct mcomp *grid, struct arg_p
         return resolve_address(cli, mcomp_total_size(grid), place, length);
     }
     copy_region_name(place, name);
-    if (mcomp_region_open(grid, name, &opened, cli_timeout_ms(cli), &error) != MCOMP_OK)
-        return cli_fail(cli, &error, false);
+    if (mcomp_region_open(grid, name, &opened, cli_timeout_ms(cli), &error) != MCOMP_OK) {
+        const char *whole = error.status == MCOMP_NOT_FOUND ? name_argument_get_whole(place) : NULL;
+        struct mcomp_error ignored;
+        if (!whole || mcomp_region_open(grid, whole, &opened, cli_timeout_ms(cli), &ignored) != MCOMP_OK)
+            return cli_fail(cli, &error, false);
+        place->address = 0;
+    }
     enum cli_exit code = resolve_offset(cli, mcomp_region_info(opened), place, length);
     if (code == CLI_DONE)
         *region = opened;
@@ -146,6 +152,27 @@ enum mcomp_status place_find_snapshot_region(struct snapshot_reader *reader, con
     return status;
 }
 
+void place_disambiguate(const struct region_directory *directory, bool whole_structure, struct arg_place *place)
+{
+    char name[MCOMP_REGION_NAME_BYTES];
+    const char *whole = name_argument_get_whole(place);
+    if (!whole || !region_find(directory, whole))
+        return;
+    copy_region_name(place, name);
+    if (!region_find(directory, name) || (whole_structure && region_is_structure_name(whole)))
+        *place = (struct arg_place){.region = whole};
+}
+
+void place_disambiguate_in_snapshot(struct snapshot_reader *reader, bool whole_structure, struct arg_place *place)
+{
+    struct region_directory directory;
+    struct err ignored;
+    if (!name_argument_get_whole(place) || place_read_snapshot_directory(reader, &directory, &ignored) != MCOMP_OK)
+        return;
+    place_disambiguate(&directory, whole_structure, place);
+    region_directory_free(&directory);
+}
+
 enum cli_exit place_resolve_in_snapshot(const struct cli *cli, struct snapshot_reader *reader, struct arg_place *place,
                                         uint64_t *length)
 {
@@ -154,6 +181,7 @@ enum cli_exit place_resolve_in_snapshot(const struct cli *cli, struct snapshot_r
     struct err err;
     if (!place->region)
         return resolve_address(cli, snapshot_reader_grid_bytes(reader), place, length);
+    place_disambiguate_in_snapshot(reader, false, place);
     copy_region_name(place, name);
     return place_find_snapshot_region(reader, name, &info, &err) == MCOMP_OK ? resolve_offset(cli, &info, place, length)
                                                                              : cli_fail_err(cli, &err);

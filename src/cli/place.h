@@ -61,6 +61,13 @@ MUST_CHECK static inline enum mcomp_status place_submit(struct mcomp_queue *queu
                  : mcomp_queue_region_read(queue, region, offset, bytes, length, timeout_ms, callback, arg, error);
 }
 
+/** Takes NAME+OFFSET for one name if the directory has such a region, and none called NAME. With `whole_structure`, a
+ *  structure cannot have an offset, so it does not matter whether NAME exists. */
+void place_disambiguate(const struct region_directory *directory, bool whole_structure, struct arg_place *place);
+
+/** Like place_disambiguate(). Does nothing if the snapshot's directory is unreadable. */
+void place_disambiguate_in_snapshot(struct snapshot_reader *reader, bool whole_structure, struct arg_place *place);
+
 /** Like place_resolve(), but uses the regions in a snapshot. */
 MUST_CHECK enum cli_exit place_resolve_in_snapshot(const struct cli *cli, struct snapshot_reader *reader,
                                                    struct arg_place *place, uint64_t *length);

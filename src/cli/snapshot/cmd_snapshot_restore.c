@@ -11,6 +11,7 @@
 #include "cli/interrupt.h"
 #include "cli/output/output.h"
 #include "cli/output/progress.h"
+#include "cli/place.h"
 #include "cli/snapshot/restore_owners.h"
 #include "cli/snapshot/restore_part.h"
 #include "cli/snapshot/snapshot.h"
@@ -272,7 +273,8 @@ static enum cli_exit fetch_and_restore_part(const struct cli *cli, const struct 
     if (code != CLI_DONE)
         return code;
     warn_if_foreign(cli, grid, reader);
-    const struct restore_part part = {grid, reader, argument.name, settings->file, wanted.location, wanted.length, settings->yes, users};
+    struct restore_part part = {grid, reader, argument.name, settings->file, wanted.location, wanted.length, settings->yes, users};
+    place_disambiguate_in_snapshot(reader, true, &part.location);
     code = argument.fallback_ns ? refuse_missing_time(cli, &argument) : restore_part(cli, &part);
     snapshot_reader_close(reader);
     snapshot_argument_close(&argument);

@@ -20,6 +20,7 @@
 #include "core/regions/format.h"
 #include "core/structures/dict_clock.h"
 #include "core/structures/dict_layout.h"
+#include "core/structures/shrink_record.h"
 
 #define DICT_BYTES_MIN (UINT64_C(1) << 20) /* Smallest size that mcomp_dict_open() accepts. */
 #define SLICES 64u                         /* Number of steps in which each region of the snapshot is read. */
@@ -42,6 +43,7 @@ struct old_region {
     struct mcomp_region_info info;
     struct dict dict;
     struct dict_clock clock;
+    uint64_t floor_bytes; /* See struct shrink_record. */
 };
 
 struct dict_restore {
@@ -360,7 +362,7 @@ static bool was_split(const struct dict_restore *restore)
 }
 
 /** Returns the kind, size and node count of the dictionary in the snapshot. One that was split gets the defaults, and
- *  grows again by itself. */
+ *  grows again by itself. So does one that was smaller than any size that can be requested. */
 static struct mcomp_dict_options snapshot_dict_options(const struct dict_restore *restore)
 {
     if (was_split(restore))
@@ -370,7 +372,10 @@ static struct mcomp_dict_options snapshot_dict_options(const struct dict_restore
                                          .nodes = restore->old_count < nodes ? restore->old_count : nodes};
     for (uint32_t i = 0; i < restore->old_count; i++)
         options.bytes += restore->old_regions[i].info.bytes;
-    options.bytes = options.bytes > DICT_BYTES_MIN ? options.bytes : DICT_BYTES_MIN;
+    if (!options.cache && options.bytes < options.nodes * DICT_BYTES_MIN)
+        options.bytes = 0;
+    else if (options.bytes < DICT_BYTES_MIN)
+        options.bytes = DICT_BYTES_MIN;
     return options;
 }
 
@@ -382,8 +387,8 @@ static bool needs_new_dict(const struct dict_restore *restore)
     const struct live_region *live = &restore->live;
     if (!restore->dict || !restore->was_dropped)
         return !restore->dict;
-    bool is_smaller = live->dict.parts < old.nodes ||
-                      live->info.bytes * live->dict.parts < restore->old_regions->info.bytes * restore->old_count;
+    uint64_t old_bytes = old.bytes ? restore->old_regions->info.bytes * restore->old_count : 0;
+    bool is_smaller = live->dict.parts < old.nodes || live->info.bytes * live->dict.parts < old_bytes;
     is_smaller &= !was_split(restore) && !hash_range_is_set(live->dict.range);
     return live->dict.cache != old.cache || (is_smaller && !live->dict.has_windows);
 }
@@ -450,6 +455,23 @@ static enum cli_exit recreate_dict(const struct cli *cli, struct dict_restore *r
         cli,
         "warning: the grid has no space for a dictionary of the earlier size, so the entries go into the one that has the name now");
     return CLI_DONE;
+}
+
+/** Lets a recreated dictionary shrink as far as the dropped one could, although it was created with a size. */
+static void restore_floors(const struct cli *cli, const struct dict_restore *restore)
+{
+    for (uint32_t i = 0; i < snapshot_dict_options(restore).nodes; i++) {
+        const struct old_region *old = &restore->old_regions[i];
+        struct mcomp_region *region = NULL;
+        struct mcomp_error error;
+        if (old->dict.cache || old->floor_bytes == SHRINK_FLOOR_UNKNOWN || old->floor_bytes >= old->info.bytes)
+            continue;
+        if (mcomp_region_open(restore->part->grid, old->info.name, &region, cli_timeout_ms(cli), &error) != MCOMP_OK ||
+            mcomp_region_write(region, SHRINK_RECORD_AT, &old->floor_bytes, sizeof old->floor_bytes,
+                               cli_timeout_ms(cli), &error) != MCOMP_OK)
+            cli_message(cli, "warning: %s may not shrink below its restored size: %s", old->info.name, error.text);
+        mcomp_region_close(region);
+    }
 }
 
 /* ---- main steps ---- */
@@ -629,6 +651,8 @@ static enum cli_exit run(const struct cli *cli, struct dict_restore *restore)
         code = grow_cache(cli, restore);
     if (code == CLI_DONE)
         code = restore->live.dict.cache ? update_cache(cli, restore) : apply_updates(cli, restore);
+    if (code == CLI_DONE && restore->staging && snapshot_dict_options(restore).bytes)
+        restore_floors(cli, restore);
     return code == CLI_DONE ? report(cli, restore) : code;
 }
 
@@ -636,7 +660,7 @@ static enum mcomp_status add_old_region(struct dict_restore *restore, const stru
                                         struct err *err)
 {
     struct old_region *old = &restore->old_regions[restore->old_count];
-    uint8_t header[DICT_CLOCK_END];
+    uint8_t header[SHRINK_RECORD_END];
     enum mcomp_status status = snapshot_reader_read(restore->part->reader, region->address, sizeof header, header, err);
     if (status == MCOMP_OK && dict_exceeds_region(header, region->bytes))
         return err_set(err, MCOMP_DATA_LOSS, OVERRUN_IN_SNAPSHOT_FORMAT, region->name);
@@ -646,6 +670,7 @@ static enum mcomp_status add_old_region(struct dict_restore *restore, const stru
         return status;
     old->info = *region;
     memcpy(&old->clock, header + DICT_CLOCK_AT, sizeof old->clock);
+    old->floor_bytes = le64_get(header + SHRINK_RECORD_AT);
     restore->old_count++;
     return MCOMP_OK;
 }
@@ -686,7 +711,7 @@ enum cli_exit restore_dict(const struct cli *cli, const struct restore_part *par
                                    .name = NAME_SHOWN(region->name) + sizeof REGION_DICT_PREFIX - 1,
                                    .region_name = region->name};
     struct err err;
-    if (strchr(part->location.region, '+') || part->length != ARG_ALL)
+    if (part->location.address || part->length != ARG_ALL)
         return cli_quit(cli, CLI_USAGE,
                         "a dictionary can only be restored as a whole: leave out the offset and the length");
     arena_init(&restore.arena);

@@ -141,7 +141,7 @@ static enum cli_exit restore_queue_or_log(const struct cli *cli, const struct re
     uint8_t bytes[DICT_HEADER_BYTES] = {0};
     struct dict header;
     struct err err;
-    if (strchr(part->location.region, '+') || part->length != ARG_ALL)
+    if (part->location.address || part->length != ARG_ALL)
         return cli_quit(cli, CLI_USAGE,
                         "a queue or a log can only be restored as a whole: leave out the offset and the length");
     if (snapshot_reader_read(part->reader, info->address, info->bytes < sizeof bytes ? info->bytes : sizeof bytes,

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cli/place.h"
 #include "core/regions/directory.h"
 
 /* Size of a default region directory. */
@@ -47,13 +48,15 @@ static void add_regions(const struct snapshot_part *part, const struct region_di
                         struct snapshot_ranges *needed)
 {
     char name[MCOMP_REGION_NAME_BYTES], base_name[MCOMP_REGION_NAME_BYTES];
-    snprintf(name, sizeof name, "%.*s", (int)strcspn(part->location.region, "+"), part->location.region);
+    struct arg_place place = part->location;
+    place_disambiguate(directory, part->whole_structure, &place);
+    snprintf(name, sizeof name, "%.*s", (int)strcspn(place.region, "+"), place.region);
     for (size_t i = 0; i < directory->count; i++) {
         const struct mcomp_region_info *info = &directory->entries[i].info;
         if (directory->entries[i].state != REGION_IN_USE)
             continue;
         if (region_names_are_equal(info->name, name))
-            add_range_if_inside(needed, info->address, info->bytes, part->location.address, part->length);
+            add_range_if_inside(needed, info->address, info->bytes, place.address, part->length);
         else if (part->whole_structure && region_part_number(info, base_name) &&
                  region_names_are_equal(base_name, name))
             add_range_if_inside(needed, info->address, info->bytes, 0, ARG_ALL);

@@ -59,6 +59,25 @@ class Sizes(EmptyTestCase):
         self.grid.mcomp("region", "shrink")
         self.assertEqual(self.lengths(), expected)
 
+    def test_restored_structures_keep_their_lengths_and_can_shrink(self) -> None:
+        self.start(1, 32, snapd=True, migration="compatible")  # without splitting
+        self.grid.mcomp("dict", "load", "loaded", "-", stdin=b'{"key": "k", "value": 1}\n')
+        self.client.dict("sized", size=MIB)["k"] = 1
+        self.client.jobs("jobs").put(1)
+        grown = self.client.dict("grown")
+        expected = {**self.lengths(), "dict/grown": SMALLEST}
+        self.assertEqual(expected["dict/loaded"], SMALLEST)
+        grown.put_many({str(i): VALUE for i in range(400)})
+        self.grid.mcomp("snapshot", "now")
+        for name in "dict/loaded", "dict/sized", "jobs/jobs", "dict/grown":
+            self.client.drop_region(name)
+            self.grid.mcomp("snapshot", "restore", "--yes", "newest", name)
+        self.assertEqual({**self.lengths(), "dict/grown": SMALLEST}, expected)
+        self.assertEqual(len(grown), 400)
+        grown.clear()
+        self.grid.mcomp("region", "shrink")
+        self.assertEqual(self.lengths(), expected)
+
     def test_doctor_names_an_empty_split_dictionary(self) -> None:
         def has_hint() -> bool:
             findings = json.loads(self.grid.mcomp("doctor", "--json", check=False).stdout)

@@ -59,6 +59,25 @@ def repeating(step: Callable[[int], object]) -> Iterator[list[int]]:
     assert not failures, failures
 
 
+class Names(unittest.TestCase):
+    def test_a_name_may_end_like_an_offset(self) -> None:
+        names = ["ann", "ann+8", "tel:+14155550100", "tel:+1 415 555", "é" * 60 + "+1"]
+        with Grid(segment_size="32MiB", snapd=True) as grid:
+            for name in names:
+                grid.mcomp("dict", "put", name, "k", name)
+            grid.mcomp("region", "create", "r+2", 4)
+            grid.mcomp("write", "r+2", stdin=b"name")
+            self.assertEqual(take(grid)["status"], "OK")
+            for name, suffix in [(name, "") for name in names] + [("ann+8", "+0")]:
+                grid.mcomp("region", "drop", f"dict/{name}")
+                grid.mcomp("snapshot", "restore", "--yes", "newest", f"dict/{name}{suffix}")
+                self.assertEqual(grid.mcomp("dict", "get", name, "k").stdout.decode().strip(), name)
+            grid.mcomp("region", "create", "r", 6)
+            grid.mcomp("write", "r", stdin=b"offset")
+            self.assertEqual(grid.mcomp("read", "r+2", 4, "--raw").stdout, b"fset")
+            self.assertEqual(grid.mcomp("snapshot", "read", "newest", "r+2", 4, "--raw").stdout, b"name")
+
+
 class Cost(unittest.TestCase):
     LIMIT = 3 * MIB  # maximum size of a file that the command or a snapshot process writes
 
