@@ -80,7 +80,7 @@ class Files(ChangeCase):
             text = end.join(lines)
             self.config.write_bytes(text.replace("VALUE", value).encode())
             self.mcomp("machine", "replace", B, C, *OFFLINE)
-            self.mcomp("machine", "add", "[fd00::1]:9")
+            self.mcomp("machine", "add", "[fd00::1]:9", "--timeout", "1ms")
             expected = text.replace("VALUE", f'"{C}:1"') + end + 'added_node 2 { address = "[fd00::1]:9" }'
             self.assertEqual(self.config.read_bytes().decode(), expected)
 
@@ -94,10 +94,10 @@ class Files(ChangeCase):
         self.assert_refused("already in the grid", "replace", A, B)
         self.assert_refused("cannot reach", "add", "localhost")
         self.assert_refused("cannot check", "replace", A, D, "--timeout", "1ms", status=4)
-        self.assert_refused("3 servers instead of 2", "add", D, "--dry-run", status=0)
+        self.assert_refused("3 servers instead of 2", "add", D, "--dry-run", *OFFLINE, status=0)
         (self.config.parent / "tls/ca.key").unlink()
         self.assert_refused("--no-certificates", "add", D)
-        self.assertIn("Issue a new key", self.mcomp("machine", "add", D, "--no-certificates"))
+        self.assertIn("Issue a new key", self.mcomp("machine", "add", D, "--no-certificates", *OFFLINE))
 
     def test_every_plan_survives_the_loss_of_a_machine(self) -> None:
         for seed in range(case.scale(40, 4)):
@@ -135,7 +135,7 @@ class Files(ChangeCase):
         )
         self.config.write_text(text)
         self.assert_refused("--outside", "add", D)
-        self.mcomp("machine", "add", D, "--outside", "10.75.0.4")
+        self.mcomp("machine", "add", D, "--outside", "10.75.0.4", *OFFLINE)
         self.mcomp("machine", "remove", B, *OFFLINE)
         inside, outside = (
             sorted(re.findall(pattern, self.config.read_text()))
@@ -245,7 +245,16 @@ class OneComputer(RunningCase):
             self.shell(f"mcomp -c 'my lab/mcomp.cfg' run {option} &")
         self.wait_for_copies()
         with self.counting():
-            self.follow(self.plan("add", "127.0.0.4"))
+            stale = self.config.read_text()
+            steps = self.plan("add", "127.0.0.4")
+            self.assert_refused("finish the steps", "add", "127.0.0.4")
+            self.assertRegex(run("machine", "list", config=self.config).stdout, r"127\.0\.0\.4 +joining")
+            self.follow(steps)
+            resized = re.sub(r"(?m)^segment_size.*", "segment_size = 16MiB", self.config.read_text())
+            for text, error in (stale, "is outdated"), (resized, "differs from the running grid"):
+                other = self.config.with_name("other.cfg")
+                other.write_text(text)
+                self.assert_refused(error, "add", "127.0.0.5", "--force", "-c", str(other), "--timeout", PATIENCE)
             self.follow(self.plan("remove", "127.0.0.2"))
         self.assertNotIn("127.0.0.2", self.list_hosts())
 

@@ -60,6 +60,11 @@ class Top(unittest.TestCase):
         for line in lines[1:]:
             self.assertRegex(line, r"^\d\d:\d\d:\d\d    2 of 2 ")
 
+    def test_a_pipe_gets_a_warning(self) -> None:
+        self.grid.kill(1)
+        done = run("top", "-n", 2, "--interval", "100ms", "--timeout", "500ms", config=self.grid.config)
+        self.assertIn("warning: The grid is ", done.stderr)
+
     def test_wrong_usage(self):
         done = run("top", "--interval", "1ms", config=self.grid.config)
         self.assertEqual((done.returncode, done.stdout), (2, ""))

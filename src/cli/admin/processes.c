@@ -77,6 +77,12 @@ static bool handle_status(const struct query *query, const Mcomp__V1__Response *
         .runner = runner_parse(status->runner),
     };
     struct process_state *state = &result->state;
+    struct config_endpoint own;
+    struct err ignored;
+    if (status->location && endpoint_parse(&own, status->location->own_address, &ignored) == MCOMP_OK) {
+        state->own_address = own;
+        state->addresses_hash = status->location->addresses_hash;
+    }
     text_show(state->version, sizeof state->version, version, strlen(version));
     text_show(state->disk_directory, sizeof state->disk_directory, status->disk_directory,
               strlen(status->disk_directory));
@@ -93,9 +99,14 @@ static void *query_process(void *arg)
 {
     struct process_query *query = arg;
     struct mcomp_error error;
+    Mcomp__V1__StatusQuery request = MCOMP__V1__STATUS_QUERY__INIT;
+    request.locate_plus_one = query->node + 1;
     if (query->grid &&
         node_status_query(query->grid, query->node, handle_status, query, query->timeout_ms, &error) != MCOMP_OK)
         query->state = (struct process_state){.error = error};
+    else if (query->grid) /* the first query checks who responds, but gets no addresses */
+        (void)!call_node(query->grid, WIRE_OP_STATUS, query->node, &request, handle_status, query, query->timeout_ms,
+                         &error);
     return NULL;
 }
 

@@ -33,6 +33,8 @@ struct process_state {
     char disk_directory[256];
     uint64_t disk_bytes, disk_free_bytes, slow_sync_ns;
     uint32_t node_count;
+    uint32_t addresses_hash;            /* 0 if unknown. */
+    struct config_endpoint own_address; /* Zero if unknown. */
     enum mcomp_restore_state restore_state;
     enum runner runner;
 };

@@ -375,16 +375,19 @@ static void check_configuration(struct doctor *doctor, struct patient *patients,
     }
     if (!other)
         find(doctor, GRADE_OK, "configuration", "%s is the same on all nodes that answer", ours.path);
-    else if (alike)
+    else if (alike && !causes_find(&doctor->view->causes, CAUSED_BY(CAUSE_CLIENT_ADDRESSES), MCOMP_NO_NODE))
         find(doctor, GRADE_HINT, "configuration",
-             "the nodes that answer all run with the same mcomp.cfg, but not with %s as it is now: if that file is for servers, copy it to all machines and "
-             "%s; if only clients use it, all is well",
+             "the nodes that answer all run with the same mcomp.cfg, but not with %s as it is now: if that file is newer and for servers, copy it to "
+             "all machines and %s; if only clients use it, all is well",
              ours.path, advise(doctor, REMEDY_APPLY_CONFIG, patients, ours.security.on ? RELOAD_TEXT : "restart them"));
     for (uint32_t i = 0; i < count && !alike; i++)
         if (patients[i].status == MCOMP_OK && !has_file(&patients[i], &ours))
             find_at(doctor, patients[i].node, GRADE_BAD, "configuration",
                  "%s runs with a different mcomp.cfg, or with an older version of it, than %s is now: copy the file there and %s",
-                 patients[i].name, ours.path, advise(doctor, REMEDY_APPLY_CONFIG, patients, ours.security.on ? RELOAD_TEXT : "restart the server"));
+                 patients[i].name, ours.path,
+                 doctor->view->has_other_addresses[2 * patients[i].node + (patients[i].copy.second != 0)]
+                     ? RELOAD_ADDRESSES_TEXT
+                     : advise(doctor, REMEDY_APPLY_CONFIG, patients, ours.security.on ? RELOAD_TEXT : "restart the server"));
     config_free(&ours);
 }
 

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <poll.h>
 #include <stdio.h>
+#include <string.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -61,6 +62,19 @@ static void print_line(const struct sampler *sampler, uint64_t look)
     printf("  %s\n", snapshot + sizeof "snapshot: " - 1);
 }
 
+/** Warns when the grid's health or its first cause changes, since the columns do not show a lost machine. */
+static void warn_of_health(const struct cli *cli, const struct sampler *sampler, char *last, size_t capacity)
+{
+    const char *state, *text, *kind;
+    char now[64] = "";
+    if (json_unpack(sampler->view, "{s:{s:s, s:s, s:[{s:s}]}}", "health", "state", &state, "text", &text, "causes", "kind", &kind) == 0) {
+        snprintf(now, sizeof now, "%s %s", state, kind);
+        if (strcmp(now, last) != 0)
+            cli_message(cli, "warning: %s", text);
+    }
+    snprintf(last, capacity, "%s", now);
+}
+
 static json_t *sample_json(const struct node_sample *sample)
 {
     json_t *object = json_pack("{s:i, s:s, s:f, s:f, s:f, s:f, s:f, s:o, s:o, s:i, s:i}", "node", (int)sample->node, "state", node_state_name(sample->state),
@@ -111,7 +125,8 @@ static enum cli_exit print_all(const struct cli *cli, struct sampler *sampler, c
         return cli_fail_err(cli, &err);
     enum cli_exit code = CLI_DONE;
     sampler_look(sampler); /* rates need two looks */
-    sampler->needs_view = cli->json && settings->count;
+    sampler->needs_view = settings->count != 0;
+    char last_cause[64] = "";
     for (uint64_t look = 0; code == CLI_DONE && (settings->count == 0 || look < settings->count); look++) {
         if (!wait_for_look(sampler, settings->interval_ns, &interrupt)) {
             code = interrupt.taken ? CLI_INTERRUPTED : cli_end_by_sigpipe();
@@ -123,6 +138,8 @@ static enum cli_exit print_all(const struct cli *cli, struct sampler *sampler, c
             printed = print_json(sampler);
         else
             print_line(sampler, look);
+        if (!cli->json)
+            warn_of_health(cli, sampler, last_cause, sizeof last_cause);
         code = printed ? cli_finish_output(cli, CLI_DONE) : CLI_FAILED; /* main() says why */
     }
     interrupt_close(&interrupt);

@@ -177,9 +177,15 @@ static enum mcomp_status check_grid(struct change *self, struct err *err)
 {
     const struct machine_plan *plan = &self->plan;
     enum mcomp_status code = self->revoked ? check_revocation(self, err) : MCOMP_OK;
-    if (plan_has_moves(plan)) {
+    if (!self->input.is_revocation) {
         preflight_query(&self->state, plan, cli_timeout_ms(self->cli));
+        if (preflight_check_file(&self->state, plan, err) != MCOMP_OK)
+            return err->code;
         code = preflight_check_moves(&self->state, plan, err);
+        if (code == MCOMP_UNAVAILABLE && !plan_has_moves(plan)) { /* a stopped grid may grow too */
+            cli_message(self->cli, "warning: %s", err->text);
+            return MCOMP_OK;
+        }
         for (uint32_t i = 0; code == MCOMP_OK && i < plan->before.count; i++)
             if (i != plan->departing && !preflight_is_up(&self->state, plan, i))
                 cli_message(

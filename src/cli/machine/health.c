@@ -20,10 +20,12 @@ static const struct {
 } kinds[CAUSE_KINDS] = {
     [CAUSE_CERTIFICATE_EXPIRED] = {"certificate_expired", "certificate", "certificate expired", HEALTH_DEGRADED},
     [CAUSE_GRID_DOWN] = {"grid_down", "servers", NULL, HEALTH_DOWN},
+    [CAUSE_CLIENT_ADDRESSES] = {"client_addresses", "addresses", NULL, HEALTH_WARNING},
     [CAUSE_MACHINE_DOWN] = {"machine_down", "machine", "not responding", HEALTH_DEGRADED},
     [CAUSE_DISK_FULL] = {"disk_full", "disk", "disk full", HEALTH_DEGRADED},
     [CAUSE_DISK_FAILED] = {"disk_failed", "disk", "disk failing", HEALTH_DEGRADED},
     [CAUSE_PROCESS_DOWN] = {"process_down", "process", "server down", HEALTH_DEGRADED},
+    [CAUSE_SERVER_ADDRESSES] = {"server_addresses", NULL, "other addresses", HEALTH_WARNING},
     [CAUSE_NODE_UNAVAILABLE] = {"node_unavailable", NULL, "node unavailable", HEALTH_DOWN},
     [CAUSE_GRID_FULL] = {"grid_full", "grid", NULL, HEALTH_DEGRADED},
     [CAUSE_DISK_SLOW] = {"disk_slow", "disk", "disk slow", HEALTH_WARNING},
@@ -55,7 +57,7 @@ static const struct mcomp_error *get_error(const struct grid_view *view, uint32_
 static bool is_silent(const struct grid_view *view, uint32_t process)
 {
     enum mcomp_status status = get_error(view, process)->status;
-    return status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED;
+    return !view->is_elsewhere[process] && (status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED);
 }
 
 /** Returns the process that serves the node, or else its home process. */
@@ -158,6 +160,7 @@ static void check_certificates(struct grid_view *view)
     uint64_t first_end_s = UINT64_MAX;
     uint32_t machine = NO_MACHINE;
     struct node_set expired = {0};
+    struct err hosts = {0};
     char nodes[NODE_SET_TEXT_BYTES], when[CLOCK_TEXT_BYTES];
     for (uint32_t i = 0; i < 2 * view->survey.nodes; i++) {
         const uint64_t end_s = get_process(view, i)->certificate_end_s, ca_end_s = get_process(view, i)->ca_end_s;
@@ -171,6 +174,10 @@ static void check_certificates(struct grid_view *view)
                    ((end_s && end_s < now_s) ||
                     (strstr(error, "certificate of node") && strstr(error, " expired at ")))) {
             machine = get_machine(view, i);
+            if (!view->machine[machine].problem) {
+                err_append(&hosts, hosts.text[0] ? ", " : "");
+                err_append(&hosts, view->machines.host[machine]);
+            }
             view->machine[machine].problem = kinds[CAUSE_CERTIFICATE_EXPIRED].problem;
             expired.has[i / 2] = true;
         } else {
@@ -178,14 +185,35 @@ static void check_certificates(struct grid_view *view)
         }
     }
     if (machine != NO_MACHINE) {
-        struct cause *cause =
-            add_cause(view, CAUSE_CERTIFICATE_EXPIRED, NO_MACHINE, REMEDY_AT(view, REMEDY_RENEW, machine),
-                      "the certificate of %s has expired", node_set_format(&expired, nodes));
+        char remedy[ERR_TEXT_BYTES];
+        const enum runner runner = view->survey.runner;
+        runner_format_remedy(runner, REMEDY_RENEW,
+                             runner == RUNNER_KUBERNETES ? view->machines.host[machine] : hosts.text, remedy);
+        struct cause *cause = add_cause(view, CAUSE_CERTIFICATE_EXPIRED, NO_MACHINE, remedy,
+                                        "the certificate of %s has expired", node_set_format(&expired, nodes));
         if (cause)
             cause->nodes = expired;
     } else if (first_end_s >= now_s && first_end_s <= now_s + EXPIRY_WARNING_S) {
         add_cause(view, CAUSE_CERTIFICATE_EXPIRING, NO_MACHINE, SEE_DOCTOR, "a certificate expires at %s",
                   clock_format_utc(first_end_s * NS_PER_S, when));
+    }
+}
+
+static void check_addresses(struct grid_view *view)
+{
+    for (uint32_t i = 0; i < 2 * view->survey.nodes; i++) {
+        const uint32_t machine = get_machine(view, i);
+        if (machine == NO_MACHINE)
+            continue;
+        if (view->is_elsewhere[i])
+            add_cause(view, CAUSE_CLIENT_ADDRESSES, machine,
+                      "use the grid's current mcomp.cfg, or finish the steps of 'mcomp machine'",
+                      "this client has other addresses than the grid for the servers of machine %s",
+                      view->machines.host[machine]);
+        if (view->has_other_addresses[i])
+            add_cause(view, CAUSE_SERVER_ADDRESSES, machine,
+                      "give each machine the current mcomp.cfg, and " RELOAD_ADDRESSES_TEXT,
+                      "machine %s disagrees with others about the grid's addresses", view->machines.host[machine]);
     }
 }
 
@@ -365,7 +393,10 @@ static void conclude(struct grid_view *view)
     const char *weakness = find_weakness(view);
     view->can_lose_machine = !weakness;
     view->health = down ? HEALTH_DOWN : view->is_redacted && !causes->count ? HEALTH_UNKNOWN : view->health;
-    if (down)
+    const bool is_misled = causes_find(causes, CAUSED_BY(CAUSE_CLIENT_ADDRESSES), MCOMP_NO_NODE) != NULL;
+    if (is_misled)
+        snprintf(outlook, sizeof outlook, "their state is unknown");
+    else if (down)
         snprintf(outlook, sizeof outlook, "the data of %s is unavailable", node_set_format(&unavailable, nodes));
     else if (view->is_redacted)
         snprintf(outlook, sizeof outlook, "only a user with monitor = true can see whether it is healthy");
@@ -380,8 +411,10 @@ static void conclude(struct grid_view *view)
     static const char *const verdicts[] = {"is healthy", "serves all its data", "needs attention", "is degraded",
                                            "is down"};
     snprintf(view->sentence, sizeof view->sentence, "The grid %s%s%s%s; %s.",
-             down && down < view->survey.nodes ? "is partly down" : verdicts[view->health], causes->count ? ": " : "",
-             causes->count ? causes->item[0].text : "", more, outlook);
+             is_misled                           ? verdicts[HEALTH_WARNING]
+             : down && down < view->survey.nodes ? "is partly down"
+                                                 : verdicts[view->health],
+             causes->count ? ": " : "", causes->count ? causes->item[0].text : "", more, outlook);
 }
 
 void health_assess(struct grid_view *view)
@@ -390,6 +423,7 @@ void health_assess(struct grid_view *view)
     view->health = HEALTH_HEALTHY;
     summarize_machines(view);
     check_certificates(view);
+    check_addresses(view);
     check_machines(view);
     for (uint32_t i = 0; i < 2 * view->survey.nodes; i++)
         if (get_machine(view, i) != NO_MACHINE)
@@ -399,6 +433,7 @@ void health_assess(struct grid_view *view)
     check_nodes(view);
     check_memory(view);
     if (view->snapshot_error[0] && !causes_find(&view->causes, CAUSED_BY_OUTAGE, MCOMP_NO_NODE))
-        add_cause(view, CAUSE_SNAPSHOTS, NO_MACHINE, SEE_DOCTOR, "snapshots fail");
+        add_cause(view, CAUSE_SNAPSHOTS, NO_MACHINE, SEE_DOCTOR, "%s",
+                  view->snapshot_leader == MCOMP_NO_NODE ? "the snapshot processes do not respond" : "snapshots fail");
     conclude(view);
 }

@@ -6,6 +6,9 @@
 #include "cli/admin/processes.h"
 #include "cli/machine/machines.h"
 
+#define RELOAD_ADDRESSES_TEXT \
+    "reload it ('systemctl reload mcomp', 'mcomp run --signal reload' or SIGHUP); new addresses need no restart"
+
 enum health { HEALTH_HEALTHY, HEALTH_UNKNOWN, HEALTH_WARNING, HEALTH_DEGRADED, HEALTH_DOWN };
 
 struct machine_state {
@@ -26,7 +29,9 @@ struct grid_view {
     struct mcomp *grid;
     struct process_survey survey;
     struct machines machines;
-    bool has_server_hosts; /* `machines` is from a server, and not from this client's addresses. */
+    bool has_server_hosts;                  /* `machines` is from a server, and not from this client's addresses. */
+    bool is_elsewhere[MACHINES_MAX];        /* By process: this client has tried another host than the servers name. */
+    bool has_other_addresses[MACHINES_MAX]; /* By process: it differs from this client and from other processes. */
     bool has_memory;
     uint64_t free_bytes[GRID_NODES_MAX];
     char snapshot_error[ERR_TEXT_BYTES]; /* Why snapshots fail, or empty. */

@@ -190,8 +190,10 @@ enum mcomp_status plan_add(struct machine_plan *plan, char *const *hosts, size_t
         if (code != MCOMP_OK)
             return code;
         if (!wants_nodes && plan_count_servers(after, machine))
-            return err_set(err, MCOMP_ALREADY_EXISTS,
-                           "%s is already in the grid: to give it another node, use --new-node", after->host[machine]);
+            return err_set(
+                err, MCOMP_ALREADY_EXISTS,
+                "%s is already in the file: if it has not joined yet, finish the steps in %s.steps. To give it another node, use --new-node",
+                after->host[machine], plan->config->path);
         if (!wants_nodes && take_share(plan, machine))
             continue;
         if (!wants_nodes && plan_has_moves(plan))

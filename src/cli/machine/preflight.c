@@ -16,8 +16,7 @@ struct server_query {
     struct server_report *report;
 };
 
-/** Returns the NodeLocation.addresses_hash of a server that runs with `config`, and knows `nodes` nodes. */
-static uint32_t hash_addresses(const struct config *config, uint32_t nodes)
+uint32_t preflight_hash_addresses(const struct config *config, uint32_t nodes)
 {
     uint32_t hash = 0;
     for (uint32_t i = 0; i < nodes && i < config_listed_nodes(config); i++) {
@@ -33,14 +32,17 @@ static bool handle_status(const struct query *call, const Mcomp__V1__Response *r
     const Mcomp__V1__StatusResult *status = response->node_status;
     enum mcomp_copy_role role = (enum mcomp_copy_role)status->copy_role;
     uint32_t joined = status->node_count ? status->node_count : status->nodes;
+    bool is_same_grid = strcmp(status->grid, query->config->grid) == 0;
     *query->report = (struct server_report){
         .responds = true,
         .is_current = !status->lost_ns && (role == MCOMP_COPY_ROLE_PRIMARY || role == MCOMP_COPY_ROLE_BACKUP),
         .is_alone = role == MCOMP_COPY_ROLE_PRIMARY && status->copies < 2,
-        .is_outdated = status->node != query->node || strcmp(status->grid, query->config->grid) != 0 ||
+        .is_outdated = status->node != query->node || !is_same_grid ||
                        (!status->joining && status->location &&
-                        status->location->addresses_hash != hash_addresses(query->config, joined)),
-        .joined = joined,
+                        status->location->addresses_hash != preflight_hash_addresses(query->config, joined)),
+        .has_other_size = is_same_grid && (status->segment_size != query->config->segment_size ||
+                                           status->nodes != query->config->nodes),
+        .joined = is_same_grid ? joined : 0,
     };
     return true;
 }
@@ -86,6 +88,22 @@ bool preflight_is_up(const struct preflight *state, const struct machine_plan *p
     return false;
 }
 
+enum mcomp_status preflight_check_file(const struct preflight *state, const struct machine_plan *plan, struct err *err)
+{
+    for (const struct server_report *report = state->server; report < state->server + SERVERS_MAX; report++) {
+        if (report->has_other_size)
+            return err_set(
+                err, MCOMP_FAILED_PRECONDITION,
+                "segment_size or nodes in %s differs from the running grid: undo that edit, or use the grid's current file",
+                plan->config->path);
+        if (report->joined > plan->before.nodes)
+            return err_set(err, MCOMP_FAILED_PRECONDITION,
+                           "%s is outdated, because it lists %u of the grid's %u nodes: use the grid's current file",
+                           plan->config->path, plan->before.nodes, report->joined);
+    }
+    return MCOMP_OK;
+}
+
 static enum mcomp_status check_copy(const struct preflight *state, const struct machine_plan *plan, uint32_t server,
                                     struct err *err)
 {
@@ -128,6 +146,11 @@ enum mcomp_status preflight_check_moves(const struct preflight *state, const str
         joined = report->joined > joined ? report->joined : joined;
         votes += server % 2 == 0 && server / 2 < council && report->responds && !plan_moves(plan, server);
     }
+    if (!plan_has_moves(plan))
+        return joined ? MCOMP_OK
+                      : err_set(err, MCOMP_UNAVAILABLE,
+                                "no server responds: make sure that %s is the grid's current file (%s)", config->path,
+                                state->server[0].problem);
     if (!joined)
         return err_set(err, MCOMP_UNAVAILABLE,
                        "cannot check which copies are current: start the grid, or use --force (%s)",

@@ -12,10 +12,14 @@ struct preflight {
         bool is_current;              /* it is a primary or an in-sync backup */
         bool is_alone;                /* it is a primary without a backup */
         bool is_outdated;             /* it has other addresses than the file */
+        bool has_other_size;          /* its segment_size or nodes differs from the file */
         uint32_t joined;              /* its node count */
         char problem[ERR_TEXT_BYTES]; /* why it does not respond */
     } server[SERVERS_MAX];
 };
+
+/** Returns the NodeLocation.addresses_hash of a server that runs with `config`, and knows `nodes` nodes. */
+uint32_t preflight_hash_addresses(const struct config *config, uint32_t nodes);
 
 /** Queries the servers of plan->config in parallel. The file at its path supplies the settings for TLS. */
 void preflight_query(struct preflight *state, const struct machine_plan *plan, uint32_t timeout_ms);
@@ -23,8 +27,12 @@ void preflight_query(struct preflight *state, const struct machine_plan *plan, u
 /** Returns true if any server of the machine has responded. */
 bool preflight_is_up(const struct preflight *state, const struct machine_plan *plan, uint32_t machine);
 
-/** Checks that the moves lose no data and stop no node. Errors: UNAVAILABLE if no server has responded;
- *  FAILED_PRECONDITION. */
+/** Checks that the file has the size and all nodes of the running grid. Errors: FAILED_PRECONDITION. */
+MUST_CHECK enum mcomp_status preflight_check_file(const struct preflight *state, const struct machine_plan *plan,
+                                                  struct err *err);
+
+/** Checks that the servers have the file's addresses, and that the moves lose no data and stop no node. Errors:
+ * UNAVAILABLE if no server has responded; FAILED_PRECONDITION. */
 MUST_CHECK enum mcomp_status preflight_check_moves(const struct preflight *state, const struct machine_plan *plan,
                                                    struct err *err);
 

@@ -45,9 +45,9 @@ static const char *const templates[REMEDIES][RUNNERS] = {
     [REMEDY_ADD_MEMORY][RUNNER_DEV] = "start a new grid with a larger 'mcomp dev --size'",
 
     [REMEDY_RENEW][RUNNER_UNKNOWN] =
-        "run 'mcomp cert renew', copy the new certificates to their machines, and send the servers SIGHUP",
+        "run 'mcomp cert renew', copy the new certificates to $H, and send the servers SIGHUP",
     [REMEDY_RENEW][RUNNER_SYSTEMD] =
-        "run 'mcomp cert renew', copy the new certificates to their machines, and run 'systemctl reload mcomp' there",
+        "run 'mcomp cert renew', copy the new certificates to $H, and run 'systemctl reload mcomp' there",
     [REMEDY_RENEW][RUNNER_COMPOSE] =
         ("run 'docker compose run --rm init mcomp cert renew' and 'docker compose run --rm init', "
          "and for each node \"docker compose exec SERVICE sh -c 'kill -HUP 1'\""),

@@ -1,17 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/machine/view.h"
 
+#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 #include "base/units.h"
 #include "cli/machine/health.h"
+#include "cli/machine/preflight.h"
 #include "cli/output/output.h"
 #include "client/call.h"
 #include "client/handle.h"
+#include "config/addresses.h"
 #include "snapclient/exchange.h"
 
 #define LAYOUT_TIMEOUT_MS 5000u /* the request needs a worker, and all may be busy */
+#define OUTAGE_TIMEOUT_MS 1000u
 #define SNAPD_TIMEOUT_MS 1000u
 #define SNAPD_ATTEMPTS 2u /* node 0, and the leader that it names */
 
@@ -37,6 +42,58 @@ void grid_view_close(struct grid_view *view)
 
 /* ---- querying ---- */
 
+/** Finds the processes that lack this client's addresses, provided that others have them. */
+static void compare_addresses(struct grid_view *view)
+{
+    const uint32_t nodes = view->survey.nodes, hash = preflight_hash_addresses(view->config, nodes);
+    bool is_in_use = false;
+    for (uint32_t i = 0; i < 2 * nodes; i++)
+        is_in_use |= view->survey.state[i / 2][i % 2].addresses_hash == hash;
+    for (uint32_t i = 0; i < 2 * nodes; i++) {
+        const struct process_state *process = &view->survey.state[i / 2][i % 2];
+        view->has_other_addresses[i] =
+            is_in_use && process->node_count == nodes && process->addresses_hash && process->addresses_hash != hash;
+    }
+}
+
+/** Finds the processes that were queried at the wrong host. That is unknown if hosts that respond differ too, as they
+ * do behind forwarded ports. */
+static void find_moved_processes(struct grid_view *view, const char *const *hosts)
+{
+    for (uint32_t i = 0; i < 2 * view->survey.nodes; i++) {
+        const struct mcomp *handle = view->survey.handle[i % 2] || i % 2 ? view->survey.handle[i % 2] : view->grid;
+        if (!handle || !hosts[i][0] || i / 2 >= config_listed_nodes(&handle->config) ||
+            strcasecmp(config_addresses(&handle->config, i / 2)->address.host, hosts[i]) == 0)
+            continue;
+        if (view->survey.state[i / 2][i % 2].has_responded) {
+            memset(view->is_elsewhere, 0, sizeof view->is_elsewhere);
+            return;
+        }
+        view->is_elsewhere[i] = true;
+    }
+}
+
+/** Takes the hosts from one server, and adds the nodes that only the file has yet. While the servers disagree, each
+ * knows best where it runs itself. */
+static void set_machines(struct grid_view *view, const Mcomp__V1__DiagnoseResult *layout)
+{
+    const char *hosts[MACHINES_MAX];
+    const uint32_t known = (uint32_t)layout->n_hosts / 2, listed = config_listed_nodes(view->config);
+    bool is_disputed = false;
+    for (uint32_t i = 0; i < MACHINES_MAX; i++) {
+        hosts[i] = i / 2 < known ? layout->hosts[i] : "";
+        if (i / 2 >= known && i / 2 < listed)
+            hosts[i] = config_endpoint_of(&view->config->node[i / 2], i % 2 ? CONFIG_SECOND : CONFIG_HOME)->host;
+        is_disputed |= view->has_other_addresses[i];
+    }
+    for (uint32_t i = 0; is_disputed && i < 2 * view->survey.nodes; i++)
+        if (view->survey.state[i / 2][i % 2].own_address.port)
+            hosts[i] = view->survey.state[i / 2][i % 2].own_address.host;
+    find_moved_processes(view, hosts);
+    machines_from_hosts(&view->machines, hosts, known > listed ? known : listed);
+    view->has_server_hosts = true;
+}
+
 static bool handle_layout(const struct query *query, const Mcomp__V1__Response *response)
 {
     struct grid_view *view = query->arg;
@@ -46,10 +103,8 @@ static bool handle_layout(const struct query *query, const Mcomp__V1__Response *
     for (size_t i = 0; i < layout->n_hosts; i += 2)
         if (!layout->hosts[i][0])
             return false;
-    if (layout->n_hosts / 2 >= view->survey.nodes) {
-        machines_from_hosts(&view->machines, (const char *const *)layout->hosts, (uint32_t)layout->n_hosts / 2);
-        view->has_server_hosts = true;
-    }
+    if (layout->n_hosts / 2 >= view->survey.nodes)
+        set_machines(view, layout);
     view->has_memory = layout->n_free_bytes >= view->survey.nodes;
     if (view->has_memory)
         memcpy(view->free_bytes, layout->free_bytes, view->survey.nodes * sizeof *view->free_bytes);
@@ -61,6 +116,7 @@ static bool handle_layout(const struct query *query, const Mcomp__V1__Response *
 static void query_layout(struct grid_view *view, uint32_t timeout_ms)
 {
     view->has_memory = false;
+    memset(view->is_elsewhere, 0, sizeof view->is_elsewhere);
     if (!view->has_server_hosts || view->machines.nodes < view->survey.nodes)
         machines_from_config(&view->machines, view->config);
     for (uint32_t i = 0; i < view->survey.nodes; i++) {
@@ -78,7 +134,7 @@ static void query_layout(struct grid_view *view, uint32_t timeout_ms)
     }
 }
 
-/** Asks the snapshot leader for its last error. Snapshot processes are optional, so their absence is none. */
+/** Asks the snapshot leader for its last error. A refused connection counts as one, but a slow response does not. */
 static void query_snapshots(struct grid_view *view, uint32_t timeout_ms)
 {
     const uint64_t deadline_ns =
@@ -88,11 +144,13 @@ static void query_snapshots(struct grid_view *view, uint32_t timeout_ms)
     for (uint32_t i = 0, node = 0; i < SNAPD_ATTEMPTS && node < view->survey.nodes; i++) {
         struct exchange exchange = {0};
         exchange_response *response = NULL;
-        struct err ignored;
+        struct err err;
         if (view->survey.outage[node].status != MCOMP_OK || !view->config->node[node].snapshot_address.host[0])
             return;
-        if (exchange_open(&exchange, view->config, NULL, node, deadline_ns, &ignored) != MCOMP_OK ||
-            exchange_ask_round(&exchange, false, deadline_ns, &response, &ignored) != MCOMP_OK) {
+        if (exchange_open(&exchange, view->config, NULL, node, deadline_ns, &err) != MCOMP_OK ||
+            exchange_ask_round(&exchange, false, deadline_ns, &response, &err) != MCOMP_OK) {
+            if (strstr(err.text, strerror(ECONNREFUSED)))
+                snprintf(view->snapshot_error, sizeof view->snapshot_error, "%s", err.text);
             node++;
         } else if (response->round_status->leader != node) {
             node = response->round_status->leader;
@@ -106,8 +164,28 @@ static void query_snapshots(struct grid_view *view, uint32_t timeout_ms)
     }
 }
 
+/** Includes the added nodes that only standbys have reported, because no initial node serves. */
+static void survey_added_nodes(struct grid_view *view, uint32_t timeout_ms)
+{
+    struct process_survey *survey = &view->survey;
+    const struct mcomp_error *outages[GRID_NODES_MAX] = {NULL};
+    uint32_t nodes = survey->nodes;
+    for (uint32_t i = 0; i < 2 * survey->nodes; i++) {
+        const uint32_t joined = survey->state[i / 2][i % 2].node_count;
+        if (survey->outage[i / 2].status == MCOMP_OK)
+            return;
+        outages[i / 2] = &survey->outage[i / 2];
+        if (joined > nodes && joined <= config_listed_nodes(view->config))
+            nodes = joined;
+    }
+    if (nodes > survey->nodes)
+        process_survey_run(survey, nodes, outages, timeout_ms < OUTAGE_TIMEOUT_MS ? timeout_ms : OUTAGE_TIMEOUT_MS);
+}
+
 static void complete(struct grid_view *view, uint32_t timeout_ms)
 {
+    survey_added_nodes(view, timeout_ms);
+    compare_addresses(view);
     query_layout(view, timeout_ms < LAYOUT_TIMEOUT_MS ? timeout_ms : LAYOUT_TIMEOUT_MS);
     query_snapshots(view, timeout_ms);
     health_assess(view);

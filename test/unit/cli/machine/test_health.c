@@ -74,6 +74,17 @@ static void certificates_expire_on_open_connections(void **state UNUSED)
     for (uint32_t node = 0; node < NODES; node++)
         processes[node][0].certificate_end_s = 1;
     expect(HEALTH_DEGRADED, "the certificate of nodes 0-2 has expired; it cannot");
+    assert_non_null(strstr(view.causes.item[0].remedy, "certificates to a, b, c,"));
+}
+
+static void other_addresses_are_no_dead_machine(void **state UNUSED)
+{
+    view.has_other_addresses[4] = true;
+    expect(HEALTH_WARNING, "machine c disagrees");
+    processes[0][1] = processes[1][0] = (struct process_state){.error.status = MCOMP_UNAVAILABLE};
+    view.is_elsewhere[1] = view.is_elsewhere[2] = true;
+    expect(HEALTH_DOWN, "needs attention: this client has other addresses");
+    assert_false(machine_is_down(&view.machine[1]));
 }
 
 static void remedies_name_the_service_or_pod(void **state UNUSED)
@@ -94,6 +105,7 @@ int main(void)
         cmocka_unit_test_setup(a_machine_is_down_once_all_its_servers_are, set_up),
         cmocka_unit_test_setup(a_disk_is_full_by_its_space_or_by_an_error, set_up),
         cmocka_unit_test_setup(certificates_expire_on_open_connections, set_up),
+        cmocka_unit_test_setup(other_addresses_are_no_dead_machine, set_up),
         cmocka_unit_test(remedies_name_the_service_or_pod),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
