@@ -13,6 +13,7 @@ USERS = {
     "shop": 'names = "shop:*"  read_names = "prices"  quota = "all"',
     "other": 'names = "other:*"  quota = "all"',
     "small": 'names = "small:*"  quota = "2MiB"  max_names = 3',
+    "single": 'names = "single:*"  quota = "all"  max_names = 1',
 }
 KINDS = {
     "region": api.RegionOptions(),
@@ -198,6 +199,20 @@ class Names(GatewayCase):
             small.CreateResource(name=f"small:{number}", size_bytes=8, region=api.RegionOptions())
         self.assertTrue(small.AcquireLock(lock="small:lock").acquired)
         self.assert_refused(Status.RESOURCE_EXHAUSTED, "max_names", small.AppendLog, log="small:log", value=ONE)
+
+    def test_unwritten_dictionaries_give_way(self) -> None:
+        self.grid = self.enterContext(NamesGrid(USERS, nodes=2, segment_size="8MiB", small_structures=True))
+        single = self.connect("single")
+        for name in "single:first", "single:second":
+            single.CreateResource(name=name, dictionary=api.DictionaryOptions())
+            single.Get(dictionary=name, key="k")
+        single.Put(dictionary="single:first", key="k", value=ONE)
+        self.assertFalse(single.Get(dictionary="single:second", key="k").HasField("entry"))
+        self.assert_refused(
+            Status.RESOURCE_EXHAUSTED, "max_names", single.Put, dictionary="single:second", key="k", value=ONE
+        )
+        self.assertEqual(single.Get(dictionary="single:first", key="k").entry.value, ONE)
+        single.DropResource(dictionary="single:first")
 
     def test_a_reload_takes_rights_from_cached_names(self):
         self.addCleanup(self.grid.set_users, USERS)
