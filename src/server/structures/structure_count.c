@@ -171,10 +171,13 @@ size_t structure_counter_run(struct structure_counter *counter, const struct nod
     pthread_mutex_lock(&counter->lock);
     uint64_t now_ns = clock_mono_ns(), end_ns = now_ns + counter->count_ns;
     bool is_due = counter->counted_ns == 0 || now_ns >= counter->counted_ns + counter->pause_ns;
-    for (uint32_t i = 0; is_due && i < STRUCTURES_MAX && (i == 0 || clock_mono_ns() < end_ns); i++) {
+    for (uint32_t i = 0; is_due && i < STRUCTURES_MAX; i++) {
+        const struct count_progress *tally = &counter->tallies[counter->next];
         count_structure(counter, &executor, counter->next, end_ns);
-        if (counter->tallies[counter->next].block == 0)
+        if (tally->id == 0 || tally->block == 0)
             counter->next = (counter->next + 1) % STRUCTURES_MAX;
+        if (tally->id != 0 && clock_mono_ns() >= end_ns) /* Unused slots take no time. */
+            break;
     }
     counter->counted_ns = is_due ? now_ns : counter->counted_ns;
     for (uint32_t i = 0; i < STRUCTURES_MAX; i++) {
