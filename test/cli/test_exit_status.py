@@ -35,7 +35,7 @@ TABLE = """
 01440 recover
 01444 copies
 01441 copies --wait 1ms
-x1xxx copies 1
+01xxx copies 1
 01440 region create r 4KiB --node 2
 01440 region grow r 8KiB
 01440 region list
