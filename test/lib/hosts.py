@@ -22,7 +22,7 @@ SCRIPTS = {
 export HOME="$HOSTS/$1" MCOMP_HOST="$1"
 shift
 read -r pid <"$HOME/pid"
-exec nsenter --mount="/proc/$pid/ns/mnt" --pid="/proc/$pid/ns/pid_for_children" sh -c "cd && $*"
+exec nsenter --mount="/proc/$pid/ns/mnt" --root="/proc/$pid/root" --pid="/proc/$pid/ns/pid_for_children" sh -c "cd && $*"
 """,
     "scp": 'test -e "$HOSTS/${3%:}/pid" && exec cp -r "$2" "$HOSTS/${3%:}/"',
     "sudo": '[ "$1" != -u ] || shift 2\nexec "$@"',
