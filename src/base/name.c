@@ -17,7 +17,7 @@
 #define MARKER_BYTES 3u
 #define HASH_TAG 0xffu /* first byte of a hashed tail; it does not occur in UTF-8 */
 #define HASH_TAIL_BYTES 18u
-#define PHONE_DIGITS_MIN 10u   /* the lock "sms:+14155550100" has no offset */
+#define PHONE_DIGITS_MIN 10u   /* this many digits after ":+" are a phone number, not an offset */
 #define FIELDS_SUFFIX ".dtype" /* of the region that lists the fields of an array of records */
 
 static const char base64[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";

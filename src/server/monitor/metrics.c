@@ -157,7 +157,7 @@ static void put_operations(FILE *out, const struct stats *all)
           "# TYPE mcomp_operation_duration_seconds histogram\n",
           out);
     for (int op = 0; op < WIRE_OP_COUNT; op++)
-        if (stat_get(&all->operation[op].count) && op != WIRE_OP_WATCH) /* which waits because it is asked to */
+        if (stat_get(&all->operation[op].count) && op != WIRE_OP_WATCH) /* a Watch waits on purpose */
             put_latency(out, server_operations[op].name, &all->operation[op]);
 }
 
