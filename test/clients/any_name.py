@@ -147,7 +147,9 @@ class AnyName(unittest.TestCase):
             self.admin.drop_region(region)
             self.assertIn(region.partition("/")[2], self.run_command("snapshot", "restore", "--yes", path, region))
         table = self.run_command("region", "list")
-        self.assertEqual([region for region in regions if region not in table], [])
+        stored = self.stored_names()
+        for region in regions:  # In a pipe, a name with shell syntax has its stored spelling.
+            self.assertIn(stored[region] if LONG in region else region, table.split())
         self.assertLessEqual(expected, self.stored_names().keys())
         self.assertEqual([self.run_command("dict", "get", name, "k") for name in names], ["v\n"] * 2)
         with Web(self.grid) as web:

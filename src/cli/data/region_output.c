@@ -115,7 +115,8 @@ static const char *get_access(const struct user_quota *quota, const struct mcomp
     return access && structure->is_suspect ? "none" : access;
 }
 
-static bool fill_row(struct table *table, const struct region_summary *summary, const struct user_quota *quota)
+static bool fill_row(const struct cli *cli, struct table *table, const struct region_summary *summary,
+                     const struct user_quota *quota)
 {
     const struct mcomp_region_info *info = &summary->info;
     char text[ARRAY_BYTES], held[STRUCTURE_TEXT_BYTES];
@@ -123,7 +124,9 @@ static bool fill_row(struct table *table, const struct region_summary *summary, 
     if (!row)
         return false;
     snprintf(row[COLUMN_NAME].text, TABLE_CELL_BYTES, "%s", info->name);
-    row[COLUMN_NAME].long_text = strdup(NAME_SHOWN(info->name));
+    /* Scripts split this column at spaces, and the bash completion of 0.5 expands it. */
+    if (cli->out_terminal || !strpbrk(NAME_SHOWN(info->name), " $`<>;&|(){}*?['\"\\"))
+        row[COLUMN_NAME].long_text = strdup(NAME_SHOWN(info->name));
     snprintf(row[COLUMN_ADDRESS].text, TABLE_CELL_BYTES, "0x%08" PRIx64, info->address);
     snprintf(row[COLUMN_SIZE].text, TABLE_CELL_BYTES, "%s", units_format_bytes(info->bytes, text));
     format_node_list(summary, row[COLUMN_NODES].text, TABLE_CELL_BYTES);
@@ -202,7 +205,7 @@ enum cli_exit region_print_list(const struct cli *cli, const struct mcomp_region
             continue;
         mark_nodes(&summary, &list[i], segment_size);
         add_parts(&summary, list, structures, parts, part_count, segment_size);
-        filled = fill_row(&table, &summary, quota);
+        filled = fill_row(cli, &table, &summary, quota);
     }
     free(parts);
     if (count == 0)
