@@ -95,6 +95,8 @@ class Json(unittest.TestCase):
         """Runs a command, and returns the JSON documents that it prints, one per line."""
         if arguments[0] == "watch":
             return self.watch_documents(*arguments)
+        if arguments == ("snapshot", "now"):  # Grid.mcomp() repeats late rounds
+            return [json.loads(self.grid.mcomp("--json", *arguments).stdout)]
         done = run(
             "--json",
             *arguments,

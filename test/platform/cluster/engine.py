@@ -217,7 +217,16 @@ class OwnEngine(Engine):
         # Whoever asks for a name that is no service's gets an answer at once: nobody is there.
         network.ip("addr", "add", f"{NAME_SERVER}/32", "dev", "lo")
         self._start("--default-address-pool", f"base={POOL},size=24", "--dns", NAME_SERVER)
+        self._raise_cpu_share()
         return self
+
+    def _raise_cpu_share(self):
+        """By default, all containers together get as much CPU time as one other test, and miss their time limits on a busy machine."""
+        for root, name, default in (("/sys/fs/cgroup/cpu", "cpu.shares", 1024), ("/sys/fs/cgroup", "cpu.weight", 100)):
+            path = f"{root}/{self._control_group()}/{name}"
+            if os.path.exists(path):
+                with open(path, "w", encoding="ascii") as file:
+                    file.write(str(8 * default))
 
     def __exit__(self, *_):
         self._stop()

@@ -15,6 +15,7 @@ import cluster as containers
 from cluster import TOP, docker, power_off
 from engine import INSIDE, run
 from lib.grid import Port, random_digits
+from lib.snapshots import late
 from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 
 CLIENT = os.path.join(TOP, "clients", "python")
@@ -97,6 +98,22 @@ class Project:
 
     def mcomp(self, *arguments: object, service: str = "node-0") -> str:
         return str(docker("exec", self.container(service), "mcomp", "--timeout", PATIENCE, *map(str, arguments)))
+
+    def take_snapshot(self, service: str = "node-0") -> None:
+        """Requests a snapshot until a round meets its time limits."""
+        command = ("docker", "exec", self.container(service), "mcomp", "--timeout", PATIENCE, "snapshot", "now")
+        done = wait_until(lambda: not late((result := run(*command, check=False)).stdout) and result, what="a snapshot")
+        assert done.returncode == 0, done.stdout
+
+    def wait_until_healthy(self) -> None:
+        """Waits until the doctor finds no fault. After a restore or a stall, backups first have to catch up."""
+        doctor = ("docker", "exec", self.container("node-0"), "mcomp", "--timeout", PATIENCE, "doctor")
+        self.mcomp("copies", "--wait", PATIENCE)
+        try:
+            wait_until(lambda: run(*doctor, check=False).returncode == 0, what="a healthy grid")
+        except AssertionError as error:
+            error.add_note(run(*doctor, check=False).stdout)
+            raise
 
     def python_command(self, program: str, in_container: bool) -> list[str]:
         """Returns the command that runs a client program, on the host or in a container that borrows the host's Python."""

@@ -64,10 +64,9 @@ class Shipped(ProjectCase):
                 "[...document.querySelectorAll('#tabs button')].find((tab) => tab.textContent === 'Data').click(), true"
             )
             page.wait("document.body.innerText.includes('dict/sessions')")
-        project.mcomp("snapshot", "now")
+        project.take_snapshot()
         project.mcomp("snapshot", "restore", "--yes", "newest")
-        project.mcomp("copies", "--wait", PATIENCE)  # After a restore, the backups receive all data again.
-        project.mcomp("doctor")
+        project.wait_until_healthy()
 
     def test_first_steps_and_added_nodes(self) -> None:
         with self.create("cluster") as project:
@@ -125,7 +124,7 @@ class Conversion(ProjectCase):
             project.edit("../mcomp.cfg", "^# (?=journal)", "")
             compose("restart", *containers.SERVERS)
         wait_until(lambda: mcomp("status").count("always") == 3, what="complete journals")
-        mcomp("snapshot", "now")
+        project.take_snapshot("snapd-0")
         addresses = [(64 * node + 32) * MIB for node in range(3)]
         for address in addresses:
             mcomp("write", address, "--text", "late")
