@@ -160,6 +160,8 @@ type OperationCount = pbOperationCount
 //	SlowSyncNs                 uint64 // if most recent syncs of the journal took over 0.1 s: the duration of the last such sync; otherwise 0
 //	MaxRegions                 uint32 // the directory slots that this process's settings ask for; 0 before 0.6, or if `partial`
 //	DirectoryProblem           string // from the directory's node: why the directory has fewer slots, with the remedy; human-readable
+//	ReadLease                  bool // this primary has the setting read_lease, and a backup in sync that grants leases
+//	LeasedReads                uint64 // reads answered under a lease, without a round trip to the backup
 type StatusResult = pbStatusResult
 
 // A MigrationStatus . Its fields:

@@ -120,6 +120,7 @@ struct config {
     bool protect_structures;     /* refuse changes and locks by address inside structures; default false */
     bool large_values;           /* accept values and jobs over 1 MiB, which servers of 0.5 cannot read; default false */
     bool small_structures;       /* dictionaries and queues start with 256 KiB; default false */
+    bool read_lease;             /* with two copies: a primary answers reads under a lease from its backup; default false */
     uint32_t max_regions;        /* slots to which the region directory is enlarged; default 1008 */
     uint32_t copies;             /* of each byte, 1 … 2; default 1 */
     struct {

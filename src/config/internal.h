@@ -84,7 +84,7 @@ struct schema_key {
     const char *example;      /* a right value, as written in a file */
 };
 
-#define SCHEMA_KEYS 63u
+#define SCHEMA_KEYS 64u
 extern const struct schema_key schema_keys[SCHEMA_KEYS];
 _Static_assert(SCHEMA_KEYS <= 64, "config->literal_paths has a bit for each key");
 

@@ -108,6 +108,7 @@ SCHEMA = {
         180: ("max_regions", "uint"), 181: ("directory_problem", "string"),
         150: ("runner", "string"), 151: ("disk_bytes", "uint"), 152: ("disk_free_bytes", "uint"), 153: ("disk_directory", "string"),
         154: ("slow_sync_ns", "uint"),
+        190: ("read_lease", "bool"), 191: ("leased_reads", "uint"),
         133: ("old_disk_marker", "string"), 134: ("unprotected_structures", "bool"), 105: ("location", "NodeLocation")},
     "AddedNode": {1: ("address", "string"), 2: ("second_address", "string"), 3: ("snapshot_address", "string"), 4: ("second_snapshot_address", "string")},
     "ConnectedUser": {1: ("user", "string"), 2: ("address", "string")},
