@@ -195,6 +195,9 @@ func readPEM(path, what, remedy string) ([]byte, *Error) {
 		if errors.As(err, &known) {
 			reason = known.Err
 		}
+		if errors.Is(err, fs.ErrPermission) {
+			remedy = "let this program's user or group read the file (in containers: group_add or fsGroup)"
+		}
 		fail := authErrorf("cannot read %s, %s (%v): %s", what, path, reason, remedy)
 		fail.Err = err
 		return nil, fail

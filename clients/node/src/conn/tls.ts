@@ -77,7 +77,10 @@ function readPemFile(path: string, what: string, remedy: string): Buffer {
     try {
         return readFileSync(path);
     } catch (error) {
-        return fail(`cannot read ${what}, ${path} (${(error as NodeJS.ErrnoException).code}): ${remedy}`, error);
+        const {code} = error as NodeJS.ErrnoException;
+        if (code === "EACCES")
+            remedy = "let this program's user or group read the file (in containers: group_add or fsGroup)";
+        return fail(`cannot read ${what}, ${path} (${code}): ${remedy}`, error);
     }
 }
 

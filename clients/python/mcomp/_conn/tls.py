@@ -233,6 +233,8 @@ def _read_file(path: str, what: str, remedy: str) -> bytes:
         with open(path, "rb") as file:
             return file.read()
     except OSError as error:
+        if isinstance(error, PermissionError):
+            remedy = "let this program's user or group read the file (in containers: group_add or fsGroup)"
         raise Unauthenticated(f"cannot read {what}, {path} ({error.strerror}): {remedy}") from None
 
 
