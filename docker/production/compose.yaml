@@ -71,6 +71,7 @@ services:
     healthcheck: { disable: true }
 
   # Issues missing certificates, and gives each container its own files. Only this one sees the CA's key.
+  # Applications read their directory in `users` as members of group 7100.
   init:
     image: ${MCOMP_IMAGE:-mcomp}
     build: { context: ../.., dockerfile: docker/Dockerfile }
@@ -88,6 +89,7 @@ services:
         install -D -m 644 mcomp.cfg machines/web/mcomp.cfg
         [ ! -d users/web ] || cp -rT users/web machines/web/tls
         chown -R --reference=. tls users 2>/dev/null || true
+        [ ! -d users ] || find users -mindepth 1 -exec chgrp 7100 {} + -exec chmod g+rX {} +
         find machines -name '*.key' -exec chown 7100 {} + -o -exec chown --reference=. {} +
 
 volumes:

@@ -77,9 +77,20 @@ class Shipped(ProjectCase):
             self.assertIn("5 of 5 nodes up", project.mcomp("status"))
             self.assertLess(before, set(project.running()))
 
+    def check_application_service(self, project: Project) -> None:
+        """Runs the manual's service as a user that does not own the key."""
+        manual = pathlib.Path(TOP, "docs/run/containers.md").read_text()
+        (service,) = re.findall(r"```yaml\n(services:.*?)```", manual, re.S)
+        override = project.directory / "compose.override.yaml"
+        override.write_text(service.replace("my-application", containers.ENGINE.image))
+        command = ("mcomp", "--timeout", PATIENCE, "dict", "get", "sessions", "ana")
+        self.assertIn("cart", project.compose("run", "--rm", "-T", "--user=4321", "--workdir=/", "app", *command))
+        override.unlink()
+
     def test_first_steps_in_production(self) -> None:
         with self.create("production") as project:
             self.check_first_steps(project)
+            self.check_application_service(project)
             for service, keys in (("node-0", ["node-0.key", "node-2.key"]), ("web", ["user.key"])):
                 found = docker("exec", project.container(service), "grep", "-rl", "PRIVATE", "/etc/mcomp")
                 self.assertEqual(sorted(map(os.path.basename, found.split())), keys)
