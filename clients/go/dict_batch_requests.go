@@ -199,6 +199,7 @@ func (b *batch) runShare(ctx context.Context, region *partRegion, items []*batch
 			return errMoved
 		}
 		if err != nil {
+			b.dict.unshareLayout()
 			return withUpgradeAdvice(err)
 		}
 		for _, item := range items[:done] {

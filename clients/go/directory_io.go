@@ -146,6 +146,7 @@ func (g *Grid) commit(ctx context.Context, items ...Item) (bool, error) {
 
 // storeEntries atomically writes entries to their slots. It returns false, and changes nothing, if the directory was modified since d was read.
 func (g *Grid) storeEntries(ctx context.Context, d *directory, entries ...*regionEntry) (bool, error) {
+	defer g.layouts.clear()
 	next := *d
 	next.generation++
 	var items []Item

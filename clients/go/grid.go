@@ -33,7 +33,8 @@ type Grid struct {
 	memory    []atomic.Uint64 // the segment_id that each node had at first
 	hooks     atomic.Pointer[[]Hook]
 
-	warned sync.Map // the subjects of warnOnce
+	layouts layoutTable
+	warned  sync.Map // the subjects of warnOnce
 
 	mu      sync.Mutex
 	closing bool

@@ -272,6 +272,11 @@ func (g *Grid) transactSteps(ctx context.Context, op string, items []Item, epoch
 				}
 			}
 		default:
+			for i := range placed {
+				if s := placed[i].step; s != nil && err != nil {
+					s.target.unshareLayout()
+				}
+			}
 			return withUpgradeAdvice(err)
 		}
 		if ctx, err = retry.next(ctx, 0, structureKeptMoving); err != nil {

@@ -77,6 +77,9 @@ func (s *structure) stepInRegion(ctx context.Context, op string, at partSelector
 		var reason refusalError
 		isFull := errors.As(err, &reason) && pbRefusal(reason) == pbRefusal_REFUSAL_FULL
 		if !isFull && !errors.Is(err, NotFound) {
+			if reason == 0 {
+				s.unshareLayout()
+			}
 			return result, nil, withUpgradeAdvice(err)
 		}
 		if ctx, err = retry.next(ctx, time.Duration(waitMs)*time.Millisecond, structureKeptMoving); err == nil && isFull {
@@ -91,6 +94,7 @@ func (s *structure) stepInRegion(ctx context.Context, op string, at partSelector
 
 // Drop deletes the dictionary, limiter, queue or log, if it exists, and frees its memory. Using it again creates an empty one.
 func (s *structure) Drop(ctx context.Context) error {
+	s.unshareLayout()
 	if err := s.grid.DropRegion(ctx, s.region); !errors.Is(err, NotFound) {
 		return err
 	}
@@ -137,6 +141,9 @@ func (s *structure) query(ctx context.Context, op string, at partSelector, query
 		waitMs := request.GetLogRead().GetWaitMs() + request.GetJobWait().GetWaitMs()
 		response, err := s.grid.askNode(ctx, op, int(region.part.Address/s.grid.config.SegmentSize), request, accept)
 		if !errors.Is(err, NotFound) {
+			if err != nil {
+				s.unshareLayout()
+			}
 			return response, withUpgradeAdvice(err)
 		}
 		s.invalidate(region)

@@ -36,6 +36,7 @@ func (s *structure) open(ctx context.Context, count bool) (*pbOpenPartResult, er
 		all, found, err := o.openAll(ctx)
 		if err == nil {
 			s.warnOfIgnoredOptions(all, found)
+			s.shareLayout(all)
 			s.cache.mu.Lock()
 			defer s.cache.mu.Unlock()
 			s.cache.parts = all

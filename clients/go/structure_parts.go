@@ -40,7 +40,8 @@ type partRegion struct {
 }
 
 func newPartRegion(e *regionEntry, id uint64, hashes hashRange) *partRegion {
-	return &partRegion{e, hashes, &pbPart{Address: e.Address, Length: e.Length, Id: id}}
+	entry := *e // a pointer into the directory would keep all of it in memory
+	return &partRegion{&entry, hashes, &pbPart{Address: e.Address, Length: e.Length, Id: id}}
 }
 
 // A hashRange has the first and the last hash of a part's keys. In a directory entry, both are 0 unless the dictionary is split.
@@ -113,6 +114,9 @@ func (s *structure) partRegions(ctx context.Context) ([]*partRegion, error) {
 	var waiting context.Context
 	for {
 		s.cache.mu.Lock()
+		if s.cache.parts == nil && len(s.cache.suspects) == 0 {
+			s.cache.parts = s.sharedLayout()
+		}
 		all, opening := s.cache.parts, s.cache.opening
 		if all == nil && opening == nil {
 			s.cache.opening = make(chan struct{})
@@ -156,6 +160,7 @@ func (s *structure) openForAll(ctx context.Context) error {
 
 // invalidate clears the cached regions if they include old. It is called when a part was missing or full.
 func (s *structure) invalidate(old *partRegion) {
+	s.unshareLayout()
 	s.cache.mu.Lock()
 	defer s.cache.mu.Unlock()
 	if s.cache.suspects == nil {

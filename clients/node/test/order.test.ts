@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // Tests that the calls of one handle take effect in order, without being awaited.
 import assert from "node:assert/strict";
-import {describe, test} from "node:test";
+import {describe, mock, test} from "node:test";
+import {Opener} from "../src/structures/opener.js";
 import {Run} from "../src/txn/run.js";
 import {failure, TestGrid} from "./lib.js";
 
@@ -142,6 +143,34 @@ describe("calls that are not awaited", () => {
             };
             assert.deepEqual(await Promise.all(upTo(150).map(() => dict.add("n"))), upTo(150));
             assert.equal(conn["takeResponse"], take);
+        }),
+    );
+});
+
+describe("a new handle", () => {
+    const shared = TestGrid.shared({nodes: 1, segment_size: "16MiB"});
+
+    test(
+        "opens its structure only if that was replaced, or the options differ",
+        shared(async (grid) => {
+            const useAll = async () => [
+                await grid.dict("d").add("n", 1),
+                await grid.jobs("q").put(1),
+                await grid.log("l").append(1),
+            ];
+            await useAll();
+            const open = mock.method(Opener.prototype, "open").mock;
+            try {
+                assert.deepEqual(await useAll(), [2, 2, 2]);
+                assert.equal(open.callCount(), 0);
+                await grid.dict("d", {nodes: 1}).get("n");
+                assert.equal(open.callCount(), 1);
+            } finally {
+                open.restore();
+            }
+            assert.equal((await failure(grid.cache("d").get("n"))).status, "FAILED_PRECONDITION");
+            for (const name of ["dict/d", "jobs/q", "log/l"]) await grid.dropRegion(name);
+            assert.deepEqual(await useAll(), [1, 1, 1]);
         }),
     );
 });

@@ -118,6 +118,49 @@ class FirstUse(unittest.IsolatedAsyncioTestCase):
         self.assertEqual([type(one) for one in results], [int, mcomp.FailedPrecondition] * 2)
         self.assertIsNot(results[1], results[3])
 
+    def test_new_handle_takes_one_request(self) -> None:
+        grid = self.blocking
+        for call in (
+            lambda: grid.dict("again").get("key"),
+            lambda: grid.cache("again@example.org", MIB).put("key", 1),
+            lambda: grid.limiter("again-limited", 5, per=1).allow("key"),
+            lambda: grid.jobs("again").put(1),
+            lambda: grid.log("again", MIB).append(1),
+        ):
+            call()
+            self.counter.take()
+            call()
+            self.assertEqual(sum(self.counter.take().values()), 1)
+        self.assertRaises(mcomp.FailedPrecondition, grid.cache("again").get, "key")
+        with mock.patch.object(grid._options, "warn_ignored") as warn:
+            grid.jobs("again", attempts=77).put(1)
+            grid.log("again", 4 * MIB).append(1)
+        self.assertEqual(warn.call_count, 2)
+
+    async def test_new_handle_follows_replacement(self) -> None:
+        for value in range(2):
+            self.blocking.dict("replaced")["key"] = value
+            self.assertEqual(await self.grid.dict("replaced").get("key"), value)
+            self.blocking.dict("replaced").drop()
+        self.blocking.cache("replaced", MIB)["key"] = 2
+        with self.assertRaises(mcomp.FailedPrecondition):
+            await self.grid.dict("replaced").get("key")
+
+    def test_new_handle_opens_after_timeout(self) -> None:
+        self.blocking.dict("left")["key"] = 1
+        steps = self.blocking.dict("left")._entries.get("key", None)
+        next(steps)
+        self.assertRaises(mcomp.TimedOut, steps.throw, mcomp.TimedOut("no answer"))
+        self.counter.take()
+        self.assertEqual(self.blocking.dict("left")["key"], 1)
+        self.assertIn("open_part", self.counter.take())
+
+    def test_shared_layouts_are_bounded(self) -> None:
+        with mock.patch.object(parts, "LAYOUTS_MAX", 2):
+            for name in "abc":
+                self.blocking.dict(name, MIB).get("key")
+        self.assertEqual([spec[0] for spec in self.blocking._options.layouts], ["dict/b", "dict/c"])
+
     async def test_cancelled_leader(self):
         queue = self.grid.jobs("cancelled")
         leader, *others = [asyncio.create_task(queue.put(number)) for number in range(CALLS)]

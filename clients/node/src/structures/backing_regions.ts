@@ -18,11 +18,18 @@ import {findPart} from "./parts.js";
 import {BLOCK_BYTES, givenLength, growRegion, LENGTH_MIN} from "./placement.js";
 
 const SHARED_TIMEOUT_MS = 100; // calls whose deadlines are this close time out together while opening
+const LAYOUTS_MAX = 4096; // per grid
+
+/** For each grid, the parts of the structures that it has opened, the oldest first. New handles start with these; the
+ *  nodes refuse requests for parts that are out of date. */
+const layouts = new WeakMap<Context, Map<string, readonly PartLocation[]>>();
 
 /** The regions of one structure. They are opened, or created, on first use. */
 export abstract class BackingRegions {
     private readonly spec: StructureSpec;
-    private locations: readonly PartLocation[] = [];
+    /** The key in `layouts`: the name, and all options that opening checks. */
+    private readonly layoutKey: string;
+    private locations: readonly PartLocation[];
     /** The first hashes of the parts on which a request has failed since they were last opened. */
     private readonly suspects = new Set<number>();
     private opening:
@@ -30,13 +37,14 @@ export abstract class BackingRegions {
         | undefined;
 
     /** `region` is the name of the first region. `size` (in bytes) and `options` apply only when the structure is
-     *  created. */
+     *  created. `checkedOption` is the value, if the program gave one, that checkKind() compares. */
     constructor(
         readonly access: GridAccess,
         readonly name: string,
         readonly region: string,
         size: Integer | undefined,
         options: StructureSpec["options"],
+        checkedOption?: number,
     ) {
         checkName(
             options.jobs ? "the name of a queue" : options.log ? "the name of a log" : "the name of a dictionary",
@@ -46,6 +54,8 @@ export abstract class BackingRegions {
         if (length !== undefined && length < LENGTH_MIN)
             throw fail("INVALID_ARGUMENT", `${length} bytes are too few for ${name}: use 1 MiB or more`);
         this.spec = {name, region: shownName(region), length, options};
+        this.layoutKey = `${length} ${options.dict?.cache} ${checkedOption} ${region}`;
+        this.locations = layouts.get(access.context)?.get(this.layoutKey) ?? [];
     }
 
     get strictValues(): boolean {
@@ -109,10 +119,24 @@ export abstract class BackingRegions {
                 request.suspects.forEach((hash) => this.suspects.delete(hash));
                 this.locations = opened.locations;
                 this.checkSize();
+                this.shareLayout();
                 return opened.results;
             }
             await retries.pause(`the regions of ${this.name} changed while it was being opened`);
         }
+    }
+
+    private shareLayout(): void {
+        const {context} = this.access,
+            shared = layouts.get(context) ?? new Map<string, readonly PartLocation[]>();
+        layouts.set(context, shared.set(this.layoutKey, this.locations));
+        if (shared.size > LAYOUTS_MAX) shared.delete(shared.keys().next().value as string);
+    }
+
+    /** Makes new handles open the structure. Call it after any failed request, since a node that is down cannot report
+     *  that the structure has left it. */
+    unshareLayout(): void {
+        layouts.get(this.access.context)?.delete(this.layoutKey);
     }
 
     /** Returns the cached location of a key or hash, or undefined if the structure is not open. */
@@ -168,6 +192,7 @@ export abstract class BackingRegions {
     /** Drops the cached locations, because this one is stale or its part was full. */
     invalidate(location: PartLocation): void {
         this.suspects.add(location.first);
+        this.unshareLayout();
         if (this.locations.includes(location)) this.locations = [];
     }
 

@@ -47,7 +47,7 @@ export class DictionaryStore extends Structure {
         {keys = "text", expireMs, size, nodes}: DictionaryOptions,
     ) {
         const parts = countNodes(access, name, nodes ?? 1);
-        super(access, name, PREFIX + name, size, {dict: {cache, parts}});
+        super(access, name, PREFIX + name, size, {dict: {cache, parts}}, nodes === undefined ? undefined : parts);
         if (keys !== "text" && keys !== "bytes") warnOnce(`keys = ${String(keys)} is ignored: use "text" or "bytes"`);
         this.nodes = nodes === undefined ? undefined : parts;
         this.binary = keys === "bytes";

@@ -161,7 +161,7 @@ export class QueueStore extends Structure implements LeaseQueue {
         name: string,
         {size, attempts, leaseMs = 30000, pauseMs = 10000, backoff = 1, maxPauseMs = 3600000, onError}: QueueOptions,
     ) {
-        super(access, name, PREFIX + name, size, {jobs: {attempts: attempts ?? ATTEMPTS}});
+        super(access, name, PREFIX + name, size, {jobs: {attempts: attempts ?? ATTEMPTS}}, attempts);
         this.attempts = attempts;
         if (attempts !== undefined && !(Number.isInteger(attempts) && attempts >= 1 && attempts <= 10000))
             throw fail("INVALID_ARGUMENT", `attempts = ${attempts}: give a number from 1 to 10000`);

@@ -179,6 +179,7 @@ export async function commitWithSteps(
                         `the server of node ${error.node} is of an earlier release, which does not know one of these changes, or allows them only in ` +
                         "transactions on one node: upgrade the servers first",
                 });
+            steps.forEach(({structure}) => structure.unshareLayout());
             if (!hasStatus(error, "NOT_FOUND")) throw error;
             // a part has moved, been split or been replaced since it was opened
             steps.forEach(({structure}, i) => structure.invalidate(locations[i]!));

@@ -133,6 +133,7 @@ export abstract class Structure extends BackingRegions {
 
     /** Drops the cached location after NOT_FOUND, because the structure may have moved. Rethrows any other error. */
     invalidateIfMoved(location: PartLocation, error: unknown): void {
+        this.unshareLayout();
         if (hasStatus(error, "UNIMPLEMENTED"))
             throw new McompError({
                 status: "UNIMPLEMENTED",
@@ -180,6 +181,7 @@ export abstract class Structure extends BackingRegions {
     /** Deletes the structure, if it exists, after the earlier calls on it. */
     async drop(options: CallOptions): Promise<void> {
         checkNoKey("drop", options);
+        this.unshareLayout();
         const timed = withExplicitDeadline(options);
         try {
             await this.order.run("all", false, timed, () => this.access.regions(timed).drop(this.region));

@@ -6,6 +6,7 @@ from __future__ import annotations
 import os
 import sys
 import weakref
+from collections import OrderedDict
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Union
 
@@ -94,6 +95,7 @@ class Options:
         self.retry_writes, self.strict_values = retry_writes, strict_values
         self.protect_structures = protect_structures is None or bool(protect_structures)
         self.warnings: set[str] = set()  # those already reported
+        self.layouts: OrderedDict[Any, Any] = OrderedDict()  # for new handles, by Structure.spec; the oldest first
         self.origin = os.urandom(16)  # identifies the Grid object, and all copies of it, across processes
         self.end = DirectoryGuard(self.config) if self.config.segment_size else None
         self.hooks = (*hooks, *grid_hooks)
@@ -105,13 +107,13 @@ class Options:
         self.locator = Locator(self.config, self.identity, connect_timeout)
 
     def __getstate__(self) -> dict[str, Any]:
-        """Omits the hooks, which may not be picklable, and the resolved addresses, which may differ in another
-        process."""
-        return {name: value for name, value in vars(self).items() if name not in ("hooks", "locator")}
+        """Omits the hooks, which may not be picklable, the resolved addresses, which may differ in another
+        process, and the layouts, which may be many."""
+        return {name: value for name, value in vars(self).items() if name not in ("hooks", "locator", "layouts")}
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         vars(self).update({"protect_structures": True, **state})  # pickles of earlier versions lack the option
-        self.hooks = tuple(hooks)
+        self.hooks, self.layouts = tuple(hooks), OrderedDict()
         self.locator = Locator(self.config, self.identity, self.connect_timeout)
 
     def hook_scope(self, operation: str, ranges: Sequence[tuple[int, int]] = ()) -> HookScope | NullScope:

@@ -157,6 +157,7 @@ class _Batch:
         try:
             results: list[Any] = yield call
         except Error as error:
+            self.entries.unshare_layout()
             raise explain_old_server(error, error.node or 0, f"operation {call.operation}") from None
         return results
 

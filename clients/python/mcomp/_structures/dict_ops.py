@@ -169,6 +169,10 @@ class DictOps(Structure):
         super().__init__(grid, DICT_PREFIX, name, size, {"dict": {"cache": cache, "parts": self.nodes}}, serializer)
         self.cache, self.keys, self.expire_ms = cache, keys, milliseconds(expire)
 
+    @property
+    def spec(self) -> tuple[Any, ...]:
+        return *super().spec, self.cache, self.nodes, self.has_node_count
+
     def key(self, key: Any) -> bytes:
         """Return the key as it is stored. A dictionary with text keys also accepts the bytes that a scan yields for a
         key that is not UTF-8."""
@@ -369,6 +373,7 @@ class DictOps(Structure):
                 continue
             except Error as error:
                 if error.status is not Status.UNIMPLEMENTED:
+                    self.unshare_layout()
                     raise
                 yield from self._remove_each([ScanRange(first, part.last)])
             first, retries = part.last + 1, NO_RETRIES
@@ -395,6 +400,9 @@ class DictOps(Structure):
             except NotFound as error:
                 self.forget(layout, part)
                 retries = yield from retries.pause(error)
+            except Error:
+                self.unshare_layout()
+                raise
         pending.pop()
         if part.last < last:
             pending.append(ScanRange(part.last + 1, last, cursor))

@@ -36,6 +36,7 @@ if TYPE_CHECKING:
 
 SECONDS_MAX = (1 << 42) / 1000  # the nodes' limit for expiry times, periods and delays
 SIZE_MIN = 1000000  # "1MB" is accepted, and rounded up to LENGTH_MIN
+LAYOUTS_MAX = 4096  # how many layouts a Grid keeps for new handles
 STEPS_MAX = 100  # of a transaction on one node
 PRESENT, ABSENT, VERSION = 1, 2, 3  # enum Refusal
 FULL, NO_JOB, JOB_LOST, TYPE, RANGE = 4, 5, 6, 7, 8
@@ -181,6 +182,11 @@ class Structure:
         # the first hashes of the parts on which a request has failed since they were last opened
         self.suspects: set[int] = set()
 
+    @property
+    def spec(self) -> tuple[Any, ...]:
+        """The name and all options that opening checks. Handles with equal specs may use each other's layouts."""
+        return self.region, self.label, self.length
+
     def create_call_order(self) -> CallOrder:
         """Returns the object through which an asyncio handle runs its calls."""
         from .call_order import CallOrder  # imported lazily, since asyncio is slow to load
@@ -189,6 +195,7 @@ class Structure:
 
     def drop(self) -> Steps[None]:
         """Deletes the structure, if it exists."""
+        self.unshare_layout()
         with contextlib.suppress(NotFound):
             yield from region_requests.drop(self.grid._options, self.region)
 
@@ -259,6 +266,7 @@ class Structure:
                 self.forget(layout, part)
                 retries = yield from retries.pause(error)
             except Error as error:
+                self.unshare_layout()
                 raise explain_old_server(
                     error, part.address // self.grid.config.segment_size, f"operation {call.operation}"
                 ) from None
@@ -290,12 +298,15 @@ class Structure:
                 self.forget(layout, part)
                 retries = yield from retries.pause(error)
             except Error as error:
+                self.unshare_layout()
                 raise explain_old_server(error, plan.share.node, f"operation {kind}") from None
 
     def get_layout(self) -> Steps[Layout]:
         """Returns the cached layout, opening the structure if needed. Concurrent calls share one open, also among equal
         handles. Other threads and tasks may invalidate the cache at any time."""
         layout = self.layout
+        if layout is None and not self.suspects:
+            layout = self.layout = self.grid._options.layouts.get(self.spec)
         if layout is None:
             suspects = set(self.suspects)
             layout, state = yield from run_shared(
@@ -306,12 +317,27 @@ class Structure:
             if not self.is_compared:
                 self.is_compared = True
                 self.compare_options(layout, state)
+            self._share_layout(layout)
         return layout
+
+    def _share_layout(self, layout: Layout) -> None:
+        """Lets new handles start with this layout. The nodes refuse their requests if it is out of date by then."""
+        layouts = self.grid._options.layouts
+        layouts[self.spec] = layout
+        if len(layouts) > LAYOUTS_MAX:
+            with contextlib.suppress(KeyError):  # other threads have emptied it
+                layouts.popitem(last=False)
+
+    def unshare_layout(self) -> None:
+        """Makes new handles open the structure. Call it after any failed request, since a node that is down cannot
+        report that the structure has left it."""
+        self.grid._options.layouts.pop(self.spec, None)
 
     def forget(self, layout: Layout, part: PartLocation) -> None:
         """Invalidates the cached layout after a request has failed on one of its parts, so that the next operation
         reopens the structure."""
         self.suspects.add(part.first)
+        self.unshare_layout()
         if self.layout is layout:
             self.layout = None
 

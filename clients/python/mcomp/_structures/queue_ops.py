@@ -155,6 +155,10 @@ class QueueOps(Structure):
         if self.lease > LEASE_MAX_S:
             raise InvalidArgument(f"lease {self.lease} is too long: use seconds from 1 to {LEASE_MAX_S}")
 
+    @property
+    def spec(self) -> tuple[Any, ...]:
+        return *super().spec, self.attempts
+
     def check_state(self, found: Any) -> Any:
         if not found.HasField("jobs"):
             raise FailedPrecondition(f"{self.region} holds no job queue")

@@ -414,6 +414,8 @@ class TransactionItems(calls.Items):
                     one.part.forget(layout, place)
                 retries = yield from retries.pause(error)
             except Error as error:
+                for one in self._steps:
+                    one.part.unshare_layout()
                 raise explain_old_server(error, error.node or 0, "support for a step of this transaction") from None
             else:
                 break
