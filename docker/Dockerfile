@@ -20,8 +20,9 @@ RUN groupadd --gid 7100 mcomp \
 COPY --from=build /packages/mcomp_*.deb /packages/libmcomp0_*.deb /packages/
 # Without the sample of mcomp.cfg: where none is mounted, a server is to say so, and not to start a grid of its own. Programs and library are in
 # /usr/local, too, where images of version 0.1.0 had them. The script `dev` is for `docker run IMAGE dev`: an ENTRYPOINT would break other commands.
+# The Helm chart uses wget to store Secrets.
 RUN apt-get -q update \
-    && DEBIAN_FRONTEND=noninteractive apt-get -q install -y --no-install-recommends /packages/*.deb \
+    && DEBIAN_FRONTEND=noninteractive apt-get -q install -y --no-install-recommends /packages/*.deb wget \
     && ln -s /usr/bin/mcompd /usr/bin/mcomp-snapd /usr/bin/mcomp /usr/local/bin/ \
     && ln -s /usr/lib/*/libmcomp.so.* /usr/local/lib/ \
     && ln -s libmcomp.so.0 /usr/local/lib/libmcomp.so \

@@ -1,0 +1,115 @@
+{{- /* SPDX-License-Identifier: Apache-2.0 */}}
+{{- /*
+Runs files/setup.sh as the hook NAME-setup and as the CronJob NAME-renew. Each has its own account and ConfigMap, because
+a hook runs before the release's objects are created or updated.
+*/}}
+{{- $name := include "mcomp.name" . }}
+{{- $home := .Release.Namespace }}
+{{- $ca := "" }}
+{{- $modes := list "setup" }}
+{{- /* $clients has entries IDENTITY=NAMESPACE/SECRET. $secrets has the names of all Secrets, by namespace. */}}
+{{- $clients := list }}
+{{- $secrets := dict $home (list (include "mcomp.tlsSecret" .)) }}
+{{- if not .Values.tls.existingSecret }}
+  {{- $ca = .Values.tls.caSecret | default (print $name "-ca") }}
+  {{- $modes = append $modes "renew" }}
+  {{- $clients = list (printf "admin-root=%s/%s-admin" $home $name) }}
+  {{- $_ := set $secrets $home (concat (get $secrets $home) (list $ca (print $name "-admin"))) }}
+  {{- range $user, $settings := include "mcomp.users" . | fromJson }}
+    {{- range prepend ($settings.namespaces | default list) $home | uniq }}
+      {{- $clients = append $clients (printf "user-%s=%s/%s-user-%s" $user . $name $user) }}
+      {{- $_ := set $secrets . (append (get $secrets . | default list) (print $name "-user-" $user)) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- $env := dict "NAME" $name "NAMESPACE" $home "URL" (include "mcomp.url" .) "API_SERVER" (.Values.tls.apiServer | default "" | trimSuffix "/")
+  "CA_SECRET" $ca "TLS_SECRET" (include "mcomp.tlsSecret" .) "CLIENTS" (join " " $clients) "REMEDY" (include "mcomp.remedy" .) }}
+
+{{- define "mcomp.certificateJob" -}}
+backoffLimit: {{ ternary 0 6 (eq .mode "setup") }}
+activeDeadlineSeconds: 3600
+template:
+  metadata:
+    labels: {{ include "mcomp.selector" (list .root (print "-" .mode)) }}
+  spec:
+    {{- include "mcomp.pod" .root | nindent 4 }}
+    serviceAccountName: {{ .env.NAME }}-{{ .mode }}
+    restartPolicy: Never
+    containers:
+      - name: {{ .mode }}
+        {{- include "mcomp.container" .root | nindent 8 }}
+        command: [bash, /chart/setup.sh, {{ .mode }}, /chart/mcomp.cfg, /installed/mcomp.cfg, /var/run/secrets/kubernetes.io/serviceaccount]
+        workingDir: /tmp
+        resources: {{ toJson .root.Values.jobResources }}
+        env:
+          {{- range $key, $value := .env }}
+          - { name: {{ $key }}, value: {{ quote $value }} }
+          {{- end }}
+        volumeMounts:
+          - { name: chart, mountPath: /chart }
+          - { name: installed, mountPath: /installed }
+          - { name: keys, mountPath: /tmp }
+    volumes:
+      - { name: chart, configMap: { name: {{ .env.NAME }}-{{ .mode }} } }
+      - { name: installed, configMap: { name: {{ .env.NAME }}, optional: true } }
+      - { name: keys, emptyDir: { medium: Memory } }
+{{- end }}
+
+{{- range $mode := $modes }}
+{{- $metadata := include "mcomp.metadata" (list $ (print "-" $mode)) | nindent 2 }}
+{{- $job := include "mcomp.certificateJob" (dict "root" $ "mode" $mode "env" $env) }}
+{{- $hook := dict }}
+{{- if eq $mode "setup" }}
+  {{- $hook = dict "helm.sh/hook" "pre-install,pre-upgrade,pre-rollback" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
+{{- end }}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata: {{- $metadata }}
+  annotations: {{ toJson $hook }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {{- $metadata }}
+  annotations: {{ toJson $hook }}
+data: {{- dict "mcomp.cfg" (include "mcomp.config" $) "setup.sh" ($.Files.Get "files/setup.sh") | toYaml | nindent 2 }}
+{{- range $namespace, $names := $secrets }}
+{{- $role := printf "%s-%s.%s" $name $mode $home }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: { name: {{ $role }}, namespace: {{ quote $namespace }}, annotations: {{ toJson $hook }} }
+rules:
+  - { apiGroups: [""], resources: [secrets], verbs: [get{{ if $ca }}, create, patch{{ end }}], resourceNames: {{ toJson $names }} }
+  {{- if eq $namespace $home }}
+  - { apiGroups: [apps], resources: [statefulsets], verbs: [get], resourceNames: [{{ $name }}] }
+  - apiGroups: [""]
+    resources: [persistentvolumeclaims]
+    verbs: [get]
+    resourceNames: [snapshots-{{ $name }}-0, snapshots-{{ $name }}-1, snapshots-{{ $name }}-2]
+  {{- end }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: { name: {{ $role }}, namespace: {{ quote $namespace }}, annotations: {{ toJson $hook }} }
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $role }} }
+subjects: [{ kind: ServiceAccount, name: {{ $name }}-{{ $mode }}, namespace: {{ quote $home }} }]
+{{- end }}
+---
+apiVersion: batch/v1
+{{- if $hook }}
+kind: Job
+metadata: {{- $metadata }}
+  annotations: {{ merge (dict "helm.sh/hook-weight" "1" "helm.sh/hook-output-log-policy" "hook-failed") $hook | toJson }}
+spec: {{- $job | nindent 2 }}
+  ttlSecondsAfterFinished: 3600
+{{- else }}
+kind: CronJob
+metadata: {{- $metadata }}
+spec:
+  schedule: {{ quote $.Values.tls.renewSchedule }}
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec: {{- $job | nindent 6 }}
+{{- end }}
+{{- end }}
