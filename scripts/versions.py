@@ -15,6 +15,7 @@ PLACES = [
     ("clients/node/src/conn/hello.ts", r'"mcomp-node/([^"]+)"'),
     ("clients/python/mcomp/_version.py", r'^VERSION = "([^"]+)"'),
     ("docker/Dockerfile", r"^ARG VERSION=(\S+)"),
+    ("docker/helm/Chart.yaml", r"^(?:version|appVersion): (\S+)"),
     ("docker/k8s/copies-pods.yaml", r"image: mcomp:(\S+)"),
     ("docker/k8s/mcomp.yaml", r"image: mcomp:(\S+)"),
     ("docker/kubernetes/mcomp.yaml", r"image: mcomp:(\S+)"),
