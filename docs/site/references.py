@@ -23,6 +23,7 @@ PYTHON_PAGES = {
 }
 ASYNC_CLASSES = """
     aio.Grid aio.Region aio.Transaction aio.Watch _structures.aio_dicts.AsyncDictionary
+    _structures.cached_dicts.AsyncCachedDictionary
     _structures.aio_dicts.AsyncLimiter _structures.aio_jobs.AsyncQueue _structures.aio_jobs.AsyncJob
     _structures.aio_jobs.AsyncSchedule _structures.aio_workers.AsyncWorker _structures.logs.AsyncLog
 """

@@ -24,8 +24,10 @@ from ._client.watch import Watch
 from ._client.worker import Worker
 from ._data.calls import Committed, Swap
 from ._data.locks import Lock, LockHolder, LockState
+from ._data.near_cache import NearCacheStats
 from ._data.regions import RegionInfo
 from ._data.watch_state import Change, ChangeKind
+from ._structures.cached_dicts import CachedDictionary
 from ._structures.dict_ops import Allowance, Entry
 from ._structures.dicts import Dictionary, Limiter
 from ._structures.jobs import Job, Queue
@@ -54,7 +56,8 @@ __all__ = [
     "Job", "JobCounts", "KeyNotFound", "Latency", "Limiter", "Lock", "LockHolder", "LockState", "Log", "LogEntry", "LogState", "MapCell", "Mismatch",
     "NodeConfig", "NodeStatus", "NotFound", "OperationCount", "OperationStats", "Outcome", "OutOfRange", "PeerState", "PermissionDenied", "PreparedTransaction",
     "ProtocolError", "Queue", "ReadOnly", "Region", "RegionInfo", "ResourceExhausted", "RestoreState", "Schedule", "Serializer", "Snapshot", "SnapshotHeader",
-    "Span", "Status", "StepRefused", "Swap", "TimedOut", "Transaction", "Unauthenticated", "Unavailable", "Watch", "Worker", "WriteMap"]
+    "Span", "Status", "StepRefused", "Swap", "TimedOut", "Transaction", "Unauthenticated", "Unavailable", "Watch", "Worker", "WriteMap",
+    "CachedDictionary", "NearCacheStats"]
 
 _LAZY = {"aio": "mcomp.aio", "telemetry": "mcomp.telemetry", "GridArray": "mcomp._arrays.array", "SnapshotArray": "mcomp._arrays.variants",
          "Restored": "mcomp._snapshots.restore", "SnapshotFile": "mcomp._snapshots.files",

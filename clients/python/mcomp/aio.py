@@ -493,7 +493,10 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncWorkerMixin, AsyncLogMixin):
             nodes = await asyncio.gather(*(own.status(node, timeout=timeout) for node in range(count)))
             if not restoring.find_interrupted_restore(snapshot, nodes):
                 await asyncio.get_running_loop().run_in_executor(None, snapshot.verify)
-            return await own._run(restoring.restore(snapshot, nodes), timeout)
+            try:
+                return await own._run(restoring.restore(snapshot, nodes), timeout)
+            finally:
+                self._options.near_caches.invalidate_all()
 
     def watch(self, address: int, length: int) -> Watch:
         """As :meth:`mcomp.Grid.watch`::

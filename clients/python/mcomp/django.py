@@ -18,7 +18,7 @@ from asgiref.sync import sync_to_async
 from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
 from django.core.exceptions import ImproperlyConfigured
 
-from . import Config, Dictionary, Error, FailedPrecondition, Grid, InvalidArgument
+from . import CachedDictionary, Config, Dictionary, Error, FailedPrecondition, Grid, InvalidArgument, NearCacheStats
 from ._base.hooks import report_warning
 from ._base.url import find_url
 from ._client.cache_breaker import CacheBreaker
@@ -30,7 +30,15 @@ from .config import NODES_MAX
 __all__ = ["GridCache"]
 _KEY_BYTES_MAX = 1024
 _CULL_OPTIONS = ("MAX_ENTRIES", "CULL_FREQUENCY")  # ignored, since the cache is limited in bytes
-_OPTIONS = ("name", "size", "nodes", "evict", "IGNORE_EXCEPTIONS", *list(inspect.signature(Grid).parameters)[1:])
+_OPTIONS = (
+    "name",
+    "size",
+    "nodes",
+    "evict",
+    "near_cache",
+    "IGNORE_EXCEPTIONS",
+    *list(inspect.signature(Grid).parameters)[1:],
+)
 _MISS_TIMEOUT_S = 0.5  # the default timeout with IGNORE_EXCEPTIONS
 _T = TypeVar("_T")
 # by settings. Django creates a backend for each thread or request, and they share connections
@@ -43,11 +51,17 @@ def _open(
     size: int | str | None = None,
     nodes: int | str | None = None,
     evict: bool = True,
+    near_cache: Mapping[str, Any] | None = None,
     **options: Any,
 ) -> Dictionary:
     options.setdefault("retry_writes", True)  # so that set_many() and delete_many() outlast a restart
     grid = Grid(location or None, **options)
-    return (grid.cache if evict else grid.dict)(name, size, nodes=nodes)
+    entries = (grid.cache if evict else grid.dict)(name, size, nodes=nodes)
+    if near_cache is None:
+        return entries
+    if not isinstance(near_cache, Mapping):
+        raise TypeError(f"near_cache is {near_cache!r}: use a dict, such as {{'max_age': 1}}")
+    return entries.cached(**near_cache)
 
 
 def _create_breaker(location: Any, options: dict[str, Any]) -> CacheBreaker:
@@ -134,9 +148,13 @@ class GridCache(BaseCache):  # type: ignore[misc]
         except (FailedPrecondition, InvalidArgument) as error:  # too long for the cache, or for the grid
             if isinstance(stored, int) or not self._options.get("evict", True):
                 raise
-            self._entries.get(key)  # raises the error again if the cache itself is unusable
+            self._entries.entry(key)  # raises the error again if the cache itself is unusable
             logging.getLogger("mcomp").warning("%r is not cached: %s", key, error)
             return False
+
+    def near_cache_stats(self) -> NearCacheStats | None:
+        """Return the counters of this process's near cache, or None without the option ``near_cache``."""
+        return self._entries.stats() if isinstance(self._entries, CachedDictionary) else None
 
     def get_backend_timeout(self, timeout: Any = DEFAULT_TIMEOUT) -> float | None:
         """Return the seconds until an entry expires: 0 if it must not be stored, and None if it never expires."""

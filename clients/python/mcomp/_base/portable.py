@@ -87,11 +87,14 @@ def error_text(code: int) -> str:
     return getattr(socket, "errorTab", {}).get(code) or os.strerror(code)
 
 
+_BOOT_CLOCK: int = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", 0))
+
+
 def boot_time() -> float:
     """Returns seconds from a monotonic clock that keeps counting while the machine is suspended."""
     if sys.platform == "win32":
         return time.monotonic()
-    return time.clock_gettime(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
+    return time.clock_gettime(_BOOT_CLOCK)
 
 
 def large_temp_directory() -> str | None:

@@ -72,7 +72,7 @@ class CacheBreaker:
         pause = PAUSE_FIRST_S
         while True:
             with contextlib.suppress(*OUTAGE):
-                self.entries().get_many(PROBE_KEYS)
+                Dictionary.get_many(self.entries(), PROBE_KEYS)  # bypasses a near cache
                 self._remove_stale()
                 return
             back_off(_jitter.uniform(pause / 2, pause))

@@ -380,7 +380,10 @@ class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
             nodes = [own.status(node, timeout=timeout) for node in range(count)]
             if not restoring.find_interrupted_restore(snapshot, nodes):
                 snapshot.verify()
-            return own._run(restoring.restore(snapshot, nodes), timeout)
+            try:
+                return own._run(restoring.restore(snapshot, nodes), timeout)
+            finally:
+                self._options.near_caches.invalidate_all()
 
     # ---- numpy ----
 

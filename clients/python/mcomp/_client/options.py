@@ -19,6 +19,7 @@ from .._conn.engine import Engine, Watcher
 from .._conn.line_locks import LineLocks
 from .._conn.locator import Locator
 from .._data.directory_guard import DirectoryGuard
+from .._data.near_cache import NearCaches
 from .._version import VERSION
 from ..config import Config
 from ..errors import InvalidArgument
@@ -98,6 +99,7 @@ class Options:
         self.layouts: OrderedDict[Any, Any] = OrderedDict()  # for new handles, by Structure.spec; the oldest first
         self.origin = os.urandom(16)  # identifies the Grid object, and all copies of it, across processes
         self.end = DirectoryGuard(self.config) if self.config.segment_size else None
+        self.near_caches = NearCaches()
         self.hooks = (*hooks, *grid_hooks)
         self.identity: Identity | None = None
         if self.config.ca is not None or any(files):
@@ -108,12 +110,13 @@ class Options:
 
     def __getstate__(self) -> dict[str, Any]:
         """Omits the hooks, which may not be picklable, the resolved addresses, which may differ in another
-        process, and the layouts, which may be many."""
-        return {name: value for name, value in vars(self).items() if name not in ("hooks", "locator", "layouts")}
+        process, and the caches, which may be large."""
+        omitted = ("hooks", "locator", "layouts", "near_caches")
+        return {name: value for name, value in vars(self).items() if name not in omitted}
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         vars(self).update({"protect_structures": True, **state})  # pickles of earlier versions lack the option
-        self.hooks, self.layouts = tuple(hooks), OrderedDict()
+        self.hooks, self.layouts, self.near_caches = tuple(hooks), OrderedDict(), NearCaches()
         self.locator = Locator(self.config, self.identity, self.connect_timeout)
 
     def hook_scope(self, operation: str, ranges: Sequence[tuple[int, int]] = ()) -> HookScope | NullScope:
@@ -162,6 +165,7 @@ _grids: weakref.WeakSet[Any] = weakref.WeakSet()  # all blocking and asyncio gri
 def _after_fork() -> None:
     for grid in list(_grids):
         grid._forget()
+        grid._options.near_caches.reset_after_fork()
 
 
 call_after_fork(_after_fork)

@@ -158,6 +158,13 @@ def drop(options: Options, name: str) -> Steps[None]:
     if options.identity is None and not names.is_name(name):
         raise NotFound(f"there is no region {name!r}")
     name = regions.check_name(name)
+    try:
+        yield from _drop_parts(options, name)
+    finally:
+        options.near_caches.invalidate(name)
+
+
+def _drop_parts(options: Options, name: str) -> Steps[None]:
     infos = yield from regions.list_regions(options.config, name)
     parts = [info for info in infos if name in (info.name, regions.parent_dictionary(info))]
     if not parts:

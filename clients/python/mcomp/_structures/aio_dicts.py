@@ -4,13 +4,16 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Iterable
-from typing import Any, Callable
+from typing import TYPE_CHECKING, Any, Callable
 
 from .._base.units import Duration, Size
 from . import batches
 from .batches import Pairs
 from .dict_ops import MISSING, Allowance, DictOps, Entry, Modification, ScanRange
 from .values import Serializer
+
+if TYPE_CHECKING:
+    from .cached_dicts import AsyncCachedDictionary
 
 
 class AsyncDictionary:
@@ -19,6 +22,12 @@ class AsyncDictionary:
     def __init__(self, grid: Any, entries: DictOps) -> None:
         self._grid, self._entries = grid, entries
         self._order = entries.create_call_order()
+
+    def cached(self, max_age: Duration, *, max_bytes: Size | None = None) -> AsyncCachedDictionary:
+        """Like :meth:`mcomp.Dictionary.cached`."""
+        from .cached_dicts import AsyncCachedDictionary
+
+        return AsyncCachedDictionary(self, max_age, max_bytes)
 
     async def get(self, key: Any, default: Any = None) -> Any:
         """Like :meth:`mcomp.Dictionary.get`."""

@@ -144,7 +144,7 @@ class _Batch:
         if may_exceed and sum(map(len, fields)) > limit:
             fields = fields[: max(1, bisect.bisect_right(list(itertools.accumulate(map(len, fields))), limit))]
         body = b"".join((part.field, *fields, self.suffix))
-        parser = parse_values if self.kind == wire.DICT_GET_MANY else None
+        parser = parse_values if isinstance(self, _GetBatch) else None
         return Question(node, self.kind, body, 0, parser), len(fields)
 
     def _send(self, questions: list[Question], parts: list[PartLocation]) -> Steps[list[Any]]:
@@ -178,6 +178,19 @@ class _GetBatch(_Batch):
             if value is not None:
                 values[name] = decode(value) if type(value) is Value else value
         return len(found)
+
+
+class _FetchBatch(_Batch):
+    kind = wire.DICT_GET_MANY
+
+    def __init__(self, entries: DictOps, keys: list[bytes]) -> None:
+        super().__init__(entries, keys, [KEY_HEADERS[len(key)] + key for key in keys])
+        self.found: dict[int, Any] = {}
+
+    def consume(self, found: Any, indexes: list[int]) -> Steps[int]:
+        yield from ()
+        self.found.update(zip(indexes, found.entries))
+        return len(found.entries)
 
 
 class _ChangeBatch(_Batch):
@@ -264,6 +277,20 @@ def get_many(entries: DictOps, keys: Iterable[Any]) -> Steps[dict[Any, Any]]:
     return {name: load(values[name]) for name in names if name in values}
 
 
+def fetch_many(entries: DictOps, keys: list[bytes]) -> Steps[dict[int, Any]]:
+    """Returns the DictEntry message of each key, by the key's index. That of an absent key has version 0."""
+    batch = _FetchBatch(entries, keys)
+    yield from batch.run()
+    return batch.found
+
+
+def _invalidate_after(entries: DictOps, keys: list[bytes], steps: Steps[None]) -> Steps[None]:
+    try:
+        yield from steps
+    finally:
+        entries.invalidate_cached(keys)
+
+
 def _copy_buffer(value: Any) -> Any:
     if type(value) is bytearray:
         return value.copy()
@@ -284,7 +311,8 @@ def put_many(entries: DictOps, unique: dict[Any, Any], expire: Duration | None) 
     expire_ms, codec = entries.resolve_expiry(expire), entries.codec
     keys = _encode_keys(entries, unique)
     fields = pack_items(keys, unique.values() if codec.is_plain else map(codec.dump, unique.values()))
-    return _put_fields(entries, keys, fields, b"\x18" + wire.varint(expire_ms) if expire_ms else b"")
+    steps = _put_fields(entries, keys, fields, b"\x18" + wire.varint(expire_ms) if expire_ms else b"")
+    return _invalidate_after(entries, keys, steps)
 
 
 def _put_fields(entries: DictOps, keys: list[bytes], fields: list[wire.Packed], suffix: bytes) -> Steps[None]:
@@ -304,5 +332,5 @@ def remove_many(entries: DictOps, keys: Iterable[Any]) -> Steps[int]:
         return 0
     stored = _encode_keys(entries, names)
     batch = _RemoveBatch(entries, stored, [KEY_HEADERS[len(key)] + key for key in stored])
-    yield from batch.run()
+    yield from _invalidate_after(entries, stored, batch.run())
     return batch.existed

@@ -81,6 +81,10 @@ class CallOrder:
     def __reduce__(self) -> tuple[Any, ...]:
         return CallOrder, (self.structure,)
 
+    def is_idle(self, key: Any) -> bool:
+        """Returns true if no call in progress can delay a read of this key."""
+        return not self.newest or (key not in self.newest and ENTIRE not in self.newest)
+
     def _check_loop(self) -> None:
         """Forgets the calls of an earlier event loop, which will never finish."""
         loop = asyncio.get_running_loop()

@@ -376,6 +376,8 @@ class DictOps(Structure):
                     self.unshare_layout()
                     raise
                 yield from self._remove_each([ScanRange(first, part.last)])
+            finally:
+                self.invalidate_cached()
             first, retries = part.last + 1, NO_RETRIES
 
     def _remove_each(self, pending: list[ScanRange]) -> Steps[None]:

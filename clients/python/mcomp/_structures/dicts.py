@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import ItemsView, Iterable, Iterator, Mapping, MutableMapping, ValuesView
-from typing import Any, Callable
+from typing import TYPE_CHECKING, Any, Callable
 
 from .._base.units import Duration, Size
 from .._data.regions import Steps
@@ -15,6 +15,9 @@ from .batches import Pairs
 from .dict_ops import MISSING, Allowance, DictOps, Entry, Modification, ScanRange
 from .values import Serializer
 from .waits import back_off
+
+if TYPE_CHECKING:
+    from .cached_dicts import CachedDictionary
 
 
 class _Items(ItemsView[Any, Any]):
@@ -125,6 +128,17 @@ class Dictionary(MutableMapping[Any, Any]):
     def get(self, key: Any, default: Any = None) -> Any:
         """Return the key's value, or ``default`` if it is absent."""
         return self._run(self._entries.get(key, default))
+
+    def cached(self, max_age: Duration, *, max_bytes: Size | None = None) -> CachedDictionary:
+        """Return a view that serves repeated reads from this process's memory. A result was current at most ``max_age``
+        seconds ago, and reflects all writes that have completed through this Grid.
+
+        All views of a dictionary on one Grid share one near cache, so it is fine to call this for each request.
+        ``max_bytes`` sets the size of that cache, which is 16 MiB at first.
+        """
+        from .cached_dicts import CachedDictionary
+
+        return CachedDictionary(self, max_age, max_bytes)
 
     def entry(self, key: Any) -> Entry | None:
         """Return the key's value with its version and time to live, or None if it is absent."""

@@ -153,6 +153,7 @@ class Structure:
     """Base class for a dictionary, job queue or log, which is opened on first use."""
 
     nodes = 1  # number of parts for a newly created structure
+    original: Structure | None = None  # the handle of another Grid from which a transaction has copied this one
     is_compared = False  # compare_options() has run. It runs only once, since the structure may grow later
 
     def __init__(
@@ -300,6 +301,15 @@ class Structure:
             except Error as error:
                 self.unshare_layout()
                 raise explain_old_server(error, plan.share.node, f"operation {kind}") from None
+            finally:
+                if self.grid._options.near_caches.by_region:
+                    self.invalidate_cached((key,))
+
+    def invalidate_cached(self, keys: Sequence[bytes] | None = None) -> None:
+        """Removes these keys, or all, from the near cache. Call it after each write, even one that has failed."""
+        self.grid._options.near_caches.invalidate(self.region, keys)
+        if self.original is not None:
+            self.original.invalidate_cached(keys)
 
     def get_layout(self) -> Steps[Layout]:
         """Returns the cached layout, opening the structure if needed. Concurrent calls share one open, also among equal

@@ -215,8 +215,8 @@ class TransactionItems(calls.Items):
             raise InvalidArgument(
                 f"{part.region} was opened with another Grid, whose name or node addresses differ: open it with that of the transaction"
             )
-        part = copy.copy(part)
-        part.grid, part.suspects = self._grid, set()
+        original, part = part, copy.copy(part)
+        part.grid, part.suspects, part.original = self._grid, set(), original
         ours._record_growth(other_config.total_nodes, other_config.added_nodes)  # a cached part may be on an added node
         return part
 
@@ -419,6 +419,10 @@ class TransactionItems(calls.Items):
                 raise explain_old_server(error, error.node or 0, "support for a step of this transaction") from None
             else:
                 break
+            finally:
+                for one in self._steps:
+                    if self._grid._options.near_caches.by_region or one.part.original:
+                        one.part.invalidate_cached((one.key,))
         for one in self._steps:
             if one.job is not None:
                 one.job._mark_ended()

@@ -141,10 +141,15 @@ def decode(value: Any) -> Any:
         return decode_text(value.text)
     if kind != "json":
         return getattr(value, kind)
+    return decode_json(value.json)
+
+
+def decode_json(content: bytes) -> Any:
+    """Return the object, or the bytes themselves if they are not JSON."""
     try:
-        return json.loads(value.json)
+        return json.loads(content)
     except (ValueError, RecursionError):
-        return value.json
+        return content
 
 
 class Serializer(Protocol):

@@ -140,6 +140,22 @@ class OwnTests(SimpleTestCase):
         mismatched = GridCache(sys.argv[1], {"OPTIONS": {"timeout": PATIENCE_S, "name": "durable"}})
         self.assertRaisesRegex(mcomp.FailedPrecondition, "no cache", mismatched.add, "a", "text")
 
+    def test_backends_of_all_requests_share_a_near_cache(self):
+        def backend(**near_cache):
+            return GridCache(sys.argv[1], {"OPTIONS": {"timeout": PATIENCE_S, "near_cache": near_cache}})
+
+        first, second = backend(max_age=36000), backend(max_age=36000)
+        cache.set_many({"list": [1], "count": 1})
+        first.get_many(["list", "count", "new"])["list"].append(2)
+        cache.set_many({"list": [3], "new": 3})
+        second.incr("count")
+        self.assertEqual((second.get("list"), first.get("count"), first.get_or_set("new", 4)), ([1], 2, 3))
+        self.assertEqual((first.near_cache_stats().hits, cache.near_cache_stats()), (2, None))
+        second.clear()
+        self.assertFalse(first.has_key("list"))
+        for wrong in {}, {"max_age": -1}, {"max_age": 1, "size": 5}:
+            self.assertRaises(ImproperlyConfigured, backend, **wrong)
+
     def test_settings_of_other_backends(self):
         other = GridCache([sys.argv[1]], {"OPTIONS": {"timeout": PATIENCE_S, "MAX_ENTRIES": 5, "CULL_FREQUENCY": 2}})
         other.set("key", 1, timeout=10**10)
