@@ -2,7 +2,7 @@
 /** Remembers damage that only reading a snapshot's data reveals.
  *
  *  The finding is stored in a small text file next to the snapshot, so that it survives restarts and reaches every
- *  process that lists the directory. It expires when the snapshot is replaced. Readers ignore it, since the rest of the
+ *  process that lists the directory. It expires when the snapshot is repaired. Readers ignore it, since the rest of the
  *  data may be all they need. */
 #ifndef STORAGE_SNAPSHOT_DAMAGE_H
 #define STORAGE_SNAPSHOT_DAMAGE_H

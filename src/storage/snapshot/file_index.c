@@ -303,6 +303,7 @@ size_t reader_find_block(const struct snapshot_reader *reader, uint64_t address)
 
 enum mcomp_status reader_find_chunk(struct snapshot_reader *reader, uint64_t window, struct reader_entry *entry, bool *found, struct err *err)
 {
+    reader->last_address = window;
     const IndexBlock *block;
     size_t number = reader_find_block(reader, window);
     *found = number < reader_index(reader)->n_offset;

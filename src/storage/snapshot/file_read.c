@@ -164,6 +164,7 @@ enum mcomp_status reader_load_record(struct snapshot_reader *reader, uint64_t of
 
 enum mcomp_status reader_load_chunk(struct snapshot_reader *reader, const struct reader_entry *entry, Chunk *chunk, struct err *err)
 {
+    reader->last_address = entry->address;
     uint64_t record_bytes;
     enum mcomp_status status = reader_load_record(reader, entry->offset, reader->trailer.index_offset, chunk, &record_bytes, err);
     if (status == MCOMP_OK && (chunk->address != entry->address || chunk->crc32c != entry->crc || (bool)chunk->is_delta != reader->is_differential)) {

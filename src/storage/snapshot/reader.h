@@ -29,6 +29,7 @@ struct snapshot_reader {
     uint8_t *raw;        /* owned, FORMAT_CHUNK_RECORD_BYTES_MAX; the record of the window */
     size_t expected;     /* bytes of the last record: the next one is likely to be as long */
     uint64_t window, window_pages; /* whose chunk is unpacked; UINT64_MAX: none */
+    uint64_t last_address;         /* of the last window that was searched for or loaded, successfully or not */
     const uint8_t *window_data;    /* its stored pages, in raw, in opener, in merged or in the base */
 
     bool is_differential;          /* according to the magic */

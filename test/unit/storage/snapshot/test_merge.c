@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Differential files: merging them with their base, damage to either, and their retention. */
+#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -318,6 +319,38 @@ static void recorded_damage_lasts_as_long_as_the_file(void **state)
     array_free(&array);
 }
 
+static void recorded_damage_follows_the_contents(void **state)
+{
+    struct array array = save_small_base(*state);
+    struct place places[8];
+    struct err err, failure;
+    char intact[4];
+    (void)file_places(path_in(*state, name_of(1)), places, 8);
+    const off_t offset = (off_t)(places[2].offset + places[2].bytes - sizeof intact);
+    int fd = open(path_in(*state, name_of(1)), O_RDWR);
+    assert_int_equal(pread(fd, intact, sizeof intact, offset), sizeof intact);
+    assert_int_equal(pwrite(fd, "junk", sizeof intact, offset), sizeof intact);
+    struct snapshot_reader *reader = open_snapshot(*state, 1);
+    assert_int_equal(scrub(reader, &err), MCOMP_DATA_LOSS);
+    assert_ok(damage_record(reader, err.text, &failure), failure);
+
+    struct stat before, after;
+    assert_int_equal(fstat(fd, &before), 0);
+    do { /* until the file system's clock has ticked */
+        assert_int_equal(futimens(fd, NULL), 0);
+        assert_int_equal(fstat(fd, &after), 0);
+    } while (memcmp(&before.st_ctim, &after.st_ctim, sizeof after.st_ctim) == 0);
+    assert_true(damage_find(reader, failure.text));
+    assert_string_equal(failure.text, err.text);
+
+    assert_int_equal(pwrite(fd, intact, sizeof intact, offset), sizeof intact);
+    assert_int_equal(futimens(fd, (struct timespec[]){before.st_atim, before.st_mtim}), 0); /* as `cp -p` does */
+    assert_false(damage_find(reader, failure.text));
+    close(fd);
+    snapshot_reader_close(reader);
+    array_free(&array);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -326,6 +359,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(missed_page_or_wrong_base_is_refused, folder_begin, folder_end),
         cmocka_unit_test_setup_teardown(retention_keeps_bases_and_a_second_full_file, folder_begin, folder_end),
         cmocka_unit_test_setup_teardown(recorded_damage_lasts_as_long_as_the_file, folder_begin, folder_end),
+        cmocka_unit_test_setup_teardown(recorded_damage_follows_the_contents, folder_begin, folder_end),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
