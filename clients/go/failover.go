@@ -21,6 +21,9 @@ const (
 	probeTimeout = 500 * time.Millisecond // timeout of the first probe, and increment for each retry; short, in case a packet is lost
 	drainDelay   = 10 * time.Millisecond  // time to receive responses that the old process sent before the failover
 
+	lookupInterval = time.Second            // a name with cached addresses is resolved at most this often
+	lookupWait     = 200 * time.Millisecond // how long a connection waits for that lookup
+
 	pausePerRefusal = 8 // the pause after a refusal is up to this multiple of the time that the refusal took
 
 	switchTimeouts = 4                // the head start after a shutdown notice, in connect timeouts
@@ -36,11 +39,11 @@ type serverPair struct {
 	refusalTime atomic.Int64 // nanoseconds that a process last took for the TLS handshake and for refusing Hello; 0 after the pause
 
 	mu          sync.Mutex
-	resolved    [2][]string // cached "ip:port" resolutions of each address
-	unreachable [2]bool     // the last connection attempt failed
-	last        [2]*Error   // error from the last attempt
-	switchUntil time.Time   // end of the head start after a shutdown notice
-	hasAccepted [2]bool     // the process has accepted a TCP connection since that notice
+	resolved    [2][]string    // cached "ip:port" resolutions of each address
+	lookups     [2]*pairLookup // the latest refresh of each resolution, or nil
+	last        [2]*Error      // error from the last attempt
+	switchUntil time.Time      // end of the head start after a shutdown notice
+	hasAccepted [2]bool        // the process has accepted a TCP connection since that notice
 }
 
 func newServerPair(home, second string) *serverPair {
@@ -50,19 +53,48 @@ func newServerPair(home, second string) *serverPair {
 	return &serverPair{addresses: [2]string{home, second}}
 }
 
-// resolve resolves the address of a process. It uses the cached result while either process is reachable, because the DNS server may have failed together with
-// the other one.
-func (p *serverPair) resolve(ctx context.Context, at int) []string {
+// A pairLookup refreshes the cached addresses of one process.
+type pairLookup struct {
+	started time.Time
+	done    chan struct{}
+	isDone  bool // guarded by serverPair.mu
+}
+
+// refresh returns a running or recent lookup of a process, or nil if it has no cached addresses.
+func (p *serverPair) refresh(g *Grid, at int) *pairLookup {
 	p.mu.Lock()
-	found, lost := p.resolved[at], p.unreachable[0] && p.unreachable[1]
-	p.mu.Unlock()
-	if found != nil && !lost {
-		return found
+	defer p.mu.Unlock()
+	if last := p.lookups[at]; p.resolved[at] == nil || last != nil && (!last.isDone || time.Since(last.started) < lookupInterval) {
+		return last
 	}
-	if fresh := p.lookUp(ctx, at); fresh != nil {
-		return fresh
+	lookup := &pairLookup{started: time.Now(), done: make(chan struct{})}
+	p.lookups[at] = lookup
+	g.work.Add(1) // Add cannot race with Wait: the connection attempt already holds a count
+	go func() {
+		defer g.work.Done()
+		p.lookUp(g.life, at)
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		lookup.isDone = true
+		close(lookup.done)
+	}()
+	return lookup
+}
+
+// resolve resolves the address of a process, which may have restarted with another one. It soon settles for the cached result, because the DNS server may
+// have failed together with the other process.
+func (p *serverPair) resolve(ctx context.Context, g *Grid, at int) []string {
+	if lookup := p.refresh(g, at); lookup != nil {
+		select {
+		case <-lookup.done:
+		case <-time.After(lookupWait - time.Since(lookup.started)):
+		case <-ctx.Done():
+		}
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		return p.resolved[at]
 	}
-	if found != nil {
+	if found := p.lookUp(ctx, at); found != nil {
 		return found
 	}
 	return p.addresses[at : at+1] // dialling will report the error
@@ -81,11 +113,11 @@ func (p *serverPair) lookUp(ctx context.Context, at int) (found []string) {
 }
 
 // dial connects to one of the two processes.
-func (p *serverPair) dial(ctx context.Context, at, failures int) (net.Conn, error) {
-	socket, err := dialAny(ctx, p.resolve(ctx, at), failures)
+func (p *serverPair) dial(ctx context.Context, g *Grid, at, failures int) (net.Conn, error) {
+	socket, err := dialAny(ctx, p.resolve(ctx, g, at), failures)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.unreachable[at], p.hasAccepted[at] = err != nil, err == nil
+	p.hasAccepted[at] = err == nil
 	return socket, err
 }
 
@@ -209,7 +241,7 @@ func (n *node) connectServing(ctx context.Context, failures int) (*conn, *Error)
 		n.grid.work.Add(1) // Add cannot race with Wait: the connection attempt already holds a count
 		go func() {
 			defer n.grid.work.Done()
-			p.resolve(n.grid.life, 1-first)
+			p.lookUp(n.grid.life, 1-first)
 		}()
 	})
 	failed := [2]chan struct{}{make(chan struct{}), make(chan struct{})}

@@ -171,10 +171,6 @@ type search struct {
 func (s *search) run(ctx context.Context) {
 	defer s.grid.work.Done()
 	l, a, pair := &s.grid.locator, s.addresses, s.pair()
-	if pair != nil {
-		pair.lookUp(ctx, 0)
-		pair.lookUp(ctx, 1)
-	}
 	hasMoved := s.tryFile(ctx) || s.mayQueryGrid() && (s.tryProcesses(ctx) || s.trySeeds(ctx))
 	// If exactly one of two addresses is right, that process may be about to take over.
 	isConfirmed := !hasMoved && s.afterMismatch && (pair == nil || s.leadsTo(ctx, pair.addresses[0], 0) == s.leadsTo(ctx, pair.addresses[1], 1))

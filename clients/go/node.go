@@ -187,7 +187,7 @@ func (n *node) reach(parent context.Context, at int, timeout time.Duration, fail
 	} else {
 		defer func() { n.pair().recordError(at, fail) }()
 		if c = n.unpark(at); c == nil {
-			socket, err = n.pair().dial(ctx, at, failures)
+			socket, err = n.pair().dial(ctx, n.grid, at, failures)
 		}
 	}
 	if err != nil {

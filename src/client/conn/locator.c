@@ -172,7 +172,6 @@ static void *search_main(void *arg)
 {
     struct locator *locator = arg;
     struct node_state *state = &locator->node[locator->search.query.node];
-    route_refresh(locator->grid, locator->search.query.node, locator->search.query.cancel_fd);
     bool has_moved = !locator->grid->follows_server &&
                      (try_file(locator) || (may_query_grid(locator) && (try_processes(locator) || try_seeds(locator))));
     bool is_confirmed = !has_moved && locator->search.after_mismatch && !may_fail_over(locator);

@@ -4,7 +4,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/clock.h"
 #include "base/lock_guard.h"
 #include "net/link/resolver.h"
 
@@ -83,14 +82,31 @@ static enum mcomp_status resolve_processes(const struct mcomp *grid, const struc
     return found[PROCESS_HOME].count + found[PROCESS_SECOND].count > 0 ? MCOMP_OK : status;
 }
 
+/** Fetches the latest addresses of both processes, since either may have restarted with another one. Returns false if
+ *  a lookup is still worth waiting for. */
+static bool refresh_processes(const struct mcomp *grid, const struct config_node *names, struct address_list found[2])
+{
+    const struct config_endpoint *endpoints[] = {&names->address, &names->second_address};
+    bool is_done = true;
+    for (size_t i = 0; i < 2; i++)
+        is_done &= resolver_refresh(endpoints[i], !grid->impersonation, found[i].address, found[i].bytes, CACHED_MAX,
+                                    &found[i].count);
+    return is_done;
+}
+
 /** Stores newly resolved addresses. A process whose name did not resolve keeps its old ones. */
+static void store_addresses_locked(struct node_addresses *entry, const struct address_list found[2])
+{
+    for (enum process process = PROCESS_HOME; process <= PROCESS_SECOND; process++)
+        if (found[process].count > 0)
+            entry->process[process] = found[process];
+}
+
 static void update_cache_locked(struct node_addresses *entry, const struct config_node *names,
                                 const struct address_list found[2])
 {
     entry->names = names;
-    for (enum process process = PROCESS_HOME; process <= PROCESS_SECOND; process++)
-        if (found[process].count > 0)
-            entry->process[process] = found[process];
+    store_addresses_locked(entry, found);
     entry->known = entry->process[PROCESS_HOME].count + entry->process[PROCESS_SECOND].count > 0;
 }
 
@@ -108,8 +124,11 @@ static enum mcomp_status find_cached_route(const struct mcomp *grid, uint32_t no
     struct address_list found[2];
     const struct config_node *names = config_addresses(&grid->config, node);
     enum mcomp_status status = MCOMP_OK;
+    if (!refresh_processes(grid, names, found))
+        return err_set(err, MCOMP_DEADLINE_EXCEEDED, "the name service has not answered yet");
     pthread_mutex_lock(&entry->lock);
-    /* A failover probe must not wait for DNS. A per-user client never does, and may have got only one process's
+    store_addresses_locked(entry, found);
+    /* A failover probe must not depend on DNS. A per-user client never does, and may have got only one process's
      * addresses so far. */
     route->cached = !grid->impersonation && entry->names == names &&
                     (entry->known || (only >= 0 && entry->process[only].count > 0));
@@ -158,24 +177,6 @@ bool route_set_address(struct mcomp *grid, uint32_t node, enum config_process pr
         grid->address_cache = address_cache_open(config_listed_nodes(&grid->config));
     return (process == CONFIG_HOME || grid->address_cache) &&
            config_set_addresses(&grid->config, node, false, &addresses);
-}
-
-void route_refresh(const struct mcomp *grid, uint32_t node, int cancel_fd)
-{
-    const struct config_node *names = config_addresses(&grid->config, node);
-    const struct config_endpoint *endpoints[] = {&names->address, &names->second_address};
-    struct address_list found[2] = {0};
-    struct err err;
-    if (!grid->address_cache)
-        return;
-    for (size_t i = 0; i < 2 && endpoints[i]->port; i++) {
-        const struct blocking_limit limit = {clock_mono_ns() + grid->connect_timeout_ms * UINT64_C(1000000), cancel_fd};
-        (void)!resolver_wait(endpoints[i], limit, found[i].address, found[i].bytes, CACHED_MAX, &found[i].count, &err);
-    }
-    struct node_addresses *entry = &grid->address_cache->entry[node];
-    LOCK_GUARD(&entry->lock);
-    if (found[PROCESS_HOME].count + found[PROCESS_SECOND].count > 0)
-        update_cache_locked(entry, names, found);
 }
 
 void route_record_success(const struct mcomp *grid, uint32_t node, enum process process)

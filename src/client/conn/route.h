@@ -2,8 +2,8 @@
 /** Resolves a node to the list of addresses that the client tries in turn.
  *
  *  With two copies, a node has two server processes, and either may be serving it. Both names are resolved on first use
- *  and cached in the handle, so that a DNS outage cannot block a failover. They are resolved again when none of the
- *  addresses answers, and in the background while the node is unreachable. */
+ *  and cached in the handle, so that a DNS outage cannot block a failover. Each attempt to connect refreshes them, but
+ *  waits only briefly for that. */
 #ifndef CLIENT_CONN_ROUTE_H
 #define CLIENT_CONN_ROUTE_H
 
@@ -47,9 +47,6 @@ const char *route_address_text(const struct mcomp *grid, uint32_t node, enum pro
 /** Changes the address of a node's home or second process for all further attempts. Returns false if out of memory. */
 bool route_set_address(struct mcomp *grid, uint32_t node, enum config_process process,
                        const struct config_endpoint *address);
-
-/** Resolves a node's cached names again. Blocks, but not once `cancel_fd` is readable. */
-void route_refresh(const struct mcomp *grid, uint32_t node, int cancel_fd);
 
 /** Records which process serves the node, so that other connections try it first. */
 void route_record_success(const struct mcomp *grid, uint32_t node, enum process process);

@@ -5,8 +5,8 @@
 
 #include "base/clock.h"
 #include "base/keep_alive.h"
-#include "config/addresses.h"
 #include "net/link/connector.h"
+#include "net/link/resolver.h"
 
 #define ADDRESS_TIMEOUT_S 3. /* time for one address to connect and answer the greeting before the next is tried */
 /* shorter limit if another process may serve the node; grows by a quarter per failure, for slow machines */
@@ -20,7 +20,6 @@
 /* maximum backoff for a node with two processes, since failover is quick */
 #define BACKOFF_MAX_FAILOVER_NS 200000000ull
 #define FAILOVER_ATTEMPTS 25u /* after this many failures, it is an outage or overload rather than a failover */
-#define LOOKUP_ATTEMPTS 16u   /* while only a backup responds, failures between lookups: its primary may have moved */
 #define BACKOFF_MAX_OUTAGE_NS 1000000000ull
 
 /* ---- failures ---- */
@@ -56,9 +55,6 @@ static void report_lost(struct dialler_conn *dial, const struct err *err)
                                                            : BACKOFF_MAX_OUTAGE_NS;
     disconnect(dial);
     dialler_discard_queued(dialler, dial->node);
-    bool awaits_takeover = dial->got_not_serving && (dial->failures + 1) % LOOKUP_ATTEMPTS != 0;
-    dial->reuse_addresses =
-        dial->resolved.twofold && dial->resolved.count > 0 && (dial->state == DIAL_OPEN || awaits_takeover);
     dial->state = DIAL_CLOSED;
     dial->failures++;
     dial->backoff_until_ns = clock_mono_ns() + dial->backoff_ns;
@@ -88,6 +84,10 @@ static void handle_failure(struct dialler_conn *dial)
 static void failure_timer_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events)
 {
     struct dialler_conn *dial = watcher->data;
+    if (!(events & EV_CUSTOM) && dial->state == DIAL_LOOKING_UP) {
+        connect_next_address(dial);
+        return;
+    }
     if (!(events & EV_CUSTOM) && dial->has_responded && dial->timeouts < DOUBLINGS_MAX)
         dial->timeouts++;
     if (!(events & EV_CUSTOM))
@@ -205,10 +205,13 @@ static void resolved_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int even
     struct resolved resolved;
     while (lookup_take(dialler->lookup, &node, &resolved)) {
         struct dialler_conn *dial = &dialler->dial[node];
+        bool is_cached = resolved.twofold && dial->resolved.count > 0;
+        if (is_cached && resolved.code == MCOMP_OK) /* a result that comes too late serves the next attempt */
+            dial->resolved = resolved;
         if (dial->state != DIAL_LOOKING_UP)
             continue;
-        /* if the lookup failed, the cached addresses may still be valid */
-        if (resolved.code == MCOMP_OK || !resolved.twofold || dial->resolved.count == 0) {
+        ev_timer_stop(dialler->loop, &dial->failure_timer);
+        if (!is_cached) {
             dial->resolved = resolved;
             dial->first_address = 0;
         }
@@ -257,13 +260,11 @@ void dialler_connect(struct dialler *dialler, uint32_t node)
         return;
     init_conns(dialler, node + 1);
     dial->next_address = 0;
-    dial->got_not_serving = false;
-    const struct config_node *addresses = config_addresses(dialler->config, node);
-    if (dial->reuse_addresses && dial->looked_up == addresses) {
-        connect_next_address(dial);
-        return;
+    if (dial->resolved.twofold && dial->resolved.count > 0) { /* a DNS outage must not block a failover */
+        ev_now_update(dialler->loop);
+        ev_timer_set(&dial->failure_timer, RESOLVER_REFRESH_MS / 1000., 0.);
+        ev_timer_start(dialler->loop, &dial->failure_timer);
     }
-    dial->looked_up = addresses;
     dial->state = DIAL_LOOKING_UP;
     lookup_ask(dialler->lookup, node);
 }
@@ -291,7 +292,6 @@ void dialler_accept(struct dialler *dialler, uint32_t node)
 void dialler_refuse(struct dialler *dialler, uint32_t node, const struct err *err)
 {
     struct dialler_conn *dial = &dialler->dial[node];
-    dial->got_not_serving |= dial->state == DIAL_GREETING && err->code == MCOMP_UNAVAILABLE;
     dial->err = *err;
     fail_later(dial);
 }

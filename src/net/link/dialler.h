@@ -5,8 +5,8 @@
  *  Host names are not cached between connections, since they may move to other machines. Each attempt resolves the
  *  name, tries its addresses in turn, and uses the first at which the expected node answers the greeting.
  *
- *  The exception is a node with two server processes: a DNS outage must not block its failover. Its addresses are
- *  cached until none of its processes answers at any of them. */
+ *  The exception is a node with two server processes: a DNS outage must not block its failover. If the lookup fails or
+ *  is slow, the attempt uses the previous addresses. */
 #ifndef NET_LINK_DIALLER_H
 #define NET_LINK_DIALLER_H
 
@@ -38,12 +38,9 @@ struct dialler_conn {
     struct dialler *dialler; /* borrowed */
     uint32_t node;
     enum dial_state state;
-    struct resolved resolved;            /* addresses for the current attempt */
-    const struct config_node *looked_up; /* the source of `resolved`; a move replaces this record */
-    size_t first_address, next_address;  /* next_address counts from first_address, wrapping around */
-    bool got_not_serving;   /* during this attempt, a process replied that it does not currently serve the node */
-    bool reuse_addresses;   /* reuse the resolved addresses for the next attempt */
-    uint32_t failures;      /* consecutive failed attempts */
+    struct resolved resolved;           /* addresses for the current attempt */
+    size_t first_address, next_address; /* next_address counts from first_address, wrapping around */
+    uint32_t failures;                  /* consecutive failed attempts */
     uint32_t timeouts;      /* timeouts of a responding peer since its last frame on an open connection; capped */
     bool has_responded;     /* the peer at the current address has responded in the TLS handshake */
     uint32_t reported;      /* bit set of the status codes reported since the node was last accepted */
@@ -51,7 +48,7 @@ struct dialler_conn {
     uint64_t started_ns;    /* when the attempt at the current address started, monotonic */
     uint64_t connect_ns;    /* how long TCP took to connect there, or 0 while it is connecting */
     ev_io connecting;
-    ev_timer failure_timer; /* fires when an address times out; also triggered manually to report `err` */
+    ev_timer failure_timer; /* fires when a lookup or an address times out; also triggered manually to report `err` */
     struct err err;
     struct stream stream;
     struct outgoing *queued, *queued_last; /* owned; frames queued until the node is accepted */

@@ -15,6 +15,7 @@
 #define REFRESH_AFTER_NS 100000000u /* callers that do not wait start a lookup at most this often */
 /* longer than a connection's longest backoff, so that its next attempt finds the refreshed addresses fresh */
 #define STALE_AFTER_NS 2000000000u
+#define FRESH_NS 1000000000u /* resolver_refresh() trusts a lookup for this long */
 
 struct address_list {
     struct sockaddr_storage address[RESOLVER_ADDRESSES_MAX];
@@ -28,6 +29,8 @@ struct host {
     struct config_endpoint endpoint; /* constant */
     struct address_list known;       /* from the last lookup that succeeded */
     uint64_t resolved_ns;            /* when that ended */
+    uint32_t moves;                  /* lookups that replaced `known` and had a new address */
+    uint64_t started_ns;             /* when the last lookup started */
     uint64_t ended_ns;               /* when the last lookup ended, or 0 */
     struct err error;                /* of the last lookup; its code may be OK */
     bool is_running;                 /* a lookup is in progress */
@@ -57,6 +60,15 @@ static void initialize(void)
     (void)pthread_atfork(NULL, NULL, reset);
 }
 
+static bool has_new_address(const struct address_list *found, const struct address_list *known)
+{
+    size_t matches = 0;
+    for (size_t i = 0; i < found->count; i++)
+        for (size_t j = 0; j < known->count; j++)
+            matches += memcmp(&found->address[i], &known->address[j], found->bytes[i]) == 0;
+    return matches < found->count;
+}
+
 static void *look_up(void *arg)
 {
     struct host *host = arg;
@@ -67,6 +79,7 @@ static void *look_up(void *arg)
     uint64_t now_ns = clock_mono_ns();
     LOCK_GUARD(&lock);
     if (status == MCOMP_OK) {
+        host->moves += host->known.count > 0 && has_new_address(&found, &host->known);
         host->known = found;
         host->resolved_ns = now_ns;
     }
@@ -91,10 +104,27 @@ static void start_lookup_locked(struct host *host)
     }
     pthread_detach(thread);
     host->is_running = true;
+    host->started_ns = clock_mono_ns();
     clock_gettime(CLOCK_MONOTONIC, &host->wait_end);
     long nanoseconds = host->wait_end.tv_nsec + RESOLVER_POLL_MS * 1000000L;
     host->wait_end.tv_sec += nanoseconds / 1000000000;
     host->wait_end.tv_nsec = nanoseconds % 1000000000;
+}
+
+static void wait_briefly_locked(const struct host *host)
+{
+    const struct timespec wait_end = host->wait_end;
+    while (host->is_running && pthread_cond_timedwait(&lookup_ended, &lock, &wait_end) == 0)
+        continue;
+}
+
+static size_t copy_addresses(const struct address_list *list, struct sockaddr_storage *out, socklen_t *out_len,
+                             size_t max)
+{
+    size_t count = list->count < max ? list->count : max;
+    memcpy(out, list->address, count * sizeof *out);
+    memcpy(out_len, list->bytes, count * sizeof *out_len);
+    return count;
 }
 
 /** Finds or adds a host. Returns NULL if out of memory. */
@@ -133,19 +163,16 @@ enum mcomp_status resolver_find(const struct config_endpoint *endpoint, bool may
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the addresses of %s", endpoint->text);
     if (!host->is_running && (may_wait || now_ns >= host->ended_ns + REFRESH_AFTER_NS))
         start_lookup_locked(host);
-    const struct timespec wait_end = host->wait_end;
-    while (may_wait && host->is_running && pthread_cond_timedwait(&lookup_ended, &lock, &wait_end) == 0)
-        continue;
+    if (may_wait)
+        wait_briefly_locked(host);
     bool has_failed = host->error.code != MCOMP_OK && (!host->is_running || now_ns <= host->ended_ns + STALE_AFTER_NS);
     if (has_failed && (may_wait || host->known.count == 0))
         return err_set(err, host->error.code, "%s", host->error.text);
     *is_stale |= host->known.count == 0 || now_ns > host->resolved_ns + STALE_AFTER_NS;
-    *count = host->known.count < max ? host->known.count : max;
+    *count = copy_addresses(&host->known, out, out_len, max);
     if (*count == 0)
         return err_set(err, MCOMP_DEADLINE_EXCEEDED, "cannot resolve %s: the name service has not answered yet",
                        text_quote(endpoint->host, quoted));
-    memcpy(out, host->known.address, *count * sizeof *out);
-    memcpy(out_len, host->known.bytes, *count * sizeof *out_len);
     return MCOMP_OK;
 }
 
@@ -163,4 +190,40 @@ enum mcomp_status resolver_wait(const struct config_endpoint *endpoint, struct b
     } while (poll(&cancel, 1, RESOLVER_POLL_MS) <= 0);
     *count = 0;
     return err_set(err, MCOMP_CANCELLED, "cancelled");
+}
+
+bool resolver_may_move(const struct config_endpoint *endpoint)
+{
+    return endpoint->port != 0 && !is_literal(endpoint->host) && strcmp(endpoint->host, "localhost") != 0;
+}
+
+bool resolver_refresh(const struct config_endpoint *endpoint, bool may_wait, struct sockaddr_storage *out,
+                      socklen_t *out_len, size_t max, size_t *count)
+{
+    *count = 0;
+    if (!resolver_may_move(endpoint))
+        return true;
+    (void)pthread_once(&once, initialize);
+    LOCK_GUARD(&lock);
+    struct host *host = find_host_locked(endpoint);
+    if (!host || host->ended_ns == 0)
+        return true;
+    bool is_fresh = clock_mono_ns() < host->ended_ns + FRESH_NS;
+    if (!is_fresh && !host->is_running)
+        start_lookup_locked(host);
+    if (!is_fresh && may_wait)
+        wait_briefly_locked(host);
+    *count = copy_addresses(&host->known, out, out_len, max);
+    return is_fresh || !host->is_running ||
+           clock_mono_ns() >= host->started_ns + RESOLVER_REFRESH_MS * UINT64_C(1000000);
+}
+
+uint32_t resolver_count_moves(const struct config_endpoint *endpoint)
+{
+    (void)pthread_once(&once, initialize);
+    LOCK_GUARD(&lock);
+    struct host *host = find_host_locked(endpoint);
+    if (host && !host->is_running)
+        start_lookup_locked(host);
+    return host ? host->moves : 0;
 }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The network addresses of a node's server processes. All connections of a grid share this state.
 import {lookup} from "node:dns/promises";
+import {isIP} from "node:net";
 import {type Endpoint, type GridConfig, type NodeConfig, toEndpoint} from "../base/config.js";
 import {McompError} from "../base/errors.js";
 
@@ -34,6 +35,11 @@ export function isSameEndpoint(a: Endpoint | undefined, b: Endpoint | undefined)
     return a?.host === b?.host && a?.port === b?.port;
 }
 
+/** A name with cached addresses is resolved at most this often. */
+const FRESH_MS = 1000;
+/** How long a connection waits for that lookup. */
+const REFRESH_MS = 200;
+
 const runningLookups = new Map<string, Promise<string[]>>();
 
 /** Resolves a host name. Callers share a running lookup, since one that hangs occupies a thread of libuv's small pool. */
@@ -63,6 +69,8 @@ export class NodeEndpoints {
     mismatch: "none" | "suspected" | "confirmed" = "none";
     /** Cached DNS results for each endpoint. */
     private readonly resolved = new WeakMap<Endpoint, readonly string[]>();
+    /** The latest refresh of each cached result. `wait` resolves with the lookup, or after REFRESH_MS. */
+    private readonly refreshes = new WeakMap<Endpoint, {wait: Promise<void>; nextAt: number}>();
     /** For each endpoint, whether the last connection attempt failed. */
     private readonly unreachable: boolean[] = [];
 
@@ -74,15 +82,17 @@ export class NodeEndpoints {
         return this.all.length > 1;
     }
 
-    /** Resolves an endpoint's host name to IP addresses. For a replicated node, the cached result is used while either
-     *  process is reachable, because the name server may have failed together with the other process. */
+    /** Resolves an endpoint's host name to IP addresses. A replicated node soon settles for the cached result, because
+     *  the name server may have failed together with the other process. */
     async resolve(index: number): Promise<readonly string[]> {
-        const cached = this.isPair ? this.resolved.get(this.all[index]!) : undefined;
-        if (cached && !this.all.every((_, i) => this.unreachable[i])) return cached;
+        const endpoint = this.all[index]!;
+        if (this.isPair && this.resolved.has(endpoint)) {
+            if (!isIP(endpoint.host)) await this.refresh(endpoint);
+            return this.resolved.get(endpoint)!;
+        }
         try {
-            return await this.lookUp(this.all[index]!);
+            return await this.lookUp(endpoint);
         } catch (error) {
-            if (cached) return cached;
             this.unreachable[index] = true;
             throw error;
         }
@@ -94,9 +104,20 @@ export class NodeEndpoints {
         return found;
     }
 
-    /** Resolves the cached names again, and keeps the old result of a lookup that fails. */
-    async refresh(): Promise<void> {
-        if (this.isPair) await Promise.allSettled(this.all.map((endpoint) => this.lookUp(endpoint)));
+    /** Resolves a cached name again, since its process may have restarted with another address. Never rejects. */
+    private refresh(endpoint: Endpoint): Promise<void> {
+        const last = this.refreshes.get(endpoint);
+        if (last && performance.now() < last.nextAt) return last.wait;
+        const wait = new Promise<void>((resolve) => {
+            const timer = setTimeout(resolve, REFRESH_MS);
+            void Promise.allSettled([this.lookUp(endpoint)]).then(() => {
+                this.refreshes.set(endpoint, {wait, nextAt: performance.now() + FRESH_MS});
+                clearTimeout(timer);
+                resolve();
+            });
+        });
+        this.refreshes.set(endpoint, {wait, nextAt: Infinity});
+        return wait;
     }
 
     /** True if the last attempt reached one of the processes. */

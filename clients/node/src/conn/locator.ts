@@ -37,7 +37,6 @@ class Search {
 
     async run(): Promise<void> {
         const {endpoints} = this;
-        await endpoints.refresh();
         const hasMoved =
             (await this.tryFile().catch(() => false)) || // the file may be gone, or half written
             (mayQueryGrid(this.context) && ((await this.tryProcesses()) || (await this.trySeeds())));

@@ -156,11 +156,19 @@ class Connection(Receiver):
         self.engine.add_probe(self)
         if self.probe is not None:
             self.probe.monitor_connect()
-        if self._unpark_socket():
-            return
-        known = self.whereabouts.cached_lookup(self.place) or parse_numeric(self.place.endpoint)
-        if known:
-            self.resolved(known)
+        if not self._unpark_socket():
+            self._resolve()
+
+    def _resolve(self) -> None:
+        numeric = parse_numeric(self.place.endpoint)
+        if numeric:
+            self.resolved(numeric)
+        elif self.place.found and len(self.whereabouts.all) > 1:
+            lookup = self.place.refresh()
+            if lookup is None:
+                self.resolved(self.place.found)
+            else:
+                self._poll_later(lookup, self._resolve)
         else:
             self._poll_lookup(self.place.start_lookup(), self.engine.now + self.connect_timeout())
 

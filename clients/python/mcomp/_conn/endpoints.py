@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import os
 import socket
+import time
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
@@ -13,6 +14,8 @@ from ..config import Config, Endpoint
 from .background import BackgroundCall
 
 Addresses = Sequence[tuple[Any, ...]]  # results of getaddrinfo()
+FRESH_S = 1.0  # a replicated node's name is resolved at most this often
+REFRESH_S = 0.2  # how long its connections wait for that lookup, if they have older addresses
 
 
 def parse_numeric(endpoint: Endpoint) -> Addresses:
@@ -45,6 +48,7 @@ class ServerAddress:
         self.found: Sequence[tuple[Any, ...]] = ()  # result of the last DNS lookup
         self.is_unreachable = False  # the last attempt to connect failed
         self.lookup: BackgroundCall[Addresses] | None = None  # the latest DNS lookup
+        self.lookup_started = 0.0  # by time.monotonic()
 
     def start_lookup(self) -> BackgroundCall[Addresses]:
         """Returns the running lookup, or a new one. It updates `found`, even if no caller waits for it."""
@@ -57,8 +61,15 @@ class ServerAddress:
             return found
 
         if lookup is None or lookup.is_done or lookup.pid != os.getpid():
+            self.lookup_started = time.monotonic()
             lookup = self.lookup = BackgroundCall(update)
         return lookup
+
+    def refresh(self) -> BackgroundCall[Addresses] | None:
+        """Updates `found`, since the process may have restarted with another address. Returns the lookup while it is
+        worth waiting for. That is brief, because the name server may have failed together with the other process."""
+        lookup = self.start_lookup() if time.monotonic() >= self.lookup_started + FRESH_S else self.lookup
+        return lookup if lookup and not lookup.is_done and time.monotonic() < self.lookup_started + REFRESH_S else None
 
 
 class NodeAddresses:
@@ -83,9 +94,3 @@ class NodeAddresses:
         else:
             self._spare.endpoint = endpoint
             self.all = (known[0], self._spare)
-
-    def cached_lookup(self, place: ServerAddress) -> Sequence[tuple[Any, ...]]:
-        """Returns the cached DNS result, or an empty sequence if the name must be resolved again. Replicated nodes use
-        the cache unless both processes are unreachable, because the name server may have failed together with one of
-        them."""
-        return () if len(self.all) == 1 or all(one.is_unreachable for one in self.all) else place.found

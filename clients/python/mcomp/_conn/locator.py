@@ -131,10 +131,7 @@ class _Search(Identifier):
         self.is_in_tunnel = False  # a process has reported addresses for another network
 
     def run(self) -> bool:
-        """Resolves the cached names again, then tries all sources of addresses."""
-        if len(self.addresses.all) > 1:
-            for process in self.addresses.all:
-                process.found = self.resolve(process.endpoint) or process.found
+        """Tries all sources of addresses."""
         return self._try_file() or (self.locator.may_query_grid and (self._try_processes() or self._try_seeds()))
 
     def may_fail_over(self) -> bool:

@@ -313,34 +313,25 @@ static void either_of_two_processes_may_serve(void **state)
     dialler_send(&fixture->dialler, 0, byte_frame(7));
     run_until(fixture, &fixture->replies, 2);
     assert_int_equal(fixture->losses, 1);
-    assert_int_equal(lookups, 2);
 }
 
-/** Names are resolved again in case they changed. If that fails, the old addresses are used. */
-static void unreachable_processes_are_resolved_again(void **state)
+/** A process returns with another address, while its partner still responds. */
+static void moved_process_is_found_beside_its_backup(void **state)
 {
     struct fixture *fixture = *state;
     fixture->node[0].second_address.port = SECOND_PORT;
-    name_peers = 2;
-    second_peers = 3;
+    name_peers = 1;
+    second_peers = 2;
     dialler_send(&fixture->dialler, 0, byte_frame(7));
     run_until(fixture, &fixture->replies, 1);
     peer_close(&fixture->peer[1]);
-    peer_close(&fixture->peer[2]);
     run_until(fixture, &fixture->losses, 1);
-    name_peers = second_peers = 0;
+    fixture->peer[2].number = 1;
+    second_peers = 3;
     dialler_send(&fixture->dialler, 0, byte_frame(7));
-    run_until(fixture, &fixture->losses, 2);
-    assert_int_equal(lookups, 2);
-    dialler_send(&fixture->dialler, 0, byte_frame(7));
-    run_until(fixture, &fixture->losses, 3);
-    assert_int_equal(lookups, 4);
-    assert_non_null(strstr(fixture->err.text, "connect"));
-    fixture->peer[0].number = 1;
-    name_peers = 1;
-    dialler_send(&fixture->dialler, 0, byte_frame(7));
+    ev_timer_stop(fixture->loop, &fixture->dialler.dial[0].failure_timer); /* the lookup may take any time */
     run_until(fixture, &fixture->replies, 2);
-    assert_int_equal(lookups, 6);
+    assert_int_equal(fixture->losses, 1);
 }
 
 static void each_kind_of_failure_is_reported_once(void **state)
@@ -397,7 +388,7 @@ int main(void)
         TEST(every_address_of_a_name_is_tried),      TEST(unresponsive_address_does_not_delay_the_next),
         TEST(discarded_frames_are_not_sent),         TEST(timeout_doubles_until_the_peer_responds),
         TEST(unresolvable_name_is_reported),         TEST(each_kind_of_failure_is_reported_once),
-        TEST(either_of_two_processes_may_serve),     TEST(unreachable_processes_are_resolved_again),
+        TEST(either_of_two_processes_may_serve),     TEST(moved_process_is_found_beside_its_backup),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
