@@ -65,10 +65,12 @@ static const char *check_ipv6(char host[CONFIG_HOST_BYTES], bool any)
     return NULL;
 }
 
-/** Host name or IPv4 address. Normalises in place. any: 0.0.0.0 will do. NULL, or what is wrong. */
+/** Host name or IPv4 address. Normalises in place. any: 0.0.0.0 and * will do. NULL, or what is wrong. */
 static const char *check_name(char *host, bool any)
 {
     size_t bytes = strlen(host);
+    if (any && strcmp(host, "*") == 0)
+        return NULL;
     if (bytes > 1 && host[bytes - 1] == '.')
         host[--bytes] = 0;
     if (bytes > NAME_BYTES_MAX)

@@ -81,7 +81,7 @@ enum mcomp_status config_resolve(const struct config_endpoint *endpoint, bool pa
     char port[8];
     snprintf(port, sizeof port, "%u", endpoint->port);
     struct addrinfo *list = NULL;
-    int rc = getaddrinfo(endpoint->host, port, &hints, &list);
+    int rc = getaddrinfo(strcmp(endpoint->host, "*") == 0 ? NULL : endpoint->host, port, &hints, &list);
     int sys_errno = errno;
     *count = 0;
     for (const struct addrinfo *info = rc == 0 ? list : NULL; info && *count < max; info = info->ai_next) {

@@ -58,7 +58,7 @@ static enum mcomp_status resolve_host(const char *host, struct address *address,
     for (size_t i = count; i-- > 0;)
         best = found[i].ss_family == AF_INET ? i : best;
     *address = (struct address){.storage = found[best], .bytes = bytes[best]};
-    if (strcmp(endpoint.host, "0.0.0.0") == 0)
+    if (strcmp(endpoint.host, "0.0.0.0") == 0 || strcmp(endpoint.host, "*") == 0)
         snprintf(plan->host, sizeof plan->host, "127.0.0.1");
     else if (strcmp(endpoint.host, "::") == 0)
         snprintf(plan->host, sizeof plan->host, "[::1]");

@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** The `mcomp web` command, which shows the grid in a browser. */
+#include "base/crc32c.h"
 #include "cli/web/cmd_web.h"
 
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <jansson.h>
@@ -19,6 +21,7 @@
 #include "snapclient/ask_all_nodes.h"
 
 #define PROGRAM "/proc/self/exe"
+#define CERTIFICATE_POLL_MS 2000
 #define PEM_BYTES_MAX 65536u
 #define LIST_TIMEOUT_NS UINT64_C(5000000000)
 #define SESSIONS 32u
@@ -81,6 +84,34 @@ static enum mcomp_status read_pem(const char *path, char **text, struct err *err
     return err_set(err, MCOMP_INVALID_ARGUMENT, "%s: this is not a PEM file", path);
 }
 
+static uint32_t hash_pems(const char *certificate, const char *key)
+{
+    return crc32c(crc32c(0, certificate, strlen(certificate)), key, strlen(key));
+}
+
+static bool is_regular_file(const char *path)
+{
+    struct stat info;
+    return stat(path, &info) == 0 && S_ISREG(info.st_mode);
+}
+
+/** Loads the certificate and its key if their hash differs from *hash, and updates that. */
+static void renew_certificate(struct web *web, const struct web_options *options, uint32_t *hash)
+{
+    char *certificate = NULL, *key = NULL;
+    struct err err;
+    if (is_regular_file(options->certificate_path) && is_regular_file(options->key_path) &&
+        read_pem(options->certificate_path, &certificate, &err) == MCOMP_OK &&
+        read_pem(options->key_path, &key, &err) == MCOMP_OK && certificate && key &&
+        hash_pems(certificate, key) != *hash) {
+        *hash = hash_pems(certificate, key);
+        if (web_set_certificate(web, certificate, key, &err) != MCOMP_OK)
+            fprintf(stderr, "mcomp web: %s. The previous certificate remains in use\n", err.text);
+    }
+    free(certificate);
+    free(key);
+}
+
 /** Implements web_find_journal_start. `arg` is the configuration of the grid's handle, whose node count may rise at any
  *  time. */
 static enum mcomp_status find_journal_start(const void *arg, uint64_t *start_ns, struct err *err)
@@ -104,8 +135,10 @@ static enum mcomp_status find_journal_start(const void *arg, uint64_t *start_ns,
 }
 
 /** Prints the URL, then waits until a signal arrives or the reader of standard output exits. */
-static enum cli_exit serve_until_stopped(const struct cli *cli, const struct web *web, struct interrupt *interrupt)
+static enum cli_exit serve_until_stopped(const struct cli *cli, struct web *web, const struct web_options *options,
+                                         struct interrupt *interrupt)
 {
+    uint32_t hash = options->certificate_path ? hash_pems(options->certificate, options->key) : 0;
     struct pollfd fds[] = {{.fd = interrupt->fd, .events = POLLIN}, {.fd = STDOUT_FILENO, .events = 0}};
     enum cli_exit code = CLI_DONE;
     if (cli->json)
@@ -115,7 +148,8 @@ static enum cli_exit serve_until_stopped(const struct cli *cli, const struct web
         printf("%s\npress Ctrl-C to stop\n", web_address(web));
     code = cli_finish_output(cli, code);
     while (code == CLI_DONE && !interrupt_take(interrupt) && !(fds[1].revents & OUT_GONE))
-        (void)poll(fds, 2, -1);
+        if (poll(fds, 2, CERTIFICATE_POLL_MS) == 0 && options->certificate_path)
+            renew_certificate(web, options, &hash);
     return code;
 }
 
@@ -140,7 +174,7 @@ static enum cli_exit serve(const struct cli *cli, struct mcomp *grid, struct web
     if (interrupt_open(&interrupt, &err) != MCOMP_OK) {
         code = cli_fail_err(cli, &err);
     } else {
-        code = web_open(&web, options, &err) == MCOMP_OK ? serve_until_stopped(cli, web, &interrupt)
+        code = web_open(&web, options, &err) == MCOMP_OK ? serve_until_stopped(cli, web, options, &interrupt)
                                                          : cli_fail_err(cli, &err);
         web_close(web);
         interrupt_close(&interrupt);
@@ -175,6 +209,8 @@ static enum cli_exit run_web(const struct cli *cli, struct mcomp *grid, const vo
     }
     options.certificate = certificate;
     options.key = key;
+    options.certificate_path = settings->certificate;
+    options.key_path = settings->key;
     enum cli_exit code = serve(cli, grid, &options);
     free(certificate);
     free(key);

@@ -58,7 +58,9 @@ struct web {
     struct comparison_cache comparisons;
     struct download_ticket_table tickets;
     struct MHD_Daemon *daemon;
-    int fd; /* listening socket */
+    struct MHD_Daemon *old_daemon; /* serves the connections that have the previous certificate, or NULL */
+    int old_fd;                    /* its listening socket */
+    int fd;                        /* listening socket */
     bool has_moments, has_watcher;
     bool is_loopback, is_wildcard;
     char token[WEB_TOKEN_TEXT_BYTES];
@@ -576,7 +578,15 @@ static enum mcomp_status open_listener(struct web *web, int *fd, struct err *err
             "%s can be reached from other machines, and that needs TLS: give a certificate with --cert and --key, or listen at 127.0.0.1 and use "
             "'ssh -L %u:127.0.0.1:%u' from there. In a container whose port is published on 127.0.0.1, add --plain-http",
             at->text, at->port, at->port);
-    *fd = socket(address.ss_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    *fd = strcmp(at->host, "*") == 0 ? socket(AF_INET6, SOCK_STREAM | SOCK_CLOEXEC, 0) : -1;
+    if (*fd >= 0) { /* one socket for both families */
+        const struct sockaddr_in6 both = {.sin6_family = AF_INET6, .sin6_port = htons(at->port)};
+        bytes = sizeof both;
+        memcpy(&address, &both, bytes);
+        (void)setsockopt(*fd, IPPROTO_IPV6, IPV6_V6ONLY, &(int){0}, sizeof(int));
+    } else {
+        *fd = socket(address.ss_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    }
     if (*fd >= 0 && setsockopt(*fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) == 0 && bind(*fd, any, bytes) == 0 &&
         listen(*fd, LISTEN_BACKLOG) == 0)
         return MCOMP_OK;
@@ -584,25 +594,56 @@ static enum mcomp_status open_listener(struct web *web, int *fd, struct err *err
     return code;
 }
 
-static enum mcomp_status start_daemon(struct web *web, struct err *err)
+static enum mcomp_status start_daemon(struct web *web, int fd, const char *certificate, const char *key,
+                                      struct MHD_Daemon **daemon, struct err *err)
 {
-    const struct web_options *options = &web->options;
-    unsigned flags = MHD_USE_POLL_INTERNAL_THREAD | MHD_USE_THREAD_PER_CONNECTION | MHD_USE_ITC |
-                     (options->certificate ? MHD_USE_TLS : 0u);
-    const struct MHD_OptionItem tls[] = {{MHD_OPTION_HTTPS_MEM_CERT, 0, (char *)(uintptr_t)options->certificate},
-                                         {MHD_OPTION_HTTPS_MEM_KEY, 0, (char *)(uintptr_t)options->key},
+    unsigned flags =
+        MHD_USE_POLL_INTERNAL_THREAD | MHD_USE_THREAD_PER_CONNECTION | MHD_USE_ITC | (certificate ? MHD_USE_TLS : 0u);
+    const struct MHD_OptionItem tls[] = {{MHD_OPTION_HTTPS_MEM_CERT, 0, (char *)(uintptr_t)certificate},
+                                         {MHD_OPTION_HTTPS_MEM_KEY, 0, (char *)(uintptr_t)key},
                                          {MHD_OPTION_END, 0, NULL}},
                                 none[] = {{MHD_OPTION_END, 0, NULL}};
     errno = 0;
-    web->daemon = MHD_start_daemon(flags, 0, NULL, NULL, handle_request, web, MHD_OPTION_LISTEN_SOCKET, web->fd,
-                                   MHD_OPTION_CONNECTION_LIMIT, CONNECTIONS_MAX, MHD_OPTION_CONNECTION_TIMEOUT, IDLE_S,
-                                   MHD_OPTION_ARRAY, options->certificate ? tls : none, MHD_OPTION_END);
-    if (web->daemon)
+    *daemon = MHD_start_daemon(flags, 0, NULL, NULL, handle_request, web, MHD_OPTION_LISTEN_SOCKET, fd,
+                               MHD_OPTION_CONNECTION_LIMIT, CONNECTIONS_MAX, MHD_OPTION_CONNECTION_TIMEOUT, IDLE_S,
+                               MHD_OPTION_ARRAY, certificate ? tls : none, MHD_OPTION_END);
+    if (*daemon)
         return MCOMP_OK;
-    if (options->certificate && !errno)
+    if (certificate && !errno)
         return err_set(err, MCOMP_INVALID_ARGUMENT,
                        "the certificate and its key cannot be used: both must be PEM files, and belong together");
     return err_sys(err, errno ? errno : ENOMEM, "cannot start to serve pages");
+}
+
+static void stop_old_daemon(const struct web *web)
+{
+    if (!web->old_daemon)
+        return;
+    MHD_stop_daemon(web->old_daemon);
+    close(web->old_fd);
+}
+
+/* libmicrohttpd cannot change a daemon's certificate, so a new daemon takes over the listening socket. */
+enum mcomp_status web_set_certificate(struct web *web, const char *certificate, const char *key, struct err *err)
+{
+    struct MHD_Daemon *daemon;
+    struct stat original, copy;
+    int fd = fcntl(web->fd, F_DUPFD_CLOEXEC, 0);
+    if (fd < 0)
+        return err_sys(err, errno, "cannot duplicate the listening socket");
+    if (start_daemon(web, fd, certificate, key, &daemon, err) != MCOMP_OK) {
+        /* only some failures close the socket */
+        if (fstat(web->fd, &original) == 0 && fstat(fd, &copy) == 0 && S_ISSOCK(copy.st_mode) &&
+            original.st_ino == copy.st_ino)
+            close(fd);
+        return err->code;
+    }
+    stop_old_daemon(web);
+    web->old_fd = MHD_quiesce_daemon(web->daemon);
+    web->old_daemon = web->daemon;
+    web->daemon = daemon;
+    web->fd = fd;
+    return MCOMP_OK;
 }
 
 void web_generate_token(char token[WEB_TOKEN_TEXT_BYTES])
@@ -643,13 +684,14 @@ static enum mcomp_status start_components(struct web *web, struct err *err)
     if (code == MCOMP_OK)
         code = watcher_open(&web->watcher, &web->top, &web->history, &web->responses, err);
     web->has_watcher = code == MCOMP_OK;
-    return code == MCOMP_OK ? start_daemon(web, err) : code;
+    return code == MCOMP_OK ? start_daemon(web, web->fd, options->certificate, options->key, &web->daemon, err) : code;
 }
 
 static void destroy_web(struct web *web)
 {
     if (web->has_watcher)
         watcher_cancel_polls(&web->watcher);
+    stop_old_daemon(web);
     if (web->daemon)
         MHD_stop_daemon(web->daemon); /* also closes the socket */
     else if (web->fd >= 0)

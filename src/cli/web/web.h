@@ -28,9 +28,10 @@ struct web_options {
     const char *grid_name;
     struct config_endpoint listen;
     int socket_fd; /* listening socket to take over instead of opening `listen`, or 0. It may be public without TLS */
-    const char *token;             /* from web_generate_token(), or NULL for a new one */
-    const char *certificate, *key; /* PEM text for TLS, or NULL */
-    const char *url;               /* public URL behind a reverse proxy, or NULL */
+    const char *token;                       /* from web_generate_token(), or NULL for a new one */
+    const char *certificate, *key;           /* PEM text for TLS, or NULL */
+    const char *certificate_path, *key_path; /* their files, or NULL */
+    const char *url;                         /* public URL behind a reverse proxy, or NULL */
     web_find_journal_start *find_journal_start;
     const void *journal_arg; /* for find_journal_start; borrowed */
     bool plain_http;         /* allow an address other than loopback without TLS */
@@ -42,6 +43,11 @@ void web_generate_token(char token[WEB_TOKEN_TEXT_BYTES]);
 /** Starts the server. On success, the caller must call web_close(). Errors: INVALID_ARGUMENT if the URL is malformed;
  *  ALREADY_EXISTS if the port is in use; system errors. */
 MUST_CHECK enum mcomp_status web_open(struct web **web, const struct web_options *options, struct err *err);
+
+/** Serves new connections with another certificate and key, given as PEM text. Open connections last until the next
+ *  call. Errors: INVALID_ARGUMENT; system errors. The previous certificate then stays in use. */
+MUST_CHECK enum mcomp_status web_set_certificate(struct web *web, const char *certificate, const char *key,
+                                                 struct err *err);
 
 /** Returns the page's URL, including the token. */
 const char *web_address(const struct web *web);

@@ -28,7 +28,7 @@
 static const struct daemon_option common[] = {
     {"config", "=FILE", 'c', "configuration; default $MCOMP_CONFIG, ./mcomp.cfg, /etc/mcomp/mcomp.cfg"},
     {"node", "=I", 'n', "this node's number; default $MCOMP_NODE, else the node whose address is this machine's"},
-    {"listen", "=HOST:PORT", 'a', "listen here instead of at the node's address; 0.0.0.0 or [::] for all interfaces"},
+    {"listen", "=HOST:PORT", 'a', "listen here instead of at the node's address; 0.0.0.0, [::] or * for all"},
     {"log", "=FILE", 'l', "append log lines to FILE instead of writing them to standard error"},
     {"log-level", "=LEVEL", 'v', "debug, info (default), warn or error"},
 };
@@ -206,7 +206,7 @@ static void look_at_key(const char *op)
         log_line(LOG_WARN, "secure", op, "", "every user of this machine can read %s, and so pass for this node: run 'chmod o= %s'", files.key, files.key);
 }
 
-/** The server goes on with a certificate that nobody accepts: the clock may be put right, or new files come with the next SIGHUP. */
+/** The server goes on with a certificate that nobody accepts: the clock may be put right, or new files may come. */
 static void log_certificate(const char *op)
 {
     struct identity self;
@@ -236,10 +236,14 @@ static enum mcomp_status tell_client(struct err *err)
     return MCOMP_OK;
 }
 
+#define CERTIFICATE_POLL_S 2.
+
 /** Of the whole process, like its context. */
 static struct {
     const struct config *config; /* borrowed: as the process began */
     struct config_self self;
+    ev_timer poll;         /* checks the certificate files for changes */
+    uint32_t failed_polls; /* consecutive polls that found unusable files */
 } secured;
 
 enum mcomp_status daemon_secure(const struct config *config, uint32_t node)
@@ -289,6 +293,23 @@ static void reload_certificate(void)
     }
     err_append(&err, ". The certificate that was read before stays in use");
     log_err(LOG_ERROR, "secure", "reload", "", &err);
+}
+
+/** Loads certificate files that have changed. Kubernetes replaces those of a Secret without any signal. */
+static void poll_certificate_cb(struct ev_loop *loop UNUSED, ev_timer *watcher UNUSED, int events UNUSED)
+{
+    struct tls_context *context = tls_context_get_default();
+    struct err err;
+    struct identity before, after;
+    tls_context_get_identity(context, &before);
+    if (tls_context_refresh(context, &err) == MCOMP_OK) {
+        secured.failed_polls = 0;
+        tls_context_get_identity(context, &after);
+        if (strcmp(before.serial, after.serial) != 0)
+            log_certificate("renew");
+    } else if (++secured.failed_polls == 2) { /* the first poll may have come between the copies of a certificate and its key */
+        log_line(LOG_WARN, "secure", "renew", "", "%s. The previous certificate remains in use", err.text);
+    }
 }
 
 const struct config_endpoint *daemon_listen_at(const struct daemon_options *options, const struct config_endpoint *own)
@@ -394,5 +415,8 @@ void daemon_signals_start(struct daemon_signals *signals, struct ev_loop *loop)
     ev_io_init(&signals->watcher, signal_cb, fd, EV_READ);
     signals->watcher.data = signals;
     ev_io_start(loop, &signals->watcher);
+    ev_timer_init(&secured.poll, poll_certificate_cb, CERTIFICATE_POLL_S, CERTIFICATE_POLL_S);
+    if (tls_context_get_default())
+        ev_timer_start(loop, &secured.poll);
     pthread_sigmask(SIG_SETMASK, &handled, NULL);
 }

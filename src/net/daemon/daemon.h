@@ -80,7 +80,8 @@ struct daemon_signals {
     ev_io watcher;             /* Reads the signalfd, which stays open until the process exits. */
 };
 
-/** Handles SIGTERM, SIGINT and SIGHUP on this loop from now on, and unblocks all other signals in the calling thread. Call it once. */
+/** Handles SIGTERM, SIGINT and SIGHUP on this loop from now on, and unblocks all other signals in the calling thread. Also reloads the
+ *  certificate when its files change. Call it once. */
 void daemon_signals_start(struct daemon_signals *signals, struct ev_loop *loop);
 
 #endif

@@ -26,7 +26,7 @@
 /** Returns the host at which this process reaches itself. A wildcard listen address maps to loopback. */
 static const char *local_host(const struct config_endpoint *listen_at)
 {
-    if (strcmp(listen_at->host, "0.0.0.0") == 0)
+    if (strcmp(listen_at->host, "0.0.0.0") == 0 || strcmp(listen_at->host, "*") == 0)
         return "127.0.0.1";
     return strcmp(listen_at->host, "::") == 0 ? "::1" : listen_at->host;
 }
