@@ -9,7 +9,7 @@
 #include "cli/run/service.h"
 #include "config/endpoint.h"
 
-enum run_check { CHECK_ALIVE, CHECK_READY, CHECK_NONE };
+enum run_check { CHECK_ALIVE, CHECK_READY, CHECK_SETTLED, CHECK_NONE };
 
 enum run_signal { SIGNAL_RELOAD, SIGNAL_STOP, SIGNAL_NONE };
 
@@ -31,14 +31,14 @@ static const struct arg_spec options[] = {
      .kind = ARG_TEXT,
      .value = "HOST",
      .offset = offsetof(struct run_settings, listen),
-     .help = "address to listen on, such as 0.0.0.0; default\n$MCOMP_LISTEN, or each process's own"},
+     .help = "address to listen on, or * for all; default\n$MCOMP_LISTEN, or each process's own"},
     {.name = "list",
      .kind = ARG_FLAG,
      .offset = offsetof(struct run_settings, list),
      .help = "only list this machine's processes"},
     {.name = "check",
      .kind = ARG_CHOICE,
-     .value = "alive|ready",
+     .value = "alive|ready|settled",
      .offset = offsetof(struct run_settings, check),
      .help = "only probe the running service; exit with 0 or 1"},
     {.name = "signal",
@@ -86,10 +86,13 @@ static enum cli_exit list_daemons(const struct cli *cli, const struct run_instan
 
 static enum cli_exit check_health(const struct cli *cli, const struct run_instance *instance, enum run_check check)
 {
-    const char *state = check == CHECK_READY ? "ready" : "alive";
+    static const char *const states[] = {"alive", "ready", "settled"};
+    const char *state = states[check];
     struct health_report report;
     struct err err;
-    if (health_fetch(instance, cli_timeout_ms(cli), &report, &err) != MCOMP_OK ||
+    enum mcomp_status code = check == CHECK_SETTLED ? health_check_settled(instance, cli_timeout_ms(cli), &err)
+                                                    : health_fetch(instance, cli_timeout_ms(cli), &report, &err);
+    if (code != MCOMP_OK ||
         (check == CHECK_READY && health_check_ready(instance, &report, cli_timeout_ms(cli), &err) != MCOMP_OK)) {
         (void)cli_fail_err(cli, &err);
         return CLI_FAILED; /* Docker defines only the exit codes 0 and 1 for health checks */

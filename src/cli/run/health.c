@@ -14,6 +14,7 @@
 #include "cli/admin/processes.h"
 #include "cli/run/placement.h"
 #include "mcomp_look.h"
+#include "net/link/resolver.h"
 #include "net/tls/files.h"
 
 #define BACKLOG 64
@@ -79,7 +80,7 @@ static enum mcomp_status fetch_report(const struct run_instance *instance, uint3
                        "no 'mcomp run' runs %s here: start it, or give the same --config and --host as it has",
                        instance->config_path);
     else if (poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, timeout_ms > INT_MAX ? -1 : (int)timeout_ms) != 1 ||
-             recv(fd, report, sizeof *report, 0) != (ssize_t)sizeof *report)
+             recv(fd, report, sizeof *report, 0) < (ssize_t)sizeof report->state)
         code = err_set(err, MCOMP_UNAVAILABLE, "'mcomp run' does not respond: restart it");
     else if (getsockopt(fd, SOL_SOCKET, SO_PEERCRED, peer, &(socklen_t){sizeof *peer}) != 0)
         peer->pid = 0;
@@ -120,8 +121,15 @@ enum mcomp_status health_signal(const struct run_instance *instance, int number,
 
 /* ---- readiness ---- */
 
-enum mcomp_status health_check_server(struct mcomp *grid, const struct config *config, uint32_t node,
-                                      uint32_t timeout_ms, struct err *err)
+/** What a check requires of a process of a node with two copies. */
+enum copy_demand {
+    DEMAND_CURRENT, /* it is the primary, or a backup in sync */
+    DEMAND_PAIRED,  /* both copies are in sync */
+    DEMAND_PRIMARY  /* both are in sync, and it is the primary */
+};
+
+static enum mcomp_status check_server(struct mcomp *grid, const struct config *config, uint32_t node,
+                                      enum copy_demand demand, uint32_t timeout_ms, struct err *err)
 {
     struct mcomp_error error = {0};
     struct mcomp_copy_state copy = {.copies = 1};
@@ -137,11 +145,21 @@ enum mcomp_status health_check_server(struct mcomp *grid, const struct config *c
     if (status.restore_state != MCOMP_RESTORE_STATE_NONE)
         return err_set(err, MCOMP_UNAVAILABLE, "node %" PRIu32 " waits for its data to be restored: see 'mcomp doctor'",
                        node);
-    if (copy.role != MCOMP_COPY_ROLE_BACKUP && copy.copies < config->copies)
+    if (demand == DEMAND_PRIMARY && copy.role == MCOMP_COPY_ROLE_BACKUP)
+        return err_set(err, MCOMP_UNAVAILABLE,
+                       "node %" PRIu32 " has two copies, and is about to fail back: wait for that", node);
+    bool may_be_alone = demand == DEMAND_CURRENT && copy.role == MCOMP_COPY_ROLE_PRIMARY;
+    if (!may_be_alone && copy.role != MCOMP_COPY_ROLE_BACKUP && copy.copies < config->copies)
         return err_set(err, MCOMP_UNAVAILABLE, "node %" PRIu32 " has one copy: %s", node, copy.text);
     if (journal.state != MCOMP_JOURNAL_STATE_WHOLE)
         return err_set(err, MCOMP_UNAVAILABLE, "the journal of node %" PRIu32 " is incomplete: %s", node, journal.text);
     return MCOMP_OK;
+}
+
+enum mcomp_status health_check_server(struct mcomp *grid, const struct config *config, uint32_t node,
+                                      uint32_t timeout_ms, struct err *err)
+{
+    return check_server(grid, config, node, DEMAND_PAIRED, timeout_ms, err);
 }
 
 /** Makes the next handle use a node's certificate, if the grid has TLS. */
@@ -157,7 +175,7 @@ static enum mcomp_status select_certificate(const struct config *config, uint32_
 }
 
 static enum mcomp_status check_daemon(const struct config *config, struct daemon_id daemon, enum health_state state,
-                                      uint32_t timeout_ms, struct err *err)
+                                      bool was_settled, uint32_t timeout_ms, struct err *err)
 {
     const struct mcomp_options options = {.client_name = "mcomp run", .remote_only = 1};
     struct mcomp_error error = {0};
@@ -174,15 +192,19 @@ static enum mcomp_status check_daemon(const struct config *config, struct daemon
                               : mcomp_open(&grid, config->path, &options, &error);
     if (code != MCOMP_OK)
         return err_set(err, code, "%s", error.text);
-    code = health_check_server(grid, config, daemon.node, timeout_ms, err);
+    const struct config_endpoint *address = process_get_address(config, daemon);
+    /* The failback shows that DNS caches have this machine's address, so that it can take over from the next one. */
+    bool needs_failback = !daemon.is_second && address && resolver_may_move(address);
+    enum copy_demand demand = needs_failback ? DEMAND_PRIMARY : DEMAND_PAIRED;
+    code = check_server(grid, config, daemon.node, was_settled ? DEMAND_CURRENT : demand, timeout_ms, err);
     if (code == MCOMP_OK && config->copies > 1 && !daemon.is_second)
         code = process_check_vote(grid, daemon.node, timeout_ms, err);
     mcomp_close(grid);
     return code;
 }
 
-enum mcomp_status health_check_ready(const struct run_instance *instance, const struct health_report *report,
-                                     uint32_t timeout_ms, struct err *err)
+static enum mcomp_status check_daemons(const struct run_instance *instance, const struct health_report *report,
+                                       bool was_settled, uint32_t timeout_ms, struct err *err)
 {
     char name[DAEMON_NAME_BYTES];
     struct config config;
@@ -192,10 +214,29 @@ enum mcomp_status health_check_ready(const struct run_instance *instance, const 
         if (report->state[i] == HEALTH_ELSEWHERE)
             continue;
         has_daemons = true;
-        code = check_daemon(&config, process_get_daemon(i), (enum health_state)report->state[i], timeout_ms, err);
+        code = check_daemon(&config, process_get_daemon(i), (enum health_state)report->state[i], was_settled,
+                            timeout_ms, err);
         if (code != MCOMP_OK)
             (void)err_wrap(err, code, "%s is not ready", process_format_daemon(process_get_daemon(i), name));
     }
     config_free(&config);
     return code != MCOMP_OK || has_daemons ? code : placement_explain_empty(instance->config_path, instance->host, err);
+}
+
+enum mcomp_status health_check_ready(const struct run_instance *instance, const struct health_report *report,
+                                     uint32_t timeout_ms, struct err *err)
+{
+    return check_daemons(instance, report, false, timeout_ms, err);
+}
+
+enum mcomp_status health_check_settled(const struct run_instance *instance, uint32_t timeout_ms, struct err *err)
+{
+    struct health_report report = {0};
+    struct ucred supervisor = {0};
+    enum mcomp_status code = fetch_report(instance, timeout_ms, &report, &supervisor, err);
+    if (code == MCOMP_OK)
+        code = check_daemons(instance, &report, report.settling == HEALTH_SETTLED, timeout_ms, err);
+    if (code == MCOMP_OK && report.settling == HEALTH_UNSETTLED && supervisor.pid > 0)
+        (void)kill(supervisor.pid, SIGUSR1); /* on failure, the check stays strict */
+    return code;
 }

@@ -11,8 +11,12 @@
 
 enum health_state { HEALTH_ELSEWHERE, HEALTH_DOWN, HEALTH_STARTING, HEALTH_STARTED, HEALTH_LEAVING };
 
+/** Whether health_check_settled() has ever succeeded. It reports that to the supervisor with SIGUSR1. */
+enum health_settling { HEALTH_SETTLING_UNKNOWN, HEALTH_UNSETTLED, HEALTH_SETTLED };
+
 struct health_report {
     uint8_t state[DAEMONS_MAX]; /* enum health_state, indexed like process_get_daemon() */
+    uint8_t settling;           /* enum health_settling; supervisors before 0.6 omit it */
 };
 
 /** Identifies one `mcomp run` on this machine. */
@@ -40,6 +44,11 @@ MUST_CHECK enum mcomp_status health_signal(const struct run_instance *instance, 
  *  it uses the nodes' certificates, and changes the environment for that. */
 MUST_CHECK enum mcomp_status health_check_ready(const struct run_instance *instance, const struct health_report *report,
                                                 uint32_t timeout_ms, struct err *err);
+
+/** Like health_fetch() and health_check_ready(), until it has succeeded once for this supervisor. From then on, it
+ *  accepts a primary whose backup is missing, so that only the machine at fault fails the check. */
+MUST_CHECK enum mcomp_status health_check_settled(const struct run_instance *instance, uint32_t timeout_ms,
+                                                  struct err *err);
 
 /** Checks that the server that `grid` reaches for a node has its data, is in sync with any other copy, and has a
  *  complete journal if one is configured. Errors: UNAVAILABLE; those of the calls. */

@@ -62,6 +62,7 @@ struct service {
     pid_t lookup_pid; /* 0 if not running */
     uint64_t lookup_at_ms;
     bool has_reported_empty, is_stopping;
+    bool was_settled;                /* see enum health_settling */
     bool is_reloading;               /* from SIGHUP until the placement is known */
     struct child child[DAEMONS_MAX]; /* indexed like process_get_daemon() */
 };
@@ -225,6 +226,14 @@ static bool poll_file(struct service *self)
         *now = (struct stat){0};
     return now->st_ino != before.st_ino || now->st_size != before.st_size ||
            now->st_ctim.tv_sec != before.st_ctim.tv_sec || now->st_ctim.tv_nsec != before.st_ctim.tv_nsec;
+}
+
+/** Returns true if the path is a mounted ConfigMap. Kubernetes updates that atomically, and sends no signal. */
+static bool is_config_map(const char *path)
+{
+    char link[PATH_MAX];
+    snprintf(link, sizeof link, "%s/..data", path);
+    return access(link, F_OK) == 0;
 }
 
 static bool has_same_layout(const struct config *a, const struct config *b)
@@ -439,7 +448,9 @@ static void read_signals(struct service *self)
     while (read(self->signal_fd, &info, sizeof info) == (ssize_t)sizeof info) {
         if (info.ssi_signo == SIGCHLD || self->is_stopping)
             continue;
-        if (info.ssi_signo == SIGHUP) {
+        if (info.ssi_signo == SIGUSR1) {
+            self->was_settled = true;
+        } else if (info.ssi_signo == SIGHUP) {
             reread_config(self);
             self->is_reloading |= self->is_file_usable;
             signal_children(self, SIGHUP);
@@ -451,7 +462,7 @@ static void read_signals(struct service *self)
 
 static void report_health(const struct service *self)
 {
-    struct health_report report = {0};
+    struct health_report report = {.settling = self->was_settled ? HEALTH_SETTLED : HEALTH_UNSETTLED};
     for (uint32_t i = 0; i < DAEMONS_MAX; i++) {
         const struct child *child = &self->child[i];
         if (has_moved(self, i) && (self->is_reloading || child->is_stopping))
@@ -510,8 +521,11 @@ static void supervise(struct service *self)
         self->now_ms += elapsed_ms < TICK_MS ? elapsed_ms : TICK_MS;
         read_signals(self);
         reap_children(self);
-        if (poll_file(self))
-            reread_config(self);
+        if (!poll_file(self))
+            continue;
+        reread_config(self);
+        if (self->is_file_usable && !self->is_stopping && is_config_map(self->instance->config_path))
+            signal_children(self, SIGHUP);
     }
 }
 
@@ -524,6 +538,7 @@ static enum mcomp_status open_service(struct service *self, struct err *err)
     sigaddset(&signals, SIGHUP);
     sigaddset(&signals, SIGINT);
     sigaddset(&signals, SIGTERM);
+    sigaddset(&signals, SIGUSR1);
     signal(SIGCHLD, SIG_DFL); /* if it is ignored, the kernel discards the exit status of children */
     sigprocmask(SIG_BLOCK, &signals, NULL);
     self->signal_fd = signalfd(-1, &signals, SFD_CLOEXEC | SFD_NONBLOCK);
