@@ -118,14 +118,26 @@ static void choose_fault_parameters(struct pairs *world)
     world->slow = rng_below(rng, 200);
     world->slow_ticks = (uint32_t)rng_spread(rng, 5, TICKS(5000));
     world->fills = (uint32_t)rng_spread(rng, 20, 1000);
+    world->leases = world->seed % 2;
     world->switches = rng_chance(rng, 500) ? 0 : (uint32_t)rng_spread(rng, 1, 50);
+}
+
+/** Returns true if this process could answer a read under its lease while the other one accepts writes. */
+static bool has_stale_lease(const struct pairs *world, uint32_t number, enum council_side side)
+{
+    const struct server *server = &world->pair[number].server[side];
+    return world->now < server->lease_end && server->row.has_backup && !server->shut &&
+           pair_serves(world, number, side) && pair_is_alone(world, number, pairs_other(side));
 }
 
 static void check(struct pairs *world)
 {
-    for (uint32_t number = 0; number < world->pairs; number++)
+    for (uint32_t number = 0; number < world->pairs; number++) {
+        if (has_stale_lease(world, number, COUNCIL_HOME) || has_stale_lease(world, number, COUNCIL_SECOND))
+            pairs_report(world, VERDICT_WRONG, "node %u: a read lease outlasts a takeover", number);
         if (pair_is_alone(world, number, COUNCIL_HOME) && pair_is_alone(world, number, COUNCIL_SECOND))
             pairs_report(world, VERDICT_WRONG, "node %u: two processes answer alone", number);
+    }
 }
 
 static void step(struct pairs *world)

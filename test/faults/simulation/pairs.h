@@ -43,7 +43,11 @@
     X(KEEP_ANSWERS, WRONG, "rule 3: a replaced primary keeps answers that wait")                          \
     X(WISH_EARLY, WRONG, "rule 9: BACKUP is wished before the copy has the earlier records")              \
     X(OLD_COPY, WRONG, "a new council gives a node to its home process without a look at the other copy") \
-    X(HOLD_LATE, WRONG, "rule 9: answers wait for the partner only when the row names it")
+    X(HOLD_LATE, WRONG, "rule 9: answers wait for the partner only when the row names it")                \
+    X(LEASE_IGNORED, WRONG, "a backup takes over while its read lease is valid")                          \
+    X(LEASE_FORGOTTEN, WRONG, "a restarted process ignores the read leases that it may have granted")     \
+    X(LEASE_FROM_ANSWER, WRONG, "a read lease counts from the arrival of the answer")                     \
+    X(LEASE_UNCONFIRMED, WRONG, "a leased read returns a write that the backup lacks")
 
 enum pair_mistake {
     PAIR_SOUND,
@@ -68,6 +72,7 @@ struct held_reply {
     uint32_t length;   /* history length that the partner must have */
     uint64_t sequence; /* number of the message that the partner must have acknowledged */
     uint64_t seen;     /* bit mask of the writes that the operation observed */
+    bool is_leased;    /* a read that needs no acknowledgement */
 };
 
 struct server {
@@ -91,6 +96,9 @@ struct server {
     uint64_t sequence, answered, resync_sequence;
     /* `silence` is how long the partner has been unresponsive while this process was running */
     uint32_t confirmed, silence;
+    uint32_t lease_end;            /* as primary: when its read lease expires */
+    uint32_t grant_end, start_end; /* until when its last grant, and its start, delay a takeover */
+    uint32_t serves_from;          /* as primary: when that delay is over */
     struct held_reply held[OPERATIONS];
 };
 
@@ -135,7 +143,7 @@ struct message {
         } records;
         struct {
             uint64_t reign, sequence;
-            uint32_t applied;
+            uint32_t applied, records_sent;
         } confirm;
         struct {
             uint32_t slot, operation;
@@ -191,6 +199,7 @@ struct pairs {
     enum council_side sick;
     /* rates in permille, except fault_kinds (a bit mask) and slow_ticks */
     uint32_t fault_kinds, faults, loss, repeats, slow, slow_ticks, fills, switches;
+    bool leases; /* the setting read_lease */
     bool steady; /* no message is late or lost */
     bool calm;   /* no more faults are injected */
     enum verdict verdict;

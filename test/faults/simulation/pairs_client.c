@@ -12,14 +12,17 @@ static void start_operation(struct pairs *world, struct pair *pair, struct opera
         operation->write = pair->writes++;
 }
 
-static void execute_operation(struct server *server, const struct operation *operation, struct held_reply *held)
+static void execute_operation(const struct pairs *world, struct server *server, const struct operation *operation,
+                              struct held_reply *held)
 {
     struct history *copy = &server->copy;
     if (operation->is_write && !(copy->set >> operation->write & 1)) {
         copy->set |= UINT64_C(1) << operation->write;
         copy->write[copy->count++] = (uint8_t)operation->write;
     }
-    *held = (struct held_reply){true, operation->number, copy->count, server->sequence + 1, copy->set};
+    bool is_leased = !operation->is_write && server->row.has_backup && world->now < server->lease_end &&
+                     (server->confirmed >= copy->count || world->mistake == PAIR_LEASE_UNCONFIRMED);
+    *held = (struct held_reply){true, operation->number, copy->count, server->sequence + 1, copy->set, is_leased};
 }
 
 void pair_clients(struct pairs *world, uint32_t number)
@@ -38,7 +41,7 @@ void pair_clients(struct pairs *world, uint32_t number)
         enum council_side side = rng_chance(&world->rng, 500) ? COUNCIL_HOME : COUNCIL_SECOND;
         struct server *server = &pair->server[side];
         if (pair_serves(world, number, side) && server->awake <= world->now && !server->shut && !server->held[i].waits)
-            execute_operation(server, operation, &server->held[i]);
+            execute_operation(world, server, operation, &server->held[i]);
     }
 }
 

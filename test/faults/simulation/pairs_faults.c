@@ -160,6 +160,24 @@ static void restart(struct pairs *world)
         }
 }
 
+/** Sometimes cuts a primary with a read lease off from the council, and restarts its backup shortly before the
+ * takeover. Independent faults would almost never meet within one lease. */
+static void inject_lease_fault(struct pairs *world, uint32_t number)
+{
+    enum council_side side = world->council.table.row[number].side;
+    struct server *primary = &world->pair[number].server[side];
+    if (world->calm || world->failures == FAILURES_SICK || !(world->fault_kinds >> CUT_OFF & 1) ||
+        world->now >= primary->lease_end)
+        return;
+    if (world->now >= primary->heard && rng_chance(&world->rng, 3)) {
+        primary->heard = world->now + TICKS(2000);
+        PAIRS_TRACE(world, number, "%u %s until %u", side, texts[CUT_OFF], primary->heard);
+    } else if (world->now + TICKS(1100) == primary->heard && rng_chance(&world->rng, 500)) {
+        kill(world, number, pairs_other(side));
+        world->pair[number].server[pairs_other(side)].back = world->now + 1;
+    }
+}
+
 void pairs_inject_faults(struct pairs *world)
 {
     restart(world);
@@ -168,6 +186,7 @@ void pairs_inject_faults(struct pairs *world)
                        world->pair[number].server[1].holding;
     if (!world->calm && rng_chance(&world->rng, is_critical ? 4 * world->faults : world->faults))
         inject_fault(world, number);
+    inject_lease_fault(world, number);
 }
 
 void pairs_heal(struct pairs *world)

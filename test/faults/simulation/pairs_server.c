@@ -4,11 +4,14 @@
 #include <string.h>
 
 #include "faults/simulation/pairs.h"
+#include "server/replication/read_lease.h"
 
 #define POLL_INTERVAL TICKS(300)
 #define GIVE_UP TICKS(300)      /* timeout for resyncing a partner that does not acknowledge */
 #define UNREACHABLE TICKS(2000) /* timeout for a backup that does not acknowledge */
 #define MISSED TICKS(500)       /* time after which a backup considers the primary lost */
+#define LEASE TICKS((uint32_t)(READ_LEASE_NS / 1000000))
+#define LEASE_WAIT TICKS((uint32_t)(READ_LEASE_WAIT_NS / 1000000))
 
 static struct server *server_of(struct pairs *world, uint32_t pair, enum council_side side)
 {
@@ -18,7 +21,8 @@ static struct server *server_of(struct pairs *world, uint32_t pair, enum council
 bool pair_serves(const struct pairs *world, uint32_t pair, enum council_side side)
 {
     const struct server *server = &world->pair[pair].server[side];
-    return server->up && server->knows && server->row.side == side && !server->lost;
+    return server->up && server->knows && server->row.side == side && !server->lost &&
+           world->now >= server->serves_from;
 }
 
 bool pair_is_alone(const struct pairs *world, uint32_t pair, enum council_side side)
@@ -35,6 +39,7 @@ void pair_start(struct pairs *world, uint32_t pair, enum council_side side)
     server->start = rng_next(&world->rng) | 1;
     server->next_poll = world->now;
     server->awake = world->now;
+    server->start_end = world->mistake == PAIR_LEASE_FORGOTTEN ? 0 : world->now + LEASE_WAIT;
     PAIRS_TRACE(world, pair, "%u starts, %s", side, server->has_copy ? "with its memory" : "without memory");
 }
 
@@ -67,6 +72,12 @@ static void become_primary(struct pairs *world, uint32_t pair, enum council_side
     if (world->mistake != PAIR_KEEP_CONFIRMING)
         server->follows = 0;
     server->confirmed = 0;
+    server->lease_end = 0;
+    server->serves_from = server->grant_end;
+    if (server->row.had_backup && server->serves_from < server->start_end)
+        server->serves_from = server->start_end;
+    if (server->row.has_backup) /* a switchover */
+        server->serves_from = 0;
     server->generation += 2;
     server->lost = !server->has_copy;
     if (server->lost && world->failures != FAILURES_MANY)
@@ -157,7 +168,7 @@ static void release_replies(struct pairs *world, uint32_t pair, enum council_sid
     struct server *server = server_of(world, pair, side);
     for (uint32_t i = 0; i < OPERATIONS; i++) {
         struct held_reply *held = &server->held[i];
-        if (!held->waits || (!pair_is_alone(world, pair, side) &&
+        if (!held->waits || (!held->is_leased && !pair_is_alone(world, pair, side) &&
                              (server->confirmed < held->length || server->answered < held->sequence)))
             continue;
         held->waits = false;
@@ -234,8 +245,12 @@ static void receive_confirm(struct pairs *world, const struct message *message)
         server->answered = message->confirm.sequence;
     if (server->confirmed < message->confirm.applied)
         server->confirmed = message->confirm.applied;
-    if (server->row.has_backup)
+    if (server->row.has_backup) {
+        if (world->leases)
+            server->lease_end =
+                LEASE + (world->mistake == PAIR_LEASE_FROM_ANSWER ? world->now : message->confirm.records_sent);
         return;
+    }
     if (!server->holding) {
         server->holding = world->mistake != PAIR_HOLD_LATE;
         server->needed = server->copy.count;
@@ -266,15 +281,18 @@ static void receive_records(struct pairs *world, const struct message *message)
         server->generation = message->records.generation;
     server->silence = 0;
     server->wish = COUNCIL_NOTHING;
+    if (world->leases && world->mistake != PAIR_LEASE_IGNORED)
+        server->grant_end = world->now + LEASE_WAIT;
     if (world->now < world->pair[message->pair].cut[message->side])
         return;
-    pairs_send(world, &(struct message){
-                          .kind = MESSAGE_CONFIRM,
-                          .pair = message->pair,
-                          .side = pairs_other(message->side),
-                          .incarnation = server_of(world, message->pair, pairs_other(message->side))->incarnation,
-                          .confirm = {message->records.reign, message->records.sequence, server->copy.count},
-                      });
+    pairs_send(world,
+               &(struct message){
+                   .kind = MESSAGE_CONFIRM,
+                   .pair = message->pair,
+                   .side = pairs_other(message->side),
+                   .incarnation = server_of(world, message->pair, pairs_other(message->side))->incarnation,
+                   .confirm = {message->records.reign, message->records.sequence, server->copy.count, message->sent},
+               });
 }
 
 /* ---- events ---- */
