@@ -168,6 +168,9 @@ static void advise_on_single_copy(const struct config *config, struct advice_col
             advice,
             "node %u has a second_address, but there is one copy of each byte: write copies = 2, or remove second_address",
             i);
+    if (config->read_lease)
+        add_advice(advice,
+                   "read_lease has no effect with one copy of each byte: write copies = 2, or remove read_lease");
 }
 
 static void advise_on_two_copies(const struct config *config, struct advice_collector *advice)

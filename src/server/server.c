@@ -652,6 +652,7 @@ static void add_stats(Mcomp__V1__StatusResult *result, const struct stats *stats
     result->bytes_out += stat_get(&stats->bytes_out);
     result->connections_broken += stat_get(&stats->connections_broken);
     result->jobs_handed_to_workers += stat_get(&stats->jobs);
+    result->leased_reads += stat_get(&stats->leased_reads);
 }
 
 /** The longest time for which an I/O thread had to wait for the processor lately. */
@@ -678,6 +679,7 @@ static void fill_copies(const struct server *server, Mcomp__V1__StatusResult *re
     result->copy_text = primary_replication_is_disabled(server->node.primary) ? (char *)"two copies are switched off" : (char *)why[mode];
     if (primary_is_behind_partner(server->node.primary))
         result->copy_text = (char *)PRIMARY_BEHIND_TEXT;
+    result->read_lease = primary_gets_leases(server->node.primary);
     result->copy_filled = primary_resynced_bytes(server->node.primary);
 }
 

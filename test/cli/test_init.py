@@ -57,6 +57,12 @@ class Files(InitCase):
             with open(f"{self.directory}/mcomp.cfg", encoding="utf-8") as file:
                 self.assertIn(expected, file.read())
 
+    def test_read_lease_is_offered_with_two_copies(self) -> None:
+        arguments = ("-o", "-", "--durability", "two-copies", "a", "b", "c")
+        self.assertIn("\n# read_lease   = true\n", self.init(*arguments).stdout)
+        self.assertIn("\nread_lease   = true\n", self.init("--read-lease", *arguments).stdout)
+        self.assertIn("needs two copies", self.mcomp("init", "--read-lease", "a").stderr)
+
     def test_durability(self):
         for level, expected in {
             "snapshots": ("off", "ask", 1),

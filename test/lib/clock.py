@@ -9,6 +9,7 @@ import os
 import random
 import tempfile
 import threading
+import time
 
 from lib.grid import PROGRAMS, Grid, program
 
@@ -42,6 +43,31 @@ class WallClock:
 
     def __exit__(self, *_):
         self.close()
+
+
+class BootClock:
+    """A CLOCK_BOOTTIME that a test can hold. Read leases use that clock, and timeouts do not."""
+
+    def __init__(self) -> None:
+        self.file = tempfile.NamedTemporaryFile(prefix="mcomp-test-clock-")
+        self.held_ns = 0
+        self.allow(0)
+
+    def add_to(self, environment: dict[str, str]) -> dict[str, str]:
+        """Returns the environment for a process that is to see this clock."""
+        preload = f"{program('clock_shift')} {environment.get('LD_PRELOAD', '')}"
+        return {**environment, "LD_PRELOAD": preload, "MCOMP_TEST_BOOT_LIMIT": self.file.name}
+
+    def hold(self) -> None:
+        self.held_ns = time.clock_gettime_ns(time.CLOCK_BOOTTIME)
+        self.allow(0)
+
+    def allow(self, elapsed_ms: int) -> None:
+        """Lets the clock run until this long after hold()."""
+        os.pwrite(self.file.fileno(), (self.held_ns + elapsed_ms * 10**6).to_bytes(8, "little"), 0)
+
+    def close(self) -> None:
+        self.file.close()
 
 
 class SteppingClocks:

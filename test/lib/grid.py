@@ -206,13 +206,14 @@ class Grid:
     """Options: server, snapshot and oplog are the insides of these sections of mcomp.cfg; arguments, environment and launcher (a prefix of the
     command line) go to every mcompd; snapd=True: snapshot processes too, which take snapshots on request unless `snapshot` says otherwise, and of which
     the first leads, however late its answers are, unless `snapshot` has a takeover; start=False leaves starting to the test;
-    migration, max_regions, protect_structures and small_structures are those settings."""
+    migration, max_regions, protect_structures, read_lease and small_structures are those settings."""
 
     administrators = {}  # {file of the certificate: what makes a client use it} of all grids of this process
 
     def __init__(self, nodes=1, segment_size="1MiB", server="", oplog="", name=None, arguments=(), environment=None, launcher=(), start=True,
                  snapd=False, snapshot="interval = 0", tls=None, migration=None, protect_structures=False, large_values=False, small_structures=False,
-                 max_regions=None):
+                 max_regions=None, read_lease=False):
+        self.read_lease = read_lease
         self.small_structures = small_structures
         self.large_values = large_values
         self.protect_structures = protect_structures
@@ -341,6 +342,7 @@ class Grid:
         lines += ["large_values = true"] if self.large_values else []
         lines += [f"max_regions = {self.max_regions}"] if self.max_regions else []
         lines += ["protect_structures = true"] if self.protect_structures else []
+        lines += ["read_lease = true"] if self.read_lease else []
         lines += ["small_structures = true"] if self.small_structures else []
         for i in range(self.nodes):
             snapshot = f'  snapshot_address = "{self.snapshot_host(i)}:{self.snapshot_port(i)}"' if self.snapd else ""

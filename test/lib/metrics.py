@@ -29,6 +29,8 @@ CONDITIONAL_METRICS = {
     "mcomp_council_has_leader",
     "mcomp_copies",
     "mcomp_copy_filled_bytes",
+    "mcomp_read_lease",
+    "mcomp_leased_reads_total",
     # with a journal; checked by test_journal.py
     "mcomp_journal_whole",
     "mcomp_journal_failed",

@@ -28,7 +28,7 @@ struct init_settings {
     const char *name, *output, *production, *shared_snapshots;
     uint64_t size;
     unsigned durability;
-    bool force;
+    bool read_lease, force;
 };
 
 static const struct init_settings defaults = {
@@ -45,6 +45,10 @@ static const struct arg_spec options[] = {
      .value = INIT_DURABILITY_NAMES,
      .offset = offsetof(struct init_settings, durability),
      .help = "what protects the data; default snapshots"},
+    {.name = "read-lease",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct init_settings, read_lease),
+     .help = "with two copies: faster reads, which rely on\nclocks that keep running"},
     {.name = "size",
      .kind = ARG_BYTES,
      .value = "SIZE",
@@ -334,6 +338,10 @@ static enum cli_exit create_config(const struct cli *cli, const struct init_sett
     plan->durability = settings->durability != DURABILITY_NOT_GIVEN ? (enum init_durability)settings->durability
                        : plan->is_production                        ? INIT_TWO_COPIES_JOURNAL
                                                                     : INIT_SNAPSHOTS;
+    plan->read_lease = settings->read_lease;
+    if (plan->read_lease && !init_plan_has_two_copies(plan))
+        return cli_quit(cli, CLI_USAGE,
+                        "--read-lease needs two copies: omit it, or use --durability two-copies-journal");
     if (check_settings(settings, &err) != MCOMP_OK ||
         init_plan_assign_nodes(plan, settings->hosts.items, settings->hosts.count, &err) != MCOMP_OK)
         return cli_quit(cli, CLI_USAGE, "%s", err.text);
@@ -405,9 +413,9 @@ static enum cli_exit locate_production(const struct cli *cli, struct init_settin
                         path);
     if (!settings->hosts.count && !exists)
         return cli_quit(cli, CLI_USAGE, "%s does not exist: name the hosts of a new grid", path);
-    if (!settings->hosts.count &&
-        (settings->name != defaults.name || settings->size != defaults.size ||
-         settings->durability != defaults.durability || settings->shared_snapshots || settings->force))
+    if (!settings->hosts.count && (settings->name != defaults.name || settings->size != defaults.size ||
+                                   settings->durability != defaults.durability || settings->shared_snapshots ||
+                                   settings->read_lease || settings->force))
         return cli_quit(cli, CLI_USAGE, "without hosts, all settings come from %s: edit it, and omit the other options",
                         path);
     return CLI_DONE;

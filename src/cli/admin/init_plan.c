@@ -314,6 +314,11 @@ void init_plan_print(const struct init_plan *plan, FILE *out)
           "small_structures = true  # dictionaries and queues start with 256 KiB\n\n",
           out);
     fprintf(out, "# %s\n%s\n", init_plan_describe_durability(plan), durability_settings[plan->durability]);
+    if (init_plan_has_two_copies(plan))
+        fprintf(
+            out,
+            "# With a lease, reads need no round trip to the backup. They can be stale if a machine is paused and its clock stops.\n%sread_lease   = true\n\n",
+            plan->read_lease ? "" : "# ");
     for (uint32_t i = 0; i < plan->nodes; i++) {
         const struct config_node *node = &plan->node[i];
         fprintf(out, "node %u { address = \"%s\"  snapshot_address = \"%s\"", i, node->address.text,

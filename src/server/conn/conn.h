@@ -50,6 +50,8 @@ struct awaiting {
     size_t confirmed;             /* so many may be sent */
     size_t known;                 /* so many of the others tell only of records before this position: */
     uint64_t position;
+    size_t read_bytes;            /* unconfirmed bytes that a read lease may cover */
+    uint32_t reads;               /* number of replies in those bytes */
     bool binds;                   /* other nodes act on something of the rest: a vote, or the end of a transaction on several nodes */
 };
 
@@ -192,6 +194,13 @@ void conn_commit(struct conn *conn, const uint8_t *end);
 static inline void conn_note_reply(struct conn *conn, enum wire_op op, bool needs_disk)
 {
     conn->awaiting.binds |= needs_disk || (op >= WIRE_OP_PREPARE && op <= WIRE_OP_RESOLVE) || op == WIRE_OP_PREPARE_STEPS;
+}
+
+/** Records that the last `bytes` of output are `count` replies that a read lease may cover. */
+static inline void conn_note_data_reads(struct conn *conn, size_t bytes, uint32_t count)
+{
+    conn->awaiting.read_bytes += bytes;
+    conn->awaiting.reads += count;
 }
 
 /** The last `bytes` of output tell only of records before this position; UINT64_MAX: of any. What is not said so tells of all up to when it is to leave. */

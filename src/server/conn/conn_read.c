@@ -227,6 +227,15 @@ static __attribute__((noinline)) uint64_t journal_position_of_short(const struct
     return position;
 }
 
+/** Returns true if the requests that a fast path has executed are all reads or gets. */
+static __attribute__((noinline)) bool are_all_reads(const struct request *requests, unsigned count)
+{
+    for (unsigned i = 0; i < count; i++)
+        if (requests[i].message.op != WIRE_OP_READ && requests[i].message.op != WIRE_OP_DICT_GET)
+            return false;
+    return true;
+}
+
 /** Offers `count` requests, starting at `first`, to the fast path for the first one's kind, and appends the replies to
  *  the output batch. Returns the number executed. */
 static ALWAYS_INLINE unsigned run_fast_path(struct conn *conn, const struct decoded_batch *batch, unsigned first,
@@ -253,11 +262,15 @@ static ALWAYS_INLINE unsigned run_fast_path(struct conn *conn, const struct deco
     if (is_structure) { /* a step on a queue takes about twice as long as a put */
         time_slice_charge(io, (uint64_t)done * (requests->has_job ? 2u : 1u) * TIME_SLICE_KEY_BYTES);
         conn->has_sessions = true;
-    } else if (node->journal) {
-        reply.position = journal_position_of_short(node, requests, done);
     }
-    if (reply.position != UINT64_MAX)
-        conn_set_reply_position(conn, (size_t)(reply.at - io->out) - io->out_used, reply.position);
+    if (node->feed) {
+        size_t bytes = (size_t)(reply.at - io->out) - io->out_used;
+        if (node->journal)
+            conn_set_reply_position(conn, bytes,
+                                    is_structure ? reply.position : journal_position_of_short(node, requests, done));
+        if (node->config->read_lease && are_all_reads(requests, done))
+            conn_note_data_reads(conn, bytes, done);
+    }
     io->out_used = (size_t)(reply.at - io->out);
     return done;
 }

@@ -114,9 +114,14 @@ static inline bool begin_reply(struct conn *conn, struct reply *reply)
 /** It began there. */
 static void take_reply(struct conn *conn, const struct wire_request *message, const struct reply *reply, const uint8_t *begin)
 {
-    if (__builtin_expect(reply->position != UINT64_MAX, 0))
-        conn_set_reply_position(conn, (size_t)(reply->at - begin) + reply->data_bytes * (reply->data != NULL), reply->position);
-    conn_note_reply(conn, message->op, reply->needs_disk);
+    const struct node *node = conn->io->executor.node;
+    if (__builtin_expect(node->feed != NULL, 0)) {
+        size_t bytes = (size_t)(reply->at - begin) + (reply->data ? reply->data_bytes : 0);
+        conn_set_reply_position(conn, bytes, reply->position);
+        conn_note_reply(conn, message->op, reply->needs_disk);
+        if (reply_may_use_lease(node, message, reply))
+            conn_note_data_reads(conn, bytes, 1);
+    }
     conn_commit(conn, reply->at);
     if (reply->data) {
         conn_send_direct(conn, reply->data, reply->data_bytes);

@@ -220,6 +220,8 @@ void conn_complete_request(struct conn *conn, struct retained_request *retained)
         /* else a lock or watch replies later */
         conn_set_reply_position(conn, retained->reply_bytes, retained->position);
         conn_note_reply(conn, retained->request.message.op, retained->needs_disk);
+        if (retained->may_use_lease)
+            conn_note_data_reads(conn, retained->reply_bytes, 1);
         latency_defer(conn, retained->request.message.op, retained->unmeasured, retained->start_ns);
         conn_append(conn, retained->reply, retained->reply_bytes);
         retained->reply = NULL;

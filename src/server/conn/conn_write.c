@@ -53,6 +53,19 @@ void conn_set_reply_position(struct conn *conn, size_t bytes, uint64_t position)
     awaiting->position = position > awaiting->position ? position : awaiting->position;
 }
 
+/** Allows all `bytes` of pending output to be sent. */
+static inline void confirm_output(struct conn *conn, size_t bytes)
+{
+    struct awaiting *awaiting = &conn->awaiting;
+    awaiting->confirmed = bytes;
+    awaiting->known = 0;
+    awaiting->position = 0;
+    awaiting->read_bytes = 0;
+    awaiting->reads = 0;
+    awaiting->binds = false;
+    stop_awaiting(conn);
+}
+
 /** Returns true if the backup or journal has confirmed all `bytes` of pending output. Output before Hello needs no
  *  confirmation. */
 static bool is_output_confirmed(struct conn *conn, size_t bytes)
@@ -63,17 +76,18 @@ static bool is_output_confirmed(struct conn *conn, size_t bytes)
         return true;
     if (!awaiting->waits || bytes != awaiting->asked) { /* more output was added since the last request */
         uint64_t position = bytes - awaiting->confirmed == awaiting->known ? awaiting->position : feed_position(feed);
+        if (bytes - awaiting->confirmed == awaiting->read_bytes && feed_lease_covers(feed, position)) {
+            stat_add(&conn->io->stats.leased_reads, awaiting->reads);
+            confirm_output(conn, bytes);
+            return true;
+        }
         awaiting->ticket = group_commit_request(conn->io, position, awaiting->binds);
         awaiting->asked = bytes;
     }
     conn_start_awaiting(conn);
     if (!feed_has_confirmed(feed, &awaiting->ticket))
         return false;
-    awaiting->confirmed = bytes;
-    awaiting->known = 0;
-    awaiting->position = 0;
-    awaiting->binds = false;
-    stop_awaiting(conn);
+    confirm_output(conn, bytes);
     return true;
 }
 

@@ -57,4 +57,5 @@ void stats_merge(struct stats *into, const struct stats *from)
     stat_add(&into->bytes_out, stat_get(&from->bytes_out));
     stat_add(&into->connections_broken, stat_get(&from->connections_broken));
     stat_add(&into->jobs, stat_get(&from->jobs));
+    stat_add(&into->leased_reads, stat_get(&from->leased_reads));
 }

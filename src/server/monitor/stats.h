@@ -43,6 +43,7 @@ struct stats {
     stat_counter bytes_in, bytes_out;
     stat_counter connections_broken;
     stat_counter jobs;
+    stat_counter leased_reads;
     /* The owner's alone: what was answered since stats_batch(). */
     uint32_t batch[WIRE_OP_COUNT];
     uint64_t batch_operations; /* bit i: there are some of operation i */

@@ -9,6 +9,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/test_defects.h"
 #include "base/varint.h"
 #include "config/addresses.h"
 #include "copies.pb-c.h"
@@ -28,6 +29,7 @@
 #include "server/monitor/process_status.h"
 #include "server/recovery/lost_memory.h"
 #include "server/replication/partner_version.h"
+#include "server/replication/read_lease.h"
 #include "server/request/advertise.h"
 #include "server/request/reply.h"
 #include "server/server.h"
@@ -130,8 +132,10 @@ static enum mcomp_status apply_records(struct backup_conn *conn, const Records *
             backup->sweeps_without_primary = 0; /* the primary is running, even if the journal now refuses it */
             code = backup_journal_connect(&backup->journal, records, backup->row.has_backup, err);
         }
-        if (code == MCOMP_OK)
+        if (code == MCOMP_OK) {
             set_partner(conn);
+            backup->grants_lease = records->wants_lease;
+        }
     } else if (backup->partner != conn) {
         code = err_set(err, MCOMP_FAILED_PRECONDITION,
                        "the first message of a connection must identify the source of the records");
@@ -160,6 +164,7 @@ static struct outgoing *build_result(struct backup *backup, uint64_t id, bool fo
     result.follows = reign == backup->row.primary_epoch;
     result.applied = result.follows ? result.applied : 0;
     result.has_lock_table = for_handshake;
+    result.grants_lease = for_handshake && backup->grants_lease;
     result.differ = differ;
     result.n_differ = segment_pop_mismatches(backup->segment, differ, DIFFER_MAX);
     if (backup->journal.node.writer)
@@ -190,6 +195,8 @@ static struct outgoing *handle_records(struct backup_conn *conn, const Request *
         journal_follower_wake(backup->journal.node.writer);
         throttle_partner(backup);
     }
+    if (backup->grants_lease && !DEFECT(LEASE_IGNORED))
+        backup->granted_ns = read_lease_now_ns();
     return build_result(backup, request->id, request->records->sender != NULL);
 }
 
@@ -648,6 +655,18 @@ void backup_stop_following(struct backup *backup)
     close_memory(backup);
 }
 
+uint64_t backup_lease_wait_ns(const struct backup *backup, const struct council_row *row)
+{
+    if (row->has_backup) /* a switchover, which the previous primary proposed after it had stopped serving */
+        return 0;
+    uint64_t granted_ns = backup->granted_ns;
+    /* The process may have granted a lease just before it restarted, whatever its settings are now. */
+    if (!granted_ns && row->had_backup && !DEFECT(LEASE_FORGOTTEN))
+        granted_ns = backup->opened_ns;
+    uint64_t elapsed_ns = read_lease_now_ns() - granted_ns;
+    return granted_ns && elapsed_ns < READ_LEASE_WAIT_NS ? READ_LEASE_WAIT_NS - elapsed_ns : 0;
+}
+
 void backup_hand_over_clients(struct backup *backup, struct server *server)
 {
     for (struct backup_conn *conn = LIST_FIRST(&backup->callers), *next; conn; conn = next) {
@@ -664,6 +683,7 @@ void backup_hand_over_clients(struct backup *backup, struct server *server)
 
 void backup_open(struct backup *backup)
 {
+    backup->opened_ns = read_lease_now_ns();
     ev_timer_init(&backup->sweep, sweep_cb, SWEEP_S, SWEEP_S);
     ev_idle_init(&backup->spin_watcher, spin_cb);
     ev_async_init(&backup->answered, query_done_cb);

@@ -52,6 +52,8 @@ struct backup {
     LIST_HEAD(, backup_conn) callers; /* owned */
     uint32_t count;                   /* Number of connections. */
     struct backup_conn *partner;      /* The primary's connection, or NULL. */
+    bool grants_lease;                /* The primary asked for read leases on that connection. */
+    uint64_t granted_ns, opened_ns;   /* Times of the last grant (or 0) and of backup_open(), by read_lease_now_ns(). */
     uint64_t accepted;
     const struct journal_replay_progress *replay; /* borrowed; NULL unless the journal is being read */
     ev_timer sweep;                               /* Frees closed and idle connections. */
@@ -80,6 +82,10 @@ MUST_CHECK enum mcomp_status backup_follow(struct backup *backup, const struct c
 /** Stops following, before the process serves or rejoins. Closes the segment, so that nothing more is confirmed, and
  *  all connections except those for backup_hand_over_clients(). Blocks until the journal has all records. */
 void backup_stop_following(struct backup *backup);
+
+/** Returns how long the process must still wait before it serves as the primary of `row`, because the previous primary
+ *  may hold a read lease. Call backup_stop_following() first, so that no more are granted. */
+uint64_t backup_lease_wait_ns(const struct backup *backup, const struct council_row *row);
 
 /** Gives the new server the TLS connections whose Hello was redirected, so that their clients need no new handshake.
  *  Closes all others. */

@@ -35,6 +35,7 @@
 #define EXIT_DELAY_S .2 /* Delay before exit, so that others learn the new row even if we lead the council. */
 
 #define SWITCHING_TEXT "the node's two processes are switching roles: try again"
+#define TAKEOVER_TEXT "this process takes over the node within half a second: try again"
 
 /** Owned by failover_run(), and used only on the main loop. */
 struct failover {
@@ -65,7 +66,7 @@ struct failover {
     ev_async hand_over;    /* The node's data is lost, and an operator has chosen the other process's older copy. */
     ev_timer failback_timer, switch_timer, report_timer;
     ev_timer stop_timer;    /* Runs while a stopping process still keeps its role. */
-    ev_timer retry;         /* Runs while the copy cannot be allocated. */
+    ev_timer retry;         /* Runs while the copy cannot be allocated, or a read lease delays a takeover. */
     bool logged_error;      /* The allocation failure has been logged. */
     enum mcomp_status code; /* Exit status. */
     struct err *err;        /* borrowed */
@@ -89,6 +90,14 @@ static void exit_loop(struct failover *failover, enum mcomp_status code)
     ev_timer_stop(failover->loop, &failover->retry);
     ev_timer_stop(failover->loop, &failover->report_timer);
     ev_break(failover->loop, EVBREAK_ALL);
+}
+
+static void start_timer(struct failover *failover, ev_timer *timer, double seconds)
+{
+    ev_timer_stop(failover->loop, timer);
+    ev_now_update(failover->loop); /* a change of role may have blocked the loop for seconds */
+    ev_timer_set(timer, seconds, 0.);
+    ev_timer_start(failover->loop, timer);
 }
 
 /* ---- serving ---- */
@@ -233,7 +242,12 @@ static enum mcomp_status apply_row(struct failover *failover, struct err *err)
             return MCOMP_OK;
         }
         backup_stop_following(backup);
-        return start_serving(failover, err);
+        uint64_t wait_ns = backup_lease_wait_ns(backup, row);
+        if (wait_ns == 0)
+            return start_serving(failover, err);
+        backup_set_reason(backup, TAKEOVER_TEXT);
+        start_timer(failover, &failover->retry, (double)wait_ns / 1e9);
+        return MCOMP_OK;
     }
     cancel_restore(failover);
     uint64_t reign = 0;
@@ -268,7 +282,7 @@ static void continue_without_copy(struct failover *failover)
         disk_probation_report_failure(&failover->backup.journal.probation, clock_mono_ns());
         metrics_set_standby_journal(failover->listeners.metrics, NULL, true);
     }
-    ev_timer_again(failover->loop, &failover->retry);
+    start_timer(failover, &failover->retry, ALLOCATE_RETRY_S);
 }
 
 /** Takes the role that the council's table assigns. Blocks signals meanwhile, so that new threads inherit the mask.
@@ -290,14 +304,6 @@ static void assume_role(struct failover *failover)
         continue_without_copy(failover);
     else if (code != MCOMP_OK)
         exit_loop(failover, code);
-}
-
-static void start_timer(struct failover *failover, ev_timer *timer, double seconds)
-{
-    ev_timer_stop(failover->loop, timer);
-    ev_now_update(failover->loop); /* a change of role may have blocked the loop for seconds */
-    ev_timer_set(timer, seconds, 0.);
-    ev_timer_start(failover->loop, timer);
 }
 
 /** Schedules a failback after `seconds` if the second process is the primary and has a backup. */
@@ -375,7 +381,7 @@ static void row_changed_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int e
 static void retry_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
 {
     struct failover *failover = watcher->data;
-    ev_timer_stop(loop, watcher);
+    ev_timer_again(loop, &failover->report_timer); /* it stops while there is no server */
     if (!failover->switching && !failover->server && !failover->backup.segment)
         assume_role(failover);
 }
@@ -652,7 +658,7 @@ static void init_watchers(struct failover *failover)
     ev_timer_init(&failover->stop_timer, stop_timer_cb, 0., 0.);
     ev_timer_init(&failover->report_timer, report_journal_cb, 0., REPORT_S);
     failover->report_timer.data = failover;
-    ev_timer_init(&failover->retry, retry_cb, 0., ALLOCATE_RETRY_S);
+    ev_timer_init(&failover->retry, retry_cb, 0., 0.);
     failover->failback_timer.data = failover->switch_timer.data = failover->stop_timer.data = failover->retry.data =
         failover;
     start_async(failover, &failover->row_changed, row_changed_cb);

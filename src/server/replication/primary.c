@@ -91,6 +91,7 @@ struct primary {
     /* RESYNCING: the stripes are compared only once the partner's journal has a checkpoint. */
     _Atomic bool awaits_checkpoint;
     _Atomic bool is_behind;                   /* See primary_is_behind_partner(). */
+    _Atomic bool partner_grants_lease;        /* Copy of sender.partner.grants_lease, for other threads. */
     _Atomic bool must_notify;                 /* Waiting replies must check again whether they are confirmed. */
     _Atomic bool disable_requested, disabled; /* Disabling replication was requested, and has completed. */
 };
@@ -150,6 +151,11 @@ void primary_stop_polling(struct primary *primary)
 enum primary_mode primary_mode(const struct primary *primary)
 {
     return atomic_load(&primary->mode);
+}
+
+bool primary_gets_leases(const struct primary *primary)
+{
+    return primary_mode(primary) == PARTNER_PAIRED && atomic_load(&primary->partner_grants_lease);
 }
 
 void primary_disable_replication(struct primary *primary)
@@ -510,6 +516,7 @@ static enum mcomp_status handshake_cb(void *arg, struct err *err)
     bool alone = atomic_load(&primary->mode) == PARTNER_ALONE;
     enum mcomp_status code = alone ? start_resync(primary, err) : resume_stream(primary, err);
     primary->handshake_done = code == MCOMP_OK;
+    atomic_store(&primary->partner_grants_lease, primary->sender.partner.grants_lease);
     LOCK_GUARD(&primary->lock);
     primary->partner_has_journal = primary->sender.partner.has_journal;
     primary->refusal[0] = 0;
@@ -531,6 +538,8 @@ static void ack_cb(void *arg, uint64_t confirmation)
         if (atomic_load(&primary->mode) >= PARTNER_HOLDING)
             reset_backoff(primary);
     }
+    if (primary->sender.partner.grants_lease && atomic_load(&primary->mode) == PARTNER_PAIRED)
+        atomic_store(&receiver->lease_until_ns, primary->sender.partner.lease_until_ns);
     if (acks)
         atomic_store(&receiver->answered, confirmation);
     if (more || acks)
@@ -553,6 +562,8 @@ static void connection_lost_cb(void *arg, const struct err *err)
     struct primary *primary = arg;
     primary->partner_rejected |= primary->handshake_done && err->code == MCOMP_FAILED_PRECONDITION;
     primary->handshake_done = false;
+    atomic_store(&primary->receiver.lease_until_ns, 0);
+    atomic_store(&primary->partner_grants_lease, false);
     pthread_mutex_lock(&primary->lock);
     snprintf(primary->refusal, sizeof primary->refusal, "%s", err->code == MCOMP_FAILED_PRECONDITION ? err->text : "");
     pthread_mutex_unlock(&primary->lock);

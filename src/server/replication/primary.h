@@ -4,7 +4,7 @@
  *
  *  The partner is a receiver of the feed (feed.h). While the table names a backup, no reply is sent until the backup
  *  has all records up to that reply and has acknowledged a later message. Without a backup, replies do not wait, and
- *  changes are recorded only during a resync.
+ *  changes are recorded only during a resync. For data reads, a lease can replace the later message (read_lease.h).
  *  If both processes have a journal, the backup has a record only once it is on its disk.
  *  Replication has its own thread and connection, and records wait in the segment's ring, so clients cannot hold it
  *  up. */
@@ -75,6 +75,9 @@ bool primary_replication_is_disabled(const struct primary *primary);
 
 /** Returns the replication state, for status output and tests. Thread-safe. */
 enum primary_mode primary_mode(const struct primary *primary);
+
+/** Returns true if a backup is connected and grants read leases, for status output. Thread-safe. */
+bool primary_gets_leases(const struct primary *primary);
 
 /** Returns true if the partner is not resynced because its journal has acknowledged changes that this process lacks.
  *  Thread-safe. */

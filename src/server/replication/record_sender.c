@@ -10,6 +10,7 @@
 #include "copies.pb-c.h"
 #include "server/journal/replicated.h"
 #include "server/replication/partner_version.h"
+#include "server/replication/read_lease.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/segment.h"
 
@@ -39,6 +40,7 @@ static struct outgoing *build_handshake(void *arg, uint32_t node)
     self.row = sender->row;
     records.sender = &self;
     records.has_lock_table = true;
+    records.wants_lease = config->read_lease;
     records.reign = sender->epoch;
     if (sender->journal) {
         journal.history = journal_writer_start_stamp(sender->journal).history;
@@ -122,7 +124,8 @@ static bool send_message(struct record_sender *sender, uint64_t confirmation, co
     sender->starts_resync = false;
     sender->next += bytes;
     sender->last_confirmation = confirmation;
-    sender->sent[id % SENDER_IN_FLIGHT_MAX] = (struct sent_message){id, confirmation, sender->next};
+    uint64_t lease_until_ns = sender->partner.grants_lease ? read_lease_now_ns() + READ_LEASE_NS : 0;
+    sender->sent[id % SENDER_IN_FLIGHT_MAX] = (struct sent_message){id, confirmation, sender->next, lease_until_ns};
     sender->in_flight++;
     dialler_send(&sender->dialler, sender->node, message);
     return true;
@@ -223,6 +226,7 @@ static enum mcomp_status handle_ack(struct record_sender *sender, uint64_t id, s
         sender->partner.applied != sent->end)
         return err_set(err, MCOMP_INTERNAL, "its answer does not fit what was sent");
     sender->in_flight--;
+    sender->partner.lease_until_ns = sent->lease_until_ns;
     sender->on_ack(sender->arg, sent->confirmation);
     return MCOMP_OK;
 }
@@ -243,6 +247,7 @@ static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes
     if (result && greeting) { /* the message queued before connecting has no records, and gets the same position */
         sender->sent[sender->last_id % SENDER_IN_FLIGHT_MAX].end = sender->partner.applied;
         partner_set_current(result->has_lock_table);
+        sender->partner.grants_lease = result->grants_lease;
         code = sender->on_handshake(sender->arg, &err);
     } else if (result) {
         code = response->id == 0 ? handle_sync(sender, &err) : handle_ack(sender, response->id, &err);
@@ -264,6 +269,8 @@ static void lost_cb(void *arg, uint32_t node UNUSED, const struct err *err)
     sender->in_flight = 0;
     sender->last_confirmation = 0;
     sender->timeline_version = 0;
+    sender->partner.grants_lease = false;
+    sender->partner.lease_until_ns = 0;
     sender->on_lost(sender->arg, err);
 }
 

@@ -17,7 +17,8 @@
 /** A message that has not been acknowledged yet. */
 struct sent_message {
     uint64_t id, confirmation;
-    uint64_t end; /* Position after its records, which the acknowledgement must report. */
+    uint64_t end;            /* Position after its records, which the acknowledgement must report. */
+    uint64_t lease_until_ns; /* End of the read lease that the acknowledgement grants, or 0. */
 };
 
 /** What the partner has last reported. Positions are those of the sender's segment. */
@@ -29,6 +30,8 @@ struct partner_report {
     bool has_checkpoint; /* Its journal can be replayed. False until it has prepared the journal for a new resync. */
     bool wants_checkpoint;
     uint64_t history, committed; /* Of the data in its journal; valid only during `on_handshake`. */
+    bool grants_lease;           /* It grants read leases on this connection. */
+    uint64_t lease_until_ns;     /* End of the last one, by read_lease_now_ns(), or 0. */
 };
 
 /** A zeroed sender counts as closed. */

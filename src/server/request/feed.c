@@ -21,6 +21,7 @@
 #include "base/lock_guard.h"
 #include "base/test_defects.h"
 #include "config/config.h"
+#include "server/replication/read_lease.h"
 #include "storage/segment/changes/changes.h"
 
 #define RING_BYTES (UINT64_C(64) << 20) /* Default ring capacity. A large max_message raises it. */
@@ -218,6 +219,24 @@ bool feed_has_confirmed(const struct feed *feed, const struct feed_ticket *ticke
             (atomic_load(&at->answered) < ticket->confirmation || atomic_load(&at->stored) < ticket->position))
             return false;
     return !atomic_load(&feed->deposed);
+}
+
+bool feed_lease_covers(const struct feed *feed, uint64_t position)
+{
+    bool has_lease = false;
+    for (const struct receiver *at = feed->receivers; at; at = at->next) {
+        if (!atomic_load(&at->awaited))
+            continue;
+        if (atomic_load(&at->stored) < position)
+            return false;
+        if (atomic_load(&at->answered) == UINT64_MAX)
+            continue;
+        uint64_t until_ns = atomic_load(&at->lease_until_ns);
+        if (read_lease_now_ns() >= until_ns)
+            return false;
+        has_lease = true;
+    }
+    return has_lease && !atomic_load(&feed->deposed);
 }
 
 bool feed_wait(struct feed *feed)

@@ -30,6 +30,8 @@ struct receiver {
     _Atomic uint64_t answered;
     /* Until this clock_coarse_ns() time, only feed_wait() and feed_request_all() wait for it. 0 if synchronous. */
     _Atomic uint64_t async_until_ns;
+    /* Until this read_lease_now_ns() time, data reads need no answer from it. 0 without a lease. */
+    _Atomic uint64_t lease_until_ns;
     /* private to feed.c */
     _Atomic bool awaited;    /* Replies wait for this receiver. */
     _Atomic bool subscribed; /* Set between feed_subscribe() and feed_unsubscribe(). */
@@ -123,6 +125,10 @@ void feed_wake_awaited(struct feed *feed, bool spins);
 
 /** Returns true if the ticket is confirmed. Thread-safe. */
 bool feed_has_confirmed(const struct feed *feed, const struct feed_ticket *ticket);
+
+/** Returns true if a read lease lets replies to data reads be sent without a ticket. They must depend only on records
+ *  before `position`. Call it after the data was read. Thread-safe. */
+bool feed_lease_covers(const struct feed *feed, uint64_t position);
 
 /** Blocks until all receivers, including asynchronous ones, have all records so far. Returns false if the reply must
  *  not be sent, because the server is stopping or is no longer the primary. Returns true at once if `feed` is NULL. */

@@ -79,6 +79,7 @@ static void run_request(struct task *task, const struct executor *worker)
         if (executed == EXECUTED_WORKER)
             executed = execute_rejection(executor, &message, &reply, MCOMP_UNAVAILABLE,
                                          "nothing was done, because the memory was busy; try again");
+        retained->may_use_lease = executed == EXECUTED_DONE && reply_may_use_lease(executor->node, &message, &reply);
         arena_reset(executor->arena);
     }
     retained->must_wait = executed == EXECUTED_WAIT;

@@ -85,8 +85,9 @@ struct retained_request {
     enum mcomp_status status; /* Status of the reply. */
     uint8_t *reply;           /* owned; NULL on return means out of memory, and the connection is closed */
     size_t reply_bytes;
-    bool needs_disk;   /* See struct reply. */
-    uint64_t position; /* See conn_set_reply_position(). */
+    bool needs_disk;    /* See struct reply. */
+    bool may_use_lease; /* See reply_may_use_lease(). */
+    uint64_t position;  /* See conn_set_reply_position(). */
 };
 
 /** Retains a validated request and accounts for it. If `frame` is not NULL, takes over the malloc()ed buffer that holds

@@ -77,6 +77,10 @@ integration_test_finds(REPLAY_UNMARKED ${pair} test_replayed_memory_waits_for_th
 integration_test_finds(BACKUP_GENERATION ${pair} test_new_council_finds_the_newer_journal)
 integration_test_finds(JOURNAL_NOT_ENDED ${pair} test_journal_ends_if_the_primary_has_none)
 
+set(hazards ${MCOMP_PYTHON} ${PROJECT_SOURCE_DIR}/test/faults/history/test_lease_hazards.py)
+finds(LEASE_IGNORED "the history is not linearizable" ${hazards} -k test_isolated_primary)
+finds(LEASE_FORGOTTEN "the history is not linearizable" ${hazards} -k test_restarted_backup)
+
 add_executable(leader_with_defects ../../unit/core/council/test_leader.c)
 target_link_libraries(leader_with_defects PRIVATE with_defects mcomp_flags PkgConfig::CMOCKA)
 finds(HISTORY_IGNORED "FAILED  . unrelated_copies_wait_for_a_reset" leader_with_defects)

@@ -8,5 +8,7 @@ target_link_libraries(dict_history PRIVATE mcomp_client mcomp_flags Threads::Thr
 if(NOT MCOMP_SANITIZE) # the order of things is the same there, and it takes long
   mcomp_integration_test(history 1800)
   mcomp_integration_test(growing_history 1800)
+  mcomp_integration_test(lease_hazards 1800)
+  set_property(TEST integration-lease_hazards APPEND PROPERTY LABELS long)
 endif()
 mcomp_test_costs(integration-history:150 integration-growing_history:40)

@@ -246,21 +246,21 @@ def judge(checker, campaign, seed, summary):
         raise AssertionError(f"the grid is not one memory; the history is kept in {kept}: {summary}\n{said.strip()}")
 
 
-def make_grid(nodes, copies, journal, seed):
+def make_grid(nodes, copies, journal, seed, read_lease=False):
     if copies == 2 and journal:
-        return DurableGrid(segment_size="1MiB", server=SERVER, seed=seed, longer_ms=10)
+        return DurableGrid(segment_size="1MiB", server=SERVER, seed=seed, longer_ms=10, read_lease=read_lease)
     if copies == 2:
-        return Machines(segment_size="1MiB", server=SERVER)
+        return Machines(segment_size="1MiB", server=SERVER, read_lease=read_lease)
     if journal:
         return Journaled(nodes=nodes, segment_size="1MiB", server=SERVER, seed=seed, longer_ms=10, step_clocks=True)
     return Grid(nodes=nodes, segment_size="1MiB", snapd=True, snapshot="interval = 0 keep = 1000", server=SERVER)
 
 
-def run(rounds=ROUNDS, nodes=3, seed=1, after=None, copies=1, journal=False):
+def run(rounds=ROUNDS, nodes=3, seed=1, after=None, copies=1, journal=False, read_lease=False):
     """One grid, from the first operation to the verdict. after(checker, folder of logs): further tests of a history that was found right. Prints one line."""
     checker = build_checker()
     begin = time.monotonic()
-    with make_grid(nodes, copies, journal, seed) as grid:
+    with make_grid(nodes, copies, journal, seed, read_lease) as grid:
         kinds = (CopyCampaign, DiskCampaign) if copies == 2 else (Campaign, PowerCampaign)
         with kinds[journal](grid, seed) as campaign:
             while rounds > 0 or not campaign.is_through():
@@ -281,6 +281,7 @@ def main():
     parser.add_argument("--nodes", type=int, default=3)
     parser.add_argument("--copies", type=int, default=1, choices=(1, 2), help="2: on machines that are killed, frozen and cut off")
     parser.add_argument("--journal", action="store_true", help="on machines that lose power; with --copies 2, their disks fail too")
+    parser.add_argument("--read-lease", action="store_true", help="with --copies 2: set read_lease")
     parser.add_argument("--grow", action="store_true", help="from 3 to 6 nodes, with a dictionary that migrates and splits; also with --copies and --journal")
     parser.add_argument("--seed", type=int, default=int(os.environ.get("MCOMP_TEST_SEED") or time.time_ns() % 1000000))
     options = parser.parse_args()
@@ -293,7 +294,7 @@ def main():
     if why_not:
         sys.exit(f"history: {why_not}")
     while options.rounds > 0:
-        run(min(options.rounds, ROUNDS), options.nodes, options.seed, copies=options.copies, journal=options.journal)
+        run(min(options.rounds, ROUNDS), options.nodes, options.seed, copies=options.copies, journal=options.journal, read_lease=options.read_lease)
         options.rounds -= ROUNDS
         options.seed += 1
 

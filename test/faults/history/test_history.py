@@ -62,6 +62,10 @@ class History(unittest.TestCase):
         """With copies = 2 and journals."""
         history.run(rounds=case.scale(12, 3), seed=SEED + 1, copies=2, journal=True)
 
+    @case.only_in_full_runs
+    def test_one_memory_with_leases_whichever_disk_fails(self):
+        history.run(rounds=12, seed=SEED + 2, copies=2, journal=True, read_lease=True)
+
     def test_one_memory_whichever_machine_fails(self):
         """With copies = 2."""
         history.build_checker()  # before there is another network
@@ -69,7 +73,7 @@ class History(unittest.TestCase):
         if why_not:
             self.skipTest(why_not)
         for i in range(case.scale(3)):
-            history.run(rounds=5, seed=SEED + i, copies=2)
+            history.run(rounds=5, seed=SEED + i, copies=2, read_lease=i % 2 == 1)
 
 
 if __name__ == "__main__":

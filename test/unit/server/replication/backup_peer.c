@@ -46,6 +46,7 @@ static void handle_request(struct peer *peer, const Mcomp__Copies__V1__Request *
     result.applied = segment_applied_position(peer->copy, &reign);
     result.follows = reign == records->reign;
     result.applied = result.follows ? result.applied : 0;
+    result.grants_lease = records->wants_lease && !peer->lacks_leases;
     result.differ = differ;
     result.n_differ = segment_pop_mismatches(peer->copy, differ, STRIPES_MAX);
     response.result_case = MCOMP__COPIES__V1__RESPONSE__RESULT_RECORDS;

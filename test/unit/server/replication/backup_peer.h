@@ -31,6 +31,7 @@ struct peer {
     _Atomic bool out_of_memory; /* if true, the handshake succeeds but records are rejected */
     bool rejecting;             /* records were rejected on this connection, so later ones would leave a gap */
     _Atomic bool saw_no_epoch;  /* a primary connected before it had an epoch */
+    bool lacks_leases;          /* ignores requests for read leases, as version 0.5 does; set before peer_start() */
     _Atomic bool stop;
     /* Fields of the primary's handshake on the latest connection. */
     _Atomic uint64_t reign, row;

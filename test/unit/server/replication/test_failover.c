@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A process of a node with copies = 2 changes roles hundreds of times, directed by a mock council. */
+/** A process of a node with copies = 2 changes roles hundreds of times, directed by a mock council. Read leases delay
+ *  its first takeovers. */
 #include <arpa/inet.h>
 #include <dirent.h>
 #include <errno.h>
@@ -21,6 +22,8 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "copies.pb-c.h"
+#include "lease_clock.h"
 #include "lib/run_id.h"
 #include "mcomp.pb-c.h"
 #include "storage/segment/changes/changes.h"
@@ -120,6 +123,7 @@ static void assign_role(bool serves)
 {
     pthread_mutex_lock(&council_member.lock);
     council_member.row.entry++;
+    council_member.row.had_backup = true;
     council_member.row.primary_epoch += 1000;
     const struct council_member_options options = council_member.options;
     council_member.row.side = serves ? options.side : 1 - options.side;
@@ -130,6 +134,7 @@ static void assign_role(bool serves)
 /* ---- a client ---- */
 
 static int port;
+static bool is_takeover_delayed; /* according to the last response to Hello */
 
 static int connect_to_server(void)
 {
@@ -162,6 +167,7 @@ static uint32_t send_hello(int *fd)
     if (n > 0 && wire_frame_peek(bytes, (size_t)n, sizeof bytes, &header, &body) == WIRE_FRAME_WHOLE) {
         Mcomp__V1__Response *response = mcomp__v1__response__unpack(NULL, body, bytes + header);
         status = response ? response->status : 0;
+        is_takeover_delayed = response && strstr(response->message, "takes over the node");
         mcomp__v1__response__free_unpacked(response, NULL);
     }
     if (*fd >= 0 && status != MCOMP__V1__STATUS__STATUS_OK) {
@@ -185,6 +191,67 @@ static int wait_for_role(bool serves)
         sched_yield();
     }
     return fd;
+}
+
+/* ---- read leases ---- */
+
+/** Sends the handshake of the current primary. Returns true if the process has granted a lease. */
+static bool request_lease(void)
+{
+    const struct config *config = council_member.options.config;
+    Mcomp__Copies__V1__Request request = MCOMP__COPIES__V1__REQUEST__INIT;
+    Mcomp__Copies__V1__Records records = MCOMP__COPIES__V1__RECORDS__INIT;
+    Mcomp__Copies__V1__Sender sender = MCOMP__COPIES__V1__SENDER__INIT;
+    uint8_t bytes[2048];
+    size_t header;
+    uint64_t body;
+    sender.grid = (char *)config->grid;
+    sender.nodes = config->nodes;
+    sender.segment_size = config->segment_size;
+    sender.second = true;
+    records.sender = &sender;
+    records.reign = council_member.row.primary_epoch;
+    records.wants_lease = true;
+    request.op_case = MCOMP__COPIES__V1__REQUEST__OP_RECORDS;
+    request.records = &records;
+    int fd = connect_to_server();
+    if (fd < 0)
+        return false;
+    ssize_t n = send(fd, bytes, (size_t)(wire_put_message(bytes, &request.base) - bytes), MSG_NOSIGNAL);
+    n = n > 0 ? recv(fd, bytes, sizeof bytes, 0) : n;
+    close(fd);
+    if (n <= 0 || wire_frame_peek(bytes, (size_t)n, sizeof bytes, &header, &body) != WIRE_FRAME_WHOLE)
+        return false;
+    Mcomp__Copies__V1__Response *response = mcomp__copies__v1__response__unpack(NULL, body, bytes + header);
+    bool is_granted = response && response->records && response->records->grants_lease;
+    mcomp__copies__v1__response__free_unpacked(response, NULL);
+    return is_granted;
+}
+
+/** Checks that a process that has just granted a lease, or may have, waits for longer than the lease before it takes
+ * over. */
+static void check_delayed_takeover(void)
+{
+    uint64_t end_ns = clock_mono_ns() + TIMEOUT_NS;
+    int fd;
+    lease_clock_ns += READ_LEASE_NS;
+    assign_role(true);
+    do {
+        assert_int_not_equal(send_hello(&fd), MCOMP__V1__STATUS__STATUS_OK);
+        assert_true(clock_mono_ns() < end_ns);
+    } while (!is_takeover_delayed);
+    lease_clock_ns += READ_LEASE_WAIT_NS - READ_LEASE_NS;
+    close(wait_for_role(true));
+}
+
+static void check_read_leases(void)
+{
+    check_delayed_takeover(); /* the start counts as a grant */
+    assign_role(false);
+    assert_int_equal(wait_for_role(false), -1);
+    for (uint64_t end_ns = clock_mono_ns() + TIMEOUT_NS; !request_lease();)
+        assert_true(clock_mono_ns() < end_ns);
+    check_delayed_takeover();
 }
 
 /* ---- the test ---- */
@@ -217,6 +284,7 @@ static void *driver_main(void *unused)
         sched_yield();
     assign_role(false);
     assert_int_equal(wait_for_role(false), -1); /* having started as a backup, the process must ignore --restore */
+    check_read_leases();
     for (int i = 0; i < last; i++) {
         bool serves = i % 3 != 2; /* includes changes from one epoch as primary to the next */
         assign_role(serves);

@@ -13,6 +13,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "backup_peer.h"
+#include "lease_clock.h"
 #include "storage/segment/internal.h"
 #include "server/request/feed.h"
 #include "server/replication/primary.h"
@@ -533,6 +534,58 @@ static void copies_match_despite_random_disconnects(void **state)
     assert_copies_equal(env);
 }
 
+static bool has_lease(const struct env *env)
+{
+    return feed_lease_covers(env->feed, 0);
+}
+
+static void start_with_leases(struct env *env)
+{
+    env->config.read_lease = true;
+    start_paired(env);
+    assert_true(feed_wait(env->feed));
+}
+
+static void lease_counts_from_the_request(void **state)
+{
+    struct env *env = *state;
+    start_with_leases(env);
+    assert_true(has_lease(env));
+    lease_clock_ns += READ_LEASE_NS;
+    assert_false(has_lease(env));
+
+    atomic_store(&env->peer.paused, true);
+    const struct feed_ticket ticket = request_confirmation(env, false);
+    WAIT_FOR(atomic_load(&env->peer.stalls) > 0);
+    lease_clock_ns += READ_LEASE_NS - 1;
+    assert_false(has_lease(env));
+    peer_resume(&env->peer);
+    WAIT_FOR(feed_has_confirmed(env->feed, &ticket));
+    assert_true(has_lease(env));
+    lease_clock_ns += 1;
+    assert_false(has_lease(env));
+}
+
+static void lease_ends_with_the_connection(void **state)
+{
+    struct env *env = *state;
+    start_with_leases(env);
+    assert_true(has_lease(env));
+    atomic_store(&env->peer.paused, true);
+    atomic_store(&env->peer.disconnect, true);
+    WAIT_FOR(!primary_gets_leases(env->primary));
+    assert_false(has_lease(env));
+}
+
+static void older_backup_grants_no_lease(void **state)
+{
+    struct env *env = *state;
+    env->peer.lacks_leases = true;
+    start_with_leases(env);
+    assert_false(has_lease(env));
+    assert_false(primary_gets_leases(env->primary));
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -550,6 +603,9 @@ int main(void)
         TEST(stalled_resync_does_not_block_writers),
         TEST(epoch_can_start_with_backup_in_sync),
         TEST(unconfirmed_change_is_detected),
+        TEST(lease_counts_from_the_request),
+        TEST(lease_ends_with_the_connection),
+        TEST(older_backup_grants_no_lease),
         TEST(copies_match_despite_random_disconnects),
     };
     return cmocka_run_group_tests_name("server-partner", tests, NULL, NULL);

@@ -455,21 +455,34 @@ static void journal_gets_changes_that_resync_would_skip(void **state)
     assert_true(recorded_by_write(env) > 0);
 }
 
+static void lease_replaces_only_the_answer_of_the_backup(void **state)
+{
+    struct env *env = *state;
+    atomic_store(&env->partner.lease_until_ns, UINT64_MAX);
+    atomic_store(&env->journal.answered, 0); /* as until its first checkpoint */
+    (void)feed_start_awaiting(env->feed, &env->journal);
+    (void)feed_start_awaiting(env->feed, &env->partner);
+    assert_false(feed_lease_covers(env->feed, 0));
+    atomic_store(&env->journal.answered, UINT64_MAX);
+    atomic_store(&env->partner.stored, 8);
+    assert_false(feed_lease_covers(env->feed, 8));
+    atomic_store(&env->journal.stored, 16);
+    assert_true(feed_lease_covers(env->feed, 8));
+    assert_false(feed_lease_covers(env->feed, 16));
+    feed_set_deposed(env->feed);
+    assert_false(feed_lease_covers(env->feed, 8));
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        TEST(newly_awaited_receiver_misses_no_request),
-        TEST(await_position_covers_replies_already_sent),
-        TEST(reply_does_not_wait_for_dropped_receiver),
-        TEST(reply_waits_for_each_awaited_receiver),
-        TEST(replies_may_run_ahead_of_async_receiver),
-        TEST(nothing_is_confirmed_after_primary_is_replaced),
-        TEST(shutdown_releases_waiters),
-        TEST(ring_retains_records_for_slowest_receiver),
-        TEST(overtaken_receiver_keeps_its_records),
-        TEST(abandoned_receiver_does_not_block_writers),
-        TEST(journal_gets_changes_that_resync_would_skip),
+        TEST(newly_awaited_receiver_misses_no_request),     TEST(await_position_covers_replies_already_sent),
+        TEST(reply_does_not_wait_for_dropped_receiver),     TEST(reply_waits_for_each_awaited_receiver),
+        TEST(replies_may_run_ahead_of_async_receiver),      TEST(nothing_is_confirmed_after_primary_is_replaced),
+        TEST(lease_replaces_only_the_answer_of_the_backup), TEST(shutdown_releases_waiters),
+        TEST(ring_retains_records_for_slowest_receiver),    TEST(overtaken_receiver_keeps_its_records),
+        TEST(abandoned_receiver_does_not_block_writers),    TEST(journal_gets_changes_that_resync_would_skip),
     };
     return cmocka_run_group_tests_name("copies-feed", tests, NULL, NULL);
 }

@@ -155,9 +155,22 @@ static void each_result_names_its_operation(void **state)
     arena_close(&arena);
 }
 
+static void leases_cover_no_change_lock_or_name(void **state)
+{
+    struct wire_txn txn = {.item_count = 2, .of_kind[TXN_ITEM_READ] = 1};
+    (void)state;
+    for (enum wire_op op = 0; op < WIRE_OP_COUNT; op++) {
+        if (server_operations[op].flags & OP_CHANGES || op == WIRE_OP_KEEP_OWNER || op == WIRE_OP_LOOK_UP)
+            assert_false(operation_is_data_read(&(struct wire_request){.op = op, .txn = &txn}));
+    }
+    txn.item_count = 1;
+    assert_true(operation_is_data_read(&(struct wire_request){.op = WIRE_OP_MULTI, .txn = &txn}));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(each_operation_has_a_row),
+                                       cmocka_unit_test(leases_cover_no_change_lock_or_name),
                                        cmocka_unit_test(each_result_names_its_operation)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
