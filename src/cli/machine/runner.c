@@ -6,7 +6,8 @@
 
 #define OR_REPLACE "; if the machine is gone for good, run 'mcomp machine replace $H NEW_HOST'"
 
-/* $H is the host, $P its pod, and $K is kubectl with the pod's namespace. RUNNER_UNKNOWN has the default. */
+/* $H is the host, $P its pod, $S its StatefulSet, and $K is kubectl with the pod's namespace. RUNNER_UNKNOWN has the
+ * defaults, and RUNNER_KUBERNETES those for RUNNER_HELM. */
 static const char *const templates[REMEDIES][RUNNERS] = {
     [REMEDY_START_MACHINE][RUNNER_UNKNOWN] = ("start $H and its servers, or repair its network" OR_REPLACE),
     [REMEDY_START_MACHINE][RUNNER_SYSTEMD] =
@@ -41,7 +42,8 @@ static const char *const templates[REMEDIES][RUNNERS] = {
 
     [REMEDY_ADD_MEMORY][RUNNER_UNKNOWN] = "add memory with 'mcomp machine add --new-node HOST'",
     [REMEDY_ADD_MEMORY][RUNNER_COMPOSE] = "add nodes to the Compose project, as in docs/run/containers.md",
-    [REMEDY_ADD_MEMORY][RUNNER_KUBERNETES] = "add pods to the StatefulSet, as in docs/run/containers.md",
+    [REMEDY_ADD_MEMORY][RUNNER_KUBERNETES] = "add pods to the StatefulSet, as in docs/reference/manifests.md",
+    [REMEDY_ADD_MEMORY][RUNNER_HELM] = "raise the value 'pods' by two with 'helm upgrade', as in docs/run/kubernetes.md",
     [REMEDY_ADD_MEMORY][RUNNER_DEV] = "start a new grid with a larger 'mcomp dev --size'",
 
     [REMEDY_RENEW][RUNNER_UNKNOWN] =
@@ -52,19 +54,21 @@ static const char *const templates[REMEDIES][RUNNERS] = {
         ("run 'docker compose run --rm init mcomp cert renew' and 'docker compose run --rm init', "
          "and for each node \"docker compose exec SERVICE sh -c 'kill -HUP 1'\""),
     [REMEDY_RENEW][RUNNER_KUBERNETES] =
-        "run 'mcomp cert renew', repeat 'mcomp init' and 'kubectl apply', and run '$K rollout restart statefulset/mcomp'",
+        "run 'mcomp cert renew', and repeat 'mcomp init' and 'kubectl apply'",
+    [REMEDY_RENEW][RUNNER_HELM] =
+        "run '$K create job --from=cronjob/$S-renew $S-renew', or update the Secrets if you supply them",
 
     [REMEDY_APPLY_CONFIG][RUNNER_UNKNOWN] = "restart them",
     [REMEDY_APPLY_CONFIG][RUNNER_SYSTEMD] = "run 'systemctl restart mcomp' on one machine at a time",
     [REMEDY_APPLY_CONFIG][RUNNER_COMPOSE] =
         "run 'docker compose up --detach --force-recreate SERVICE' for one node at a time",
-    [REMEDY_APPLY_CONFIG][RUNNER_KUBERNETES] = "run '$K rollout restart statefulset/mcomp'",
+    [REMEDY_APPLY_CONFIG][RUNNER_KUBERNETES] = "run '$K rollout restart statefulset/$S'",
     [REMEDY_APPLY_CONFIG][RUNNER_DEV] = "restart 'mcomp dev'",
 };
 
 enum runner runner_parse(const char *name)
 {
-    static const char *const names[RUNNERS] = {"", "systemd", "compose", "kubernetes", "container", "dev"};
+    static const char *const names[RUNNERS] = {"", "systemd", "compose", "kubernetes", "container", "dev", "helm"};
     for (enum runner runner = RUNNER_SYSTEMD; name && runner < RUNNERS; runner++)
         if (strcmp(name, names[runner]) == 0)
             return runner;
@@ -75,6 +79,10 @@ enum runner runner_parse(const char *name)
 static int expand(char variable, const char *host, char *text, size_t capacity)
 {
     const char *service = strchr(host, '.'), *space = service ? strchr(service + 1, '.') : NULL;
+    if (variable == 'S') {
+        const char *name = space ? service + 1 : "mcomp";
+        return snprintf(text, capacity, "%.*s", (int)strcspn(name, "."), name);
+    }
     if (variable != 'K')
         return snprintf(text, capacity, "%.*s", (int)strcspn(host, variable == 'P' ? "." : ""), host);
     if (!space)
@@ -84,6 +92,8 @@ static int expand(char variable, const char *host, char *text, size_t capacity)
 
 const char *runner_format_remedy(enum runner runner, enum remedy remedy, const char *host, char text[ERR_TEXT_BYTES])
 {
+    if (runner == RUNNER_HELM && !templates[remedy][runner])
+        runner = RUNNER_KUBERNETES;
     const char *in = templates[remedy][templates[remedy][runner] ? runner : RUNNER_UNKNOWN];
     memset(text, 0, ERR_TEXT_BYTES);
     for (size_t used = 0; *in && used + 1 < ERR_TEXT_BYTES; in++) {

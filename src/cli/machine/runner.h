@@ -12,6 +12,7 @@ enum runner {
     RUNNER_KUBERNETES,
     RUNNER_CONTAINER,
     RUNNER_DEV,
+    RUNNER_HELM,
     RUNNERS
 };
 
