@@ -76,14 +76,14 @@ count_nodes() { awk '$1 ~ /^[0-9]+$/ && $2 ~ /:/ { last = $1 } END { print last 
 
 # Unlike the templates' checks, this one also runs for rollbacks, and for tools that render the chart without a cluster.
 check_layout() {
-    local key old new
+    local key old new remedy="$REMEDY If this was a rollback, unlock the release by rolling back to the revision that 'helm history' shows as deployed."
     mcomp config check --config "$installed" >old.txt
     for key in grid segment_size nodes; do
         old=$(grep "^$key " old.txt | tr -s ' ') new=$(grep "^$key " new.txt | tr -s ' ')
-        [ "$old" = "$new" ] || die "The stored data has '$old', which cannot change to '$new'. $REMEDY"
+        [ "$old" = "$new" ] || die "The stored data has '$old', which cannot change to '$new'. $remedy"
     done
     old=$(count_nodes old.txt) new=$(count_nodes new.txt)
-    [ "$new" -ge "$old" ] || die "The grid has $old pods, and pods=$new would lose data. $REMEDY"
+    [ "$new" -ge "$old" ] || die "The grid has $old pods, and pods=$new would lose data. $remedy"
 }
 
 # import_file SECRET/KEY FILE: copies a loaded file, if it exists, to `tls`.
@@ -98,16 +98,11 @@ load_nodes() {
 }
 
 load_clients() {
-    local client secret
+    local client
     for client in $CLIENTS; do
-        secret=${client#*=}
-        load_secret "$secret"
-        if [ "${secret%/*}" = "$NAMESPACE" ]; then
-            import_file "${secret#*/}/user.crt" "${client%=*}.crt"
-            import_file "${secret#*/}/user.key" "${client%=*}.key"
-        elif [ -e "secrets/$secret/url" ] && ! cmp --silent url "secrets/$secret/url"; then
-            die "The Secret $secret belongs to $(cat "secrets/$secret/url"). Give this release or its user another name, or delete that Secret."
-        fi
+        load_secret "${client#*=}"
+        import_file "${client#*/}/user.crt" "${client%=*}.crt"
+        import_file "${client#*/}/user.key" "${client%=*}.key"
     done
 }
 
@@ -134,6 +129,9 @@ issue_certificate() {
     fi
 }
 
+# store_client IDENTITY=NAMESPACE/NAME
+store_client() { store_secret "${1#*=}" ca.crt=tls/ca.crt "user.crt=tls/${1%=*}.crt" "user.key=tls/${1%=*}.key" url=url; }
+
 # The CA comes first, so that a failure never leaves certificates without it.
 store_certificates() {
     local file client entries=()
@@ -143,8 +141,18 @@ store_certificates() {
     done
     store_secret "$NAMESPACE/$TLS_SECRET" "${entries[@]}"
     for client in $CLIENTS; do
-        store_secret "${client#*=}" ca.crt=tls/ca.crt "user.crt=tls/${client%=*}.crt" "user.key=tls/${client%=*}.key" url=url
+        store_client "$client"
     done
+}
+
+# store_copy IDENTITY=NAMESPACE/NAME: like store_client, for a namespace that other grids may write to as well.
+store_copy() {
+    local secret=${1#*=}
+    load_secret "$secret"
+    if [ -e "secrets/$secret/url" ] && ! cmp --silent url "secrets/$secret/url"; then
+        die "The Secret $secret belongs to $(cat "secrets/$secret/url"). Give this release or its user another name, or delete that Secret."
+    fi
+    store_client "$1"
 }
 
 if [ -z "$API_SERVER" ]; then
@@ -179,4 +187,10 @@ for identity in "${nodes[@]}" $CLIENTS; do
     issue_certificate "${identity%=*}"
 done
 store_certificates
-mcomp cert list
+
+# A deleted namespace must not keep the other certificates from being renewed.
+status=0
+for copy in $COPIES; do
+    (store_copy "$copy") || status=1
+done
+exit $status

@@ -5,7 +5,7 @@
 {{ mul (regexFind "^[0-9]+" .) (get (dict "M" 1 "G" 1024 "T" 1048576) (regexFind "[MGT]" .)) }}
 {{- end }}
 
-{{/* The settings that need a restart, as JSON: those of `mcomp init --production`, overridden by the value `config`. */}}
+{{/* The settings other than nodes and users, as JSON: those of `mcomp init --production`, overridden by the value `config`. */}}
 {{- define "mcomp.settings" -}}
 {{- $size := include "mcomp.mib" .Values.size | int -}}
 {{- $snapshot := dict "interval" "10min" "full_interval" "1h" "keep" 2 "compression" "zstd" "directory" "/var/lib/mcomp/snapshots" -}}
@@ -51,7 +51,7 @@
 {{- range $key, $value := . }}
 {{- if not (kindIs "string" $value) }}
 {{ $key }} = {{ toJson $value }}
-{{- else if and (regexMatch "^[0-9]+[KMGT]i$" $value) (not (hasSuffix "names" $key)) }}
+{{- else if and (regexMatch "^[0-9]+[KMGT]i$" $value) (not (has $key (list "grid" "names" "read_names"))) }}
 {{ $key }} = "{{ $value }}B"
 {{- else }}
 {{ $key }} = "{{ $value | replace `\` `\\` | replace `"` `\"` }}"

@@ -7,8 +7,9 @@ a hook runs before the release's objects are created or updated.
 {{- $home := .Release.Namespace }}
 {{- $ca := "" }}
 {{- $modes := list "setup" }}
-{{- /* $clients has entries IDENTITY=NAMESPACE/SECRET. $secrets has the names of all Secrets, by namespace. */}}
+{{- /* $clients, and $copies for other namespaces, have entries IDENTITY=NAMESPACE/SECRET. $secrets has all names, by namespace. */}}
 {{- $clients := list }}
+{{- $copies := list }}
 {{- $secrets := dict $home (list (include "mcomp.tlsSecret" .)) }}
 {{- if not .Values.tls.existingSecret }}
   {{- $ca = .Values.tls.caSecret | default (print $name "-ca") }}
@@ -17,13 +18,14 @@ a hook runs before the release's objects are created or updated.
   {{- $_ := set $secrets $home (concat (get $secrets $home) (list $ca (print $name "-admin"))) }}
   {{- range $user, $settings := include "mcomp.users" . | fromJson }}
     {{- range prepend ($settings.namespaces | default list) $home | uniq }}
-      {{- $clients = append $clients (printf "user-%s=%s/%s-user-%s" $user . $name $user) }}
+      {{- $entry := printf "user-%s=%s/%s-user-%s" $user . $name $user }}
+      {{- if eq . $home }}{{ $clients = append $clients $entry }}{{ else }}{{ $copies = append $copies $entry }}{{ end }}
       {{- $_ := set $secrets . (append (get $secrets . | default list) (print $name "-user-" $user)) }}
     {{- end }}
   {{- end }}
 {{- end }}
 {{- $env := dict "NAME" $name "NAMESPACE" $home "URL" (include "mcomp.url" .) "API_SERVER" (.Values.tls.apiServer | default "" | trimSuffix "/")
-  "CA_SECRET" $ca "TLS_SECRET" (include "mcomp.tlsSecret" .) "CLIENTS" (join " " $clients) "REMEDY" (include "mcomp.remedy" .) }}
+  "CA_SECRET" $ca "TLS_SECRET" (include "mcomp.tlsSecret" .) "CLIENTS" (join " " $clients) "COPIES" (join " " $copies) "REMEDY" (include "mcomp.remedy" .) }}
 
 {{- define "mcomp.certificateJob" -}}
 backoffLimit: {{ ternary 0 6 (eq .mode "setup") }}

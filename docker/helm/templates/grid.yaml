@@ -4,7 +4,9 @@
 {{- $selector := include "mcomp.selector" (list . "") }}
 {{- $needs := include "mcomp.needs" . | fromYaml }}
 {{- $requests := ternary (dict "cpu" "50m" "memory" $needs.shm) (dict "cpu" "1" "memory" $needs.memory) (not (empty .Values.trial)) }}
-{{- $annotations := dict "checksum/settings" (include "mcomp.settings" . | sha256sum) "cluster-autoscaler.kubernetes.io/safe-to-evict" "true" }}
+{{- /* Changed settings and rights restart the pods. The servers find new nodes and certificates by themselves. */}}
+{{- $checksum := regexReplaceAll `\nadded_node [^}]*}` (include "mcomp.config" .) "" | sha256sum }}
+{{- $annotations := dict "checksum/settings" $checksum "cluster-autoscaler.kubernetes.io/safe-to-evict" "true" }}
 apiVersion: v1
 kind: ConfigMap
 metadata: {{- $metadata }}
