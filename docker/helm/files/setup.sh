@@ -23,7 +23,8 @@ die() {
 # request PATH [WGET-OPTION...]: calls the API, and sets `response`. Returns 1 if the object does not exist, and exits on other errors.
 request() {
     if ! response=$(wget --config=wgetrc --no-verbose --no-proxy --no-hsts --max-redirect=0 --timeout=60 --tries=5 --retry-connrefused \
-        --ca-certificate="$account/ca.crt" --content-on-error --output-file=wget.log --output-document=- "${@:2}" "$API_SERVER/$1"); then
+        --ca-certificate="$account/ca.crt" --ca-directory=empty --content-on-error --output-file=wget.log --output-document=- \
+        "${@:2}" "$API_SERVER/$1"); then
         [[ $response =~ \"reason\":\ *\"NotFound\" ]] && return 1
         die "The request to $API_SERVER/$1 failed: $(cat wget.log) $(grep -o '"message":.*' <<<"$response")"
     fi
@@ -162,7 +163,7 @@ if [ -z "$API_SERVER" ]; then
 fi
 echo "header = Authorization: Bearer $(cat "$account/token")" >wgetrc
 printf %s "$URL" >url
-mkdir tls
+mkdir tls empty
 cp "$config" mcomp.cfg
 mcomp config check >new.txt
 if [ -e "$installed" ] && has_data; then

@@ -4,8 +4,8 @@
 {{- $selector := include "mcomp.selector" (list . "") }}
 {{- $needs := include "mcomp.needs" . | fromYaml }}
 {{- $requests := ternary (dict "cpu" "50m" "memory" $needs.shm) (dict "cpu" "1" "memory" $needs.memory) (not (empty .Values.trial)) }}
-{{- /* Changed settings and rights restart the pods. The servers find new nodes and certificates by themselves. */}}
-{{- $checksum := regexReplaceAll `\nadded_node [^}]*}` (include "mcomp.config" .) "" | sha256sum }}
+{{- /* Changed settings restart the pods. The servers load new nodes, users and certificates by themselves. */}}
+{{- $checksum := include "mcomp.settings" . | sha256sum }}
 {{- $annotations := dict "checksum/settings" $checksum "cluster-autoscaler.kubernetes.io/safe-to-evict" "true" }}
 apiVersion: v1
 kind: ConfigMap
@@ -34,7 +34,6 @@ spec:
   serviceName: {{ $name }}
   replicas: {{ .Values.pods }}
   podManagementPolicy: Parallel # no pod becomes ready without the others
-  minReadySeconds: 15 # lets a node fail back before the next pod stops
   selector:
     matchLabels: {{ $selector }}
   template:
@@ -59,7 +58,7 @@ spec:
       containers:
         - name: mcomp
           {{- include "mcomp.container" . | nindent 10 }}
-          command: [mcomp, run, --listen, 0.0.0.0]
+          command: [mcomp, run, --listen, "*"]
           env:
             - { name: MCOMP_RUNNER, value: helm }
             - name: MCOMP_HOST
@@ -77,9 +76,9 @@ spec:
             - { name: second-snap, containerPort: 7210 }
             - { name: second-metrics, containerPort: 7310 }
           resources: {{ mergeOverwrite (dict "requests" $requests "limits" (dict "memory" $needs.memory)) (.Values.resources | default dict) | toJson }}
-          readinessProbe: # both nodes of the pod have two copies, and its journals are complete
-            exec: { command: [mcomp, run, --check, ready, --timeout, 4s] }
-            periodSeconds: 5
+          readinessProbe: # passes when the next pod may stop
+            exec: { command: [mcomp, run, --check, settled, --timeout, 4s] }
+            periodSeconds: 2
             timeoutSeconds: 10
             failureThreshold: 1
           livenessProbe: # tests only the supervisor, which itself restarts a server that hangs

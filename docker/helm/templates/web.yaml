@@ -25,7 +25,7 @@ spec:
       containers:
         - name: web
           {{- include "mcomp.container" . | nindent 10 }}
-          command: [mcomp, web, --listen, "0.0.0.0:7180", --plain-http, --url, {{ quote .Values.web.url }}]
+          command: [mcomp, web, --listen, "*:7180", --plain-http, --url, {{ quote .Values.web.url }}]
           env:
             - { name: MCOMP_RUNNER, value: helm }
             - { name: MCOMP_CERT, value: /etc/mcomp/tls/user.crt }
