@@ -7,6 +7,7 @@ fields of Work. It then prints a JSON object: calls, per_second, p50_ns, and pro
 
   MCOMP_CONFIG               the grid
   REDIS_PORT, REDIS_SOCKET   Redis. With MCOMP_CERT, it speaks TLS, and WAIT leaves together with each write
+  REDIS_CLUSTER              if not empty, Redis is a member of a cluster; only for Python
   REDIS_UNLOCK               the hash of the script that releases a lock
   BENCH_BYTES                if not empty, values are bytes instead of text
   BENCH_ASYNCIO              if not empty, Python uses asyncio even for one call at a time
@@ -45,7 +46,7 @@ def run(command: list[str], folder: str | None = None, **environment: str) -> st
 
 
 class Work(NamedTuple):
-    kind: str  # see test/bench/languages
+    kind: str  # see test/bench/languages, and clients/one.py for those that only Python has
     in_flight: int = 1
     keys: int = 100000  # how many keys or locks to choose from
     value_bytes: int = 100
@@ -77,7 +78,11 @@ def start_client(program: list[str], store: str, **environment: str) -> Iterator
         text=True,
         env={**os.environ, **STEADY_HEAP, **environment},
     ) as process:
-        yield Client(process)
+        try:
+            yield Client(process)
+        except BaseException:
+            process.kill()  # it may be stuck in a call
+            raise
 
 
 def one_client(

@@ -132,14 +132,18 @@ def install(all_needed=True):
         sys.exit(1)
 
 
-def valkey_server():
-    """Returns the path of Valkey's server, or None. Debian 12 has none, so where micromamba is installed, this puts conda-forge's into the build directory."""
-    prefix = tool("valkey")
+def find_server(name):
+    """Returns the path of the server "redis" or "valkey", or None. If it is not on the PATH, micromamba puts conda-forge's into the build directory."""
+    prefix, server = tool(name), f"{name}-server"
     search_path = os.pathsep.join((os.environ.get("PATH", ""), os.path.join(prefix, "bin")))
-    if not shutil.which("valkey-server", path=search_path) and shutil.which("micromamba") and os.environ.get("MCOMP_SKIP_DEPS") != "1":
-        subprocess.run(["micromamba", "create", "--yes", "--quiet", "--prefix", prefix, "--channel", "conda-forge", "valkey-server"],
+    if not shutil.which(server, path=search_path) and shutil.which("micromamba") and os.environ.get("MCOMP_SKIP_DEPS") != "1":
+        subprocess.run(["micromamba", "create", "--yes", "--quiet", "--prefix", prefix, "--channel", "conda-forge", server],
                        stdout=subprocess.DEVNULL, check=False)
-    return shutil.which("valkey-server", path=search_path)
+    return shutil.which(server, path=search_path)
+
+
+def valkey_server():
+    return find_server("valkey")
 
 
 def machine():

@@ -1,7 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """usage: one.py mcomp|redis
 
-Measures the cost of client calls. test/bench/client_programs.py describes the input and output."""
+Measures the cost of client calls. test/bench/client_programs.py describes the input and output.
+
+Only this program has the kinds "gets" and "cached_gets", which get each key in turn, the latter through the client's
+cache. They read the clock once for all keys, because that takes about as long as a cache hit."""
 
 import asyncio
 import functools
@@ -16,6 +19,7 @@ from typing import Any
 
 SLOTS, RAW_VALUE = 1000, b"x" * 64
 IS_TEXT, IS_PRODUCTION = not os.environ.get("BENCH_BYTES"), "MCOMP_CERT" in os.environ
+IS_CLUSTER = bool(os.environ.get("REDIS_CLUSTER"))
 TOKEN = str(os.getpid())
 Calls = dict[str, Callable[[], Any]]
 
@@ -46,6 +50,10 @@ class Round:
         first = random.randrange(len(self.keys))
         return first, (first + random.randrange(1, len(self.keys))) % len(self.keys)
 
+    def get_each_key(self, get: Callable[[str], Any]) -> bool:
+        """Returns True if all keys have a value."""
+        return all(map(get, self.keys))
+
     def record(self, start: int, result: Any) -> bool:
         """Records a completed call. Returns True if another call should be made."""
         if result is False or (result is None and self.kind == "get"):
@@ -66,12 +74,13 @@ class Round:
         await asyncio.gather(*(repeat() for _ in range(self.in_flight)))
 
     def report(self) -> None:
-        count = len(self.latencies)
+        calls_per_sample = len(self.keys) if self.kind in ("gets", "cached_gets") else 1
+        count = len(self.latencies) * calls_per_sample
         result = {
             "calls": count,
             "per_second": count / (time.perf_counter_ns() - self.start) * 1e9,
             "processor_ns": (time.process_time_ns() - self.cpu_start) / count,
-            "p50_ns": statistics.median(self.latencies),
+            "p50_ns": statistics.median(self.latencies) / calls_per_sample,
         }
         print(json.dumps(result), flush=True)
 
@@ -98,6 +107,10 @@ class Mcomp:
         self.values, self.numbers = map(loop.run_until_complete, regions) if loop else regions
         self.texts, self.accounts, self.spread = map(self.grid.dict, ("texts", "accounts", "spread"))
         self.jobs = self.grid.jobs("jobs")
+
+    @functools.cached_property
+    def cache(self) -> Any:
+        return self.texts.cached(max_age=1)
 
     def list_calls(self, work: Round) -> Calls:
         def move() -> Any:
@@ -126,6 +139,8 @@ class Mcomp:
 
         return {
             "get": lambda: self.texts.get(work.choose_key()),
+            "gets": lambda: work.get_each_key(self.texts.get),
+            "cached_gets": lambda: work.get_each_key(self.cache.get),
             "put": lambda: self.texts.put(work.choose_key(), work.value),
             "get_many": lambda: self.texts.get_many(work.choose_batch()),
             "put_many": lambda: self.texts.put_many(dict.fromkeys(work.choose_batch(), work.value)),
@@ -155,8 +170,15 @@ class Redis:
                 ssl_certfile=os.environ["MCOMP_CERT"],
                 ssl_keyfile=os.environ["MCOMP_KEY"],
             )
-        self.loop = loop
-        self.server: Any = (redis.asyncio if loop else redis).Redis(decode_responses=IS_TEXT, **options)
+        self.loop, self.options = loop, {"decode_responses": IS_TEXT, **options}
+        module: Any = redis.asyncio if loop else redis
+        self.server = (module.RedisCluster if IS_CLUSTER else module.Redis)(**self.options)
+
+    @functools.cached_property
+    def cache(self) -> Any:
+        import redis.cache
+
+        return redis.Redis(protocol=3, cache_config=redis.cache.CacheConfig(), **self.options)
 
     def write_and_wait(self, *commands: tuple[Any, ...]) -> Any:
         pipeline = self.server.pipeline(transaction=False)
@@ -198,8 +220,14 @@ class Redis:
             await end(begin().lmove("jobs", "taken", "RIGHT", "LEFT"))
             await end(begin().lrem("taken", 1, work.value))
 
+        if IS_CLUSTER:  # these send one pipeline to each member before they read any reply
+            return {
+                "get_many": lambda: server.mget_nonatomic(work.choose_batch()),
+                "put_many": lambda: server.mset_nonatomic(dict.fromkeys(work.choose_batch(), work.value)),
+            }
         return {
             "get": lambda: server.get(work.choose_key()),
+            "cached_gets": lambda: work.get_each_key(self.cache.get),
             "put": lambda: end(begin().set(work.choose_key(), work.value)),
             "get_many": lambda: server.mget(work.choose_batch()),
             "put_many": lambda: end(begin().mset(dict.fromkeys(work.choose_batch(), work.value))),

@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Draws the README's chart: a bar for each workload, whose length is mcomp's rate as a multiple of the peer's."""
+"""Draws the chart of speeds: a bar for each workload, whose length is mcomp's rate as a multiple of the peer's."""
 
 from __future__ import annotations
 
 import dataclasses
 from xml.sax.saxutils import escape
 
-WIDTH, MARGIN, BAR_LEFT, BAR_MAX, RATES_LEFT = 820, 20, 210, 310, 590  # in pixels
+WIDTH, MARGIN, BAR_LEFT, BAR_MAX, RATES_LEFT = 850, 20, 210, 310, 590  # in pixels
 ROW_HEIGHT, BAR_HEIGHT, TITLE_HEIGHT = 28, 18, 62
 INK, GREY, BLUE = "#1f2328", "#59636e", "#2f6fb5"
 
@@ -14,13 +14,10 @@ INK, GREY, BLUE = "#1f2328", "#59636e", "#2f6fb5"
 @dataclasses.dataclass(frozen=True)
 class Bar:
     label: str
+    ratio: float
     rate: float
     peer_rate: float
     peer: str
-
-    @property
-    def ratio(self) -> float:
-        return self.rate / self.peer_rate
 
 
 def draw_text(x: float, y: float, text: str, attributes: str = "") -> str:
@@ -37,7 +34,7 @@ def draw_bar(bar: Bar, top: int, pixels_per_unit: float) -> list[str]:
         draw_text(
             RATES_LEFT,
             baseline,
-            f"{bar.rate / 1e3:,.0f} k/s; {bar.peer} {bar.peer_rate / 1e3:,.0f} k/s",
+            f"{bar.rate / 1e3:,.1f} k/s; {bar.peer} {bar.peer_rate / 1e3:,.1f} k/s",
             f'fill="{GREY}"',
         ),
     ]
@@ -45,7 +42,7 @@ def draw_bar(bar: Bar, top: int, pixels_per_unit: float) -> list[str]:
 
 def draw_chart(title: str, subtitle: str, groups: dict[str, list[Bar]]) -> str:
     """Returns an SVG document."""
-    pixels_per_unit = BAR_MAX / max(1, *(bar.ratio for bars in groups.values() for bar in bars))
+    pixels_per_unit = BAR_MAX / max([1, *(bar.ratio for bars in groups.values() for bar in bars)])
     shapes = []
     top = TITLE_HEIGHT
     for heading, bars in groups.items():

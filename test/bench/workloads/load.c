@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* usage: load DRIVER PORT WORK CONNECTIONS DEPTH SECONDS RATE [SERVER_PID...]
  *
- * Generates the same load for mcomp and its peers, from one thread. DRIVER is mcomp, redis, redis-wait or memcached.
+ * Generates the same load for mcomp and its peers, from one thread. DRIVER is mcomp, redis or redis-wait.
  * WORK is a name from `works`. NAME:BYTES gives all values that length, with as many uniform keys as make 32 MB.
  *
  * With RATE 0, each connection keeps DEPTH calls in flight. Otherwise RATE calls are due each second, whatever the
@@ -287,10 +287,7 @@ static bool parse_arguments(char *const *argv)
     static const struct {
         const char *name;
         const struct driver *driver;
-    } drivers[] = {{"mcomp", &mcomp_driver},
-                   {"redis", &redis_driver},
-                   {"redis-wait", &redis_wait_driver},
-                   {"memcached", &memcached_driver}};
+    } drivers[] = {{"mcomp", &mcomp_driver}, {"redis", &redis_driver}, {"redis-wait", &redis_wait_driver}};
     for (size_t i = 0; i < sizeof drivers / sizeof *drivers; i++) {
         if (strcmp(argv[1], drivers[i].name) == 0)
             load.driver = drivers[i].driver;

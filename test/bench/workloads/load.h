@@ -43,7 +43,6 @@ struct driver {
 extern const struct driver mcomp_driver;
 extern const struct driver redis_driver;
 extern const struct driver redis_wait_driver; /* a write completes only when the replica has received it */
-extern const struct driver memcached_driver;
 
 /** The bytes of all values. */
 extern char load_value[VALUE_BYTES_MAX];

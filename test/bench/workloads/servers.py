@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The servers that the workloads run against, each in a plain setup and, except memcached, in a production setup with a
+"""The servers that the workloads run against, each in a plain setup and in a production setup with a
 second copy, a journal and TLS."""
 
 from __future__ import annotations
@@ -8,14 +8,13 @@ import contextlib
 import dataclasses
 import json
 import os
-import socket
 import subprocess
 import tempfile
 from collections.abc import Callable, Iterator
 
 from measure import READY_S, Redis, tool
 from lib.certificates import Authority
-from lib.grid import Grid, Port
+from lib.grid import Grid
 from lib.replicated import ReplicatedGrid
 from lib.waiting import wait_until
 from lib.wire import Connection
@@ -23,6 +22,8 @@ from lib.wire import Connection
 SEGMENT_SIZE, CACHE_SIZE = "128MiB", "80MiB"  # The cache holds all keys, so that no server evicts any.
 CHECKPOINT_BYTES = 512 << 20  # A journal starts a checkpoint when it holds four times the segment size.
 FILLER_BYTES = 1 << 20
+# What `mcomp init` turns on, except full migration, which could spread a structure over several nodes.
+NEW_GRID_SETTINGS = {"large_values": True, "protect_structures": True, "small_structures": True}
 Result = dict[str, float]
 
 
@@ -74,20 +75,6 @@ class Server:
         if load.returncode != 0:
             raise RuntimeError(f"the workload {workload} failed on {self.name}")
         return json.loads(output or "{}")
-
-
-class LazyJournalGrid(Grid):
-    """A grid with one copy, whose journals are synced once a second."""
-
-    def __init__(self, disk: str, **options: object) -> None:
-        self.journal_directory = disk
-        super().__init__(**options)
-
-    def config_text(self, name: str | None, segment_size: str | None, **options: str) -> str:
-        return (
-            super().config_text(name, segment_size, **options)
-            + f'journal = "1s"\non_loss = "ask"\njournal_directory = "{self.journal_directory}"\n'
-        )
 
 
 class ProductionGrid(ReplicatedGrid):
@@ -164,11 +151,8 @@ class MigrationTrigger:
 
 
 @contextlib.contextmanager
-def start_mcomp(
-    threads: int, disk: str | None, is_lazy: bool = False, cache_size: str = CACHE_SIZE
-) -> Iterator[Server]:
-    """Starts three nodes. With `disk`, this is the production setup, or with `is_lazy` just a journal that is synced
-    once a second.
+def start_mcomp(threads: int, disk: str | None, cache_size: str = CACHE_SIZE, **settings: object) -> Iterator[Server]:
+    """Starts three nodes. With `disk`, this is the production setup. `settings` are those of Grid.
     Each structure is on one node, as the peers have one server."""
     options = {
         "nodes": 3,
@@ -176,11 +160,13 @@ def start_mcomp(
         "server": f"io_threads = {threads}",
         "snapd": True,
         "migration": "compatible",
+        **settings,
     }
     with contextlib.ExitStack() as stack:
-        kind = LazyJournalGrid if is_lazy else ProductionGrid
         grid = stack.enter_context(
-            kind(stack.enter_context(tempfile.TemporaryDirectory(dir=disk)), **options) if disk else Grid(**options)
+            ProductionGrid(stack.enter_context(tempfile.TemporaryDirectory(dir=disk)), **options)
+            if disk
+            else Grid(**options)
         )
         grid.mcomp("dict", "create", "cache", cache_size, "--cache")
         migration = MigrationTrigger(grid)
@@ -194,7 +180,7 @@ def start_mcomp(
             {"snapshot": lambda: grid.mcomp("snapshot", "now"), "migration": migration.grow},
             {"migration": migration.block_growth},
         )
-        if disk and not is_lazy:
+        if disk:
             trigger = CheckpointTrigger(grid)
             stack.callback(trigger.connection.close)
             server.preparations["checkpoint"], server.events["checkpoint"] = (
@@ -273,54 +259,3 @@ def start_redis(name: str, program: str, threads: int, disk: str | None, *settin
             # WAITAOF would also wait for the replica's disk, but can take a second for that
             server.driver = "redis-wait"
         yield server
-
-
-@contextlib.contextmanager
-def start_lazy_redis(name: str, program: str, threads: int, disk: str | None) -> Iterator[Server]:
-    """Starts Redis or Valkey with a journal that is synced once a second."""
-    options = [
-        *get_thread_options(threads),
-        "--appendonly",
-        "yes",
-        "--appendfsync",
-        "everysec",
-        "--auto-aof-rewrite-percentage",
-        "0",
-    ]
-    with (
-        tempfile.TemporaryDirectory(dir=disk) as directory,
-        Redis("--dir", directory, *options, program=program) as redis,
-    ):
-        yield Server(name, threads, "redis", redis.port.number, [redis.process.pid], {})
-
-
-def is_listening(port: int) -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
-
-
-@contextlib.contextmanager
-def start_memcached(program: str, threads: int) -> Iterator[Server]:
-    """Starts memcached. Without a higher -R, it would interrupt each pipeline after 20 requests."""
-    with contextlib.closing(Port()) as port:
-        command = [
-            program,
-            "-l",
-            "127.0.0.1",
-            "-p",
-            str(port.number),
-            "-t",
-            str(threads),
-            "-m",
-            "256",
-            "-R",
-            "1000",
-            "-u",
-            "nobody",
-        ]
-        with subprocess.Popen(command, stdin=subprocess.DEVNULL) as process:
-            try:
-                wait_until(lambda: is_listening(port.number), READY_S, "memcached")
-                yield Server("memcached", threads, "memcached", port.number, [process.pid], {})
-            finally:
-                process.kill()

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Sends the load to Redis, Valkey or memcached on 127.0.0.1. With $MCOMP_CERT and $MCOMP_KEY, it uses TLS. It is not a
- *  client library: it does the least that the protocols need, so that it does not limit the servers. A job is LPUSH,
+/** Sends the load to Redis or Valkey on 127.0.0.1. With $MCOMP_CERT and $MCOMP_KEY, it uses TLS. It is not a
+ *  client library: it does the least that the protocol needs, so that it does not limit the servers. A job is LPUSH,
  *  LMOVE to a list of taken jobs, and LREM. */
 #include <errno.h>
 #include <fcntl.h>
@@ -34,7 +34,6 @@ struct connection {
 static struct connection connections[CONNECTIONS_MAX];
 static unsigned connection_count;
 static SSL_CTX *tls_context;
-static bool is_memcached;
 static bool has_replica; /* WAIT follows each batch that has writes */
 /* by caller: the start of its job, which makes the job unique */
 static char taken_job[CONNECTIONS_MAX * DEPTH_MAX][KEY_BYTES];
@@ -62,8 +61,7 @@ static void open_connections(enum workload workload, unsigned port, unsigned cou
         .sin_family = AF_INET, .sin_port = htons((uint16_t)port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     const char *certificate = getenv("MCOMP_CERT"), *key = getenv("MCOMP_KEY");
     const int on = 1;
-    if (is_memcached && workload != WORKLOAD_CACHE && workload != WORKLOAD_DICTIONARY)
-        load_fail("memcached runs only gets and puts");
+    (void)workload;
     for (connection_count = 0; connection_count < count; connection_count++) {
         struct connection *connection = &connections[connection_count];
         *connection = (struct connection){
@@ -139,13 +137,13 @@ static void append_request(struct connection *connection, const struct caller *c
         [CALL_PUT_JOB] = "*3\r\n$5\r\nLPUSH\r\n$4\r\njobs\r\n$",
         [CALL_TAKE_JOB] = "*5\r\n$5\r\nLMOVE\r\n$4\r\njobs\r\n$5\r\ntaken\r\n$5\r\nRIGHT\r\n$4\r\nLEFT\r\n",
         [CALL_FINISH_JOB] = "*4\r\n$4\r\nLREM\r\n$5\r\ntaken\r\n$2\r\n-1\r\n$"};
-    append_text(connection, !is_memcached ? commands[caller->kind] : caller->kind == CALL_GET ? "mg " : "set ");
+    append_text(connection, commands[caller->kind]);
     if (caller->kind == CALL_GET || caller->kind == CALL_PUT || caller->kind == CALL_ADD)
         append(connection, caller->key, KEY_BYTES);
     if (caller->kind == CALL_GET || caller->kind == CALL_ADD)
-        append_text(connection, is_memcached ? " v\r\n" : "\r\n");
+        append_text(connection, "\r\n");
     if (caller->kind == CALL_PUT)
-        append_text(connection, is_memcached ? " 0 0 " : "\r\n$");
+        append_text(connection, "\r\n$");
     if (caller->kind == CALL_PUT || caller->kind == CALL_PUT_JOB || caller->kind == CALL_FINISH_JOB)
         append_value(connection, caller->kind == CALL_FINISH_JOB ? taken_job[caller->number] : caller->key,
                      caller->value_bytes);
@@ -204,11 +202,11 @@ static const char *parse_reply(const char *at, const char *end, struct reply *re
         return NULL;
     const char *next = line_end + 1;
     *reply = (struct reply){.value = next};
-    if ((at[0] == '$' && at[1] != '-') || at[0] == 'V') {
-        reply->value_bytes = strtoul(at + (at[0] == '$' ? 1 : strlen("VA ")), NULL, 10);
+    if (at[0] == '$' && at[1] != '-') {
+        reply->value_bytes = strtoul(at + 1, NULL, 10);
         return (size_t)(end - next) < reply->value_bytes + 2 ? NULL : next + reply->value_bytes + 2;
     }
-    if (at[0] != '+' && !(at[0] == ':' && at[1] != '0') && !(at[0] == 'S' && at[1] == 'T'))
+    if (at[0] != '+' && !(at[0] == ':' && at[1] != '0'))
         load_fail("unexpected reply: %.*s", (int)(line_end - at), at);
     return next;
 }
@@ -263,12 +261,5 @@ static void open_with_wait(enum workload workload, unsigned port, unsigned count
     open_connections(workload, port, count, fds);
 }
 
-static void open_memcached(enum workload workload, unsigned port, unsigned count, int *fds)
-{
-    is_memcached = true;
-    open_connections(workload, port, count, fds);
-}
-
 const struct driver redis_driver = {open_connections, submit, flush, receive, close_connections};
 const struct driver redis_wait_driver = {open_with_wait, submit, flush, receive, close_connections};
-const struct driver memcached_driver = {open_memcached, submit, flush, receive, close_connections};

@@ -1,0 +1,186 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The rows of the published comparison, and their goals. Each group starts its own servers and yields one table. A
+group may change the environment or the network namespace, so it needs a process of its own."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import os
+import signal
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
+
+from client_programs import Work
+from network import enter_delayed_network, measure_round_trip_ns
+from stores import DISK, PROGRAMS, GridStore, Store, count_keys, start_cluster, start_peer
+from tables import Rounds, Row
+from workloads.servers import NEW_GRID_SETTINGS, Result, Server, start_mcomp, start_redis
+
+OURS, NO_LEASE, CLUSTER = "mcomp", "mcomp without leases", "Valkey Cluster"
+SIZES = {"100 B": 100, "8 KB": 8000}
+PROCESSES = 4
+ONE_WAY_US = 475  # forwarding takes the rest of half a millisecond
+STALL_S = 60  # without a result, after which SIGALRM fails the group
+Side = Callable[[float], Result]  # measures for this many seconds
+
+
+@dataclasses.dataclass
+class Bench:
+    stack: contextlib.ExitStack
+    peers: dict[str, str]  # the paths of Redis and Valkey
+    rounds: int
+    seconds: float
+    notes: list[str] = dataclasses.field(default_factory=list)  # sentences to print below the table
+
+    def interleave(self, sides: Mapping[str, Side], warm_up: float = 0.15) -> dict[str, Rounds]:
+        """Runs each side for the fraction `warm_up` of a round, and then measures the sides in turn. Each round starts
+        with the next side."""
+
+        def measure(name: str, seconds: float) -> Result:
+            signal.alarm(STALL_S + int(seconds))
+            return sides[name](seconds)
+
+        names = list(sides)
+        for name in names:
+            measure(name, self.seconds * warm_up)
+        results: dict[str, Rounds] = {name: [] for name in names}
+        for _ in range(self.rounds):
+            for name in names:
+                results[name].append(measure(name, self.seconds))
+            names.append(names.pop(0))
+        return results
+
+    def compare_calls(self, stores: Mapping[str, Store], languages: Sequence[str], work: Work) -> dict[str, Rounds]:
+        sides = {name: partial(store.measure, languages, work) for name, store in stores.items()}
+        # V8 compiles a function only after thousands of calls.
+        return self.interleave(sides, warm_up=0.5) if "JavaScript" in languages else self.interleave(sides)
+
+    def create_rows(self, work: str, results: dict[str, Rounds], goal: float | None = None) -> Iterator[Row]:
+        """Yields a row for each grid in `results`. The goal does not apply without leases."""
+        peers = {name: rounds for name, rounds in results.items() if name in self.peers}
+        yield Row(work, results[OURS], peers, goal)
+        if NO_LEASE in results:
+            yield Row(f"{work}, without leases", results[NO_LEASE], peers)
+
+    def start_production(self) -> dict[str, Store]:
+        return {
+            OURS: GridStore(self.stack, is_production=True, read_lease=True),
+            **{name: start_peer(self.stack, path, is_production=True) for name, path in self.peers.items()},
+        }
+
+    def start_plain(self, is_spread: bool = False) -> dict[str, Store]:
+        return {OURS: GridStore(self.stack, is_spread=is_spread), "Redis": start_peer(self.stack, self.peers["Redis"])}
+
+
+def fill_stores(stores: Mapping[str, Store], value_bytes: int) -> Work:
+    """Stores values of this length, and returns the work that gets them."""
+    for store in stores.values():
+        store.fill(count_keys(value_bytes), value_bytes)
+    return Work("get", keys=count_keys(value_bytes), value_bytes=value_bytes)
+
+
+def measure_production(bench: Bench) -> Iterator[Row]:
+    stores = bench.start_production()
+    for label, size in SIZES.items():
+        get = fill_stores(stores, size)
+        for language in PROGRAMS:
+            with contextlib.ExitStack() as stack:  # even an idle grid takes some CPU time from the other rows
+                extra = {NO_LEASE: GridStore(stack, is_production=True)} if (language, size) == ("C", 100) else {}
+                fill_stores(extra, size)
+                results = bench.compare_calls({**stores, **extra}, [language] * PROCESSES, get)
+            yield from bench.create_rows(f"get {label}, {language}", results, 0.85)
+
+
+def measure_network(bench: Bench) -> Iterator[Row]:
+    """One process of each language calls at the same time. They mostly wait, and so hardly compete for the CPUs."""
+
+    def compare(label: str, sides: dict[str, Store], work: Work, goal: float | None = None) -> Iterator[Row]:
+        results = bench.compare_calls(sides, list(PROGRAMS), work)
+        for language in PROGRAMS:
+            for row in bench.create_rows(f"{label}, {language}", results, goal):
+                if row.goal or language == "C":
+                    yield dataclasses.replace(row, field=f"{language}_p50_ns")
+
+    bench.stack.enter_context(enter_delayed_network(ONE_WAY_US))
+    bench.notes.append(f"A bare TCP round trip takes {measure_round_trip_ns() / 1e3:,.0f} µs on this network.")
+    stores = bench.start_production()
+    with contextlib.ExitStack() as stack:
+        sides = {**stores, NO_LEASE: GridStore(stack, is_production=True)}
+        get = fill_stores(sides, 100)
+        yield from compare("get 100 B", sides, get, 1.15)
+    yield from compare("put 100 B", stores, get._replace(kind="put"))
+    yield from compare("get 8 KB", stores, fill_stores(stores, 8000), 1.15)
+
+
+def measure_pipelined(bench: Bench) -> Iterator[Row]:
+    def start_peers(stack: contextlib.ExitStack, disk: str | None, *settings: str) -> dict[str, Server]:
+        return {
+            name: stack.enter_context(start_redis(name, path, 1, disk, *settings)) for name, path in bench.peers.items()
+        }
+
+    def compare(servers: dict[str, Server], fill: str, workload: str, shape: tuple[int, int]) -> dict[str, Rounds]:
+        for server in servers.values():
+            server.measure(fill, *shape, bench.seconds / 4)
+        return bench.interleave({name: partial(server.measure, workload, *shape) for name, server in servers.items()})
+
+    with contextlib.ExitStack() as stack:
+        servers = start_peers(stack, DISK)
+        for name in (OURS, NO_LEASE):
+            servers[name] = stack.enter_context(start_mcomp(1, DISK, read_lease=name == OURS, **NEW_GRID_SETTINGS))
+        yield from bench.create_rows("production cache, 8×64", compare(servers, "fill", "cache", (8, 64)), 3.5)
+    servers = start_peers(bench.stack, None, "--maxmemory", "80mb", "--maxmemory-policy", "allkeys-lru")
+    servers[OURS] = bench.stack.enter_context(start_mcomp(1, None, "80MiB", **NEW_GRID_SETTINGS))
+    yield from bench.create_rows("plain get 100 B, 8×64", compare(servers, "dict-fill", "dict-get", (8, 64)))
+    results = compare(servers, "evictions:8000", "evictions:8000", (4, 16))
+    yield from bench.create_rows("plain put 8 KB into a full cache, 4×16", results)
+
+
+def measure_near_cache(bench: Bench) -> Iterator[Row]:
+    stores, keys = bench.start_plain(), 100
+    for store in stores.values():
+        store.fill(keys, 100)
+    sides = {
+        OURS: (stores[OURS], "cached_gets"),
+        "mcomp without the cache": (stores[OURS], "gets"),
+        "redis-py's cache": (stores["Redis"], "cached_gets"),
+    }
+    results = bench.interleave(
+        {name: partial(store.measure, ["Python"], Work(kind, keys=keys)) for name, (store, kind) in sides.items()}
+    )
+    for peer, goal in {"mcomp without the cache": 30, "redis-py's cache": 1.5}.items():
+        yield Row("cached get", results[OURS], {peer: results[peer]}, goal)
+
+
+def measure_three_nodes(bench: Bench) -> Iterator[Row]:
+    os.environ["BENCH_BYTES"] = "1"
+    stores, languages = bench.start_plain(is_spread=True), ["Python"] * PROCESSES
+    sides = {**stores, CLUSTER: start_cluster(bench.stack, bench.peers["Valkey"])}
+    get = fill_stores(sides, 8000)
+    for kind in ("get_many", "put_many"):
+        results = bench.compare_calls(sides, languages, get._replace(kind=kind, batch=20))
+        for peer, goal in {"Redis": 0.8, CLUSTER: 1.2}.items():
+            yield Row(f"{kind} 20 × 8 KB", results[OURS], {peer: results[peer]}, goal)
+    # The cluster has no transactions across nodes.
+    yield from bench.create_rows("hot transfer", bench.compare_calls(stores, languages, Work("hot_transfer", keys=7)))
+
+
+def measure_plain(bench: Bench) -> Iterator[Row]:
+    stores = bench.start_plain()
+    get = fill_stores(stores, 100)
+    calls = [(f"{kind} 100 B", "JavaScript", get._replace(kind=kind)) for kind in ("get", "put")]
+    calls += [("job", language, Work("job", keys=1)) for language in PROGRAMS]
+    for label, language, work in calls:
+        yield from bench.create_rows(
+            f"{label}, {language}", bench.compare_calls(stores, [language] * PROCESSES, work), 1
+        )
+
+
+GROUPS: dict[str, Callable[[Bench], Iterator[Row]]] = {
+    "production": measure_production,
+    "network": measure_network,
+    "near-cache": measure_near_cache,
+    "pipelined": measure_pipelined,
+    "three-nodes": measure_three_nodes,
+    "plain": measure_plain,
+}
