@@ -233,6 +233,7 @@ func (d *Dict) Len(ctx context.Context) (uint64, error) {
 // Clear removes all existing keys, with one atomic request to each part of the dictionary. Keys that other clients add concurrently may remain. On servers of
 // version 0.3, it removes the keys one by one.
 func (d *Dict) Clear(ctx context.Context) error {
+	defer d.grid.near.invalidateRegion(d.region)
 	for at := (partSelector{}); ; { // walking the hash ranges in order also covers parts that split meanwhile
 		_, region, err := d.stepInRegion(ctx, "dict_clear", at, &pbStep{Step: &pbStep_DictClear{DictClear: new(pbDictClear)}}, nil)
 		if errors.Is(err, Unimplemented) {
@@ -512,6 +513,7 @@ func (e *dictBase) step(ctx context.Context, op, key string, step *pbStep) (*pbS
 
 func (e *dictBase) conditionalStep(ctx context.Context, op, key string, step *pbStep, byVersion bool) (*pbStepResult, error) {
 	result, err := e.structure.step(ctx, op, partSelector{key: key}, step, nil)
+	e.grid.near.invalidate(e.region, key)
 	if err == nil {
 		return result, nil
 	}

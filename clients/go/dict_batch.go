@@ -25,19 +25,15 @@ const (
 //	var carts map[string]Cart
 //	err := sessions.GetMany(ctx, []string{"ana", "bo"}, &carts)
 func (d *Dict) GetMany(ctx context.Context, keys []string, into any) error {
-	pointer := reflect.ValueOf(into)
-	if pointer.Kind() != reflect.Pointer || !isStringMap(pointer.Elem()) {
-		return failf(InvalidArgument, "GetMany needs a pointer to a map with string keys, not a %T", into).of(getManyKind.op, nil, nil)
+	if err := checkMapPointer(into); err != nil {
+		return err
 	}
 	b := newBatch(d, getManyKind)
 	defer b.free()
 	if err := b.runWithKeys(ctx, keys); err != nil {
 		return err
 	}
-	if fillCommonMap(into, b.items) {
-		return nil
-	}
-	return decodeMap(pointer.Elem(), b.items)
+	return decodeItems(into, b.items)
 }
 
 // PutMany stores the entries of a map with string keys, usually with one round trip to each node. Option: Expire. If a key or value is invalid, nothing is
@@ -48,6 +44,7 @@ func (d *Dict) GetMany(ctx context.Context, keys []string, into any) error {
 func (d *Dict) PutMany(ctx context.Context, entries any, options ...DictOption) error {
 	b := newBatch(d, putManyKind)
 	defer b.free()
+	defer d.grid.near.invalidateBatch(b)
 	resolved, fail := d.resolveOptions(options)
 	if fail == nil && (resolved.only != 0 || resolved.keepExpiry) {
 		fail = failf(InvalidArgument, "PutMany accepts no option but Expire: use Put, or a transaction")
@@ -69,6 +66,7 @@ func (d *Dict) PutMany(ctx context.Context, entries any, options ...DictOption) 
 func (d *Dict) DeleteMany(ctx context.Context, keys []string) (found int, err error) {
 	b := newBatch(d, removeManyKind)
 	defer b.free()
+	defer d.grid.near.invalidateBatch(b)
 	err = b.runWithKeys(ctx, keys)
 	return int(b.found.Load()), err
 }
@@ -77,6 +75,22 @@ func (d *Dict) DeleteMany(ctx context.Context, keys []string) (found int, err er
 
 func isStringMap(v reflect.Value) bool {
 	return v.Kind() == reflect.Map && v.Type().Key().Kind() == reflect.String
+}
+
+func checkMapPointer(into any) error {
+	pointer := reflect.ValueOf(into)
+	if pointer.Kind() != reflect.Pointer || !isStringMap(pointer.Elem()) {
+		return failf(InvalidArgument, "GetMany needs a pointer to a map with string keys, not a %T", into).of(getManyKind.op, nil, nil)
+	}
+	return nil
+}
+
+// decodeItems replaces the map that `into` points to with the entries that were found.
+func decodeItems(into any, items []batchItem) error {
+	if fillCommonMap(into, items) {
+		return nil
+	}
+	return decodeMap(reflect.ValueOf(into).Elem(), items)
 }
 
 // fillCommonMap is decodeMap without reflection. It returns false for other map types, and if a value does not fit.

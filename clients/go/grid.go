@@ -32,6 +32,7 @@ type Grid struct {
 	end       atomic.Int32    // endUnknown, endKnown or endOwn
 	memory    []atomic.Uint64 // the segment_id that each node had at first
 	hooks     atomic.Pointer[[]Hook]
+	near      nearCaches
 
 	layouts layoutTable
 	warned  sync.Map // the subjects of warnOnce
@@ -186,6 +187,7 @@ func (g *Grid) Close() error {
 	}
 	g.stop()
 	g.work.Wait()
+	g.near.invalidateAll()
 	return nil
 }
 

@@ -409,6 +409,7 @@ func (g *Grid) holdsStructure(ctx context.Context, e *regionEntry) (bool, error)
 // DropRegion removes a region and zeroes its bytes, unless it was created InPlace. The name can be reused immediately. Dropping "dict/NAME" also drops the
 // dictionary's regions on other nodes.
 func (g *Grid) DropRegion(ctx context.Context, name string) error {
+	defer g.near.invalidateRegion(shownName(name))
 	for {
 		d, found, err := g.findEntry(ctx, "drop region", name)
 		if err != nil {

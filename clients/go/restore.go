@@ -31,6 +31,7 @@ type Restored struct {
 // All nodes must be up. During the restore they reject other clients with Unavailable and take no snapshots. If the restore fails partway, the error says so,
 // and the nodes keep rejecting requests until it is run again.
 func (g *Grid) RestoreSnapshot(ctx context.Context, snapshot *Snapshot) (*Restored, error) {
+	defer g.near.invalidateAll()
 	r := &restoreRun{snapshot: snapshot}
 	if err := g.observed(ctx, "restore_snapshot", -1, func(ctx context.Context) error { return r.wrapError(ctx, g, r.run(ctx, g)) }); err != nil {
 		return nil, err

@@ -232,6 +232,7 @@ func (g *Grid) resolveSteps(ctx context.Context, items []Item) ([]Item, error) {
 
 // transactSteps implements Transact for items that include steps. It grows full regions if possible.
 func (g *Grid) transactSteps(ctx context.Context, op string, items []Item, epochs epochs) error {
+	defer g.near.invalidateItems(items)
 	for i := range items {
 		if s := items[i].step; s != nil && s.job != nil {
 			s.job.hold.finishing.Add(1)
