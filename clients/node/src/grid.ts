@@ -645,6 +645,7 @@ export class Grid extends EventEmitter {
             const work = new Restore(file, this.config, count, messageBytes, (node, op, kind) => own.ask(node, op, kind!, () => true, options));
             return await work.run((node) => own.nodeStatus(node, options));
         } finally {
+            this.context.nearCaches?.forEach((cache) => cache.invalidate());
             await own.close();
         }
     }

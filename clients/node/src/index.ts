@@ -8,6 +8,9 @@ export type {CallOptions} from "./conn/call.js";
 export {type Endpoint, type GridConfig, loadConfig, type NodeConfig, parseConfig} from "./base/config.js";
 export type {AddOptions, Allowance, DeleteOptions, Dictionary, DictionaryOptions, Entry, ExpireOptions, Key, Limiter, LimiterOptions, ScanOptions, SetOptions}
     from "./structures/dictionary.js";
+export type {CachedDictionary} from "./structures/dictionary.js";
+export type {NearCacheOptions} from "./structures/cached_reader.js";
+export type {NearCacheStats} from "./base/near_cache.js";
 export {CompareFailed, McompError, type Mismatch, type Outcome, type RangeOutcome, type StatusName} from "./base/errors.js";
 export {Grid, type GridEvents, type GridOptions, type McasWord, type NodeStatus, type ReadRange, type SwapResult, type WriteRange} from "./grid.js";
 export {type CallInfo, type ConnectionInfo, openTelemetry, type Span, type Telemetry} from "./base/hooks.js";

@@ -9,6 +9,7 @@ import type {Connection} from "../conn/connection.js";
 import type {Epochs} from "./epochs.js";
 import type {Why} from "./errors.js";
 import type {List} from "./lists.js";
+import type {NearCache} from "./near_cache.js";
 import type {NodeTable} from "../conn/endpoints.js";
 import type {Identity} from "../conn/tls.js";
 import type {Shape} from "./split.js";
@@ -42,6 +43,8 @@ export interface Context extends Shape {
     readonly attempts: List<Attempt>;
     /** Of transactions on the same words. */
     readonly turns: LineLocks;
+    /** The near caches by region name, least recently opened first. Created on first use. */
+    nearCaches?: Map<string, NearCache>;
     /** Where the processes of each node are. */
     readonly nodes: NodeTable;
     /** A connection can be used, or why it cannot. */

@@ -33,6 +33,7 @@ export const OPTIONS = {
     lock: [...CALL, "shared", "wait", "name", "leaseMs"],
     region: ["length", "type", "shape", "alignment", "node", "at", "orOpen"],
     dict: ["size", "nodes", "expireMs", "keys"],
+    cached: ["maxAgeMs", "maxBytes"],
     limiter: ["perMs", "strict", "nodes"],
     expire: [...CALL, "expireMs"],
     set: [...CALL, "expireMs", ...CONDITIONS],

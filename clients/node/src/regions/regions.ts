@@ -528,6 +528,14 @@ export class Regions {
 
     /** Drops a region. For a multi-node dictionary, also drops its other parts. */
     async drop(name: string): Promise<void> {
+        try {
+            await this.dropParts(name);
+        } finally {
+            this.context.nearCaches?.get(shownName(name))?.invalidate();
+        }
+    }
+
+    private async dropParts(name: string): Promise<void> {
         for (const retries = this.retries(); ; await retries.pause(CONTENDED)) {
             const {directory: matches, entry} = await this.findEntry(name);
             const partsIn = ({entries}: Directory) => [

@@ -26,7 +26,7 @@ const layouts = new WeakMap<Context, Map<string, readonly PartLocation[]>>();
 
 /** The regions of one structure. They are opened, or created, on first use. */
 export abstract class BackingRegions {
-    private readonly spec: StructureSpec;
+    readonly spec: StructureSpec;
     /** The key in `layouts`: the name, and all options that opening checks. */
     private readonly layoutKey: string;
     private locations: readonly PartLocation[];

@@ -106,11 +106,12 @@ export class Batch {
     /** The longest value, if it exceeds COMPATIBLE_BYTES. */
     private longest: {readonly index: number; readonly length: number} | undefined;
 
-    /** `expireMs` is that of DictPutMany. */
+    /** `expireMs` is that of DictPutMany. `decode` converts the response to a get into `values`. */
     constructor(
         private readonly store: Structure,
         readonly kind: BatchKind,
         readonly expireMs = 0n,
+        private readonly decode = decodeValues,
     ) {}
 
     /** Adds a key, with a value if this is a put. Errors: INVALID_ARGUMENT. */
@@ -133,7 +134,19 @@ export class Batch {
 
     run(options: CallOptions): Promise<void> {
         const timed = withExplicitDeadline(options);
-        return this.store.order.run(this.items, this.kind === "dictGetMany", timed, () => this.runLocked(timed));
+        const isRead = this.kind === "dictGetMany";
+        return this.store.order.run(this.items, isRead, timed, () =>
+            isRead ? this.runLocked(timed) : this.changeLocked(timed),
+        );
+    }
+
+    private async changeLocked(options: CallOptions): Promise<void> {
+        try {
+            await this.runLocked(options);
+        } finally {
+            const cache = this.store.nearCache();
+            for (let index = 0; cache && index < this.items.count; index++) cache.invalidate(this.items.keyOf(index));
+        }
     }
 
     private async runLocked(options: CallOptions): Promise<void> {
@@ -272,7 +285,7 @@ export class Batch {
             this.found += found;
             return done <= indexes.length && (done > 0 || needsStep) ? {done, unbatched: Number(needsStep)} : undefined;
         }
-        const values = result.case === "dictGetMany" ? decodeValues(result.value, VALUE_DECODER) : [];
+        const values = result.case === "dictGetMany" ? this.decode(result.value, VALUE_DECODER) : [];
         if (values.length === 0 || values.length > indexes.length) return undefined;
         for (let i = 0; i < values.length; i++) this.values[indexes[i]!] = values[i];
         return {done: values.length, unbatched: 0};

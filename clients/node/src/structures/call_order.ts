@@ -209,6 +209,15 @@ export class CallOrder {
         structureClaim.remove();
     }
 
+    /** Returns true if a read of this key would not have to wait. */
+    canRead(key: string | Uint8Array): boolean {
+        if (this.writers === 0) return true;
+        const ticket = this.enter(Buffer.from(key), true),
+            isGranted = ticket.pendingClaims === 0;
+        this.leave(ticket);
+        return isGranted;
+    }
+
     /** Waits for the earlier changes of a queue or log, without making later ones wait for the caller. */
     async awaitChanges(options: CallOptions): Promise<void> {
         if (this.writers > 0) await this.run(0, true, options, async () => {});

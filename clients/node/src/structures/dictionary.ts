@@ -5,6 +5,7 @@ import {create} from "@bufbuild/protobuf";
 import {checkDuration, checkInteger, describe} from "../base/arguments.js";
 import {backoff, now} from "../base/context.js";
 import {fail, hasStatus} from "../base/errors.js";
+import type {NearCacheStats, Reading} from "../base/near_cache.js";
 import {checkOptions, OPTIONS} from "../base/options.js";
 import {type Integer, toBigInt} from "../base/split.js";
 import {warnOnce} from "../base/warnings.js";
@@ -23,8 +24,10 @@ import {
     Refusal,
     type StepResult,
 } from "../gen/mcomp_pb.js";
+import {decodeEntries} from "../wire/batches.js";
 import type {Content} from "../wire/text.js";
 import {Batch} from "./batch.js";
+import {CachedReader, copyValue, type NearCacheOptions} from "./cached_reader.js";
 import type {DictionaryStore} from "./entries.js";
 import {pause} from "./long_poll.js";
 import type {StepItem} from "./step_transaction.js";
@@ -222,7 +225,10 @@ function toTtlMs({leftMs}: DictEntry): number {
  *  `isOutcomeUnknown` shows whether the change may have been applied; TypeError for keys and values of other types. */
 export class Dictionary<Value = unknown, K extends Key = string> {
     /** @internal Use {@link Grid.dict} or {@link Grid.cache}. */
-    constructor(private readonly store: DictionaryStore) {}
+    constructor(
+        /** @internal */
+        protected readonly store: DictionaryStore,
+    ) {}
 
     private async applyStep(key: K, step: StepOp, options: CallOptions): Promise<StepResult> {
         try {
@@ -246,7 +252,8 @@ export class Dictionary<Value = unknown, K extends Key = string> {
               );
     }
 
-    private lookUp(key: K, options: CallOptions): Promise<DictGetResult> {
+    /** @internal */
+    protected lookUp(key: K, options: CallOptions): Promise<DictGetResult> {
         const encodedKey = encodeKey(this.store, key);
         return this.store.query<DictGetResult>(
             ({part}) => ({case: "dictGet", value: {part, key: encodedKey}}),
@@ -261,6 +268,13 @@ export class Dictionary<Value = unknown, K extends Key = string> {
         checkOptions("get", options);
         const {entry} = await this.lookUp(key, options);
         return entry && (decode(entry.value) as Value);
+    }
+
+    /** Returns a view that serves repeated reads from this process's memory. A result was current at most `maxAgeMs`
+     *  ago, and reflects all writes that have completed through this Grid. All views of a dictionary on one Grid share
+     *  one near cache, so it is fine to call this for each request. */
+    cached(options: NearCacheOptions): CachedDictionary<Value, K> {
+        return new CachedDictionary(this.store, options);
     }
 
     /** Returns the key's value with its version and time to live, or undefined if the key does not exist. */
@@ -588,6 +602,72 @@ export class Dictionary<Value = unknown, K extends Key = string> {
     /** Supports `for await (const [key, value] of sessions)`. */
     [Symbol.asyncIterator](): AsyncGenerator<[K, Value], void, undefined> {
         return this.entries();
+    }
+}
+
+/** A dictionary whose `get`, `getMany` and `has` use a near cache. All other methods go to the grid. Its calls keep
+ *  their order with those of the object whose {@link Dictionary.cached} created it. */
+export class CachedDictionary<Value = unknown, K extends Key = string> extends Dictionary<Value, K> {
+    private readonly reader: CachedReader;
+
+    /** @internal */
+    constructor(store: DictionaryStore, options: NearCacheOptions) {
+        super(store);
+        this.reader = new CachedReader(store, options);
+    }
+
+    private find(key: K): Reading | undefined {
+        return this.reader.find(encodeBatchKey(this.store, key));
+    }
+
+    private async fetch(key: K, options: CallOptions): Promise<Reading> {
+        const fill = this.reader.reserve(encodeKey(this.store, key));
+        return fill((await this.lookUp(key, options)).entry);
+    }
+
+    override async get(key: K, options: CallOptions = {}): Promise<Value | undefined> {
+        checkOptions("get", options);
+        return copyValue(this.find(key) ?? (await this.fetch(key, options))) as Value | undefined;
+    }
+
+    override async has(key: K, options: CallOptions = {}): Promise<boolean> {
+        checkOptions("has", options);
+        return (this.find(key) ?? (await this.fetch(key, options))).kind !== "absent";
+    }
+
+    override async getMany(keys: Iterable<K>, options: CallOptions = {}): Promise<Map<K, Value>> {
+        checkOptions("getMany", options);
+        const list = listKeys(keys),
+            hits = list.map((key) => this.find(key)),
+            missed = list.filter((_, i) => !hits[i]),
+            fetched = missed.length > 0 ? await this.fetchMany(missed, options) : [],
+            found = new Map<K, Value>();
+        for (let i = 0, next = 0; i < list.length; i++) {
+            const value = copyValue(hits[i] ?? fetched[next++]!);
+            if (value !== undefined) found.set(list[i]!, value as Value);
+        }
+        return found;
+    }
+
+    private async fetchMany(keys: readonly K[], options: CallOptions): Promise<Reading[]> {
+        const batch = new Batch(this.store, "dictGetMany", 0n, decodeEntries);
+        const fills = keys.map((key) => {
+            const encoded = encodeKey(this.store, key);
+            batch.add(encoded);
+            return this.reader.reserve(encoded);
+        });
+        await batch.run(options);
+        return fills.map((fill, i) => fill(batch.values[i] as DictEntry));
+    }
+
+    /** Removes a key from the near cache, or all keys if none is given. The dictionary does not change. */
+    invalidate(key?: K): void {
+        this.store.nearCache()?.invalidate(key === undefined ? 0 : encodeKey(this.store, key));
+    }
+
+    /** Returns the counters of the near cache, which all views of this dictionary on this Grid share. */
+    stats(): NearCacheStats {
+        return this.reader.openCache().stats();
     }
 }
 

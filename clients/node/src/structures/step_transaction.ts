@@ -185,6 +185,11 @@ export async function commitWithSteps(
             steps.forEach(({structure}, i) => structure.invalidate(locations[i]!));
             await (retries ??= new Retries(context, timed(), defaultMs)).pause(error);
             continue;
+        } finally {
+            for (const {structure, step} of steps) {
+                structure.nearCache(context)?.invalidate(keyOf(step));
+                if (structure.access.context !== context) structure.nearCache()?.invalidate(keyOf(step));
+            }
         }
         const {refused} = plan;
         if (!refused) return {plan, committed: false};

@@ -3,6 +3,7 @@
 import {now} from "../base/context.js";
 import {fail, hasStatus, McompError, type Outcome, type RangeOutcome} from "../base/errors.js";
 import {operationName} from "../base/hooks.js";
+import type {NearCache} from "../base/near_cache.js";
 import type {CallOptions} from "../conn/call.js";
 import {callOptions, Retries, withDeadline, withExplicitDeadline} from "../conn/retries.js";
 import {
@@ -130,6 +131,11 @@ export async function awaitAll<Result>(promises: readonly Promise<Result>[]): Pr
 
 export abstract class Structure extends BackingRegions {
     readonly order = new CallOrder(this.access, this.name);
+
+    /** Returns the near cache that a Grid has for this dictionary, if any. */
+    nearCache(context = this.access.context): NearCache | undefined {
+        return context.nearCaches?.get(this.spec.region);
+    }
 
     /** Drops the cached location after NOT_FOUND, because the structure may have moved. Rethrows any other error. */
     invalidateIfMoved(location: PartLocation, error: unknown): void {
@@ -312,6 +318,7 @@ export abstract class Structure extends BackingRegions {
                 await (retries ??= new Retries(context, options, defaultMs)).pause(`${this.name} is full`);
             }
         } finally {
+            this.nearCache()?.invalidate(keyOf(step));
             if (ticket) this.order.leave(ticket);
         }
     }

@@ -43,7 +43,7 @@ export function decodeText(bytes: Uint8Array): string | Buffer {
 }
 
 /** Parses a result of decodeText(). Returns the bytes if they are not JSON. */
-function decodeJSON(text: string | Buffer): unknown {
+export function decodeJSON(text: string | Buffer): unknown {
     try {
         return typeof text === "string" ? parseValue(text) : text;
     } catch {

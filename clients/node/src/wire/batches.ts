@@ -247,6 +247,11 @@ function decodeOrEmpty(encoded: Buffer): DictGetManyResult {
     }
 }
 
+/** Like decodeValues(), but returns entries that own their memory. That of a missing key has version 0. */
+export function decodeEntries(result: EncodedEntries): DictGetManyResult["entries"] {
+    return (result.encoded ? decodeOrEmpty(copyBytes(result.encoded)) : result).entries;
+}
+
 /** Returns the value of each entry, or undefined for a missing key. Returns an empty array if the message is
  *  malformed. */
 export function decodeValues(result: EncodedEntries, decoder: ValueDecoder): unknown[] {
