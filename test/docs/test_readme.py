@@ -140,6 +140,10 @@ class Readme(unittest.TestCase):
     def test_dictionaries(self):
         self.check_on_dev_grid([*session("docs/use/dictionaries.md"), ("mcomp dict get sessions visits", "2\n")], 4)
 
+    @needs_protobuf
+    def test_near_cache(self):
+        self.check_on_dev_grid([*session("docs/reference/near-cache.md"), ("cat python.log", "4\n")], 2)
+
     def test_jobs(self):
         """The Python workers never return, so the Python client's tests run them."""
         first_job = [("mcomp jobs put mails ana", "1\n"), ("mcomp jobs take mails", "ana\n")]
