@@ -4,12 +4,12 @@
 #     mcomp init --production .
 #     kubectl create namespace grid && kubectl apply --kustomize .
 #
-# See docs/run/containers.md.
+# See docs/reference/manifests.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: grid # also part of the addresses in mcomp.cfg
 resources: [mcomp.yaml]
-generatorOptions: { disableNameSuffixHash: true } # running pods receive changes, and need no restart
+generatorOptions: { disableNameSuffixHash: true } # running pods load new certificates, users and nodes
 configMapGenerator:
   - name: mcomp
     files: [mcomp.cfg]

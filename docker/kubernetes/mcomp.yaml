@@ -24,7 +24,6 @@ spec:
   replicas: 3
   podManagementPolicy: Parallel # no pod becomes ready without the others
   updateStrategy: { type: RollingUpdate }
-  minReadySeconds: 15 # lets a node fail back before the next pod stops
   selector:
     matchLabels: { app.kubernetes.io/name: mcomp }
   template:
@@ -40,6 +39,7 @@ spec:
         runAsUser: 7100
         runAsGroup: 7100
         fsGroup: 7100
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile: { type: RuntimeDefault }
       affinity:
         podAntiAffinity:
@@ -50,7 +50,7 @@ spec:
       containers:
         - name: mcomp
           image: mcomp:0.6.0
-          command: [mcomp, run, --listen, 0.0.0.0]
+          command: [mcomp, run, --listen, "*"]
           env:
             - name: MCOMP_HOST
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
@@ -73,9 +73,9 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
-          readinessProbe: # both nodes of the pod have two copies, and its journals are complete
-            exec: { command: [mcomp, run, --check, ready, --timeout, 4s] }
-            periodSeconds: 5
+          readinessProbe: # another pod may stop without interrupting the nodes of this one
+            exec: { command: [mcomp, run, --check, settled, --timeout, 4s] }
+            periodSeconds: 2
             timeoutSeconds: 10
             failureThreshold: 1
           livenessProbe: # tests only the supervisor, which itself restarts a server that hangs
