@@ -35,7 +35,7 @@ jobs:
           fetch-depth: 0 # tests take earlier releases from the history
           persist-credentials: false
 
-      - name: Install micromamba for the part `newest`
+      - name: Install micromamba for the parts `newest` and `kubernetes`
         if: env.STEPS
         uses: mamba-org/setup-micromamba@v2
         with:
