@@ -24,9 +24,10 @@ storage:
   className: "" # default: the cluster's default class
   size: "" # of each pod's claim, in Gi; default: derived from size, maxPods and config
 
-# Each user has the keys of a `user` section in mcomp.cfg, and gets a Secret. `app: null` removes the default user.
+# Each user has the keys of a `user` section in mcomp.cfg, and gets a Secret.
 users:
   app:
+    enabled: true # false removes the user
     names: "*"
     quota: all
     # Existing namespaces that get a copy of the Secret, and that the NetworkPolicy admits.

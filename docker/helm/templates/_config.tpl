@@ -32,7 +32,8 @@
   {{- if (get $.Values .).enabled }}{{ $_ := set $users . (dict "read" "all" "snapshots" true) }}{{ end -}}
 {{- end -}}
 {{- range $name, $user := .Values.users -}}
-  {{- if $user -}}
+  {{- if and $user (dig "enabled" true ($user | default dict)) -}}
+    {{- $user = omit $user "enabled" -}}
     {{- if and (hasKey $users $name) (omit $user "namespaces") -}}
       {{- fail (printf "users.%s: the chart defines this user's rights for its own use. Choose another name." $name) -}}
     {{- end -}}
