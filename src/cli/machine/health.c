@@ -187,8 +187,9 @@ static void check_certificates(struct grid_view *view)
     if (machine != NO_MACHINE) {
         char remedy[ERR_TEXT_BYTES];
         const enum runner runner = view->survey.runner;
-        runner_format_remedy(runner, REMEDY_RENEW,
-                             runner == RUNNER_KUBERNETES || runner == RUNNER_HELM ? view->machines.host[machine] : hosts.text, remedy);
+        runner_format_remedy(
+            runner, REMEDY_RENEW,
+            runner == RUNNER_KUBERNETES || runner == RUNNER_HELM ? view->machines.host[machine] : hosts.text, remedy);
         struct cause *cause = add_cause(view, CAUSE_CERTIFICATE_EXPIRED, NO_MACHINE, remedy,
                                         "the certificate of %s has expired", node_set_format(&expired, nodes));
         if (cause)

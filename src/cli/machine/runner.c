@@ -43,7 +43,8 @@ static const char *const templates[REMEDIES][RUNNERS] = {
     [REMEDY_ADD_MEMORY][RUNNER_UNKNOWN] = "add memory with 'mcomp machine add --new-node HOST'",
     [REMEDY_ADD_MEMORY][RUNNER_COMPOSE] = "add nodes to the Compose project, as in docs/run/containers.md",
     [REMEDY_ADD_MEMORY][RUNNER_KUBERNETES] = "add pods to the StatefulSet, as in docs/reference/manifests.md",
-    [REMEDY_ADD_MEMORY][RUNNER_HELM] = "raise the value 'pods' by two with 'helm upgrade', as in docs/run/kubernetes.md",
+    [REMEDY_ADD_MEMORY][RUNNER_HELM] =
+        "raise the value 'pods' by two with 'helm upgrade', as in docs/run/kubernetes.md",
     [REMEDY_ADD_MEMORY][RUNNER_DEV] = "start a new grid with a larger 'mcomp dev --size'",
 
     [REMEDY_RENEW][RUNNER_UNKNOWN] =
@@ -53,8 +54,7 @@ static const char *const templates[REMEDIES][RUNNERS] = {
     [REMEDY_RENEW][RUNNER_COMPOSE] =
         ("run 'docker compose run --rm init mcomp cert renew' and 'docker compose run --rm init', "
          "and for each node \"docker compose exec SERVICE sh -c 'kill -HUP 1'\""),
-    [REMEDY_RENEW][RUNNER_KUBERNETES] =
-        "run 'mcomp cert renew', and repeat 'mcomp init' and 'kubectl apply'",
+    [REMEDY_RENEW][RUNNER_KUBERNETES] = "run 'mcomp cert renew', and repeat 'mcomp init' and 'kubectl apply'",
     [REMEDY_RENEW][RUNNER_HELM] =
         "run '$K create job --from=cronjob/$S-renew $S-renew', or update the Secrets if you supply them",
 

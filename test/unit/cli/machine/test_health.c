@@ -98,7 +98,8 @@ static void remedies_name_the_service_or_pod(void **state UNUSED)
                         "run 'kubectl logs mcomp-1' to see why");
     assert_string_equal(runner_format_remedy(runner_parse("helm"), REMEDY_APPLY_CONFIG, "a-1.a.grid.svc", text),
                         "run 'kubectl --namespace grid rollout restart statefulset/a'");
-    assert_non_null(strstr(runner_format_remedy(RUNNER_HELM, REMEDY_RENEW, "a-1.a.grid.svc", text), "cronjob/a-renew "));
+    assert_non_null(
+        strstr(runner_format_remedy(RUNNER_HELM, REMEDY_RENEW, "a-1.a.grid.svc", text), "cronjob/a-renew "));
 }
 
 int main(void)
