@@ -1,0 +1,96 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The part of the Kubernetes API that the chart's lookups and its hook use, with TLS on loopback."""
+
+import json
+import ssl
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+from chart import Objects, run
+
+KINDS = {"/api/v1": ["ConfigMap", "PersistentVolumeClaim"], "/apis/apps/v1": ["StatefulSet"]}
+
+
+class MockApi(ThreadingHTTPServer):
+    """Objects are addressed as NAMESPACE/RESOURCE/NAME. Helm may read all, and the hook what `roles` allow."""
+
+    def __init__(self, account: Path) -> None:
+        """Writes a service account's files and a kubeconfig to the directory `account`."""
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.objects: Objects = {}
+        self.roles: list[Objects] = []
+        self.url = f"https://127.0.0.1:{self.server_port}"
+        request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=api -keyout key -out ca.crt"
+        run("openssl", *request.split(), "-addext", "subjectAltName=IP:127.0.0.1", cwd=account)
+        (account / "token").write_text("hook")
+        (account / "kubeconfig").touch(0o600)
+        (account / "kubeconfig").write_text(
+            f"clusters: [{{name: a, cluster: {{server: '{self.url}', certificate-authority: ca.crt}}}}]\n"
+            "users: [{name: a, user: {token: helm}}]\n"
+            "contexts: [{name: a, context: {cluster: a, user: a}}]\n"
+            "current-context: a\n"
+        )
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(account / "ca.crt", account / "key")
+        self.socket = context.wrap_socket(self.socket, server_side=True)
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def allows(self, verb: str, key: str) -> bool:
+        namespace, resource, name = key.split("/")
+        return any(
+            verb in rule["verbs"] and resource in rule["resources"] and name in rule["resourceNames"]
+            for role in self.roles
+            if role["metadata"]["namespace"] == namespace
+            for rule in role["rules"]
+        )
+
+
+class Handler(BaseHTTPRequestHandler):
+    server: MockApi
+
+    def log_message(self, *_: object) -> None:
+        pass
+
+    def reply(self, code: int, body: Objects) -> None:
+        text = json.dumps(body, indent=2).encode()
+        self.send_response(code)
+        self.send_header("Content-Type", "application/json")
+        self.send_header("Content-Length", str(len(text)))
+        self.end_headers()
+        self.wfile.write(text)
+
+    def refuse(self, code: int, reason: str) -> None:
+        self.reply(code, {"apiVersion": "v1", "kind": "Status", "status": "Failure", "reason": reason, "code": code})
+
+    @property
+    def key(self) -> str:
+        return self.path.partition("?")[0].partition("/namespaces/")[2]
+
+    def is_allowed(self, verb: str) -> bool:
+        token = self.headers["Authorization"]
+        return token == "Bearer helm" or (token == "Bearer hook" and self.server.allows(verb, self.key))
+
+    def do_GET(self) -> None:
+        path = self.path.partition("?")[0]
+        if path in KINDS:
+            resources = [{"name": f"{kind.lower()}s", "kind": kind, "namespaced": True} for kind in KINDS[path]]
+            self.reply(200, {"resources": resources})
+        elif not self.is_allowed("get"):
+            self.refuse(403, "Forbidden")
+        elif self.key in self.server.objects:
+            self.reply(200, self.server.objects[self.key])
+        else:
+            self.refuse(404, "NotFound")
+
+    def do_PATCH(self) -> None:
+        new = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        old = self.server.objects.get(self.key)
+        if not self.is_allowed("patch" if old else "create"):
+            self.refuse(403, "Forbidden")
+        elif old and old["metadata"]["resourceVersion"] != new["metadata"]["resourceVersion"]:
+            self.refuse(409, "Conflict")
+        else:
+            new["metadata"]["resourceVersion"] += "1"
+            self.server.objects[self.key] = new
+            self.reply(200, new)
