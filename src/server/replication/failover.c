@@ -12,6 +12,7 @@
 #include "base/log.h"
 #include "base/signals.h"
 #include "base/test_defects.h"
+#include "config/addresses.h"
 #include "net/daemon/notify.h"
 #include "server/conn/listeners.h"
 #include "server/council/member.h"
@@ -21,12 +22,14 @@
 #include "server/process.h"
 #include "server/recovery/lost_memory.h"
 #include "server/replication/backup.h"
+#include "server/replication/partner_address.h"
 #include "server/request/feed.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/segment.h"
 
 #define FAILBACK_DELAY_S 10. /* Time that a node must have had two copies before it fails back. */
-#define RESTORE_POLL_S .05   /* Interval for checking whether a restore that delays a failback has finished. */
+#define FAILBACK_POLL_S .05  /* Interval for checking whether a delayed failback may start. */
+#define ADDRESS_POLL_S 1.    /* Interval for resolving the name of a home process that restarts. */
 #define SWITCH_TIMEOUT_S 3.  /* Timeout for the council to swap primary and backup. */
 #define ALLOCATE_RETRY_S 5.  /* Interval between attempts to allocate the copy. */
 #define REPORT_S .5          /* Interval at which a primary without a backup reports the end of its journal. */
@@ -65,6 +68,9 @@ struct failover {
     ev_async resign;       /* The server's disk fails, or has recovered. */
     ev_async hand_over;    /* The node's data is lost, and an operator has chosen the other process's older copy. */
     ev_timer failback_timer, switch_timer, report_timer;
+    struct partner_address partner;
+    enum address_state partner_state;
+    ev_timer address_timer; /* Runs in a second process until the partner's address is settled. */
     ev_timer stop_timer;    /* Runs while a stopping process still keeps its role. */
     ev_timer retry;         /* Runs while the copy cannot be allocated, or a read lease delays a takeover. */
     bool logged_error;      /* The allocation failure has been logged. */
@@ -89,6 +95,7 @@ static void exit_loop(struct failover *failover, enum mcomp_status code)
     ev_timer_stop(failover->loop, &failover->stop_timer);
     ev_timer_stop(failover->loop, &failover->retry);
     ev_timer_stop(failover->loop, &failover->report_timer);
+    ev_timer_stop(failover->loop, &failover->address_timer);
     ev_break(failover->loop, EVBREAK_ALL);
 }
 
@@ -314,6 +321,22 @@ static void schedule_failback(struct failover *failover, double seconds)
         start_timer(failover, &failover->failback_timer, seconds);
 }
 
+static void check_address_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
+{
+    struct failover *failover = watcher->data;
+    const struct config_endpoint *home = &config_addresses(failover->options.config, failover->options.node)->address;
+    enum address_state state = partner_address_check(&failover->partner, home, &failover->row, clock_mono_ns());
+    if (state == ADDRESS_NEW && failover->partner_state != ADDRESS_NEW && failover->server)
+        log_line(LOG_INFO, "copies", "address", "",
+                 "%s has a new IP address: the failback waits until %u s after its start, for DNS caches to expire",
+                 home->host, ADDRESS_SETTLE_S);
+    failover->partner_state = state;
+    if (state == ADDRESS_SETTLED)
+        ev_timer_stop(loop, watcher);
+    else
+        ev_timer_again(loop, watcher);
+}
+
 /** Prepares to exit. A backup sends another START, so that the council removes it without waiting for a timeout. It
  *  keeps following until that is applied. */
 static void start_exit(struct failover *failover)
@@ -344,6 +367,8 @@ static void row_changed_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int e
         return;
     failover->row = row;
     ev_timer_again(failover->loop, &failover->report_timer);
+    if (failover->options.side == COUNCIL_SECOND)
+        check_address_cb(failover->loop, &failover->address_timer, 0);
     if (failover->switching && failover->stopping) {
         start_exit(failover);
         return;
@@ -404,8 +429,8 @@ static void failback_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int even
 {
     struct failover *failover = watcher->data;
     /* a failback would restart this node's part of the restore */
-    if (restore_gate_has_active_restore(failover->server->node.gate)) {
-        schedule_failback(failover, RESTORE_POLL_S);
+    if (restore_gate_has_active_restore(failover->server->node.gate) || failover->partner_state == ADDRESS_NEW) {
+        schedule_failback(failover, FAILBACK_POLL_S);
         return;
     }
     log_line(LOG_INFO, "copies", "switch", "", "the home process has all data again, and takes over");
@@ -657,7 +682,8 @@ static void init_watchers(struct failover *failover)
     ev_timer_init(&failover->switch_timer, switch_timeout_cb, 0., 0.);
     ev_timer_init(&failover->stop_timer, stop_timer_cb, 0., 0.);
     ev_timer_init(&failover->report_timer, report_journal_cb, 0., REPORT_S);
-    failover->report_timer.data = failover;
+    ev_timer_init(&failover->address_timer, check_address_cb, 0., ADDRESS_POLL_S);
+    failover->report_timer.data = failover->address_timer.data = failover;
     ev_timer_init(&failover->retry, retry_cb, 0., 0.);
     failover->failback_timer.data = failover->switch_timer.data = failover->stop_timer.data = failover->retry.data =
         failover;
