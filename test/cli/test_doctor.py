@@ -4,8 +4,10 @@
 import ctypes
 import json
 import os
+import pathlib
 import re
 import resource
+import shutil
 import signal
 import subprocess
 import unittest
@@ -67,6 +69,10 @@ class Doctor(unittest.TestCase):
     def test_a_second_process_gets_the_same_checks(self) -> None:
         with ReplicatedGrid(segment_size=1 << 20, tls=True, snapd=True) as grid:
             self.wait_for_finding(grid, "council", "^ok .* 3 of 3 members")
+            # Only the process that gets SIGHUP switches to the renewed copies.
+            config, directory = pathlib.Path(grid.config), grid.path(f"tls-{grid.name}")
+            shutil.copytree(directory, f"{directory}-new")
+            config.write_text(config.read_text(encoding="utf-8").replace(directory, f"{directory}-new"), encoding="utf-8")
             for name in ("node-1", "ca"):
                 grid.mcomp("cert", "renew", name, "--days", 2)
             with open(grid.config, "a", encoding="utf-8") as file:

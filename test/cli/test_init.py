@@ -365,8 +365,8 @@ class NextSteps(InitCase):
         self.daemons += [self.shell(service, stdout=subprocess.PIPE) for service in services]
         self.assertEqual(wait_for_end(self.shell(commands[-1])), 0)
 
-        def is_ready(service: str) -> bool:
-            return self.mcomp(*service.split()[1:], "--check", "ready").returncode == 0
+        def is_ready(service: str, check: str = "ready") -> bool:
+            return self.mcomp(*service.split()[1:], "--check", check).returncode == 0
 
         def count() -> int:
             exports = "\n".join(re.findall(r"export .*", steps))
@@ -388,9 +388,11 @@ class NextSteps(InitCase):
             wait_until(lambda pid=pid: not os.path.exists(f"/proc/{pid}"), what="the child's exit")
             self.assertEqual(count(), first + number)
         wait_until(lambda: all(map(is_ready, services)), what="readiness")
+        wait_until(lambda: is_ready(services[1], "settled"), what="a settled machine")
         self.daemons[0].kill()
         wait_until(lambda: not is_ready(services[1]), what="a partner that is not ready")
         self.assertEqual(count(), first + len(children) + 1)
+        wait_until(lambda: is_ready(services[1], "settled"), what="a partner that stays settled")
 
         # The machine returns with both copies, but cannot write the council's log.
         self.daemons[0].stdout.read()  # until its children have exited

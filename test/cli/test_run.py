@@ -143,6 +143,19 @@ class Run(unittest.TestCase):
         self.assertIn("2 of 2 nodes up", self.mcomp("status").stdout)
         self.assertEqual(len(self.pids(".*-0")), 2)
 
+    def test_a_changed_config_map_reloads_the_processes(self) -> None:
+        text = self.configure("127.0.0.1")
+        self.config.unlink()
+        for version in "..1", "..2":
+            (self.config / version).mkdir(parents=True)
+            (self.config / version / "mcomp.cfg").write_text(text)
+        for link, target in ("..data", "..1"), ("..next", "..2"), ("mcomp.cfg", "..data/mcomp.cfg"):
+            (self.config / link).symlink_to(target)
+        self.start()
+        self.wait_until_ready()
+        (self.config / "..next").replace(self.config / "..data")
+        self.wait_for_log("received SIGHUP", 2)
+
     def test_a_crashed_process_restarts_with_the_last_usable_file(self) -> None:
         text = self.configure("127.0.0.1")
         usable = shutil.copy(self.config, self.directory / "usable.cfg")

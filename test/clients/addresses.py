@@ -402,7 +402,6 @@ class TwoCopies(Scenario):
         self.add()
         self.close()
 
-    @case.only_in_full_runs
     def test_name_moves_while_the_backup_responds(self) -> None:
         grid = self.start(ReplicatedGrid)
         old = self.forward(grid.port(1), host="127.0.0.2", port=next(FIXED_PORTS))

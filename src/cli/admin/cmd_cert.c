@@ -408,7 +408,7 @@ static enum mcomp_status run_renew(struct cert_context *context, struct err *err
     else
         print_hint(
             context,
-            "The keys stay. Copy the new certificates to where the old ones are; servers take them on SIGHUP (systemctl reload), clients by\n"
+            "The keys stay. Copy the new certificates to where the old ones are; servers and clients load them by\n"
             "themselves.%s\n",
             context->config.copies > 1 ? " A node's certificate is also on the machine of its second process." : "");
     return MCOMP_OK;

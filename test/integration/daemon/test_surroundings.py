@@ -78,7 +78,7 @@ class Ports(unittest.TestCase):
 
 @unittest.skipUnless(os.geteuid() == 0, "needs root, for a network of its own")
 class Names(unittest.TestCase):
-    def run_inside(self, ipv6, script, nodes=2):
+    def run_inside(self, ipv6, script, nodes=2, options=""):
         """Runs a shell script next to a grid whose nodes are at localhost, which resolves to an IPv4 and an IPv6
         address."""
         with Grid(nodes=nodes, start=False) as grid:
@@ -99,7 +99,10 @@ class Names(unittest.TestCase):
             )
             if subprocess.run([*own, "true"], env=env, capture_output=True, check=False).returncode:
                 self.skipTest("needs name spaces for networks and mounts")
-            start = "".join(f"$mcompd --node {i} --metrics-port {9100 + i} & " for i in range(nodes))
+            start = "".join(
+                f"$mcompd --node {i} --metrics-port {9100 + i} {options.format(port=grid.port(i))} & "
+                for i in range(nodes)
+            )
             there = "".join(f"$mcomp --timeout $patience read {i}MiB 1 >/dev/null; " for i in range(nodes))
             script = f"{start}{there}{script}; status=$?; kill $(jobs -p); wait; exit $status"
             return subprocess.run(
@@ -123,8 +126,9 @@ class Names(unittest.TestCase):
 
     def test_metrics_are_served_on_every_address(self):
         ask = "import sys, urllib.request as u; [u.urlopen('http://' + at + ':9100/metrics').read() for at in sys.argv[1:]]"
-        done = self.run_inside(True, f'{sys.executable} -c "{ask}" 127.0.0.1 [::1]', nodes=1)
-        self.assertEqual(done.returncode, 0, done.stderr)
+        for options in "", "--listen '*:{port}'":
+            done = self.run_inside(True, f'{sys.executable} -c "{ask}" 127.0.0.1 [::1]', nodes=1, options=options)
+            self.assertEqual(done.returncode, 0, done.stderr)
 
 
 class Limits(unittest.TestCase):

@@ -168,6 +168,16 @@ class AccessControl(unittest.TestCase):
                     connection.request("GET", "/api/grid", headers={"X-Mcomp-Token": web.token})
                     self.assertEqual(json.load(connection.getresponse())["nodes"], 1)
 
+    def test_renewed_certificate_is_served(self) -> None:
+        with Grid() as grid:
+            authority = Authority(grid.path("web"), "web")
+            node = authority.node(0)
+            with Web(grid, "--cert", node.cert, "--key", node.key) as web:
+                address = ("127.0.0.1", web.port.number)
+                old = ssl.get_server_certificate(address)
+                authority.node(0)
+                wait_until(lambda: ssl.get_server_certificate(address) != old, what="the new certificate")
+
 
 class Api(unittest.TestCase):
     def test_invalid_requests(self):

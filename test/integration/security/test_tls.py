@@ -175,7 +175,7 @@ class Secured(unittest.TestCase):
 
 
 class Renewal(unittest.TestCase):
-    def test_sighup_reloads_certificates(self) -> None:
+    def test_changed_certificates_are_loaded(self) -> None:
         """Existing connections continue, and new ones get the new certificate. An invalid one changes nothing."""
         with Grid(nodes=1, tls=True) as grid:
             authority, server = grid.authorities[grid.name], grid.servers[0]
@@ -195,15 +195,15 @@ class Renewal(unittest.TestCase):
             with Connection(grid.port(), tls=True) as early:
                 first = serial()
                 node = authority.node(0)
-                self.assertEqual(serial(), first)
+                wait_until(lambda: serial() != first, what="the new certificate, without a signal")
                 reload("op=reload")
                 second = serial()
-                self.assertNotEqual(second, first)
                 self.assertNotIn("every user of this machine", server.log())
                 os.chmod(node.key, 0o604)
                 reload(f"every user of this machine can read {node.key}")
                 os.unlink(node.key)
                 reload("stays in use")
+                wait_until(lambda: "previous certificate remains" in server.log(), what="the poll's warning")
                 self.assertEqual(serial(), second)
                 self.assertEqual(early.call("read", address=0, length=1)["status"], "OK")
 

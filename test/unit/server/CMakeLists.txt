@@ -29,6 +29,8 @@ mcomp_unit_test(server_disk_watch replication/test_disk_watch.c LINK mcomp_serve
 target_link_options(test_server_primary PRIVATE -Wl,--wrap=record_sender_last_progress_ns,--wrap=clock_gettime)
 mcomp_unit_test(server_failover replication/test_failover.c LINK mcomp_server)
 target_link_options(test_server_failover PRIVATE -Wl,--wrap=clock_gettime)
+mcomp_unit_test(server_partner_address replication/test_partner_address.c LINK mcomp_server)
+target_link_options(test_server_partner_address PRIVATE -Wl,--wrap=config_resolve)
 mcomp_unit_test(server_backup replication/test_backup.c LINK mcomp_server)
 mcomp_unit_test(server_pacing migration/test_pacing.c LINK segment_fixture mcomp_server)
 mcomp_unit_test(server_base journal/test_base.c LINK segment_fixture mcomp_server)
