@@ -11,7 +11,6 @@ import {runInNewContext} from "node:vm";
 import type {Grid, Job, Queue} from "../src/index.js";
 import {QueueStore} from "../src/structures/queue_store.js";
 import {failure, PATIENCE, TestGrid, until} from "./lib.js";
-import {Late, repeatIfStalled} from "./stalls.js";
 
 const MIB = 1 << 20,
     NONE = {waiting: 0, delayed: 0, taken: 0, failed: 0},
@@ -42,32 +41,49 @@ function spawnClient(config: string, code: string): ChildProcess {
     return spawn(process.execPath, ["--eval", program], {stdio: ["pipe", "pipe", "inherit"]});
 }
 
-/** Returns true if a worker keeps its job while its event loop is blocked for two leases and the queue grows. If
- *  `isInFlight` is set, it blocks before reading the response to its take. */
-async function keepsWhileBlocked(grid: Grid, config: string, leaseMs: number, isInFlight: boolean): Promise<boolean> {
-    const name = `blocked-${leaseMs}-${isInFlight}`,
-        queue = grid.jobs(name, {size: MIB});
-    await queue.counts();
+/** Checks that a worker's lease is renewed while its event loop is blocked, even after the queue has grown. If
+ *  `isInFlight` is set, the worker blocks before it handles the response to its take. The lease is long and renewed
+ *  often, so that no delay can make it expire. */
+async function checkRenewalWhileBlocked(grid: Grid, config: string, isInFlight: boolean): Promise<void> {
+    const name = `blocked-${isInFlight}`,
+        queue = grid.jobs(name, {size: MIB}),
+        number = await queue.put("x");
     const worker = spawnClient(
         config,
-        `const fs = require("node:fs"), queue = grid.jobs("${name}", {leaseMs: ${leaseMs}});
-        await queue.take();
-        const taking = queue.take({waitMs: ${PATIENCE}});
-        await grid.nodeStatus(0);
-        fs.writeSync(1, "waiting\\n");
-        if (!${isInFlight}) await taking;
-        fs.readSync(0, Buffer.alloc(1));
-        const job = await taking;
+        `const fs = require("node:fs"), queue = grid.jobs("${name}", {leaseMs: ${DAY}});
+        const conn = grid.context.conn(0), takeResponse = conn.takeResponse.bind(conn);
+        const block = () => {
+            conn.takeResponse = takeResponse;
+            fs.writeSync(1, "blocked\\n");
+            fs.readSync(0, Buffer.alloc(1));
+        };
+        conn.takeResponse = (response) => {
+            const {steps, answer} = response.result.value ?? {};
+            if (${isInFlight} && (steps?.length || answer?.length)) block();
+            return takeResponse(response);
+        };
+        queue.store.renewalMs = 100;
+        const job = await queue.take({waitMs: ${PATIENCE}});
+        if (!${isInFlight}) block();
         console.log(job.attempts === 1 && await job.done());`,
     );
     const lines = createInterface({input: worker.stdout!})[Symbol.asyncIterator]();
-    await lines.next();
-    await queue.put("x");
-    await Promise.all(Array.from({length: 30}, () => queue.put(Buffer.alloc(50000), {delayMs: DAY})));
-    const stolen = await queue.take({waitMs: 2 * leaseMs});
-    if (stolen) worker.kill();
-    worker.stdin!.end();
-    return (await lines.next()).value === "true";
+    try {
+        assert.equal((await lines.next()).value, "blocked");
+        await queue.putMany(Array(30).fill(Buffer.alloc(50000)), {delayMs: DAY});
+        // Only a renewal increases the remaining time. The event loop may have sent one before it blocked.
+        let renewals = 0,
+            previousMs = BigInt(DAY);
+        await until(async () => {
+            const {dueMs} = (await queue["store"].get(number, {}))!;
+            if (dueMs > previousMs) renewals++;
+            previousMs = dueMs;
+            return renewals === 2;
+        });
+    } finally {
+        worker.stdin!.end();
+    }
+    assert.equal((await lines.next()).value, "true");
 }
 
 describe("job queues", () => {
@@ -300,12 +316,8 @@ describe("job queues", () => {
                 {nodes: 1, segment_size: 64 * MIB, ...(tls ? {users: USERS} : {tls})},
                 async (grid, servers) => {
                     if (tls) await servers.actAs("worker");
-                    for (const isInFlight of [false, true]) {
-                        await repeatIfStalled("job of a blocked worker", 2000, async (scale) => {
-                            if (!(await keepsWhileBlocked(grid, servers.config, 4000 * scale, isInFlight)))
-                                throw new Late("the lease has expired");
-                        });
-                    }
+                    for (const isInFlight of [false, true])
+                        await checkRenewalWhileBlocked(grid, servers.config, isInFlight);
                 },
             ));
     }
