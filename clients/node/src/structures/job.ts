@@ -153,7 +153,9 @@ export class Job<Value = unknown> {
     async done(options: CallOptions = {}): Promise<boolean> {
         checkOptions("done", options);
         this.#checkWritable();
-        return await this.#endAfter(this.#store.done(this.#lease, options));
+        const found = await this.#store.done(this.#lease, options);
+        this.#markEnded();
+        return found;
     }
 
     /** Releases the job, to be taken again after `delayMs`. A failed job starts over with all its attempts. Returns

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Renews the leases of the jobs that this program holds.
-import {callAt, type Context, now} from "../base/context.js";
+import {type Timed, TimedList} from "../base/clock.js";
+import {type Context, now} from "../base/context.js";
 import type {Job} from "../gen/mcomp_pb.js";
 import type {TxnId} from "../wire/packer.js";
 import type {PartLocation} from "./opener.js";
@@ -9,6 +10,7 @@ import {isFailureCode, LeaseSlot, type SlotQueue, unregisterGrid} from "./lease_
 const RENEWALS = 3; // renewals per lease period
 const RENEWAL_MAX_MS = 10000; // a restarted node reassigns unrenewed jobs after 15 s
 const RETRY_MS = 1000; // delay before a failed renewal is retried
+const TICK_MS = 50; // renewals start at multiples of this, because each wake-up scans all leases
 const LATE_TAKE_MS = 5000; // how long after a failed take process.exit() still checks for its job
 
 /** Returns the milliseconds between renewals of a lease. */
@@ -24,10 +26,13 @@ export interface LeaseQueue extends SlotQueue {
     release(lease: Lease, hasFailed: boolean): Promise<boolean>;
 }
 
-const held = new Set<Lease>();
+/** The leases of takes in flight and of held jobs. */
+const active = new TimedList<Lease>();
+const listHeld = () => active.all().filter((lease) => lease.number !== 0n);
+let hasExitListener = false;
 const isFailing = () => isFailureCode(Number(process.exitCode ?? 0));
 // the pending requests keep the process alive
-const onExit = () => void Promise.all([...held].map((lease) => lease.release(isFailing())));
+const onExit = () => void Promise.all(listHeld().map((lease) => lease.release(isFailing())));
 const finalizer = new FinalizationRegistry<Lease>((lease) => {
     process.emitWarning(
         `mcomp: job ${lease.number} was garbage collected before it was finished, so its lease will expire: ` +
@@ -36,9 +41,13 @@ const finalizer = new FinalizationRegistry<Lease>((lease) => {
     lease.end();
 });
 
-/** Tracks a take request and renews the lease of its job. It holds no reference to the Job, so a job that the program
- *  has dropped can be garbage collected, and its lease then expires. */
-export class Lease {
+/** Tracks a take request and renews the lease of its job. A job that the program has dropped can be garbage
+ *  collected after the first renewal, and its lease then expires. */
+export class Lease implements Timed<Lease> {
+    next: Lease | undefined = undefined;
+    previous: Lease | undefined = undefined;
+    /** The time of the next renewal. */
+    wakeAt = Infinity;
     /** True once the program no longer holds the job. */
     isLost = false;
     /** True if the event loop was blocked during the take, so that the lease thread may have cancelled it. */
@@ -48,10 +57,11 @@ export class Lease {
     /** Number of times the job has been taken, or 0 while the take is in flight. */
     attempts = 0;
     private lostController: AbortController | undefined;
-    private lostReason: unknown;
-    private timer: NodeJS.Timeout | undefined;
+    private lostReason: unknown = undefined;
     private releasing: Promise<unknown> | undefined;
-    private slot: LeaseSlot | undefined;
+    /** The Job, until the first renewal. Most jobs are finished by then, and never need the costly finalizer. */
+    private job: object | undefined = undefined;
+    private slot: LeaseSlot | undefined = undefined;
 
     /** `number` and `token` are 0 while the take is in flight. */
     constructor(
@@ -84,7 +94,9 @@ export class Lease {
         const slot = (this.slot ??= new LeaseSlot(this.queue));
         slot.setTake(location, txnId);
         slot.postpone(process.hrtime.bigint());
-        if (!this.timer) this.scheduleRenewal(this.queue.renewalMs);
+        if (active.has(this)) return;
+        active.add(this);
+        this.scheduleRenewal(this.queue.renewalMs);
     }
 
     /** Records that the take returned no job. If `isUncertain` is set, a job may still arrive, and the caller must
@@ -93,7 +105,7 @@ export class Lease {
         const {slot} = this;
         this.wasBlocked ||= slot?.isOverdue ?? false;
         this.slot = undefined;
-        clearTimeout(this.timer);
+        active.remove(this);
         slot?.park();
         if (slot && isUncertain) setTimeout(() => slot.release(), LATE_TAKE_MS).unref();
         else slot?.release();
@@ -106,9 +118,10 @@ export class Lease {
         this.number = number;
         this.token = token;
         this.slot?.setJob(number, token);
-        if (held.size === 0) process.on("beforeExit", onExit);
-        held.add(this);
-        if (job) finalizer.register(job, this, this);
+        if (!hasExitListener) process.on("beforeExit", onExit);
+        hasExitListener = true;
+        if (!active.has(this)) active.add(this);
+        this.job = job;
     }
 
     /** Records that the program has finished the job, so that it is not put back in the queue. */
@@ -118,7 +131,14 @@ export class Lease {
     }
 
     private scheduleRenewal(ms: number): void {
-        this.timer = callAt(now() + ms, () => void this.renew()).unref();
+        this.wakeAt = Math.floor((now() + ms) / TICK_MS) * TICK_MS;
+        active.wakeBy(this.wakeAt);
+    }
+
+    wake(): void {
+        if (this.job) finalizer.register(this.job, this, this);
+        this.job = undefined;
+        void this.renew();
     }
 
     private async renew(): Promise<void> {
@@ -138,18 +158,17 @@ export class Lease {
 
     /** Stops renewing the lease, because the program no longer holds the job. */
     end(): void {
-        clearTimeout(this.timer);
+        active.remove(this);
         this.slot?.release();
         this.slot = undefined;
-        finalizer.unregister(this);
-        if (held.delete(this) && held.size === 0) process.off("beforeExit", onExit);
+        if (!this.job) finalizer.unregister(this);
+        this.job = undefined;
         this.markLost();
     }
 
     /** Returns the job to its queue, because the program is exiting or does not want it. If `hasFailed` is set, the
      *  attempt counts. */
     release(hasFailed = false): Promise<unknown> {
-        clearTimeout(this.timer);
         // if the release fails, the lease expires on its own
         return (this.releasing ??= this.queue
             .release(this, hasFailed)
@@ -161,7 +180,13 @@ export class Lease {
 /** Releases all jobs of a grid that is about to be closed. */
 export async function releaseJobs(context: Context): Promise<void> {
     await Promise.all(
-        [...held].filter((lease) => lease.context === context).map((lease) => lease.release(isFailing())),
+        listHeld()
+            .filter((lease) => lease.context === context)
+            .map((lease) => lease.release(isFailing())),
     );
+    if (listHeld().length === 0) {
+        process.off("beforeExit", onExit);
+        hasExitListener = false;
+    }
     unregisterGrid(context);
 }
