@@ -92,6 +92,38 @@ describe("calls that are not awaited", () => {
             ]);
         })());
 
+    test("share requests when gets and sets alternate", (t) =>
+        shared(async (grid) => {
+            const dict = grid.dict("mixed");
+            const [key, sameHash] = ["plumless", "buckeroo"] as const;
+            const {mock} = t.mock.method(Run.prototype, "run");
+            await dict.set(sameHash, "other");
+            const before = mock.calls.length;
+            const values = upTo(100).map((i) => [i, i + 0.5, `grün${i}`, {i}, Buffer.of(i)][i % 5]);
+            const pairs = await Promise.all(
+                values.map((value) => Promise.all([dict.set(key, value), dict.entry(key)])),
+            );
+            assert.deepEqual(
+                pairs.map(([, entry]) => entry!.value),
+                values,
+            );
+            assert.equal(new Set(pairs.map(([, entry]) => entry!.version)).size, values.length);
+            assert.deepEqual(pairs.at(-1)![1], await dict.entry(key));
+            assert.ok(mock.calls.length - before < values.length / 2);
+            const [, , first, second, ttlMs, other] = await Promise.all([
+                dict.set(key, 0),
+                dict.set(key, Buffer.alloc(9000), {expireMs: 1e8}),
+                dict.get(key),
+                dict.get(key),
+                dict.ttlMs(key),
+                dict.get(sameHash),
+            ]);
+            (first as Buffer).fill(1);
+            assert.deepEqual([second, ttlMs! <= 1e8, other], [Buffer.alloc(9000), true, "other"]);
+            const refused = [dict.set(key, 1), dict.set(key, 2, {ifAbsent: true}), dict.get(key)];
+            assert.deepEqual(await Promise.all(refused), [true, false, 1]);
+        })());
+
     test(
         "do not overtake an add that is refused",
         shared(async (grid) => {

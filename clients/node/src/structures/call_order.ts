@@ -106,7 +106,11 @@ export class Ticket {
     wait: OrderWait | undefined = undefined;
     /** The call's step, while it may join a group. */
     step: StepOp | undefined = undefined;
+    /** The key of a dictionary's get, while it may join a group. */
+    getKey: Uint8Array | undefined = undefined;
     group: StepGroup | undefined = undefined;
+    /** Index of the call's step in its group. For a get, that of the put before it. */
+    stepIndex = 0;
 
     constructor(
         /** Undefined once the keys have been claimed. */
@@ -219,8 +223,8 @@ export class CallOrder {
     }
 
     /** Waits for the earlier changes of a queue or log, without making later ones wait for the caller. */
-    async awaitChanges(options: CallOptions): Promise<void> {
-        if (this.writers > 0) await this.run(0, true, options, async () => {});
+    awaitChanges(options: CallOptions): Promise<void> | undefined {
+        return this.writers > 0 ? this.run(0, true, options, async () => {}) : undefined;
     }
 
     /** Runs `action` with the keys locked. */

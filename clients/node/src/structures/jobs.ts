@@ -144,7 +144,8 @@ export class Queue<Value = unknown> {
     async take(options: TakeOptions = {}): Promise<Job<Value> | undefined> {
         checkOptions("take", options, OPTIONS.take);
         // a take that waits will get the job of an earlier put anyway
-        if (!options.waitMs) await this.store.order.awaitChanges(options);
+        const changes = options.waitMs ? undefined : this.store.order.awaitChanges(options);
+        if (changes) await changes;
         return await takeJob(this.store, options);
     }
 

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 // Sends consecutive steps that wait for the same key as one transaction, whose steps the node runs in order. Otherwise
-// each would need a round trip of its own.
+// each would need a round trip of its own. A get that follows a put joins too: it returns what that put has stored.
 import type {Context} from "../base/context.js";
 import {McompError, type Why} from "../base/errors.js";
 import {operationName} from "../base/hooks.js";
 import {Call, type CallOptions} from "../conn/call.js";
-import type {DictPut, StepResult} from "../gen/mcomp_pb.js";
+import type {DictEntry, DictPut, StepResult} from "../gen/mcomp_pb.js";
 import {SHORT_BYTES_MAX} from "../wire/batches.js";
-import {contentOf} from "../wire/text.js";
+import {contentOf, copyBytes} from "../wire/text.js";
 import type {Ticket} from "./call_order.js";
 import {isOutage} from "./long_poll.js";
 import type {PartLocation} from "./opener.js";
@@ -46,13 +46,20 @@ function isLong(step: StepOp): boolean {
 export function collectGroup(first: Ticket, maxMessage: number): Ticket[] {
     const members: Ticket[] = [];
     const {deadline} = first.wait!;
+    const latest = deadline + first.wait!.timeoutMs * DEADLINE_SPREAD;
+    let last = first.step!;
     for (let claim = first.keyClaim, bytes = 0; claim && members.length < STEPS_MAX; claim = claim.next) {
-        const {step, wait, structureClaim} = claim.ticket;
-        if (!step || !wait || !structureClaim.isGranted || (claim.ticket !== first && !wait.isUnderWay())) break;
-        if (wait.deadline < deadline || wait.deadline > deadline + first.wait!.timeoutMs * DEADLINE_SPREAD) break;
-        if (isLong(step) !== isLong(first.step!)) break; // servers before 0.6 number long jobs first
-        bytes += STEP_BYTES + ((step.value as PutFields).key?.length ?? 0) + valueBytes(step);
-        if (bytes > Math.min(GROUP_BYTES.get(step.case) ?? 0, maxMessage / 2)) break;
+        const {step, getKey, wait, structureClaim} = claim.ticket;
+        if (!wait || !structureClaim.isGranted || (claim.ticket !== first && !wait.isUnderWay())) break;
+        if (wait.deadline < deadline || wait.deadline > latest) break;
+        if (step) {
+            if (isLong(step) !== isLong(last)) break; // servers before 0.6 number long jobs first
+            bytes += STEP_BYTES + ((step.value as PutFields).key?.length ?? 0) + valueBytes(step);
+            if (bytes > Math.min(GROUP_BYTES.get(step.case) ?? 0, maxMessage / 2)) break;
+            last = step;
+        } else if (!getKey || last.case !== "dictPut" || Buffer.compare(getKey, last.value.key) !== 0) {
+            break; // keys with the same hash share a lock
+        }
         members.push(claim.ticket);
     }
     return members;
@@ -70,13 +77,21 @@ export function selectBatch(steps: readonly StepOp[], start: number): StepOp[] {
 
 /** A transaction in flight that has the steps of several calls. */
 export interface StepGroup {
-    readonly members: readonly Ticket[];
+    readonly steps: readonly StepOp[];
     readonly location: PartLocation;
-    /** One result for each member, or none if the node has refused a step. */
+    /** One result for each step, or none if the node has refused a step. */
     readonly results: Promise<readonly StepResult[]>;
 }
 
-/** One member's wait for its group. The result is undefined if nothing was changed, and the step must be sent alone. */
+/** Returns the entry for a get that has joined a group, given the result of the put before it. */
+export function storedEntry({group, stepIndex}: Ticket, {version}: StepResult): DictEntry {
+    const {key, value, expireMs} = group!.steps[stepIndex]!.value as DictPut;
+    let stored = value!;
+    if (stored.value.case === "data") stored = {...stored, value: {case: "data", value: copyBytes(stored.value.value)}};
+    return {$typeName: "mcomp.v1.DictEntry", key, value: stored, version, leftMs: expireMs};
+}
+
+/** One member's wait for its group. The result is undefined if the call has had no effect, and must be sent alone. */
 export class GroupCall extends Call<StepResult | undefined> {
     private readonly group: StepGroup;
 
@@ -84,9 +99,9 @@ export class GroupCall extends Call<StepResult | undefined> {
         context: Context,
         {signal}: CallOptions,
         private readonly ticket: Ticket,
-        step: StepOp,
+        private readonly kind: string,
     ) {
-        super(context, {signal}, Infinity, operationName(step.case!));
+        super(context, {signal}, Infinity, operationName(kind));
         this.group = ticket.group!;
     }
 
@@ -96,13 +111,13 @@ export class GroupCall extends Call<StepResult | undefined> {
 
     protected begin(): void {
         this.group.results.then(
-            (results) => this.isUnderWay() && this.succeed(results[this.group.members.indexOf(this.ticket)]),
+            (results) => this.isUnderWay() && this.succeed(results[this.ticket.stepIndex]),
             (error: unknown) => this.isUnderWay() && this.onError(error),
         );
     }
 
     private onError(error: unknown): void {
-        if (error instanceof McompError && (error.isOutcomeUnknown || isOutage(error)))
+        if (this.kind !== "dictGet" && error instanceof McompError && (error.isOutcomeUnknown || isOutage(error)))
             this.fail({status: error.status, text: error.message, node: error.node, ranges: error.ranges});
         else this.succeed(undefined);
     }
@@ -111,6 +126,6 @@ export class GroupCall extends Call<StepResult | undefined> {
 
     cancel(why: Why): void {
         const {address, length} = this.group.location.part;
-        this.fail({...why, ranges: [{address, length, outcome: "unknown"}]});
+        this.fail(this.kind === "dictGet" ? why : {...why, ranges: [{address, length, outcome: "unknown"}]});
     }
 }

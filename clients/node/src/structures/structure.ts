@@ -4,7 +4,7 @@ import {now} from "../base/context.js";
 import {fail, hasStatus, McompError, type Outcome, type RangeOutcome} from "../base/errors.js";
 import {operationName} from "../base/hooks.js";
 import type {NearCache} from "../base/near_cache.js";
-import type {CallOptions} from "../conn/call.js";
+import {type CallOptions, DEADLINE} from "../conn/call.js";
 import {callOptions, Retries, withDeadline, withExplicitDeadline} from "../conn/retries.js";
 import {
     type Items,
@@ -24,7 +24,7 @@ import {contentOf} from "../wire/text.js";
 import {BackingRegions} from "./backing_regions.js";
 import {CallOrder, type Ticket} from "./call_order.js";
 import type {PartLocation} from "./opener.js";
-import {collectGroup, GroupCall} from "./step_group.js";
+import {collectGroup, GroupCall, storedEntry} from "./step_group.js";
 
 export type StepOp = Step["step"];
 
@@ -164,7 +164,14 @@ export abstract class Structure extends BackingRegions {
         const isLookup = kind === "dictGet" || kind === "dictPeek" || kind === "jobGet";
         const ticket = isLookup ? this.order.enter(keyOrHash as Uint8Array | 0, true) : undefined;
         try {
-            if (ticket?.pendingClaims) await this.order.wait(ticket, (options = withDeadline(options, defaultMs)));
+            if (ticket?.pendingClaims) {
+                if (kind === "dictGet") ticket.getKey = keyOrHash as Uint8Array;
+                await this.order.wait(ticket, options);
+                const put = ticket.group && (await new GroupCall(context, options, ticket, kind).run());
+                if (put) return {entry: storedEntry(ticket, put)} as Result;
+                options = withDeadline(options, defaultMs, startedAt);
+                if (ticket.pendingClaims > 0) await this.order.wait(ticket, options); // its group has failed
+            }
             for (let retries: Retries | undefined; ; ) {
                 let location = this.cachedLocation(keyOrHash);
                 if (!location) {
@@ -230,18 +237,19 @@ export abstract class Structure extends BackingRegions {
         if (!location || context.conn(location.node).state !== "ready" || options.signal?.aborted) return;
         const members = collectGroup(first, context.config.maxMessage);
         if (members.length < 2) return;
-        const work = new StepWork(
-            location,
-            members.map((member) => member.step!),
-            {},
-        );
+        const steps: StepOp[] = [];
+        for (const member of members) {
+            if (member.step) steps.push(member.step);
+            member.stepIndex = steps.length - 1;
+        }
+        const work = new StepWork(location, steps, {});
         const timed = withDeadline(callOptions(options), defaultMs, first.wait!.getStartTime());
         // each member has its own signal, and is traced by itself
         const run = new Run(context, work, {...timed, signal: undefined}, defaultMs, false, "");
-        const group = {members, location, results: run.run().then(() => work.results)};
+        const group = {steps, location, results: run.run().then(() => work.results)};
         for (const member of members) {
             member.group = group;
-            member.step = undefined;
+            member.step = member.getKey = undefined;
             member.wait!.resume();
         }
     }
@@ -251,7 +259,7 @@ export abstract class Structure extends BackingRegions {
         ticket.step = step;
         await this.order.wait(ticket, options);
         if (!ticket.group) this.startGroup(ticket, step, options);
-        return ticket.group && (await new GroupCall(this.access.context, options, ticket, step).run());
+        return ticket.group && (await new GroupCall(this.access.context, options, ticket, step.case!).run());
     }
 
     /** Executes one step as a transaction. Grows the structure if it is full. `isOrdered` must be false if the caller
@@ -293,7 +301,7 @@ export abstract class Structure extends BackingRegions {
                     location = await this.locate(key, options);
                 }
                 // opening the queue, or following it when it moves, counts toward the wait
-                if (waitEnd) options = {...options, waitMs: Math.max(0, waitEnd - now())};
+                if (waitEnd && DEADLINE in options) options = {...options, waitMs: Math.max(0, waitEnd - now())};
                 const work = new StepWork(location, [step], options),
                     run = new Run(context, work, options, defaultMs, false, operation);
                 try {

@@ -279,7 +279,7 @@ function decodeResult(reader: Unpacker): Response["result"] {
         const inner = reader.message(),
             entry = inner.next() ? decodeEntry(inner.message()) : undefined;
         if (inner.next() || (entry && !inner.is(1))) throw unsupported;
-        return {case: "dictGet", value: {$typeName: "mcomp.v1.DictGetResult", ...(entry && {entry})}};
+        return {case: "dictGet", value: {$typeName: "mcomp.v1.DictGetResult", entry}};
     }
     if (reader.is(BATCH_FIELDS.dictGetMany)) return {case: "dictGetMany", value: deferEntries(reader.bytes())};
     if (reader.is(BATCH_FIELDS.dictPutMany)) return {case: "dictPutMany", value: decodeBatchResult(reader.message())};
