@@ -38,6 +38,8 @@ def to_seconds(duration: None) -> None: ...
 
 def to_seconds(duration: Duration | None) -> float | None:
     """Converts a timedelta to seconds. Raises TypeError for text and dates. The caller checks the range."""
+    if type(duration) in (float, int) and duration <= YEAR_S:  # type: ignore[operator]  # fast path
+        return duration  # type: ignore[return-value]
     if hasattr(duration, "dtype"):
         duration = _numpy_to_seconds(duration)
     if isinstance(duration, timedelta):

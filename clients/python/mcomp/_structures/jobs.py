@@ -83,18 +83,18 @@ class BaseJob:
         # : "waiting", "delayed", "taken" or "failed", when this object was created
         self.state: str = "taken" if lease else _state_name(job)
         # : the key passed to put(), if the job was looked up or listed
-        self.key: Key | None = decode_text(job.key) or None
+        self.key: Key | None = None if lease else decode_text(job.key) or None
         # : why a failed job's last attempt failed, if that is known
-        self.error: str | None = job.error.decode(errors="replace") or None
+        self.error: str | None = None if lease else job.error.decode(errors="replace") or None
         # : when the job failed, like time.time(), if that is known
-        self.failed_at: float | None = job.failed_at_ms / 1000 or None
+        self.failed_at: float | None = None if lease else job.failed_at_ms / 1000 or None
         try:
             self._data = steps.codec.decode(job.value)
         except FailedPrecondition as error:
             # raised later, in the `with` block, so that the job fails and not its worker
             self._load_error = str(error)
         self._ended = False  # true once the job is done or returned
-        self._block_pid = os.getpid()  # the process that entered the job's `with` block
+        self._block_pid = lease.pid if lease else os.getpid()  # the process that entered the job's `with` block
         if lease is not None:
             lease.hold(self)
 

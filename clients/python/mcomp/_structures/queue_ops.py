@@ -178,7 +178,10 @@ class QueueOps(Structure):
     def put(self, value: Any, delay: Duration, key: Key | None) -> Steps[tuple[int, bool]]:
         """Adds a job unless its key is in use. Returns the number of the new or the earlier job, and whether it is
         new."""
-        found = yield from self.step(*self.put_step(value, delay, key))
+        if key is None and delay == 0:  # packed by hand, which is faster
+            found = yield from self.step("job_put", wire.field(b"\x0a", self.codec.pack(value)))
+        else:
+            found = yield from self.step(*self.put_step(value, delay, key))
         return found.number, not found.found
 
     def put_many(self, values: Iterable[Any], delay: Duration) -> Steps[list[int]]:
@@ -257,7 +260,7 @@ class QueueOps(Structure):
     def take(self, wait: float) -> Steps[Any]:
         """Takes a job. Returns its Job message, or None if there is none."""
         try:
-            return (yield from self.step("job_take", {"lease_ms": self.lease_ms}, wait)).jobs[0]
+            return (yield from self.step("job_take", b"\x10" + wire.varint(self.lease_ms), wait)).jobs[0]
         except Refused as error:
             if error.refusal != NO_JOB:
                 raise
@@ -266,7 +269,10 @@ class QueueOps(Structure):
     def change(self, kind: str, number: int, token: int, fields: dict[str, Any]) -> Steps[bool]:
         """Renews, removes or returns a job. Returns false if the token is no longer valid."""
         try:
-            yield from self.step(kind, {"number": number, "token": token, **fields})
+            if fields:
+                yield from self.step(kind, {"number": number, "token": token, **fields})
+            else:
+                yield from self.step(kind, b"\x08%b\x10%b" % (wire._varint(number), wire._varint(token)))
         except Refused as error:
             if error.refusal != JOB_LOST:
                 raise
