@@ -6,6 +6,7 @@ from __future__ import annotations
 import asyncio
 import random
 import unittest
+from unittest import mock
 
 import support
 from lib import grid as real
@@ -17,7 +18,7 @@ import mcomp
 class CallOrder(unittest.IsolatedAsyncioTestCase):
     @classmethod
     def setUpClass(cls) -> None:
-        cls.real = cls.enterClassContext(real.Grid(nodes=1, segment_size="64MiB"))
+        cls.real = cls.enterClassContext(real.Grid(nodes=2, segment_size="64MiB"))
 
     async def asyncSetUp(self) -> None:
         asyncio.get_running_loop().set_debug(False)
@@ -41,6 +42,19 @@ class CallOrder(unittest.IsolatedAsyncioTestCase):
                 expected.append(model.get(key) if action < 5 else model.pop(key, None))
         self.assertTrue(await asyncio.gather(*calls, entries.get_many([*model, "cleared"])) == [*expected, model])
         self.assertEqual((entries._order.newest, entries._order.batch_reads), ({}, {}))
+
+    async def test_puts_on_one_key_share_requests(self) -> None:
+        entries = self.grid.dict("shared", nodes=2, expire=86400)
+        for key in "abcd":
+            await asyncio.gather(entries.put(key, 0), entries.put(key, 1))
+            self.assertEqual(await entries.get(key), 1)
+        with mock.patch.object(self.grid, "_run", wraps=self.grid._run) as run:
+            calls = [entries.put("a", number) for number in range(200)]
+            calls.insert(50, entries.get_many(["a"]))
+            found = await asyncio.gather(*calls, entries.put("a", -1, if_absent=True), entries.get("a"))
+        self.assertEqual(found, [*[True] * 50, {"a": 49}, *[True] * 150, False, 199])
+        self.assertLess(run.call_count, 20)
+        self.assertIsNotNone(await entries.ttl("a"))
 
     async def test_queue_and_log(self) -> None:
         values = ["x" * length for length in (1, 4000, 4001, 9000) * 150]

@@ -50,8 +50,14 @@ class AsyncDictionary:
         keep_expiry: bool = False,
     ) -> bool:
         """Like :meth:`mcomp.Dictionary.put`."""
+        entries = self._entries
+        is_busy = isinstance(key, entries.keys) and key in self._order.newest
+        if is_busy and not (if_absent or if_present or keep_expiry) and if_version is None:
+            fields = {"key": entries.key(key), "value": entries.codec.encode(value)}
+            await self._order.append("dict_put", {**fields, "expire_ms": entries.resolve_expiry(expire)}, key)
+            return True
         found: bool = await self._order.run(
-            self._entries.put(key, value, expire, if_absent, if_present, if_version, keep_expiry), key
+            entries.put(key, value, expire, if_absent, if_present, if_version, keep_expiry), key
         )
         return found
 

@@ -2,7 +2,7 @@
 """Keeps the concurrent calls of one asyncio handle in the order in which they were started.
 
 A request that finds its part full or moved is sent again, and a later one would overtake it. So a call waits for the
-earlier calls on its keys, unless they commute. Jobs and log entries that have to wait are sent together.
+earlier calls on its keys, unless they commute. Jobs, log entries and puts that have to wait are sent together.
 """
 
 from __future__ import annotations
@@ -25,11 +25,12 @@ T = TypeVar("T")
 Mode = Literal["write", "read", "add"]  # reads commute with reads, and adds with adds
 ENTIRE = object()  # the key of a call that concerns the entire structure
 GROUP_BYTES_MAX = 256 << 10
+KEY_GROUP_BYTES_MAX = 16 << 10  # the steps on one key of a dictionary share a block
 STEP_OVERHEAD_BYTES = 64
 
 
 class _Append(NamedTuple):
-    """A job or log entry that waits to be sent."""
+    """A job, log entry or put that waits to be sent."""
 
     kind: str
     fields: dict[str, Any]
@@ -168,26 +169,26 @@ class CallOrder:
         finally:
             self._leave(turn)
 
-    async def append(self, kind: str, fields: dict[str, Any]) -> Any:
-        """Runs a step that adds a job or a log entry, and returns its StepResult."""
+    async def append(self, kind: str, fields: dict[str, Any], key: Any = ENTIRE) -> Any:
+        """Runs a step that adds a job or a log entry, or that stores `key` unconditionally. Returns its StepResult."""
         self._check_loop()
-        turn = self.newest.get(ENTIRE)
+        turn = self.newest.get(key)
         if turn is None:
-            return await self.run(self.structure.step(kind, fields))
+            return await self.run(self.structure.step(kind, fields, key=fields.get("key", b"")), key)
         size = len(pack_step(self.grid.config, kind, fields)) + STEP_OVERHEAD_BYTES
-        size_max = min(GROUP_BYTES_MAX, self.grid.config.max_message // 2)
+        size_max = min(GROUP_BYTES_MAX if key is ENTIRE else KEY_GROUP_BYTES_MAX, self.grid.config.max_message // 2)
         (content,) = fields["value"].values()
         is_long = isinstance(content, bytes) and len(content) > SHORT_BYTES_MAX
         is_full = len(turn.appends or ()) == STEPS_MAX or turn.size + size > size_max
-        if turn.appends is None or is_full or is_long != turn.is_long:
-            turn = self._enter((ENTIRE,), "write")
+        if turn.appends is None or turn.over is not None or is_full or is_long != turn.is_long:
+            turn = self._enter((key,), "write")
             turn.appends, turn.is_long = [], is_long
             turn.task = asyncio.create_task(self._send_appends(turn, turn.appends))
         result, layout = asyncio.get_running_loop().create_future(), self.structure.layout
         turn.appends.append(_Append(kind, fields, time.monotonic(), result))
         turn.size += size
-        ranges = [(part.address, part.length) for part in layout.parts] if layout else []
-        with self.grid._options.hook_scope(kind, ranges):
+        part = layout.part_for(fields.get("key", b"")) if layout else None
+        with self.grid._options.hook_scope(kind, [(part.address, part.length)] if part else []):
             return await result
 
     async def _send_appends(self, turn: _Turn, appends: list[_Append]) -> None:

@@ -203,7 +203,8 @@ class Structure:
     def commit_steps(self, steps: Sequence[tuple[str, dict[str, Any]]]) -> Steps[list[Any]]:
         """Executes steps, given by kind and fields, in one transaction. Returns their StepResults."""
         if len(steps) == 1:
-            return [(yield from self.step(*steps[0]))]
+            kind, fields = steps[0]
+            return [(yield from self.step(kind, fields, key=fields.get("key", b"")))]
         transaction = self.grid.transaction()
         for kind, fields in steps:
             transaction._step(self, kind, fields, kind, lambda found: found)
