@@ -10,7 +10,7 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
-import support  # noqa: F401
+import support
 from lib import grid as real
 from lib import wire as test_wire
 from lib.old_release import OldReleaseRelay
@@ -19,6 +19,7 @@ from lib.waiting import PATIENCE_S, wait_until
 
 import mcomp
 from mcomp._base import wire
+from mcomp._data import fast_round
 from mcomp._structures.batches import pack_items
 from mcomp._structures.stored_values import parse_values
 from mcomp._structures.values import Value, decode, encode
@@ -31,7 +32,7 @@ VALUES = [
     None,
     [1, "a"],
     "grün",
-    *(kind * length for kind in ("x", b"\xff") for length in (*range(135), 3999, 4000, 4001, 20000)),
+    *(kind * length for kind in ("x", b"\xff") for length in (*range(135), 3999, 4000, 4001, 16380, 16381, 20000)),
 ]
 
 
@@ -101,6 +102,38 @@ class Batches(unittest.TestCase):
         self.assertRaisesRegex(TypeError, "single key", entries.delete_many, "key 1")
         self.assertRaises(TypeError, entries.put_many, {"new": 1, 5: 1})
         self.assertEqual(entries, items)
+
+    def test_long_values_go_to_all_nodes_at_once(self) -> None:
+        entries, rng = self.grid.dict("wide", "4MiB", nodes=2), random.Random(1)
+        self.addCleanup(entries.drop)
+        entries.put_many(dict.fromkeys("abcdefgh", 0))
+        # Without time to wait for the responses, the fast path leaves its requests to an operation.
+        for seconds in (PATIENCE_S, PATIENCE_S, PATIENCE_S, 0, PATIENCE_S):
+            items = {key: rng.randbytes(rng.randrange(4001, 20000)) for key in "abcdefgh"}
+            self.calls.operations.clear()
+            with mock.patch.object(fast_round, "REPEAT_S", seconds):
+                entries.put_many(items, expire=3600)
+                self.assertTrue(entries.get_many(items) == items)
+            self.assertEqual(self.calls.operations.count("dict_put_many"), 1)
+
+    def test_interrupted_round(self) -> None:
+        entries = self.grid.dict("interrupted", "4MiB", nodes=2)
+        self.addCleanup(entries.drop)
+        entries.put_many(dict.fromkeys("abcdefgh", bytes(5000)))
+        with mock.patch("mcomp._client.session._Session.wait", side_effect=KeyboardInterrupt):
+            self.assertRaises(KeyboardInterrupt, entries.put_many, dict.fromkeys("abcdefgh", bytes(6000)))
+        items = dict.fromkeys("ABCDEFGH", bytes(7000))
+        entries.put_many(items)
+        self.assertTrue(entries.get_many(items) == items)
+
+    def test_round_reports_the_node_that_does_not_answer(self) -> None:
+        entries, items = self.grid.dict("halted", "4MiB", nodes=2), dict.fromkeys("abcdefgh", bytes(5000))
+        self.addCleanup(entries.drop)
+        entries.put_many(items)
+        with support.stopped(self.real.servers[1]), self.assertRaises(mcomp.Error) as raised:
+            entries.put_many(items, timeout=0.3)
+        _, halted = sorted(raised.exception.spans)
+        self.assertIsNot(halted.outcome, mcomp.Outcome.DONE)
 
     def test_generator_that_reuses_its_buffer(self):
         entries, buffer = self.grid.dict("reused"), bytearray(1)

@@ -14,6 +14,7 @@ from .._base.threads import socket_pair
 from .._conn.engine import Watcher
 from .._data.fast_commit import FastCommit
 from .._data.fast_path import INTERRUPTED, ask, check_fork, exchange, execute
+from .._data.fast_round import run_round
 from .._txn.transact import inherit
 
 if TYPE_CHECKING:
@@ -69,10 +70,12 @@ class _Session(Watcher):
             op = exchange(engine, *call.move, timeout, self.wait)
         elif call.question:
             op = ask(engine, call.question, call.start, timeout, self.wait)
+        elif call.plan:
+            op = execute(engine, call.plan, call.start, timeout, self.wait)
+        elif call.round:
+            op = run_round(engine, *call.round, call.start, timeout, self.wait, self.connections)
         else:
-            op = (
-                execute(engine, call.plan, call.start, timeout, self.wait) if call.plan else call.start(engine, timeout)
-            )
+            op = call.start(engine, timeout)
         engine.flush()
         while not op.done:
             check_fork(engine)

@@ -37,6 +37,7 @@ class Call(Generic[T]):
     is_told = False  # hooks know of it
     waits = False  # for others, perhaps long
     question: Question | None = None  # if it only asks a node something
+    round: tuple[list[Any], list[Any]] | None = None  # the requests and results for run_round()
 
     def __init__(self, changed: Iterable[tuple[int, int]], start: Callable[[Engine, float], Op], value: Callable[[Op], T],
                  move: tuple[bool, int, memoryview, Epochs] | None = None, plan: Plan | None = None) -> None:

@@ -8,6 +8,7 @@ than the node does."""
 from __future__ import annotations
 
 import bisect
+import functools
 import itertools
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Union, cast
@@ -15,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Union, cast
 from .._base import wire
 from .._base.hooks import warn_once
 from .._base.units import Duration
-from .._conn.ops import Op, Piece, PlainOp, Question
+from .._conn.ops import Piece, PlainOp, Question
 from .._data.calls import Call, result
 from .._data.regions import Steps
 from .._data.retries import NO_RETRIES
@@ -40,15 +41,21 @@ KEY_FIELD_BYTES_MAX = len(KEY_HEADERS[-1]) + KEY_BYTES_MAX
 
 
 class _RoundOp(PlainOp):
-    """The requests of one round. The value has a result for each, or None if its part has moved."""
+    """The requests of one round that have no result yet. A result stays None if its part has moved."""
 
     def __init__(
-        self, engine: Engine, timeout: float, questions: Sequence[Question], changed: Sequence[tuple[int, int]]
+        self,
+        engine: Engine,
+        timeout: float,
+        questions: Sequence[Question],
+        results: list[Any],
+        changed: Sequence[tuple[int, int]],
     ) -> None:
         super().__init__(engine, timeout)
-        self.questions, self.ranges, self.value = questions, changed, [None] * len(questions)
+        self.questions, self.ranges, self.value = questions, changed, results
         for index, question in enumerate(questions):
-            self.add_piece(question.node, question.kind).index = index
+            if results[index] is None:
+                self.add_piece(question.node, question.kind).index = index
 
     def encode(self, piece: Piece, timeout_ms: int) -> list[wire.Buffer]:
         return self.questions[piece.index].encode(piece.id, timeout_ms)
@@ -70,11 +77,6 @@ class _RoundOp(PlainOp):
             self.notes.append(
                 (sum(length for _, length in self.ranges[: piece.index]), self.ranges[piece.index][1], outcome)
             )
-
-
-def _round_results(op: Op) -> list[Any]:
-    results: list[Any] = result(op) if isinstance(op, _RoundOp) else [op.value]  # the fast path returns a single result
-    return results
 
 
 def _select(items: list[Any], indexes: list[int]) -> list[Any]:
@@ -108,7 +110,7 @@ class _Batch:
             if layout is None or layout is not entries.layout:
                 pending = sorted(i for _, indexes in queues for i in indexes) if layout else list(range(len(self.keys)))
                 layout = entries.layout or (yield from entries.get_layout())
-                queues = self._split(layout, pending)
+                queues = layout.group(self.keys, pending)
             requests = [self._build_request(part, indexes[:KEYS_MAX]) for part, indexes in queues]
             results = yield from self._send([question for question, _ in requests], [part for part, _ in queues])
             for (part, indexes), (question, count), found in zip(queues, requests, results):
@@ -126,14 +128,6 @@ class _Batch:
                 retries = yield from retries.pause(f"a part of {entries.name} is not where the region directory says")
             queues = [queue for queue in queues if queue[1]]
 
-    def _split(self, layout: Layout, pending: list[int]) -> list[tuple[PartLocation, list[int]]]:
-        if layout.only:
-            return [(layout.only, pending)]
-        queues: dict[PartLocation, list[int]] = {}
-        for index in pending:
-            queues.setdefault(layout.part_for(self.keys[index]), []).append(index)
-        return list(queues.items())
-
     def _build_request(self, part: PartLocation, indexes: list[int]) -> tuple[Question, int]:
         """Returns a request for as many of the keys as fit, at least one, and their number."""
         grid = self.entries.grid
@@ -149,13 +143,13 @@ class _Batch:
 
     def _send(self, questions: list[Question], parts: list[PartLocation]) -> Steps[list[Any]]:
         changed = [] if self.kind == wire.DICT_GET_MANY else [(part.address, part.length) for part in parts]
+        results: list[Any] = [None] * len(questions)
         call = Call(
-            changed, lambda engine, timeout: _RoundOp(engine, timeout, questions, changed).begin(), _round_results
-        ).named(REQUEST_NAMES[self.kind])
-        if len(questions) == 1:
-            call.question = questions[0]
+            changed, lambda engine, timeout: _RoundOp(engine, timeout, questions, results, changed).begin(), result
+        )
+        call.operation, call.round = REQUEST_NAMES[self.kind], (questions, results)
         try:
-            results: list[Any] = yield call
+            yield call
         except Error as error:
             self.entries.unshare_layout()
             raise explain_old_server(error, error.node or 0, f"operation {call.operation}") from None
@@ -219,10 +213,18 @@ class _RemoveBatch(_ChangeBatch):
         return self.entries.step("dict_remove", {"key": self.keys[index]}, key=self.keys[index])
 
 
+@functools.lru_cache(maxsize=4096)
+def _item_headers(key_length: int, tag: int, length: int) -> tuple[bytes, bytes]:
+    """Returns the bytes before and after the key in an element of DictPutMany.items. The value's content follows."""
+    varint = wire.varint
+    key_prefix, prefix = varint(key_length), varint(length)
+    after_key = b"\x12%b%c%b" % (varint(1 + len(prefix) + length), tag, prefix)
+    return b"\x12%b\x0a%b" % (varint(1 + len(key_prefix) + key_length + len(after_key) + length), key_prefix), after_key
+
+
 def pack_items(keys: list[bytes], values: Iterable[Any]) -> list[wire.Packed]:
     """Returns the serialized DictPutMany.items. Those with a long value are ropes."""
     fields: list[wire.Packed] = []
-    varint = wire.varint
     for key, value in zip(keys, values):
         kind = type(value)
         content = value if kind is bytes else value.encode() if kind is str else None
@@ -237,9 +239,8 @@ def pack_items(keys: list[bytes], values: Iterable[Any]) -> list[wire.Packed]:
         if (size := len(key) + length + 6) < 0x80:
             fields.append(b"\x12%c\x0a%c%b\x12%c%c%c%b" % (size, len(key), key, length + 2, tag, length, content))
             continue
-        prefix = varint(length)
-        head = b"\x0a%b%b\x12%b%c%b" % (varint(len(key)), key, varint(1 + len(prefix) + length), tag, prefix)
-        head = b"\x12" + varint(len(head) + length) + head
+        before_key, after_key = _item_headers(len(key), tag, length)
+        head = before_key + key + after_key
         fields.append(head + content if length <= SHORT_BYTES_MAX else wire.Rope(head, content))
     return fields
 
@@ -271,8 +272,9 @@ def get_many(entries: DictOps, keys: Iterable[Any]) -> Steps[dict[Any, Any]]:
     batch, layout = _GetBatch(entries, names), entries.layout
     yield from batch.run()
     values = batch.values
-    if entries.codec.serializer is None and layout and layout.only and layout is entries.layout:
-        return values
+    if entries.codec.serializer is None:
+        is_ordered = layout and layout.only and layout is entries.layout
+        return values if is_ordered else {name: values[name] for name in names if name in values}
     load = entries.codec.load
     return {name: load(values[name]) for name in names if name in values}
 
@@ -299,6 +301,8 @@ def _copy_buffer(value: Any) -> Any:
 
 def collect_items(items: Pairs) -> dict[Any, Any]:
     """Returns the last value of each key, so that the order of the requests does not matter."""
+    if type(items) is dict:
+        return items.copy()
     if isinstance(items, Iterator):  # it may refill one buffer for all values
         return {key: _copy_buffer(value) for key, value in items}
     if isinstance(items, (list, tuple, set)) and isinstance(next(iter(items), None), (str, dict)):
@@ -317,8 +321,11 @@ def put_many(entries: DictOps, unique: dict[Any, Any], expire: Duration | None) 
 
 def _put_fields(entries: DictOps, keys: list[bytes], fields: list[wire.Packed], suffix: bytes) -> Steps[None]:
     if wire.Rope in set(map(type, fields)):
-        long_items = {key: field for key, field in zip(keys, fields) if isinstance(field, wire.Rope)}
-        yield from put_long_items(entries, long_items, suffix)
+        long_indexes = [index for index, field in enumerate(fields) if type(field) is not bytes]
+        ropes = cast("list[wire.Rope]", _select(fields, long_indexes))
+        yield from put_long_items(entries, _select(keys, long_indexes), ropes, suffix)
+        if len(ropes) == len(fields):
+            return
         keys = [key for key, field in zip(keys, fields) if isinstance(field, bytes)]
         fields = [field for field in fields if isinstance(field, bytes)]
     if keys:

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import bisect
 import zlib
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
 
 from .._base import wire
@@ -70,3 +71,13 @@ class Layout:
     def part_for(self, key: bytes) -> PartLocation:
         """Returns the part that stores the key."""
         return self.only or self.parts[bisect.bisect_left(self.lasts, zlib.crc32(key))]
+
+    def group(self, keys: Sequence[bytes], indexes: list[int]) -> list[tuple[PartLocation, list[int]]]:
+        """Returns each part that stores any of the keys at these indexes, with those indexes in the same order."""
+        if self.only:
+            return [(self.only, indexes)]
+        groups: dict[int, list[int]] = defaultdict(list)
+        lasts, search, crc32 = self.lasts, bisect.bisect_left, zlib.crc32
+        for index in indexes:
+            groups[search(lasts, crc32(keys[index]))].append(index)
+        return [(self.parts[number], group) for number, group in groups.items()]

@@ -8,11 +8,15 @@ from typing import Any
 
 from .._base import wire
 from .._conn.connection import MESSAGE_BYTES_MIN
-from .._data.calls import result, run_plan
+from .._conn.engine import Engine
+from .._conn.ops import Op, Why
+from .._data.calls import Call, result
+from .._data.fast_round import Execution
 from .._data.regions import Steps
-from ..errors import InvalidArgument, NotFound
+from .._txn.transact import Run
+from ..errors import Error, InvalidArgument, NotFound, Outcome, Span
 from .dict_ops import DictOps
-from .layout import Layout, PartLocation
+from .layout import PartLocation
 from .parts import STEPS_MAX, Refused, StepPlan, StepShare, pack_step
 from .values import COMPATIBLE_BYTES_MAX
 
@@ -32,55 +36,100 @@ def pack_put(item: wire.Packed, suffix: bytes) -> wire.Packed:
     return head + suffix if isinstance(item, bytes) else wire.Rope(head, item.content, item.tail + suffix)
 
 
+def _pack_transaction(
+    grid: Any, part: PartLocation, items: list[wire.Rope], indexes: list[int], suffix: bytes
+) -> tuple[Execution, int]:
+    """Returns a transaction with as many of the items at these indexes as fit, at least one, and their number."""
+    node = part.address // grid.config.segment_size
+    max_bytes = min(get_max_message(grid, node) // 2, TRANSACTION_BYTES_MAX)
+    buffers: list[wire.Buffer] = []
+    prefix, tag, varint, total = part.field, b"\x2a", wire.varint, 0
+    overhead, next_tag = len(prefix) + len(suffix), suffix + tag
+    for index in indexes[:STEPS_MAX]:  # Step.dict_put has the same tag as DictPutMany.items
+        item = items[index]
+        head, content = item.head, item.content
+        if suffix:
+            length, at = wire.take_varint(head, 1, len(head))
+            head = b"\x12%b%b" % (varint(length + len(suffix)), head[at:])
+        length = overhead + len(head) + len(content)
+        if total + length > max_bytes and buffers:
+            break
+        buffers += b"".join((tag, varint(length), prefix, head)), content
+        total, tag = total + length, next_tag
+    if suffix:
+        buffers.append(suffix)
+    return Execution(node, buffers, total), len(buffers) // 2
+
+
 class _PutsShare(StepShare):
     """Several puts on one part."""
 
-    def __init__(self, node: int, part: PartLocation, items: list[wire.Rope], suffix: bytes) -> None:
-        super().__init__(node, b"")
-        self.buffers: list[wire.Buffer] = []
-        prefix, tail, varint = part.field, b"", wire.varint
-        for item in items:  # Step.dict_put has the same tag as DictPutMany.items
-            head, content = item.head, item.content
-            if suffix:
-                length, at = wire.take_varint(head, 1, len(head))
-                head = b"\x12%b%b" % (varint(length + len(suffix)), head[at:])
-            length = len(prefix) + len(head) + len(content) + len(suffix)
-            self.buffers += b"%b\x2a%b%b%b" % (tail, varint(length), prefix, head), content
-            self.length += length
-            tail = suffix
-        if tail:
-            self.buffers.append(tail)
+    def __init__(self, request: Execution) -> None:
+        super().__init__(request.node, b"")
+        self.buffers, self.length = request.items, request.length
 
     def pack(self) -> list[wire.Buffer]:
         return self.buffers
 
 
-def _try_transaction(
-    entries: DictOps, layout: Layout, part: PartLocation, items: list[wire.Rope], suffix: bytes
-) -> Steps[bool]:
-    """Stores all items. Returns False, having stored none, if the part is full or has moved."""
-    plan = StepPlan(entries.grid.config, part.address, part.length, b"")
-    plan.shares[0] = plan.share = _PutsShare(plan.share.node, part, items, suffix)
+class _PutsOp(Op):
+    """The transactions of one round that have no result yet. The result of one that fails is its error. `ranges` has
+    the region of each."""
+
+    def __init__(
+        self,
+        engine: Engine,
+        timeout: float,
+        requests: list[Execution],
+        results: list[Any],
+        ranges: list[tuple[int, int]],
+    ) -> None:
+        super().__init__(engine, timeout)
+        self.results, self.ranges = results, ranges
+        self.runs: dict[Run, int] = {}  # the unfinished ones, with their indexes
+        for index, request in enumerate(requests):
+            if results[index] is None:
+                plan = StepPlan(engine.config, *ranges[index], b"")
+                plan.shares[0] = plan.share = _PutsShare(request)
+                self.runs[Run(engine, timeout, plan)] = index
+        for run in list(self.runs):
+            run.callback = self._record
+            run.begin()
+
+    def _record(self, run: Run) -> None:
+        self.results[self.runs.pop(run)] = run.error or run.value
+        if self.runs:
+            return
+        spans = []
+        for found, (address, length) in zip(self.results, self.ranges):
+            outcome = Outcome.DONE
+            if isinstance(found, Error):
+                outcome = Outcome.UNKNOWN if found.unknown else Outcome.NOT_DONE
+                if not isinstance(found, (NotFound, Refused)) and (self.error is None or found.unknown):
+                    self.error = found
+            spans.append(Span(address, length, outcome))
+        if self.error is not None:
+            self.error.spans = tuple(spans)
+        self.finish()
+
+    def cancel(self, why: Why) -> None:
+        for run in list(self.runs):
+            if not run.done:
+                run.cancel(why)
+
+
+def _run_round(entries: DictOps, requests: list[Execution], ranges: list[tuple[int, int]]) -> Steps[list[Any]]:
+    """Runs the transactions concurrently. The result of one is NotFound if its part has moved, or Refused if the part
+    is full."""
+    results: list[Any] = [None] * len(requests)
+    call = Call(ranges, lambda engine, timeout: _PutsOp(engine, timeout, requests, results, ranges), result)
+    call.operation, call.round = "dict_put_many", (requests, results)
     try:
-        yield run_plan(plan, result).named("dict_put_many")
-    except NotFound:
-        entries.forget(layout, part)
-        return False
-    except Refused:
-        return False
-    return True
-
-
-def _pop_keys(keys: list[bytes], items: dict[bytes, wire.Rope], max_bytes: int) -> list[bytes]:
-    """Removes and returns as many of the last keys as fit into a transaction, at least one."""
-    popped: list[bytes] = []
-    while keys and len(popped) < STEPS_MAX:
-        item = items[keys[-1]]
-        max_bytes -= len(item.head) + len(item.content)
-        if max_bytes < 0 and popped:
-            break
-        popped.append(keys.pop())
-    return popped
+        yield call
+    except Error:
+        entries.unshare_layout()
+        raise
+    return results
 
 
 def name_key(key: bytes, error: InvalidArgument) -> InvalidArgument:
@@ -88,31 +137,35 @@ def name_key(key: bytes, error: InvalidArgument) -> InvalidArgument:
     return InvalidArgument(f"key {key.decode(errors='backslashreplace')!r}: {error}")
 
 
-def put_long_items(entries: DictOps, items: dict[bytes, wire.Rope], suffix: bytes) -> Steps[None]:
+def put_long_items(entries: DictOps, keys: list[bytes], items: list[wire.Rope], suffix: bytes) -> Steps[None]:
     """Stores the items, after checking their sizes. `suffix` has the other fields of each DictPut."""
-    config = entries.grid.config
-    longest = max(items, key=lambda key: len(items[key].content))
-    put = pack_put(items[longest], suffix)
-    try:
-        pack_step(config, "dict_put", put)
-    except InvalidArgument as error:
-        raise name_key(longest, error) from None
-    if len(items[longest].content) > COMPATIBLE_BYTES_MAX:  # first, so that nothing is stored if the node refuses it
-        yield from entries.step("dict_put", put, key=longest)
-        del items[longest]
-    pending = list(reversed(items))
+    grid, pending = entries.grid, list(range(len(keys)))
+    lengths = [len(item.content) for item in items]
+    longest = lengths.index(max(lengths))
+    if lengths[longest] > min(grid.config.max_message // 2, COMPATIBLE_BYTES_MAX):
+        put = pack_put(items[longest], suffix)
+        try:
+            pack_step(grid.config, "dict_put", put)
+        except InvalidArgument as error:
+            raise name_key(keys[longest], error) from None
+        if lengths[longest] > COMPATIBLE_BYTES_MAX:  # first, so that nothing is stored if the node refuses it
+            yield from entries.step("dict_put", put, key=keys[longest])
+            del pending[longest]
     while pending:
         layout = entries.layout or (yield from entries.get_layout())
-        stacks: dict[PartLocation, list[bytes]] = {layout.only: pending} if layout.only else {}
-        for key in () if layout.only else pending:
-            stacks.setdefault(layout.part_for(key), []).append(key)
-        for part, stack in stacks.items():
-            while stack:
-                max_message = get_max_message(entries.grid, part.address // config.segment_size)
-                keys = _pop_keys(stack, items, min(max_message // 2, TRANSACTION_BYTES_MAX))
-                if not (yield from _try_transaction(entries, layout, part, [items[key] for key in keys], suffix)):
-                    for key in keys:  # a step finds the part again, or grows it
-                        yield from entries.step("dict_put", pack_put(items[key], suffix), key=key)
-                    if layout is not entries.layout:
-                        break
-        pending = [key for stack in stacks.values() for key in stack]
+        queues = layout.group(keys, pending)
+        while queues:
+            packed = [_pack_transaction(grid, part, items, indexes, suffix) for part, indexes in queues]
+            ranges = [(part.address, part.length) for part, _ in queues]
+            results = yield from _run_round(entries, [request for request, _ in packed], ranges)
+            for (part, indexes), (_, count), found in zip(queues, packed, results):
+                if isinstance(found, Error):
+                    if isinstance(found, NotFound):
+                        entries.forget(layout, part)
+                    for index in indexes[:count]:  # a step finds the part again, or grows it
+                        yield from entries.step("dict_put", pack_put(items[index], suffix), key=keys[index])
+                del indexes[:count]
+            queues = [queue for queue in queues if queue[1]]
+            if layout is not entries.layout:
+                break
+        pending = [index for _, indexes in queues for index in indexes]

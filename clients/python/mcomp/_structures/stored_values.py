@@ -21,15 +21,17 @@ def parse_values(result: wire.Buffer) -> list[Any]:
     Malformed."""
     at, end = 0, len(result)
     is_copy = end <= COPIED_BYTES_MAX
-    data: Any = bytes(result) if is_copy else result
+    data: Any = bytes(result) if is_copy else memoryview(result)
     values: list[Any] = []
     try:
         while at < end and data[at] == 0x0A:  # any other field is one that a later server has added
             size, begin = data[at + 1], at + 2
             if size > 0x7F:
-                size, begin = take_varint(data, at + 1, end)
-                if begin < 0:
-                    raise wire.Malformed("truncated entry")
+                size, begin = size - 0x80 + (data[begin] << 7), begin + 1
+                if size > 0x3FFF:
+                    size, begin = take_varint(data, at + 1, end)
+                    if begin < 0:
+                        raise wire.Malformed("truncated entry")
             at = begin + size
             if at > end:
                 raise wire.Malformed("truncated entry")
@@ -39,6 +41,9 @@ def parse_values(result: wire.Buffer) -> list[Any]:
             field, value_size, tag, length = _unpack_four_bytes(data, begin)
             if value_size < 0x80 or field != 0x12:
                 start, header_size = begin + 4, 2
+            elif 1 < tag < 0x80 and (low := data[begin + 4]) > 0x7F:  # both lengths have two bytes
+                value_size, tag, start, header_size = value_size - 0x80 + (tag << 7), length, begin + 6, 3
+                length = low - 0x80 + (data[begin + 5] << 7)
             else:
                 value_size, tag_at = take_varint(data, begin + 1, at)
                 length, start = take_varint(data, tag_at + 1, at)
@@ -52,7 +57,7 @@ def parse_values(result: wire.Buffer) -> list[Any]:
                 except UnicodeDecodeError:
                     values.append(bytes(data[start:stop]))
             elif tag == DATA_TAG:
-                values.append(data[start:stop] if is_copy else bytes(data[start:stop]))
+                values.append(data[start:stop] if is_copy else data[start:stop].tobytes())
             else:
                 values.append(_parse_entry(data[begin:at]))
     except IndexError:
