@@ -42,6 +42,7 @@
 #include "server/request/structure_map.h"
 #include "server/snapshot_agent.h"
 #include "server/structures/job_queue.h"
+#include "server/structures/structure_count.h"
 #include "server/structures/structure_table.h"
 #include "server/txn/txn_cleanup.h"
 #include "storage/segment/changes/changes.h"
@@ -426,7 +427,7 @@ enum mcomp_status server_start(struct server *server, struct err *err)
         code = membership_attach(server->node.gate, err);
     if (code == MCOMP_OK)
         code = txn_sessions_open(&server->node.sessions, server->node.segment, actor_count(&server->config), err);
-    if (code == MCOMP_OK && !(server->node.structures = structure_table_open()))
+    if (code == MCOMP_OK && (!(server->node.structures = structure_table_open()) || !(server->node.count_cache = count_cache_create(server->node.size))))
         code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for counts of dictionaries");
     if (code == MCOMP_OK)
         directory_extent_update(&server->node);
@@ -509,6 +510,7 @@ void server_stop(struct server *server)
     free(server->node.directory_map);
     directory_cache_free(server->node.directory);
     free(server->node.cache_reads);
+    free(server->node.count_cache);
     free(server->node.job_caches);
     membership_detach();
     restore_gate_close(server->node.gate);

@@ -432,9 +432,14 @@ bool dict_count_expired(const struct dict *dict, const uint8_t *block, uint64_t 
         for (uint32_t at = load_link(block, chain_offset(chain)); at != 0; at = entry.next) {
             if (left-- == 0 || !entry_header_load(block, &header, at, &entry))
                 return false;
-            if (entry_is_piece(&entry) ||
-                !(entry_has_expired(&entry, now_ms) || entry_is_foreign(dict, block, at, &entry)))
+            if (entry_is_piece(&entry))
                 continue;
+            if (!entry_has_expired(&entry, now_ms) && !entry_is_foreign(dict, block, at, &entry)) {
+                uint64_t expiry_ms = entry_expiry_ms(&entry);
+                if (expiry_ms && (!expired->next_ms || expiry_ms < expired->next_ms))
+                    expired->next_ms = expiry_ms;
+                continue;
+            }
             expired->entries++;
             expired->bytes += entry.units * UNIT +
                               (entry_is_long(&entry) ? total_piece_bytes(entry_long_ref(block, at, &entry).bytes) : 0);

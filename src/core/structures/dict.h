@@ -351,7 +351,8 @@ MUST_CHECK bool dict_parse_counts(const struct dict *dict, const uint8_t header[
 /** Entries that have expired, but still take space. */
 struct dict_expired_counts {
     uint64_t entries;
-    uint64_t bytes; /* Includes the pieces of their long values, which are in other blocks. */
+    uint64_t bytes;   /* Includes the pieces of their long values, which are in other blocks. */
+    uint64_t next_ms; /* Earliest expiry time of the other entries, or 0 if they have none. */
 };
 /** Adds the expired entries of a block to *expired. Returns false if the block is damaged. */
 MUST_CHECK bool dict_count_expired(const struct dict *dict, const uint8_t *block, uint64_t now_ms,

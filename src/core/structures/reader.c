@@ -25,6 +25,7 @@ enum structure_status structure_count_block(struct structure_source source, cons
     usage->entries += stored.entries - expired.entries;
     usage->used_bytes += stored.used_bytes;
     usage->expired_bytes += expired.bytes;
+    usage->next_expiry_ms = expired.next_ms;
     usage->dropped += stored.evicted;
     return STRUCTURE_OK;
 }

@@ -54,10 +54,11 @@ static ALWAYS_INLINE const uint8_t *structure_map_block(struct structure_source 
 /** Usage of a structure, as reported by OpenPart and the metrics. */
 struct structure_usage {
     uint64_t entries, used_bytes, room_bytes, dropped; /* As in the protocol's DictState. */
-    uint64_t expired_bytes; /* Included in used_bytes until structure_finish_count() is called. */
-    struct job_counts jobs; /* Job queues only. */
-    uint64_t first, next;   /* Logs only: numbers of the oldest entry and of the next one. Equal if the log is empty. */
-    uint64_t first_ms;      /* Logs only: time of the oldest entry, or 0. */
+    uint64_t expired_bytes;  /* Included in used_bytes until structure_finish_count() is called. */
+    uint64_t next_expiry_ms; /* Set by structure_count_block() to the next expiry time in its block, or 0. */
+    struct job_counts jobs;  /* Job queues only. */
+    uint64_t first, next; /* Logs only: numbers of the oldest entry and of the next one. Equal if the log is empty. */
+    uint64_t first_ms;    /* Logs only: time of the oldest entry, or 0. */
 };
 
 /** The time at which entries and jobs are counted, by the structure's clock. */

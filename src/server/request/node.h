@@ -55,6 +55,7 @@ struct node {
     struct name_fetcher *names;           /* Keeps the name table. */
     struct dict_read_bitmap *cache_reads; /* See cache_reads.h. NULL if reads are not tracked. */
     struct job_block_cache *job_caches;   /* One per stripe; see job_queue.h. NULL if jobs are not indexed. */
+    struct count_cache *count_cache;      /* See structure_count.h. NULL if counts are not cached. */
     uint64_t unix_socket, unix_key;       /* See listeners.h. 0 without a Unix socket. */
 };
 

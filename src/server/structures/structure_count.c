@@ -3,6 +3,7 @@
 
 #include <pthread.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/clock.h"
 #include "core/structures/shrink_record.h"
@@ -10,13 +11,54 @@
 #include "server/structures/dict_lookup.h"
 #include "server/structures/event_log.h"
 #include "server/structures/structure_clock.h"
+#include "storage/segment/stripe_stamp.h"
 
-/* ---- one structure ---- */
+/* ---- one block ---- */
+
+/** Everything but the time on which the counts of a block depend. It has no padding. */
+struct count_key {
+    uint64_t id, offset; /* The part's id, which includes its hash range, and the block's offset in the segment. */
+    uint64_t sequence;   /* Sum of the sequence numbers of the block's first and last stripe. Each write raises it. */
+    uint32_t generation, has_foreign_keys;
+};
+
+struct cached_count {
+    struct count_key key;
+    uint64_t from_ms, until_ms; /* When the counts are valid, by the structure's clock. Excludes until_ms. */
+    uint64_t expired_bytes, dropped;
+    uint32_t entries, used_bytes;
+};
+
+struct count_cache {
+    pthread_mutex_t lock;
+    struct cached_count blocks[]; /* By segment offset. The kernel provides memory only for those that are used. */
+};
+
+struct count_cache *count_cache_create(uint64_t segment_bytes)
+{
+    struct count_cache *cache = calloc(1, sizeof *cache + segment_bytes / DICT_BLOCK_BYTES * sizeof cache->blocks[0]);
+    if (cache)
+        cache->lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
+    return cache;
+}
+
+/** Builds the key of the block at this segment offset. Returns false if the block is being written, or is locked. */
+static bool build_key(const struct node *node, const struct dict *dict, uint64_t offset, struct count_key *key)
+{
+    const struct stripe *stripes = segment_get_mapping(node->segment).stripes;
+    struct stripe_stamp first, last;
+    if (offset + DICT_BLOCK_BYTES > node->size || !stripe_stamp_take(&first, stripes, offset) ||
+        !stripe_stamp_take(&last, stripes, offset + DICT_BLOCK_BYTES - 1))
+        return false;
+    *key =
+        (struct count_key){dict->id, offset, first.sequence + last.sequence, dict->generation, dict->has_foreign_keys};
+    return true;
+}
 
 /** Adds a block to the counts. `copy` is scratch space. Returns UNDONE if the block is damaged. */
-static enum segment_outcome count_block(const struct executor *executor, const struct structure_ref *structure,
-                                        const struct dict *dict, uint32_t block, const struct structure_time *time,
-                                        uint8_t copy[DICT_BLOCK_BYTES], struct structure_usage *usage, struct err *err)
+static enum segment_outcome scan_block(const struct executor *executor, const struct structure_ref *structure,
+                                       const struct dict *dict, uint32_t block, const struct structure_time *time,
+                                       uint8_t copy[DICT_BLOCK_BYTES], struct structure_usage *usage, struct err *err)
 {
     struct copy_source source = {executor, structure->offset, SEGMENT_DONE};
     const struct structure_count_time when = {
@@ -27,6 +69,46 @@ static enum segment_outcome count_block(const struct executor *executor, const s
     dict_lookup_set_damaged(executor, structure->offset + dict_block_offset(dict, block), err);
     return SEGMENT_UNDONE;
 }
+
+/** Like scan_block(), but uses the cache for a dictionary whose block headers do not suffice. The key is built before
+ *  the scan, so that the result never matches again if a write comes in between. */
+static enum segment_outcome count_block(const struct executor *executor, const struct structure_ref *structure,
+                                        const struct dict *dict, uint32_t block, const struct structure_time *time,
+                                        uint8_t copy[DICT_BLOCK_BYTES], struct structure_usage *usage, struct err *err)
+{
+    struct count_cache *cache = executor->node->count_cache;
+    uint64_t offset = structure->offset + dict_block_offset(dict, block), now_ms = time->now_us / 1000;
+    struct count_key key;
+    if (!cache || dict->attempts || (time->is_unused && !dict->has_foreign_keys) ||
+        !build_key(executor->node, dict, offset, &key))
+        return scan_block(executor, structure, dict, block, time, copy, usage, err);
+    pthread_mutex_lock(&cache->lock);
+    struct cached_count count = cache->blocks[offset / DICT_BLOCK_BYTES];
+    pthread_mutex_unlock(&cache->lock);
+    if (memcmp(&count.key, &key, sizeof key) != 0 || now_ms < count.from_ms || now_ms >= count.until_ms) {
+        struct structure_usage found = {0};
+        enum segment_outcome outcome = scan_block(executor, structure, dict, block, time, copy, &found, err);
+        if (outcome != SEGMENT_DONE)
+            return outcome;
+        count = (struct cached_count){.key = key,
+                                      .from_ms = now_ms,
+                                      .until_ms = found.next_expiry_ms ? found.next_expiry_ms : UINT64_MAX,
+                                      .expired_bytes = found.expired_bytes,
+                                      .dropped = found.dropped,
+                                      .entries = (uint32_t)found.entries,
+                                      .used_bytes = (uint32_t)found.used_bytes};
+        pthread_mutex_lock(&cache->lock);
+        cache->blocks[offset / DICT_BLOCK_BYTES] = count;
+        pthread_mutex_unlock(&cache->lock);
+    }
+    usage->entries += count.entries;
+    usage->used_bytes += count.used_bytes;
+    usage->expired_bytes += count.expired_bytes;
+    usage->dropped += count.dropped;
+    return SEGMENT_DONE;
+}
+
+/* ---- one structure ---- */
 
 /** Like structure_finish_count(), for a length that may be from before the part shrank. */
 static void finish_count(const struct executor *executor, const struct structure_ref *structure, struct dict dict,

@@ -16,6 +16,10 @@ struct structure_counts {
     bool is_damaged;
 };
 
+/** Creates the cache of counts for a segment of this size. With it, a dictionary's block is scanned again only after it
+ *  was written or one of its entries has expired. Thread-safe. Returns NULL if memory runs out. Free it with free(). */
+struct count_cache *count_cache_create(uint64_t segment_bytes);
+
 /** Counts the entries of a dictionary or the jobs of a queue, one block at a time. */
 MUST_CHECK enum segment_outcome structure_count(const struct executor *executor, const struct structure_ref *structure,
                                                 const struct dict *dict, struct structure_usage *usage,

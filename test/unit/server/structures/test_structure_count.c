@@ -1,13 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Tests that dictionaries and queues are counted incrementally, over several calls. */
+/** Tests that dictionaries and queues are counted incrementally, over several calls, and the cache of counts. */
 #include "fixture.h"
 
+#include <stdlib.h>
 #include <string.h>
 
+#include "core/structures/dict_block.h"
+#include "server/structures/structure_clock.h"
 #include "server/structures/structure_count.h"
+#include "storage/segment/stripe_stamp.h"
 
 #define SEGMENT_BYTES (UINT64_C(4) << 20)
 #define REGION_BYTES (UINT64_C(1) << 20)
+#define DAY_MS UINT64_C(86400000)
 #define JOBS 1500u /* More jobs than one block holds. */
 
 static void encode_nothing(const struct step *step UNUSED, const struct dict_step_result *result UNUSED,
@@ -15,14 +20,16 @@ static void encode_nothing(const struct step *step UNUSED, const struct dict_ste
 {
 }
 
-static void put_entry(const struct executor *with, const struct structure_ref *at)
+static void put_entry(const struct executor *with, const struct structure_ref *at, uint8_t key, uint64_t expire_ms)
 {
     static const uint8_t value[100];
     uint8_t answer[8] = {0};
     struct err err;
-    struct step step = {.structure = *at,
-                        .encode = encode_nothing,
-                        .dict = {.kind = DICT_PUT, .key = value, .key_bytes = 1, .value = {DICT_DATA, 100, value}}};
+    struct step step = {
+        .structure = *at,
+        .encode = encode_nothing,
+        .dict = {
+            .kind = DICT_PUT, .key = &key, .key_bytes = 1, .expire_ms = expire_ms, .value = {DICT_DATA, 100, value}}};
     struct step_txn txn = {.steps = &step, .step_count = 1, .answer = answer, .answer_bytes = sizeof answer};
     assert_int_equal(dictionary_execute(with, &txn, &err), SEGMENT_DONE);
     assert_int_equal(txn.result.answer.says, TXN_COMMITTED);
@@ -92,7 +99,7 @@ static void counts_incrementally(void **state)
     node.structures = structure_table_open();
     assert_non_null(node.structures);
     put_jobs(&with, &queue);
-    put_entry(&with, &cache);
+    put_entry(&with, &cache, 0, 0);
     assert_int_equal(count_all(&node, list, 2), 2);
     assert_int_equal(list[0].usage.entries + list[1].usage.entries, 2 * JOBS + 1);
     /* A deleted structure is no longer listed, but the other one is. */
@@ -100,6 +107,68 @@ static void counts_incrementally(void **state)
     assert_int_equal(count_all(&node, list, 1), 1);
     txn_sessions_close(node.sessions);
     structure_table_close(node.structures);
+}
+
+/** Returns the number of entries, or -1 if a block is damaged. */
+static int count_entries(const struct executor *with, const struct structure_ref *at)
+{
+    struct structure_usage usage;
+    struct dict dict;
+    struct err err;
+    DONE(dictionary_read_header(with, at, &dict, &err));
+    return structure_count(with, at, &dict, &usage, &err) == SEGMENT_DONE ? (int)usage.entries : -1;
+}
+
+/** Steps the clock of the dictionary at offset 0. */
+static void step_clock(const struct node *node, int days)
+{
+    uint64_t time_us;
+    DONE(segment_read(node->segment, DICT_CLOCK_SAVED_AT, sizeof time_us, &time_us, true));
+    time_us += (uint64_t)days * DAY_MS * 1000;
+    DONE(segment_write(node->segment, 0, DICT_CLOCK_SAVED_AT, sizeof time_us, &time_us, true));
+}
+
+static void scans_only_changed_blocks(void **state)
+{
+    struct fixture *fixture = *state;
+    struct node node = {.size = SEGMENT_BYTES, .count_cache = count_cache_create(SEGMENT_BYTES)};
+    const struct executor with = {.node = &node, .may_sleep = true};
+    const struct structure_ref at = {.length = REGION_BYTES};
+    struct dict dict;
+    struct err err;
+    fixture->options.size = SEGMENT_BYTES;
+    fixture->options.redo_bytes = DICTIONARY_MESSAGE_BYTES_MIN;
+    fixture_open(fixture);
+    node.segment = fixture->segment;
+    assert_int_equal(txn_sessions_open(&node.sessions, node.segment, FIXTURE_WRITERS, &err), MCOMP_OK);
+    DONE(dictionary_create(&with, &at, &(struct dict_options){.parts = 1}, 0, 0, &err));
+    for (uint8_t key = 0; key < 240; key++) {
+        put_entry(&with, &at, key, key % 3u * DAY_MS);
+        assert_int_equal(count_entries(&with, &at), key + 1);
+    }
+    step_clock(&node, 1);
+    assert_int_equal(count_entries(&with, &at), 160);
+    step_clock(&node, 1);
+    assert_int_equal(count_entries(&with, &at), 80);
+    step_clock(&node, -2);
+    assert_int_equal(count_entries(&with, &at), 240);
+
+    /* Damage that bypasses the stripe's sequence number shows whether the block is read. */
+    DONE(dictionary_read_header(&with, &at, &dict, &err));
+    uint8_t *block = (uint8_t *)(uintptr_t)(segment_get_mapping(node.segment).bytes + dict_block_offset(&dict, 0));
+    block[offsetof(struct block_header, entries) + 1] ^= 0x80;
+    assert_int_equal(count_entries(&with, &at), 240);
+    struct node uncached = node;
+    uncached.count_cache = NULL;
+    assert_int_equal(count_entries(&(struct executor){.node = &uncached, .may_sleep = true}, &at), -1);
+    block[offsetof(struct block_header, entries) + 1] ^= 0x80;
+
+    struct structure_usage usage;
+    dict.generation++; /* Clearing a dictionary writes to none of its blocks. */
+    DONE(structure_count(&with, &at, &dict, &usage, &err));
+    assert_int_equal(usage.entries, 0);
+    txn_sessions_close(node.sessions);
+    free(node.count_cache);
 }
 
 /** Clients may use an outdated length, and may choose ids that collide. */
@@ -140,6 +209,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(counts_incrementally, fixture_setup, fixture_teardown),
+        cmocka_unit_test_setup_teardown(scans_only_changed_blocks, fixture_setup, fixture_teardown),
         cmocka_unit_test(the_table_keeps_the_newest_length)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
