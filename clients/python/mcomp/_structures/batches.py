@@ -22,7 +22,7 @@ from .._data.regions import Steps
 from .._data.retries import NO_RETRIES
 from ..errors import Error, InvalidArgument, Outcome, ProtocolError, Status
 from .dict_ops import KEY_BYTES_MAX, DictOps
-from .layout import Layout, PartLocation
+from .layout import PartLocation
 from .long_puts import get_max_message, name_key, pack_put, put_long_items
 from .requests import REQUEST_NAMES, explain_old_server
 from .stored_values import parse_values
