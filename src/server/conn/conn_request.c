@@ -11,6 +11,7 @@
 #include "server/conn/io_thread.h"
 #include "server/conn/throttle.h"
 #include "server/conn/time_slices.h"
+#include "server/request/data_read.h"
 
 bool conn_may_announce(const struct conn *conn, const struct lane_id *vote)
 {

@@ -131,22 +131,3 @@ const struct operation server_operations[WIRE_OP_COUNT] = {
     [WIRE_OP_RESTORE_END] = {"restore-end", OTHER, RESTORE | OP_SLOW, RIGHT_TO_RESTORE, check_restore_end, zero_size,
                              small_reply_size, run_restore_end},
 };
-
-bool operation_is_data_read(const struct wire_request *request)
-{
-    switch (request->op) {
-    case WIRE_OP_READ:
-    case WIRE_OP_DICT_GET:
-    case WIRE_OP_DICT_GET_MANY:
-    case WIRE_OP_DICT_PEEK:
-    case WIRE_OP_DICT_SCAN:
-    case WIRE_OP_JOB_GET:
-    case WIRE_OP_JOB_SCAN:
-    case WIRE_OP_LOG_READ:
-        return true;
-    case WIRE_OP_MULTI:
-        return request->txn->of_kind[TXN_ITEM_READ] == request->txn->item_count;
-    default:
-        return false;
-    }
-}

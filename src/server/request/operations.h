@@ -75,16 +75,6 @@ struct operation {
 /** Indexed by enum wire_op. The row WIRE_OP_NONE handles unknown requests. */
 extern const struct operation server_operations[WIRE_OP_COUNT];
 
-/** Returns true if a validated request only reads an application's data, so that a read lease may cover its reply. */
-bool operation_is_data_read(const struct wire_request *request);
-
-/** Returns true if the node has the setting read_lease, and this is the reply to a successful data read. */
-static inline bool reply_may_use_lease(const struct node *node, const struct wire_request *request,
-                                       const struct reply *reply)
-{
-    return node->config->read_lease && reply->status == MCOMP_OK && operation_is_data_read(request);
-}
-
 /* ---- functions in the table, by the file that defines them ---- */
 
 /* op_check.c */

@@ -8,6 +8,7 @@
 #include "base/clock.h"
 #include "server/conn/conn.h"
 #include "server/conn/io_thread.h"
+#include "server/request/data_read.h"
 
 /** Enlarges the reply buffer of a retained request. Implements reply->grow. */
 static const char *grow_reply(struct reply *reply, uint64_t bytes)

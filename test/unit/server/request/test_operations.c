@@ -8,6 +8,7 @@
 #include <cmocka.h>
 
 #include "base/varint.h"
+#include "server/request/data_read.h"
 #include "server/request/operations.h"
 
 /** User-visible properties of an operation: its name in logs, statistics and metrics, its counter in `mcomp status`,
