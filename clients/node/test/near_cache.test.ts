@@ -137,7 +137,10 @@ const CASES: Record<string, (f: Fixture, servers: TestGrid) => Promise<void>> = 
     },
 
     async "an overtaken response is not cached"({grid, other, own, foreign, view}) {
+        const aborted = {signal: AbortSignal.abort()};
         for (const change of [
+            () => foreign.clear().then(() => assert.rejects(own.deleteMany(["a"], aborted))),
+            () => foreign.clear().then(() => assert.rejects(grid.transaction().delete(own, "a").commit(aborted))),
             () => grid.transaction().delete(foreign, "a").commit(),
             () => other.transaction().delete(view, "a").commit(),
             () => foreign.clear().then(() => view.invalidate("a")),

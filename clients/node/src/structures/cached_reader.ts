@@ -27,12 +27,13 @@ function toImmutable(entry: DictEntry | undefined): Pick<Reading, "kind" | "valu
     return {kind: stored?.case === "json" ? "json" : "primitive", value};
 }
 
-/** Returns a value that the caller may modify. */
+/** @internal Returns a value that the caller may modify. */
 export function copyValue({kind, value}: Reading): unknown {
     if (kind === "json") return decodeJSON(value as string);
     return kind === "bytes" ? Buffer.from(value as string, "latin1") : value;
 }
 
+/** @internal The reads of one view. */
 export class CachedReader {
     private readonly maxAgeMs: number;
     private readonly maxBytes: number | undefined;
