@@ -129,11 +129,14 @@ def measure_pipelined(bench: Bench) -> Iterator[Row]:
         for name in (OURS, NO_LEASE):
             servers[name] = stack.enter_context(start_mcomp(1, DISK, read_lease=name == OURS, **NEW_GRID_SETTINGS))
         yield from bench.create_rows("production cache, 8×64", compare(servers, "fill", "cache", (8, 64)), 3.5)
-    servers = start_peers(bench.stack, None, "--maxmemory", "80mb", "--maxmemory-policy", "allkeys-lru")
-    servers[OURS] = bench.stack.enter_context(start_mcomp(1, None, "80MiB", **NEW_GRID_SETTINGS))
-    yield from bench.create_rows("plain get 100 B, 8×64", compare(servers, "dict-fill", "dict-get", (8, 64)))
-    results = compare(servers, "evictions:8000", "evictions:8000", (4, 16))
-    yield from bench.create_rows("plain put 8 KB into a full cache, 4×16", results)
+    for work, fill, workload, shape in (
+        ("plain get 100 B, 8×64", "dict-fill", "dict-get", (8, 64)),
+        ("plain put 8 KB into a full cache, 4×16", "evictions:8000", "evictions:8000", (4, 16)),
+    ):
+        with contextlib.ExitStack() as stack:  # new servers, so that the peers need not evict another row's keys
+            servers = start_peers(stack, None, "--maxmemory", "80mb", "--maxmemory-policy", "allkeys-lru")
+            servers[OURS] = stack.enter_context(start_mcomp(1, None, "80MiB", **NEW_GRID_SETTINGS))
+            yield from bench.create_rows(work, compare(servers, fill, workload, shape))
 
 
 def measure_near_cache(bench: Bench) -> Iterator[Row]:
