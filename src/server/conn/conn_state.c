@@ -517,7 +517,7 @@ static bool poll_once_more(struct conn *conn)
 }
 
 /** Closes the connection if its certificate has expired, so that the client reconnects with a new one. A busy client
- *  gets a minute. */
+ *  gets up to a minute. */
 static void check_certificate_expiry(struct conn *conn)
 {
     int64_t over_s = (int64_t)ev_now(conn->io->loop) - rights_expiry_s(conn->rights);
@@ -526,6 +526,9 @@ static void check_certificate_expiry(struct conn *conn)
     if (over_s > RIGHTS_EXPIRY_GRACE_S) {
         conn_log(conn, MCOMP_UNAUTHENTICATED, "close", "the client's certificate has expired");
         conn->broken = true;
+    } else if (conn->takes_farewell && over_s > RIGHTS_EXPIRY_GRACE_S / 2) { /* the shutdown notice fails no call */
+        conn->stopping = true;
+        conn_note_unusual(conn);
     } else if (conn->kept == 0 && !conn->pending && !conn->watches && clock_mono_ns() > conn->active_ns + QUIET_NS) {
         conn->state = CONN_CLOSING;
     }

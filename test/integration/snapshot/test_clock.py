@@ -153,6 +153,21 @@ class Clock(unittest.TestCase):
             finally:
                 grid.snapds[1].kill(signal.SIGCONT)
 
+    def test_an_expired_connection_gets_the_shutdown_notice(self) -> None:
+        with ClockGrid(segment_size=K, tls=True) as grid:
+            def is_notified() -> bool:
+                """Returns false if a stall has used up the rest of the grace period."""
+                grid.set_clock(0)
+                who = grid.authorities[grid.name].admin("brief", last_day=1).environment()
+                with Connection(grid.port(), hello=False, tls=True, environment=who) as connection, contextlib.suppress(Closed):
+                    connection.call("hello", protocol_version=1, takes_farewell=True)
+                    grid.set_clock(DAY_NS + 32 * 10**9)
+                    notice = connection.receive()
+                    self.assertEqual((notice["id"], notice["status"]), (0, "UNAVAILABLE"))
+                    return True
+                return False
+            wait_until(is_notified, what="the notice")
+
     def test_lock_numbers_grow_though_the_memory_is_lost_and_the_clock_goes_back(self):
         with ClockGrid(segment_size=K) as grid:
             numbers = []
