@@ -6,6 +6,7 @@ import json
 import os
 import shutil
 import subprocess
+import tempfile
 from pathlib import Path
 from typing import Any
 
@@ -48,7 +49,8 @@ def find_helm() -> str:
 def helm(*arguments: str | Path, values: Objects) -> str:
     """Runs Helm without the user's clusters."""
     options = ["--namespace=grid", "--values=-"]
-    return run(find_helm(), *arguments, *options, input=json.dumps(values), env={"KUBECONFIG": os.devnull})
+    with tempfile.TemporaryDirectory(prefix="mcomp-test-") as home:
+        return run(find_helm(), *arguments, *options, input=json.dumps(values), env={"HOME": home})
 
 
 def render(*options: str, release: str = "mcomp", **values: Any) -> Objects:

@@ -9,11 +9,26 @@ from pathlib import Path
 
 from chart import Objects, run
 
-KINDS = {"/api/v1": ["ConfigMap", "PersistentVolumeClaim"], "/apis/apps/v1": ["StatefulSet"]}
+KINDS = {
+    "/api/v1": ["ConfigMap", "PersistentVolumeClaim", "Service", "ServiceAccount"],
+    "/apis/apps/v1": ["StatefulSet"],
+    "/apis/batch/v1": ["CronJob"],
+    "/apis/networking.k8s.io/v1": ["NetworkPolicy"],
+    "/apis/policy/v1": ["PodDisruptionBudget"],
+    "/apis/rbac.authorization.k8s.io/v1": ["Role", "RoleBinding"],
+}
+GROUPS = [path.split("/")[2] for path in KINDS if path.startswith("/apis/")]
+DISCOVERY = {
+    "/version": {"gitVersion": "v1.28.0"},
+    "/api": {"versions": ["v1"]},
+    "/apis": {"groups": [{"name": one, "versions": [{"groupVersion": f"{one}/v1", "version": "v1"}]} for one in GROUPS]},
+}
 
 
 class MockApi(ThreadingHTTPServer):
     """Objects are addressed as NAMESPACE/RESOURCE/NAME. Helm may read all, and the hook what `roles` allow."""
+
+    request_queue_size = 64
 
     def __init__(self, account: Path) -> None:
         """Writes a service account's files and a kubeconfig to the directory `account`."""
@@ -73,7 +88,9 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         path = self.path.partition("?")[0]
-        if path in KINDS:
+        if path in DISCOVERY:
+            self.reply(200, DISCOVERY[path])
+        elif path in KINDS:
             resources = [{"name": f"{kind.lower()}s", "kind": kind, "namespaced": True} for kind in KINDS[path]]
             self.reply(200, {"resources": resources})
         elif not self.is_allowed("get"):

@@ -193,7 +193,8 @@ class Cluster(ChartCase):
 
     def test_templates_and_hook_both_refuse_to_lose_data(self) -> None:
         self.install(render(pods=5))
-        online = ("--dry-run=server", f"--kubeconfig={self.directory}/kubeconfig")
+        kubeconfig = self.directory / "kubeconfig"
+        online = ("--dry-run=server", "--is-upgrade", "--disable-openapi-validation", f"--kubeconfig={kubeconfig}")
         for values, message in (
             ({"pods": 3}, "has 5 pods, and pods=3 would lose data.*restore a backup"),
             ({"pods": 5, "size": "1GiB"}, "size.256 ?MiB.*cannot change"),
