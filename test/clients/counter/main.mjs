@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Increments counters until it is killed, with default options. See test/platform/kubernetes/counters.py.
 import {createRequire} from "node:module";
+import {performance} from "node:perf_hooks";
 import {setTimeout} from "node:timers/promises";
 
 const {Grid} = createRequire(import.meta.url)(process.env.MCOMP_CLIENT);

@@ -1,30 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
-"""An application's pod, in which tests run client programs."""
+"""The manual's example of an application, in whose pod tests run client programs."""
 
-from images import CLIENT_IMAGE
+import re
+
+from images import CLIENT_IMAGE, TOP
 from namespace import Namespace
 
-POD = f"""
-apiVersion: v1
-kind: Pod
-metadata: {{ name: app }}
-spec:
-  terminationGracePeriodSeconds: 1
-  securityContext: {{ runAsNonRoot: true, fsGroup: 1000, seccompProfile: {{ type: RuntimeDefault }} }}
-  containers:
-    - name: app
-      image: {CLIENT_IMAGE}
-      command: [sleep, infinity]
-      resources: {{ requests: {{ cpu: 100m }} }}
-      securityContext: {{ allowPrivilegeEscalation: false, capabilities: {{ drop: [ALL] }} }}
-      env:
-        - {{ name: MCOMP_URL, valueFrom: {{ secretKeyRef: {{ name: mcomp-user-app, key: url }} }} }}
-        - {{ name: MCOMP_CA, value: /mcomp/ca.crt }}
-        - {{ name: MCOMP_CERT, value: /mcomp/user.crt }}
-        - {{ name: MCOMP_KEY, value: /mcomp/user.key }}
-      volumeMounts: [{{ name: mcomp, mountPath: /mcomp }}]
-  volumes: [{{ name: mcomp, secret: {{ secretName: mcomp-user-app, defaultMode: 0440 }} }}]
-"""
+DEPLOYMENT = "deployment/shop"
+(MANIFEST,) = re.findall(r"```yaml\n(apiVersion.*?)```", (TOP / "docs/run/kubernetes.md").read_text(), re.S)
 
 
 class Application:
@@ -32,11 +15,15 @@ class Application:
 
     def __init__(self, namespace: Namespace) -> None:
         self.namespace = namespace
-        namespace.kubectl("apply", "--filename=-", stdin=POD)
-        namespace.wait("pod/app", "condition=Ready")
+        container = rf"\1image: {CLIENT_IMAGE}\1command: [sleep, infinity]\1resources: {{ requests: {{ cpu: 100m }} }}"
+        manifest = re.sub(r"(\n +)image: .*", container, MANIFEST)
+        namespace.kubectl(
+            "apply", "--filename=-", stdin=manifest.replace("namespace: shop", f"namespace: {namespace.name}")
+        )
+        namespace.wait(DEPLOYMENT, "condition=Available")
 
     def shell(self, script: str) -> str:
-        return self.namespace.kubectl("exec", "pod/app", "--", "sh", "-c", script)
+        return self.namespace.kubectl("exec", DEPLOYMENT, "--", "sh", "-c", script)
 
     def python(self, program: str) -> str:
-        return self.namespace.kubectl("exec", "pod/app", "--", "python3", "-c", program)
+        return self.namespace.kubectl("exec", DEPLOYMENT, "--", "python3", "-c", program)

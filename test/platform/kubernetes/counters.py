@@ -60,6 +60,8 @@ class Counters:
             key, *rest = line.split(" ", 2)
             self.values[key] += 1
             if rest[1:] != [str(self.values[key])]:
-                raise AssertionError("\n".join([f"{client} should have counted {self.values[key]}:", *lines[i : i + 20]]))
+                raise AssertionError(
+                    "\n".join([f"{client} should have counted {self.values[key]}:", *lines[i : i + 20]])
+                )
         self.calls[client] += len(lines)
         return [int(line.split()[1]) for line in lines]

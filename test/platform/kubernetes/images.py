@@ -43,7 +43,9 @@ def collect_clients() -> dict[str, Path]:
         "python": TOP / "clients/python",
         "python-released": Path(releases.sources(RELEASE), "clients/python"),
         "node": Path(languages.BUILD, "clients/node/clients/node"),
-        **{f"counter-{language}{Path(command[-1]).suffix}": Path(command[-1]) for language, command in programs.items()},
+        **{
+            f"counter-{language}{Path(command[-1]).suffix}": Path(command[-1]) for language, command in programs.items()
+        },
     }
 
 

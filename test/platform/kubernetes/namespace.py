@@ -46,7 +46,10 @@ class Namespace:
             print(f"\n{self.name}: {error}", file=sys.stderr)
             print(self.kubectl("events", "--types=Warning"), self.kubectl("get", "pods,pvc"), file=sys.stderr)
             for pod in self.kubectl("get", "pods", "--output=name").split():
-                print(self.kubectl("logs", "--all-containers", "--prefix", "--tail=200", pod, check=False), file=sys.stderr)
+                print(
+                    self.kubectl("logs", "--all-containers", "--prefix", "--tail=200", pod, check=False),
+                    file=sys.stderr,
+                )
         self.kubectl("delete", "namespace", "--wait=false", self.name)
         self.kubectl("delete", "pods", "--all", "--now")
 

@@ -47,7 +47,9 @@ def certificate_expiry_times(grid: Namespace) -> list[int]:
 
 class Installation(unittest.TestCase):
     def check_readme_data(self, application: Application) -> None:
-        program = "import mcomp; g = mcomp.Grid(); print(g.region('table').read(2**26 - 2, 5), g.dict('sessions')['ana'])"
+        program = (
+            "import mcomp; g = mcomp.Grid(); print(g.region('table').read(2**26 - 2, 5), g.dict('sessions')['ana'])"
+        )
         self.assertEqual(application.python(program), "b'hello' {'cart': [3, 7]}\n")
 
     def test_first_steps(self) -> None:
@@ -60,12 +62,16 @@ class Installation(unittest.TestCase):
             (token,) = re.findall(r"#token=(\w+)", grid.kubectl("logs", "deployment/mcomp-web"))
             page = http.client.HTTPConnection(endpoint["ip"], 7180, timeout=PATIENCE_S)
             self.addCleanup(page.close)
-            page.request("GET", "/api/entry?name=sessions&key=ana", headers={"Host": "127.0.0.1:7180", "X-Mcomp-Token": token})
+            page.request(
+                "GET", "/api/entry?name=sessions&key=ana", headers={"Host": "127.0.0.1:7180", "X-Mcomp-Token": token}
+            )
             self.assertIn(b"cart", page.getresponse().read())
 
             application.shell("install --mode=0 $MCOMP_KEY /tmp/unreadable")
             for client in ("python", "go", "javascript"):
-                self.assertIn("fsGroup", application.shell(f"MCOMP_KEY=/tmp/unreadable {COMMANDS[client]} key 2>&1 | head -40"))
+                self.assertIn(
+                    "fsGroup", application.shell(f"MCOMP_KEY=/tmp/unreadable {COMMANDS[client]} key 2>&1 | head -40")
+                )
 
     def test_backup_is_restored_in_another_namespace(self) -> None:
         with installation("backup.enabled=true") as (source, application):
@@ -114,7 +120,7 @@ class RunningClients(unittest.TestCase):
                 self.assertFalse(grid.container_ids() & containers)
 
     def test_renewal_lost_volume_and_added_pods(self) -> None:
-        """The renewal comes first, so that the other events make clients connect with their new certificate."""
+        # The renewal comes first, so that the other events make clients connect with their new certificate.
         with installation() as (grid, application):
             counters = Counters(application)
             with counters.during("the renewal of certificates"):

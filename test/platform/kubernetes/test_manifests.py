@@ -90,7 +90,9 @@ class Manifests(unittest.TestCase):
                 self.assertFalse(grid.container_ids() & containers)
                 grid.wait_for_grid()
 
-            checkout.shell(f"helm --namespace grid upgrade mcomp ../helm --reuse-values --set 'users.app.namespaces={{{shop.name}}}'")
+            checkout.shell(
+                f"helm --namespace grid upgrade mcomp ../helm --reuse-values --set 'users.app.namespaces={{{shop.name}}}'"
+            )
             renewed = shop.get("secret/mcomp-user-app")["data"]
             self.assertEqual({key for key in secret if renewed[key] != secret[key]}, {"user.crt", "user.key"})
             grid.wait_for_grid()
