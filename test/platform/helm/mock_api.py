@@ -21,7 +21,9 @@ GROUPS = [path.split("/")[2] for path in KINDS if path.startswith("/apis/")]
 DISCOVERY = {
     "/version": {"gitVersion": "v1.28.0"},
     "/api": {"versions": ["v1"]},
-    "/apis": {"groups": [{"name": one, "versions": [{"groupVersion": f"{one}/v1", "version": "v1"}]} for one in GROUPS]},
+    "/apis": {
+        "groups": [{"name": one, "versions": [{"groupVersion": f"{one}/v1", "version": "v1"}]} for one in GROUPS]
+    },
 }
 
 
