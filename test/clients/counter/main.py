@@ -6,6 +6,7 @@ import sys
 import time
 
 import mcomp
+from lib.waiting import idle
 
 counters = mcomp.Grid().dict("counters")
 for key in itertools.cycle(sys.argv[1:]):
@@ -15,4 +16,4 @@ for key in itertools.cycle(sys.argv[1:]):
     except mcomp.Error as error:
         result = repr(error)
     print(key, round((time.monotonic() - start) * 1000), result, flush=True)
-    time.sleep(0.02)
+    idle(0.02)  # paces the load

@@ -40,6 +40,7 @@ def collect_clients() -> dict[str, Path]:
     """Builds the clients. Returns the files and directories for CLIENT_IMAGE, by their names in /clients."""
     programs = languages.programs("counter")
     return {
+        "lib": TOP / "test/lib",
         "python": TOP / "clients/python",
         "python-released": Path(releases.sources(RELEASE), "clients/python"),
         "node": Path(languages.BUILD, "clients/node/clients/node"),
