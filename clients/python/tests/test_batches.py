@@ -15,6 +15,7 @@ from lib import grid as real
 from lib import wire as test_wire
 from lib.old_release import OldReleaseRelay
 from lib.relay import Relay
+from lib.stalls import timing, with_short_timeout
 from lib.waiting import PATIENCE_S, wait_until
 
 import mcomp
@@ -129,11 +130,16 @@ class Batches(unittest.TestCase):
     def test_round_reports_the_node_that_does_not_answer(self) -> None:
         entries, items = self.grid.dict("halted", "4MiB", nodes=2), dict.fromkeys("abcdefgh", bytes(5000))
         self.addCleanup(entries.drop)
-        entries.put_many(items)
-        with support.stopped(self.real.servers[1]), self.assertRaises(mcomp.Error) as raised:
-            entries.put_many(items, timeout=0.3)
-        _, halted = sorted(raised.exception.spans)
-        self.assertIsNot(halted.outcome, mcomp.Outcome.DONE)
+
+        def check(timeout: float) -> None:
+            entries.put_many(items)
+            with support.stopped(self.real.servers[1]), self.assertRaises(mcomp.Error) as raised:
+                entries.put_many(items, timeout=timeout)
+            with timing():  # the requests must have been sent in time
+                self.assertEqual(len(raised.exception.spans), 2)
+            self.assertIsNot(max(raised.exception.spans).outcome, mcomp.Outcome.DONE)
+
+        with_short_timeout(self, check)
 
     def test_generator_that_reuses_its_buffer(self):
         entries, buffer = self.grid.dict("reused"), bytearray(1)
