@@ -41,7 +41,6 @@ from lib.waiting import wait_until  # noqa: E402
 
 def lose(grid, node, name):
     """See above."""
-    grid.wait_for_copies(node)  # a stall may have cost the node its backup
     side = grid.primary(node)
     process = grid.processes[node, side]
     process.kill(signal.Signals[name])
