@@ -59,8 +59,8 @@ def _open(
     entries = (grid.cache if evict else grid.dict)(name, size, nodes=nodes)
     if near_cache is None:
         return entries
-    if not isinstance(near_cache, Mapping):
-        raise TypeError(f"near_cache is {near_cache!r}: use a dict, such as {{'max_age': 1}}")
+    if not isinstance(near_cache, Mapping) or set(near_cache) - {"max_bytes"} != {"max_age"}:
+        raise TypeError(f"near_cache is {near_cache!r}: use a dict with 'max_age', and optionally 'max_bytes'")
     return entries.cached(**near_cache)
 
 
@@ -254,7 +254,16 @@ class GridCache(BaseCache):  # type: ignore[misc]
     def clear(self) -> None:
         self._call(lambda: self._entries.clear(), None, [None])  # pylint: disable=unnecessary-lambda  # opening may fail
 
-    # BaseCache builds these four from single gets and sets, which is neither atomic nor fast.
+    def incr_version(self, key: Any, delta: int = 1, version: int | None = None) -> Any:
+        if self._options.get("near_cache"):  # BaseCache would store an outdated value under the new version
+            name = self._key(key, version)
+            self._call(lambda: self._entries.cached(0).get(name), None)  # refreshes the key
+        return super().incr_version(key, delta, version)
+
+    # BaseCache builds the following from single gets and sets, and would bypass the methods above.
+
+    async def aincr_version(self, *args: Any, **options: Any) -> Any:
+        return await sync_to_async(self.incr_version)(*args, **options)
 
     async def aincr(self, *args: Any, **options: Any) -> Any:
         return await sync_to_async(self.incr)(*args, **options)

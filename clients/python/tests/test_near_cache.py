@@ -183,6 +183,12 @@ class NearCache(NearCacheCase):
             self.foreign.get("a")  # recreates a dropped dictionary with its options
             self.assertNotIn("a", self.view)
 
+    def test_key_that_the_view_has_found_is_no_longer_missing(self):
+        self.assertEqual(self.view.get_many(["a", "b"]), {})
+        self.foreign.update(a=1, b=2)
+        self.assertEqual((self.view.setdefault("a", 3), self.view["a"]), (1, 1))
+        self.assertEqual(dict(self.view), {"a": 1, "b": 2})
+
     def test_memory_is_bounded(self):
         self.foreign.put_many({"huge": "x" * 200000, **{str(number): "x" * 100 for number in range(500)}})
         view = self.own.cached(1, max_bytes=200000)

@@ -4,7 +4,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from .._base.portable import boot_time
@@ -115,6 +115,14 @@ class CachedDictionary(_CachedView, Dictionary):
         if found is MISSING:
             raise KeyNotFound(key)
         return found
+
+    def __iter__(self) -> Iterator[Any]:
+        """Iterate over the current keys. They no longer count as missing, so the loop can look them up."""
+        for key in super().__iter__():
+            slot = self._cache.slots.get(self._entries.key(key))
+            if slot is not None and slot.reading[2] is None:
+                self.invalidate(key)
+            yield key
 
     def __contains__(self, key: object) -> bool:
         return (self._find(key) or self._run(self._fetch(key)))[2] is not None

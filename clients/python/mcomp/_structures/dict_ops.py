@@ -285,6 +285,7 @@ class DictOps(Structure):
         while True:
             found = yield from self.get(key, MISSING)
             if found is not MISSING:
+                self.invalidate_cached((self.key(key),))
                 return found
             if (yield from self.put(key, default, None, if_absent=True)):
                 return self.codec.decode(Value(**self.codec.encode(default)))

@@ -151,8 +151,9 @@ class OwnTests(SimpleTestCase):
         second.incr("count")
         self.assertEqual((second.get("list"), first.get("count"), first.get_or_set("new", 4)), ([1], 2, 3))
         self.assertEqual((first.near_cache_stats().hits, cache.near_cache_stats()), (2, None))
+        self.assertEqual(first.get("list", version=first.incr_version("list")), [3])
         second.clear()
-        self.assertFalse(first.has_key("list"))
+        self.assertFalse(first.has_key("count"))
         for wrong in {}, {"max_age": -1}, {"max_age": 1, "size": 5}:
             self.assertRaises(ImproperlyConfigured, backend, **wrong)
 
