@@ -24,7 +24,7 @@ storage:
   className: "" # default: the cluster's default class
   size: "" # of each pod's claim, in Gi; default: derived from size, maxPods and config
 
-# Each user has the keys of a `user` section in mcomp.cfg, and gets a Secret.
+# Each user has the keys of a `user` section in mcomp.cfg, and gets a Secret. Its name consists of a-z, 0-9 and -. `names` needs a `quota`.
 users:
   app:
     enabled: true # false removes the user

@@ -103,7 +103,7 @@ user "{{ $name }}"{{ include "mcomp.section" (omit $user "namespaces") }}
 shm: {{ $shm }}Mi
 # Probes and `kubectl exec` get 128 MiB, because reaching the limit kills all processes of the container.
 memory: {{ add $shm (mul 2 $private) 128 }}Mi
-storage: {{ .Values.storage.size | default (include "mcomp.claimSize" $disk) }}
+storage: {{ .Values.storage.size | default (include "mcomp.claimSize" $disk) | trimSuffix "B" }}
 neededStorage: {{ div (add (mul 2 (add $journal $size)) (mul $files $size .Values.pods) 1023) 1024 }}Gi
 {{- end }}
 

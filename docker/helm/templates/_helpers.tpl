@@ -44,7 +44,7 @@ imagePullSecrets:
 
 {{/* Fields that all containers have. */}}
 {{- define "mcomp.container" -}}
-image: {{ print .Values.image.repository ":" (.Values.image.tag | default .Chart.AppVersion) | quote }}
+image: {{ print .Values.image.repository ":" (.Values.image.tag | default .Chart.AppVersion | toJson | trimAll `"`) | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 terminationMessagePolicy: FallbackToLogsOnError
 securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: [ALL] } }

@@ -17,7 +17,7 @@ metadata: # without the label mcomp-grid, so that deleting the grid's data spare
   annotations: { helm.sh/resource-policy: keep }
 spec:
   accessModes: [ReadWriteOnce]
-  resources: { requests: { storage: {{ .Values.backup.storage.size | default $size }} } }
+  resources: { requests: { storage: {{ .Values.backup.storage.size | default $size | trimSuffix "B" }} } }
   {{- with .Values.backup.storage.className }}
   storageClassName: {{ quote . }}
   {{- end }}

@@ -2,7 +2,7 @@
 {{- /* Refuses values that cannot work or would lose data. Where `lookup` has no cluster, files/setup.sh protects the data. */}}
 
 {{- define "mcomp.remedy" -}}
-Keep the old value, or restore a backup into a new release: see "Backups" in docs/run/kubernetes.md.
+Keep the old value, as helm upgrade --reuse-values does, or restore a backup into a new release: see "Backups" in docs/run/kubernetes.md.
 {{- end }}
 
 {{- $name := include "mcomp.name" . }}
@@ -50,6 +50,12 @@ Keep the old value, or restore a backup into a new release: see "Backups" in doc
 {{- $installedPods := regexFindAll `(?m)^(added_)?node ` $installed -1 | len }}
 {{- if lt $pods $installedPods }}
   {{- fail (printf "The grid has %d pods, and pods=%d would lose data. %s" $installedPods $pods $remedy) }}
+{{- end }}
+{{- range regexFindAll `(?m)^user +"[-a-z0-9]+"` $installed -1 }}
+  {{- $user := index (splitList `"` .) 1 }}
+  {{- if not (or (hasKey ($.Values.users | default dict) $user) (has $user (list "prometheus" "web" "backup"))) }}
+    {{- fail (printf "These values lack the grid's user %s. Keep it, as helm upgrade --reuse-values does, or set users.%s.enabled=false." $user $user) }}
+  {{- end }}
 {{- end }}
 
 {{- if lt (include "mcomp.mib" $needs.storage | int) (include "mcomp.mib" $needs.neededStorage | int) }}

@@ -203,6 +203,10 @@ class Cluster(ChartCase):
             self.assertRaisesRegex(CommandError, message, render, *online, **values)
             self.assert_refused(render(**values), message)
         self.assertRaisesRegex(CommandError, "Set storage.size=17Gi", render, *online, pods=5, maxPods=15)
+        self.install(render(users={"blog": {"monitor": True}}))
+        self.assertRaisesRegex(CommandError, "lack the grid's user blog", render, *online)
+        values = {"users": {"blog": {"enabled": False}}, "storage": {"size": "17GiB"}, "image": {"tag": 20270101}}
+        self.assertRegex(json.dumps(render(*online, **values)["StatefulSet/mcomp"]), '"mcomp:20270101".*"17Gi"')
 
         self.api.objects = {"grid/configmaps/mcomp": self.api.objects["grid/configmaps/mcomp"]}  # no data remains
         self.assertIn("grid/mcomp-ca/ca.key", self.run_job(render(*online, size="1GiB")))
