@@ -32,8 +32,8 @@ def shown(text):
 
 
 def calls(text):
-    """[program, word, …] for each call in a line. Elsewhere mcomp is the name of a user, and of nbdkit's plugin."""
-    if not text.startswith("nbdkit "):
+    """[program, word, …] for each call in a line. Elsewhere mcomp is the name of a user, a Helm release or a plugin."""
+    if not text.startswith(("nbdkit ", "helm ", "kubectl get ")):
         for match in CALL.finditer(text.replace("-u mcomp ", "")):
             yield [match.group(1), *match.group(2).split()]
 
