@@ -201,10 +201,14 @@ describe("a worker", () => {
                 count = () => queries.splice(0).filter((kind) => kind === "openPart").length,
                 stop = new AbortController();
             await grid.jobs("mails").put(0);
+            const unopened = () => {
+                grid.jobs("mails")["store"].unshareLayout();
+                return grid.jobs("mails");
+            };
             count();
-            await grid.jobs("mails").put(0);
+            await unopened().put(0);
             const forOneCall = count(),
-                mails = grid.jobs("mails");
+                mails = unopened();
             await Promise.all(
                 Array.from({length: 50}, (_, i) =>
                     mails.put(i, {signal: new AbortController().signal, timeoutMs: PATIENCE + (i % 3)}),
