@@ -25,7 +25,8 @@ def terminate(grid: ReplicatedGrid, daemon: Daemon) -> int:
     """Sends SIGTERM and returns the daemon's exit code."""
     daemon.kill(signal.SIGTERM)
     code = daemon.wait()
-    if code == -signal.SIGTERM and "op=" not in daemon.log():  # killed before it installed its signal handler
+    # A daemon handles signals only after it has checked its configuration and limits, which logs at most warnings.
+    if code == -signal.SIGTERM and " info " not in daemon.log():
         grid.past.remove(daemon)
         daemon.dispose()
         return 0
