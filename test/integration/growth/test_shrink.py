@@ -267,7 +267,8 @@ class Rules(ShrinkTestCase):
         while self.held("shop:values") < 4 * MIB:
             values[f"key:{len(values)}"] = VALUE
         shop.drop_region("shop:other")
-        self.assertGreater(len(fill(values)) * len(VALUE), 0.76 * 11520 * KIB)
+        # The random hash key gives 0.75 to 0.84. Parts of equal length would hold a quarter less.
+        self.assertGreater(len(fill(values)) * len(VALUE), 0.68 * 11520 * KIB)
 
 
 class Gaps(ShrinkTestCase):
