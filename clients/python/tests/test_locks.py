@@ -15,11 +15,12 @@ import support
 from lib import grid as real
 from lib.pairs import Cable
 from lib.stalls import Late, repeat_if_stalled
-from lib.waiting import PATIENCE_S, wait_until
+from lib.waiting import PATIENCE_S, idle, wait_until
 
 import mcomp
 
 K = 1 << 16
+WAITER_GAP_S = 0.2
 HOLD = """
 import sys, mcomp
 lock = mcomp.Grid(sys.argv[1], timeout=240).election("leader", name="first", lease=30)
@@ -91,6 +92,10 @@ class Locks(unittest.TestCase):
         self.assertTrue(waiting[0].is_held)
 
     def test_waiter_order_survives_server_restart(self) -> None:
+        repeat_if_stalled(self, WAITER_GAP_S, self.check_waiter_order, margin_scales=True)
+
+    def check_waiter_order(self, scale: int) -> None:
+        """The new server orders waiters by their age, which omits the time that a request is in transit."""
         order, threads = [], []
 
         def take(number: int, grid: mcomp.Grid) -> None:
@@ -103,12 +108,15 @@ class Locks(unittest.TestCase):
                 threads.append(threading.Thread(target=take, args=(number, grid), daemon=True))
                 threads[-1].start()
                 wait_until(lambda number=number: self.grid.watch_lock(K + 256).waiting == number + 1)
+                idle(WAITER_GAP_S * scale)
             self.real.kill(1)
             self.real.start(1)
-            wait_until(lambda: self.grid.watch_lock(K + 256).waiting == 8)
+            wait_until(lambda: self.grid.watch_lock(K + 256).waiting == 8 or order)
         for thread in threads:
             thread.join()
-        self.assertEqual(order, list(range(8)))
+        self.assertCountEqual(order, range(8))
+        if order != sorted(order):
+            raise Late(f"a request was in transit for longer than the gap between waiters: {order}")
 
     def test_lost_lock_calls_back_and_fails_its_fence(self) -> None:
         lost: list[mcomp.Lock] = []
