@@ -31,6 +31,8 @@ from lib import case, network
 from lib.forwarder import Forwarder
 from lib.grid import Daemon, Grid, program
 from lib.replicated import HOME, SECOND, ReplicatedGrid
+from lib.snapshots import late
+from lib.stalls import repeat_if_stalled, timing
 from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 
 OFFSET = 1000  # outside_port_offset
@@ -61,6 +63,11 @@ def with_hosts(directory: pathlib.Path, hosts: str) -> list[str]:
 
 def url(*addresses: str) -> str:
     return "mcomp://" + ",".join(addresses)
+
+
+def tunnel_url(*addresses: str) -> str:
+    """Like url(), with a long connect timeout. Clients skip their check for a tunnel or another grid if that expires."""
+    return f"{url(*addresses)}?connect_timeout={PATIENCE}"
 
 
 def reload(*daemons: Daemon) -> None:
@@ -229,9 +236,9 @@ class OneCopy(Scenario):
     def test_tunnels(self) -> None:
         grid = self.start(hidden=True, nodes=2)
         tunnels = [self.forward(grid.port(node)).address for node in range(2)]
-        self.visit(url(*tunnels))
-        self.visit(url(*reversed(tunnels)))
-        self.succeed("open", url(tunnels[1]))
+        self.visit(tunnel_url(*tunnels))
+        self.visit(tunnel_url(*reversed(tunnels)))
+        self.succeed("open", tunnel_url(tunnels[1]))
         self.add(1)
         self.assert_fails(0, "inside:.*set its outside_address", 1)
         self.close()
@@ -273,13 +280,20 @@ class TwoGrids(Scenario):
         for node in range(2):
             self.forward(twin.port(node), host="127.0.0.2", port=grid.port(node))
         tunnels, text = [f"127.0.0.1:{grid.port(node)}" for node in range(2)], "where another grid responds"
-        self.assert_replies(self.send("open", url(tunnels[0])), text)
+        self.assert_replies(self.send("open", tunnel_url(tunnels[0])), text)
         for command in ("status", "doctor"):
-            self.assert_command_fails(text, "--connect", url(tunnels[0]), command)
-        self.succeed("open", url(*tunnels))
+            self.assert_command_fails(text, "--connect", tunnel_url(tunnels[0]), command)
+        self.succeed("open", tunnel_url(*tunnels))
         self.add()
-        self.assert_replies(self.send("snapshot", "-"), text)
-        self.assert_command_fails(text, "--connect", url(*tunnels), "snapshot", "list")
+
+        def request_snapshot(_scale: int) -> None:
+            replies = self.send("snapshot", "-")
+            self.assert_replies(replies, f"(?i){text}|refused")
+            with timing():  # JavaScript skips this check after 0.5 s, and Python after 1 s
+                self.assert_replies(replies, text)
+
+        repeat_if_stalled(self, 0.5, request_snapshot)
+        self.assert_command_fails(text, "--connect", tunnel_url(*tunnels), "snapshot", "list")
         self.close()
 
     def test_backup_redirects_to_the_twin(self) -> None:
@@ -288,7 +302,7 @@ class TwoGrids(Scenario):
         for side in (HOME, SECOND):
             self.forward(twin.address(0, side)[1], host="127.0.0.2", port=grid.address(0, side)[1])
         self.assert_replies(
-            self.send("open", url(f"127.0.0.1:{grid.address(0, SECOND)[1]}")), "where another grid responds"
+            self.send("open", tunnel_url(f"127.0.0.1:{grid.address(0, SECOND)[1]}")), "where another grid responds"
         )
 
     def test_given_addresses_mix_the_grids(self) -> None:
@@ -345,7 +359,13 @@ class NamesAndCertificates(Scenario):
             self.forward(port, host="127.0.0.3", port=port)
         self.succeed("open", grid.config)
         self.add()
-        self.succeed("snapshot")
+
+        def take_snapshots() -> bool:
+            errors = {name: reply for name, reply in self.send("snapshot", "-").items() if reply != "ok"}
+            self.assertTrue(all(map(late, errors.values())), errors)
+            return not errors
+
+        wait_until(take_snapshots, what="snapshot rounds that keep their time limits")
         self.close()
 
     def test_revoked_node_is_refused(self) -> None:

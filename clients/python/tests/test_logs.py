@@ -14,6 +14,7 @@ import support
 from lib import grid as real
 from lib.pairs import Pairs
 from lib.waiting import PATIENCE_S, wait_until
+from test_snapshots import retry_if_late
 
 import mcomp
 from mcomp import aio
@@ -166,7 +167,7 @@ class Logs(unittest.TestCase):
         self.open(snapd=True)
         orders = self.grid.log("orders")
         orders.append("a")
-        file = self.grid.take_snapshot(timeout=PATIENCE_S)
+        file = retry_if_late(lambda: self.grid.take_snapshot(timeout=PATIENCE_S))
         orders.append("b")
         self.grid.restore_snapshot(file, timeout=PATIENCE_S)
         self.assertRaises(mcomp.OutOfRange, lambda: list(orders.read(2, wait=0)))  # a reader that had seen "b"

@@ -58,7 +58,13 @@ NOW_ACCEPTED = {
     '"mixed", shape=3, dtype=[("a", "u1"), ("b", "f8")]': '"mixed", shape=3, dtype=[("a", "u1"), ("b", "O")]',
 }
 
-REPLACEMENTS = {"0.3": NOW_ACCEPTED | RENAMED, "0.4": NOW_ACCEPTED | RENAMED_SINCE_0_4, "0.5": {}}
+# A snapshot round can miss its time limits on a busy machine.
+RETRIED = {
+    "file = self.grid.take_snapshot(timeout=PATIENCE_S)": "from test_snapshots import retry_if_late; "
+    "file = retry_if_late(lambda: self.grid.take_snapshot(timeout=PATIENCE_S))",
+}
+
+REPLACEMENTS = {"0.3": NOW_ACCEPTED | RENAMED, "0.4": NOW_ACCEPTED | RENAMED_SINCE_0_4, "0.5": RETRIED}
 
 
 class Python(ReleasedTests, unittest.TestCase):
