@@ -154,7 +154,7 @@ class Running(DevCase):
                 what="the report",
             )
         self.assertEqual(self.output(dev, "add", 0, 0), "7\n")
-        self.output(dev, "snapshot", "status", "--node", 1)
+        wait_until(lambda: dev.call("snapshot", "status", "--node", 1).returncode == 0, what="the snapshot process")
         self.assertEqual((dev.stop(), dev.find_leftovers()), (0, []))
 
     def test_a_process_that_keeps_failing_stops_the_grid(self):

@@ -246,13 +246,16 @@ class OneComputer(RunningCase):
         self.wait_for_copies()
         with self.counting():
             stale = self.config.read_text()
+            # The node stays pending only in a copy, since a supervisor starts it as soon as its own file lists it.
+            other = self.config.with_name("other.cfg")
+            other.write_text(stale)
+            self.mcomp("machine", "add", "127.0.0.4", "-c", other, "--timeout", PATIENCE)
+            self.assertRegex(run("machine", "list", config=other).stdout, r"127\.0\.0\.4 +joining")
             steps = self.plan("add", "127.0.0.4")
             self.assert_refused("finish the steps", "add", "127.0.0.4")
-            self.assertRegex(run("machine", "list", config=self.config).stdout, r"127\.0\.0\.4 +joining")
             self.follow(steps)
             resized = re.sub(r"(?m)^segment_size.*", "segment_size = 16MiB", self.config.read_text())
             for text, error in (stale, "is outdated"), (resized, "differs from the running grid"):
-                other = self.config.with_name("other.cfg")
                 other.write_text(text)
                 self.assert_refused(error, "add", "127.0.0.5", "--force", "-c", str(other), "--timeout", PATIENCE)
             self.follow(self.plan("remove", "127.0.0.2"))

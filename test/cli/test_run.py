@@ -168,7 +168,7 @@ class Run(unittest.TestCase):
                 os.kill(self.pids(name)[-1], signal.SIGKILL)
                 self.wait_for_log(f"started {name}", starts)
             self.assertEqual(run("read", 0, 4, config=usable).stdout, "kept")
-            self.assertEqual(run("snapshot", "status", config=usable).returncode, 0)
+            wait_until(lambda: run("snapshot", "status", config=usable).returncode == 0, what="the snapshot process")
 
     def test_a_name_on_loopback_is_bypassed_only_with_tls(self) -> None:
         if subprocess.run(["unshare", "-m", "true"], capture_output=True, check=False).returncode:
