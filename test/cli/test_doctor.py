@@ -42,7 +42,7 @@ class Doctor(unittest.TestCase):
         if "clocks" not in found or any("not checked" in text for _, text in found["memory"]):
             raise Late(f"a request timed out: {found}")
         for _, text in found["servers"]:
-            if set(re.findall(r"[\d-]+", text.partition("likewise for")[2])) - set(map(str, dead)):
+            if text == "no server responds" or set(re.findall(r"[\d-]+", text.partition("likewise for")[2])) - set(map(str, dead)):
                 raise Late(text)
         return code, found
 
@@ -211,7 +211,7 @@ class Doctor(unittest.TestCase):
     def test_snapshots_that_cannot_be_written(self):
         with Grid(nodes=1, snapd=True) as grid:
             grid.kill_snapd(0)
-            code, found = self.findings(grid, time_out="1s")
+            code, found = self.findings(grid)
             self.assertEqual((code, [state for state, _ in found["snapshots"]]), (1, ["bad"]))
             self.assertIn("start mcomp-snapd there", found["snapshots"][0][1])
             grid.start_snapd(0)

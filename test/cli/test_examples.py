@@ -18,6 +18,7 @@ import unittest
 from cli import TOP, commands, environment, run
 from lib import case
 from lib.grid import Grid, neighbours, program
+from lib.snapshots import late
 from lib.waiting import PATIENCE, wait_for_end
 
 GOLDEN = os.path.join(TOP, "test", "compat", "golden", "snapshot-v1.mcsnap")
@@ -36,6 +37,10 @@ SNAPSHOTS = (
 SCREENS = r"\bless\b|mcomp (dump|top(?!.* -n| .*\|)|map --live)"  # full-screen commands, which quit on q
 INTERRUPTED = (0, 130, -signal.SIGINT)
 MAY_FIND_NOTHING = r"mcomp clients end"  # exits with 1 if there is no such client
+# commands whose default timeout of 2 or 3 s can expire on a slow machine
+SHORT_TIMEOUT = (
+    r"\bmcomp(?= (--json )?(status|snapshot status|machine list|txn list|copies|recover|map|clients|top|dump|stats)\b)"
+)
 # may run until Ctrl-C
 ENDLESS = r"mcomp (--json |--timeout \S+ )?(dev|run$|watch|web|top(?!.* -n)|log .*--follow|jobs schedule|jobs work(?!.* --wait))"
 
@@ -159,7 +164,11 @@ class Examples(unittest.TestCase):
 
     def run_example(self, line: str) -> None:
         """Runs an example until it exits, pressing keys or writing to the grid if it waits for that."""
-        terminal = Terminal(line, self.grid.directory)
+        if "--timeout" in line:
+            command = re.sub(r"(?<=status --timeout )\w+", PATIENCE, line)
+        else:
+            command = re.sub(SHORT_TIMEOUT, f"mcomp --timeout {PATIENCE}", line)
+        terminal = Terminal(command, self.grid.directory)
         while terminal.process.poll() is None:
             fresh = terminal.read_output()
             if "[y/N]" in terminal.seen:
@@ -174,6 +183,9 @@ class Examples(unittest.TestCase):
                 self.grid.mcomp("write", 64, "--hex", "01000000")
                 self.grid.mcomp("add", 0, 1)
         code = terminal.wait()
+        if code and "snapshot now" in line and late(terminal.seen):
+            self.run_example(line)
+            return
         ended = INTERRUPTED if re.search(ENDLESS, line) else (0, 128 + signal.SIGPIPE) if "| less" in line else (0,)
         if re.search(MAY_FIND_NOTHING, line):
             ended = (0, 1)

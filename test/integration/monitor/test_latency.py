@@ -12,6 +12,7 @@ from lib import case
 from lib.grid import program
 from lib.journaled import Journaled
 from lib.python_client import mcomp
+from lib.stalls import assert_answered, repeat_if_stalled
 from lib.waiting import PATIENCE_S, wait_until
 
 SYNC_MS = 20
@@ -53,10 +54,18 @@ class Latency(unittest.TestCase):
     def test_waits_for_jobs_locks_and_events_do_not_count(self) -> None:
         other = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S))
         self.enterContext(other.lock("billing"))
+
+        def wait_for_lock(_: int) -> None:
+            try:
+                self.assertRaises(mcomp.TimedOut, self.client.lock, "billing", timeout=WAIT_S)
+            except mcomp.Unavailable as error:
+                assert_answered(error)
+                raise
+
         for operation, call in (
             ("steps", lambda: self.mails.take(wait=WAIT_S)),
             ("log-read", lambda: list(self.orders.read(wait=WAIT_S))),
-            ("take", lambda: self.assertRaises(mcomp.TimedOut, self.client.lock, "billing", timeout=WAIT_S)),
+            ("take", lambda: repeat_if_stalled(self, WAIT_S, wait_for_lock)),
         ):
             with self.subTest(operation):
                 start = time.monotonic()

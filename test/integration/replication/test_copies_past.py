@@ -101,6 +101,7 @@ class Past(unittest.TestCase):
             def write_with_two_copies() -> int:
                 grid.wait_for_two_copies()
                 changes = grid.count_role_changes(0, 1, 2)
+                grid.wait_for_two_copies()  # a node may have lost its backup just before the count
                 time_ns = write_and_wait_for_mark(grid, "first")
                 write_and_wait_for_mark(grid, "other")
                 return time_ns if grid.count_role_changes(0, 1, 2) == changes else 0
