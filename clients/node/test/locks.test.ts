@@ -7,12 +7,14 @@ import {type AddressInfo, connect, createServer, type Socket} from "node:net";
 import {resolve} from "node:path";
 import {createInterface} from "node:readline";
 import {test} from "node:test";
+import {setTimeout as sleep} from "node:timers/promises";
 import {type Grid, loadConfig, type LockState} from "../src/index.js";
 import {failure, PATIENCE, TestGrid} from "./lib.js";
 import {Late, repeatIfStalled} from "./stalls.js";
 
 const MIB = 1 << 20;
 const RECLAIM_MS = 5000; // a restarted node keeps a lock for its holder this long
+const WAITER_GAP_MS = 100; // a restarted node knows a waiter's age only up to its request's transit time
 
 /** Waits until the lock's state satisfies the predicate, and returns that state. */
 async function waitForState(
@@ -216,12 +218,12 @@ async function testReconnect(servers: TestGrid, [grid]: readonly Grid[]): Promis
     relay.close();
 }
 
-async function testWaiterOrder(servers: TestGrid, [grid]: readonly Grid[]): Promise<void> {
+async function testWaiterOrder(servers: TestGrid, [grid]: readonly Grid[], gapMs: number): Promise<void> {
     const holder = await grid!.lock(16384, {leaseMs: 30000}),
         order: number[] = [],
         waiting: Promise<void>[] = [];
     for (let i = 0; i < 8; i++) {
-        const client = await servers.open();
+        const [client] = await Promise.all([servers.open(), sleep(gapMs)]);
         waiting.push(
             client.lock(16384).then((lock) => {
                 order.push(i);
@@ -238,7 +240,8 @@ async function testWaiterOrder(servers: TestGrid, [grid]: readonly Grid[]): Prom
     holder.release();
     await Promise.all(waiting);
     if (isLost) throw new Late("the holder did not reclaim its lock in time");
-    assert.deepEqual(order, [0, 1, 2, 3, 4, 5, 6, 7]);
+    if (order.some((waiter, i) => waiter !== i))
+        throw new Late(`the waiters got the lock in the order ${order.join()}`);
 }
 
 /** The lock's region is dropped and another one reuses its address. The new region must not be modified. */
@@ -303,7 +306,9 @@ test("locks", (t) =>
         await t.test("are lost when the lock word is overwritten", () => testOverwrittenLock(servers, grids));
         await t.test("survive the loss of an idle connection", () => testReconnect(servers, grids));
         await t.test("are granted in order, even after a server restart", () =>
-            repeatIfStalled("order of waiters", RECLAIM_MS, () => testWaiterOrder(servers, grids)),
+            repeatIfStalled("order of waiters", WAITER_GAP_MS, (scale) =>
+                testWaiterOrder(servers, grids, WAITER_GAP_MS * scale),
+            ),
         );
         await t.test("follow their name to a new address", () => testMovedLock(grids));
         await t.test("reject invalid addresses and options", () => testInvalidArguments(grids));
