@@ -19,7 +19,7 @@ from lib.incidents import INCIDENTS, IncidentGrid
 from lib.journaled import Journaled
 from lib.names import NamesGrid
 from lib.python_client import mcomp
-from lib.snapshots import take
+from lib.snapshots import late, take
 from lib.waiting import PATIENCE_S, idle, wait_until
 from lib.web import Web
 
@@ -90,7 +90,10 @@ class Page(unittest.TestCase):
         page = self.open()
         self.tab(page, "Map")
         page.run("document.getElementById('map').focus()")
-        page.type("00401230")
+        # One script sends all keys, because the page starts a new address after a pause of 1.2 s.
+        page.run(
+            "for (const key of '00401230') document.activeElement.dispatchEvent(new KeyboardEvent('keydown', {key}))"
+        )
         page.wait(f"{BODY}.includes('hello')", "the word")
         self.assertIn("0x00401230", page.run(TEXT.format("body")))
         self.grid.mcomp("write", "0x401230", "--text", "jello")
@@ -337,6 +340,19 @@ class Page(unittest.TestCase):
         page.wait(f"[...document.querySelectorAll('#body button')].some((one) => one.textContent === {name!r})", name)
         page.run(f"[...document.querySelectorAll('#body button')].find((one) => one.textContent === {name!r}).click()")
 
+    def click_for_snapshot(self, page: browser.Browser, button: str, status: str) -> None:
+        """Clicks a button that takes a snapshot, and again if `status` reports a late round. Both are selectors."""
+
+        def is_in_time() -> bool:
+            page.run(f"document.querySelector({button!r}).click()")
+            page.wait(f"!document.querySelector({button!r})?.disabled", "the end of the action")
+            if not late(page.run(f"document.querySelector({status!r})?.textContent ?? ''")):
+                return True
+            page.errors = [one for one in page.errors if not one.get("entry", {}).get("url", "").endswith("/snapshot")]
+            return False
+
+        wait_until(is_in_time, what="a snapshot round within its time limits")
+
     def wait_for_snapshots(self, page, count):
         page.wait(f"document.getElementById('line').getAttribute('aria-valuemax') === '{count}'", f"{count} snapshots")
 
@@ -402,7 +418,7 @@ class Page(unittest.TestCase):
             self.enterContext(tempfile.TemporaryDirectory(prefix="mcomp-test-")),
         )
         page.wait("!document.getElementById('take').disabled")
-        page.run("document.getElementById('take').click()")
+        self.click_for_snapshot(page, "#take", "#problem")
         self.wait_for_snapshots(page, 1)
         page.call("Page.setDownloadBehavior", behavior="allow", downloadPath=folder)
         self.press(page, "Download")
@@ -420,7 +436,7 @@ class Page(unittest.TestCase):
         page.wait("!document.querySelector('dialog')")
         self.assertEqual(self.grid.mcomp("read", "0x1000", "6").stdout, b"behind")
         self.press(page, "Restore")
-        page.run("document.querySelector('dialog .danger').click()")
+        self.click_for_snapshot(page, "dialog .danger", "dialog [role=status]")
         page.wait("!document.querySelector('dialog')", "the end of the restore")
         self.assertEqual(self.grid.mcomp("read", "0x1000", "6").stdout, b"before")
         self.wait_for_snapshots(page, 2)  # with that of what was lost
