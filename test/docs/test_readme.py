@@ -26,9 +26,11 @@ from lib.waiting import PATIENCE, PATIENCE_S
 HERE = os.path.dirname(os.path.abspath(__file__))
 TOP = os.path.join(HERE, "..", "..")
 SETUP = ("scripts/install-deps", "build/release/bin/mcomp dev", "export PATH=", "python3 -m venv", "pip install")  # the test has its own setup
-# Lines that vary between runs: the log of a reset, the shell's job messages, and reports with a speed, a time or a snapshot's name.
+# Lines that vary between runs: the log of a reset, the shell's job messages, reports with a speed, a time or a snapshot's name,
+# and the warning that journal marks were late.
 NOTICE = re.compile(r" op=reset |^(?:bash|environment): line \d+: +\d+ Killed |^\[\d+\][-+ ]"
-                    r"|^[\d.]+ \w+ (?:written at|from \w+ saved to) |^restored | fetched to |^dictionary \w+ is as of ")
+                    r"|^[\d.]+ \w+ (?:written at|from \w+ saved to) |^restored | fetched to |^dictionary \w+ is as of "
+                    r"| older than the requested time: ")
 PROGRESS = re.compile(r"(?:\r?[^\r\n]*\033\[K\r?)+")  # is shown where the machine is slow, and deleted
 STEP = "\036"  # ends the output of each
 # Where the page leaves the time-out to mcomp, a slow machine may need more; and a server that was started comes before the next command.
@@ -60,11 +62,11 @@ def session(page, *headings):
 
 @contextlib.contextmanager
 def dev_grid(*options):
-    """Runs `mcomp dev`, and yields its connection string."""
+    """Runs `mcomp dev`, and yields its connection string, with timeouts for a slow machine."""
     command = [program("mcomp"), "dev", "--free-ports", "--size", "64MiB", "--no-web", "--json", *options]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         try:
-            yield json.loads(process.stdout.readline())["url"]
+            yield json.loads(process.stdout.readline())["url"] + f"?timeout={PATIENCE}&connect_timeout={PATIENCE}"
         finally:
             process.terminate()
             process.wait(PATIENCE_S)
