@@ -112,6 +112,16 @@ def is_migrating(grid: SplittingGrid) -> bool:
     return any(entry.name.startswith("migration/") for entry in read_directory(grid))
 
 
+def wait_for_migration_thread(grid: Grid, node: int = 0) -> None:
+    """Waits until the node's migration thread has finished its current work and one more pass of its loop, by queuing
+    a Reclaim that has no effect. The node's home process must be serving."""
+    with Connection(grid.port(node), tls=grid.tls) as connection:
+        ticket = connection.call("reclaim", drop_unwritten=True, user="nobody")["reclaim"]["ticket"]
+        wait_until(
+            lambda: not connection.call("reclaim", ticket=ticket)["reclaim"]["ticket"], what="the migration thread"
+        )
+
+
 def stop_migrations(grid: SplittingGrid) -> None:
     """Restarts the servers, which makes them forget the demands of earlier puts. Without added nodes, no part then
     moves until the next put."""

@@ -31,7 +31,7 @@ from lib.splitting import (
     slot_address,
     stop_migrations,
 )
-from lib.waiting import wait_until
+from lib.waiting import PATIENCE_S, wait_until
 from lib.wire import Connection
 
 LARGE = os.environ.get("MCOMP_TEST_LARGE") == "1"
@@ -161,7 +161,7 @@ class Splitting(SplitTestCase):
     def test_a_part_that_one_key_fills_gets_longer_instead_of_being_split(self):
         # Parts are split at about 2 MiB, which is too little for an old and a new value of 1 MiB.
         grid = self.open(32 * MIB)
-        with mcomp.Grid(grid.config) as client:
+        with mcomp.Grid(grid.config, timeout=PATIENCE_S) as client:
             values = client.dict("big")
             values.put("small", b"1")
             for letter in b"abc":

@@ -8,6 +8,7 @@ from lib import case
 from lib.grid import Grid
 from lib.names import NamesGrid
 from lib.python_client import mcomp
+from lib.splitting import wait_for_migration_thread
 from lib.waiting import PATIENCE_S, wait_until
 
 KIB, MIB = 1 << 10, 1 << 20
@@ -20,10 +21,18 @@ def value_of(number: int) -> bytes:
     return b"%08d" % number * 5000
 
 
+def wait_for_startup_check(grid: Grid) -> None:
+    """Makes node 0 check for small logs now. It would otherwise do so after a second, and enlarge those of the test."""
+    grid.mcomp("read", 0, 1)  # waits until the node serves
+    wait_for_migration_thread(grid)
+
+
 class LogGrowth(unittest.TestCase):
     def start(self, migration: str = "full", nodes: int = 1) -> None:
         self.grid = self.enterContext(Grid(nodes=nodes, segment_size="32MiB", migration=migration))
         self.client = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S))
+        if migration != "off":
+            wait_for_startup_check(self.grid)
 
     def create_small(self, name: str) -> None:
         """Creates a small log on node 0, as version 0.5 did."""
@@ -65,6 +74,7 @@ class LogGrowth(unittest.TestCase):
 
     def test_logs_reserve_an_eighth_of_a_quota_if_that_is_free(self) -> None:
         grid = self.enterContext(NamesGrid({"shop": 'names = "*" quota = "16MiB"'}, segment_size=64 * MIB))
+        wait_for_startup_check(grid)
         with grid.acting_as("shop"), mcomp.Grid(grid.config, timeout=PATIENCE_S) as shop:
             shop.create_region("ballast", 15 * MIB + 512 * KIB)
             shop.log("a").state()

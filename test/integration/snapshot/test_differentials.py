@@ -338,6 +338,8 @@ class Machines(ModelTest):
 
     def fail_over(self, node):
         before = self.change_and_check()
+        # A stall may have moved the node, or left its backup behind.
+        wait_until(lambda: self.grid.primary(node) == HOME, what="the home process to serve with a backup")
         self.grid.kill_process(node, HOME)
         self.assert_new_base(before)
         before = self.change_and_check()

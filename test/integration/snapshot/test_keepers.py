@@ -80,6 +80,9 @@ class Keepers(unittest.TestCase):
             blockers[1].unlink()
             grid.wait_for_holders(0, 2)
             blockers[0].unlink()
+            # An interrupted copy would make its receiver refuse the next leader for a minute.
+            wait_until(lambda: b"on too few nodes" not in grid.mcomp("snapshot", "status", check=False).stdout)
+            grid.wait_for_two_copies()  # a slow backup may have been left behind
             grid.cut_power(0)
             shutil.rmtree(grid.disk(0, "snapshots"))
             grid.wait_for_holders(1, 2)

@@ -159,6 +159,7 @@ class Durability(DictionaryTestCase):
         self.open_on(grid)
         self.change(0)
         entries = self.change(1)
+        grid.wait_for_copies(0)  # a slow backup may have been left behind
         grid.lose(0)
         wait_until(lambda: grid.serves(second=True), what="the second process to take over")
         self.connection = self.enterContext(wire.Connection(grid.second_port()))

@@ -15,6 +15,7 @@ from lib.grid import Grid
 from lib.names import NamesGrid
 from lib.pairs import Pairs
 from lib.python_client import mcomp
+from lib.splitting import wait_for_migration_thread
 from lib.waiting import PATIENCE_S, wait_until
 from lib.wire import Connection
 
@@ -56,6 +57,17 @@ class ProtectionTestCase(unittest.TestCase):
         for first in range(0, mib * MIB // len(VALUE), 50):
             self.values.put_many({f"key:{first + i}": VALUE for i in range(50)})
 
+    def wait_for_growth(self):
+        """Puts queue growth in the background, which shows in the directory only once it has started."""
+
+        def is_unchanged():
+            before = self.client.regions()
+            for node in range(self.grid.nodes):
+                wait_for_migration_thread(self.grid, node)
+            return self.client.regions() == before
+
+        wait_until(is_unchanged, what="the dictionary to stop growing")
+
     def sample_words(self, address, length):
         return address, address + length - 8, address + 8 * self.random.randrange(length // 8)
 
@@ -95,6 +107,7 @@ class Lifetime(ProtectionTestCase):
         self.check_all_memory()
         for mib in 2, 5, 16:
             self.fill(mib)
+            self.wait_for_growth()
             self.check_all_memory()
         logs = "".join(server.log() for server in self.grid.servers.values())
         self.assertRegex(logs, "has moved to")
@@ -130,6 +143,7 @@ class Lifetime(ProtectionTestCase):
         self.create_structures()
         self.fill(2)
         node = self.info("dict/values").address // (8 * MIB)
+        self.grid.wait_for_copies(node)  # a slow backup may have been left behind
         self.grid.kill(node)
         wait_until(lambda: self.grid.serves(node, second=True))
         self.check_all_memory()
