@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/clock.h"
 #include "base/test_defects.h"
 #include "base/units.h"
 #include "client/regions/epochs.h"
@@ -10,8 +11,12 @@
 #include "net/daemon/rights.h"
 #include "server/migration/peers.h"
 #include "server/migration/quotas.h"
+#include "server/migration/shared.h"
 #include "server/migration/update.h"
 #include "server/recovery/restore_gate.h"
+
+#define HEADER_WAIT_NS UINT64_C(2000000000)
+#define HEADER_POLL_NS UINT64_C(1000000)
 
 enum mcomp_status migration_load_directory(struct migration_context *context)
 {
@@ -22,6 +27,19 @@ enum mcomp_status migration_load_directory(struct migration_context *context)
     region_directory_free(&context->directory);
     context->directory = directory;
     return MCOMP_OK;
+}
+
+/** Reads a part's header. Returns false if it stays locked. Waiting is necessary because a transaction across nodes,
+ *  such as this thread's previous one, returns before all nodes have released its locks. */
+static bool read_header(struct migration_context *context, uint64_t offset, uint8_t header[SHRINK_RECORD_END])
+{
+    uint64_t until_ns = clock_mono_ns() + HEADER_WAIT_NS;
+    while (segment_read(context->node->segment, offset, SHRINK_RECORD_END, header, true) != SEGMENT_DONE) {
+        if (clock_mono_ns() > until_ns || migration_is_stopping(context->shared))
+            return false;
+        migration_pause(context->shared, HEADER_POLL_NS);
+    }
+    return true;
 }
 
 enum mcomp_status migration_read_part(struct migration_context *context, const struct region_entry *entry,
@@ -38,7 +56,7 @@ enum mcomp_status migration_read_part(struct migration_context *context, const s
                               info->name, node->number);
     if (entry->is_suspect)
         return migration_fail(context, MCOMP_FAILED_PRECONDITION, REGION_SUSPECT_FORMAT, info->name, info->name);
-    if (segment_read(node->segment, part->offset, sizeof header, header, true) != SEGMENT_DONE)
+    if (!read_header(context, part->offset, header))
         return migration_fail(context, MCOMP_ABORTED, "a transaction has locked the header of region %s", info->name);
     if (dict_parse_header(header, info->bytes, &part->dict, &err) != MCOMP_OK)
         return migration_fail(context, MCOMP_NOT_FOUND, "region %s: %.300s", info->name, err.text);
