@@ -90,7 +90,7 @@ class CallOrder(unittest.IsolatedAsyncioTestCase):
     async def test_waiting_calls_time_out(self) -> None:
         grid = await self.enterAsyncContext(mcomp.aio.Grid(self.real.config, timeout=0.1))
         entries, queue = grid.dict("down"), grid.jobs("down")
-        with support.stopped(self.real.servers[0]):
+        with support.stopped(self.real.servers[0]), support.stopped(self.real.servers[1]):
             calls = [call for _ in range(5) for call in (entries.put("key", 1), queue.put(1))]
             for error in await asyncio.gather(*calls, return_exceptions=True):
                 self.assertIsInstance(error, (mcomp.TimedOut, mcomp.Unavailable))
