@@ -257,7 +257,7 @@ class GridCache(BaseCache):  # type: ignore[misc]
     def incr_version(self, key: Any, delta: int = 1, version: int | None = None) -> Any:
         if self._options.get("near_cache"):  # BaseCache would store an outdated value under the new version
             name = self._key(key, version)
-            self._call(lambda: self._entries.cached(0).get(name), None)  # refreshes the key
+            self._call(lambda: self._entries.cached(0).get(name) is not None, False)  # refreshes the key
         return super().incr_version(key, delta, version)
 
     # BaseCache builds the following from single gets and sets, and would bypass the methods above.

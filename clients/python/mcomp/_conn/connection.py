@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import math
 import os
 import socket
@@ -376,7 +377,7 @@ class Connection(Receiver):
         comparison = self.engine.locator.grid_check.compare(full.hello, self.place.endpoint)
         if comparison is None:
             return self._greeted(full.hello)
-        self._poll_later(comparison, lambda: self._poll_comparison(comparison, full.hello))
+        self._poll_later(comparison, functools.partial(self._poll_comparison, comparison, full.hello))
         return True
 
     def _poll_comparison(self, comparison: BackgroundCall[str], hello: Any) -> None:
