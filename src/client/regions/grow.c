@@ -235,14 +235,27 @@ static enum mcomp_status try_grow_anywhere(const struct region_call *call, const
     return *again ? MCOMP_OK : status;
 }
 
+/** Returns true if the region now has another address. Keeps the call's error. */
+static bool has_moved(const struct region_call *call, const struct mcomp_region_info *info)
+{
+    struct mcomp_error ignored;
+    struct region_call lookup = {.grid = call->grid, .timeout_ms = call->timeout_ms, .error = &ignored};
+    struct region_entry now;
+    return region_read_entry(&lookup, info->name, &now) == MCOMP_OK && now.info.address != info->address;
+}
+
 /** Lets the node migrate a structure that has no space where it is. Keeps the error if the region holds other data, or
  *  if the node does not migrate. */
 static enum mcomp_status migrate_structure(const struct region_call *call, const struct region_entry *entry,
                                            uint64_t bytes, uint64_t deadline_ns, bool *again)
 {
-    if (!holds_structure(call, &entry->info) || clock_mono_ns() >= deadline_ns)
-        return MCOMP_RESOURCE_EXHAUSTED;
-    enum mcomp_status status = region_request_length(call, &entry->info, bytes);
+    enum mcomp_status status = MCOMP_RESOURCE_EXHAUSTED;
+    if (clock_mono_ns() >= deadline_ns)
+        return status;
+    if (holds_structure(call, &entry->info))
+        status = region_request_length(call, &entry->info, bytes);
+    else if (region_is_structure_name(entry->info.name) && has_moved(call, &entry->info))
+        status = MCOMP_OK;
     *again = status == MCOMP_OK;
     return status;
 }
