@@ -30,6 +30,9 @@ if(MCOMP_SANITIZE)
   # Tests start thousands of programs, which would otherwise each relocate the sanitizers' tables.
   add_link_options($<$<STREQUAL:$<TARGET_PROPERTY:TYPE>,EXECUTABLE>:-no-pie>)
 endif()
+if(MCOMP_SANITIZE STREQUAL thread)
+  target_sources(mcomp_flags INTERFACE $<$<STREQUAL:$<TARGET_PROPERTY:TYPE>,EXECUTABLE>:${PROJECT_SOURCE_DIR}/test/lib/tsan_epoll.c>)
+endif()
 if(MCOMP_SANITIZE STREQUAL thread AND CMAKE_C_COMPILER_ID STREQUAL Clang)
   add_compile_definitions(__SANITIZE_THREAD__=1) # as gcc does
 elseif(MCOMP_SANITIZE STREQUAL thread)
