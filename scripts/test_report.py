@@ -27,7 +27,7 @@ SEED = re.compile(r"\bMCOMP_TEST_SEED=\d+")
 FAILURE_LINES = 48  # for all failures together, unless there are more than half as many
 EXCERPT_LINES = 15
 EXCERPT_COLUMNS = 300
-SANITIZER_SUMMARY = re.compile(r"^SUMMARY: \w+Sanitizer.*|^\S+: runtime error: .*", re.M)
+SANITIZER_SUMMARY = re.compile(r"^SUMMARY: \w+Sanitizer.*|^\w+Sanitizer: CHECK failed.*|^\S+: runtime error: .*", re.M)
 UNITTEST_FAILURE = re.compile(r"^={70}\n((?:FAIL|ERROR): .*)\n(?:.*\n)?-{70}\n((?s:.*?))(?=^={70}$|^-{70}$|\Z)", re.M)
 PYTHON_FRAME = re.compile(r'^  File "(?:.*/)?(.*)", line (\d+), in .*\n(?:    (.*)\n)?(?:    .*\n)*', re.M)
 # cmocka, Go, Node

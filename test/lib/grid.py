@@ -33,7 +33,7 @@ from lib.wire import Closed, Connection, Malformed
 READY_S = END_S = PATIENCE_S
 NO_TAKEOVER = ' takeover = "1h"'  # a slow machine is no reason to let another node lead
 SANITIZER_MARKS = ("ERROR: AddressSanitizer", "WARNING: ThreadSanitizer", "ERROR: LeakSanitizer", "runtime error:", "FATAL: ThreadSanitizer",
-                   "assertion failed")
+                   "Sanitizer: CHECK failed", "Sanitizer:DEADLYSIGNAL", "assertion failed")
 REPORT_LINES = 60
 SHARED_MEMORY = "/dev/shm"
 PROGRAMS = {"mcompd": "src/server/mcompd", "mcomp-snapd": "src/snapd/mcomp-snapd", "mcomp": "src/cli/mcomp",
@@ -177,7 +177,10 @@ class Daemon:
 
     def wait(self, seconds=END_S):
         """Wait for the end and return the exit code (negative: the signal)."""
-        return wait_for_end(self.process, seconds)
+        try:
+            return wait_for_end(self.process, seconds)
+        except AssertionError as error:
+            raise AssertionError("\n".join([str(error), *self.log().splitlines()[-4:]])) from None
 
     def bug_reports(self):
         """Returns the first sanitizer report or failed assertion in the log, as a list with at most one item."""

@@ -1,7 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """The only places where a test waits for anything but a socket. Every wait is bounded, and generously: a machine may be slow, or stand still for a while,
 and no test may fail for that."""
+import contextlib
 import os
+import pathlib
 import resource
 import select
 import subprocess
@@ -41,12 +43,21 @@ def wait_until(condition, seconds=PATIENCE_S, what="the condition"):
         idle(max(STEP_S, min(waited / 32, LATER_STEP_S), min(max(2 * cost, min(10 * cost, waited / 8)), LONGEST_STEP_S)))
 
 
+def describe_threads(pid):
+    """Returns the name of each thread, and the kernel function in which it sleeps (0 if it runs)."""
+    threads = []
+    with contextlib.suppress(OSError):  # a thread may end meanwhile
+        for task in pathlib.Path(f"/proc/{pid}/task").iterdir():
+            threads.append(":".join((task / name).read_text(encoding="latin-1").strip() for name in ("comm", "wchan")))
+    return " ".join(dict.fromkeys(threads))
+
+
 def wait_for_end(process, seconds=PATIENCE_S):
     """Wait until a process ends and return its exit code."""
     try:
         return process.wait(seconds)
     except subprocess.TimeoutExpired:
-        raise AssertionError(f"pid {process.pid} did not end within {seconds} s") from None
+        raise AssertionError(f"pid {process.pid} did not end within {seconds} s. Its threads:\n{describe_threads(process.pid)}") from None
 
 
 def cpu_seconds(pid):
