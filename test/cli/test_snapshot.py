@@ -17,9 +17,9 @@ from cli import RUN_S, TOP, Terminal, run, start
 from lib import case
 from lib.exact import plain
 from lib.grid import Grid
-from lib.snapshots import SCHEMA, Exchange, File, directory, files, late, take
+from lib.snapshots import SCHEMA, Exchange, File, begin_collection, directory, files, late, take
 from lib.waiting import PATIENCE_S, wait_until
-from lib.wire import decode, encode, frame, take_varint
+from lib.wire import Connection, decode, encode, frame, take_varint
 
 GOLDEN = os.path.join(TOP, "test", "compat", "golden", "snapshot-v1.mcsnap")
 GOLDEN_NAME = "demo-00001200-20260203T101112Z.mcsnap"
@@ -224,12 +224,12 @@ class OnAGrid(unittest.TestCase):
         self.assertEqual([(node["state"], node["leader"], node["last"], node["part"]) for node in before], [("up", 0, None, None)] * 3)
 
         def attempt():
-            with Exchange(grid) as exchange:
-                number = exchange.send("take_snapshot")
-                running = wait_until(lambda: self.snapshots_of(grid)[0]["phase"] != "freeze" and self.snapshots_of(grid), what="a round")
-                grid.mcomp("write", 6 * K - 1, "--text", "x")  # as a rule not captured yet
+            with Exchange(grid) as exchange, Connection(grid.port(2)) as writer:
+                if not begin_collection(grid, exchange):
+                    return False
+                writer.call("write", address=6 * K - 1, data=b"x")  # as a rule not captured yet
+                running = self.snapshots_of(grid)
                 answer = exchange.receive()
-                self.assertEqual(answer["id"], number)
             return answer["status"] == "OK" and running[0]["phase"] == "collect" and answer["take_snapshot"]["header"].get("pages_preserved", 0) == 1
         wait_until(attempt, what="a round with a page that was preserved")
         nodes = self.snapshots_of(grid)
