@@ -91,7 +91,8 @@ class CacheGrowth(unittest.TestCase):
         self.assertEqual(len(self.client.region("dict/pages")), mib * MIB)
         entries = dict(self.cache.items())
         self.assertTrue(all(value == value_of(key, len(value)) for key, value in entries.items()))
-        self.assertGreater(sum(map(len, entries.values())), 0.8 * mib * MIB)
+        # The share is 81 to 89 %, depending on the random hash key. With uneven blocks, it can be as low as 57 %.
+        self.assertGreater(sum(map(len, entries.values())), 0.75 * mib * MIB)
 
     @unittest.skipIf(sanitized(), "too large for a sanitizer")
     def test_it_holds_as_much_as_a_new_one_after_each_growth(self):
