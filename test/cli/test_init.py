@@ -313,12 +313,14 @@ class NextSteps(InitCase):
         path = os.pathsep.join(
             [*(os.path.dirname(program(name)) for name in ("mcomp", "mcompd", "mcomp-snapd")), os.environ["PATH"]]
         )
-        return subprocess.Popen(
+        process = subprocess.Popen(
             ["sh", "-c", f"exec {line}"],
             cwd=self.directory,
             env=environment(PATH=path, XDG_CONFIG_HOME=self.directory),
             **options,
         )
+        self.addCleanup(process.kill)
+        return process
 
     def follow_steps(self, steps):
         """Runs the printed commands, with `mcomp run` in place of each machine's service. Returns a function that runs
