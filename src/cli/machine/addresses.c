@@ -101,7 +101,7 @@ static bool write_node(const struct assignment *self, uint32_t node, char **text
     char key[KEY_BYTES], section[(2 * KEY_BYTES + CONFIG_HOST_BYTES) * SIDES * CONFIG_PROCESSES];
     int indent = snprintf(section, sizeof section, "added_node %u {", node), used = indent;
     bool is_new = node >= self->plan->before.nodes;
-    for (uint32_t i = 0; i < SIDES * CONFIG_PROCESSES; i++) {
+    for (uint32_t i = 0; i < (uint32_t)SIDES * CONFIG_PROCESSES; i++) {
         const struct config_endpoint *address =
             config_endpoint_of(&self->chosen[node][i / CONFIG_PROCESSES], i % CONFIG_PROCESSES);
         bool starts_line = i > 0 && i % 2 == 0;
@@ -150,7 +150,7 @@ enum mcomp_status addresses_apply(const struct machine_plan *plan, const char *o
             self->old[node][OUTSIDE] = *config_outside_addresses(plan->config, node);
     }
     for (uint32_t node = 0; code == MCOMP_OK && node < plan->after.nodes; node++) {
-        for (uint32_t i = 0; i < SIDES * CONFIG_PROCESSES; i++)
+        for (uint32_t i = 0; i < (uint32_t)SIDES * CONFIG_PROCESSES; i++)
             choose_address(self, node, i % CONFIG_PROCESSES, i / CONFIG_PROCESSES, outside.host);
         if (!write_node(self, node, text))
             code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");

@@ -156,9 +156,9 @@ static enum cli_exit parse_lines(const struct cli *cli, char *text, size_t bytes
     lines->numbers = calloc(total, sizeof *lines->numbers);
     if (!lines->values || !lines->numbers)
         return cli_quit(cli, CLI_FAILED, "out of memory");
-    text[bytes] = '\n';
+    char *limit = text + bytes;
     for (size_t line = 1; line <= total; line++) {
-        char *end = rawmemchr(text, '\n');
+        char *newline = memchr(text, '\n', (size_t)(limit - text)), *end = newline ? newline : limit;
         size_t length = (size_t)(end - text) - (end > text && end[-1] == '\r');
         text[length] = '\0';
         if (length > 0 && !value_parse_bytes(text, length, type, &lines->values[lines->count++]))
