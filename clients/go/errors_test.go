@@ -132,6 +132,17 @@ func TestOpenCancelled(t *testing.T) {
 	checkCancelled(t, err)
 }
 
+func TestDialTimeoutIsNotBlamedOnTLS(t *testing.T) {
+	g, _, _ := dialFake(t)
+	n := g.nodeAt(0)
+	ctx, cancel := context.WithDeadline(context.Background(), longAgo)
+	defer cancel()
+	_, err := dialName(ctx, n.address(), 0)
+	if fail := n.explainEnd(err); fail.Status != Unavailable || !strings.Contains(fail.Text, "timeout") || strings.Contains(fail.Text, "TLS") {
+		t.Error(fail)
+	}
+}
+
 // Errors without a context can also be encoded as JSON, and keep the exact 64-bit address.
 func TestErrorAsJSON(t *testing.T) {
 	g, _, _ := dialFake(t)

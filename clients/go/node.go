@@ -458,10 +458,10 @@ func (n *node) explainEnd(err error) *Error {
 		return fail
 	}
 	switch {
-	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
-		return n.failf(Unavailable, err, "connected, but no TLS handshake in time")
 	case errors.As(err, &network):
 		return n.failf(Unavailable, network.Err, "%v", network.Err)
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
+		return n.failf(Unavailable, err, "connected, but no TLS handshake in time")
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		return n.failf(Unavailable, err, "the node closed the connection")
 	}
