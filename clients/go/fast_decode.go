@@ -26,6 +26,13 @@ type integerSum struct {
 	integer pbValue_Integer
 }
 
+// A takenJob holds the messages of the job that a take returns.
+type takenJob struct {
+	jobs  [1]*pbJob
+	job   pbJob
+	value pbValue
+}
+
 // An answerResponse holds all messages of the response to a transaction that has no step results, and its answer if that is short.
 type answerResponse struct {
 	response pbResponse
@@ -148,8 +155,7 @@ func fastDecodeStep(step *pbStepResult, f fieldReader) bool {
 	}
 	rest := f
 	if job, isJob := rest.lastMessage(7); isJob {
-		step.Jobs = []*pbJob{{}}
-		return proto.Unmarshal(job.rest, step.Jobs[0]) == nil
+		return fastDecodeJob(step, job)
 	}
 	value, isSum := f.lastMessage(4)
 	field, number, data := value.next()
@@ -159,6 +165,32 @@ func fastDecodeStep(step *pbStepResult, f fieldReader) bool {
 	sum := &integerSum{integer: pbValue_Integer{Integer: protowire.DecodeZigZag(number)}}
 	sum.value.Value, step.Sum = &sum.integer, &sum.value
 	return true
+}
+
+func fastDecodeJob(step *pbStepResult, f fieldReader) bool {
+	a := new(takenJob)
+	a.job.Number, a.job.Token, a.job.Attempts = f.varint(1), f.varint(2), uint32(f.varint(3))
+	field, _, value := f.next()
+	a.job.Phase, a.job.DueMs = pbJobPhase(f.varint(5)), f.varint(6)
+	a.job.Value, a.jobs[0], step.Jobs = &a.value, &a.job, a.jobs[:]
+	return field == 4 && len(f.rest) == 0 && fastDecodeValue(&a.value, fieldReader{rest: value})
+}
+
+// fastDecodeValue decodes bytes, text or JSON. It returns false for other values.
+func fastDecodeValue(value *pbValue, f fieldReader) bool {
+	field, _, data := f.next()
+	if data == nil || len(f.rest) > 0 {
+		return false
+	}
+	switch field {
+	case valueDataField:
+		value.Value = &pbValue_Data{Data: clone(data)}
+	case valueTextField:
+		value.Value = &pbValue_Text{Text: clone(data)}
+	case valueJSONField:
+		value.Value = &pbValue_Json{Json: clone(data)}
+	}
+	return value.Value != nil
 }
 
 func fastDecodeEntry(id uint64, f fieldReader) *pbResponse {
@@ -172,20 +204,7 @@ func fastDecodeEntry(id uint64, f fieldReader) *pbResponse {
 	}
 	a := new(entryResponse)
 	a.entry.Version, a.entry.LeftMs = entry.varint(3), entry.varint(4)
-	inner := fieldReader{rest: value}
-	field, _, data := inner.next()
-	if data == nil || len(inner.rest) > 0 || len(entry.rest) > 0 {
-		return nil
-	}
-	data = clone(data)
-	switch field {
-	case valueDataField:
-		a.value.Value = &pbValue_Data{Data: data}
-	case valueTextField:
-		a.value.Value = &pbValue_Text{Text: data}
-	case valueJSONField:
-		a.value.Value = &pbValue_Json{Json: data}
-	default:
+	if len(entry.rest) > 0 || !fastDecodeValue(&a.value, fieldReader{rest: value}) {
 		return nil
 	}
 	a.entry.Value, a.result.Entry, a.has.DictGet = &a.value, &a.entry, &a.result

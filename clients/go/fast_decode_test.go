@@ -23,7 +23,8 @@ func TestFastDecoderMatchesGeneratedCode(t *testing.T) {
 	data, integer := &pbValue{Value: &pbValue_Data{Data: []byte("abc")}}, &pbValue{Value: &pbValue_Integer{Integer: -3}}
 	committed := pbTransactionResult_OUTCOME_COMMITTED
 	usual := []*pbResponse{
-		done(&pbTransactionResult{Outcome: committed, Steps: []*pbStepResult{{Jobs: []*pbJob{{Number: 1, Token: 1 << 63, Value: data}}}}}),
+		done(&pbTransactionResult{Outcome: committed, Steps: []*pbStepResult{{Jobs: []*pbJob{{Number: 1, Token: 1 << 63, Attempts: 2,
+			Value: data, Phase: 2, DueMs: 9}}}}}),
 		done(&pbTransactionResult{Outcome: committed, Steps: []*pbStepResult{{}, {}}}),
 		done(&pbTransactionResult{Outcome: committed, Steps: []*pbStepResult{{Found: true, Sum: integer}}}),
 		done(&pbTransactionResult{Outcome: pbTransactionResult_OUTCOME_PREPARED, Steps: []*pbStepResult{{Sum: integer}, {}, {Version: 3, Sum: integer}}}),
@@ -42,6 +43,8 @@ func TestFastDecoderMatchesGeneratedCode(t *testing.T) {
 	others := []*pbResponse{
 		{}, {Id: 3, Status: pbStatus_STATUS_ABORTED, Message: "x"},
 		done(nil),
+		done(&pbTransactionResult{Outcome: committed, Steps: []*pbStepResult{{Jobs: []*pbJob{{Number: 1, Value: integer}}}}}),
+		done(&pbTransactionResult{Outcome: committed, Steps: []*pbStepResult{{Jobs: []*pbJob{{Number: 1, Value: data, Key: []byte("k")}}}}}),
 		done(&pbTransactionResult{Outcome: committed, Steps: []*pbStepResult{{Found: true, Entry: &pbDictEntry{Value: data}}}}),
 		done(&pbTransactionResult{Outcome: committed, Answer: []byte{1}, Steps: []*pbStepResult{{}}}),
 		found(nil), found(&pbDictEntry{Value: integer, Version: 5}), found(&pbDictEntry{Key: []byte("k"), Value: data}), found(&pbDictEntry{Version: 5}),
