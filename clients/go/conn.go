@@ -12,6 +12,7 @@ import (
 	"os"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -84,6 +85,8 @@ type conn struct {
 	alone      frameList     // the frame of sendAlone
 	aloneAt    time.Time     // when sendAlone last ran; changed under mu
 	sender     sender        // sends it
+	receiver   receiver      // reads the socket for `in`
+	isRaw      atomic.Bool   // the sender and the receiver may use raw system calls; see lendInput
 
 	mu       sync.Mutex
 	wake     sync.Cond // for write: queue or closing has changed
@@ -113,11 +116,12 @@ func newConn(n *node, socket stream) *conn {
 	if n.pair() != nil {
 		c.watchdog = &watchdog{conn: c}
 	}
-	c.in = bufio.NewReaderSize(c.trackActivity(socket), inputBytes)
+	c.in = bufio.NewReaderSize(c.trackActivity(&c.receiver), inputBytes)
 	c.wrote, c.underWay, c.sending = make(chan struct{}), map[uint64]*request{}, true // until write has begun
 	c.wake.L, c.freed.L = &c.mu, &c.mu
 	c.loan.returned = make(chan *Error, 1)
-	c.sender.start(socket)
+	c.sender.start(socket, &c.isRaw)
+	c.receiver.start(socket, &c.isRaw)
 	return c
 }
 

@@ -119,6 +119,11 @@ func (c *conn) lendInput() *Error {
 	c.loan.state = inputVacant
 	ticker := time.NewTicker(lendInterval)
 	defer ticker.Stop()
+	// In an otherwise idle program, each ordinary system call wakes the runtime's monitor thread, which is costly. Raw calls
+	// do not. They are safe only while this ticker wakes that thread, since it preempts long-running goroutines. The race
+	// detector needs the ordinary calls to see that a request precedes its effects on other connections.
+	c.isRaw.Store(!hasRaceDetector)
+	defer c.isRaw.Store(false)
 	for {
 		seen := c.loan.borrows
 		c.mu.Unlock()

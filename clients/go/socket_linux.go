@@ -3,6 +3,7 @@
 package mcomp
 
 import (
+	"sync/atomic"
 	"syscall"
 	"time"
 	"unsafe"
@@ -61,11 +62,15 @@ type sender struct {
 	ended        bool
 }
 
-func (s *sender) start(socket stream) {
+func (s *sender) start(socket stream, isRaw *atomic.Bool) {
 	s.socket, _ = socket.SyscallConn()
 	s.check = func(fd uintptr) { s.ended = isAtEnd(int(fd)) }
 	s.write = func(fd uintptr) {
-		if len(s.vectors) == 1 { // unlike writev, Write orders memory accesses for the race detector
+		if first := s.vectors[0]; len(s.vectors) == 1 && first.Len <= rawBytesMax && isRaw.Load() {
+			if n, _, err := syscall.RawSyscall(syscall.SYS_WRITE, fd, uintptr(unsafe.Pointer(first.Base)), uintptr(first.Len)); err == 0 {
+				s.sent = int(n)
+			}
+		} else if len(s.vectors) == 1 { // unlike writev, Write orders memory accesses for the race detector
 			if n, err := syscall.Write(int(fd), unsafe.Slice(s.vectors[0].Base, s.vectors[0].Len)); err == nil {
 				s.sent = n
 			}

@@ -5,6 +5,7 @@
 package mcomp
 
 import (
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -17,10 +18,14 @@ const hasSender = false
 
 type sender struct{}
 
-func (*sender) start(stream) {}
+func (*sender) start(stream, *atomic.Bool) {}
 
 func (*sender) hasEnded() bool { return false }
 
 func (*sender) send([][]byte) int { return 0 }
+
+type receiver struct{ stream }
+
+func (r *receiver) start(socket stream, _ *atomic.Bool) { r.stream = socket }
 
 func sinceBoot() time.Duration { return time.Since(started) }

@@ -278,7 +278,7 @@ func (c *conn) startTLS(ctx context.Context) *Error {
 	if fail != nil {
 		return fail
 	}
-	socket := &tlsSocket{TCPConn: c.socket.(*net.TCPConn)}
+	socket := &tlsSocket{receiver: &c.receiver, TCPConn: c.socket.(*net.TCPConn)}
 	socket.tls = tls.Client(socket, &tls.Config{
 		MinVersion: tls.VersionTLS13, InsecureSkipVerify: true, DynamicRecordSizingDisabled: true, // verifyCertificate replaces the host name check
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return creds.certificate, nil },
@@ -330,11 +330,15 @@ func (n *node) explainTLS(err error) *Error {
 type tlsSocket struct {
 	*net.TCPConn
 	tls       *tls.Conn
+	receiver  *receiver
 	buffering bool // if set, writes are buffered; set after the handshake
 
 	mu  sync.Mutex // guards out: tls.Conn also writes on its own
 	out []byte
 }
+
+// Read supplies encrypted records to tls.Conn.
+func (s *tlsSocket) Read(b []byte) (int, error) { return s.receiver.Read(b) }
 
 // Write receives encrypted records from tls.Conn, and buffers them after the handshake.
 func (s *tlsSocket) Write(b []byte) (int, error) {
