@@ -306,6 +306,7 @@ class Migrations(unittest.TestCase):
         with GrowingGrid("compatible", nodes=2) as grid:
             self.assertEqual(grid.findings("old clients"), [])
             with wire.Connection(grid.port(1), hello=False) as connection:
+                self.assertEqual(grid.findings("old clients"), [])  # its version is not known yet
                 connection.call("hello", protocol_version=1, program="billing")
                 self.assertRegex(
                     grid.findings("old clients")[0][1], 'before you set migration = "full": billing on 127.0.0.1$'

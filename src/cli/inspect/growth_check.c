@@ -84,13 +84,22 @@ static void add_legacy_client(struct legacy_clients *legacy, const Mcomp__V1__Co
         legacy->has_others = true;
 }
 
+/** Returns false for a connection that has sent no request, such as a port probe or a client that is still connecting.
+ */
+static bool has_sent_request(const Mcomp__V1__ConnectedClient *client)
+{
+    const Mcomp__V1__Traffic *total = client->total;
+    return client->program[0] || client->library[0] || client->requests ||
+           (total && (total->reads || total->writes || total->others));
+}
+
 static bool handle_clients(const struct query *query, const Mcomp__V1__Response *response)
 {
     struct legacy_clients *legacy = query->arg;
     const Mcomp__V1__ClientsResult *result = response->clients;
     uint64_t before = legacy->after;
     for (size_t i = 0; i < result->n_clients; i++) {
-        if (!result->clients[i]->supports_growth)
+        if (!result->clients[i]->supports_growth && has_sent_request(result->clients[i]))
             add_legacy_client(legacy, result->clients[i]);
         legacy->after = result->clients[i]->connection;
     }
