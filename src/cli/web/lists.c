@@ -12,11 +12,12 @@
 #define LINES_BYTES_MAX 262144u /* output limit for commands that print one document per line */
 #define BYTES_MAX (64u << 20)   /* output limit for commands that print a single document */
 #define TIMEOUT_MS 20000u
+#define DOCTOR_TIMEOUT_MS 100000u  /* its checks wait in turn for each node that is slow or down */
 #define CHANGE_TIMEOUT_MS 7200000u /* restoring a large grid is slow, and must not be interrupted */
 #define FAILURE "{\"error\""       /* start of an error document in --json output */
 
 static const struct list_endpoint lists[] = {
-    {.path = "/api/doctor", .word = {"doctor"}, .cache_ms = 10000},
+    {.path = "/api/doctor", .word = {"doctor"}, .cache_ms = 10000, .timeout_ms = DOCTOR_TIMEOUT_MS},
     {.path = "/api/clients", .word = {"clients"}, .cache_ms = 2000},
     {.path = "/api/status",
      .word = {"status"},
@@ -105,7 +106,7 @@ static struct web_response run_list_command(void *arg)
     struct command_output output;
     struct err err;
     const struct list_endpoint *list = invocation->list;
-    uint32_t timeout_ms = list->modifies_grid ? CHANGE_TIMEOUT_MS : TIMEOUT_MS;
+    uint32_t timeout_ms = list->timeout_ms ? list->timeout_ms : list->modifies_grid ? CHANGE_TIMEOUT_MS : TIMEOUT_MS;
     if (command_run(&invocation->command_line, list->has_lines ? LINES_BYTES_MAX : BYTES_MAX, timeout_ms, &output,
                     &err) != MCOMP_OK)
         return response_from_error(504, err.text);

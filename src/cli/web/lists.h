@@ -13,6 +13,7 @@ struct list_endpoint {
     const char *option;       /* option that takes the second operand as its value, or NULL */
     const char *operand[2];   /* names of the required query parameters, in order; unused ones are NULL */
     uint32_t cache_ms;        /* how long a response is cached */
+    uint32_t timeout_ms;      /* how long the command may run, or 0 for the default */
     bool modifies_grid;       /* modifies the grid, so requires POST and --write */
     const char *flag;         /* extra flag for the command, or NULL */
     bool has_lines;           /* prints one document per line, so truncated output is still usable */

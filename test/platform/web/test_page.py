@@ -528,6 +528,25 @@ class Page(unittest.TestCase):
         )
 
     @case.only_in_full_runs
+    def test_findings_are_shown_although_the_outage_has_changed(self) -> None:
+        self.grid.kill(1)
+        page = self.open()
+        page.wait(f"{TEXT.format('health')} === '▲ 1 node down'", "the warning")
+        page.run("""{
+            const original = fetch;
+            fetch = async (url, options) => {
+                const response = await original(url, options);
+                if (url.includes("doctor") && response.ok) await new Promise((done) => (window.deliver = done));
+                return response;
+            };
+        }""")
+        page.wait("'deliver' in window", "a delayed result")
+        self.grid.kill(0)
+        page.wait(f"{TEXT.format('health')} === '▲ all nodes down'", "the second loss")
+        page.run("deliver(), delete window.deliver")
+        page.wait("'deliver' in window && !!document.querySelector('.check.bad')", "findings during the next run")
+
+    @case.only_in_full_runs
     def test_a_page_outlasts_its_server(self) -> None:
         page, port = self.enterContext(browser.Browser()), self.enterContext(contextlib.closing(Port()))
         with Web(self.grid, port=port) as first:

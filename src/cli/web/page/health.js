@@ -138,30 +138,34 @@ export function drawFindings(box, caption) {
     );
 }
 
-/** Runs `mcomp doctor` periodically, and at once when the state of a node or of the grid changes. */
+/** Runs `mcomp doctor` periodically, and at once when the state of a node or of the grid changes. During an outage,
+ *  the last findings stay until there are new ones, because an unstable grid changes faster than the doctor runs. */
 export function pollHealth() {
-    let outage = "";
+    let outage = "",
+        phase = "healthy";
     const wake = repeat("doctor", async () => {
-        const outage_before = outage;
+        const outage_before = outage,
+            phase_before = phase;
         try {
             const {items} = await fetchJson("doctor", {}, true);
-            if (outage !== outage_before) return 0;
+            if (phase !== phase_before) return 0;
             Object.assign(doctor, {findings: items, error: "", ms: now()});
         } catch (error) {
             Object.assign(doctor, {findings: null, error: errorText(error)});
         }
         drawIndicator();
-        return doctor.findings ? INTERVAL_MS : RETRY_MS;
+        return outage !== outage_before ? 0 : doctor.findings ? INTERVAL_MS : RETRY_MS;
     });
     listen(() => {
         const state = grid.view?.health.state ?? "healthy",
             current = `${nodesDown()}${state === "healthy" ? "" : state}`;
+        const current_phase = nodesDown().length || ["degraded", "down"].includes(state) ? "outage" : state;
         // findings expire while the page is hidden
-        if (outage !== current || (doctor.findings && now() - doctor.ms > EXPIRY_MS)) {
-            outage = current;
-            Object.assign(doctor, {findings: null, error: ""});
-            wake();
-        }
+        const is_outdated = phase !== current_phase || (doctor.findings && now() - doctor.ms > EXPIRY_MS);
+        if (is_outdated) Object.assign(doctor, {findings: null, error: ""});
+        if (is_outdated || outage !== current) wake();
+        outage = current;
+        phase = current_phase;
         drawIndicator();
     });
 }
