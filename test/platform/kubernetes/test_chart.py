@@ -107,6 +107,23 @@ class Installation(unittest.TestCase):
             self.assertEqual(grid.get("secret/mcomp-ca")["data"], ca)
             self.check_readme_data(application)
 
+    def test_forgotten_trial_and_wrong_image_tag_are_repaired(self) -> None:
+        with Namespace("grid") as grid:
+            grid.helm("install", "mcomp", CHART, "--set", f"{VALUES},trial=false")
+            for pod in range(3):
+                grid.wait(f"pod/mcomp-{pod}", "create")
+            wait_until(lambda: "FailedScheduling" in grid.kubectl("events"), what="a pod without a machine")
+            grid.helm("uninstall", "mcomp", "--cascade=foreground", "--wait")
+            install(grid)
+            grid.mcomp("dict", "put", "kept", "key", "value")
+
+            containers = grid.container_ids()
+            with self.assertRaisesRegex(CommandFailed, "pre-upgrade"):
+                grid.helm("upgrade", "mcomp", CHART, "--reuse-values", "--timeout=10s", "--set", "image.tag=missing")
+            upgrade(grid, VALUES)
+            self.assertEqual(grid.container_ids(), containers)
+            self.assertEqual(grid.mcomp("dict", "get", "kept", "key").strip(), "value")
+
 
 class RunningClients(unittest.TestCase):
     def test_rolling_restarts(self) -> None:
