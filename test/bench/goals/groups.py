@@ -34,7 +34,7 @@ class Bench:
     notes: list[str] = dataclasses.field(default_factory=list)  # sentences to print below the table
 
     def interleave(self, sides: Mapping[str, Side], warm_up: float = 0.15) -> dict[str, Rounds]:
-        """Runs each side for the fraction `warm_up` of a round, and then measures the sides in turn. Each round starts
+        """Runs each side for `warm_up` times the length of a round, and then measures the sides in turn. Each round starts
         with the next side."""
 
         def measure(name: str, seconds: float) -> Result:
@@ -53,8 +53,8 @@ class Bench:
 
     def compare_calls(self, stores: Mapping[str, Store], languages: Sequence[str], work: Work) -> dict[str, Rounds]:
         sides = {name: partial(store.measure, languages, work) for name, store in stores.items()}
-        # V8 compiles a function only after thousands of calls.
-        return self.interleave(sides, warm_up=0.5) if "JavaScript" in languages else self.interleave(sides)
+        # V8 compiles a function only after thousands of calls. Four processes on two cores need about 5 s.
+        return self.interleave(sides, warm_up=3) if "JavaScript" in languages else self.interleave(sides)
 
     def create_rows(self, work: str, results: dict[str, Rounds], goal: float | None = None) -> Iterator[Row]:
         """Yields a row for each grid in `results`. The goal does not apply without leases."""
