@@ -71,7 +71,7 @@ class PowerCutGrid(Journaled):
         return again
 
     def wait_for_mark(self) -> None:
-        """Waits until every journal has a mark that is newer than this call."""
+        """Waits until every node has started to write another mark."""
         begin = time.monotonic()
 
         def is_marked() -> bool:
@@ -82,6 +82,12 @@ class PowerCutGrid(Journaled):
             )
 
         wait_until(is_marked)
+
+    def wait_until_durable(self) -> None:
+        """Waits until a power cut would keep all earlier changes. The next mark may have been taken before them, and
+        the second is known to be synced only when the third is written."""
+        for _ in range(3):
+            self.wait_for_mark()
 
     def recovery_states(self) -> list[dict[str, Any]]:
         """Returns each node's entry in the output of `mcomp recover`."""
@@ -137,7 +143,7 @@ class OneInstant(unittest.TestCase):
         with PowerCutGrid() as grid:
             for number in range(ROUNDS or case.scale(3, 2)):
                 load = Load(grid)
-                grid.wait_for_mark()
+                grid.wait_until_durable()
                 idle(self.rng.random() * 2)
                 cut_ns = time.time_ns()
                 grid.cut_power(*range(NODES))
@@ -192,8 +198,7 @@ class OneInstant(unittest.TestCase):
                 self.assertEqual(grid.mcomp("read", K, 5, "--raw").stdout, text.encode())
             self.assertEqual(take(grid)["status"], "OK")
             grid.mcomp("write", K, "--text", "later")
-            grid.wait_for_mark()
-            grid.wait_for_mark()
+            grid.wait_until_durable()
             grid.cut_power(*range(NODES))
             grid.restart_with_power_cuts(*range(NODES))
             self.assertEqual(grid.mcomp("read", K, 5, "--raw").stdout, b"later")
@@ -213,7 +218,7 @@ class OneInstant(unittest.TestCase):
         with PowerCutGrid() as grid:
             grid.wait_for_mark()
             grid.mcomp("write", K, "--text", "needed")
-            grid.wait_for_mark()
+            grid.wait_until_durable()
             grid.cut_power(*range(NODES))
             grid.start(1)  # node 1 waits for the others
             grid.kill(1, signal.SIGTERM)

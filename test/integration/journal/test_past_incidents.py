@@ -224,6 +224,7 @@ class Incidents(unittest.TestCase):
     def test_last_moment_before_a_power_cut(self) -> None:
         with ClockedGrid(2, ASYNC_JOURNAL) as grid:
             grid.store("old")
+            grid.wait_for_mark()  # the previous one may not be synced
             grid.cut_all_power()
             during_outage = grid.now()
             grid.start_all()
