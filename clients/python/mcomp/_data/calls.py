@@ -21,7 +21,7 @@ from ..errors import CompareFailed, InvalidArgument, Outcome, OutOfRange, Span
 
 if TYPE_CHECKING:
     from .._conn.engine import Engine
-    from .locks import Lock
+    from .lock_handle import Lock
     from .regions import RegionBase
 
 Data = Union[bytes, bytearray, memoryview, Any]  # whatever has its bytes one behind the other, such as an array
