@@ -153,6 +153,7 @@ type OperationCount = pbOperationCount
 //	CouncilProblem             string // why this process knows no leader of the council; human-readable; empty if it knows one
 //	OldDiskMarker              string // if this process was found to have started with an old disk: the file that records it, until that is deleted
 //	UnprotectedStructures      bool // the server knows the setting protect_structures, and it is off
+//	LenientNames               bool // the server knows the setting strict_names, and it is off
 //	Runner                     string // what runs the process: "systemd", "compose", "kubernetes", "container" or "dev"; empty = unknown
 //	DiskBytes                  uint64
 //	DiskFreeBytes              uint64

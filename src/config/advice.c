@@ -83,7 +83,7 @@ static uint32_t find_invisible_char(const char *text)
 static void advise_on_paths(const struct config *config, struct advice_collector *advice)
 {
     for (size_t i = 0; i < SCHEMA_KEYS; i++)
-        if (config->literal_paths >> i & 1)
+        if (config->literal_paths[i / 64] >> i % 64 & 1)
             add_advice(advice, "%s.%s is %s, since ~ and $ are not replaced: write the whole path",
                        schema_section_name(schema_keys[i].section), schema_keys[i].name,
                        (const char *)config + schema_keys[i].offset);

@@ -170,7 +170,7 @@ static bool set_path(struct check *check, const struct setting *setting, char *o
         return wrong_value(check, setting, "is not replaced by a home folder or variable: write the whole path, so that the file means the same for each "
                                            "user (put ./ before a name that begins with ~ or $)");
     if (is_odd)
-        check->config->literal_paths |= UINT64_C(1) << key_index(setting->key);
+        check->config->literal_paths[key_index(setting->key) / 64] |= UINT64_C(1) << key_index(setting->key) % 64;
     bool fits = given ? paths_resolve(file, value, out, CONFIG_PATH_BYTES) : paths_default(file, value, out, CONFIG_PATH_BYTES);
     /* Programs look again for what is behind these while they run, perhaps in another folder. */
     bool absolute = out == check->config->state || out == check->config->journal.directory || setting->key->section == SECTION_SECURITY;

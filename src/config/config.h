@@ -120,6 +120,7 @@ struct config {
     bool protect_structures;     /* refuse changes and locks by address inside structures; default false */
     bool large_values;           /* accept values and jobs over 1 MiB, which servers of 0.5 cannot read; default false */
     bool small_structures;       /* dictionaries and queues start with 256 KiB; default false */
+    bool strict_names;           /* clients refuse a name that is the stored spelling of another; default false */
     bool read_lease;             /* with two copies: a primary answers reads under a lease from its backup; default false */
     uint32_t max_regions;        /* slots to which the region directory is enlarged; default 1008 */
     uint32_t copies;             /* of each byte, 1 … 2; default 1 */
@@ -173,7 +174,7 @@ struct config {
     struct config_user *user; /* owned; by name. Clients have none */
     size_t users;
     /* Bit i: the path of schema key i begins with ~ or $, and means a file of that name, as in version 0.1. config_advice() tells. */
-    uint64_t literal_paths;
+    uint64_t literal_paths[2];
     /* CRC-32C of all settings: the same where they are, whatever folder the file is in. Paths count as they are written. */
     uint32_t hash;
     uint32_t hash_start; /* like `hash`, without the settings that a running server reloads: security, users, addresses and added nodes */

@@ -84,9 +84,9 @@ struct schema_key {
     const char *example;      /* a right value, as written in a file */
 };
 
-#define SCHEMA_KEYS 64u
+#define SCHEMA_KEYS 65u
 extern const struct schema_key schema_keys[SCHEMA_KEYS];
-_Static_assert(SCHEMA_KEYS <= 64, "config->literal_paths has a bit for each key");
+_Static_assert(SCHEMA_KEYS <= 128, "config->literal_paths has a bit for each key");
 
 /** "node", "server", …; "" for SECTION_ROOT. */
 const char *schema_section_name(enum schema_section section);

@@ -53,6 +53,7 @@ const struct schema_key schema_keys[SCHEMA_KEYS] = {
     {.section = SECTION_ROOT, .name = "large_values", .kind = KIND_FLAG, .since = 6, .offset = FIELD(large_values), .example = "true"},
     {.section = SECTION_ROOT, .name = "protect_structures", .kind = KIND_FLAG, .since = 6, .offset = FIELD(protect_structures), .example = "true"},
     {.section = SECTION_ROOT, .name = "small_structures", .kind = KIND_FLAG, .since = 6, .offset = FIELD(small_structures), .example = "true"},
+    {.section = SECTION_ROOT, .name = "strict_names", .kind = KIND_FLAG, .since = 7, .offset = FIELD(strict_names), .example = "true"},
     {.section = SECTION_ROOT, .name = "read_lease", .kind = KIND_FLAG, .since = 6, .of_two = true, .offset = FIELD(read_lease), .example = "true"},
     {.section = SECTION_ROOT, .name = "outside_port_offset", .kind = KIND_COUNT, .since = 5, .of_outside = true, .offset = FIELD(outside_port_offset),
      .least = 1, .most = UINT16_MAX - 1, .zero_means = "none", .example = "1000"},

@@ -311,7 +311,8 @@ void init_plan_print(const struct init_plan *plan, FILE *out)
     fputs("migration    = \"full\"  # dictionaries, queues and logs may use all nodes; needs clients of 0.4 or later\n"
           "large_values = true  # values and jobs may exceed 1 MiB\n"
           "protect_structures = true  # refuse writes and locks by address inside them\n"
-          "small_structures = true  # dictionaries and queues start with 256 KiB\n\n",
+          "small_structures = true  # dictionaries and queues start with 256 KiB\n"
+          "strict_names = true  # refuse a name that is the stored spelling of another\n\n",
           out);
     fprintf(out, "# %s\n%s\n", init_plan_describe_durability(plan), durability_settings[plan->durability]);
     if (init_plan_has_two_copies(plan))

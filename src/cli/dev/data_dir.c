@@ -88,6 +88,7 @@ static enum mcomp_status read_config(const struct data_dir *data, struct plan *s
     stored->nodes = config.nodes;
     stored->copies = config.copies;
     stored->segment_size = config.segment_size;
+    stored->strict_names = config.strict_names;
     config_free(&config);
     return code;
 }
@@ -120,6 +121,7 @@ static enum mcomp_status adopt_grid(struct data_dir *data, struct plan *plan, st
     memcpy(plan->grid, stored.grid, sizeof plan->grid);
     plan->nodes = stored.nodes;
     plan->segment_size = stored.segment_size;
+    plan->strict_names = stored.strict_names;
     return MCOMP_OK;
 }
 

@@ -118,6 +118,8 @@ static void print_config(const struct plan *plan, FILE *out)
                                "\nstate = \"%s\"\n",
             plan->grid, plan->segment_size, plan->nodes, plan->copies, PLAN_STATE_DIRECTORY);
     fputs("migration = \"full\"\nlarge_values = true\nprotect_structures = true\nsmall_structures = true\n", out);
+    if (plan->strict_names)
+        fputs("strict_names = true\n", out);
     if (plan->segment_size >= REGION_LARGE_SEGMENT_BYTES)
         fprintf(out, "max_regions = %u\n", REGION_SLOTS_MAX);
     if (plan->journal)

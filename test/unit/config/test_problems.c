@@ -267,7 +267,7 @@ static void unknown_names(void **state)
     static const struct wrong table[] = {
         {SOUND "colour = red",
          {{5, "unknown key \"colour\"|allowed here: grid, segment_size, nodes, state, on_loss, copies, journal, journal_directory, journal_size, "
-              "migration, max_regions, large_values, protect_structures, small_structures, read_lease, outside_port_offset, node, server, "
+              "migration, max_regions, large_values, protect_structures, small_structures, strict_names, read_lease, outside_port_offset, node, server, "
               "snapshot, oplog"}}},
         {SOUND "segmentsize = 1", {{5, "unknown key \"segmentsize\"|did you mean segment_size?"}}},
         {SOUND "Nodes = 1", {{5, "unknown key \"Nodes\"|did you mean nodes?"}}},

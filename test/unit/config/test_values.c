@@ -266,6 +266,7 @@ static void print_says_everything(void **state)
         "large_values             false\n"
         "protect_structures       false\n"
         "small_structures         false\n"
+        "strict_names             false\n"
         "server.io_threads        1\n"
         "server.workers           2\n"
         "server.max_connections   4096\n"
