@@ -175,6 +175,7 @@ const struct operation operations[OP_COUNT] = {
     [WIRE_OP_DICT_PEEK] = QUERY("dict_peek", DICT_PEEK),
     [WIRE_OP_JOB_GET] = QUERY("job_get", JOB_GET),
     [WIRE_OP_JOB_WAIT] = QUERY("job_wait", JOB_WAIT),
+    [WIRE_OP_JOB_SELECT] = QUERY("job_select", JOB_SELECT),
     [WIRE_OP_JOB_SCAN] = QUERY("job_scan", JOB_SCAN),
     [WIRE_OP_LOG_READ] = QUERY("log_read", LOG_READ),
     [WIRE_OP_EXECUTE_STEPS] = {.name = "execute_steps",

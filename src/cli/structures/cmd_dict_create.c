@@ -5,6 +5,7 @@
 #include "base/units.h"
 #include "cli/commands.h"
 #include "cli/structures/dictionary.h"
+#include "client/structures/open.h"
 
 struct create_settings {
     const char *name, *nodes;
@@ -55,6 +56,7 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
         return cli_fail(cli, &error, false);
     if (mcomp_dict_ignored_options(dict))
         cli_message(cli, "warning: %s", mcomp_dict_ignored_options(dict));
+    dict->keep = true; /* Reading the state opens the dictionary again. */
     enum cli_exit code = dictionary_print_state(cli, dict);
     mcomp_dict_close(dict);
     return code;

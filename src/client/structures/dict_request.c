@@ -591,6 +591,7 @@ enum mcomp_status dict_open_part(struct mcomp *grid, struct wire_part *part, str
     char name[MCOMP_FULL_NAME_BYTES];
     if (args->region && name_has_label(args->region) && strcmp(name_show(args->region, name), args->region) != 0)
         open.full_name = strchr(name, '/') + 1;
+    open.keep = args->keep;
     open.expected_bytes = args->create ? args->expected_bytes : 0;
     struct query query = query_create(WIRE_OP_OPEN_PART, &open, handle_open_result, &opened);
     query.request.region_epoch = args->region_epoch;

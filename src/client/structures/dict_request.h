@@ -61,6 +61,7 @@ MUST_CHECK enum mcomp_status dict_add_to_txn(struct mcomp_txn *txn, struct struc
 
 struct open_part_args {
     bool create; /* initialize the structure if the region is empty */
+    bool keep;   /* see OpenPart.keep */
     enum location_kind kind;
     bool cache;                    /* for a new dictionary: evict entries when full */
     uint32_t parts;                /* for a new dictionary: number of parts; 0 means 1 */

@@ -256,6 +256,7 @@ static enum mcomp_status open_part(const struct mcomp_dict *dict, bool may_creat
                                    struct open_part_args *args, uint64_t deadline_ns, struct mcomp_error *error)
 {
     args->create = false;
+    args->keep = dict->keep;
     args->region = dict->region;
     args->region_epoch = found->region_epoch;
     args->kind = dict->location.kind;

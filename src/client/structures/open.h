@@ -14,6 +14,7 @@ struct mcomp_dict {
     uint32_t nodes;                     /* node count of a new dictionary; 0 means 1 */
     uint32_t attempts;                  /* attempts per job for a new job queue; 0 for the node's default */
     bool must_exist;
+    bool keep;                            /* see OpenPart.keep */
     uint64_t bytes;                       /* total size of a new structure; 0 to choose it from the free memory */
     char region[MCOMP_REGION_NAME_BYTES]; /* region name of part 0 */
     char ignored_options[320];            /* see mcomp_dict_ignored_options(); empty if there are none */

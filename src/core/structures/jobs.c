@@ -146,7 +146,8 @@ bool jobs_count_block(const struct dict *dict, const uint8_t *block, uint64_t no
 
 struct due_context {
     const struct dict *dict;
-    uint64_t started_us, due_us;
+    uint64_t now_us, started_us, due_us;
+    uint32_t ready_jobs;
     bool is_damaged;
 };
 
@@ -159,17 +160,22 @@ static void update_due_time(void *arg, uint64_t hash UNUSED, const struct dict_e
 {
     struct due_context *context = arg;
     struct job job;
-    if (!jobs_parse_entry(entry, &job))
+    if (!jobs_parse_entry(entry, &job)) {
         context->is_damaged = true;
-    else if (job.phase != JOB_FAILED && job.attempts < context->dict->attempts)
-        context->due_us = earlier_due_time(context->due_us, jobs_due_us(&job, context->started_us));
+    } else if (job.phase != JOB_FAILED && job.attempts < context->dict->attempts) {
+        uint64_t due_us = jobs_due_us(&job, context->started_us);
+        context->due_us = earlier_due_time(context->due_us, due_us);
+        context->ready_jobs += due_us <= context->now_us;
+    }
 }
 
-bool jobs_earliest_due_time(const struct dict *dict, const uint8_t *block, uint64_t started_us, uint64_t *due_us)
+bool jobs_earliest_due_time(const struct dict *dict, const uint8_t *block, uint64_t now_us, uint64_t started_us,
+                            uint64_t *due_us, uint32_t *ready_jobs)
 {
-    struct due_context context = {.dict = dict, .started_us = started_us};
+    struct due_context context = {.dict = dict, .now_us = now_us, .started_us = started_us};
     bool is_valid = dict_for_each(dict, block, 0, update_due_time, &context) == DICT_DONE && !context.is_damaged;
     *due_us = context.due_us;
+    *ready_jobs += context.ready_jobs;
     return is_valid;
 }
 

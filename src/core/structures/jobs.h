@@ -130,10 +130,10 @@ struct job_counts {
 MUST_CHECK bool jobs_count_block(const struct dict *dict, const uint8_t *block, uint64_t now_us, uint64_t started_us,
                                  struct job_counts *counts);
 
-/** Sets *due_us to the earliest time at which a job of the block can be taken, or to 0 if it has no such job. Returns
- *  false if the block is damaged. */
-MUST_CHECK bool jobs_earliest_due_time(const struct dict *dict, const uint8_t *block, uint64_t started_us,
-                                       uint64_t *due_us);
+/** Sets *due_us to the earliest time at which a job of the block can be taken, or to 0 if it has no such job. Adds
+ *  the number of those that are due to *ready_jobs. Returns false if the block is damaged. */
+MUST_CHECK bool jobs_earliest_due_time(const struct dict *dict, const uint8_t *block, uint64_t now_us,
+                                       uint64_t started_us, uint64_t *due_us, uint32_t *ready_jobs);
 
 /** Computes the changes of a queue step, without modifying the block. TAKE returns DICT_STALE_DUE_TIME if the block's
  *  due time is too early. A key's record is in another block, so the caller handles it: PUT always adds a job, and

@@ -11,6 +11,11 @@
 /* The floor of a part that an older server created. It does not shrink, since a user may have chosen its size. */
 #define SHRINK_FLOOR_UNKNOWN UINT64_C(0)
 #define SHRINK_FLOOR_NONE UINT64_C(1)
+#define SHRINK_FLOOR_KEPT UINT64_C(2) /* No floor either, but the part is not dropped for being unwritten. */
+
+/** Offset of an 8-byte word in a queue or log. While it equals the region's length, the structure may be dropped for
+ *  being unwritten. It is 0 if the structure has options, was created on purpose, or predates version 0.7. */
+#define DISPOSABLE_LENGTH_AT SHRINK_RECORD_END
 
 struct shrink_record {
     uint64_t floor_bytes; /* The part keeps at least this length. */

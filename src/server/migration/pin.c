@@ -65,7 +65,24 @@ enum segment_outcome pin_store_floor(const struct executor *executor, const stru
         segment_read(executor->node->segment, offset, sizeof old_bytes, &old_bytes, executor->may_sleep);
     if (outcome != SEGMENT_DONE || (only_first && old_bytes != SHRINK_FLOOR_UNKNOWN))
         return outcome;
+    if (floor_bytes == SHRINK_FLOOR_NONE && old_bytes != SHRINK_FLOOR_NONE)
+        floor_bytes = SHRINK_FLOOR_KEPT;
     return store_field(executor, &(struct pin_context){structure, err, {offset, sizeof floor_bytes, &floor_bytes}});
+}
+
+enum segment_outcome pin_keep(const struct executor *executor, const struct structure_ref *structure,
+                              const struct dict *dict, struct err *err)
+{
+    bool is_dictionary = !dict->is_log && !dict->attempts;
+    uint64_t offset = structure->offset + (is_dictionary ? SHRINK_RECORD_AT : DISPOSABLE_LENGTH_AT), word;
+    if (dict->first < DICT_TABLE_AT) /* An unaligned log may have entries there. */
+        return SEGMENT_DONE;
+    enum segment_outcome outcome =
+        segment_read(executor->node->segment, offset, sizeof word, &word, executor->may_sleep);
+    if (outcome != SEGMENT_DONE || (is_dictionary ? word != SHRINK_FLOOR_NONE : word == 0))
+        return outcome;
+    word = is_dictionary ? SHRINK_FLOOR_KEPT : 0;
+    return store_field(executor, &(struct pin_context){structure, err, {offset, sizeof word, &word}});
 }
 
 enum segment_outcome pin_store_label(const struct executor *executor, const struct structure_ref *structure,

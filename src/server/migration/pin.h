@@ -20,4 +20,8 @@ MUST_CHECK enum segment_outcome pin_store_floor(const struct executor *executor,
 MUST_CHECK enum segment_outcome pin_store_label(const struct executor *executor, const struct structure_ref *structure,
                                                 const struct dict *dict, const char *name, struct err *err);
 
+/** Keeps the part from being dropped for being unwritten. Otherwise like pin_store(). */
+MUST_CHECK enum segment_outcome pin_keep(const struct executor *executor, const struct structure_ref *structure,
+                                         const struct dict *dict, struct err *err);
+
 #endif

@@ -8,6 +8,7 @@
 
 #include "base/clock.h"
 #include "base/text.h"
+#include "core/structures/dict.h"
 #include "server/recovery/restore_gate.h"
 #include "server/request/waiting.h"
 
@@ -51,11 +52,14 @@ struct migration_shared {
     struct demand_record record[DEMANDS_MAX];
     uint64_t drop_count;
     struct drop_record drop[DROPS_MAX]; /* a ring, indexed by drop_count */
+    /* for each block of the segment: until when the part that starts there has a waiter; needs no lock */
+    _Atomic uint64_t awaited_until_ns[];
 };
 
 struct migration_shared *migration_shared_open(const struct node *node)
 {
-    struct migration_shared *shared = calloc(1, sizeof *shared);
+    struct migration_shared *shared =
+        calloc(1, sizeof *shared + (node->size / DICT_BLOCK_BYTES + 1) * sizeof *shared->awaited_until_ns);
     if (!shared)
         return NULL;
     shared->node = node;
@@ -346,6 +350,29 @@ void migration_finish_reclaim(struct migration_shared *shared)
     pthread_mutex_lock(&shared->lock);
     shared->finished_ticket = shared->taken_ticket;
     pthread_mutex_unlock(&shared->lock);
+}
+
+void migration_report_wait(struct migration_shared *shared, const Mcomp__V1__Part *part, uint64_t until_ns,
+                           uint32_t wait_ms)
+{
+    if (!shared)
+        return;
+    _Atomic uint64_t *latest_ns = &shared->awaited_until_ns[(part->address - shared->node->base) / DICT_BLOCK_BYTES];
+    until_ns += wait_ms * UINT64_C(1000000) / 2; /* time for the client's next request */
+    uint64_t seen_ns = atomic_load(latest_ns);
+    while (seen_ns < until_ns && !atomic_compare_exchange_weak(latest_ns, &seen_ns, until_ns))
+        continue;
+}
+
+bool migration_has_waiter(const struct migration_shared *shared, uint64_t offset)
+{
+    return clock_mono_ns() < atomic_load(&shared->awaited_until_ns[offset / DICT_BLOCK_BYTES]);
+}
+
+void migration_forget_waiters(struct migration_shared *shared, uint64_t offset)
+{
+    if (shared)
+        atomic_store(&shared->awaited_until_ns[offset / DICT_BLOCK_BYTES], 0);
 }
 
 void migration_record_drop(struct migration_shared *shared, uint64_t id, const char *region)

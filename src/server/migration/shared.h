@@ -115,7 +115,19 @@ bool migration_is_reclaiming(struct migration_shared *shared, uint64_t ticket);
 bool migration_take_reclaim(struct migration_shared *shared, struct reclaim_request *request);
 void migration_finish_reclaim(struct migration_shared *shared);
 
-/** Remembers that an unwritten dictionary is dropped. Only the most recent ones are kept. */
+/** Reports that a client waits for a job or an entry of this part, in a request that lasts `wait_ms` and ends at
+ *  `until_ns`. The wait list cannot tell, since a client is not in it between two attempts or requests. Lock-free.
+ * Accepts NULL. */
+void migration_report_wait(struct migration_shared *shared, const Mcomp__V1__Part *part, uint64_t until_ns,
+                           uint32_t wait_ms);
+
+/** Returns true if a client waits for the part, or is about to repeat its request. */
+bool migration_has_waiter(const struct migration_shared *shared, uint64_t offset);
+
+/** Forgets the waiters of an earlier part at this offset. Accepts NULL. */
+void migration_forget_waiters(struct migration_shared *shared, uint64_t offset);
+
+/** Remembers that an unwritten structure is dropped. Only the most recent ones are kept. */
 void migration_record_drop(struct migration_shared *shared, uint64_t id, const char *region);
 
 /** Reports that a step did not find the part with this id. Accepts NULL. */

@@ -102,14 +102,14 @@ static bool is_prepare(const struct wire_request *request)
     return request->op == WIRE_OP_PREPARE || request->op == WIRE_OP_PREPARE_STEPS;
 }
 
-static bool has_step_in_directory(const struct node *node, const struct wire_request *request,
+static bool has_part_in_directory(const struct node *node, const struct wire_request *request,
                                   struct directory_view *view)
 {
-    if (request->op != WIRE_OP_EXECUTE_STEPS && request->op != WIRE_OP_PREPARE_STEPS)
+    const Mcomp__V1__Part *part;
+    if (server_operations[request->op].right != RIGHT_TO_REGION)
         return false;
-    const Mcomp__V1__Items *items = wire_steps(request->full);
-    for (size_t i = 0; i < items->n_steps; i++)
-        if (touches_directory(node, view, items->steps[i]->part->address, items->steps[i]->part->length))
+    for (size_t i = 0; (part = wire_part_at(request, i)); i++)
+        if (touches_directory(node, view, part->address, part->length))
             return true;
     return false;
 }
@@ -120,7 +120,7 @@ static enum segment_outcome check_transaction(const struct executor *executor, c
 {
     const struct wire_txn *txn = request->txn;
     bool has_changes = false;
-    if (!view->rights->writes_all && has_step_in_directory(executor->node, request, view))
+    if (!view->rights->writes_all && has_part_in_directory(executor->node, request, view))
         return directory_change_deny(view, err);
     for (const struct txn_item *item = txn->items; item < txn->items + txn->item_count; item++) {
         bool is_inside = touches_directory(executor->node, view, item->address, item->length);
@@ -166,9 +166,11 @@ enum segment_outcome directory_guard_check(const struct executor *executor, cons
         view->is_needed = touches_directory(node, view, request->address, request->length) &&
                           !directory_ranges_cover(&rights->read, request->address, request->address + request->length);
         return is_misjudged_read(node, view, request->address, request->length, err) ? SEGMENT_UNDONE : SEGMENT_DONE;
+    case RIGHT_TO_REGION: /* Even a request that only reads a structure may store its clock. */
+        return !rights->writes_all && has_part_in_directory(node, request, view) ? directory_change_deny(view, err)
+                                                                                 : SEGMENT_DONE;
     case RIGHT_TO_WRITE:
     case RIGHT_TO_READ_WRITE:
-    case RIGHT_TO_REGION: /* Even a request that only reads a structure may store its clock. */
         return !rights->writes_all && touches_directory(node, view, request->address, request->length)
                    ? directory_change_deny(view, err)
                    : SEGMENT_DONE;

@@ -19,9 +19,8 @@ static const Mcomp__V1__Part *find_denied_part(const struct name_rights *check, 
 {
     if (server_operations[request->op].right != RIGHT_TO_REGION)
         return NULL;
-    const Mcomp__V1__Items *items = request->txn ? wire_steps(request->full) : NULL;
-    for (size_t i = 0; i < (items ? items->n_steps : 1); i++) {
-        const Mcomp__V1__Part *part = items ? items->steps[i]->part : wire_part_of(request->full);
+    const Mcomp__V1__Part *part;
+    for (size_t i = 0; (part = wire_part_at(request, i)); i++) {
         if (part->id && check->address - part->address < part->length)
             return part;
     }
@@ -126,7 +125,8 @@ static enum name_verdict check_open_part_writes(struct name_rights *check, const
 {
     const Mcomp__V1__OpenPart *open = request->full->open_part;
     bool may_pin = !reply->caller->supports_growth;
-    if (!reply->grow || !(open->dict || open->jobs || open->log || open->min_bytes || open->maintenance || may_pin))
+    if (!reply->grow ||
+        !(open->dict || open->jobs || open->log || open->min_bytes || open->maintenance || open->keep || may_pin))
         return NAME_ALLOWED;
     bool may_write =
         rights_check(&check->rights, true, request->address, request->address + request->length, err) == MCOMP_OK;

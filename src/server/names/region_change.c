@@ -315,6 +315,10 @@ static enum mcomp_status create_part(struct change *change, struct region_direct
                          i < config_node_count(change->runner->config) && region_has_node(&change->call, directory, i);
          i++)
         status = create_part_on(change, directory, i < nodes ? (preferred + i) % nodes : i, first);
+    /* The log's node learns from this that the user has given no size. */
+    if (status == MCOMP_OK && !change->request->length && !change->result->expected_bytes &&
+        region_is_log_name(change->grant.name))
+        change->result->expected_bytes = change->result->entry.info.bytes;
     return status;
 }
 
@@ -544,7 +548,7 @@ static enum mcomp_status create_in_new_gap(struct change *change, struct reclaim
     return lacks_room(change, status) ? displace_structures(change, reclaim) : status;
 }
 
-/** Has the nodes drop unwritten dictionaries, and tries again. Repeats that if the change meets another limit, or if
+/** Has the nodes drop unwritten structures, and tries again. Repeats that if the change meets another limit, or if
  *  others have created regions in the meantime. */
 static enum mcomp_status drop_unwritten_and_retry(struct change *change, struct reclaim *reclaim)
 {

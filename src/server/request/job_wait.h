@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Connects takes and JobWait to the wait list. */
+/** Connects takes, JobWait and JobSelect to the wait list. */
 #ifndef SERVER_REQUEST_JOB_WAIT_H
 #define SERVER_REQUEST_JOB_WAIT_H
 

@@ -139,29 +139,23 @@ static enum mcomp_status check_recovery(const struct rights *rights, const struc
     return rights_check_privilege(rights, MAY_MONITOR, "see what became of lost memory", err);
 }
 
-/** Checks the rights to each step's region and to the transaction's other items. */
-static enum mcomp_status check_all_steps(const struct node *node, const struct rights *rights,
-                                         const struct wire_request *request, struct err *err)
+/** Checks the rights to the region of each part, and to the other items of a transaction. */
+static enum mcomp_status check_parts(const struct node *node, const struct rights *rights,
+                                     const struct wire_request *request, struct err *err)
 {
-    const Mcomp__V1__Items *items = wire_steps(request->full);
+    /* OpenPart checks the write right itself, if it has to create the structure. JobSelect stands in for takes. */
+    bool writes = request->op == WIRE_OP_JOB_SELECT ||
+                  (request->op != WIRE_OP_OPEN_PART && server_operations[request->op].flags & OP_CHANGES);
     enum mcomp_status code = MCOMP_OK;
-    for (size_t i = 0; i < items->n_steps && code == MCOMP_OK; i++) {
-        uint64_t from = items->steps[i]->part->address, to = from + items->steps[i]->part->length;
-        code = rights_check(rights, false, from, to, err);
-        code = code == MCOMP_OK ? rights_check(rights, true, from, to, err) : code;
+    const Mcomp__V1__Part *part;
+    for (size_t i = 0; code == MCOMP_OK && (part = wire_part_at(request, i)); i++) {
+        code = rights_check(rights, false, part->address, part->address + part->length, err);
+        if (code == MCOMP_OK && writes)
+            code = rights_check(rights, true, part->address, part->address + part->length, err);
     }
-    for (uint32_t i = 0; i < request->txn->item_count && code == MCOMP_OK; i++)
+    for (uint32_t i = 0; request->txn && i < request->txn->item_count && code == MCOMP_OK; i++)
         code = check_item(node, rights, &request->txn->items[i], err);
     return code;
-}
-
-static enum mcomp_status check_region(const struct rights *rights, const struct wire_request *request, struct err *err)
-{
-    uint64_t from = request->address, to = from + request->length;
-    /* OpenPart checks the write right itself, if it has to create the structure. */
-    bool writes = request->op != WIRE_OP_OPEN_PART && server_operations[request->op].flags & OP_CHANGES;
-    enum mcomp_status code = rights_check(rights, false, from, to, err);
-    return code == MCOMP_OK && writes ? rights_check(rights, true, from, to, err) : code;
 }
 
 enum mcomp_status op_check_rights(const struct node *node, const struct rights *rights,
@@ -192,7 +186,7 @@ enum mcomp_status op_check_rights(const struct node *node, const struct rights *
             code = check_item(node, rights, &request->txn->items[i], err);
         return code;
     case RIGHT_TO_REGION:
-        return request->txn ? check_all_steps(node, rights, request, err) : check_region(rights, request, err);
+        return check_parts(node, rights, request, err);
     case RIGHT_TO_NAME:
         to = config_grid_bytes(node->config);
         code = rights_check(rights, true, to - PAGE_BYTES, to, err);

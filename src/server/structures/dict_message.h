@@ -75,6 +75,8 @@ struct dict_list {
 bool dict_list_add(struct arena *arena, struct dict_list *list, void *message);
 
 /* In op_jobs.c. */
+struct structure_ref job_queue_from_part(const struct node *node, const Mcomp__V1__Part *part);
+MUST_CHECK enum mcomp_status job_wait_check_time(uint32_t wait_ms, struct err *err);
 
 /** Validates a queue step and converts it. Its value points into the message. Returns UNIMPLEMENTED for any other
  *  step. */

@@ -34,6 +34,11 @@ enum segment_outcome dictionary_read_header(const struct executor *executor, con
     return SEGMENT_DONE;
 }
 
+static struct txn_item write_item(uint64_t address, const void *data, uint32_t bytes)
+{
+    return (struct txn_item){.address = address, .length = bytes, .data = data, .kind = TXN_ITEM_WRITE};
+}
+
 enum segment_outcome dictionary_create(const struct executor *executor, const struct structure_ref *structure,
                                        const struct dict_options *options, uint32_t attempts, uint64_t expected_bytes,
                                        struct err *err)
@@ -61,33 +66,24 @@ enum segment_outcome dictionary_create(const struct executor *executor, const st
     const struct stored_length length = {address, structure->length};
     bool starts_small = expected_bytes || structure->length < DICT_SMALL_BLOCK_BYTES;
     const struct shrink_record shrink = {.floor_bytes = starts_small ? SHRINK_FLOOR_NONE : structure->length};
-    struct txn_item list[] = {{.address = address, .length = sizeof header, .data = zeros, .kind = TXN_ITEM_COMPARE},
-                              {.address = address, .length = sizeof header, .data = header, .kind = TXN_ITEM_WRITE},
-                              {.address = address + STORED_LENGTH_AT,
-                               .length = sizeof length,
-                               .data = (const uint8_t *)&length,
-                               .kind = TXN_ITEM_WRITE},
-                              {.address = address + DICT_CLOCK_SAVED_AT,
-                               .length = sizeof clock,
-                               .data = (const uint8_t *)&clock,
-                               .kind = TXN_ITEM_WRITE},
-                              {.address = address + SHRINK_RECORD_AT,
-                               .length = sizeof shrink,
-                               .data = (const uint8_t *)&shrink,
-                               .kind = TXN_ITEM_WRITE}};
     struct dict dict;
     if (dict_parse_header(header, structure->length, &dict, err) != MCOMP_OK)
         return SEGMENT_UNDONE;
-    if (dict.is_log) /* A log has no clock. */
-        list[3] = (struct txn_item){.address = address + LOG_CAPACITY_AT,
-                                    .length = sizeof expected_bytes,
-                                    .data = (const uint8_t *)&expected_bytes,
-                                    .kind = TXN_ITEM_WRITE};
-    struct segment_items items = {.items = list,
-                                  .count = shrink_record_applies(&dict) ? 5
-                                           : stored_length_fits(&dict)  ? 4
-                                                                        : 2,
-                                  .base = node->base};
+    bool is_disposable = dict.is_log ? expected_bytes != 0 : starts_small && attempts == JOBS_ATTEMPTS;
+    const uint64_t capacity = log_is_growing_length(structure->length) ? expected_bytes : 0;
+    struct txn_item list[6] = {{.address = address, .length = sizeof header, .data = zeros, .kind = TXN_ITEM_COMPARE},
+                               write_item(address, header, sizeof header)};
+    struct segment_items items = {.items = list, .count = 2, .base = node->base};
+    if (stored_length_fits(&dict)) {
+        list[items.count++] = write_item(address + STORED_LENGTH_AT, &length, sizeof length);
+        list[items.count++] = dict.is_log ? write_item(address + LOG_CAPACITY_AT, &capacity, sizeof capacity)
+                                          : write_item(address + DICT_CLOCK_SAVED_AT, &clock, sizeof clock);
+        if (shrink_record_applies(&dict))
+            list[items.count++] = write_item(address + SHRINK_RECORD_AT, &shrink, sizeof shrink);
+        if (is_disposable)
+            list[items.count++] =
+                write_item(address + DISPOSABLE_LENGTH_AT, &structure->length, sizeof structure->length);
+    }
     enum segment_outcome outcome =
         segment_execute(node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
     if (outcome == SEGMENT_DONE)

@@ -39,7 +39,8 @@ MUST_CHECK enum segment_outcome dictionary_read_header(const struct executor *ex
 
 /** Creates a structure of the kind structure->kind if the region's header is all zeros, and otherwise does nothing. Its
  *  id is structure->id, or random if that is 0. `options` applies to a dictionary, `attempts` to a queue (else it is
- *  0), and `expected_bytes` (see dict_expect_length) to both. For a log, that is its capacity (log_capacity.h). */
+ *  0), and `expected_bytes` (see dict_expect_length) to both. For a log, that is its capacity (log_capacity.h), or 0 if
+ * the user has given a size. */
 MUST_CHECK enum segment_outcome dictionary_create(const struct executor *executor,
                                                   const struct structure_ref *structure,
                                                   const struct dict_options *options, uint32_t attempts,

@@ -380,17 +380,19 @@ static enum segment_outcome find_block(void *arg)
 
 /* ---- waiting without taking ---- */
 
-/** Replaces a block's stored due time, which may be too early, with the exact one. `copy` is scratch space. */
+/** Replaces a block's stored due time, which may be too early, with the exact one, and adds to *ready_jobs. `copy` is
+ * scratch space. */
 static enum segment_outcome read_exact_due_time(const struct executor *executor, const struct structure_ref *structure,
                                                 const struct dict *dict, uint32_t block,
                                                 const struct structure_time *time, uint8_t copy[DICT_BLOCK_BYTES],
-                                                uint64_t *due_us, struct err *err)
+                                                uint64_t *due_us, uint32_t *ready_jobs, struct err *err)
 {
     uint64_t offset = structure->offset + dict_block_offset(dict, block);
     enum segment_outcome outcome =
         segment_read(executor->node->segment, offset, DICT_BLOCK_BYTES, copy, executor->may_sleep);
     if (outcome != SEGMENT_DONE ||
-        jobs_earliest_due_time(dict, copy, job_queue_started_us(executor->node, time), due_us))
+        jobs_earliest_due_time(dict, copy, time->now_us, job_queue_started_us(executor->node, time), due_us,
+                               ready_jobs))
         return outcome;
     dict_lookup_set_damaged(executor, offset, err);
     return SEGMENT_UNDONE;
@@ -409,7 +411,7 @@ enum segment_outcome job_queue_peek(const struct executor *executor, const struc
     if (outcome == SEGMENT_DONE)
         outcome = structure_clock_read(executor, structure, &time);
     wakeup->now_us = time.now_us;
-    for (uint32_t block = 0; outcome == SEGMENT_DONE && block < dict.used && !job_wakeup_is_due(wakeup); block++) {
+    for (uint32_t block = 0; outcome == SEGMENT_DONE && block < dict.used && wakeup->ready_jobs < 2; block++) {
         uint32_t count = dict.used - block < DUES_READ_MAX ? dict.used - block : DUES_READ_MAX;
         if (block % DUES_READ_MAX == 0)
             outcome = segment_read(executor->node->segment, structure->offset + dict_due_offset(&dict, block),
@@ -418,7 +420,8 @@ enum segment_outcome job_queue_peek(const struct executor *executor, const struc
         if (due_us != 0 && due_us <= time.now_us && ++blocks_read > STEP_INLINE_ATTEMPTS && !executor->may_sleep)
             return SEGMENT_BUSY;
         if (due_us != 0 && due_us <= time.now_us)
-            outcome = read_exact_due_time(executor, structure, &dict, block, &time, copy, &due_us, err);
+            outcome =
+                read_exact_due_time(executor, structure, &dict, block, &time, copy, &due_us, &wakeup->ready_jobs, err);
         if (due_us != 0 && (wakeup->due_us == 0 || due_us < wakeup->due_us))
             wakeup->due_us = due_us;
     }

@@ -164,14 +164,12 @@ static enum segment_outcome refuse_to_create(const struct executor *executor, co
     return outcome == SEGMENT_DONE ? SEGMENT_UNDONE : outcome;
 }
 
-/** Returns the length to which a new log grows, or 0. Only the client that has created the region knows the default
- *  length of that time, so for others this is its upper bound. `rights` is NULL without TLS. */
+/** Returns the capacity of a new log, or 0 if it may have a given size. Only the client that has created the region
+ * knows the default length of that time, so for others this is its upper bound. `rights` is NULL without TLS. */
 static uint64_t choose_log_capacity(const struct node *node, const Mcomp__V1__OpenPart *open,
                                     const struct rights *rights)
 {
-    if (!log_is_growing_length(open->part->length))
-        return 0;
-    if (open->expected_bytes)
+    if (open->expected_bytes || !log_is_growing_length(open->part->length))
         return open->expected_bytes;
     uint64_t bytes = dict_default_length(node->size);
     return rights && rights->user ? quota_limit_default_length(rights->user, bytes) : bytes;
@@ -196,6 +194,8 @@ static enum segment_outcome open_or_create(const struct executor *executor, cons
                                         .range = {open->dict->hash_first, open->dict->hash_last}};
     uint64_t expected_bytes =
         open->log ? choose_log_capacity(executor->node, open, caller->held_rights) : open->expected_bytes;
+    if (dict->id == 0) /* The region holds no structure. */
+        migration_forget_waiters(executor->node->migration, structure->offset);
     outcome = dictionary_create(executor, structure, &options, open->jobs ? attempts : 0, expected_bytes, err);
     return outcome == SEGMENT_DONE ? dictionary_read_header(executor, structure, dict, err) : outcome;
 }
@@ -248,7 +248,7 @@ static enum execute_result request_length(const struct executor *executor, const
     return EXECUTED_WAIT;
 }
 
-/** Pins the part for a legacy client, stores its full name, and runs OpenPart.maintenance. */
+/** Pins the part for a legacy client, stores its full name, and runs OpenPart.keep and maintenance. */
 static enum segment_outcome maintain_part(const struct executor *executor, const Mcomp__V1__OpenPart *open,
                                           struct reply *reply, const struct dict *dict, uint32_t *next_block,
                                           struct err *err)
@@ -274,6 +274,8 @@ static enum segment_outcome maintain_part(const struct executor *executor, const
     if (outcome == SEGMENT_DONE && open->full_name[0] && reply->caller->may_create &&
         !journal_writer_refuses_changes(node->journal))
         outcome = pin_store_label(executor, &structure, dict, open->full_name, err);
+    if (outcome == SEGMENT_DONE && open->keep && reply->caller->may_create)
+        outcome = pin_keep(executor, &structure, dict, err);
     if (outcome == SEGMENT_DONE && maintenance && maintenance->floor_bytes)
         outcome =
             pin_store_floor(executor, &structure, dict, maintenance->floor_bytes, maintenance->only_first_floor, err);
@@ -335,7 +337,8 @@ enum execute_result run_open_part(const struct executor *executor, const struct 
             &err, err.code,
             "the region is empty, and only a user whose  names  match it may create a dictionary, queue or log there");
     Mcomp__V1__MaintenanceResult maintained = MCOMP__V1__MAINTENANCE_RESULT__INIT;
-    if (outcome == SEGMENT_DONE && (open->maintenance || open->full_name[0] || !reply->caller->supports_growth))
+    if (outcome == SEGMENT_DONE &&
+        (open->maintenance || open->keep || open->full_name[0] || !reply->caller->supports_growth))
         outcome = maintain_part(executor, open, reply, &dict, &maintained.next_block, &err);
     if (outcome == SEGMENT_UNDONE && err.code == MCOMP_NOT_FOUND)
         outcome = report_tombstone(executor, &structure, &err);

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 
 #include "base/clock.h"
+#include "server/migration/shared.h"
 #include "server/request/request.h"
 #include "server/structures/dict_message.h"
 #include "server/structures/event_log.h"
@@ -86,8 +87,10 @@ enum execute_result run_log_read(const struct executor *executor, const struct w
     enum segment_outcome outcome = event_log_read(executor, &structure, &query, &err);
     if (outcome != SEGMENT_DONE)
         return dict_reply_not_executed(executor->node, request, reply, outcome, &err);
-    if (query.entries == 0 && read->wait_ms && set_up_wait(request, &query, region_epoch, &reply->wait))
+    if (query.entries == 0 && read->wait_ms && set_up_wait(request, &query, region_epoch, &reply->wait)) {
+        migration_report_wait(executor->node->migration, read->part, reply->wait.until_ns, read->wait_ms);
         return EXECUTED_WAIT;
+    }
     reply->position = query.position;
     if (build_entries(executor->arena, &query, &result, &err) != MCOMP_OK)
         return reply_fail(executor->node, request, reply, err.code, err.text);

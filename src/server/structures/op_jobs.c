@@ -6,6 +6,7 @@
 #include "base/clock.h"
 #include "base/text.h"
 #include "core/structures/dict_long.h"
+#include "server/migration/shared.h"
 #include "server/structures/dict_message.h"
 #include "server/structures/job_lookup.h"
 #include "server/request/job_wait.h"
@@ -134,7 +135,7 @@ _Static_assert((int)MCOMP__V1__JOB_PHASE__JOB_PHASE_WAITING == (int)JOB_WAITING 
                    (int)MCOMP__V1__JOB_PHASE__JOB_PHASE_FAILED == (int)JOB_FAILED,
                "and phases");
 
-static struct structure_ref queue_of(const struct node *node, const Mcomp__V1__Part *part)
+struct structure_ref job_queue_from_part(const struct node *node, const Mcomp__V1__Part *part)
 {
     struct structure_ref structure = structure_ref_from_part(node, part);
     structure.kind = DICTIONARY_QUEUE;
@@ -162,7 +163,7 @@ uint64_t job_get_reply_size(const struct wire_request *request UNUSED)
 static enum segment_outcome get_job(const struct executor *executor, const Mcomp__V1__JobGet *get,
                                     struct job_copy *copy, struct structure_time *time, struct err *err)
 {
-    const struct structure_ref structure = queue_of(executor->node, get->part);
+    const struct structure_ref structure = job_queue_from_part(executor->node, get->part);
     struct dict dict;
     enum segment_outcome outcome = dictionary_read_header(executor, &structure, &dict, err);
     for (bool is_complete = false; outcome == SEGMENT_DONE && !is_complete;) {
@@ -211,21 +212,26 @@ enum execute_result run_job_get(const struct executor *executor, const struct wi
 
 /* ---- JobWait ---- */
 
+enum mcomp_status job_wait_check_time(uint32_t wait_ms, struct err *err)
+{
+    if (wait_ms <= WAIT_MS_MAX)
+        return MCOMP_OK;
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "wait_ms %" PRIu32 " exceeds %u: ask again in between", wait_ms,
+                   WAIT_MS_MAX);
+}
+
 enum mcomp_status check_job_wait(const struct node *node, const struct wire_request *request, struct err *err)
 {
     const Mcomp__V1__JobWait *wait = request->full->job_wait;
     enum mcomp_status code = dict_check_part(node, wait->part, err);
-    if (code == MCOMP_OK && wait->wait_ms > WAIT_MS_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "wait_ms %" PRIu32 " exceeds %u: ask again in between",
-                       wait->wait_ms, WAIT_MS_MAX);
-    return code;
+    return code == MCOMP_OK ? job_wait_check_time(wait->wait_ms, err) : code;
 }
 
 enum execute_result run_job_wait(const struct executor *executor, const struct wire_request *request,
                                  struct reply *reply)
 {
     const Mcomp__V1__JobWait *wait = request->full->job_wait;
-    const struct structure_ref structure = queue_of(executor->node, wait->part);
+    const struct structure_ref structure = job_queue_from_part(executor->node, wait->part);
     Mcomp__V1__JobWaitResult result = MCOMP__V1__JOB_WAIT_RESULT__INIT;
     struct job_wakeup wakeup;
     struct err err;
@@ -237,6 +243,7 @@ enum execute_result run_job_wait(const struct executor *executor, const struct w
     uint64_t now_ns = clock_mono_ns(), location = waiting_watch_location(job_queue_header_offset(&structure));
     if (!reply->wait.until_ns)
         reply->wait.until_ns = now_ns + wait->wait_ms * UINT64_C(1000000);
+    migration_report_wait(executor->node->migration, wait->part, reply->wait.until_ns, wait->wait_ms);
     job_wait_set_condition(&reply->wait, location, &wakeup);
     result.ready = job_wakeup_is_due(&wakeup);
     if (now_ns < reply->wait.until_ns && (!result.ready || waiting_has_open_offer(executor->node->waiting, location)))

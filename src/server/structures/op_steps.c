@@ -12,6 +12,7 @@
 #include "server/request/request.h"
 #include "server/structures/dict_message.h"
 #include "server/structures/event_log.h"
+#include "server/migration/shared.h"
 #include "server/request/job_wait.h"
 #include "server/structures/long_value/long_value_step.h"
 
@@ -171,10 +172,7 @@ static enum mcomp_status check_single_step(const struct node *node, const Mcomp_
         code = step_parse(node, message, &step, err);
     if (code == MCOMP_OK && execute->wait_ms && step.job.kind != JOB_TAKE)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "wait_ms: only job_take can wait");
-    if (code == MCOMP_OK && execute->wait_ms > WAIT_MS_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "wait_ms %" PRIu32 " exceeds %u: ask again in between",
-                       execute->wait_ms, WAIT_MS_MAX);
-    return code;
+    return code == MCOMP_OK ? job_wait_check_time(execute->wait_ms, err) : code;
 }
 
 HOT_PATH enum mcomp_status check_steps(const struct node *node, const struct wire_request *request, struct err *err)
@@ -437,6 +435,9 @@ static enum execute_result run_single_step(const struct executor *executor, cons
         txn.id = &id;
     }
     txn.may_wait = execute->wait_ms && may_wait(execute, &reply->wait);
+    if (txn.may_wait && !executor->refusal)
+        migration_report_wait(executor->node->migration, execute->items->steps[0]->part, reply->wait.until_ns,
+                              execute->wait_ms);
     return run_txn(executor, request, reply, &txn);
 }
 

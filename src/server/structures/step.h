@@ -36,8 +36,9 @@ struct step {
 struct job_wakeup {
     /* segment_page_writes() at job_queue_header_offset() before the search. A job that is added later changes it. */
     uint64_t page_writes;
-    uint64_t due_us; /* When the next job is due, by the queue's clock, or 0 if there is none. */
-    uint64_t now_us; /* Current time by the queue's clock. */
+    uint64_t due_us;     /* When the next job is due, by the queue's clock, or 0 if there is none. */
+    uint64_t now_us;     /* Current time by the queue's clock. */
+    uint32_t ready_jobs; /* Only from job_queue_peek(), which may stop counting at 2. */
 };
 
 /** A transaction with steps, or this node's part of one. It is atomic. The steps run in order, and each sees the

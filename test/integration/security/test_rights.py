@@ -74,6 +74,7 @@ SERVER: dict[str, tuple[dict[str, Any], set[str]]] = {
     "job_scan": ({"part": PART}, READERS),
     "job_get": ({"part": PART, "number": 1}, READERS),
     "job_wait": ({"part": PART}, READERS),
+    "job_select": ({"parts": [PART]}, WRITERS),
     "log_read": ({"part": PART}, READERS),
     "execute_steps": ({"items": {"steps": [{"part": PART, "dict_check": {"key": b"x"}}]}}, WRITERS),
     "prepare_steps": (

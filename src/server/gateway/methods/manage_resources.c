@@ -135,6 +135,7 @@ static enum mcomp_status visit_structure(struct operation_state *state, struct m
 {
     handle->grid = rpc_grid(state->rpc);
     handle->location.kind = kinds[state->kind].location;
+    handle->keep = state->create != NULL;
     enum mcomp_status status = structure_handle_open(handle, state->name, rpc_time_left_ms(state->rpc), &state->error);
     if (status == MCOMP_OK && !state->create)
         status = count_structure(state, handle);

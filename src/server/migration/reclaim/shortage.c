@@ -104,7 +104,7 @@ static enum mcomp_status plan_after(struct shortage *shortage, bool is_finished)
                : status;
 }
 
-/** Shrinks the structures whose memory could help, and plans again. Unwritten dictionaries go first. */
+/** Shrinks the structures whose memory could help, and plans again. Unwritten structures go first. */
 static enum mcomp_status shrink_structures(struct shortage *shortage, bool is_tight)
 {
     const struct migration_context *context = shortage->context;

@@ -9,6 +9,7 @@
 #include "client/regions/epochs.h"
 #include "config/patterns.h"
 #include "core/structures/dict_layout.h"
+#include "core/structures/jobs.h"
 #include "net/daemon/rights.h"
 #include "server/migration/peers.h"
 #include "server/migration/quotas.h"
@@ -31,16 +32,26 @@ struct batch {
     struct region_entry changed[BATCH_MAX];
 };
 
-/* ---- which dictionaries qualify ---- */
+/* ---- which structures qualify ---- */
 
-/** Returns true if a client that gives no options would create the same dictionary. Version 0.5 stored no floor for a
+static bool has_word(const struct node *node, uint64_t offset, uint64_t expected)
+{
+    uint64_t word;
+    return segment_read(node->segment, offset, sizeof word, &word, true) == SEGMENT_DONE && word == expected;
+}
+
+/** Returns true if a client that gives no options would create the same structure. Version 0.5 stored no floor for a
  *  given size of 1 MiB. */
-static bool has_default_options(const struct migration_part *part)
+static bool has_default_options(const struct node *node, const struct migration_part *part)
 {
     const struct mcomp_region_info *info = &part->entry.info;
-    return shrink_record_applies(&part->dict) && !part->dict.attempts && part->dict.parts == 1 &&
-           !hash_range_is_set(part->dict.range) && part->shrink.floor_bytes == SHRINK_FLOOR_NONE &&
-           info->bytes != DICT_SMALL_BLOCK_BYTES && !info->in_place && !part->is_pinned;
+    if (info->in_place || part->is_pinned || part->dict.first < DICT_TABLE_AT)
+        return false;
+    if (part->dict.is_log || part->dict.attempts)
+        return has_word(node, part->offset + DISPOSABLE_LENGTH_AT, info->bytes);
+    return strncmp(info->name, REGION_DICT_PREFIX, sizeof REGION_DICT_PREFIX - 1) == 0 && !part->dict.cache &&
+           part->dict.parts == 1 && !hash_range_is_set(part->dict.range) &&
+           part->shrink.floor_bytes == SHRINK_FLOOR_NONE && info->bytes != DICT_SMALL_BLOCK_BYTES;
 }
 
 static bool is_zero_after_first_page(struct migration_context *context, const struct mcomp_region_info *info)
@@ -49,7 +60,8 @@ static bool is_zero_after_first_page(struct migration_context *context, const st
     return migration_find_used(context, info->address + sizeof zeros, end, &used) == MCOMP_OK && used == end;
 }
 
-/** A block's header keeps the highest version that was removed, so it never returns to zeros. */
+/** A block's header keeps the highest version that was removed, or a log's entry count, so it never returns to zeros.
+ */
 static bool is_unwritten(const struct node *node, const struct migration_part *part)
 {
     uint8_t header[DICT_BLOCK_HEADER_BYTES];
@@ -59,7 +71,8 @@ static bool is_unwritten(const struct node *node, const struct migration_part *p
             memcmp(header, zeros, sizeof header) != 0)
             return false;
     }
-    return true;
+    return !part->dict.attempts ||
+           has_word(node, part->offset + JOBS_HEADER_AT + offsetof(struct jobs_header, last), 0);
 }
 
 /** Returns true if a range other than `all` contains the address. */
@@ -73,7 +86,7 @@ static bool is_in_partial_range(const struct config_ranges *ranges, uint64_t add
     return false;
 }
 
-/** Returns true if the dictionary is meant for a user who may be unable to create it again. */
+/** Returns true if the structure is meant for a user who may be unable to create it again. */
 static bool has_dependent_user(const struct node *node, const struct mcomp_region_info *info)
 {
     const struct config *config = rights_acquire_config();
@@ -94,9 +107,9 @@ static bool read_candidate(struct migration_context *context, const struct regio
                            struct migration_part *part)
 {
     return entry->info.address / context->node->size == context->node->number &&
-           strncmp(entry->info.name, REGION_DICT_PREFIX, sizeof REGION_DICT_PREFIX - 1) == 0 &&
-           migration_read_part(context, entry, part) == MCOMP_OK && has_default_options(part) &&
-           is_unwritten(context->node, part) && !has_dependent_user(context->node, &entry->info) &&
+           migration_read_part(context, entry, part) == MCOMP_OK && has_default_options(context->node, part) &&
+           !migration_has_waiter(context->shared, part->offset) && is_unwritten(context->node, part) &&
+           !has_dependent_user(context->node, &entry->info) &&
            !migration_expects_write(context->shared, entry->info.name) &&
            !migration_is_awaited(context->shared, part->dict.id, part->offset);
 }
@@ -122,7 +135,7 @@ static enum mcomp_status select_batch(struct batch *batch, const char *user, uin
 
 /* ---- dropping ---- */
 
-/** Seals the dictionaries, and removes from the batch those that a writer has reached first. */
+/** Seals the structures, and removes from the batch those that a writer has reached first. */
 static enum mcomp_status seal_batch(struct batch *batch, uint64_t seal)
 {
     struct migration_context *context = batch->context;
@@ -211,11 +224,11 @@ static enum mcomp_status free_batch(struct batch *batch)
 {
     struct migration_context *context = batch->context;
     log_line(LOG_INFO, "migration", "drop", "",
-             "memory or names are short: dropped %s and %" PRIu32 " more dictionaries that were never written",
+             "memory or names are short: dropped %s and %" PRIu32 " more structures that were never written",
              batch->part[0].entry.info.name, batch->count - 1);
     for (const struct migration_part *part = batch->part; part < batch->part + batch->count; part++) {
         const struct mcomp_region_info *info = &part->entry.info;
-        /* A client that has looked the region up earlier must not create a dictionary in the zeros. */
+        /* A client that has looked the region up earlier must not create a structure in the zeros. */
         if (region_renew_epochs(&context->call, info->address, info->bytes) != MCOMP_OK)
             return context->call.error->status;
         structure_table_forget(context->node->structures, part->dict.id, part->offset);

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Drops the dictionaries that were only read. Their clients create them again, and cannot tell the difference.
- *  docs/internals/shrinking.md has the rules. Call it only on the migration thread. */
+/** Drops the dictionaries, queues and logs that were only read. Their clients create them again, and cannot tell the
+ * difference. docs/internals/shrinking.md has the rules. Call it only on the migration thread. */
 #ifndef SERVER_MIGRATION_RECLAIM_UNWRITTEN_H
 #define SERVER_MIGRATION_RECLAIM_UNWRITTEN_H
 
 #include "server/migration/engine.h"
 
-/** Drops a batch of this node's unwritten dictionaries from *next_address on, and advances that address. Unless `user`
+/** Drops a batch of this node's unwritten structures from *next_address on, and advances that address. Unless `user`
  *  is empty, only that user's are dropped. Blocks. Errors: NOT_FOUND if there are no more; those of the client. */
 MUST_CHECK enum mcomp_status unwritten_drop_batch(struct migration_context *context, const char *user,
                                                   uint64_t *next_address);

@@ -283,6 +283,8 @@ def job_rows():
         yield f"job_cancel_{name}", step("jobCancel", **field), PRECONDITION
         yield f"job_get_{name}", {"id": 32, "jobGet": {"part": part, **field}}, PRECONDITION
     yield "job_clear", step("jobClear", cursor=1 << 31), PRECONDITION
+    yield "job_select", {"id": 32, "jobSelect": {"parts": [part, part], "waitMs": 60000}}, PRECONDITION
+    yield "open_part_keep", {"id": 32, "openPart": {"part": part, "keep": True}}, PRECONDITION
     yield "job_wait", {"id": 32, "jobWait": {"part": part, "waitMs": 60000}}, PRECONDITION
     yield "job_scan_failed", {"id": 32, "jobScan": {"part": part, "onlyFailed": True, "limit": 100}}, PRECONDITION
 

@@ -118,6 +118,7 @@ def job_rows():
     yield "job_get_result", {"id": 32, "status": "STATUS_OK", "jobGet": {"job": {
         "number": "2", "value": {"integer": "0"}, "phase": "JOB_PHASE_FAILED", "key": b(b"report"), "error": b(b"timeout"), "failedAtMs": "1700000000000"}}}
     yield "job_get_result_absent", {"id": 32, "status": "STATUS_OK", "jobGet": {}}
+    yield "job_select_result", {"id": 32, "status": "STATUS_OK", "jobSelect": {"ready": True, "index": 1, "more": True, "waitedUs": 7}}
     yield "job_wait_result", {"id": 32, "status": "STATUS_OK", "jobWait": {"ready": True}}
     yield "job_scan_result_last", {"id": 32, "status": "STATUS_OK", "jobScan": {}}
 

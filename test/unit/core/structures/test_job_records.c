@@ -292,7 +292,7 @@ static void test_damage(void **state UNUSED)
         damaged += jobs_eval_step(&view, &step, &change) == DICT_DAMAGED;
         damaged += job_key_get(&region.dict, block, "key", 3, &(struct job_key_record){0}) == DICT_DAMAGED;
         damaged += !job_records_list(&region.dict, block, 0, numbers, &count) +
-                   !jobs_earliest_due_time(&region.dict, block, 0, &due_us);
+                   !jobs_earliest_due_time(&region.dict, block, 0, 0, &due_us, &(uint32_t){0});
     }
     assert_true(damaged > 1000);
     free(block);

@@ -71,6 +71,7 @@ static const struct expected {
     {"job_scan", "job-scan", "other", true, true},
     {"job_get", "job-get", "other", true, true},
     {"job_wait", "job-wait", "other", true, true},
+    {"job_select", "job-select", "other", true, true},
     {"log_read", "log-read", "other", true, true},
 };
 
