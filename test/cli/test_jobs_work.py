@@ -55,6 +55,26 @@ class Work(unittest.TestCase):
         self.assertEqual(self.states(), [])
         self.assertEqual([self.jobs("drop", "q").returncode for _ in range(2)], [0, 1])
 
+    def test_lines_as_people_save_them(self):
+        path = self.grid.path("lines")
+        for text, encoding, problem in (
+            ("Zoë\r\nBen\r\n", "utf-8-sig", ""),
+            ("Zoë\rBen\r", "utf-8", ""),
+            ("Zoë\r\nBen\r\n", "utf-16", "UTF-16"),
+            ("Zoë\nBen\n", "utf-16-le", "UTF-16"),
+            ("Ben\nZoë\n", "cp1252", "line 2: it is not in UTF-8"),
+        ):
+            with self.subTest(encoding):
+                with open(path, "wb") as file:
+                    file.write(text.encode(encoding))
+                done = self.jobs("put", "q", "--lines", path)
+                self.assertIn(problem, done.stderr)
+                self.assertEqual(bool(done.returncode), bool(problem))
+                self.assertEqual([state.split("\t")[3] for state in self.states()], [] if problem else ["Zoë", "Ben"])
+                self.jobs("clear", "q")
+        self.assertIn(b"warning", self.grid.mcomp("jobs", "put", "q", "--lines", "-", stdin=b"Zo\xeb\n").stderr)
+        self.assertEqual(self.grid.mcomp("jobs", "take", "q").stdout, b"Zo\xeb\n")
+
     def test_queues_have_priority_and_nothing_passes_through_a_shell(self):
         text = "$(echo no); 'x' \\ *"
         self.jobs("put", "low", text)

@@ -9,6 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/text.h"
 #include "cli/commands.h"
 #include "cli/output/output.h"
 #include "cli/structures/job_queue.h"
@@ -145,23 +146,49 @@ struct job_lines {
     size_t count;
 };
 
+/** Refuses a list that is not text in UTF-8. Unix lines on standard input only get a warning if their encoding is
+ *  another one, since programs such as find(1) print names that are arbitrary bytes. */
+static enum cli_exit check_encoding(const struct cli *cli, const char *path, const char *text, size_t bytes,
+                                    char separator)
+{
+    size_t before_nul = strlen(text), valid = before_nul < bytes ? before_nul : text_utf8_prefix(text, bytes), line = 1;
+    if (valid == bytes)
+        return CLI_DONE;
+    for (size_t i = 0; i < valid; i++)
+        line += text[i] == separator;
+    if (strcmp(path, "-") != 0 || memchr(text, '\r', bytes))
+        return cli_quit(cli, CLI_USAGE, "line %zu: %s; nothing was added", line,
+                        text[valid] ? VALUE_NOT_UTF8_TEXT : "it has a byte 0, as in UTF-16: save the file as UTF-8");
+    cli_message(cli, "warning: line %zu is not text in UTF-8, and is added as it is: iconv converts other encodings",
+                line);
+    return CLI_DONE;
+}
+
 /** Splits the text in place. The caller frees the arrays of *lines, also after an error. */
-static enum cli_exit parse_lines(const struct cli *cli, char *text, size_t bytes, unsigned type,
+static enum cli_exit parse_lines(const struct cli *cli, char *text, size_t bytes, const struct put_settings *settings,
                                  struct job_lines *lines)
 {
-    size_t total = 1;
+    size_t total = 1, mark_bytes;
+    struct err err;
+    if (value_find_byte_order_mark(text, bytes, &mark_bytes, &err) != MCOMP_OK)
+        return cli_quit(cli, CLI_USAGE, "%s; nothing was added", err.text);
+    text += mark_bytes;
+    bytes -= mark_bytes;
+    const char separator = memchr(text, '\n', bytes) ? '\n' : '\r';
+    if (check_encoding(cli, settings->lines, text, bytes, separator) != CLI_DONE)
+        return CLI_USAGE;
     for (size_t i = 0; i < bytes; i++)
-        total += text[i] == '\n';
+        total += text[i] == separator;
     lines->values = calloc(total, sizeof *lines->values);
     lines->numbers = calloc(total, sizeof *lines->numbers);
     if (!lines->values || !lines->numbers)
         return cli_quit(cli, CLI_FAILED, "out of memory");
     char *limit = text + bytes;
     for (size_t line = 1; line <= total; line++) {
-        char *newline = memchr(text, '\n', (size_t)(limit - text)), *end = newline ? newline : limit;
+        char *newline = memchr(text, separator, (size_t)(limit - text)), *end = newline ? newline : limit;
         size_t length = (size_t)(end - text) - (end > text && end[-1] == '\r');
         text[length] = '\0';
-        if (length > 0 && !value_parse_bytes(text, length, type, &lines->values[lines->count++]))
+        if (length > 0 && !value_parse_bytes(text, length, settings->type, &lines->values[lines->count++]))
             return cli_quit(cli, CLI_USAGE, "line %zu is not of the type given by --type; nothing was added", line);
         text = end + 1;
     }
@@ -220,7 +247,7 @@ static enum cli_exit run_put(const struct cli *cli, struct mcomp *grid, const vo
         settings->lines ? value_read_file(cli, settings->lines, &buffer, &bytes)
                         : value_from_arguments(cli, settings->text, settings->file, settings->type, &buffer, &value);
     if (code == CLI_DONE && settings->lines)
-        code = parse_lines(cli, buffer, bytes, settings->type, &lines);
+        code = parse_lines(cli, buffer, bytes, settings, &lines);
     if (code == CLI_DONE)
         code = settings->lines ? put_lines(cli, grid, settings, &lines) : put_one(cli, grid, settings, value);
     free(lines.values);

@@ -261,9 +261,7 @@ static enum mcomp_status read_row(struct entry_reader *reader, struct mcomp_dict
     if (!*more)
         return status;
     if (text_utf8_prefix(reader->text, reader->bytes) < reader->bytes)
-        return err_set(
-            err, MCOMP_INVALID_ARGUMENT,
-            "it is not in UTF-8: save the file as UTF-8, or convert it, as with 'iconv -f WINDOWS-1252 -t UTF-8'");
+        return err_set(err, MCOMP_INVALID_ARGUMENT, VALUE_NOT_UTF8_TEXT);
     const char *value = reader->text + fields.begin[1];
     *entry = (struct mcomp_dict_entry){.key = reader->text, .key_bytes = fields.begin[1] - 1};
     if (!value_parse_bytes(value, fields.begin[2] - fields.begin[1] - 1, reader->type, &entry->value))
@@ -519,11 +517,8 @@ enum mcomp_status entry_reader_open(struct entry_reader *reader, int fd, const s
         .fd = fd, .format = options->format, .type = options->type, .verbatim = options->verbatim};
     while (reader->end < 3 && fill_buffer(reader)) {
     }
-    if (reader->end >= 2 && (memcmp(reader->buffer, "\xff\xfe", 2) == 0 || memcmp(reader->buffer, "\xfe\xff", 2) == 0))
-        return err_set(err, MCOMP_INVALID_ARGUMENT,
-                       "the file is in UTF-16: save it as UTF-8, or convert it with 'iconv -f UTF-16 -t UTF-8'");
-    if (reader->end >= 3 && memcmp(reader->buffer, "\xef\xbb\xbf", 3) == 0)
-        reader->at = 3;
+    if (value_find_byte_order_mark(reader->buffer, reader->end, &reader->at, err) != MCOMP_OK)
+        return err->code;
     if (options->format == ENTRY_JSON) {
         bool known, one_object = is_single_json_object(reader, &known);
         while (!known && reader->end - reader->at < ENTRY_READ_BYTES && fill_buffer(reader))
