@@ -398,12 +398,6 @@ func (l *Limiter) PeekN(ctx context.Context, key string, count uint32) (Allowanc
 	return newAllowance(response.GetDictPeek()), err
 }
 
-// Reset forgets the events of a key, so that its whole limit is available again.
-func (l *Limiter) Reset(ctx context.Context, key string) error {
-	_, err := l.step(ctx, "dict_remove", key, &pbStep{Step: &pbStep_DictRemove{DictRemove: &pbDictRemove{Key: []byte(key)}}})
-	return err
-}
-
 func (l *Limiter) newAllow(key string, count uint32) (*pbDictAllow, *Error) {
 	periodMs, fail := ttlMilliseconds(l.per)
 	return &pbDictAllow{Key: []byte(key), Count: count, Limit: l.limit, PeriodMs: periodMs}, fail

@@ -9781,7 +9781,7 @@ func (*pbDictPut_IfPresent) ispbDictPut_Only() {}
 func (*pbDictPut_IfVersion) ispbDictPut_Only() {}
 
 // The key may be absent. if_version, if not 0: else the step is refused. want_before: as in DictPut.
-// No entry has the version 2^64-1. From 0.7 on, that value matches any entry of a limiter.
+// No entry has the version 2^63. From 0.7 on, that value matches any entry of a limiter, and an absent key.
 type pbDictRemove struct {
 	state         protoimpl.MessageState
 	sizeCache     protoimpl.SizeCache

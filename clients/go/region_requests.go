@@ -171,14 +171,14 @@ func (g *Grid) requestGrowth(ctx context.Context, e *regionEntry, length uint64)
 }
 
 // requestDrop asks the directory's node to drop a region of directory d. A repeated request cannot drop a later region of the same name.
-func (g *Grid) requestDrop(ctx context.Context, d *directory, e *regionEntry) error {
+func (g *Grid) requestDrop(ctx context.Context, d *directory, e *regionEntry, drop *pbDropRegion) error {
 	bytes := e.Length
 	for i := range d.entries {
 		if d.entries[i].partOf() == e.Name {
 			bytes += d.entries[i].Length
 		}
 	}
-	_, err := g.requestChange(ctx, "drop region", bytes, &pbRequest{Op: &pbRequest_DropRegion{DropRegion: &pbDropRegion{Region: e.key()}}},
+	_, err := g.requestChange(ctx, "drop region", bytes, &pbRequest{Op: &pbRequest_DropRegion{DropRegion: drop}},
 		func(r *pbResponse) bool { return r.GetDropRegion() != nil })
 	return err
 }

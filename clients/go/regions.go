@@ -415,7 +415,7 @@ func (g *Grid) DropRegion(ctx context.Context, name string) error {
 		if err != nil {
 			return err
 		}
-		if err = g.requestDrop(ctx, d, found); !errors.Is(err, errNoRegionService) {
+		if err = g.requestDrop(ctx, d, found, &pbDropRegion{Region: found.key()}); !errors.Is(err, errNoRegionService) {
 			return err
 		}
 		if d, err = g.directory(ctx); err != nil {

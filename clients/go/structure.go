@@ -92,7 +92,7 @@ func (s *structure) stepInRegion(ctx context.Context, op string, at partSelector
 	}
 }
 
-// Drop deletes the dictionary, limiter, queue or log, if it exists, and frees its memory. Using it again creates an empty one.
+// Drop deletes the dictionary, queue or log, if it exists, and frees its memory. Using it again creates an empty one.
 func (s *structure) Drop(ctx context.Context) error {
 	s.unshareLayout()
 	if err := s.grid.DropRegion(ctx, s.region); !errors.Is(err, NotFound) {

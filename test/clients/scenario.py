@@ -23,7 +23,7 @@ PARAMETERS = {
             "name",
         ),
         ("push_many", "name values"),
-        ("postpone clear_jobs drop_dict drop_queue drop_log", "name"),
+        ("postpone clear_jobs drop_dict drop_limiter drop_queue drop_log", "name"),
         ("take_any", "name second"),
         ("transaction", "steps"),
     )

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** mcomp dict drop, limiter drop, jobs drop and log drop. They do not open the structure, which may be damaged. */
+/** mcomp dict drop, jobs drop and log drop. They do not open the structure, which may be damaged. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -43,6 +43,5 @@ static enum cli_exit run_drop(const struct cli *cli, struct mcomp *grid, const v
      .sessions = 1}
 
 const struct command command_dict_drop = DROP_COMMAND("dict", "dictionary", "dict/", "sessions");
-const struct command command_limiter_drop = DROP_COMMAND("limiter", "limiter", "dict/", "logins");
 const struct command command_jobs_drop = DROP_COMMAND("jobs", "queue", "jobs/", "mails");
 const struct command command_log_drop = DROP_COMMAND("log", "log", "log/", "orders");

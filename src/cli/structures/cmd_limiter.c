@@ -8,6 +8,7 @@
 #include "cli/commands.h"
 #include "cli/output/output.h"
 #include "cli/structures/dictionary.h"
+#include "client/structures/dict_drop.h"
 
 struct limiter_settings {
     const char *name, *key;
@@ -156,5 +157,35 @@ const struct command command_limiter_reset = {
     .operands = ARG_TABLE(reset_operands),
     .settings_bytes = sizeof(struct limiter_settings),
     .run_on_grid = run_reset,
+    .sessions = 1,
+};
+
+/* ---- drop ---- */
+
+static const struct arg_spec drop_operands[] = {NAME_OPERAND};
+
+static enum cli_exit run_drop(const struct cli *cli, struct mcomp *grid, const void *opaque)
+{
+    const struct limiter_settings *settings = opaque;
+    struct mcomp_dict *dict = NULL;
+    struct mcomp_error error;
+    enum cli_exit code = dictionary_open(cli, grid, settings->name, false, &dict);
+    if (code == CLI_DONE && dict_drop_limiter(dict, cli_timeout_ms(cli), &error) != MCOMP_OK)
+        code = cli_fail(cli, &error, false);
+    if (code == CLI_DONE && cli->json)
+        code = cli_json_done(cli, output_json(json_pack("{s:o}", "dropped", output_json_text(settings->name))));
+    mcomp_dict_close(dict);
+    return code;
+}
+
+const struct command command_limiter_drop = {
+    .name = "limiter drop",
+    .summary = "delete a limiter and free its memory",
+    .description = "Delete limiter NAME, without asking. Other entries of dictionary NAME stay. A\n"
+                   "program that goes on using the limiter creates an empty one.",
+    .examples = "  mcomp limiter drop logins",
+    .operands = ARG_TABLE(drop_operands),
+    .settings_bytes = sizeof(struct limiter_settings),
+    .run_on_grid = run_drop,
     .sessions = 1,
 };

@@ -4,6 +4,7 @@
 #define CLIENT_REGIONS_DIRECTORY_ACCESS_H
 
 #include "core/regions/place.h"
+#include "core/structures/dict.h"
 
 struct region_policy;
 
@@ -76,6 +77,20 @@ MUST_CHECK enum mcomp_status region_load_or_create_directory(const struct region
 MUST_CHECK enum mcomp_status region_store_entry(const struct region_call *call,
                                                 const struct region_directory *directory,
                                                 const struct region_entry *entry, bool *raced);
+
+/** A change of a structure's header that is committed together with its entry. */
+struct region_header_swap {
+    bool is_set;
+    uint8_t before[DICT_HEADER_BYTES], after[DICT_HEADER_BYTES];
+};
+
+/** Like region_store_entries(). `swaps` is NULL, or has an element for each entry. Also sets *raced if a header
+ *  differs from `before`. */
+MUST_CHECK enum mcomp_status region_store_entries_and_swap(const struct region_call *call,
+                                                           const struct region_directory *directory,
+                                                           const struct region_entry *const *entries,
+                                                           const struct region_header_swap *swaps, size_t count,
+                                                           bool *raced);
 
 /** Like region_store_entry(), for several entries in one transaction. */
 MUST_CHECK enum mcomp_status region_store_entries(const struct region_call *call,

@@ -189,7 +189,7 @@ static enum mcomp_status finish_drop(const struct region_call *call, const struc
 
 /** Tries once to drop the region. Sets *raced if the directory changed concurrently. */
 static enum mcomp_status try_drop(const struct region_call *call, struct region_directory *directory, const char *name,
-                                  bool *raced)
+                                  region_drop_check *check, uint32_t attempt, bool *raced)
 {
     const struct region_entry *dropped[REGION_DICT_PARTS_MAX];
     struct region_limits unused;
@@ -197,11 +197,20 @@ static enum mcomp_status try_drop(const struct region_call *call, struct region_
     struct err err;
     if (select_entries(directory, name, dropped, &count, &err) != MCOMP_OK)
         return region_set_error(call, &err);
+    struct region_header_swap *swaps = check ? calloc(REGION_DICT_PARTS_MAX, sizeof *swaps) : NULL;
+    if (check && !swaps)
+        return error_memory(call->error);
     enum mcomp_status status = MCOMP_OK;
     for (size_t i = 0; i < count && status == MCOMP_OK; i++)
         status = region_admit(call, directory, dropped[i], NULL, &unused);
+    for (size_t i = 0; check && i < count && status == MCOMP_OK; i++) {
+        status = region_check_reachable(call, dropped[i]);
+        if (status == MCOMP_OK)
+            status = check(call, &dropped[i]->info, attempt, &swaps[i]);
+    }
     if (status == MCOMP_OK)
-        status = region_store_entries(call, directory, dropped, count, raced);
+        status = region_store_entries_and_swap(call, directory, dropped, swaps, count, raced);
+    free(swaps);
     return status == MCOMP_OK && !*raced ? finish_drop(call, directory, dropped, count) : status;
 }
 
@@ -227,25 +236,26 @@ static enum mcomp_status resume_drop(const struct region_call *call, const struc
     return finish_drop(call, directory, dropped, count);
 }
 
-enum mcomp_status region_drop_for_user(const struct region_call *call, const struct region_key *key)
+enum mcomp_status region_drop_for_user(const struct region_call *call, const struct region_key *key,
+                                       region_drop_check *check)
 {
     enum mcomp_status status = MCOMP_OK;
-    for (bool raced = true; raced && status == MCOMP_OK;) {
+    uint32_t attempt = 0;
+    for (bool raced = true; raced && status == MCOMP_OK; attempt++) {
         struct region_directory directory;
         raced = false;
         status = region_load_directory(call, &directory);
         if (status != MCOMP_OK)
             return status == MCOMP_NOT_FOUND ? MCOMP_OK : status;
         const struct region_entry *entry = region_find_by_key(&directory, key);
-        status = entry && entry->state == REGION_IN_USE ? try_drop(call, &directory, key->name, &raced)
+        status = entry && entry->state == REGION_IN_USE ? try_drop(call, &directory, key->name, check, attempt, &raced)
                                                         : resume_drop(call, &directory, key->name);
         region_directory_free(&directory);
     }
     return status;
 }
 
-/** Has the directory's node drop the region. Errors: NOT_FOUND; UNIMPLEMENTED as in remote.h. */
-static enum mcomp_status drop_remotely(const struct region_call *call, const char *name)
+enum mcomp_status region_drop_remotely(const struct region_call *call, const char *name, enum region_drop_kind kind)
 {
     const struct region_entry *selected[REGION_DICT_PARTS_MAX], *named = NULL;
     struct region_matches matches;
@@ -262,9 +272,9 @@ static enum mcomp_status drop_remotely(const struct region_call *call, const cha
         bytes += selected[i]->info.bytes;
     }
     if (named)
-        status = region_remote_drop(call, &named->info, bytes);
+        status = region_remote_drop(call, &named->info, bytes, kind);
     for (size_t i = 0; !named && i < count && status == MCOMP_OK; i++) /* parts that have lost their part 0 */
-        status = region_remote_drop(call, &selected[i]->info, selected[i]->info.bytes);
+        status = region_remote_drop(call, &selected[i]->info, selected[i]->info.bytes, kind);
     region_directory_free(&matches.directory);
     return status;
 }
@@ -278,13 +288,13 @@ enum mcomp_status mcomp_region_drop(struct mcomp *grid, const char *name, uint32
     name = name_encode_if_valid(name, stored);
     struct mcomp_error local_error;
     struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
-    enum mcomp_status status = drop_remotely(&call, name);
+    enum mcomp_status status = region_drop_remotely(&call, name, REGION_DROP_ANY);
     for (bool again = status == MCOMP_UNIMPLEMENTED; again;) {
         struct region_directory directory;
         again = false;
         status = region_load_directory(&call, &directory);
         if (status == MCOMP_OK) {
-            status = try_drop(&call, &directory, name, &again);
+            status = try_drop(&call, &directory, name, NULL, 0, &again);
             region_directory_free(&directory);
         }
     }

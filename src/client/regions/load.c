@@ -124,7 +124,8 @@ static uint8_t *encode_entries(const struct region_entry *const *entries, size_t
 /** Writes the header and entries in one transaction, provided that the header still equals `expected`. */
 static enum mcomp_status commit_update(const struct region_call *call, const uint8_t expected[REGION_HEADER_BYTES],
                                        const uint8_t header[REGION_HEADER_BYTES],
-                                       const struct region_entry *const *entries, size_t count, bool *raced)
+                                       const struct region_entry *const *entries,
+                                       const struct region_header_swap *swaps, size_t count, bool *raced)
 {
     struct mcomp_txn *txn;
     struct mcomp_txn_result result = {0};
@@ -149,6 +150,13 @@ static enum mcomp_status commit_update(const struct region_call *call, const uin
     for (size_t i = 0; i < count && status == MCOMP_OK; i++)
         status = mcomp_txn_write(txn, region_entry_address(mcomp_size(call->grid), entries[i]->slot),
                                  bytes + i * REGION_ENTRY_BYTES, REGION_ENTRY_BYTES, error);
+    for (size_t i = 0; swaps && i < count && status == MCOMP_OK; i++) {
+        if (!swaps[i].is_set)
+            continue;
+        status = mcomp_txn_compare(txn, entries[i]->info.address, swaps[i].before, DICT_HEADER_BYTES, error);
+        if (status == MCOMP_OK)
+            status = mcomp_txn_write(txn, entries[i]->info.address, swaps[i].after, DICT_HEADER_BYTES, error);
+    }
     if (status == MCOMP_OK)
         status = mcomp_txn_commit(txn, call->timeout_ms, &result, error);
     mcomp_txn_end(txn);
@@ -160,6 +168,14 @@ static enum mcomp_status commit_update(const struct region_call *call, const uin
 enum mcomp_status region_store_entries(const struct region_call *call, const struct region_directory *directory,
                                        const struct region_entry *const *entries, size_t count, bool *raced)
 {
+    return region_store_entries_and_swap(call, directory, entries, NULL, count, raced);
+}
+
+enum mcomp_status region_store_entries_and_swap(const struct region_call *call,
+                                                const struct region_directory *directory,
+                                                const struct region_entry *const *entries,
+                                                const struct region_header_swap *swaps, size_t count, bool *raced)
+{
     uint8_t before[REGION_HEADER_BYTES], after[REGION_HEADER_BYTES];
     struct region_header header = directory->header;
     region_header_encode(&header, before);
@@ -170,7 +186,7 @@ enum mcomp_status region_store_entries(const struct region_call *call, const str
         header.next_id = entry->info.id < header.next_id ? header.next_id : entry->info.id + 1;
     }
     region_header_encode(&header, after);
-    return commit_update(call, before, after, entries, count, raced);
+    return commit_update(call, before, after, entries, swaps, count, raced);
 }
 
 enum mcomp_status region_store_entry(const struct region_call *call, const struct region_directory *directory,
@@ -189,7 +205,7 @@ enum mcomp_status region_store_slots(const struct region_call *call, const struc
     header.generation++;
     header.slots = slots;
     region_header_encode(&header, after);
-    return commit_update(call, before, after, NULL, 0, &raced);
+    return commit_update(call, before, after, NULL, NULL, 0, &raced);
 }
 
 static enum mcomp_status report_directory_range_in_use(const struct region_call *call, uint64_t begin, uint64_t used)
@@ -232,7 +248,7 @@ static enum mcomp_status create_directory(const struct region_call *call)
         return status == MCOMP_NOT_FOUND ? report_directory_range_in_use(call, begin, used) : status;
     }
     region_header_encode(&directory.header, header);
-    return commit_update(call, zeros, header, NULL, 0, &raced);
+    return commit_update(call, zeros, header, NULL, NULL, 0, &raced);
 }
 
 enum mcomp_status region_load_or_create_directory(const struct region_call *call, struct region_directory *directory)

@@ -54,7 +54,14 @@ MUST_CHECK enum mcomp_status region_create_for_user(const struct region_call *ca
 MUST_CHECK enum mcomp_status region_grow_for_user(const struct region_call *call, const struct region_key *key,
                                                   uint64_t bytes);
 
-/** Like mcomp_region_drop(). Completes the drop if the region is already dropped. Returns OK if it no longer exists. */
-MUST_CHECK enum mcomp_status region_drop_for_user(const struct region_call *call, const struct region_key *key);
+/** Approves dropping a part because of what it holds, and may fill *swap, which starts as zeros. `attempt` counts the
+ *  earlier attempts that have lost a race. Errors go to call->error. */
+typedef enum mcomp_status region_drop_check(const struct region_call *call, const struct mcomp_region_info *part,
+                                            uint32_t attempt, struct region_header_swap *swap);
+
+/** Like mcomp_region_drop(). Completes the drop if the region is already dropped. Returns OK if it no longer exists.
+ *  `check` may be NULL. */
+MUST_CHECK enum mcomp_status region_drop_for_user(const struct region_call *call, const struct region_key *key,
+                                                  region_drop_check *check);
 
 #endif

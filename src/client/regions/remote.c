@@ -169,12 +169,15 @@ enum mcomp_status region_remote_grow(const struct region_call *call, const struc
 }
 
 enum mcomp_status region_remote_drop(const struct region_call *call, const struct mcomp_region_info *region,
-                                     uint64_t bytes)
+                                     uint64_t bytes, enum region_drop_kind kind)
 {
     Mcomp__V1__DropRegion request = MCOMP__V1__DROP_REGION__INIT;
     Mcomp__V1__RegionKey key = make_key(region);
-    request.region = &key;
-    return call_directory_node(call, WIRE_OP_DROP_REGION, &request, bytes, NULL, NULL);
+    request.region = kind == REGION_DROP_ANY ? &key : NULL;
+    request.cache = kind == REGION_DROP_CACHE ? &key : NULL;
+    request.limiter = kind == REGION_DROP_LIMITER ? &key : NULL;
+    enum mcomp_status status = call_directory_node(call, WIRE_OP_DROP_REGION, &request, bytes, NULL, NULL);
+    return status == MCOMP_INVALID_ARGUMENT && !request.region ? MCOMP_UNIMPLEMENTED : status;
 }
 
 enum mcomp_status region_remote_confirm_missing(const struct region_call *call, const char *name)

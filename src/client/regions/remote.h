@@ -39,10 +39,17 @@ MUST_CHECK enum mcomp_status region_remote_create_part(const struct region_call 
 MUST_CHECK enum mcomp_status region_remote_grow(const struct region_call *call, const struct mcomp_region_info *region,
                                                 uint64_t bytes);
 
+/** What a region must hold to be dropped; see DropRegion. */
+enum region_drop_kind { REGION_DROP_ANY, REGION_DROP_CACHE, REGION_DROP_LIMITER };
+
 /** Drops a region, with the other parts of its dictionary. `bytes` is the length of all of them. Errors: those of
- *  mcomp_region_drop(), except NOT_FOUND. */
+ *  mcomp_region_drop(), except NOT_FOUND; FAILED_PRECONDITION if it is of another kind. */
 MUST_CHECK enum mcomp_status region_remote_drop(const struct region_call *call, const struct mcomp_region_info *region,
-                                                uint64_t bytes);
+                                                uint64_t bytes, enum region_drop_kind kind);
+
+/** Like region_remote_drop(), for a stored name. Errors: also NOT_FOUND. */
+MUST_CHECK enum mcomp_status region_drop_remotely(const struct region_call *call, const char *name,
+                                                  enum region_drop_kind kind);
 
 /** Call this when a name was not found, with that error in call->error: the directory hides regions that the user may
  *  not see. Returns NOT_FOUND and keeps the error if there really is no such region. Other errors: PERMISSION_DENIED;

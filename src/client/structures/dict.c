@@ -20,12 +20,6 @@
         */
 #define UPDATE_PAUSE_LAST_MS 64u
 
-enum mcomp_status mcomp_dict_drop(struct mcomp_dict *dict, uint32_t timeout_ms, struct mcomp_error *error)
-{
-    enum mcomp_status status = mcomp_region_drop(dict->grid, dict->region, timeout_ms, error);
-    return status == MCOMP_NOT_FOUND ? MCOMP_OK : status;
-}
-
 /* ---- values ---- */
 
 struct wire_value dict_value_to_wire(const struct mcomp_value *value)
@@ -462,12 +456,6 @@ enum mcomp_status mcomp_dict_peek(struct mcomp_dict *dict, const void *key, size
         return status;
     dict_peek_query_init(&peek, &step, allowance);
     return structure_query(dict, &peek.query, timeout_ms, error);
-}
-
-enum mcomp_status mcomp_dict_reset(struct mcomp_dict *dict, const void *key, size_t key_bytes, uint32_t timeout_ms,
-                                   struct mcomp_error *error)
-{
-    return execute_sync(dict, build_remove_step(key, key_bytes, NULL), OPTIONAL_VALUE(NULL), timeout_ms, error);
 }
 
 /* ---- asynchronous calls ---- */

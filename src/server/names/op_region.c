@@ -7,6 +7,7 @@
 
 #include "server/conn/conn.h"
 #include "server/conn/io_thread.h"
+#include "server/names/drop_check.h"
 #include "server/names/local_directory.h"
 #include "server/names/region_service.h"
 #include "server/request/execute.h"
@@ -76,15 +77,27 @@ static enum mcomp_status parse_create(struct region_request *request, const Mcom
     return check_structure(request, err);
 }
 
+static enum mcomp_status parse_drop(struct region_request *request, const Mcomp__V1__DropRegion *message,
+                                    struct err *err)
+{
+    *request = (struct region_request){.op = WIRE_OP_DROP_REGION};
+    if ((message->region != NULL) + (message->cache != NULL) + (message->limiter != NULL) > 1)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "region, cache and limiter: set only one of them");
+    if (message->region)
+        return parse_key(&request->key, message->region, err);
+    request->drop_check = message->cache ? drop_check_cache : drop_check_limiter;
+    return parse_key(&request->key, message->cache ? message->cache : message->limiter, err);
+}
+
 static enum mcomp_status parse_request(struct region_request *request, const struct wire_request *message,
                                        struct err *err)
 {
     if (message->op == WIRE_OP_CREATE_REGION)
         return parse_create(request, message->full->create_region, err);
-    bool grows = message->op == WIRE_OP_GROW_REGION;
-    *request = (struct region_request){.op = message->op, .length = grows ? message->full->grow_region->length : 0};
-    return parse_key(&request->key, grows ? message->full->grow_region->region : message->full->drop_region->region,
-                     err);
+    if (message->op == WIRE_OP_DROP_REGION)
+        return parse_drop(request, message->full->drop_region, err);
+    *request = (struct region_request){.op = message->op, .length = message->full->grow_region->length};
+    return parse_key(&request->key, message->full->grow_region->region, err);
 }
 
 enum mcomp_status check_change_region(const struct node *node UNUSED, const struct wire_request *request,

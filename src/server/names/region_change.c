@@ -722,7 +722,7 @@ enum mcomp_status region_change_run(const struct region_runner *runner, const st
     if (region_change_authorize(&change.grant, runner->config, current, request, &err) != MCOMP_OK) {
         status = fail(&change, &err);
     } else if (request->op == WIRE_OP_DROP_REGION) {
-        status = region_drop_for_user(&change.call, &request->key);
+        status = region_drop_for_user(&change.call, &request->key, request->drop_check);
         result->entry = change.old;
     } else {
         status = create_or_grow(&change);

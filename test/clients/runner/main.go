@@ -214,6 +214,8 @@ func runBatchOrLimiter(s step) (any, error) {
 	case "peek":
 		answer, err := s.limiter().PeekN(ctx, s.key(), s.Count)
 		return []any{answer.Allowed, answer.Left}, err
+	case "drop_limiter":
+		return nil, s.limiter().Drop(ctx)
 	case "reset_limit":
 		return nil, s.limiter().Reset(ctx, s.key())
 	}

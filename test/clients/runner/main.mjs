@@ -166,6 +166,7 @@ const OPERATIONS = {
     push_many: (step) => queue(step).putMany(untag(step.values), {delayMs: step.delay_ms}),
     clear_jobs: (step) => queue(step).clear(),
     drop_dict: (step) => dict(step).drop(),
+    drop_limiter: (step) => limiter(step).drop(),
     drop_queue: (step) => queue(step).drop(),
     drop_log: (step) => log(step).drop(),
     counts: (step) =>

@@ -221,6 +221,9 @@ class Runner:
     def op_drop_dict(self, step: Step) -> Any:
         return self.dict(step).drop()
 
+    def op_drop_limiter(self, step: Step) -> Any:
+        return self.limiter(step).drop()
+
     def op_drop_queue(self, step: Step) -> Any:
         return self.queue(step).drop()
 

@@ -535,6 +535,23 @@ export class Regions {
         }
     }
 
+    /** Drops a dictionary, if it exists, as a cache or limiter. Returns false if the server is too old to check the
+     *  kind. Errors: FAILED_PRECONDITION if it holds other data. */
+    async dropAs(name: string, kind: "cache" | "limiter"): Promise<boolean> {
+        try {
+            const {directory, entry} = await this.findEntry(name);
+            const others = directory.entries.filter((item) => owningDictionary(item) === entry.name);
+            const bytes = others.reduce((sum, {length}) => sum + length, entry.length);
+            return await this.service.drop(entry, bytes, kind);
+        } catch (error) {
+            if (hasStatus(error, "NOT_FOUND")) return true;
+            if (hasStatus(error, "INVALID_ARGUMENT")) return false;
+            throw error;
+        } finally {
+            this.context.nearCaches?.get(shownName(name))?.invalidate();
+        }
+    }
+
     private async dropParts(name: string): Promise<void> {
         for (const retries = this.retries(); ; await retries.pause(CONTENDED)) {
             const {directory: matches, entry} = await this.findEntry(name);

@@ -155,10 +155,10 @@ export class RegionService {
 
     /** Drops a region, which has `bytes` together with its other parts. Returns false if the client must do that
      *  itself. */
-    async drop(entry: Entry, bytes: bigint): Promise<boolean> {
+    async drop(entry: Entry, bytes: bigint, field: "region" | "cache" | "limiter" = "region"): Promise<boolean> {
         return (
             (await this.send(
-                {case: "dropRegion", value: {region: keyOfEntry(entry)}},
+                {case: "dropRegion", value: {[field]: keyOfEntry(entry)}},
                 "dropRegion",
                 bytes,
                 () => true,

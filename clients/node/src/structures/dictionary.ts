@@ -496,7 +496,8 @@ export class Dictionary<Value = unknown, K extends Key = string> {
         }
     }
 
-    /** Deletes the dictionary, if it exists, and frees its memory. Using it again creates an empty one. */
+    /** Deletes the dictionary, if it exists, and frees its memory. Using it again creates an empty one.
+     *  Errors: FAILED_PRECONDITION for a cache whose name is that of a plain dictionary. */
     async drop(options: CallOptions = {}): Promise<void> {
         checkOptions("drop", options);
         await this.store.drop(options);
@@ -685,10 +686,11 @@ export class Limiter {
         private readonly strict: boolean,
     ) {}
 
-    /** Deletes the limiter, if it exists, and frees its memory. Using it again creates an empty one. */
+    /** Deletes the limiter, if it exists, and frees its memory. Using it again creates an empty one. Other entries of
+     *  the dictionary with its name stay. */
     async drop(options: CallOptions = {}): Promise<void> {
         checkOptions("drop", options);
-        await this.entries.drop(options);
+        await this.entries.dropLimiter(options);
     }
 
     private request(key: string, count: number): DictAllow {
@@ -739,9 +741,10 @@ export class Limiter {
     /** Forgets the key's requests, so that it has its whole limit again. */
     async reset(key: string, options: CallOptions = {}): Promise<void> {
         checkOptions("reset", options);
-        await this.entries.step(
-            {case: "dictRemove", value: create(DictRemoveSchema, {key: encodeKey(this.entries, key)})},
-            options,
-        );
+        if (!(await this.entries.resetLimit(encodeKey(this.entries, key), options)))
+            throw fail(
+                "FAILED_PRECONDITION",
+                `the value at ${key} does not belong to a limiter; nothing was changed: to delete it, use grid.dict()`,
+            );
     }
 }

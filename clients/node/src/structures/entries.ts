@@ -1,20 +1,27 @@
 // SPDX-License-Identifier: Apache-2.0
-// The storage behind a dictionary: opens its parts, and counts, scans and clears their entries.
+// The storage behind a dictionary: opens its parts, and counts, scans and removes their entries.
 import {create} from "@bufbuild/protobuf";
 import {crc32} from "../base/crc32.js";
-import {fail} from "../base/errors.js";
+import {fail, hasStatus} from "../base/errors.js";
 import {storedBody} from "../base/names.js";
 import {warnOnce} from "../base/warnings.js";
 import type {CallOptions} from "../conn/call.js";
-import {withExplicitDeadline} from "../conn/retries.js";
-import {DictClearSchema, type DictScanResult, type OpenPartResult} from "../gen/mcomp_pb.js";
+import {Retries, withExplicitDeadline} from "../conn/retries.js";
+import {
+    DictClearSchema,
+    type DictGetResult,
+    DictRemoveSchema,
+    type DictScanResult,
+    type OpenPartResult,
+} from "../gen/mcomp_pb.js";
 import type {HashRange} from "../regions/directory.js";
 import type {GridAccess} from "./access.js";
 import type {DictionaryOptions} from "./dictionary.js";
 import {equalRange, PARTS_MAX} from "./parts.js";
-import {type StepOp, Structure} from "./structure.js";
+import {type StepOp, StepRefusedError, Structure} from "./structure.js";
 
 const PREFIX = "dict/"; // prefix of the region name
+const ANY_LIMITER = 1n << 63n; // as the version of a DictRemove, it matches any entry of a limiter
 const NAME_MAX = 55; // maximum name length of a multi-node dictionary, so that all its region names fit
 
 /** Validates the `nodes` option, and returns the number of nodes for a new dictionary. */
@@ -71,6 +78,62 @@ export class DictionaryStore extends Structure {
 
     async count(options: CallOptions): Promise<number> {
         return (await this.openAll(options, true)).reduce((sum, {dict}) => sum + Number(dict!.entries), 0);
+    }
+
+    protected override async dropRegions(options: CallOptions): Promise<void> {
+        if (this.cache) {
+            if (await this.access.regions(options).dropAs(this.region, "cache")) return;
+            await this.openAll(options); // servers before 0.7 check the kind only here
+            this.unshareLayout();
+        }
+        await super.dropRegions(options);
+    }
+
+    /** Removes all entries of limiters, and drops the dictionary if it holds nothing else. */
+    dropLimiter(options: CallOptions): Promise<void> {
+        return this.drop(options, async (timed) => {
+            try {
+                if (await this.access.regions(timed).dropAs(this.region, "limiter")) return;
+            } catch (error) {
+                if (!hasStatus(error, "FAILED_PRECONDITION")) throw error;
+            }
+            for await (const entries of this.scan(false, Buffer.alloc(0), timed))
+                for (const {key, value} of entries)
+                    if (value?.value.case === "limitedUntil") await this.removeLimit(key, timed);
+        });
+    }
+
+    /** Removes the key if it is a limiter's, after the earlier calls on it. Returns false if it holds another value. */
+    resetLimit(key: Uint8Array, options: CallOptions): Promise<boolean> {
+        const timed = withExplicitDeadline(options);
+        return this.order.run(key, false, timed, () => this.removeLimit(key, timed));
+    }
+
+    /** Like resetLimit(), for a caller that has locked the key in `order`. */
+    private async removeLimit(key: Uint8Array, options: CallOptions): Promise<boolean> {
+        const retries = new Retries(this.access.context, options, this.access.defaultMs);
+        for (let ifVersion = ANY_LIMITER; ; ) {
+            try {
+                await this.step(
+                    {case: "dictRemove", value: create(DictRemoveSchema, {key, ifVersion})},
+                    options,
+                    false,
+                );
+                return true;
+            } catch (error) {
+                if (!(error instanceof StepRefusedError)) throw error;
+            }
+            await retries.pause(`others keep changing a key of ${this.name}`);
+            const {entry} = await this.query<DictGetResult>(
+                ({part}) => ({case: "dictGet", value: {part, key}}),
+                "dictGet",
+                options,
+                key,
+                false,
+            );
+            if (entry?.value?.value.case !== "limitedUntil") return !entry;
+            ifVersion = entry.version; // servers before 0.7 need the exact one
+        }
     }
 
     /** Clears each part. Walking the hash ranges covers all keys even if a part is split meanwhile. */

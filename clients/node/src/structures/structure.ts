@@ -158,11 +158,12 @@ export abstract class Structure extends BackingRegions {
         kind: ResultKind,
         options: CallOptions,
         keyOrHash: Uint8Array | number = 0,
+        isOrdered = true,
     ): Promise<Result> {
         const {context, defaultMs} = this.access,
             startedAt = now();
         const isLookup = kind === "dictGet" || kind === "dictPeek" || kind === "jobGet";
-        const ticket = isLookup ? this.order.enter(keyOrHash as Uint8Array | 0, true) : undefined;
+        const ticket = isLookup && isOrdered ? this.order.enter(keyOrHash as Uint8Array | 0, true) : undefined;
         try {
             if (ticket?.pendingClaims) {
                 if (kind === "dictGet") ticket.getKey = keyOrHash as Uint8Array;
@@ -192,15 +193,19 @@ export abstract class Structure extends BackingRegions {
     }
 
     /** Deletes the structure, if it exists, after the earlier calls on it. */
-    async drop(options: CallOptions): Promise<void> {
+    async drop(options: CallOptions, action = (timed: CallOptions) => this.dropRegions(timed)): Promise<void> {
         checkNoKey("drop", options);
         this.unshareLayout();
         const timed = withExplicitDeadline(options);
         try {
-            await this.order.run("all", false, timed, () => this.access.regions(timed).drop(this.region));
+            await this.order.run("all", false, timed, () => action(timed));
         } catch (error) {
             if (!hasStatus(error, "NOT_FOUND")) throw error;
         }
+    }
+
+    protected dropRegions(options: CallOptions): Promise<void> {
+        return this.access.regions(options).drop(this.region);
     }
 
     /** Counts the contents of a queue or log, after the earlier calls on it. */

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from .._base import names, wire
 from .._base.hooks import logger
 from .._conn.ops import NodeOp, Piece
-from ..errors import AlreadyExists, Error, NotFound, Status
+from ..errors import AlreadyExists, Error, InvalidArgument, NotFound, Status
 from . import regions
 from .calls import Call, result
 from .regions import RegionInfo, Steps
@@ -159,18 +159,33 @@ def drop(options: Options, name: str) -> Steps[None]:
         raise NotFound(f"there is no region {name!r}")
     name = regions.check_name(name)
     try:
-        yield from _drop_parts(options, name)
+        if not (yield from _drop_parts(options, name, "region")):
+            yield from regions.drop(options.config, name)
     finally:
         options.near_caches.invalidate(name)
 
 
-def _drop_parts(options: Options, name: str) -> Steps[None]:
+def drop_as(options: Options, name: str, kind: str) -> Steps[bool]:
+    """Drops a dictionary, if it exists, as a "cache" or "limiter". Raises FailedPrecondition if it holds other data.
+    Returns false if the server is too old to check that."""
+    try:
+        return (yield from _drop_parts(options, name, kind))
+    except NotFound:
+        return True
+    except InvalidArgument:
+        return False
+    finally:
+        options.near_caches.invalidate(name)
+
+
+def _drop_parts(options: Options, name: str, field: str) -> Steps[bool]:
+    """Sends DropRegion with the key in `field`. Returns false if the server lacks that request."""
     infos = yield from regions.list_regions(options.config, name)
     parts = [info for info in infos if name in (info.name, regions.parent_dictionary(info))]
     if not parts:
         parts = [(yield from look_up(options, name))]
     length = sum(info.length for info in parts)
     for info in [info for info in parts if info.name == name] or parts:  # the others may have lost their part 0
-        if (yield from _send(options, wire.DROP_REGION, {"region": region_key(info)}, length)) is None:
-            yield from regions.drop(options.config, name)
-            return
+        if (yield from _send(options, wire.DROP_REGION, {field: region_key(info)}, length)) is None:
+            return False
+    return True

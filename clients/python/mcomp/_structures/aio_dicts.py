@@ -174,11 +174,11 @@ class AsyncLimiter:
 
     async def reset(self, key: Any) -> None:
         """Like :meth:`mcomp.Limiter.reset`."""
-        await self._grid._steps_within(self._entries.remove(key), None)
+        await self._grid._steps_within(self._entries.reset_limit(key), None)
 
     async def drop(self) -> None:
         """Like :meth:`mcomp.Limiter.drop`."""
-        await self._grid._steps(self._entries.drop(), None)
+        await self._grid._steps(self._entries.drop_limiter(), None)
 
 
 class AsyncDictMixin:

@@ -362,7 +362,7 @@ static enum mcomp_status complete_earlier_drop(struct operation_state *state)
         const char *name = region_parse_part_name(info->name, base_name) ? base_name : info->name;
         if (directory.entries[i].state != REGION_DROPPED || strcmp(name, state->region_name) != 0)
             continue;
-        status = region_remote_drop(&call, info, info->bytes);
+        status = region_remote_drop(&call, info, info->bytes, REGION_DROP_ANY);
         if (status == MCOMP_UNIMPLEMENTED)
             status = region_clear_dropped(&call, &directory, info->id);
         if (status != MCOMP_PERMISSION_DENIED)
