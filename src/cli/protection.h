@@ -10,7 +10,7 @@
     {.name = "force",                     \
      .kind = ARG_FLAG,                    \
      .offset = offsetof(settings, force), \
-     .help = "allow addresses inside a dictionary, queue, log or\nthe region directory, which may destroy it"}
+     .help = "allow changes inside a dictionary, queue, log or\nthe region directory, which may destroy it"}
 
 /** Checks a range before it is written in many pieces, so that a refusal changes nothing. `length` is UINT64_MAX if it
  *  is unknown. Sets *is_plain, unless that is NULL, to whether the range is known to have no structure.

@@ -10,6 +10,7 @@
 #include "cli/bench/bench_local.h"
 #include "cli/bench/bench_txn.h"
 #include "cli/commands.h"
+#include "cli/data/overwrite.h"
 #include "cli/output/output.h"
 #include "cli/place.h"
 #include "cli/protection.h"
@@ -245,7 +246,7 @@ static enum cli_exit bench_grid(const struct cli *cli, struct mcomp *grid, const
     struct mcomp_error error;
     enum cli_exit code = CLI_DONE;
     mcomp_set_protect_structures(grid, !settings->force);
-    if (!make_plan(cli, grid, settings, &plan) || !have_descriptors(cli, grid, &plan) ||
+    if (!make_plan(cli, grid, settings, &plan) || !have_descriptors(cli, grid, &plan) || (plan.op != BENCH_READ && !overwrite_check(cli, plan.region)) ||
         (plan.op != BENCH_READ && !plan.region && !settings->force && !protection_check_range(cli, grid, plan.address, plan.places * plan.size, NULL)))
         code = CLI_FAILED;
     else if (bench_run(grid, &plan, report, &error) != MCOMP_OK)

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "cli/commands.h"
+#include "cli/data/overwrite.h"
 #include "cli/grid_nodes.h"
 #include "cli/output/output.h"
 #include "cli/place.h"
@@ -33,6 +34,10 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     enum cli_exit placed = at.region ? place_open(cli, grid, &at, &(uint64_t){8}, &region) : CLI_DONE;
     if (placed != CLI_DONE)
         return placed;
+    if (settings->delta != 0 && !overwrite_check(cli, region)) {
+        mcomp_region_close(region);
+        return CLI_FAILED;
+    }
     grid_nodes_cover(cli, grid, at.address + 8);
     uint32_t timeout_ms = cli_timeout_ms(cli);
     enum mcomp_status status =

@@ -15,6 +15,7 @@
 #include "base/le.h"
 #include "cli/commands.h"
 #include "cli/data/guard.h"
+#include "cli/data/overwrite.h"
 #include "client/locks/by_name.h"
 #include "mcomp_lock.h"
 
@@ -268,6 +269,8 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     const char *name = runner.settings->location.region;
     if (name && mcomp_lock_watch_named(grid, name, 0, 0, &(struct mcomp_lock_state){0}, NULL, 0, &error) != MCOMP_OK)
         return cli_fail(cli, &error, false);
+    if (!overwrite_check_lock(cli, grid, name))
+        return CLI_FAILED;
     if (mcomp_queue_open(grid, &runner.queue, &error) != MCOMP_OK)
         return cli_fail(cli, &error, false);
     enum cli_exit code = acquire_by_name(&runner, grid, address);

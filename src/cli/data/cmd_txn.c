@@ -11,6 +11,7 @@
 #include "base/text.h"
 #include "base/units.h"
 #include "cli/commands.h"
+#include "cli/data/overwrite.h"
 #include "cli/data/source.h"
 #include "cli/data/transfer.h"
 #include "cli/grid_nodes.h"
@@ -203,11 +204,18 @@ static char *read_input(struct err *err)
 /** Make addresses of names. Tells what is wrong. */
 static enum cli_exit find_places(const struct cli *cli, struct mcomp *grid, struct script *script)
 {
+    uint64_t checked_id = 0; /* consecutive changes of a region need only one confirmation */
     for (size_t i = 0; i < script->count; i++) {
         struct item *item = &script->items[i];
         enum cli_exit placed = item->at.region ? place_open(cli, grid, &item->at, &item->length, &item->region) : CLI_DONE;
         if (placed != CLI_DONE)
             return placed;
+        bool changes = item->verb == VERB_WRITE || (item->verb == VERB_ADD && item->delta != 0);
+        if (changes && item->region && mcomp_region_info(item->region)->id != checked_id) {
+            if (!overwrite_check(cli, item->region))
+                return CLI_FAILED;
+            checked_id = mcomp_region_info(item->region)->id;
+        }
         item->address = item->at.address;
         grid_nodes_cover(cli, grid, item->address + item->length);
     }

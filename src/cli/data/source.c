@@ -1,14 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/data/source.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/text.h"
 #include "base/units.h"
 #include "cli/data/local_file.h"
+#include "cli/data/overwrite.h"
 #include "cli/grid_nodes.h"
 #include "cli/place.h"
 
@@ -96,6 +99,28 @@ static enum mcomp_status give_bytes(void *self, uint8_t *bytes, size_t *length, 
     return MCOMP_OK;
 }
 
+enum mcomp_status source_peek(struct source *source, uint64_t max_length, uint8_t *bytes, size_t count, struct err *err)
+{
+    if (source->length == TRANSFER_UNTIL_END) {
+        size_t length = max_length + 1;
+        if (!(source->memory = malloc(length)))
+            return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for %s: give the data as a file", source->name);
+        if (give_bytes(source, source->memory, &length, err) != MCOMP_OK)
+            return err->code;
+        if (length > max_length)
+            return err_set(err, MCOMP_OUT_OF_RANGE, "%s does not fit in the region, which has %" PRIu64 " bytes; nothing was changed",
+                           source->name, max_length);
+        input_file_close(source->fd);
+        source->fd = -1;
+        source->length = length;
+    }
+    if (source->fd < 0)
+        memcpy(bytes, source->memory, count < source->length ? count : source->length);
+    else if (pread(source->fd, bytes, count, lseek(source->fd, 0, SEEK_CUR)) < 0)
+        return err_sys(err, errno, "cannot read %s", source->name);
+    return MCOMP_OK;
+}
+
 static enum cli_exit run_transfer(const struct cli *cli, struct mcomp *grid, const struct transfer_plan *plan, struct source *source)
 {
     struct transfer_result result;
@@ -118,6 +143,10 @@ enum cli_exit source_to_grid(const struct cli *cli, struct mcomp *grid, struct s
     enum cli_exit placed = place_open(cli, grid, &at, &length, &region);
     if (placed != CLI_DONE)
         return placed;
+    if (!overwrite_check_source(cli, region, at.address, source)) {
+        mcomp_region_close(region);
+        return CLI_FAILED;
+    }
     if (interrupt_open(&interrupt, &err) != MCOMP_OK) {
         mcomp_region_close(region);
         return cli_fail_err(cli, &err);

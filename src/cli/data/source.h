@@ -24,6 +24,10 @@ MUST_CHECK enum mcomp_status source_open_memory(struct source *source, const voi
 MUST_CHECK enum mcomp_status source_open_hex(struct source *source, const char *digits, struct err *err); /* checked digits */
 void source_close(struct source *source);
 
+/** Copies up to `count` bytes from the start, without consuming them. A pipe is first read into memory, so that its length is known.
+ *  Errors: those of the system calls; RESOURCE_EXHAUSTED; OUT_OF_RANGE if the pipe has more than `max_length` bytes. */
+MUST_CHECK enum mcomp_status source_peek(struct source *source, uint64_t max_length, uint8_t *bytes, size_t count, struct err *err);
+
 /** Pairs of hexadecimal digits with blanks between pairs? Errors: INVALID_ARGUMENT, with the place. */
 MUST_CHECK enum mcomp_status source_check_hex(const char *digits, struct err *err);
 

@@ -12,6 +12,7 @@
 #include "cli/output/output.h"
 #include "cli/output/progress.h"
 #include "cli/place.h"
+#include "cli/protection.h"
 #include "cli/snapshot/restore_owners.h"
 #include "cli/snapshot/restore_part.h"
 #include "cli/snapshot/snapshot.h"
@@ -23,13 +24,14 @@ struct restore_settings {
     const char *file;
     struct arg_place at;
     uint64_t length; /* 0: it is left out */
-    bool yes;
+    bool yes, force;
 };
 
 static const struct arg_spec options[] = {
     {.name = "yes", .letter = 'y', .kind = ARG_FLAG, .offset = offsetof(struct restore_settings, yes),
      .help = "do not ask for confirmation; required when there is\n"
              "no terminal"},
+    PROTECTION_FORCE_OPTION(struct restore_settings),
 };
 
 static const struct arg_spec operands[] = {
@@ -273,7 +275,7 @@ static enum cli_exit fetch_and_restore_part(const struct cli *cli, const struct 
     if (code != CLI_DONE)
         return code;
     warn_if_foreign(cli, grid, reader);
-    struct restore_part part = {grid, reader, argument.name, settings->file, wanted.location, wanted.length, settings->yes, users};
+    struct restore_part part = {grid, reader, argument.name, settings->file, wanted.location, wanted.length, settings->yes, settings->force, users};
     place_disambiguate_in_snapshot(reader, true, &part.location);
     code = argument.fallback_ns ? refuse_missing_time(cli, &argument) : restore_part(cli, &part);
     snapshot_reader_close(reader);

@@ -10,6 +10,7 @@
 #include "cli/data/suspects.h"
 #include "cli/output/output.h"
 #include "cli/place.h"
+#include "cli/protection.h"
 #include "cli/snapshot/restore_dict.h"
 #include "cli/snapshot/restore_jobs_log.h"
 #include "cli/snapshot/restore_owners.h"
@@ -72,6 +73,20 @@ static enum cli_exit recreate_region(const struct cli *cli, struct mcomp *grid, 
     return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
 }
 
+/** Applies protect_structures to an address range, unless it is the whole grid. */
+static enum cli_exit check_structures(const struct cli *cli, const struct restore_part *part, uint64_t address,
+                                      uint64_t length)
+{
+    bool is_plain;
+    if (part->force || length == mcomp_total_size(part->grid))
+        return CLI_DONE;
+    mcomp_set_protect_structures(part->grid, true);
+    if (!protection_check_range(cli, part->grid, address, length, &is_plain))
+        return CLI_FAILED;
+    mcomp_set_protect_structures(part->grid, !is_plain); /* Structures in the snapshot must not stop later pieces. */
+    return CLI_DONE;
+}
+
 /** Resolves the destination address. `info` is the region in the snapshot, or NULL. A dropped region is recreated only
  *  if `confirmed` is set. */
 static enum cli_exit find_target(const struct cli *cli, const struct restore_part *part,
@@ -87,7 +102,9 @@ static enum cli_exit find_target(const struct cli *cli, const struct restore_par
         code = recreate_region(cli, part->grid, info);
     if (code == CLI_DONE)
         code = place_resolve(cli, part->grid, to, &length);
-    return code == CLI_DONE && !info ? restore_owners_check(cli, part, to->address, length) : code;
+    if (code == CLI_DONE && !info)
+        code = restore_owners_check(cli, part, to->address, length);
+    return code == CLI_DONE && !info ? check_structures(cli, part, to->address, length) : code;
 }
 
 /* ---- bytes ---- */

@@ -16,6 +16,7 @@ struct restore_part {
     struct arg_place location;
     uint64_t length; /* ARG_ALL means up to the end of the region or grid. */
     bool yes;        /* Skip the confirmation prompt. */
+    bool force;      /* An address range may overwrite structures. */
     /* Borrowed. For an address range, the users with patterns (see restore_owners.h). */
     const struct quota_report *users;
 };

@@ -1,0 +1,140 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/data/overwrite.h"
+
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/name.h"
+#include "cli/output/output.h"
+#include "client/handle.h"
+#include "client/regions/handle.h"
+#include "core/regions/format.h"
+#include "core/structures/dict.h"
+
+#define FORCE_REMEDY ", or --force to overwrite it on purpose"
+
+/** Returns the terminal on which the user can answer, or NULL. The caller closes it. */
+static FILE *open_terminal(const struct cli *cli)
+{
+    struct stat input;
+    if (!cli->err_terminal)
+        return NULL;
+    if (isatty(STDIN_FILENO)) {
+        int fd = fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, 0);
+        return fd < 0 ? NULL : fdopen(fd, "r");
+    }
+    /* Standard input may carry the data. With /dev/null, or in the background, nobody would answer. */
+    bool has_data = fstat(STDIN_FILENO, &input) == 0 && !S_ISCHR(input.st_mode);
+    return has_data && tcgetpgrp(STDERR_FILENO) == getpgrp() ? fopen("/dev/tty", "re") : NULL;
+}
+
+/** Sets *is_guarded if the region holds a structure that needs a check, and then fills *live. */
+static bool inspect_target(const struct cli *cli, struct mcomp_region *region, struct dict *live, bool *is_guarded)
+{
+    uint8_t header[DICT_HEADER_BYTES];
+    struct mcomp_error error;
+    struct err ignored;
+    *is_guarded = false;
+    if (!region || !region->grid->protect_structures || !(region->grid->strict_names || cli->err_terminal))
+        return true;
+    const struct mcomp_region_info *info = mcomp_region_info(region);
+    if (!region_is_structure_name(info->name) || info->bytes < sizeof header)
+        return true;
+    if (mcomp_region_read(region, 0, header, sizeof header, cli_timeout_ms(cli), &error) != MCOMP_OK) {
+        (void)cli_fail(cli, &error, false);
+        return false;
+    }
+    /* The region may have grown since it was opened. */
+    *is_guarded = dict_parse_header(header, UINT64_MAX / 2, live, &ignored) == MCOMP_OK;
+    return true;
+}
+
+/** `remedy` is NULL for the default, which names the structure's commands. */
+static bool refuse_or_ask(const struct cli *cli, const struct mcomp_region *region, const struct dict *live,
+                          const char *remedy)
+{
+    const char *name = mcomp_region_info(region)->name;
+    const char *kind = live->is_log ? "an event log" : live->attempts ? "a job queue" : "a dictionary";
+    if (!remedy)
+        remedy = live->is_log     ? "use 'mcomp log append'" FORCE_REMEDY
+                 : live->attempts ? "use 'mcomp jobs put'" FORCE_REMEDY
+                                  : "use 'mcomp dict put', 'dict add' or 'dict load'" FORCE_REMEDY;
+    if (region->grid->strict_names) {
+        cli_message(cli, "%s is %s, which this could destroy; nothing was changed: %s", OUTPUT_NAME(name), kind,
+                    remedy);
+        return false;
+    }
+    FILE *terminal = open_terminal(cli);
+    if (!terminal)
+        return true;
+    fprintf(stderr, "%s is %s, which this could destroy.\nAre you sure? [y/N] ", OUTPUT_NAME(name), kind);
+    bool is_agreed = cli_is_agreed_on(terminal);
+    (void)fclose(terminal);
+    if (!is_agreed)
+        cli_message(cli, "nothing was changed: %s", remedy);
+    return is_agreed;
+}
+
+static bool check_region(const struct cli *cli, struct mcomp_region *region, const char *remedy)
+{
+    struct dict live;
+    bool is_guarded;
+    return inspect_target(cli, region, &live, &is_guarded) &&
+           (!is_guarded || refuse_or_ask(cli, region, &live, remedy));
+}
+
+bool overwrite_check(const struct cli *cli, struct mcomp_region *region)
+{
+    return check_region(cli, region, NULL);
+}
+
+bool overwrite_check_lock(const struct cli *cli, struct mcomp *grid, const char *name)
+{
+    char region_name[MCOMP_REGION_NAME_BYTES];
+    struct mcomp_region *region;
+    if (!name || !strchr(name, '+') || !region_is_structure_name(name))
+        return true;
+    snprintf(region_name, sizeof region_name, "%.*s", (int)strcspn(name, "+"), name);
+    if (mcomp_region_open(grid, region_name, &region, cli_timeout_ms(cli), NULL) != MCOMP_OK)
+        return true; /* Acquiring the lock reports the error. */
+    bool is_allowed = check_region(cli, region, "give the lock a name of its own");
+    mcomp_region_close(region);
+    return is_allowed;
+}
+
+/** Returns true if a file with this header and length can replace the live structure. */
+static bool is_image(const uint8_t header[DICT_HEADER_BYTES], uint64_t length, const struct mcomp_region_info *info,
+                     const struct dict *live)
+{
+    char base_name[MCOMP_REGION_NAME_BYTES];
+    struct dict image;
+    struct err ignored;
+    if (length > info->bytes || dict_parse_header(header, length, &image, &ignored) != MCOMP_OK)
+        return false;
+    bool has_siblings = region_part_number(info, base_name) || live->parts > 1 || image.parts > 1 ||
+                        hash_range_is_set(live->range) || hash_range_is_set(image.range);
+    return image.is_log == live->is_log && !image.attempts == !live->attempts &&
+           (!has_siblings || (image.id == live->id && image.parts == live->parts));
+}
+
+bool overwrite_check_source(const struct cli *cli, struct mcomp_region *region, uint64_t address, struct source *source)
+{
+    uint8_t header[DICT_HEADER_BYTES] = {0};
+    struct dict live;
+    struct err err;
+    bool is_guarded;
+    if (!inspect_target(cli, region, &live, &is_guarded))
+        return false;
+    if (!is_guarded || source->length == 0)
+        return true;
+    const struct mcomp_region_info *info = mcomp_region_info(region);
+    if (address == info->address && !isatty(source->fd) &&
+        source_peek(source, info->bytes, header, sizeof header, &err) != MCOMP_OK) {
+        (void)cli_fail_err(cli, &err);
+        return false;
+    }
+    return is_image(header, source->length, info, &live) || refuse_or_ask(cli, region, &live, NULL);
+}
