@@ -10,8 +10,8 @@
 #include "cli/bench/bench_local.h"
 #include "cli/bench/bench_txn.h"
 #include "cli/commands.h"
-#include "cli/data/overwrite.h"
 #include "cli/output/output.h"
+#include "cli/overwrite.h"
 #include "cli/place.h"
 #include "cli/protection.h"
 

@@ -4,9 +4,9 @@
 #include <stdio.h>
 
 #include "cli/commands.h"
-#include "cli/data/overwrite.h"
 #include "cli/grid_nodes.h"
 #include "cli/output/output.h"
+#include "cli/overwrite.h"
 #include "cli/place.h"
 #include "cli/protection.h"
 

@@ -15,7 +15,7 @@
 #include "base/le.h"
 #include "cli/commands.h"
 #include "cli/data/guard.h"
-#include "cli/data/overwrite.h"
+#include "cli/overwrite.h"
 #include "client/locks/by_name.h"
 #include "mcomp_lock.h"
 

@@ -11,8 +11,8 @@
 #include "base/text.h"
 #include "base/units.h"
 #include "cli/data/local_file.h"
-#include "cli/data/overwrite.h"
 #include "cli/grid_nodes.h"
+#include "cli/overwrite.h"
 #include "cli/place.h"
 
 enum mcomp_status source_open_file(struct source *source, const char *path, struct err *err)

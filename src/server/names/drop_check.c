@@ -3,7 +3,6 @@
 
 #include <stdlib.h>
 
-#include "client/handle.h"
 #include "core/structures/dict_layout.h"
 #include "core/structures/shrink_record.h"
 #include "mcomp_txn.h"
@@ -11,6 +10,14 @@
 
 #define LIMITER_ATTEMPTS_MAX 8u
 #define IN_USE_TEXT "it is being written"
+
+static enum mcomp_status refuse(const struct region_call *call, const struct mcomp_region_info *part,
+                                const char *reason, const char *remedy)
+{
+    struct err err;
+    (void)err_set(&err, MCOMP_FAILED_PRECONDITION, "%s was not dropped, because %s: %s", part->name, reason, remedy);
+    return region_set_error(call, &err);
+}
 
 /** Sets the header to zeros if the region is too short for one. */
 static enum mcomp_status read_header(const struct region_call *call, const struct mcomp_region_info *part,
@@ -41,10 +48,7 @@ enum mcomp_status drop_check_cache(const struct region_call *call, const struct 
         return status;
     /* The region may have grown since the directory was read. */
     if (parse_plain_dictionary(swap->before, UINT64_MAX / 2, &dict))
-        return error_set(
-            call->error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE,
-            "%s is a dictionary and no cache; nothing was changed: to delete its data, drop it as a dictionary",
-            part->name);
+        return refuse(call, part, "it is a dictionary and no cache", "to delete its data, drop it as a dictionary");
     /* A client may be about to create a plain dictionary in a region that has no header yet. */
     swap->is_set = !dict_has_magic(swap->before) && part->bytes >= DICT_HEADER_BYTES && !part->in_place;
     dict_init_tombstone(swap->after);
@@ -56,8 +60,7 @@ enum mcomp_status drop_check_cache(const struct region_call *call, const struct 
 static enum mcomp_status refuse_limiter(const struct region_call *call, const struct mcomp_region_info *part,
                                         const char *reason)
 {
-    return error_set(call->error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE,
-                     "%s was not dropped, because %s: remove the limiter's keys instead", part->name, reason);
+    return refuse(call, part, reason, "remove the limiter's keys instead");
 }
 
 /** Writes or reads bytes of the part, provided that it still has this header. As a transaction, it waits for writers
@@ -96,7 +99,7 @@ static enum mcomp_status check_blocks(const struct region_call *call, const stru
 {
     uint8_t *block = malloc(DICT_BLOCK_BYTES);
     if (!block)
-        return error_memory(call->error);
+        return region_set_error(call, &(struct err){.code = MCOMP_UNAVAILABLE, .text = "the node is out of memory"});
     enum mcomp_status status = MCOMP_OK;
     for (uint32_t i = 0; i < dict->used && status == MCOMP_OK; i++) {
         uint64_t offset = dict_block_offset(dict, i);

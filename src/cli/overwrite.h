@@ -4,8 +4,8 @@
  *
  *  The functions return false after reporting a refusal or an error. They allow everything after --force has turned
  *  off the handle's protect_structures, and if `region` is NULL. */
-#ifndef CLI_DATA_OVERWRITE_H
-#define CLI_DATA_OVERWRITE_H
+#ifndef CLI_OVERWRITE_H
+#define CLI_OVERWRITE_H
 
 #include "cli/data/source.h"
 #include "mcomp_region.h"

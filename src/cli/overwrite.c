@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cli/data/overwrite.h"
+#include "cli/overwrite.h"
 
 #include <fcntl.h>
 #include <stdio.h>
