@@ -66,6 +66,10 @@ type Config struct {
 	// UnprotectStructures allows writes by address inside dictionaries, queues and logs, in a grid with the setting protect_structures.
 	UnprotectStructures bool `json:",omitempty"`
 
+	// LenientNames allows names that can reach the data of another name, such as stored spellings, in a grid with the setting strict_names. In other grids,
+	// it turns off the warning about them.
+	LenientNames bool `json:",omitempty"`
+
 	// With StrictValues, dictionaries, queues and logs refuse a value that would not be read back unchanged in every language, such as a string that is not
 	// UTF-8, or a struct without exported fields. Otherwise values are converted as by encoding/json.
 	StrictValues bool `json:",omitempty"`

@@ -5,6 +5,7 @@ package mcomp
 import (
 	"context"
 	"math"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -17,6 +18,7 @@ type CachedDict struct {
 	maxAge   time.Duration
 	maxBytes uint64
 	now      func() time.Time
+	isAlias  bool // the name is the stored spelling of another
 }
 
 // Cached returns a view that serves repeated reads from this process's memory. A result was current at most maxAge ago, and reflects all writes that have
@@ -32,13 +34,21 @@ func (d *Dict) Cached(maxAge time.Duration, maxBytes uint64) *CachedDict {
 	if maxBytes > 0 {
 		d.grid.near.resize(d.region, maxBytes)
 	}
-	return &CachedDict{d, maxAge, maxBytes, time.Now}
+	return &CachedDict{d, maxAge, maxBytes, time.Now, strings.Contains(d.name, ".") && isAlias(d.givenRegion())}
+}
+
+// usableAge returns the age up to which a cached result counts. A name that may be refused gets no hits.
+func (c *CachedDict) usableAge() time.Duration {
+	if c.isAlias && !c.grid.acceptsAliases() {
+		return math.MinInt64
+	}
+	return c.maxAge
 }
 
 // Get is like Dict.Get, but sends no request if the near cache has a recent result.
 func (c *CachedDict) Get(ctx context.Context, key string, into any) (found bool, err error) {
 	now := c.now()
-	encoded, isHit := c.grid.near.find(c.region, key, now, c.maxAge)
+	encoded, isHit := c.grid.near.find(c.region, key, now, c.usableAge())
 	if !isHit {
 		slot := c.grid.near.reserve(c.region, key, c.maxBytes)
 		entry, err := c.read(ctx, key)
@@ -63,7 +73,7 @@ func (c *CachedDict) GetMany(ctx context.Context, keys []string, into any) error
 	var slots []*nearSlot
 	items, now := make([]batchItem, 0, len(keys)), c.now()
 	for _, key := range keys {
-		if entry, isHit := c.grid.near.find(c.region, key, now, c.maxAge); isHit {
+		if entry, isHit := c.grid.near.find(c.region, key, now, c.usableAge()); isHit {
 			items = append(items, batchItem{key: key, entry: entry})
 		} else {
 			missed, slots = append(missed, key), append(slots, c.grid.near.reserve(c.region, key, c.maxBytes))

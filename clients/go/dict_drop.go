@@ -53,6 +53,9 @@ func (l *Limiter) Reset(ctx context.Context, key string) error {
 // dropChecked drops a cache or limiter, if it exists. It returns FailedPrecondition if the dictionary holds other data, and errNoRegionService if the server is
 // too old to check that.
 func (e *dictBase) dropChecked(ctx context.Context) error {
+	if err := e.grid.checkSpelling(ctx, "drop region", e.givenRegion()); err != nil {
+		return err
+	}
 	e.unshareLayout()
 	defer e.grid.near.invalidateRegion(e.region)
 	d, found, err := e.grid.findEntry(ctx, "drop region", e.region)

@@ -37,6 +37,8 @@ type Grid struct {
 	layouts layoutTable
 	warned  sync.Map // the subjects of warnOnce
 
+	strictNames atomic.Pointer[bool] // the setting in the last HelloResult, or nil until a node has been contacted
+
 	mu      sync.Mutex
 	closing bool
 	closed  bool                  // the nodes are being closed, so new ones start closed

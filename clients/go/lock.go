@@ -48,12 +48,20 @@ type LockOptions struct {
 }
 
 // Lock acquires a named lock, such as "billing", waiting in FIFO order. A name that nobody holds or awaits costs nothing. "jobs+64" denotes a lock
-// within a region, and "0x1000" a lock at an address; zero bytes are a free lock. options may be nil. The caller must call Release.
+// within a region, and "0x1000" a lock at an address, for which a grid with strict_names requires LockAt; zero bytes are a free lock.
+// options may be nil. The caller must call Release.
 func (g *Grid) Lock(ctx context.Context, place string, options *LockOptions) (*Lock, error) {
-	place = encodeLockName(place)
+	err := g.checkLockName(ctx, "lock", place)
+	if err == nil && isAddress(place) {
+		err = g.refuseIfSetting(ctx, true, "lock", addressRefusal)
+	}
+	if err != nil {
+		return nil, err
+	}
+	stored := encodeLockName(place)
 	for {
-		if isLockName(place) {
-			lock, err := g.takeLock(ctx, place, g.lockByNameAddress(), options)
+		if isLockName(stored) {
+			lock, err := g.takeLock(ctx, stored, g.lockByNameAddress(), options)
 			if errors.Is(err, NotFound) {
 				continue
 			}
@@ -66,7 +74,7 @@ func (g *Grid) Lock(ctx context.Context, place string, options *LockOptions) (*L
 			return nil, err
 		}
 		lock, err := g.LockAt(ctx, address, options)
-		if !errors.Is(err, NotFound) || place[0] >= '0' && place[0] <= '9' { // on NotFound, the name may now resolve to another address
+		if !errors.Is(err, NotFound) || isAddress(place) { // on NotFound, the name may now resolve to another address
 			return lock, err
 		}
 	}
@@ -155,8 +163,10 @@ func (g *Grid) FindLock(ctx context.Context, place string) (uint64, error) {
 	if fail := checkRegionName(place); fail != nil {
 		return 0, fail.of("lock", nil, nil)
 	}
-	place = encodeLockName(place)
-	name, offset, inRegion := strings.Cut(place, "+")
+	if err := g.checkLockName(ctx, "lock", place); err != nil {
+		return 0, err
+	}
+	name, offset, inRegion := strings.Cut(encodeLockName(place), "+")
 	if !isPlainName(name) {
 		name, offset, inRegion = "", place, true
 	}
@@ -168,13 +178,10 @@ func (g *Grid) FindLock(ctx context.Context, place string) (uint64, error) {
 		}
 	}
 	if name != "" {
-		if address%wordBytes != 0 {
-			return 0, failf(InvalidArgument, "a lock cannot be at %s: its address must be a multiple of %d", place, wordBytes).of("lock", nil, nil)
-		}
-		region, err := g.lockRegion(ctx, name, address)
+		region, err := g.lockRegion(ctx, name, address, inRegion)
 		if err == nil && !inRegion && (region.Length != lockBytes || region.Type != "") {
 			return 0, failf(InvalidArgument, "region %s does not hold a lock: name the lock %s.lock, or write %s+0 if it may take the first %d bytes",
-				region.Name, name, name, wordBytes).of("lock", nil, nil)
+				region.Name, place, name, wordBytes).of("lock", nil, nil)
 		}
 		if err == nil {
 			address, err = region.At(address, wordBytes)
@@ -190,11 +197,14 @@ func (g *Grid) FindLock(ctx context.Context, place string) (uint64, error) {
 }
 
 // lockRegion returns the region of the lock at this offset, and creates it if necessary.
-func (g *Grid) lockRegion(ctx context.Context, name string, offset uint64) (*Region, error) {
+func (g *Grid) lockRegion(ctx context.Context, name string, offset uint64, hasOffset bool) (*Region, error) {
 	if offset > lockBytes-wordBytes { // a larger offset requires an existing region
 		return g.openRegion(ctx, name)
 	}
 	there, err := g.lookUpRegion(ctx, name)
+	if err == nil && hasOffset && offset == 0 {
+		err = g.checkZeroOffset(ctx, name, there)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -202,9 +212,9 @@ func (g *Grid) lockRegion(ctx context.Context, name string, offset uint64) (*Reg
 		return g.regionOf(there), nil
 	}
 	// Prefer the node that stores the directory: a lock that outlived its name would still be held when another client recreates the name.
-	region, err := g.CreateRegion(ctx, NewRegion{Name: name, Length: lockBytes, OnNode: true, Node: len(g.nodes) - 1})
+	region, err := g.createWithAnyName(ctx, NewRegion{Name: name, Length: lockBytes, OnNode: true, Node: len(g.nodes) - 1})
 	if errors.Is(err, ResourceExhausted) || errors.Is(err, PermissionDenied) {
-		region, err = g.CreateRegion(ctx, NewRegion{Name: name, Length: lockBytes})
+		region, err = g.createWithAnyName(ctx, NewRegion{Name: name, Length: lockBytes})
 	}
 	if errors.Is(err, AlreadyExists) { // another client created it concurrently
 		return g.openRegion(ctx, name)
@@ -301,9 +311,12 @@ func (g *Grid) WatchLock(ctx context.Context, place string) func(yield func(*Loc
 
 // pollLock waits until a lock's version differs from seen. address and held are from the previous result, whose Address is the one that was requested.
 func (g *Grid) pollLock(ctx context.Context, place string, address, seen uint64, held bool) (*pbHoldersResult, error) {
-	place = encodeLockName(place)
+	if err := g.checkLockName(ctx, "watch_lock", place); err != nil {
+		return nil, err
+	}
+	stored := encodeLockName(place)
 	ask := func(address uint64) (*pbHoldersResult, error) {
-		query := &pbHolders{Address: address, Lock: place, Seen: seen, WaitMs: uint32(lockPollWait.Milliseconds())}
+		query := &pbHolders{Address: address, Lock: stored, Seen: seen, WaitMs: uint32(lockPollWait.Milliseconds())}
 		response, fail := g.nodeAt(address).ask(ctx, &pbRequest{Op: &pbRequest_Holders{Holders: query}},
 			func(r *pbResponse) bool { return r.GetHolders() != nil })
 		if fail != nil {
@@ -315,7 +328,7 @@ func (g *Grid) pollLock(ctx context.Context, place string, address, seen uint64,
 	if held && address != g.lockByNameAddress() { // a free lock's name may resolve to another address by now, as after a restore
 		return ask(address)
 	}
-	if isLockName(place) {
+	if isLockName(stored) {
 		if found, err := ask(g.lockByNameAddress()); !errors.Is(err, InvalidArgument) {
 			return found, err
 		}

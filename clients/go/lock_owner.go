@@ -154,7 +154,7 @@ func (k *lockOwner) acquire(ctx context.Context, take *pbTake) (*Lock, *Error) {
 
 func (k *lockOwner) heldByOthers(take *pbTake) *Error {
 	if take.Lock != "" {
-		return k.node.failf(DeadlineExceeded, nil, "the lock %s is held by others", take.Lock)
+		return k.node.failf(DeadlineExceeded, nil, "the lock %s is held by others", shownName(take.Lock))
 	}
 	return k.node.failf(DeadlineExceeded, nil, "the lock at %#x is held by others", take.Address)
 }

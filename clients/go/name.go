@@ -31,6 +31,7 @@ var (
 	namePrefix    = regexp.MustCompile(`^` + prefixPattern)
 	nameStem      = regexp.MustCompile(`^[\w./:-]*`)
 	encodedBody   = regexp.MustCompile(`^(?:(.+)_\._|Z(.*)_\.\.)([\w-]*)$`)
+	hashedBody    = regexp.MustCompile(`^(?:[A-Za-z].{0,27}_\._|Z.{0,27}_\.\.)_[w-z0-9_-][\w-]{22}$`)
 	labelledName  = regexp.MustCompile(`^` + prefixPattern + hashPattern + `$`)
 	hashOrCommand = regexp.MustCompile(`'mcomp [^']*|(?:` + prefixPattern + `)?` + hashPattern)
 	phoneNumber   = regexp.MustCompile(`:\+[0-9]{10}`)
@@ -105,19 +106,40 @@ func encodeName(name string) string {
 	return prefix + encoded + suffix
 }
 
+// parseOffset returns the number in NAME+NUMBER. Only a plain name can have one, and a phone number is none.
+func parseOffset(place string) (offset uint64, found bool) {
+	if name, text, hasPlus := strings.Cut(place, "+"); hasPlus && isPlainName(name) {
+		if offset, err := parseSize(text); err == nil && !phoneNumber.MatchString(place) {
+			return offset, true
+		}
+	}
+	return 0, false
+}
+
+// isAddress reports whether the place of a lock is a number.
+func isAddress(place string) bool {
+	if place == "" || isPlainName(place[:1]) {
+		return false
+	}
+	_, err := parseSize(place)
+	return err == nil
+}
+
 // encodeLockName is like encodeName, but leaves an address, or a plain name with an offset, as it is.
 func encodeLockName(place string) string {
-	number := place
-	if name, offset, hasOffset := strings.Cut(place, "+"); isPlainName(name) {
-		if !hasOffset {
-			return place
-		}
-		number = offset
-	}
-	if _, err := parseSize(number); err == nil && !phoneNumber.MatchString(place) {
+	if offset, found := parseOffset(place); found && offset%wordBytes == 0 || isAddress(place) {
 		return place
 	}
 	return encodeName(place)
+}
+
+// isAlias reports whether the name is the stored spelling of another, or has the form of a hashed one.
+func isAlias(name string) bool {
+	if !strings.Contains(name, "_.") && !strings.Contains(name, ".-") || !isPlainName(name) {
+		return false
+	}
+	_, body, _ := splitName(name)
+	return shownName(name) != name || hashedBody.MatchString(body)
 }
 
 // storedName returns a name as the directory stores it.

@@ -109,6 +109,14 @@ func (g *Grid) Regions(ctx context.Context) (all []RegionInfo, err error) {
 // CreateRegion allocates and names a range of unnamed, zero bytes. Errors: AlreadyExists, InvalidArgument, and ResourceExhausted if there is no space or
 // the user's quota is used up.
 func (g *Grid) CreateRegion(ctx context.Context, spec NewRegion) (*Region, error) {
+	if err := g.checkNewRegionName(ctx, spec.Name); err != nil {
+		return nil, err
+	}
+	return g.createWithAnyName(ctx, spec)
+}
+
+// createWithAnyName is like CreateRegion, without the checks of strict_names.
+func (g *Grid) createWithAnyName(ctx context.Context, spec NewRegion) (*Region, error) {
 	g.checkPlacement(&spec)
 	e, fail := g.newEntry(&spec)
 	if fail != nil {

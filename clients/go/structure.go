@@ -94,6 +94,9 @@ func (s *structure) stepInRegion(ctx context.Context, op string, at partSelector
 
 // Drop deletes the dictionary, queue or log, if it exists, and frees its memory. Using it again creates an empty one.
 func (s *structure) Drop(ctx context.Context) error {
+	if err := s.grid.checkSpelling(ctx, "drop region", s.givenRegion()); err != nil {
+		return err
+	}
 	s.unshareLayout()
 	if err := s.grid.DropRegion(ctx, s.region); !errors.Is(err, NotFound) {
 		return err

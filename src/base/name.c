@@ -146,6 +146,18 @@ static const char *copy_body(const char *name, size_t prefix, char body[NAME_LAB
     return name + prefix + length;
 }
 
+bool name_has_prefix(const char *name)
+{
+    return measure_prefix(name) > 0;
+}
+
+bool name_has_suffix(const char *name)
+{
+    char body[NAME_LABEL_BYTES];
+    const char *suffix = copy_body(name, measure_prefix(name), body);
+    return suffix && *suffix;
+}
+
 /** Returns the length of the longest stem that fits into *room characters, and subtracts what it uses. */
 static size_t measure_stem(const char *body, size_t *room)
 {
@@ -206,19 +218,23 @@ const char *name_encode_if_valid(const char *name, char stored[MCOMP_REGION_NAME
     return name_encode(name, stored) ? stored : name;
 }
 
-const char *name_encode_lock(const char *place, char stored[MCOMP_REGION_NAME_BYTES])
+const char *name_split_offset(const char *place, char name[MCOMP_REGION_NAME_BYTES], uint64_t *offset)
 {
     size_t length = strcspn(place, "+");
-    uint64_t offset;
     struct err ignored;
-    if (place[length] && length > 0 && length < MCOMP_REGION_NAME_BYTES) {
-        const char *number = place + length + 1;
-        bool is_phone = place[length - 1] == ':' && strspn(number, "0123456789") >= PHONE_DIGITS_MIN;
-        *(char *)mempcpy(stored, place, length) = 0;
-        if (name_is_plain(stored) && !is_phone && units_parse_bytes(number, &offset, &ignored) == MCOMP_OK)
-            return place;
-    }
-    return name_encode_if_valid(place, stored);
+    if (!place[length] || length == 0 || length >= MCOMP_REGION_NAME_BYTES)
+        return NULL;
+    const char *number = place + length + 1;
+    bool is_phone = place[length - 1] == ':' && strspn(number, "0123456789") >= PHONE_DIGITS_MIN;
+    *(char *)mempcpy(name, place, length) = 0;
+    return name_is_plain(name) && !is_phone && units_parse_bytes(number, offset, &ignored) == MCOMP_OK ? number : NULL;
+}
+
+const char *name_encode_lock(const char *place, char stored[MCOMP_REGION_NAME_BYTES])
+{
+    uint64_t offset;
+    bool has_offset = name_split_offset(place, stored, &offset) && offset % NAME_OFFSET_ALIGNMENT == 0;
+    return has_offset ? place : name_encode_if_valid(place, stored);
 }
 
 bool name_is_address(const char *place)
@@ -307,11 +323,23 @@ const char *name_show(const char *stored, char shown[MCOMP_FULL_NAME_BYTES])
     return shown;
 }
 
-bool name_has_label(const char *stored)
+bool name_is_hashed(const char *stored)
 {
     struct decoded_name name = {0};
-    size_t prefix = measure_prefix(stored);
-    return prefix && decode(stored, prefix, &name) && name.is_hashed;
+    return decode(stored, measure_prefix(stored), &name) && name.is_hashed;
+}
+
+bool name_has_label(const char *stored)
+{
+    return name_has_prefix(stored) && name_is_hashed(stored);
+}
+
+bool name_is_alias(const char *name)
+{
+    if (!strchr(name, '.') || !name_is_plain(name))
+        return false;
+    return strstr(name, ".-") || (strstr(name, "_.") && (name_is_hashed(name) ? is_letter(name[measure_prefix(name)])
+                                                                              : strcmp(NAME_SHOWN(name), name) != 0));
 }
 
 bool name_get_stem(const char *stored, char stem[MCOMP_REGION_NAME_BYTES])

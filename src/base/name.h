@@ -12,9 +12,10 @@
 
 #include "mcomp_region.h"
 
-#define NAME_LENGTH_MAX 255u  /* bytes, without the prefix */
-#define NAME_STEM_MAX 28u     /* leading characters that a hashed name keeps */
-#define NAME_ADDED_LETTER 'Z' /* precedes a stem that does not begin with a letter */
+#define NAME_LENGTH_MAX 255u     /* bytes, without the prefix */
+#define NAME_STEM_MAX 28u        /* leading characters that a hashed name keeps */
+#define NAME_ADDED_LETTER 'Z'    /* precedes a stem that does not begin with a letter */
+#define NAME_OFFSET_ALIGNMENT 8u /* any other number after '+' is part of a lock's name */
 #define NAME_RULE_TEXT "use 1 to 255 bytes of UTF-8 text without control characters"
 
 /* A structure with a hashed name keeps the full one, without prefix and padded with zeros, in its first page. */
@@ -22,6 +23,19 @@
 #define NAME_LABEL_BYTES (NAME_LENGTH_MAX + 1)
 
 bool name_is_plain(const char *name);
+
+/** Returns true if the name is the stored spelling of another, or has the form of a hashed one. */
+bool name_is_alias(const char *name);
+
+/** Returns true if the name begins like that of a structure's region. */
+bool name_has_prefix(const char *name);
+
+/** Returns true if the name ends like that of the region with an array's fields. */
+bool name_has_suffix(const char *name);
+
+/** If `place` is a plain name, '+' and a number, sets `name` and *offset, and returns the number's text. Otherwise
+ *  returns NULL. */
+const char *name_split_offset(const char *place, char name[MCOMP_REGION_NAME_BYTES], uint64_t *offset);
 
 /** Copies the stored spelling of a name to `stored`. A plain name stays as it is. Returns false if it is invalid. */
 bool name_encode(const char *name, char stored[MCOMP_REGION_NAME_BYTES]);
@@ -41,6 +55,8 @@ const char *name_show(const char *stored, char shown[MCOMP_FULL_NAME_BYTES]);
 
 /** Like name_show(), with a buffer that lasts until the end of the enclosing block. */
 #define NAME_SHOWN(stored) name_show(stored, (char[MCOMP_FULL_NAME_BYTES]){0})
+
+bool name_is_hashed(const char *stored);
 
 /** Returns true for the hashed name of a structure. */
 bool name_has_label(const char *stored);

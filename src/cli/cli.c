@@ -81,8 +81,10 @@ static enum mcomp_status open_grid(const struct cli *cli, uint32_t sessions, boo
     if (cli_connect(cli) != CLI_DONE)
         return MCOMP_UNAVAILABLE;
     enum mcomp_status status = mcomp_open(grid, cli->config_path, &options, &error);
-    if (status == MCOMP_OK)
+    if (status == MCOMP_OK) {
         (*grid)->is_observer = is_observer(cli->command);
+        mcomp_set_strict_names(*grid, false);
+    }
     if (status == MCOMP_OK && cli->connect && !locator_set_seeds((*grid)->locator, cli->url.addresses)) {
         mcomp_close(*grid);
         status = error_memory(&error);

@@ -129,6 +129,7 @@ enum mcomp_status grid_open_as(struct mcomp **grid, const struct config *config,
     if (status == MCOMP_OK) {
         made->security = security;
         made->follows_server = true;
+        made->skips_name_checks = true; /* the gateway checks names before it converts them */
         status = complete_handle(made, options, error);
     }
     if (status == MCOMP_OK)
@@ -164,6 +165,7 @@ void grid_follow_server(struct mcomp *grid, const struct config *server)
     config_follow_addresses(&grid->config, server);
     grid->follows_server = true;
     grid->is_observer = true;
+    grid->skips_name_checks = true;
     mcomp_set_protect_structures(grid, false);
 }
 

@@ -35,6 +35,7 @@ struct mcomp {
     bool retry_writes;
     bool strict_values;            /* see mcomp_set_strict_values() */
     bool protect_structures;       /* see mcomp_set_protect_structures() */
+    bool skips_name_checks;        /* see mcomp_set_strict_names() */
     bool is_observer;              /* see Hello.observer; set it before the first call */
     uint8_t end_use;               /* enum grid_end_usage */
     _Atomic uint64_t *segment_ids; /* owned; memory id of each node, 0 until contacted. NULL if not tracked */
@@ -46,6 +47,7 @@ struct mcomp {
     _Atomic bool by_unix[GRID_NODES_MAX];  /* the last connection to each node used a Unix socket */
     _Atomic bool migrates[GRID_NODES_MAX]; /* per node: its last HelloResult reported that it migrates structures */
     _Atomic bool strict_names;             /* from the last HelloResult; false until a node has been contacted */
+    _Atomic bool knows_strict_names;       /* a node has been contacted */
     struct tls_context *security; /* NULL if the grid does not use TLS; owned, unless the handle has an impersonation */
     struct impersonation *impersonation; /* owned; NULL unless opened by grid_open_as() */
     uint64_t tick_ns;                    /* maximum lag of the coarse clock */

@@ -36,6 +36,7 @@ class IncidentGrid(DurableGrid):
             snapd=snapd,
             migration="full",
             protect_structures=True,
+            strict_names=True,
             environment={"MCOMP_RUNNER": runner},
             **options,
         )

@@ -21,6 +21,7 @@ class TenantGrid(DurableGrid):
             tls=True,
             migration="full",
             protect_structures=True,
+            strict_names=True,
             small_structures=True,
             max_regions=16368,
         )

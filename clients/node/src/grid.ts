@@ -47,6 +47,7 @@ import {type Certificates, Identity} from "./conn/tls.js";
 import {SnapshotFile} from "./snapshots/snapshot.js";
 import {type SnapshotInfo, type SnapshotList, Snapshots} from "./snapshots/snapshots.js";
 import {checkRange, checkWord, findOverlap, type Integer, nodeOf, splitRange, toBigInt, toLength, toWord, WORD_BYTES} from "./base/split.js";
+import {StrictNames} from "./base/strict_names.js";
 import {readStream, writeStream} from "./data/streams.js";
 import {checkBytes, Transaction, wordBytes} from "./data/transaction.js";
 import {LineLocks} from "./txn/line_locks.js";
@@ -76,6 +77,8 @@ export interface GridOptions extends Certificates {
     retryWrites?: boolean | undefined;
     /** Pass false to allow writes by address inside dictionaries, queues and logs, in a grid with the setting `protect_structures`. */
     protectStructures?: boolean | undefined;
+    /** Pass false to allow names that can reach the data of another name, such as stored spellings, and to get no warning of them. */
+    strictNames?: boolean | undefined;
     /** Refuse values that would come back changed, such as NaN within an object, a Map, or text with an unpaired surrogate. Default: convert them as
      *  JSON.stringify() and Buffer.from() do. */
     strictValues?: boolean | undefined;
@@ -162,7 +165,7 @@ export class Grid extends EventEmitter {
         /** Name of the grid, its nodes, bytes of each. */
         readonly config: GridConfig, options: GridOptions, files: CertificateFiles = {}) {
         const {timeoutMs = TIMEOUT, connectTimeoutMs = CONNECT_TIMEOUT, clientName = "mcomp-node", sameMemory, retryWrites = false,
-            strictValues = false, protectStructures, ...certificates} = options;
+            strictValues = false, protectStructures, strictNames, ...certificates} = options;
         super();
         this.#options = options;
         this.#files = files;
@@ -175,6 +178,7 @@ export class Grid extends EventEmitter {
             connectTimeoutMs: checkTimeout(connectTimeoutMs, "connectTimeoutMs"), firstMemory: sameMemory ? new Map() : undefined, retryWrites,
             segmentSize: config.segmentSize, initialSize: this.size, epochs: new Epochs(), calls: new TimedList(), attempts: new List(),
             turns: new LineLocks(), nodes, strictValues, protectStructures: Boolean(protectStructures ?? true),
+            strictNames: new StrictNames(Boolean(strictNames ?? true)),
             get size() {
                 return nodes.addressLimit;
             },
@@ -490,6 +494,8 @@ export class Grid extends EventEmitter {
         checkOptions("lock", options, OPTIONS.lock);
         const {signal, timeoutMs: totalMs = Infinity} = options, retries = new Retries(this.context, withDeadline(options, Infinity), Infinity);
         const lookupMs = Math.min(this.timeoutMs, Math.max(totalMs, LOCK_LOOKUP_MIN_MS));
+        if (typeof place === "string" && !this.context.strictNames.accept(place, "lock"))
+            await this.names({timeoutMs: lookupMs, signal}).checkStrict(place, "lock");
         for (let {timeoutMs} = options, needsRegion = false; ;) {
             const target = mayBeLockName(place) && !needsRegion ? place : await this.findLock(place, {timeoutMs: lookupMs, signal}), begun = now();
             this.checkOpen();
@@ -524,6 +530,8 @@ export class Grid extends EventEmitter {
     async *watchLock(place: string | Integer, options: CallOptions = {}): AsyncGenerator<LockState, void, undefined> {
         checkOptions("watchLock", options);
         const {timeoutMs = this.timeoutMs, signal} = options;
+        if (typeof place === "string" && !this.context.strictNames.accept(place, "lock"))
+            await this.names({timeoutMs, signal}).checkStrict(place, "lock");
         const poll = async (address: bigint, seen: bigint) => {
             const node = nodeOf(this.context, address), waitMs = seen ? LOCK_LOOK : 0;
             const value = {address, lock: encodeLockName(String(place)), seen, waitMs}, options = {timeoutMs: timeoutMs + waitMs, signal};
@@ -556,24 +564,25 @@ export class Grid extends EventEmitter {
         if (bytes === undefined)
             throw new McompError({status: "INVALID_ARGUMENT",
                 text: `${JSON.stringify(place)} is no place for a lock: write NAME, or NAME+OFFSET as in jobs+64`});
-        if (bytes % BigInt(WORD_BYTES))
-            throw new McompError({status: "INVALID_ARGUMENT", text: `a lock cannot be at ${place}: its address must be a multiple of ${WORD_BYTES}`});
         const otherwise = (statuses: readonly StatusName[], then: () => Promise<Region>) => (error: unknown) => {
             if (error instanceof McompError && statuses.includes(error.status))
                 return then();
             throw error;
         };
         options = withDeadline(callOptions(options), this.timeoutMs);
+        await this.names(options).checkStrict(place, "lock");
         const find = () => this.names(options).find(name), last = this.context.config.nodes.length - 1;
-        const create = (node?: number) => this.createRegion(name, {length: LOCK_BYTES, node}, options);
+        const create = (node?: number) => this.names(options).create(name, {length: LOCK_BYTES, node});
         // On the node that has the names: a lock that outlived its name would be held when another client creates one of this name.
         const mayCreate = bytes <= LOCK_BYTES - WORD_BYTES; // else it is in a region that should exist
         const names = this.names(options), existing = mayCreate ? await names.lookUp(name) : (await find()).entry;
+        if (offset === "0" && (!existing || (existing.length === BigInt(LOCK_BYTES) && !existing.type && existing.oneNode)))
+            this.context.strictNames.checkZeroOffset(name);
         const region = existing ? names.open(existing) : await create(last)
             .catch(otherwise(["RESOURCE_EXHAUSTED", "PERMISSION_DENIED"], () => create()))
             .catch(otherwise(["ALREADY_EXISTS"], find)); // meanwhile
         if (offset === undefined && (region.info.length !== BigInt(LOCK_BYTES) || region.info.type))
-            throw new McompError({status: "INVALID_ARGUMENT", text: `region ${name} does not hold a lock: name the lock ${name}.lock, or write `
+            throw new McompError({status: "INVALID_ARGUMENT", text: `region ${place} does not hold a lock: name the lock ${place}.lock, or write `
                 + `${name}+0 if it may take the first ${WORD_BYTES} bytes`});
         return checkLockAddress(this.context, region.address(bytes, WORD_BYTES));
     }
@@ -699,7 +708,10 @@ export class Grid extends EventEmitter {
     async createRegion(name: string, wanted: NewRegion, options: CallOptions = {}): Promise<Region> {
         checkOptions("createRegion", options);
         checkOptions("createRegion", wanted, OPTIONS.region);
-        return this.names(options).create(name, wanted);
+        const names = this.names(options);
+        if (typeof name === "string" && !this.context.strictNames.accept(name, "newRegion"))
+            await names.checkStrict(name, "newRegion");
+        return names.create(name, wanted);
     }
 
     /** Make a region longer, to so many bytes in all, if those behind it are free. What it holds stays where it is, and can be used meanwhile. Of an array, the

@@ -13,6 +13,7 @@
 #include "cli/admin/disks_check.h"
 #include "cli/admin/names_check.h"
 #include "cli/admin/processes.h"
+#include "cli/admin/spelling_check.h"
 #include "cli/commands.h"
 #include "cli/grid_nodes.h"
 #include "cli/inspect/findings.h"
@@ -895,6 +896,7 @@ static void check_structures(struct doctor *doctor, const struct patient *patien
     structure_check(doctor->grid, growth_common_mode(doctor->growth, count), refusals, sees_all_regions, cli_timeout_ms(doctor->cli), take_structure, doctor);
     if (doctor->has_structures)
         growth_check_protection(&doctor->findings, doctor->growth, count);
+    spelling_check(&doctor->findings, doctor->grid, doctor->growth, count, cli_timeout_ms(doctor->cli));
 }
 
 /* ---- the command ---- */

@@ -50,6 +50,7 @@ static bool handle_status(const struct query *query, const Mcomp__V1__Response *
     *growth = (struct node_growth){.node_count = status->node_count, .is_joining = status->joining};
     text_show(growth->join_text, sizeof growth->join_text, reason, strlen(reason));
     growth->is_unprotected = status->unprotected_structures;
+    growth->has_lenient_names = status->lenient_names;
     if (status->migration)
         copy_migration(growth, status->migration);
     return true;

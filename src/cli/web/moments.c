@@ -101,6 +101,8 @@ static enum mcomp_status start_server(const struct past_state_cache *moments, st
     if (code == MCOMP_OK && (mcomp_open(&moment->grid, moment->config, NULL, &error) != MCOMP_OK ||
                              mcomp_refresh_nodes(moment->grid, MCOMP_TIMEOUT_DEFAULT, &error) != MCOMP_OK))
         code = err_set(err, error.status, "%s", error.text);
+    if (code == MCOMP_OK)
+        mcomp_set_strict_names(moment->grid, false);
     if (code != MCOMP_OK) {
         mcomp_close(moment->grid);
         (void)command_wait(&moment->command, true);

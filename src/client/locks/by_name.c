@@ -4,7 +4,9 @@
 #include "base/name.h"
 #include "client/handle.h"
 #include "client/locks/lock_session.h"
+#include "client/regions/lock_place.h"
 #include "client/regions/region_io.h"
+#include "client/regions/strict_names.h"
 #include "core/regions/lock_table.h"
 
 static bool is_name(const char *place)
@@ -18,17 +20,20 @@ enum mcomp_status mcomp_lock_take_named(struct mcomp *grid, const char *place, c
     if (!place)
         return error_null(error, "the name");
     char stored[MCOMP_REGION_NAME_BYTES];
-    place = name_is_address(place) ? place : name_encode_lock(place, stored);
     uint64_t deadline_ns = region_io_deadline_ns(grid, timeout_ms), address;
     enum mcomp_status status = options ? lock_check_options(options, error) : MCOMP_OK;
+    if (status == MCOMP_OK)
+        status = strict_names_check(grid, place, NAME_OF_LOCK_OR_ADDRESS, timeout_ms, error);
     if (status != MCOMP_OK)
         return status;
+    place = name_is_address(place) ? place : name_encode_lock(place, stored);
     do {
         status = is_name(place) ? lock_take(grid, place, 0, options, lock, region_io_remaining_ms(deadline_ns), error)
                                 : MCOMP_INVALID_ARGUMENT;
         if (status != MCOMP_INVALID_ARGUMENT)
             continue;
-        status = mcomp_lock_find(grid, place, &address, region_io_remaining_ms(deadline_ns), error);
+        status = lock_place_find(grid, place, !grid->skips_name_checks, &address, region_io_remaining_ms(deadline_ns),
+                                 error);
         if (status != MCOMP_OK)
             return status;
         status = lock_take(grid, NULL, address, options, lock, region_io_remaining_ms(deadline_ns), error);
@@ -51,14 +56,17 @@ enum mcomp_status mcomp_lock_watch_named(struct mcomp *grid, const char *place, 
     if (!place)
         return error_null(error, "the name");
     char stored[MCOMP_REGION_NAME_BYTES];
+    enum mcomp_status status = strict_names_check(grid, place, NAME_OF_LOCK, MCOMP_TIMEOUT_DEFAULT, error);
+    if (status != MCOMP_OK)
+        return status;
     place = name_is_address(place) ? place : name_encode_lock(place, stored);
     struct lock_holders holders = {state, list, capacity, 0};
     Mcomp__V1__Holders request = holders_by_name(grid, place);
-    enum mcomp_status status =
+    status =
         is_name(place) ? lock_query_holders(grid, &request, seen, wait_ms, &holders, error) : MCOMP_INVALID_ARGUMENT;
     if (status != MCOMP_INVALID_ARGUMENT)
         return status;
-    status = mcomp_lock_find(grid, place, &holders.address, MCOMP_TIMEOUT_DEFAULT, error);
+    status = lock_place_find(grid, place, !grid->skips_name_checks, &holders.address, MCOMP_TIMEOUT_DEFAULT, error);
     return status == MCOMP_OK ? mcomp_lock_watch(grid, holders.address, seen, wait_ms, state, list, capacity, error)
                               : status;
 }

@@ -14,6 +14,7 @@
 #include "client/regions/handle.h"
 #include "client/regions/policy.h"
 #include "client/regions/remote.h"
+#include "client/regions/strict_names.h"
 
 #define ALIGNMENT 64u
 /* with or_open: how often a region may vanish between a refused creation and the next lookup */
@@ -410,6 +411,9 @@ enum mcomp_status mcomp_region_create(struct mcomp *grid, const char *name, uint
 {
     if (!name)
         return error_null(error, "the name");
+    enum mcomp_status status = strict_names_check(grid, name, NAME_OF_NEW_REGION, timeout_ms, error);
+    if (status != MCOMP_OK)
+        return status;
     char stored[MCOMP_REGION_NAME_BYTES];
     name = name_encode_if_valid(name, stored);
     return region_create_part(grid, name, bytes, options, NULL, region, timeout_ms, error);

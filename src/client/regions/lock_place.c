@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Resolves the name of a lock to its address. */
+#include "client/regions/lock_place.h"
+
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -8,6 +9,7 @@
 #include "base/units.h"
 #include "client/handle.h"
 #include "client/regions/directory_access.h"
+#include "client/regions/strict_names.h"
 #include "core/regions/lock_table.h"
 #include "mcomp_lock.h"
 
@@ -17,21 +19,31 @@
 /** Opens a lock's region, or creates it on the node that holds the directory. If that node loses its memory, the lock
  *  and its name then vanish together; on another node, the old lock could still be held when a client recreates the
  *  name. A new region has only LOCK_REGION_BYTES, so a larger offset requires an existing one. Does not use `or_open`,
- *  which may ask other nodes than the directory's. Errors: ALREADY_EXISTS if another client has just created it. */
+ *  which may ask other nodes than the directory's. Errors: ALREADY_EXISTS if another client has just created it;
+ *  with `checks_zero` and strict_names, INVALID_ARGUMENT unless a program has created the region for its own use. */
 static enum mcomp_status open_lock_region(const struct region_call *call, const char *name, uint64_t offset,
-                                          struct mcomp_region **region)
+                                          bool checks_zero, struct mcomp_region **region)
 {
     struct mcomp_region_options options = {.on_node = 1, .node = mcomp_nodes(call->grid) - 1};
     enum mcomp_status status = region_open_visible(call, name, region);
+    if (checks_zero && atomic_load(&call->grid->strict_names) &&
+        (status == MCOMP_OK ? region_is_named_lock(mcomp_region_info(*region)) : status == MCOMP_NOT_FOUND)) {
+        if (status == MCOMP_OK)
+            mcomp_region_close(*region);
+        return error_set(call->error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE,
+                         "strict_names refuses %s+0, because it is the lock %s: omit +0, or add text after it", name,
+                         name);
+    }
     if (status != MCOMP_NOT_FOUND)
         return status;
     if (offset > LOCK_REGION_BYTES - WORD_BYTES)
         return region_explain_missing(call, name);
-    status = mcomp_region_create(call->grid, name, LOCK_REGION_BYTES, &options, region, call->timeout_ms, call->error);
+    status =
+        region_create_part(call->grid, name, LOCK_REGION_BYTES, &options, NULL, region, call->timeout_ms, call->error);
     options.on_node = 0;
     if (status == MCOMP_RESOURCE_EXHAUSTED || status == MCOMP_PERMISSION_DENIED)
-        status =
-            mcomp_region_create(call->grid, name, LOCK_REGION_BYTES, &options, region, call->timeout_ms, call->error);
+        status = region_create_part(call->grid, name, LOCK_REGION_BYTES, &options, NULL, region, call->timeout_ms,
+                                    call->error);
     return status;
 }
 
@@ -52,6 +64,14 @@ enum mcomp_status mcomp_lock_find(struct mcomp *grid, const char *location, uint
 {
     if (!location)
         return error_null(error, "the name");
+    enum mcomp_status status = strict_names_check(grid, location, NAME_OF_LOCK, timeout_ms, error);
+    return status == MCOMP_OK ? lock_place_find(grid, location, !grid->skips_name_checks, address, timeout_ms, error)
+                              : status;
+}
+
+enum mcomp_status lock_place_find(struct mcomp *grid, const char *location, bool checks_names, uint64_t *address,
+                                  uint32_t timeout_ms, struct mcomp_error *error)
+{
     struct mcomp_error local_error;
     struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
     char name[MCOMP_FULL_NAME_BYTES + 1]; /* one extra byte, so that an overlong name is still rejected later */
@@ -76,7 +96,7 @@ enum mcomp_status mcomp_lock_find(struct mcomp *grid, const char *location, uint
     snprintf(name, sizeof name, "%.*s", (int)(name_bytes < sizeof name ? name_bytes : sizeof name - 1), location);
     status = MCOMP_ALREADY_EXISTS;
     for (unsigned attempt = 0; attempt < OPEN_ATTEMPTS && status == MCOMP_ALREADY_EXISTS; attempt++)
-        status = open_lock_region(&call, name, offset, &region);
+        status = open_lock_region(&call, name, offset, checks_names && location[name_bytes] && offset == 0, &region);
     if (status != MCOMP_OK)
         return status;
     status = location[name_bytes] ? MCOMP_OK : check_is_lock_region(mcomp_region_info(region), &err);

@@ -29,6 +29,12 @@ static inline bool region_may_be_lock(const struct mcomp_region_info *info)
     return info->bytes == LOCK_REGION_BYTES && info->type[0] == 0;
 }
 
+/** Like region_may_be_lock(), but false for a program's own table of eight locks, unless that is bound to a node. */
+static inline bool region_is_named_lock(const struct mcomp_region_info *info)
+{
+    return region_may_be_lock(info) && info->one_node;
+}
+
 /** Returns true if `pin` covers exactly the lock words of a cell of `table`. No other regions may overlap. */
 static inline bool region_is_pin_of(const struct mcomp_region_info *pin, const struct mcomp_region_info *table)
 {

@@ -573,8 +573,13 @@ enum mcomp_status rights_deny_name(const struct rights *rights, bool write, cons
         err_append(
             err,
             ": `read_names` lets this user only read it. If it does not exist yet, its owner or an administrator must create it first");
+    else if (pattern && name_is_hashed(name))
+        add_remedy(rights, err,
+                   "a pattern for at most the first %u characters of this long name (a colon counts as two) in %s",
+                   NAME_STEM_MAX, write ? "names" : "names or read_names");
     else if (pattern && name_get_stem(pattern, (char[MCOMP_REGION_NAME_BYTES]){0}))
-        add_remedy(rights, err, "a pattern for the start of this name in %s", write ? "names" : "names or read_names");
+        add_remedy(rights, err, "a pattern for the start of this name, or its stored spelling, in %s",
+                   write ? "names" : "names or read_names");
     else if (creates && pattern)
         add_remedy(rights, err, "\"%s\" in names (or in read_names, to only read it)", pattern);
     else if (pattern)

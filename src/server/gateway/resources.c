@@ -15,6 +15,7 @@
 #include "base/name.h"
 #include "base/text.h"
 #include "client/regions/range.h"
+#include "client/regions/strict_names.h"
 #include "client/structures/open.h"
 #include "core/regions/format.h"
 #include "server/gateway/rpc_internal.h"
@@ -123,8 +124,8 @@ bool resource_names_are_equal(enum resource_kind kind, ProtobufCBinaryData a, Pr
            region_names_are_equal(stored_a, stored_b);
 }
 
-enum mcomp_status resource_check_name(enum resource_kind kind, ProtobufCBinaryData name, char text[RESOURCE_NAME_BYTES],
-                                      struct err *err)
+enum mcomp_status resource_check_name(const struct rpc *rpc, enum resource_kind kind, ProtobufCBinaryData name,
+                                      char text[RESOURCE_NAME_BYTES], struct err *err)
 {
     char stored[MCOMP_REGION_NAME_BYTES], shown[TEXT_QUOTE_BYTES];
     if (name.len == 0)
@@ -136,6 +137,11 @@ enum mcomp_status resource_check_name(enum resource_kind kind, ProtobufCBinaryDa
     }
     *(char *)mempcpy(text, name.data, name.len) = 0;
     bool is_plain = strcmp(text, stored + strlen(prefixes[kind])) == 0;
+    const char *refusal = is_plain && kind != RESOURCE_REGION
+                              ? strict_names_find_refusal(stored, NAME_OF_STRUCTURE, rpc_config(rpc)->strict_names)
+                              : NULL;
+    if (refusal)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s", refusal);
     for (char *at = text; is_plain && (at = strstr(at, ".-")); *at = ':')
         memmove(at, at + 1, strlen(at));
     return MCOMP_OK;
@@ -571,7 +577,7 @@ void resource_open(struct rpc *rpc, enum resource_kind kind, ProtobufCBinaryData
 {
     char text[RESOURCE_NAME_BYTES];
     struct err err;
-    if (resource_check_name(kind, name, text, &err) != MCOMP_OK) {
+    if (resource_check_name(rpc, kind, name, text, &err) != MCOMP_OK) {
         rpc_fail(rpc, err.code, "%s", err.text);
         return;
     }

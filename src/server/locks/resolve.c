@@ -128,6 +128,10 @@ enum mcomp_status lock_resolve_name(struct lock_cells *cells, const struct execu
     if (cells_refresh(cells) != SEGMENT_DONE || cells_find(cells, place.name, address) != SEGMENT_DONE)
         return report_busy(err);
     const struct region_entry *region = *address ? NULL : region_find(cells_get_directory(cells), place.name);
+    /* NAME+0 is a second name for the lock NAME. Only the client knows whether its program may use it. */
+    if (node->config->strict_names && place.has_offset && place.offset == 0 &&
+        (!region || region_is_named_lock(&region->info)))
+        return refer_to_region(err);
     if (region)
         return resolve_in_region(cells, node, caller->held_rights, &place, &region->info, address, err);
     bool is_missing = !*address && must_exist && cells_keep_all_names(cells);

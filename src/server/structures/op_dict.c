@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "base/test_defects.h"
 #include "core/regions/format.h"
+#include "core/regions/lock_table.h"
 #include "core/structures/dict_layout.h"
 #include "core/structures/log_capacity.h"
 #include "net/daemon/rights.h"
@@ -39,6 +40,10 @@ enum mcomp_status dict_check_part(const struct node *node, const Mcomp__V1__Part
         return err_set(err, MCOMP_INVALID_ARGUMENT,
                        "the request has no part: it names the region of the dictionary, queue or log");
     enum mcomp_status code = node_check_range(node, part->address, part->length, err);
+    if (code == MCOMP_OK && part->length == LOCK_REGION_BYTES)
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "a region of 64 bytes is too small. Probably a lock has its name, as in jobs/NAME: rename that "
+                       "lock in its program, and remove it with 'mcomp region drop'");
     /* The header and the clock are read before any other check of the length. */
     if (code == MCOMP_OK && part->length < DICT_CLOCK_END)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "a region of %" PRIu64 " bytes is too small: use 1 MiB or more",

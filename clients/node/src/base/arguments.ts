@@ -82,6 +82,7 @@ export function checkOptionValue(name: string, value: unknown): void {
         case "orOpen":
         case "sameMemory":
         case "protectStructures":
+        case "strictNames":
         case "retryWrites":
         case "strictValues":
         case "ignoreOutages":

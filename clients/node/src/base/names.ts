@@ -16,6 +16,7 @@ const PREFIX = String.raw`(?:dict|jobs|log|dict-\d{1,3})/`,
     HASH = String.raw`[\w./:-]{1,28}_\.[_.]_[w-z\d_-][\w-]{22}`;
 const STARTS_WITH_PREFIX = new RegExp(`^${PREFIX}`),
     LABELLED = new RegExp(`^${PREFIX}${HASH}$`),
+    HASHED_BODY = /^(?:[A-Za-z].{0,27}_\._|Z.{0,27}_\.\.)_[w-z\d_-][\w-]{22}$/,
     HASH_OR_COMMAND = new RegExp(`'mcomp [^']*|(${PREFIX}|)(${HASH})`, "g");
 /** Recently hashed names by their stored spelling, for error messages. */
 const recent = new Map<string, string>();
@@ -25,7 +26,8 @@ function escapeColons(name: string): string {
     return name.replaceAll(":", ".-");
 }
 
-function split(name: string): [prefix: string, body: string, suffix: string] {
+/** Separates the prefix of a structure, or the suffix of an array's fields, from the rest of a name. */
+export function split(name: string): [prefix: string, body: string, suffix: string] {
     const prefix = STARTS_WITH_PREFIX.exec(name)?.[0] ?? "",
         suffix = !prefix && name !== SUFFIX && name.endsWith(SUFFIX) ? SUFFIX : "";
     return [prefix, name.slice(prefix.length, name.length - suffix.length), suffix];
@@ -84,6 +86,11 @@ export function shownName(given: string): string {
     if (!match) return name;
     const decoded = prefix + (match[1] ?? match[2]!) + Buffer.from(match[3]!, "base64url").toString() + suffix;
     return !match[3]!.startsWith("_") && encodeName(decoded) === name ? decoded : name;
+}
+
+/** Returns true if the name is the stored spelling of another, or has the form of a hashed one. */
+export function isAlias(name: string): boolean {
+    return /\.-|_\./.test(name) && isPlainName(name) && (shownName(name) !== name || HASHED_BODY.test(split(name)[1]));
 }
 
 /** Returns true for the hashed name of a structure. */

@@ -16,6 +16,7 @@ const CONNECT = [
     "sameMemory",
     "retryWrites",
     "protectStructures",
+    "strictNames",
     "strictValues",
     "ca",
     "cert",

@@ -4,12 +4,12 @@
 // locks, which keeps its lock requests in order.
 import {randomBytes} from "node:crypto";
 import {hostname, uptime} from "node:os";
-import {parseSize} from "../base/config.js";
 import {callAt, type Context, now} from "../base/context.js";
 import {McompError, type Why} from "../base/errors.js";
 import {withJSON} from "../base/json.js";
-import {encodeName, isPlainName, isValidName, shownName} from "../base/names.js";
+import {encodeName, isValidName, shownName} from "../base/names.js";
 import {checkWord, type Integer, nodeOf, type Shape, toBigInt, WORD_BYTES} from "../base/split.js";
+import {parseOffset} from "../base/strict_names.js";
 import {warnOnce} from "../base/warnings.js";
 import {Call, type CallOptions} from "../conn/call.js";
 import {Connection} from "../conn/connection.js";
@@ -210,11 +210,10 @@ export function mayBeLockName(place: unknown): place is string {
     return typeof place === "string" && isValidName(place);
 }
 
-/** Returns the spelling that requests use. Only a plain name can have an offset, and a phone number is none. */
+/** Returns the spelling that requests use. */
 export function encodeLockName(place: string): string {
-    const plus = place.indexOf("+"),
-        offset = plus > 0 && isPlainName(place.slice(0, plus)) ? parseSize(place.slice(plus + 1)) : undefined;
-    return offset !== undefined && offset < 1n << 64n && !/:\+\d{10}/.test(place) ? place : encodeName(place);
+    const offset = parseOffset(place);
+    return offset === undefined || offset % BigInt(WORD_BYTES) ? encodeName(place) : place;
 }
 
 /** Returns the address that makes the directory's node resolve the name in a lock request. */

@@ -5,6 +5,7 @@ import type {Context} from "../base/context.js";
 import {fail, hasStatus, ignoreStatus, McompError} from "../base/errors.js";
 import {encodeName} from "../base/names.js";
 import {type Integer, nodeOf, roundUp, toBigInt, toLength} from "../base/split.js";
+import type {NameUse} from "../base/strict_names.js";
 import {warnOnce} from "../base/warnings.js";
 import type {CallOptions} from "../conn/call.js";
 import {Retries} from "../conn/retries.js";
@@ -231,6 +232,11 @@ export class Regions {
 
     async list(): Promise<RegionInfo[]> {
         return (await this.entries()).map(infoOf);
+    }
+
+    /** Throws INVALID_ARGUMENT if the setting strict_names rules out a name that a program has passed. */
+    checkStrict(name: string, use: NameUse): Promise<void> {
+        return this.context.strictNames.check(name, use, () => this.service.probe(this.anyNode));
     }
 
     /** The `fallback` that lets all known nodes answer. Not for locks. */

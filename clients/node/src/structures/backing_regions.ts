@@ -27,6 +27,8 @@ const layouts = new WeakMap<Context, Map<string, readonly PartLocation[]>>();
 /** The regions of one structure. They are opened, or created, on first use. */
 export abstract class BackingRegions {
     readonly spec: StructureSpec;
+    /** False while strict_names may refuse the name. */
+    isNameAccepted: boolean;
     /** The key in `layouts`: the name, and all options that opening checks. */
     private readonly layoutKey: string;
     private locations: readonly PartLocation[];
@@ -54,6 +56,7 @@ export abstract class BackingRegions {
         if (length !== undefined && length < LENGTH_MIN)
             throw fail("INVALID_ARGUMENT", `${length} bytes are too few for ${name}: use 1 MiB or more`);
         this.spec = {name, region: shownName(region), length, options};
+        this.isNameAccepted = access.context.strictNames.accept(region, "structure");
         this.layoutKey = `${length} ${options.dict?.cache} ${checkedOption} ${region}`;
         this.locations = layouts.get(access.context)?.get(this.layoutKey) ?? [];
     }
@@ -103,11 +106,18 @@ export abstract class BackingRegions {
             this.warnOfOption("size", spec.length, actual);
     }
 
+    /** Throws INVALID_ARGUMENT if strict_names refuses the name. Call it before looking up the region. */
+    protected async checkSpelling(options: CallOptions): Promise<void> {
+        await this.access.regions(options).checkStrict(this.region, "structure");
+        this.isNameAccepted = true;
+    }
+
     /** Opens or creates the structure, and returns the nodes' responses. If `count` is set, there is one for each part,
      *  with its contents counted. */
     protected async openAll(options: CallOptions, count = false): Promise<Opened["results"]> {
         options = withExplicitDeadline(options);
         const retries = new Retries(this.access.context, options, this.access.defaultMs);
+        if (!this.isNameAccepted) await this.checkSpelling(options);
         for (;;) {
             const request = {
                 count,

@@ -198,7 +198,10 @@ export abstract class Structure extends BackingRegions {
         this.unshareLayout();
         const timed = withExplicitDeadline(options);
         try {
-            await this.order.run("all", false, timed, () => action(timed));
+            await this.order.run("all", false, timed, async () => {
+                if (!this.isNameAccepted) await this.checkSpelling(timed);
+                await action(timed);
+            });
         } catch (error) {
             if (!hasStatus(error, "NOT_FOUND")) throw error;
         }

@@ -15,6 +15,7 @@ LABEL_AT, LABEL_BYTES = 768, 256  # where a structure with a hashed name keeps t
 _BODY_MAX, _STEM_MAX, _RECENT_MAX = 55, 28, 1024
 _PREFIX = r"(?:dict|jobs|log|dict-[0-9]{1,3})/"
 _HASH = r"_\.[_.]_[w-z0-9_-][A-Za-z0-9_-]{22}"
+_HASHED_BODY = r"(?:[A-Za-z].{0,27}_\._|Z.{0,27}_\.\.)_[w-z0-9_-][\w-]{22}"
 _SUFFIX = ".dtype"
 _recent: dict[str, str] = {}  # recently hashed names by their stored spelling, for error messages
 
@@ -24,7 +25,7 @@ def is_plain(name: str) -> bool:
     return NAME.fullmatch(name.replace(":", STORED_COLON)) is not None
 
 
-def _split(name: str) -> tuple[str, str, str]:
+def split(name: str) -> tuple[str, str, str]:
     """Returns the prefix, body and suffix of a name."""
     prefix = re.match(_PREFIX, name)
     if prefix:
@@ -35,7 +36,7 @@ def _split(name: str) -> tuple[str, str, str]:
 def is_name(name: str) -> bool:
     """Returns true if a region or lock may have this name."""
     return is_plain(name) or (
-        not re.search(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]", name) and 0 < len(_split(name)[1].encode()) <= LENGTH_MAX
+        not re.search(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]", name) and 0 < len(split(name)[1].encode()) <= LENGTH_MAX
     )
 
 
@@ -47,7 +48,7 @@ def encode(name: str) -> str:
     """Returns the spelling that requests use. Plain and invalid names stay as they are."""
     if is_plain(name) or not is_name(name):
         return name
-    prefix, body, suffix = _split(name)
+    prefix, body, suffix = split(name)
     letter, marker = ("", "_._") if NAME.match(body) else ("Z", "_..")
     stem = re.split(r"\.-|[^A-Za-z0-9._/:-]", body, maxsplit=1)[0]
     encoded = letter + stem + marker + _base64(body[len(stem) :].encode())
@@ -74,7 +75,7 @@ def shown_name(name: str) -> str:
     name = encode(name).replace(STORED_COLON, ":")
     if "_." not in name:
         return name
-    prefix, body, suffix = _split(name)
+    prefix, body, suffix = split(name)
     match = re.fullmatch(r"(?:(.+)_\._|Z(.*)_\.\.)([\w-]*)", body)
     if not match:
         return name
@@ -85,6 +86,13 @@ def shown_name(name: str) -> str:
     return decoded if encode(decoded) == name else name
 
 
+def is_alias(name: str) -> bool:
+    """Returns true if the name is the stored spelling of another, or has the form of a hashed one."""
+    if ("_." not in name and STORED_COLON not in name) or not is_plain(name):
+        return False
+    return shown_name(name) != name or re.fullmatch(_HASHED_BODY, split(name)[1]) is not None
+
+
 def has_label(name: str) -> bool:
     """Returns true for the hashed name of a structure."""
     return "_." in name and re.fullmatch(f"{_PREFIX}.+{_HASH}", name) is not None
@@ -92,7 +100,7 @@ def has_label(name: str) -> bool:
 
 def apply_label(name: str, label: bytes) -> str:
     """Returns a structure's full name if the label matches its hashed `name`, and otherwise that."""
-    full = _split(name)[0] + label.rstrip(b"\0").decode(errors="replace")
+    full = split(name)[0] + label.rstrip(b"\0").decode(errors="replace")
     return full if encode(full) == name else name
 
 

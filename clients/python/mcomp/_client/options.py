@@ -62,9 +62,10 @@ class Options:
         strict_values: bool = False,
         wait: Duration | None = None,
         protect_structures: bool = True,
+        strict_names: bool = True,
     ) -> None:
         warn_unless_flags(same_memory=same_memory, retry_writes=retry_writes, strict_values=strict_values)
-        warn_unless_flags(protect_structures=protect_structures)
+        warn_unless_flags(protect_structures=protect_structures, strict_names=strict_names)
         if client_name and not isinstance(client_name, str):
             raise TypeError(f"client_name is a str, not {type(client_name).__name__}")
         url = find_url(config)
@@ -95,6 +96,7 @@ class Options:
         self.first_memory: dict[int, int] | None = {} if same_memory else None
         self.retry_writes, self.strict_values = retry_writes, strict_values
         self.protect_structures = protect_structures is None or bool(protect_structures)
+        self.strict_names = strict_names is None or bool(strict_names)
         self.warnings: set[str] = set()  # those already reported
         self.layouts: OrderedDict[Any, Any] = OrderedDict()  # for new handles, by Structure.spec; the oldest first
         self.origin = os.urandom(16)  # identifies the Grid object, and all copies of it, across processes
@@ -115,7 +117,8 @@ class Options:
         return {name: value for name, value in vars(self).items() if name not in omitted}
 
     def __setstate__(self, state: dict[str, Any]) -> None:
-        vars(self).update({"protect_structures": True, **state})  # pickles of earlier versions lack the option
+        # pickles of earlier versions lack these options
+        vars(self).update({"protect_structures": True, "strict_names": True, **state})
         self.hooks, self.layouts, self.near_caches = tuple(hooks), OrderedDict(), NearCaches()
         self.locator = Locator(self.config, self.identity, self.connect_timeout)
 

@@ -3,11 +3,9 @@
 
 from __future__ import annotations
 
-import contextlib
 import dataclasses
 import inspect
 import operator
-import re
 import weakref
 from typing import TYPE_CHECKING, Any, Callable
 
@@ -19,7 +17,7 @@ from .._conn.ops import NodeOp
 from .._txn.plan import check_word
 from ..config import Config, _size
 from ..errors import AlreadyExists, InvalidArgument, NotFound, PermissionDenied, ResourceExhausted
-from . import region_requests
+from . import region_requests, strict_names
 from . import regions as named
 from .calls import Call, result
 
@@ -40,13 +38,9 @@ def may_be_name(place: str | int) -> bool:
 
 
 def _encode_place(place: str) -> str:
-    """Returns the spelling that requests use. Only a plain name can have an offset, and a phone number is none."""
-    name, plus, offset = place.partition("+")
-    if plus and names.is_plain(name) and not (name.endswith(":") and re.match("[0-9]{10}", offset)):
-        with contextlib.suppress(ValueError):
-            if _size("offset", offset) < 1 << 64:
-                return place
-    return names.encode(place)
+    """Returns the spelling that requests use."""
+    offset = strict_names.parse_offset(place)
+    return names.encode(place) if offset is None or offset % wire.WORD_BYTES else place
 
 
 def _split_target(config: Config, target: str | int) -> tuple[int, str]:
@@ -185,19 +179,20 @@ def resolve_address(options: Options, target: str | int) -> named.Steps[int]:
         warn_once("a bool as the place of a lock counts as an address: pass the name of the lock")
     if not isinstance(target, str):
         return check_lock(config, operator.index(target))
+    yield from strict_names.check_lock_name(options, target)
     name, plus, text = _encode_place(target).partition("+")
     try:
         offset = _size("offset", text) if plus else 0
     except ValueError as error:
         raise InvalidArgument(f"{target!r} is no place for a lock: {error}") from None
-    if offset % wire.WORD_BYTES:
-        raise InvalidArgument(f"a lock cannot be at {target}: its address must be a multiple of {wire.WORD_BYTES}")
     try:
         info = yield from named.look_up(config, name)
     except NotFound:
         if offset > LOCK_BYTES - wire.WORD_BYTES:  # an offset past the first lock implies a region that already exists
             yield from region_requests.check_visible(options, name)
             raise
+        if plus and not offset:
+            yield from strict_names.check_zero_offset(options, name)
         spec = named.region_spec(config, name, LOCK_BYTES, None, None, None, None, None)
         try:
             try:  # prefer the directory's node, or the lock could outlive its name and be held twice
@@ -206,9 +201,12 @@ def resolve_address(options: Options, target: str | int) -> named.Steps[int]:
                 info = yield from region_requests.create(options, spec, None, False)
         except AlreadyExists:  # another client has just created it
             info = yield from named.look_up(config, name)
-    if not plus and (info.length != LOCK_BYTES or info.dtype):
+    may_be_lock = info.length == LOCK_BYTES and not info.dtype
+    if plus and not offset and may_be_lock and info.one_node:
+        yield from strict_names.check_zero_offset(options, name)
+    if not plus and not may_be_lock:
         raise InvalidArgument(
-            f"region {info.name} does not hold a lock: name the lock {name}.lock, or write {name}+0 if it may take the first "
+            f"region {info.name} does not hold a lock: name the lock {target}.lock, or write {name}+0 if it may take the first "
             f"{wire.WORD_BYTES} bytes"
         )
     return check_lock(config, named.RegionBase(info).address(offset, wire.WORD_BYTES))

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Callable
 from .._base import names, wire
 from .._base.hooks import warn_once
 from .._base.units import Duration, Size, to_bytes, to_seconds, warn_unless_integer
-from .._data import region_requests, regions
+from .._data import region_requests, regions, strict_names
 from .._data.calls import result, run_plan
 from .._data.regions import Steps
 from .._txn.coordinator import Reason, Says
@@ -155,6 +155,7 @@ class Structure:
     nodes = 1  # number of parts for a newly created structure
     original: Structure | None = None  # the handle of another Grid from which a transaction has copied this one
     is_compared = False  # compare_options() has run. It runs only once, since the structure may grow later
+    alias = ""  # the region's name as it was given, while strict_names may refuse it
 
     def __init__(
         self,
@@ -170,6 +171,8 @@ class Structure:
         if not name:
             warn_once("a dictionary, queue or log has an empty name: check the setting that the name comes from")
         self.region = regions.check_name(prefix + name)
+        if not strict_names.accept_spelling(grid._options, prefix + name):
+            self.alias = prefix + name
         self.label = name if names.has_label(self.region) and not names.is_plain(prefix + name) else ""
         # options are the fields for OpenPart
         self.grid, self.name, self.options = grid, self.label or self.region[len(prefix) :], options
@@ -186,7 +189,7 @@ class Structure:
     @property
     def spec(self) -> tuple[Any, ...]:
         """The name and all options that opening checks. Handles with equal specs may use each other's layouts."""
-        return self.region, self.label, self.length
+        return self.alias or self.region, self.label, self.length
 
     def create_call_order(self) -> CallOrder:
         """Returns the object through which an asyncio handle runs its calls."""
@@ -194,8 +197,15 @@ class Structure:
 
         return CallOrder(self)
 
+    def check_name(self) -> Steps[None]:
+        """Raises InvalidArgument if strict_names refuses the name. Call it before each lookup of the region."""
+        if self.alias:
+            yield from strict_names.check_spelling(self.grid._options, self.alias)
+            self.alias = ""
+
     def drop(self) -> Steps[None]:
         """Deletes the structure, if it exists."""
+        yield from self.check_name()
         self.unshare_layout()
         with contextlib.suppress(NotFound):
             yield from region_requests.drop(self.grid._options, self.region)
@@ -321,7 +331,8 @@ class Structure:
         if layout is None:
             suspects = set(self.suspects)
             layout, state = yield from run_shared(
-                ("open", self.grid, self.region, self.length, repr(self.options)), self._open(False, suspects)
+                ("open", self.grid, self.alias or self.region, self.length, repr(self.options)),
+                self._open(False, suspects),
             )
             self.suspects -= suspects  # if the shared open has skipped one of them, the next request adds it again
             self.layout = layout

@@ -12,7 +12,9 @@
 #include "base/name.h"
 #include "client/handle.h"
 #include "client/regions/remote.h"
+#include "client/regions/strict_names.h"
 #include "client/structures/open.h"
+#include "config/config.h"
 #include "server/gateway/methods/methods.h"
 #include "server/gateway/resources.h"
 
@@ -63,7 +65,7 @@ static struct operation_state *begin_operation(struct rpc *rpc, int field, Proto
     state->rpc = rpc;
     state->kind = (enum resource_kind)(field - 1);
     state->outcome = MCOMP_NOT_DONE;
-    if (resource_check_name(state->kind, name, state->name, &err) != MCOMP_OK) {
+    if (resource_check_name(rpc, state->kind, name, state->name, &err) != MCOMP_OK) {
         rpc_fail(rpc, err.code, "%s", err.text);
         return NULL;
     }
@@ -238,10 +240,20 @@ static enum mcomp_status check_region_options(const Mcomp__Api__V1__RegionOption
     return MCOMP_OK;
 }
 
+/** Checks the name as the caller has spelled it. begin_operation() has checked its length. */
+static enum mcomp_status check_new_region_name(const struct operation_state *state, struct err *err)
+{
+    const ProtobufCBinaryData name = state->create->name;
+    char text[RESOURCE_NAME_BYTES];
+    *(char *)mempcpy(text, name.data, name.len) = 0;
+    const char *refusal = strict_names_find_refusal(text, NAME_OF_NEW_REGION, rpc_config(state->rpc)->strict_names);
+    return refusal ? err_set(err, MCOMP_INVALID_ARGUMENT, "%s", refusal) : resource_check_unreserved(text, err);
+}
+
 static enum mcomp_status check_options(const struct operation_state *state, struct err *err)
 {
     const Mcomp__Api__V1__CreateResourceRequest *request = state->create;
-    if (state->kind == RESOURCE_REGION && resource_check_unreserved(state->name, err) != MCOMP_OK)
+    if (state->kind == RESOURCE_REGION && check_new_region_name(state, err) != MCOMP_OK)
         return err->code;
     if (state->kind == RESOURCE_REGION && request->size_bytes == 0 && !request->region->element_type.len &&
         !request->region->n_shape)

@@ -402,15 +402,14 @@ static enum mcomp_status set_target(struct transaction *t, struct operation *ope
                                     ProtobufCBinaryData name, bool needs_entry, struct err *err)
 {
     char text[RESOURCE_NAME_BYTES];
+    if (resource_check_name(t->rpc, kind, name, text, err) != MCOMP_OK)
+        return err->code;
     struct target *target = t->targets;
     while (target < t->targets + t->target_count &&
            !(target->kind == kind && resource_names_are_equal(kind, target->name, name)))
         target++;
-    if (target == t->targets + t->target_count) {
-        if (resource_check_name(kind, name, text, err) != MCOMP_OK)
-            return err->code;
+    if (target == t->targets + t->target_count)
         t->targets[t->target_count++] = (struct target){.kind = kind, .name = name, .first = operation};
-    }
     target->create |= !needs_entry;
     operation->target = target;
     return MCOMP_OK;

@@ -4,6 +4,8 @@
 #include <string.h>
 
 #include "base/name.h"
+#include "client/regions/lock_place.h"
+#include "client/regions/strict_names.h"
 #include "client/submit.h"
 #include "core/regions/lock_table.h"
 #include "mcomp_lock.h"
@@ -17,7 +19,7 @@
 static void find_lock(void *arg)
 {
     struct lock_lookup *lookup = arg;
-    lookup->status = mcomp_lock_find(rpc_grid(lookup->rpc), lookup->text, &lookup->address,
+    lookup->status = lock_place_find(rpc_grid(lookup->rpc), lookup->text, true, &lookup->address,
                                      rpc_time_left_ms(lookup->rpc), &lookup->error);
 }
 
@@ -33,14 +35,16 @@ static void on_lookup_done(void *arg)
         lookup->found(lookup->arg);
 }
 
-/** Sets lookup->text. Returns false if the name is invalid, or mcomp_lock_find() could take it for an address. */
-static bool encode_lock_name(struct lock_lookup *lookup)
+/** Sets lookup->text, and *refusal if the grid refuses the name. Returns false if the name is invalid, or
+ *  lock_place_find() could take it for an address. */
+static bool encode_lock_name(struct lock_lookup *lookup, const char **refusal)
 {
     const ProtobufCBinaryData name = lookup->name;
     char stored[MCOMP_REGION_NAME_BYTES];
     if (name.len == 0 || name.len > NAME_LENGTH_MAX || memchr(name.data, 0, name.len))
         return false;
     *(char *)mempcpy(lookup->text, name.data, name.len) = 0;
+    *refusal = strict_names_find_refusal(lookup->text, NAME_OF_LOCK, rpc_config(lookup->rpc)->strict_names);
     if (name_encode_lock(lookup->text, stored) == stored)
         memcpy(lookup->text, stored, strlen(stored) + 1);
     return !name_is_address(lookup->text);
@@ -49,14 +53,15 @@ static bool encode_lock_name(struct lock_lookup *lookup)
 void lock_look_up(struct lock_lookup *lookup)
 {
     struct err err;
-    if (!encode_lock_name(lookup)) {
+    const char *refusal;
+    if (!encode_lock_name(lookup, &refusal)) {
         rpc_fail(lookup->rpc, MCOMP_INVALID_ARGUMENT,
                  "lock is %s: set it to a name such as \"billing\", or to an offset in a region such as \"users+64\"",
                  lookup->name.len ? "not a valid name" : "empty");
         return;
     }
-    if (resource_check_unreserved(lookup->text, &err) != MCOMP_OK) {
-        rpc_fail(lookup->rpc, err.code, "lock: %s", err.text);
+    if (refusal || resource_check_unreserved(lookup->text, &err) != MCOMP_OK) {
+        rpc_fail(lookup->rpc, MCOMP_INVALID_ARGUMENT, "lock: %s", refusal ? refusal : err.text);
         return;
     }
     lookup->started_ns = clock_mono_ns();
