@@ -85,6 +85,9 @@ check_layout() {
     done
     old=$(count_nodes old.txt) new=$(count_nodes new.txt)
     [ "$new" -ge "$old" ] || die "The grid has $old pods, and pods=$new would lose data. $remedy"
+    if [ "${SETS_STRICT_NAMES-}" = false ] && grep -q '^strict_names *true' new.txt && ! grep -q '^strict_names *true' old.txt; then
+        die "This would turn on strict_names for an existing grid, which can break its programs. Set config.strict_names to false, or to true if you want that."
+    fi
 }
 
 # import_file SECRET/KEY FILE: copies a loaded file, if it exists, to `tls`.

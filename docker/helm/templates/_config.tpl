@@ -5,6 +5,19 @@
 {{ mul (regexFind "^[0-9]+" .) (get (dict "M" 1 "G" 1024 "T" 1048576) (regexFind "[MGT]" .)) }}
 {{- end }}
 
+{{/* The mcomp.cfg of the stored data, or nothing. The ConfigMap outlives the release, and describes the data for as long as a claim remains. */}}
+{{- define "mcomp.installedConfig" -}}
+{{- $name := include "mcomp.name" . -}}
+{{- $config := lookup "v1" "ConfigMap" .Release.Namespace $name | dig "data" "mcomp.cfg" "" -}}
+{{- $hasData := false -}}
+{{- range until 3 -}}
+  {{- if and $config (not $hasData) -}}
+    {{- $hasData = lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "snapshots-%s-%d" $name .) -}}
+  {{- end -}}
+{{- end -}}
+{{- if $hasData }}{{ $config }}{{ end -}}
+{{- end }}
+
 {{/* The settings other than nodes and users, as JSON: those of `mcomp init --production`, overridden by the value `config`. */}}
 {{- define "mcomp.settings" -}}
 {{- $size := include "mcomp.mib" .Values.size | int -}}
@@ -22,7 +35,14 @@
   "server" (dict "metrics_port" 7300 "second_metrics_port" 7310) "snapshot" $snapshot "security" dict -}}
 {{- if ge $size 256 }}{{ $_ := set $settings "max_regions" 16368 }}{{ end -}}
 {{- if .Values.readLease }}{{ $_ := set $settings "read_lease" true }}{{ end -}}
-{{ mergeOverwrite $settings (.Values.config | default dict) | toJson }}
+{{- $settings = mergeOverwrite $settings (.Values.config | default dict) -}}
+{{- /* strict_names can break programs, so an existing grid keeps its value. If it is off, it is omitted, because servers of 0.6 do not know it. */ -}}
+{{- if not (hasKey $settings "strict_names") -}}
+  {{- $installed := include "mcomp.installedConfig" . -}}
+  {{- $_ := set $settings "strict_names" (or (and .Release.IsInstall (not $installed)) (regexMatch `(?m)^strict_names *= *"?true` $installed)) -}}
+{{- end -}}
+{{- if not $settings.strict_names }}{{ $_ := unset $settings "strict_names" }}{{ end -}}
+{{ toJson $settings }}
 {{- end }}
 
 {{/* All users as JSON, including those of the chart's own components. */}}

@@ -25,7 +25,8 @@ a hook runs before the release's objects are created or updated.
   {{- end }}
 {{- end }}
 {{- $env := dict "NAME" $name "NAMESPACE" $home "URL" (include "mcomp.url" .) "API_SERVER" (.Values.tls.apiServer | default "" | trimSuffix "/")
-  "CA_SECRET" $ca "TLS_SECRET" (include "mcomp.tlsSecret" .) "CLIENTS" (join " " $clients) "COPIES" (join " " $copies) "REMEDY" (include "mcomp.remedy" .) }}
+  "CA_SECRET" $ca "TLS_SECRET" (include "mcomp.tlsSecret" .) "CLIENTS" (join " " $clients) "COPIES" (join " " $copies) "REMEDY" (include "mcomp.remedy" .)
+  "SETS_STRICT_NAMES" (hasKey (.Values.config | default dict) "strict_names") }}
 
 {{- define "mcomp.certificateJob" -}}
 backoffLimit: {{ ternary 0 6 (eq .mode "setup") }}

@@ -29,13 +29,7 @@ Keep the old value, as helm upgrade --reuse-values does, or restore a backup int
   {{- end }}
 {{- end }}
 
-{{- /* The ConfigMap outlives the release, and describes the data for as long as a claim remains. */}}
-{{- $installed := "" }}
-{{- range until 3 }}
-  {{- if and (not $installed) (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "snapshots-%s-%d" $name .)) }}
-    {{- $installed = lookup "v1" "ConfigMap" $.Release.Namespace $name | dig "data" "mcomp.cfg" "" }}
-  {{- end }}
-{{- end }}
+{{- $installed := include "mcomp.installedConfig" . }}
 {{- $remedy := include "mcomp.remedy" . }}
 {{- with regexFind `(?m)^grid *= *"[^"]+` $installed | splitList `"` | last }}
   {{- if ne . (include "mcomp.grid" $) }}

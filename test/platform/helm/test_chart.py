@@ -191,6 +191,18 @@ class Cluster(ChartCase):
         objects["Role/mcomp-setup.grid"]["rules"][0]["verbs"].remove("get")
         self.assert_refused(objects, "(?s)/prefix/api/v1/.*403")
 
+    def test_an_upgrade_keeps_strict_names(self) -> None:
+        kubeconfig = self.directory / "kubeconfig"
+        online = ("--dry-run=server", "--is-upgrade", "--disable-openapi-validation", f"--kubeconfig={kubeconfig}")
+        new_grid = render()
+        self.install(new_grid)
+        self.assertIn("strict_names = true", get_config(render(*online)))
+        self.install(render(config={"strict_names": False}))
+        self.assertNotIn("strict_names", get_config(render(*online)))
+        self.assert_refused(new_grid, "Set config.strict_names")
+        del self.api.objects["grid/statefulsets/mcomp"]  # so that the hook may create a CA
+        self.run_job(render(config={"strict_names": True}))
+
     def test_templates_and_hook_both_refuse_to_lose_data(self) -> None:
         self.install(render(pods=5))
         kubeconfig = self.directory / "kubeconfig"
