@@ -312,7 +312,8 @@ func (g *Grid) askNode(ctx context.Context, op string, node int, query *pbReques
 		return err
 	}
 	var err error
-	if waitMs := query.GetLogRead().GetWaitMs() + query.GetJobWait().GetWaitMs(); waitMs > 0 && g.hooks.Load() != nil { // Config.Timeout begins after the wait
+	waitMs := query.GetLogRead().GetWaitMs() + query.GetJobWait().GetWaitMs() + query.GetJobSelect().GetWaitMs()
+	if waitMs > 0 && g.hooks.Load() != nil { // Config.Timeout begins after the wait
 		err = g.observe(ctx, op, node, []Item{Wait(time.Duration(waitMs) * time.Millisecond)}, ask)
 	} else {
 		err = g.observed(ctx, op, node, ask)

@@ -137,14 +137,23 @@ func takeCancelled(ctx context.Context) error {
 	return failf(ended(ctx), "%s", cancelled(ctx)).within(ctx).of("job_take", nil, nil)
 }
 
-// take implements Take. unsettled counts a cancelled request until the job that it may still receive has been requeued.
-func (q *Queue) take(ctx context.Context, wait time.Duration, unsettled *sync.WaitGroup) (*Job, error) {
+// checkTakeOptions validates the options that only a worker needs, and returns the lease in milliseconds.
+func (q *Queue) checkTakeOptions() (uint32, error) {
 	leaseMs, fail := q.leaseMs()
 	if fail == nil {
 		fail = q.checkBackoff()
 	}
 	if fail != nil {
-		return nil, fail.of("job_take", nil, nil)
+		return 0, fail.of("job_take", nil, nil)
+	}
+	return leaseMs, nil
+}
+
+// take implements Take. unsettled counts a cancelled request until the job that it may still receive has been requeued.
+func (q *Queue) take(ctx context.Context, wait time.Duration, unsettled *sync.WaitGroup) (*Job, error) {
+	leaseMs, err := q.checkTakeOptions()
+	if err != nil {
+		return nil, err
 	}
 	take := &pbStep{Step: &pbStep_JobTake{JobTake: &pbJobTake{LeaseMs: leaseMs}}}
 	for begin := time.Now(); ; {

@@ -49,6 +49,11 @@ func (w *Worker) Run(ctx context.Context, do func(ctx context.Context, job *Job)
 	if len(w.queues) == 0 {
 		return failf(InvalidArgument, "a worker needs at least one queue").of("job_take", nil, nil)
 	}
+	for _, q := range w.queues {
+		if _, err := q.checkTakeOptions(); err != nil {
+			return err
+		}
+	}
 	w.grid.checkUnit("Worker.Grace", w.Grace)
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
@@ -59,6 +64,7 @@ func (w *Worker) Run(ctx context.Context, do func(ctx context.Context, job *Job)
 	working, stopWorking := withGracePeriod(ctx, grace)
 	defer stopWorking()
 	r := &workerRun{Worker: w, ctx: ctx, working: working, do: do, states: make([]queueState, len(w.queues)), wakeups: make(chan queueWakeup, len(w.queues))}
+	r.oldNodes = map[*node]bool{}
 	defer r.settle()
 	go r.requeueOverdueJob(working)
 	for {
@@ -88,6 +94,8 @@ type workerRun struct {
 	working   context.Context // done when the grace period is over
 	do        func(context.Context, *Job) error
 	states    []queueState
+	groups    []*queueGroup
+	oldNodes  map[*node]bool // their servers lack JobSelect
 	wakeups   chan queueWakeup
 	current   int            // index of the queue of the last job
 	wasIdle   bool           // the last job ended a long sleep, so the queues are probably empty: sleep without trying them
@@ -96,14 +104,24 @@ type workerRun struct {
 	running   atomic.Pointer[Job] // the job that `do` is processing
 }
 
-type queueState struct {
-	watched bool // a goroutine is waiting for a job in the queue, and will send a wakeup
-	down    bool // the queue's node did not respond, so the queue is skipped until the wakeup
+// A watchState belongs to a queue, or to a group of queues.
+type watchState struct {
+	watched bool               // a goroutine is waiting for a job in the queue, and will send a wakeup
+	down    bool               // the queue's node did not respond, so the queue is skipped until the wakeup
+	cancel  context.CancelFunc // ends the goroutine without a wakeup
 }
 
-// A queueWakeup reports that a queue has a job, or that it cannot be watched.
+type queueState struct {
+	watchState
+	group     *queueGroup // nil if the queue is tried by itself
+	needsTake bool        // the node has refused the group, and only a take can show the cause
+}
+
+// A queueWakeup reports that a queue or group has a job, or that it cannot be watched.
 type queueWakeup struct {
 	index int
+	group *queueGroup
+	found selection
 	err   error
 }
 
@@ -112,27 +130,55 @@ func (r *workerRun) nextJob(ctx context.Context) (*Job, error) {
 	if len(r.queues) == 1 {
 		return r.queues[0].take(ctx, jobForever, &r.unsettled)
 	}
-	if r.wasIdle {
-		if err := r.sleep(ctx); err != nil {
+	for isFirst := true; ; isFirst = false {
+		validFrom := time.Now()
+		if err := r.recordWakeups(); err != nil {
 			return nil, err
 		}
-	}
-	for {
-		for len(r.wakeups) > 0 {
-			if err := r.recordWakeup(<-r.wakeups); err != nil {
+		if r.regroup(); !isFirst || !r.expectsJob() {
+			if err := r.sleep(ctx); err != nil {
 				return nil, err
 			}
 		}
-		for i := range r.queues {
-			if job, err := r.tryQueue(ctx, i); job != nil || err != nil {
-				r.current = i
-				return job, err
-			}
-		}
-		if err := r.sleep(ctx); err != nil {
-			return nil, err
+		if job, err := r.tryQueues(ctx, validFrom); job != nil || err != nil {
+			return job, err
 		}
 	}
+}
+
+// expectsJob reports whether trying the queues is probably cheaper than waiting for them.
+func (r *workerRun) expectsJob() bool {
+	for _, state := range r.states {
+		if group := state.group; (group == nil && !state.down && !r.wasIdle) || (group != nil && !group.down && (group.ready || group.more)) {
+			return true
+		}
+	}
+	return false
+}
+
+// tryQueues takes a job from the first queue that has one, or returns nil. What a node has found before validFrom is out of date.
+func (r *workerRun) tryQueues(ctx context.Context, validFrom time.Time) (*Job, error) {
+	if oldest := time.Now().Add(-reportAgeMax); oldest.After(validFrom) {
+		validFrom = oldest
+	}
+	for i := range r.queues {
+		group := r.states[i].group
+		if group != nil && i == group.indexes[0] && group.checkedAt.Before(validFrom) {
+			if err := r.examineGroup(ctx, group); err != nil {
+				return nil, err
+			}
+		}
+		if group == nil || r.states[i].needsTake {
+			if job, err := r.tryQueue(ctx, i); job != nil || err != nil {
+				return job, err
+			}
+		} else if group.ready && group.first == i && !group.down {
+			job, err := r.tryQueue(ctx, i)
+			group.ready, group.checkedAt = false, time.Now()
+			return job, err // even without a job, since nothing is known of the group's later queues
+		}
+	}
+	return nil, nil
 }
 
 // sleep blocks until a queue may have a job.
@@ -144,7 +190,10 @@ func (r *workerRun) sleep(ctx context.Context) error {
 	select {
 	case wakeup := <-r.wakeups:
 		r.wasIdle = time.Since(started) >= workerLongSleep
-		return r.recordWakeup(wakeup)
+		if err := r.recordWakeup(wakeup); err != nil {
+			return err
+		}
+		return r.recordWakeups()
 	case <-ctx.Done():
 		return takeCancelled(ctx)
 	}
@@ -172,6 +221,7 @@ func (r *workerRun) tryQueue(ctx context.Context, index int) (*Job, error) {
 	limited, cancel := context.WithTimeout(ctx, workerNodeTimeout)
 	defer cancel()
 	job, err := r.queues[index].take(limited, 0, &r.unsettled)
+	r.current, r.states[index].needsTake = index, false
 	switch {
 	case errors.Is(err, NotFound):
 		return nil, nil
@@ -183,21 +233,55 @@ func (r *workerRun) tryQueue(ctx context.Context, index int) (*Job, error) {
 }
 
 func (r *workerRun) markDown(index int) {
-	r.states[index].down = true
+	r.states[index].down, r.states[index].group = true, nil
 	r.watch(index)
 }
 
-// watch starts waiting for a job in a queue, unless an earlier wait is still pending.
+// watch starts waiting for a job in a queue or its group, unless an earlier wait is still pending.
 func (r *workerRun) watch(index int) {
-	if !r.states[index].watched {
-		r.states[index].watched = true
-		go func() { r.wakeups <- queueWakeup{index, r.queues[index].awaitJob(r.ctx)} }()
+	state, group := &r.states[index].watchState, r.states[index].group
+	if group != nil {
+		state = &group.watchState
 	}
+	if state.watched {
+		return
+	}
+	ctx, cancel := context.WithCancel(r.ctx)
+	state.watched, state.cancel = true, cancel
+	go func(wasDown bool) {
+		defer cancel()
+		wakeup := queueWakeup{index: index, group: group}
+		if group == nil {
+			wakeup.err = r.queues[index].awaitJob(ctx)
+		} else {
+			wakeup.found, wakeup.err = group.awaitJob(ctx, wasDown)
+		}
+		if ctx.Err() != nil {
+			return
+		}
+		select {
+		case r.wakeups <- wakeup:
+		case <-ctx.Done():
+		}
+	}(state.down)
 }
 
 func (r *workerRun) recordWakeup(wakeup queueWakeup) error {
-	r.states[wakeup.index] = queueState{}
-	return wakeup.err
+	if wakeup.group == nil {
+		r.states[wakeup.index].watchState = watchState{}
+		return wakeup.err
+	}
+	wakeup.group.watchState = watchState{}
+	return r.recordSelection(wakeup.group, wakeup.found, wakeup.err)
+}
+
+// recordWakeups records the wakeups that have arrived.
+func (r *workerRun) recordWakeups() (err error) {
+	for err == nil && len(r.wakeups) > 0 {
+		r.wasIdle = false
+		err = r.recordWakeup(<-r.wakeups)
+	}
+	return err
 }
 
 func (r *workerRun) runJob(ctx context.Context, job *Job) error {

@@ -27,7 +27,7 @@
 #include "client/structures/wait.h"
 #include "core/regions/format.h"
 
-#define QUEUES_MAX 64u
+#define QUEUES_MAX 1024u
 #define NS_PER_S UINT64_C(1000000000)
 #define DAY_NS (86400 * NS_PER_S)
 #define KILL_DELAY_MS 1000u /* Time between SIGTERM and SIGKILL for a command whose grace period is over. */

@@ -146,16 +146,31 @@ void lease_renewer_close(struct lease_renewer *renewer)
     pthread_mutex_destroy(&renewer->lock);
 }
 
-enum mcomp_status lease_renewer_prepare(struct lease_renewer *renewer, const struct mcomp_job *job,
-                                        struct mcomp_error *error)
+bool lease_renewer_suspend(struct lease_renewer *renewer)
+{
+    LOCK_GUARD(&renewer->lock);
+    free_released_jobs_locked(renewer);
+    if (renewer->first || !renewer->queue || renewer->stopping)
+        return !renewer->first;
+    renewer->stopping = true;
+    pthread_cond_broadcast(&renewer->woken);
+    pthread_mutex_unlock(&renewer->lock);
+    pthread_join(renewer->thread, NULL);
+    mcomp_queue_close(renewer->queue);
+    pthread_mutex_lock(&renewer->lock);
+    renewer->queue = NULL;
+    renewer->stopping = false;
+    pthread_cond_broadcast(&renewer->woken);
+    return true;
+}
+
+static enum mcomp_status start_thread_locked(struct lease_renewer *renewer, struct mcomp_error *error)
 {
     struct mcomp_error local_error;
     const struct region_call call = {.error = error ? error : &local_error};
     struct err err;
-    LOCK_GUARD(&renewer->lock);
-    for (struct held_job *held = renewer->first; held; held = held->next)
-        held->released |= held->user_job == job;
-    free_released_jobs_locked(renewer);
+    while (renewer->stopping)
+        pthread_cond_wait(&renewer->woken, &renewer->lock);
     if (renewer->queue)
         return MCOMP_OK;
     enum mcomp_status status = queue_open(renewer->grid, false, &renewer->queue, error);
@@ -168,6 +183,27 @@ enum mcomp_status lease_renewer_prepare(struct lease_renewer *renewer, const str
     return region_set_error(&call, &err);
 }
 
+static void forget_locked(struct lease_renewer *renewer, const struct mcomp_job *job)
+{
+    for (struct held_job *held = renewer->first; held; held = held->next)
+        held->released |= held->user_job == job;
+    free_released_jobs_locked(renewer);
+}
+
+void lease_renewer_forget(struct lease_renewer *renewer, const struct mcomp_job *job)
+{
+    LOCK_GUARD(&renewer->lock);
+    forget_locked(renewer, job);
+}
+
+enum mcomp_status lease_renewer_prepare(struct lease_renewer *renewer, const struct mcomp_job *job,
+                                        struct mcomp_error *error)
+{
+    LOCK_GUARD(&renewer->lock);
+    forget_locked(renewer, job);
+    return start_thread_locked(renewer, error);
+}
+
 bool lease_renewer_add(struct lease_renewer *renewer, const struct mcomp_job *job, uint32_t lease_ms)
 {
     struct held_job *held = calloc(1, sizeof *held);
@@ -177,6 +213,10 @@ bool lease_renewer_add(struct lease_renewer *renewer, const struct mcomp_job *jo
         .renewer = renewer, .user_job = job, .job = {.number = job->number, .token = job->token}, .lease_ms = lease_ms};
     held->renew_ns = next_renewal_ns(held);
     LOCK_GUARD(&renewer->lock);
+    if (start_thread_locked(renewer, NULL) != MCOMP_OK) { /* a worker may have suspended it during the take */
+        free(held);
+        return false;
+    }
     held->next = renewer->first;
     renewer->first = held;
     if (held->renew_ns < renewer->next_check_ns) /* rarely true, so the thread is not woken for every job */

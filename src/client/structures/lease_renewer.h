@@ -16,7 +16,7 @@ struct lease_renewer {
     struct mcomp *grid;      /* borrowed */
     struct mcomp_jobs *jobs; /* borrowed */
     pthread_mutex_t lock;    /* guards the fields below */
-    pthread_cond_t woken;    /* signalled when a job is added, or the thread must stop */
+    pthread_cond_t woken;    /* signalled when a job is added, or `stopping` changes */
     pthread_t thread;
     struct mcomp_queue *queue; /* used by the thread; NULL until it is started */
     struct held_job *first;
@@ -37,7 +37,13 @@ void lease_renewer_close(struct lease_renewer *renewer);
 MUST_CHECK enum mcomp_status lease_renewer_prepare(struct lease_renewer *renewer, const struct mcomp_job *job,
                                                    struct mcomp_error *error);
 
-/** Starts renewing the lease of a job that was just taken. Returns false if out of memory. */
+/** Stops renewing the job that was taken into *job, if there is one. */
+void lease_renewer_forget(struct lease_renewer *renewer, const struct mcomp_job *job);
+
+/** Stops the thread until the next job is added. Returns false, and does nothing, while it has jobs. */
+bool lease_renewer_suspend(struct lease_renewer *renewer);
+
+/** Starts renewing the lease of a job that was just taken. Returns false if out of memory or threads. */
 bool lease_renewer_add(struct lease_renewer *renewer, const struct mcomp_job *job, uint32_t lease_ms);
 
 /** Returns true while the job's lease is being renewed. That ends when the node refuses a renewal because the program

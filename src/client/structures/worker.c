@@ -3,7 +3,8 @@
  *
  *  With one job queue, the take itself waits on the node. With several, a waiting take could deliver a job from each,
  *  so the worker tries them in order without waiting, and then sleeps until a JobWait on one of them reports a job.
- *  After a job that ended a long sleep, the queues are probably empty, so it goes back to sleep without trying them. */
+ *  After a job that ended a long sleep, the queues are probably empty, so it goes back to sleep without trying them.
+ *  With many queues, one request for each node replaces the attempts and the JobWaits (worker_groups.h). */
 #include "client/structures/worker.h"
 
 #include <poll.h>
@@ -14,14 +15,16 @@
 #include "client/queue.h"
 #include "client/structures/dict_operation.h"
 #include "client/structures/wait.h"
+#include "client/structures/worker_groups.h"
 #include "client/submit.h"
 
 #define NS_PER_MS UINT64_C(1000000)
 #define DEFAULT_GRACE_MS 8000u /* Docker kills a container 10 s after SIGTERM */
 #define SLOW_NODE_MS 5000u     /* how long a node that is connected but silent may hold up queues of lower priority */
 #define CONNECT_CHECK_MS 20u   /* how often a take checks whether its node has turned out to be unreachable */
-#define OUTAGE_PAUSE_MS 200u
+#define RENEWERS_MAX 8u        /* only the queues of so many recent jobs keep their idle renewer threads */
 #define LONG_SLEEP_MS 1000u
+#define REPORT_AGE_MAX_MS 20u /* a worker that wakes up later than this after a node's response asks again */
 
 static uint64_t after_ms(uint64_t ms)
 {
@@ -58,7 +61,7 @@ static void record_failure(struct job_source *source, enum mcomp_status status, 
     source->error = *error;
     if (long_wait_is_outage(status)) {
         source->is_down = true;
-        source->retry_ns = after_ms(OUTAGE_PAUSE_MS);
+        source->retry_ns = after_ms(WORKER_OUTAGE_PAUSE_MS);
     } else {
         source->status = status;
     }
@@ -68,7 +71,7 @@ static void record_failure(struct job_source *source, enum mcomp_status status, 
 static void on_take_done(void *arg, const struct mcomp_completion *completion)
 {
     struct job_source *source = arg;
-    source->is_taking = source->is_down = false;
+    source->is_taking = source->is_down = source->needs_take = false;
     source->has_job = completion->status == MCOMP_OK;
     source->has_moved = completion->status == MCOMP_ABORTED;
     source->worker->has_event |= source->has_job || source->has_moved;
@@ -150,10 +153,11 @@ static void run_queue(struct mcomp_worker *worker, uint64_t until_ns)
     (void)mcomp_queue_run(worker->queue, 0);
 }
 
+/** Returns true if a take is in flight, or a JobSelect that stands in for takes. */
 static bool has_take_in_flight(const struct mcomp_worker *worker)
 {
     for (size_t i = 0; i < worker->count; i++)
-        if (worker->sources[i].is_taking)
+        if (worker->sources[i].is_taking || (worker->sources[i].group && worker->sources[i].group->poll.is_in_flight))
             return true;
     return false;
 }
@@ -230,10 +234,24 @@ static void try_source(struct job_source *source, uint64_t until_ns, uint32_t ti
              !is_stopped(worker));
 }
 
+/** Asks which of the group's queues is the first with a job. If the node is unreachable or slow, leaves the request in
+ *  flight. */
+static void examine_group(struct job_group *group, uint32_t timeout_ms)
+{
+    uint64_t give_up_ns = after_ms(SLOW_NODE_MS);
+    group->retry_ns = 0;
+    worker_groups_send(&group->poll, timeout_ms);
+    while (group->poll.is_in_flight && !is_stopped(group->worker) && clock_mono_ns() < give_up_ns) {
+        run_queue(group->worker, after_ms(CONNECT_CHECK_MS));
+        if (is_unreachable(group->member[0].source))
+            return;
+    }
+}
+
 static bool are_all_down(const struct mcomp_worker *worker)
 {
     for (size_t i = 0; i < worker->count; i++)
-        if (!worker->sources[i].is_down)
+        if (!worker->sources[i].is_down && !(worker->sources[i].group && worker->sources[i].group->is_down))
             return false;
     return true;
 }
@@ -249,34 +267,94 @@ static void wait_for_event(struct mcomp_worker *worker, uint64_t until_ns, uint3
             return;
         for (struct job_source *source = worker->sources; source < worker->sources + worker->count && !is_over;
              source++) {
-            start_wait(source, timeout_ms);
-            if (!source->is_waiting && !source->is_taking)
-                wake_ns = earlier(wake_ns, source->retry_ns);
+            struct job_group *group = source->group;
+            if (group)
+                worker_groups_send(&group->wait, timeout_ms);
+            else
+                start_wait(source, timeout_ms);
+            if (group ? !group->wait.is_in_flight : !source->is_waiting && !source->is_taking)
+                wake_ns = earlier(wake_ns, group ? group->retry_ns : source->retry_ns);
         }
         run_queue(worker, wake_ns);
     }
     worker->was_idle = clock_mono_ns() >= idle_ns;
 }
 
+static bool has_reported_job(const struct mcomp_worker *worker)
+{
+    for (const struct job_group *group = worker->groups; group; group = group->next)
+        if (!group->is_retired && group->first)
+            return true;
+    return false;
+}
+
+/** Returns true if trying the queues is probably cheaper than waiting for them. */
+static bool expects_job(const struct mcomp_worker *worker)
+{
+    for (const struct job_source *source = worker->sources; source < worker->sources + worker->count; source++) {
+        const struct job_group *group = source->group;
+        if (group ? !group->is_down && (group->first || group->has_more) : !worker->was_idle)
+            return true;
+    }
+    return false;
+}
+
+/** Tries the queues in order, until one has a result. What a node has found before `valid_ns` is out of date. Returns
+ *  false if it has stopped at the queue that a node has reported. */
+static bool try_sources(struct mcomp_worker *worker, bool try_all, uint64_t valid_ns, uint64_t until_ns,
+                        uint32_t timeout_ms)
+{
+    for (struct job_source *source = worker->sources; source < worker->sources + worker->count && !is_stopped(worker);
+         source++) {
+        struct job_group *group = source->group;
+        if (group && source == group->member[0].source && group->checked_ns < valid_ns) {
+            group->first = NULL;
+            if (group->is_down && !try_all)
+                worker_groups_send(&group->wait, timeout_ms);
+            else if (!group->poll.is_in_flight)
+                examine_group(group, timeout_ms);
+        }
+        bool is_alone = !group || source->needs_take;
+        if (!is_alone && (!group->first || group->first > source))
+            continue;
+        if (find_result(worker))
+            break;
+        struct job_source *next = is_alone ? source : group->first;
+        if (next->is_down && !try_all)
+            start_wait(next, timeout_ms);
+        else if (!next->is_taking)
+            try_source(next, until_ns, timeout_ms);
+        if (!is_alone) {
+            group->first = NULL;
+            group->checked_ns = clock_mono_ns();
+            return false;
+        }
+    }
+    return true;
+}
+
 static void take_from_several(struct mcomp_worker *worker, uint64_t until_ns, uint32_t timeout_ms)
 {
     bool try_all = are_all_down(worker); /* there is no healthy queue to hold up */
+    bool is_complete;
+    uint64_t valid_ns = clock_mono_ns();
+    worker_groups_update(worker);
     worker->has_event |= find_result(worker) != NULL;
-    if (worker->was_idle && until_ns == NEVER)
+    if (!expects_job(worker) && (until_ns == NEVER || (worker->groups && valid_ns < until_ns)))
         wait_for_event(worker, until_ns, timeout_ms);
     do {
         worker->has_event = false;
-        for (struct job_source *source = worker->sources;
-             source < worker->sources + worker->count && !find_result(worker) && !is_stopped(worker); source++) {
-            if (source->is_down && !try_all)
-                start_wait(source, timeout_ms);
-            else if (!source->is_taking)
-                try_source(source, until_ns, timeout_ms);
-        }
+        uint64_t oldest_ns = clock_mono_ns() - REPORT_AGE_MAX_MS * NS_PER_MS;
+        is_complete = try_sources(worker, try_all, oldest_ns > valid_ns ? oldest_ns : valid_ns, until_ns, timeout_ms);
+        if (find_result(worker))
+            break;
         try_all = false;
-        if (!find_result(worker))
+        valid_ns = clock_mono_ns();
+        worker_groups_update(worker);
+        if (is_complete)
             wait_for_event(worker, until_ns, timeout_ms);
-    } while (!is_stopped(worker) && !find_result(worker) && (clock_mono_ns() < until_ns || has_take_in_flight(worker)));
+    } while (!is_stopped(worker) && !find_result(worker) &&
+             (clock_mono_ns() < until_ns || has_take_in_flight(worker) || !is_complete || has_reported_job(worker)));
     worker->has_event = false;
 }
 
@@ -284,6 +362,10 @@ static void take_from_several(struct mcomp_worker *worker, uint64_t until_ns, ui
 static enum mcomp_status hand_out_job(struct job_source *source, struct mcomp_job *job, struct mcomp_error *error)
 {
     const struct mcomp_value buffer = job->value;
+    enum mcomp_status status = lease_renewer_prepare(&source->jobs->renewer, job, error);
+    if (status != MCOMP_OK)
+        return status;
+    source->last_job = ++source->worker->jobs_taken;
     *job = source->job;
     source->job.value = buffer;
     source->has_job = false;
@@ -306,11 +388,12 @@ static enum mcomp_status report_no_job(struct mcomp_worker *worker, struct job_s
 enum mcomp_status mcomp_worker_take(struct mcomp_worker *worker, uint32_t wait_ms, struct mcomp_job *job, size_t *queue,
                                     uint32_t timeout_ms, struct mcomp_error *error)
 {
-    enum mcomp_status status = MCOMP_OK;
-    for (size_t i = 0; i < worker->count && status == MCOMP_OK; i++)
-        status = lease_renewer_prepare(&worker->sources[i].jobs->renewer, job, error);
-    if (status != MCOMP_OK)
-        return status;
+    for (struct job_source *source = worker->sources; source < worker->sources + worker->count; source++) {
+        lease_renewer_forget(&source->jobs->renewer, job);
+        if (source->last_job && source->last_job + RENEWERS_MAX <= worker->jobs_taken &&
+            lease_renewer_suspend(&source->jobs->renewer))
+            source->last_job = 0;
+    }
     if (mcomp_queue_pending(worker->queue) > 0)
         (void)mcomp_queue_run(worker->queue, 0);
     return_unused_jobs(worker); /* they arrived while nobody renewed their leases */
@@ -323,7 +406,8 @@ enum mcomp_status mcomp_worker_take(struct mcomp_worker *worker, uint32_t wait_m
     struct job_source *source = find_result(worker);
     if (source && queue)
         *queue = (size_t)(source - worker->sources);
-    status = source && source->has_job ? hand_out_job(source, job, error) : report_no_job(worker, source, error);
+    enum mcomp_status status =
+        source && source->has_job ? hand_out_job(source, job, error) : report_no_job(worker, source, error);
     return_unused_jobs(worker);
     return status;
 }
@@ -385,6 +469,7 @@ void mcomp_worker_close(struct mcomp_worker *worker)
     if (worker->queue)
         abandon_takes(worker);
     mcomp_queue_close(worker->queue);
+    worker_groups_free(worker);
     for (size_t i = 0; i < worker->count; i++)
         mcomp_value_free(&worker->sources[i].job.value);
     if (worker->stop_fd >= 0)

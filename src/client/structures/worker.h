@@ -9,6 +9,7 @@
 #include "client/structures/jobs.h"
 
 #define WORKER_FINISH_MS 2000u /* time for one attempt to settle a job, even after the grace period */
+#define WORKER_OUTAGE_PAUSE_MS 200u
 
 /** One job queue of a worker. */
 struct job_source {
@@ -28,6 +29,11 @@ struct job_source {
     Mcomp__V1__JobWait wait;
     struct query query;
     bool is_ready; /* the JobWait has reported a job */
+
+    struct job_group *group;       /* NULL if the job queue is tried by itself */
+    struct wire_part grouped_part; /* its location in that group, or zeros */
+    bool needs_take;               /* the node has refused the group, and only a take can show the cause */
+    uint64_t last_job;             /* worker->jobs_taken at its last job; 0 once its renewer is suspended */
 };
 
 struct mcomp_worker {
@@ -39,6 +45,9 @@ struct mcomp_worker {
     int watchdog_fd; /* eventfd that is signalled on each stop, and read by the watchdog of mcomp_worker_run() */
     bool has_event;  /* a response has arrived that calls for another look at the queues */
     bool was_idle;   /* the last job ended a long sleep */
+    struct job_group *groups;          /* owned; a list */
+    bool lacks_select[GRID_NODES_MAX]; /* per node: its server does not know JobSelect */
+    uint64_t jobs_taken;
     size_t count;
     struct job_source sources[]; /* in order of priority */
 };

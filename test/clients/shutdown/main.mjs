@@ -7,7 +7,7 @@ import {setTimeout} from "node:timers/promises";
 const {Grid} = createRequire(import.meta.url)(process.env.MCOMP_CLIENT),
     [, , task, ...args] = process.argv,
     DAY_MS = 86400000;
-const grid = await Grid.open({timeoutMs: 300000, connectTimeoutMs: 300000});
+const grid = await Grid.open({timeoutMs: 300000, connectTimeoutMs: 1000 * (process.env.CONNECT_TIMEOUT_S ?? 300)});
 
 if (task === "schedule") {
     await grid.jobs("ticks").schedule("tick", args[0], Number(args[1]));

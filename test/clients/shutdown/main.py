@@ -8,6 +8,7 @@ import threading
 
 import mcomp
 
+CONNECT_TIMEOUT_S = int(os.environ.get("CONNECT_TIMEOUT_S", "300"))
 DAY_S = 86400
 
 
@@ -38,12 +39,12 @@ async def schedule_async(grid, arguments):
 
 
 async def main_async():
-    async with mcomp.aio.Grid(timeout=300, connect_timeout=300) as grid:
+    async with mcomp.aio.Grid(timeout=300, connect_timeout=CONNECT_TIMEOUT_S) as grid:
         await globals()[f"{sys.argv[2]}_async"](grid, sys.argv[3:])
 
 
 if sys.argv[1] == "asyncio":
     asyncio.run(main_async())
 else:
-    with mcomp.Grid(timeout=300, connect_timeout=300) as opened:
+    with mcomp.Grid(timeout=300, connect_timeout=CONNECT_TIMEOUT_S) as opened:
         globals()[sys.argv[2]](opened, sys.argv[3:])

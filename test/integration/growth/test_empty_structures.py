@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Structures start small, and dictionaries that were only read give way when memory or names run short."""
+"""Structures start small, and those that were only read give way when memory or names run short."""
 
 import concurrent.futures
 import json
@@ -16,6 +16,7 @@ from lib.wire import Connection
 
 KIB, MIB = 1 << 10, 1 << 20
 SMALLEST = 256 * KIB
+DISPOSABLE_LENGTH_AT = 136  # older servers leave this word at 0
 VALUE = b"v" * 3000
 
 
@@ -101,8 +102,9 @@ class Unwritten(EmptyTestCase):
         del client.dict("emptied")["key"]
         for values in client.dict("sized", size=MIB), client.dict("wide", nodes=2), client.cache("cache"):
             values.get("key")
-        client.jobs("jobs").take(wait=0)
-        client.log("log").state()
+        for arguments in ["created"], ["shrunk", "2MiB"]:
+            self.grid.mcomp("dict", "create", *arguments)
+            self.grid.mcomp("region", "shrink", f"dict/{arguments[0]}")
         kept = self.lengths()
         handles = [client.dict(f"open:{number}") for number in range(5)]
         self.assertEqual([values.get("key") for values in handles], [None] * 5)
@@ -113,6 +115,60 @@ class Unwritten(EmptyTestCase):
         handles[3].put_many({"key": 3})
         client.transaction().put(handles[4], "key", 4).commit()
         self.assertEqual([client.dict(f"open:{number}")["key"] for number in (2, 3, 4)], [2, 3, 4])
+
+    def look_at_missing(self, count: int) -> None:
+        for number in range(count):
+            jobs, log = self.client.jobs(f"missing:{number}"), self.client.log(f"missing:{number}")
+            self.assertFalse(any(jobs.counts()) or jobs.get(1) or jobs.failed() or jobs.take() or jobs.cancel(1))
+            self.assertFalse(log.state().last or list(log.read(wait=0)))
+
+    def open_part(self, node: Connection, name: str, **fields: Any) -> dict[str, int]:
+        (part,) = (
+            {"address": info.address, "length": info.length} for info in self.client.regions() if info.name == name
+        )
+        return {**part, "id": node.call("open_part", part=part, **fields)["open_part"]["id"]}
+
+    def test_only_unused_queues_and_logs_without_options_are_dropped(self) -> None:
+        self.start(1, 16, protect_structures=False)
+        client, node = self.client, self.enterContext(Connection(self.grid.port(0)))
+        self.look_at_missing(3)  # the first logs get their whole capacity
+        client.log("written").append(1)
+        client.jobs("emptied").put(1)
+        client.jobs("emptied").take().done()
+        client.jobs("attempts", attempts=2).counts()
+        for name, size in ("sized", MIB), ("grown", None), ("kept", None), ("older", None), ("awaited", None):
+            client.jobs(name, size).counts()
+            client.log(name, size).state()
+        for prefix in "jobs/", "log/":
+            client.grow_region(prefix + "grown", MIB)
+            self.open_part(node, prefix + "kept", keep=True)
+            client.write(self.open_part(node, prefix + "older")["address"] + DISPOSABLE_LENGTH_AT, bytes(8))
+        for name in "selected", "taken":
+            client.jobs(name).counts()
+        node.call("job_select", parts=[self.open_part(node, "jobs/selected")])
+        waiter = self.enterContext(Connection(self.grid.port(0)))
+        waiter.send("job_wait", part=self.open_part(node, "jobs/awaited"), wait_ms=60000)
+        waiter.send("log_read", part=self.open_part(node, "log/awaited"), wait_ms=60000)
+        waiter.send(
+            "execute_steps",
+            items={"steps": [{"part": self.open_part(node, "jobs/taken"), "job_take": {}}]},
+            wait_ms=60000,
+        )
+        waiter.call("status")
+        kept = {name for name in self.lengths() if "missing" not in name}
+        jobs, log = client.jobs("missing:0"), client.log("missing:0")
+        self.look_at_missing(40)
+        self.assertEqual({name for name in self.lengths() if "missing" not in name or name.endswith(":0")}, kept)
+        self.assertEqual((jobs.put(1), log.append(1)), (1, 1))
+
+    def test_queues_and_logs_make_way_in_a_quota(self) -> None:
+        for small_structures in True, False:
+            self.start(
+                2, 16, NamesGrid, users={"shop": 'names = "*" quota = "4MiB"'}, small_structures=small_structures
+            )
+            self.client = self.connect_as("shop")
+            self.look_at_missing(12)
+            self.client.dict("values")["key"] = 1
 
     def test_they_make_way_for_regions_and_growth(self) -> None:
         for small_structures, count in (True, 26), (False, 6):
@@ -161,7 +217,7 @@ class Unwritten(EmptyTestCase):
             shop.transaction().put(shop.dict("first"), "key", 1).put(shop.dict("second"), "key", 1).commit()
 
     def test_a_concurrent_first_write_takes_effect_once(self) -> None:
-        self.start(2, 32)
+        self.start(2, 64)
         nodes = [self.enterContext(Connection(self.grid.port(node))) for node in range(2)]
         total = self.client.dict("total")
         rounds = case.scale(200, 20)
@@ -170,6 +226,9 @@ class Unwritten(EmptyTestCase):
             values = client.dict(f"values:{number}")
             for _ in range(1 + number % 5):
                 self.assertIsNone(values.get("count"))
+            if number < 20:
+                jobs, log = client.jobs(str(number)), client.log(str(number))
+                self.assertEqual((jobs.get(1), log.state().last, jobs.put(1), log.append(1)), (None, 0, 1, 1))
             if number % 2:
                 values.add("count", 1)
             else:
@@ -183,6 +242,8 @@ class Unwritten(EmptyTestCase):
                         node.call("reclaim", drop_unwritten=True)
                 future.result()
         self.assertEqual([self.client.dict(f"values:{number}").get("count") for number in range(rounds)], [1] * rounds)
+        for name in map(str, range(20)):
+            self.assertEqual((self.client.jobs(name).counts().waiting, self.client.log(name).state().last), (1, 1))
         self.assertEqual(total["count"], (rounds + 1) // 2)
 
 

@@ -15,7 +15,7 @@ SESSIONS = 126
 NO_SESSION = 4
 
 
-class IdleClients(JobQueueTestCase):
+class Wakeups(JobQueueTestCase):
     def setUp(self) -> None:
         self.open()
         self.workers = self.connect()
@@ -30,9 +30,12 @@ class IdleClients(JobQueueTestCase):
             count += 1
         return count
 
+    def send_wait(self) -> None:
+        self.workers.send("job_wait", part=self.part, wait_ms=LONG_MS)
+
     def start_waits(self, count: int) -> None:
         for _ in range(count):
-            self.workers.send("job_wait", part=self.part, wait_ms=LONG_MS)
+            self.send_wait()
         self.drain(self.workers)
 
     def start_take(self, txn_id: dict[str, int]) -> None:
@@ -63,6 +66,13 @@ class IdleClients(JobQueueTestCase):
         for number in range(1, 21):
             self.assertTrue(self.next_result()["ready"])
             self.assertEqual(self.take(lease_ms=HOUR_MS)["number"], number)
+
+
+class IdleClients(Wakeups):
+    """Also repeats the tests of wakeups with JobSelect."""
+
+    def send_wait(self) -> None:
+        self.workers.send("job_select", parts=[self.part] * 2, wait_ms=LONG_MS)
 
     def test_waiting_takes_give_up_their_sessions(self) -> None:
         for _ in range(SESSIONS + 20):

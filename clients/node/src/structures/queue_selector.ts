@@ -1,24 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 // Takes jobs from several queues in order of priority, without polling.
+import {setMaxListeners} from "node:events";
+import type {CallOptions} from "../conn/call.js";
 import {type Interruption, type Job, takeJob} from "./job.js";
 import {isOutage, pauseForRetry, REQUEST_WAIT_MS} from "./long_poll.js";
+import {regroup, Source, type Watchable} from "./queue_group.js";
 import type {QueueStore} from "./queue_store.js";
 
 const LONG_SLEEP_MS = 1000;
-
-/** A queue, and what the selector knows about it. */
-interface Source {
-    readonly store: QueueStore;
-    /** A JobWait request is in flight. It stays so while the worker runs jobs of other queues. */
-    isWatched: boolean;
-    /** The last take met an outage. The queue is skipped until its JobWait gets a response, so that it does not delay
-     *  the others. */
-    isDown: boolean;
-}
+/** A worker that wakes up later than this after a node's response asks again. */
+const REPORT_AGE_MAX_MS = 20;
 
 /** The source of jobs for one worker loop. */
 export class QueueSelector<Value> {
     private readonly sources: Source[];
+    private readonly oldNodes = new Set<number>();
     private readonly closing = new AbortController();
     private failure: {readonly error: unknown} | undefined;
     /** The last job ended a long sleep, so the queues are probably empty: sleep without trying them. */
@@ -32,7 +28,8 @@ export class QueueSelector<Value> {
         private readonly stop: AbortSignal,
         private readonly interrupt: Interruption,
     ) {
-        this.sources = stores.map((store) => ({store, isWatched: false, isDown: false}));
+        this.sources = stores.map((store, rank) => new Source(store, rank));
+        setMaxListeners(0, this.closing.signal); // each wait adds a listener
         stop.addEventListener("abort", this.onStop);
     }
 
@@ -42,14 +39,13 @@ export class QueueSelector<Value> {
         const {sources, stop, interrupt} = this;
         if (sources.length === 1)
             return await takeJob(sources[0]!.store, {waitMs: Infinity, timeoutMs: Infinity, signal: stop}, interrupt);
-        if (this.wasIdle) await this.sleep();
-        while (!stop.aborted) {
-            if (this.failure) throw this.failure.error;
-            for (const source of sources) {
-                const job = source.isDown || stop.aborted ? undefined : await this.tryTake(source);
-                if (job) return job;
-            }
-            await this.sleep();
+        for (let isFirst = true; !stop.aborted; isFirst = false) {
+            const validFrom = performance.now();
+            regroup(sources, this.oldNodes);
+            if (!isFirst || !this.expectsJob()) await this.sleep();
+            if (this.failure && !stop.aborted) throw this.failure.error;
+            const job = await this.tryQueues(Math.max(validFrom, performance.now() - REPORT_AGE_MAX_MS));
+            if (job) return job;
         }
         return undefined;
     }
@@ -64,20 +60,54 @@ export class QueueSelector<Value> {
     private async sleep(): Promise<void> {
         if (this.stop.aborted || this.failure) return;
         const started = performance.now();
-        this.sources.forEach((source) => void this.watch(source));
+        this.sources.forEach((source) => void this.watch(source.group ?? source));
         await new Promise<void>((resolve) => (this.wake = resolve));
         this.wasIdle = performance.now() - started >= LONG_SLEEP_MS;
     }
 
-    private async tryTake(source: Source): Promise<Job<Value> | undefined> {
-        const {store} = source,
-            {interrupt} = this;
+    /** Returns true if trying the queues is probably cheaper than waiting for them. */
+    private expectsJob(): boolean {
+        return this.sources.some(({group, isDown}) =>
+            group ? !group.isDown && (group.first !== undefined || group.hasMore) : !isDown && !this.wasIdle,
+        );
+    }
+
+    /** Takes a job from the first queue that has one. What a node has found before `validFrom` is out of date. */
+    private async tryQueues(validFrom: number): Promise<Job<Value> | undefined> {
+        for (const source of this.sources) {
+            const {group} = source;
+            if (group?.sources[0] === source && group.checkedAt < validFrom)
+                await this.tryRequest(group, (options) => group.waitForJob(0, options));
+            if (!group || source.needsTake) {
+                const job = await this.tryTake(source);
+                if (job) return job;
+            } else if (group.first && group.first.rank <= source.rank && !group.isDown) {
+                const job = await this.tryTake(group.first);
+                group.first = undefined;
+                group.checkedAt = performance.now();
+                return job; // even if there is none, since nothing is known of the group's later queues
+            }
+        }
+        return undefined;
+    }
+
+    private tryTake(source: Source): Promise<Job<Value> | undefined> {
+        source.needsTake = false;
+        return this.tryRequest(source, (options) => takeJob<Value>(source.store, options, this.interrupt));
+    }
+
+    /** Sends a request that does not wait. Returns undefined if the node is down, or the worker has stopped. */
+    private async tryRequest<Result>(
+        source: Watchable,
+        send: (options: CallOptions) => Promise<Result>,
+    ): Promise<Result | undefined> {
+        if (source.isDown || this.stop.aborted) return undefined;
+        const {defaultMs, context} = source.store;
         try {
-            return await takeJob(
-                store,
-                {timeoutMs: Math.min(store.defaultMs, store.context.connectTimeoutMs), signal: interrupt.signal},
-                interrupt,
-            );
+            return await send({
+                timeoutMs: Math.min(defaultMs, context.connectTimeoutMs),
+                signal: this.interrupt.signal,
+            });
         } catch (error) {
             if (!isOutage(error)) throw error;
             source.isDown = true;
@@ -88,7 +118,7 @@ export class QueueSelector<Value> {
 
     /** Wakes next() when the queue has a job, or when waiting has failed for good. Does nothing if the queue is already
      *  being watched. */
-    private async watch(source: Source): Promise<void> {
+    private async watch(source: Watchable): Promise<void> {
         if (source.isWatched) return;
         const {store} = source,
             options = {timeoutMs: REQUEST_WAIT_MS + store.defaultMs, signal: this.closing.signal};
@@ -96,7 +126,7 @@ export class QueueSelector<Value> {
         try {
             for (let isReady = false; !isReady; ) {
                 try {
-                    isReady = await store.waitForJob(REQUEST_WAIT_MS, options);
+                    isReady = await source.waitForJob(REQUEST_WAIT_MS, options);
                     source.isDown = false;
                 } catch (error) {
                     await pauseForRetry(error, Infinity);

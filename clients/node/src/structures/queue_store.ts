@@ -17,8 +17,10 @@ import {
     JobPutUniqueSchema,
     JobRetrySchema,
     type JobScanResult,
+    type JobSelectResult,
     type JobWaitResult,
     type OpenPartResult,
+    type Part,
     Refusal,
     type StepResult,
 } from "../gen/mcomp_pb.js";
@@ -311,6 +313,16 @@ export class QueueStore extends Structure implements LeaseQueue {
         return (
             await this.query<JobWaitResult>(({part}) => ({case: "jobWait", value: {part, waitMs}}), "jobWait", options)
         ).ready;
+    }
+
+    /** Like waitForJob(), for any queues on one node of this queue's grid. */
+    async selectQueue(node: number, parts: Part[], waitMs: number, options: CallOptions): Promise<JobSelectResult> {
+        return (await this.access.request(
+            node,
+            {case: "jobSelect", value: {parts, waitMs}},
+            "jobSelect",
+            options,
+        )) as JobSelectResult;
     }
 
     /** Takes a job, or returns undefined if there is none. A job that arrives after the call has failed is released. */

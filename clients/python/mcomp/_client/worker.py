@@ -19,9 +19,10 @@ from .._base.units import Duration
 from .._conn.line_locks import LineLocks
 from .._data import regions
 from .._structures import shutdown
+from .._structures.job_sources import Source, Watchable
 from .._structures.jobs import Job, Queue
 from .._structures.leases import Lease, flush_leases
-from .._structures.workers import GRACE_S, LONG_SLEEP_S, BaseLoop, BaseWorker, Source, check_function, check_result
+from .._structures.workers import GRACE_S, LONG_SLEEP_S, BaseLoop, BaseWorker, check_function, check_result
 from ..errors import Closed, Error
 from .session import WakeableSession
 
@@ -46,9 +47,9 @@ call_after_fork(_abandon_sessions)
 
 
 class _Watch:
-    """Runs Source.watch() without blocking, again and again, until the queue has a job."""
+    """Runs Watchable.watch() without blocking, again and again, until the queue has a job."""
 
-    def __init__(self, source: Source) -> None:
+    def __init__(self, source: Watchable) -> None:
         self.source = source
         self.steps = source.watch()
         self.pending: tuple[Call[Any], Op] | None = None  # the call in flight
@@ -87,7 +88,7 @@ class _Loop(BaseLoop):
     def __init__(self, worker: BaseWorker) -> None:
         super().__init__(worker)
         self.session = WakeableSession(self.grid._options, LineLocks())
-        self.watches: dict[Source, _Watch] = {}
+        self.watches: dict[Watchable, _Watch] = {}
         self.has_wakeup = False  # true if a watch has finished since the queues were last tried
         self.greenlet = GreenletHandle() if has_gevent() else None
         _sessions.add(self.session)
@@ -115,8 +116,10 @@ class _Loop(BaseLoop):
     def next_job(self) -> Job | None:
         """Waits for a job. Returns None if the worker has stopped."""
         try:
-            if self.was_idle:
-                self._poll(0)
+            self.has_wakeup = False
+            self._poll(0)  # read what has arrived during the last job, before its timeouts fire
+            self.selector.start_round()
+            if not self.selector.expects_job(self.was_idle):
                 self._sleep()
             while True:
                 job = self._search()
@@ -129,23 +132,29 @@ class _Loop(BaseLoop):
 
     def _search(self) -> Job | None:
         """Tries each queue once. If none has a job, waits until one may have."""
-        self._poll(0)  # read what has arrived during the last job, before its timeouts fire
         self.has_wakeup = False
-        for source in self.sources:
-            job = None if source.is_down else self._take(source)
-            if job is not None:
-                return job
+        for source in self.selector.candidates():
+            if not source.is_down:
+                if not isinstance(source, Source):
+                    self._examine(source)
+                elif (job := self._take(source)) is not None:
+                    return job
             if source.is_down:
                 self._start_watch(source)
+        self.selector.start_round()
         if len(self.sources) > 1 and not self.has_wakeup:
             self._sleep()
         return None
 
+    def _examine(self, group: Watchable) -> None:
+        with group.tolerate_outage():
+            regions.run(group.wait_for_job(0), self._run, group.timeout, for_all=True)
+
     def _sleep(self) -> None:
         """Waits until a queue may have a job."""
         started = time.monotonic()
-        for source in self.sources:
-            self._start_watch(source)
+        self.watches = {one: self.watches.get(one) or _Watch(one) for one in self.selector.watchables}
+        self._advance_watches()
         while not self.has_wakeup:
             self._poll(POLL_S)
         self.was_idle = time.monotonic() - started >= LONG_SLEEP_S
@@ -169,14 +178,14 @@ class _Loop(BaseLoop):
             while time.monotonic() < end:
                 self._poll(end - time.monotonic())
             return None
-        source.take_succeeded()
+        source.record_response()
         if found is not None:
             return Job(self.grid, source.steps, found, lease)
         lease.forget()
         self.lease = None
         return None
 
-    def _start_watch(self, source: Source) -> None:
+    def _start_watch(self, source: Watchable) -> None:
         if source not in self.watches:
             self.watches[source] = _Watch(source)
             self._advance_watches()

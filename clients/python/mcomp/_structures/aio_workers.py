@@ -14,8 +14,9 @@ from .._base.units import Duration
 from ..errors import Error
 from . import shutdown
 from .aio_jobs import AsyncJob, AsyncQueue
+from .job_sources import Source, Watchable
 from .leases import Lease, flush_leases
-from .workers import GRACE_S, LONG_SLEEP_S, BaseLoop, BaseWorker, Source, check_function, check_result
+from .workers import GRACE_S, LONG_SLEEP_S, BaseLoop, BaseWorker, check_function, check_result
 
 
 class _AsyncLoop(BaseLoop):
@@ -25,7 +26,7 @@ class _AsyncLoop(BaseLoop):
         super().__init__(worker)
         self.event_loop, self.owner = asyncio.get_running_loop(), asyncio.current_task()
         self.search: asyncio.Task[AsyncJob | None] | None = None
-        self.watches: dict[Source, asyncio.Task[None]] = {}
+        self.watches: dict[Watchable, asyncio.Task[None]] = {}
 
     def _call_soon(self, function: Callable[[], None]) -> None:
         with contextlib.suppress(RuntimeError):  # the event loop is closed
@@ -49,25 +50,35 @@ class _AsyncLoop(BaseLoop):
         return None if search.cancelled() and self.worker.stopping else search.result()
 
     async def _search(self) -> AsyncJob | None:
-        if self.was_idle and not self.worker.stopping:
+        self.selector.start_round()
+        if not self.selector.expects_job(self.was_idle) and not self.worker.stopping:
             await self._sleep()
         while not self.worker.stopping:
             for source in [source for source, watch in self.watches.items() if watch.done()]:
                 self.watches.pop(source).result()
-            for source in self.sources:
-                job = None if source.is_down or self.worker.stopping else await self._take(source)
-                if job is not None:
-                    return job
+            for source in self.selector.candidates():
+                if not source.is_down and not self.worker.stopping:
+                    if not isinstance(source, Source):
+                        await self._examine(source)
+                    elif (job := await self._take(source)) is not None:
+                        return job
                 if source.is_down:
                     self._start_watch(source)
             if len(self.sources) > 1:
+                self.selector.start_round()
                 await self._sleep()
         return None
+
+    async def _examine(self, group: Watchable) -> None:
+        with group.tolerate_outage():
+            await self.grid._steps_within(group.wait_for_job(0), group.timeout)
 
     async def _sleep(self) -> None:
         """Waits until a queue may have a job."""
         started = self.event_loop.time()
-        for source in self.sources:
+        for source in self.watches.keys() - self.selector.watchables:
+            self.watches.pop(source).cancel()
+        for source in self.selector.watchables:
             self._start_watch(source)
         await asyncio.wait(self.watches.values(), return_when=asyncio.FIRST_COMPLETED)
         self.was_idle = self.event_loop.time() - started >= LONG_SLEEP_S
@@ -84,16 +95,16 @@ class _AsyncLoop(BaseLoop):
         except Error as error:
             await asyncio.sleep(self.take_failed(source, error))
             return None
-        source.take_succeeded()
+        source.record_response()
         if job is None:
             self.lease = None
         return job
 
-    def _start_watch(self, source: Source) -> None:
+    def _start_watch(self, source: Watchable) -> None:
         if source not in self.watches:
             self.watches[source] = self.event_loop.create_task(self._watch(source))
 
-    async def _watch(self, source: Source) -> None:
+    async def _watch(self, source: Watchable) -> None:
         while True:
             try:
                 if await self.grid._steps_within(source.watch(), source.watch_timeout()):

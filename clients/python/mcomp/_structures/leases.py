@@ -190,16 +190,29 @@ class Lease:
         self.renewed_at = now
 
 
+def _check_interval(steps: QueueOps) -> float:
+    """Returns the seconds between a renewer's checks. A lease is renewed once it is this old."""
+    return min(steps.lease / RENEWALS, RENEWAL_MAX_S) / 2
+
+
 class _Renewer:
-    """The thread that renews the leases of one queue, grid object and lease time. It exits when no lease is left."""
+    """The thread that renews the leases of one queue, grid object and lease time, so that no queue delays another. When
+    no lease is left, it exits, unless another queue of the grid takes it over first."""
 
     def __init__(self, key: tuple[int, str, int], steps: QueueOps) -> None:
-        self.key, self.steps = key, steps
-        # seconds between checks; a lease is renewed once it is this old
-        self.interval = min(steps.lease / RENEWALS, RENEWAL_MAX_S) / 2
+        self.key, self.steps, self.interval = key, steps, _check_interval(steps)
         self.leases: set[Lease] = set()
+        self.is_sleeping = True
         self.alarm: queue.SimpleQueue[None] = unpatched("queue", "SimpleQueue")()
         start_thread(self._run, "mcomp-jobs")
+
+    def reassign(self, key: tuple[int, str, int], steps: QueueOps) -> None:
+        """Gives a sleeping thread without leases to another queue. _state.lock must be held."""
+        old_interval = self.interval
+        del _state.renewers[self.key]
+        self.key, self.steps, self.interval = key, steps, _check_interval(steps)
+        if self.interval < old_interval:
+            self.alarm.put(None)
 
     def _run(self) -> None:
         pause = self.interval
@@ -217,11 +230,13 @@ class _Renewer:
 
     def _sleep(self, seconds: float) -> bool:
         """Sleeps until woken, for at most `seconds`. Returns false if the thread must exit."""
+        self.is_sleeping = True
         try:
             self.alarm.get(timeout=seconds)
         except queue.Empty:
             pass
         with _state.lock:
+            self.is_sleeping = False
             if not self.leases and _state.renewers.get(self.key) is self:
                 del _state.renewers[self.key]
             return bool(self.leases)
@@ -285,13 +300,22 @@ class _ProcessState:
         self.has_finalizer = False
 
 
+def _obtain_renewer(key: tuple[int, str, int], steps: QueueOps) -> _Renewer:
+    """Reuses an idle thread, or starts one. _state.lock must be held."""
+    for renewer in list(_state.renewers.values()):
+        if renewer.steps.grid is steps.grid and renewer.is_sleeping and not renewer.leases:
+            renewer.reassign(key, steps)
+            return renewer
+    return _Renewer(key, steps)
+
+
 def _register(lease: Lease) -> _Renewer:
     steps = lease.steps
     key = id(steps.grid), steps.name, steps.lease_ms
     with _state.lock:
         renewer = _state.renewers.get(key)
         if renewer is None:
-            renewer = _state.renewers[key] = _Renewer(key, steps)
+            renewer = _state.renewers[key] = _obtain_renewer(key, steps)
             _add_finalizer()
         lease.renewer = renewer
         renewer.leases.add(lease)

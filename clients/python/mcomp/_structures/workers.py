@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What the workers of both interfaces share: stopping, the grace period, and the state of each queue.
+"""What the workers of both interfaces share: stopping, the grace period, and the state of a loop.
 
-A worker on one queue waits in its take. One on several queues tries them in order before each job. If all are empty, it
-sends each a JobWait, which takes nothing, and keeps the unanswered ones for the next time. A queue whose take has
-failed is skipped until its JobWait is answered."""
+A worker on one queue waits in its take. One on several queues tries them in order before each job (job_sources.py). If
+all are empty, it watches them with requests that take nothing, and keeps the unanswered ones for the next time. After
+an outage, a queue is skipped until its watch is answered."""
 
 from __future__ import annotations
 
@@ -18,13 +18,11 @@ from typing import Any
 from .._base.hooks import logger
 from .._base.threads import is_spawned_in_main_thread
 from .._base.units import Duration, to_seconds
-from .._data.regions import Steps
 from ..errors import Error, InvalidArgument
-from . import shutdown, waits
+from . import shutdown
+from .job_sources import Selector, Source
 from .jobs import BaseJob, recover_take
 from .leases import UNUSED, Lease
-from .queue_ops import QueueOps
-from .waits import Wait
 
 GRACE_S = 8.0  # with UNWIND_S, less than the 10 s after which Docker kills a container
 UNWIND_S = 1.0  # time for an interrupted job to leave its `with` block, before it is returned in any case
@@ -90,44 +88,14 @@ class BaseWorker:
             shutdown.wake_monitor()
 
 
-class Source:
-    """One queue of a loop."""
-
-    def __init__(self, queue: Any) -> None:
-        self.queue = queue
-        self.steps: QueueOps = queue._steps
-        self.waiting = Wait(math.inf, self.steps.region)
-        self.is_down = False  # true from a failed take until the node responds to a JobWait
-        self.timeout: float = self.steps.grid._options.connect_timeout  # of a take that other queues have to wait for
-
-    def take_succeeded(self) -> None:
-        """Records that the node has responded to a take, with or without a job."""
-        self.waiting.had_outage, self.timeout = False, self.steps.grid._options.connect_timeout
-
-    def take_failed(self) -> None:
-        """Records an outage. The next take gets more time, in case the node is only slow."""
-        self.is_down, self.timeout = True, max(self.timeout, min(2 * self.timeout, self.steps.grid._options.timeout))
-
-    def watch_timeout(self) -> float:
-        """Returns the timeout for watch()."""
-        seconds: float = waits.REQUEST_WAIT_S + self.steps.grid._options.timeout
-        return seconds
-
-    def watch(self) -> Steps[bool]:
-        """Sends a JobWait. Returns true if the queue has a job, or has come back."""
-        was_down = self.is_down
-        is_ready = yield from self.steps.wait_for_job(0 if was_down else waits.REQUEST_WAIT_S)
-        self.is_down = False
-        return is_ready or was_down
-
-
 class BaseLoop:
     """One iteration over a worker, by one thread or task. Implements shutdown.Supervised."""
 
     def __init__(self, worker: BaseWorker) -> None:
         self.worker, self.grid, self.pid = worker, worker._grid, os.getpid()
         self.thread, self.is_spawned = threading.current_thread(), is_spawned_in_main_thread()
-        self.sources = [Source(queue) for queue in worker._queues]
+        self.sources = [Source(queue, rank) for rank, queue in enumerate(worker._queues)]
+        self.selector = Selector(self.sources)
         self.job: BaseJob | None = None  # the job that the application has now
         self.lease: Lease | None = None  # of the take in progress, until the application gets its job
         self.unsettled: list[Lease] = []  # leases that were handed to a renewer thread
@@ -184,7 +152,7 @@ class BaseLoop:
         if len(self.sources) == 1:
             return pause
         if pause:  # otherwise the take was cancelled only because the event loop was blocked
-            source.take_failed()
+            source.record_outage()
         return 0.0
 
     def deliver(self, job: BaseJob | None) -> bool:

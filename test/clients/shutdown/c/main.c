@@ -11,7 +11,7 @@
 
 #define T MCOMP_TIMEOUT_DEFAULT
 #define DAY_MS 86400000u
-#define QUEUES_MAX 2
+#define QUEUES_MAX 200
 
 static struct mcomp_error error;
 static struct mcomp_worker *worker;

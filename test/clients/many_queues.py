@@ -1,0 +1,195 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Runs the worker of each language on many queues, and counts its requests on the nodes. Uses the programs of
+shutdown.py.
+
+usage: many_queues.py [-k LANGUAGE]"""
+
+import contextlib
+import os
+import pathlib
+import random
+import signal
+import statistics
+import subprocess
+import tempfile
+import unittest
+from collections.abc import Iterator
+
+from languages import environment
+from shutdown import LANGUAGES, SEED, command
+
+from lib import case
+from lib.grid import Grid
+from lib.names import NamesGrid
+from lib.old_release import OldReleaseRelay
+from lib.python_client import mcomp
+from lib.waiting import PATIENCE_S, idle, wait_until
+from lib.wire import Connection
+
+NODES, QUEUES, FEW, MIB = 3, 200, 12, 1 << 20
+NEW_THREADS_MAX = 16
+OPTIONS = {"segment_size": "64MiB", "migration": "full", "small_structures": True}
+JOB_REQUESTS = {"steps", "job-select", "job-wait", "open-part", "look-up"}
+
+
+class Base(unittest.TestCase):
+    """The value of each job is the rank of its queue."""
+
+    servers: Grid
+
+    @classmethod
+    def open_queues(cls, count: int) -> None:
+        cls.grid = cls.enterClassContext(mcomp.Grid(cls.servers.config, timeout=PATIENCE_S))
+        cls.names = [f"shop:{rank}" for rank in range(count)]
+        cls.queues = [cls.grid.jobs(name) for name in cls.names]
+        for queue in cls.queues:
+            queue.counts()
+
+    @contextlib.contextmanager
+    def run_worker(self, language: str, names: list[str], **variables: str) -> Iterator[None]:
+        with tempfile.NamedTemporaryFile() as output:
+            self.output, self.seen = pathlib.Path(output.name), 0
+            variables = {**environment(self.servers.config), **variables}
+            with subprocess.Popen(
+                command(language, "work", *names), env=variables, stdout=output, stderr=output
+            ) as self.worker:
+                try:
+                    yield
+                finally:
+                    self.worker.kill()
+
+    def list_jobs(self) -> list[int]:
+        text = self.output.read_text()
+        self.assertIsNone(self.worker.poll(), text)
+        return [int(line[4:]) for line in text.split("\n")[:-1] if line.startswith("end ")][self.seen :]
+
+    def expect(self, ranks: list[int]) -> None:
+        wait_until(lambda: len(self.list_jobs()) >= len(ranks), what=f"the jobs {ranks}")
+        self.assertEqual(self.list_jobs(), ranks)
+        self.seen += len(ranks)
+
+    def run_job(self, rank: int, delay: float = 0) -> None:
+        self.queues[rank].put(rank, delay=delay)
+        self.expect([rank])
+
+    def follow_queue(self, rank: int) -> None:
+        """Moves a queue, and then drops it."""
+        self.grid.grow_region(f"jobs/{self.names[rank]}", 4 * MIB)
+        self.run_job(rank)
+        self.run_job(0)
+        self.queues[rank].drop()
+        self.run_job(rank)
+
+
+class ManyQueues(Base):
+    @classmethod
+    def setUpClass(cls) -> None:
+        cls.servers = cls.enterClassContext(Grid(nodes=NODES, **OPTIONS))
+        cls.open_queues(QUEUES)
+
+    def count_requests(self) -> int:
+        rows = [row for node in self.nodes for row in node.call("stats")["stats"]["operations"]]
+        return sum(row["count"]["count"] for row in rows if row["operation"] in JOB_REQUESTS)
+
+    def count_threads(self) -> int:
+        return len(os.listdir(f"/proc/{self.worker.pid}/task"))
+
+    def check_idle_worker(self, rng: random.Random) -> None:
+        counts = []
+        for rank in rng.sample(range(QUEUES), 15):
+            before = self.count_requests()
+            self.run_job(rank)
+            idle(0.03)
+            counts.append(self.count_requests() - before - 1)  # without the put
+        # a worker that is slow to wake up asks one node twice
+        self.assertLessEqual(min(counts), NODES + 2, counts)
+        self.assertLessEqual(statistics.median(counts), NODES + 3, counts)
+
+    def check_backlog(self, ranks: list[int]) -> None:
+        self.worker.send_signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, self.worker.pid, os.WSTOPPED)
+        for rank in ranks:
+            self.queues[rank].put(rank)
+        idle(0.05)  # the answers to the worker's waits become too old
+        before = self.count_requests()
+        self.worker.send_signal(signal.SIGCONT)
+        self.expect(sorted(ranks))
+        self.assertLessEqual(self.count_requests() - before, (NODES + 2) * len(ranks) + 3 * NODES)
+
+    def check(self, language: str) -> None:
+        rng = random.Random(SEED)
+        self.nodes = [self.enterContext(Connection(self.servers.port(node))) for node in range(NODES)]
+        with self.run_worker(language, self.names):
+            self.run_job(QUEUES - 1)
+            threads = self.count_threads()
+            self.assertLess(threads, QUEUES / 2)
+            self.check_idle_worker(rng)
+            self.check_backlog(rng.sample(range(QUEUES), 50))
+            self.check_backlog([QUEUES - 2] * 40)
+            self.assertLessEqual(self.count_threads(), threads + NEW_THREADS_MAX)
+            self.run_job(150, delay=0.1)
+            self.follow_queue(100)
+
+
+class OlderServer(Base):
+    @classmethod
+    def setUpClass(cls) -> None:
+        cls.servers = cls.enterClassContext(Grid(nodes=2, **OPTIONS))
+        cls.enterClassContext(OldReleaseRelay(cls.servers, "job_select"))
+        cls.open_queues(FEW)
+
+    def check(self, language: str) -> None:
+        for rank in reversed(range(FEW)):
+            self.queues[rank].put(rank)
+        with self.run_worker(language, self.names):
+            self.expect(list(range(FEW)))
+            for rank in range(FEW):
+                self.run_job(rank)
+
+
+class Rights(Base):
+    USERS = {"shop": 'names = "shop:*, extra"  quota = "all"'}
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        cls.servers = cls.enterClassContext(NamesGrid(cls.USERS, nodes=1, **OPTIONS))
+        cls.open_queues(FEW)
+
+    def check(self, language: str) -> None:
+        self.addCleanup(self.servers.set_users, self.USERS)
+        with self.run_worker(language, [*self.names, "extra"], **self.servers.credentials("shop")):
+            self.run_job(FEW - 1)
+            self.follow_queue(5)
+            self.servers.set_users({"shop": 'names = "shop:*"  read_names = "extra"  quota = "all"'})
+            self.assertNotEqual(self.worker.wait(PATIENCE_S), 0)
+            self.assertIn("jobs/extra", self.output.read_text())
+
+
+class Outage(Base):
+    @classmethod
+    def setUpClass(cls) -> None:
+        cls.servers = cls.enterClassContext(Grid(nodes=2, **OPTIONS))
+        cls.open_queues(FEW)
+
+    def check(self, language: str) -> None:
+        nodes = [self.grid.region(f"jobs/{name}").address() // (64 * MIB) for name in self.names]
+        down, up = nodes.index(0), FEW - 1 - nodes[::-1].index(1)
+        self.assertLess(down, up)
+        with self.run_worker(language, self.names, CONNECT_TIMEOUT_S="1"):
+            for rank in FEW - 1, up:
+                self.run_job(rank)
+            self.servers.kill(0)
+            for _ in range(3):
+                self.run_job(up)
+            self.servers.start(0)
+            self.run_job(down)
+
+
+for suite in ManyQueues, OlderServer, Rights, Outage:
+    for name in LANGUAGES:
+        setattr(suite, f"test_{name}", lambda self, language=name: self.check(language))
+del suite
+
+if __name__ == "__main__":
+    case.main()
