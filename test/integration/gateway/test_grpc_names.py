@@ -213,6 +213,9 @@ class Names(GatewayCase):
         )
         self.assertEqual(single.Get(dictionary="single:first", key="k").entry.value, ONE)
         single.DropResource(dictionary="single:first")
+        single.TakeJob(queue="single:polled")
+        single.CreateResource(name="single:created", queue=api.QueueOptions())
+        self.assert_refused(Status.RESOURCE_EXHAUSTED, "max_names", single.TakeJob, queue="single:polled")
 
     def test_a_reload_takes_rights_from_cached_names(self):
         self.addCleanup(self.grid.set_users, USERS)

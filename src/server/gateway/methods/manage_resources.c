@@ -137,7 +137,8 @@ static enum mcomp_status visit_structure(struct operation_state *state, struct m
 {
     handle->grid = rpc_grid(state->rpc);
     handle->location.kind = kinds[state->kind].location;
-    handle->keep = state->create != NULL;
+    /* Programs may rely on the empty dictionaries that they create to give way. */
+    handle->keep = state->create && state->kind != RESOURCE_DICTIONARY;
     enum mcomp_status status = structure_handle_open(handle, state->name, rpc_time_left_ms(state->rpc), &state->error);
     if (status == MCOMP_OK && !state->create)
         status = count_structure(state, handle);
