@@ -19,6 +19,7 @@ import queue
 import socket
 import threading
 import time
+import weakref
 from collections import deque
 from typing import TYPE_CHECKING, Any, Callable
 
@@ -128,6 +129,8 @@ class Locker:
         self.name = f"{socket.gethostname()} {os.getpid()}"
         self.nodes: dict[int, NodeLockState] = {}
         self.tickets: dict[int, Ticket] = {}  # all tickets that a node may know, by number
+        # for each name or address, the ticket with which a block was last entered
+        self.entered: weakref.WeakValueDictionary[str | int, Ticket] = weakref.WeakValueDictionary()
         # actions that need the engine. They must be idempotent: an interrupted one runs again
         self.actions: deque[Callable[[], None]] = deque()
         self.has_gevent = has_gevent()
@@ -173,8 +176,7 @@ class Locker:
         """Leaves the engine to the background thread. A greenlet that held the token could not renew any lease while
         another greenlet computes."""
         greenlet, wakeup = GreenletHandle(), importlib.import_module("gevent.queue").Queue()
-        if ticket.lost is not None:
-            ticket.lost = functools.partial(greenlet.spawn, ticket.lost)
+        ticket.spawn = greenlet.spawn
         self.acquire_async(ticket, timeout, functools.partial(greenlet.call_soon, wakeup.put))
         while not self.ended:
             with contextlib.suppress(queue.Empty):
@@ -200,6 +202,9 @@ class Locker:
         if self.ended:
             raise Closed("the grid is closed")
         ticket.locker, ticket.deadline = self, time.monotonic() + timeout
+        outer = self.entered.get(ticket.place or ticket.address)
+        if ticket.wait and outer and outer.is_held and outer.lock and (lock := outer.lock()):
+            lock._check_deadlock(ticket)
         if ticket.place:
             ticket.lookup_timeout = self.options.lookup_timeout(max(timeout, 0.0))
         self.actions.append(lambda: self._start_acquire(ticket))
@@ -461,7 +466,10 @@ class Locker:
         lock = ticket.lock() if ticket.lock else None
         if ticket.lost is not None and lock is not None:
             try:
-                ticket.lost(lock)
+                if ticket.spawn:
+                    ticket.spawn(lock._report_loss, ticket, ticket.lost)
+                else:
+                    lock._report_loss(ticket, ticket.lost)
             except Exception:  # pylint: disable=broad-except
                 logger().exception("a function that is told of lost locks failed")
 

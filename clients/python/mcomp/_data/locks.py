@@ -57,6 +57,8 @@ class Ticket:
     claim: object = None  # the pending request that reclaims the lock after a reconnect
     was_sent = False  # true if a request may have reached the node
     is_released = False  # true once the application has released the lock, as opposed to losing it
+    was_lost = False  # true if the lock was already lost at that time
+    spawn: Callable[..., None] | None = None  # under gevent, calls a function in the thread that requested the lock
     is_notified = False  # true once done() has been called with the acquired lock
     done: Callable[[Any], None]  # called with the ticket on success, or with the error
     deadline = 0.0
@@ -90,6 +92,11 @@ class Ticket:
     def is_held(self) -> bool:
         """See Lock.is_held."""
         return self.state == HELD and not self.is_released and now() < self.node_state.end
+
+    def mark_released(self) -> None:
+        """Records that the application has released the lock."""
+        if not self.is_released:
+            self.was_lost, self.is_released = not self.is_held, True
 
     def is_declined(self, error: BaseException | None) -> bool:
         """Returns true if the error means that the node does not resolve the name, so that the client must."""

@@ -1,0 +1,91 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Determines which ``with`` block of a lock the running code is in.
+
+The thread does not tell: a pool runs unrelated jobs in one thread, and resumes a generator in another. So a block is
+recognized by the call stack, and by a context variable, which subtasks inherit."""
+
+from __future__ import annotations
+
+import contextvars
+import inspect
+import sys
+import threading
+import weakref
+from types import FrameType
+from typing import TYPE_CHECKING, Any
+
+from .._base.threads import current_task
+
+if TYPE_CHECKING:
+    from .locks import Ticket
+
+CALL_BYTES = 4  # f_lasti of one call varies by this much, once Python 3.11 has specialized it
+PRUNE_MIN = 8
+
+
+class Caller:
+    """The thread, task and call stack of the running code. A block is represented by the caller that entered it."""
+
+    def __init__(self, frame: FrameType | None) -> None:
+        task = current_task()
+        self.frame, self.thread, self.is_task = frame, threading.current_thread(), task is not None
+        self.owner: weakref.ref[Any] = weakref.ref(task or self.thread)
+        self.stack: dict[FrameType, int] = {}  # the position in each frame, innermost first
+        while frame is not None:
+            self.stack[frame], frame = frame.f_lasti, frame.f_back
+
+    @classmethod
+    def current(cls) -> Caller:
+        """Returns the caller of the function that calls this."""
+        return cls(sys._getframe(1).f_back)
+
+    def _has_advanced(self, block: Caller, frame: FrameType) -> bool:
+        return abs(self.stack[frame] - block.stack[frame]) > CALL_BYTES
+
+    def is_in_body(self, block: Caller) -> bool:
+        """Returns true if the function that entered the block is running this caller, in whatever thread."""
+        if block.frame is None or block.frame not in self.stack or not self._has_advanced(block, block.frame):
+            return False
+        # An eager task starts on its parent's stack. Only a generator takes its block along to another task.
+        if block.is_task and self.is_task and block.owner != self.owner:
+            root = getattr(current_task().get_coro(), "cr_frame", None)
+            return next(frame for frame in self.stack if frame in (root, block.frame)) is block.frame
+        return True
+
+    def shares_flow(self, block: Caller) -> bool:
+        """Returns true in the block's task, or else in its thread, where a block may enclose asyncio.run()."""
+        return self.owner == block.owner if block.is_task else self.thread is block.thread
+
+    def may_be_next_job(self, block: Caller) -> bool:
+        """Returns true if the call that entered the block has returned and is being made again, as in a pool."""
+        flags = block.frame.f_code.co_flags if block.frame else 0
+        is_generator = flags & (inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR)
+        if not is_generator and (block.is_task or block.thread is threading.main_thread()):
+            return False  # not a pool, but for example a loop that fills an ExitStack
+        common = next((frame for frame in block.stack if frame in self.stack), None)
+        return common is not None and not self._has_advanced(block, common)
+
+
+# For each lock, the ticket with which this context or an ancestor last entered it, and that block's owner. Contexts
+# share the dictionary, so it is never changed. The number is the size at which to prune it.
+_entered: contextvars.ContextVar[tuple[dict[weakref.ref[Any], tuple[Ticket, object]], int]]
+_entered = contextvars.ContextVar("mcomp_locks")
+
+
+def record_ticket(lock: object, ticket: Ticket, owner: object) -> None:
+    """Records the lock's ticket for the current context and its future subtasks."""
+    entries, limit = _entered.get(({}, PRUNE_MIN))
+    if len(entries) >= limit:
+        entries = {
+            key: (old, old_owner)
+            for key, (old, old_owner) in entries.items()
+            if key() is not None and not (old.is_released and old_owner == owner)
+        }
+        limit = 2 * len(entries) + PRUNE_MIN
+    _entered.set(({**entries, weakref.ref(lock): (ticket, owner)}, limit))
+
+
+def recorded_ticket(lock: object) -> tuple[Ticket | None, object]:
+    """Returns the ticket and owner that record_ticket() has stored, or two Nones."""
+    entered = _entered.get(None)
+    return (entered and entered[0].get(weakref.ref(lock))) or (None, None)
