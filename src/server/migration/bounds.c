@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/migration/bounds.h"
 
-#include "base/clock.h"
 #include "base/test_defects.h"
 #include "core/structures/stored_length.h"
 #include "server/migration/engine.h"
@@ -18,11 +17,7 @@ static enum space_verdict request_verdict(const struct dict_lookup *lookup, cons
                                         .length = lookup->structure->length,
                                         .need = SPACE_CLAIMED,
                                         .shortenings = shrink->shortenings};
-    uint64_t received_ns = executor->received_ns ? executor->received_ns : clock_mono_ns();
-    enum space_verdict verdict = migration_demand_space_cached(executor->node->migration, &demand, received_ns);
-    /* The region may have grown to just this length since an earlier refusal. */
-    return verdict == SPACE_REFUSED ? migration_demand_space(executor->node->migration, &demand, received_ns, NULL)
-                                    : verdict;
+    return migration_demand_space_cached(executor->node->migration, &demand, executor->received_ns);
 }
 
 /** Stores the request's length, unless the header has changed since the lookup, or the part has shrunk. */

@@ -27,6 +27,7 @@ struct demand_record {
     enum space_verdict verdict;
     uint64_t due_ns; /* QUEUED: the thread takes it no earlier. The oldest goes first */
     uint64_t taken_ns, answered_ns;
+    bool is_reported; /* a request has received the verdict */
     char problem[MIGRATION_PROBLEM_BYTES];
 };
 
@@ -107,9 +108,18 @@ static bool has_verdict_locked(const struct migration_shared *shared, const stru
     return record->state == RECORD_ANSWERED && record->taken_ns >= shared->restored_ns;
 }
 
-/** Accepts a verdict that the thread started on after `taken_since_ns` and gave after `answered_since_ns`. */
+/** Returns true if the verdict holds for a request that arrived at `since_ns`. */
+static bool is_recent(const struct demand_record *record, uint64_t since_ns, bool accepts_cached)
+{
+    /* The region may have grown to just this length since a claim was refused. Still, one later request gets the
+     * refusal, because a PREPARE does not wait for the verdict that it has asked for. */
+    if (record->demand.need == SPACE_CLAIMED && record->verdict == SPACE_REFUSED && record->is_reported)
+        accepts_cached = false;
+    return accepts_cached ? record->answered_ns + VERDICT_VALID_NS >= since_ns : record->taken_ns >= since_ns;
+}
+
 static enum space_verdict demand_space(struct migration_shared *shared, const struct space_demand *demand,
-                                       uint64_t taken_since_ns, uint64_t answered_since_ns, struct err *err)
+                                       uint64_t since_ns, bool accepts_cached, struct err *err)
 {
     if (!shared || (shared->node->config->migration == CONFIG_MIGRATION_OFF && demand->need != SPACE_CLAIMED)) {
         if (err)
@@ -120,9 +130,10 @@ static enum space_verdict demand_space(struct migration_shared *shared, const st
     pthread_mutex_lock(&shared->lock);
     struct demand_record *record = find_record_locked(shared, demand);
     bool is_answered = record && record->state == RECORD_ANSWERED;
-    if (record && has_verdict_locked(shared, record) && record->taken_ns >= taken_since_ns &&
-        record->answered_ns >= answered_since_ns)
+    if (record && has_verdict_locked(shared, record) && is_recent(record, since_ns, accepts_cached)) {
         verdict = record->verdict;
+        record->is_reported = true;
+    }
     if (verdict == SPACE_REFUSED && err)
         (void)err_set(err, MCOMP_FAILED_PRECONDITION, "%s", record->problem);
     if (verdict == SPACE_PENDING && record && (is_answered || record->state == RECORD_FREE)) {
@@ -138,14 +149,13 @@ static enum space_verdict demand_space(struct migration_shared *shared, const st
 enum space_verdict migration_demand_space(struct migration_shared *shared, const struct space_demand *demand,
                                           uint64_t since_ns, struct err *err)
 {
-    return demand_space(shared, demand, since_ns, 0, err);
+    return demand_space(shared, demand, since_ns, false, err);
 }
 
 enum space_verdict migration_demand_space_cached(struct migration_shared *shared, const struct space_demand *demand,
                                                  uint64_t received_ns)
 {
-    uint64_t since_ns = received_ns ? received_ns : clock_mono_ns();
-    return demand_space(shared, demand, 0, since_ns > VERDICT_VALID_NS ? since_ns - VERDICT_VALID_NS : 0, NULL);
+    return demand_space(shared, demand, received_ns ? received_ns : clock_mono_ns(), true, NULL);
 }
 
 bool migration_has_grown(struct migration_shared *shared, const struct space_demand *demand)
@@ -249,6 +259,7 @@ bool migration_answer_demand(struct migration_shared *shared, enum space_verdict
     struct demand_record *record = shared->taken;
     record->state = RECORD_ANSWERED;
     record->verdict = verdict;
+    record->is_reported = false;
     record->answered_ns = clock_mono_ns();
     text_show(record->problem, sizeof record->problem, reason, strlen(reason));
     bool is_new = sets_status && reason[0] && strcmp(current, record->problem) != 0;
