@@ -95,8 +95,10 @@ void sessions_clear(struct sessions *sessions)
     for (uint32_t i = 0; i < sessions->count; i++) {
         note_end(&sessions->session[i], &sessions->table[i]);
         atomic_store_explicit(&sessions->table[i].generation, 0, memory_order_release);
-        if (sessions->session[i].generation)
+        if (sessions->session[i].generation) {
+            remember_closed(&sessions->table[i], sessions->session[i].generation);
             recording_put_session(sessions->changes, &sessions->table[i]);
+        }
         sessions->session[i].generation = 0;
     }
     for (uint64_t i = 0; i < words_for((uint64_t)sessions->count * LANES); i++)
