@@ -126,27 +126,25 @@ static enum segment_outcome attempt_append(void *arg, enum step_retry *retry)
 /** State of the transaction that advances a log to its next block. */
 struct advance_context {
     struct dict_lookup *lookup;
-    struct events_ring ring;
-    struct events_block_header closed, opened;
+    struct log_advance plan;
 };
 
 static enum step_result run_advance(struct segment_step *step, const uint8_t *bytes)
 {
-    struct advance_context *advance = step->arg;
-    struct dict_lookup *lookup = advance->lookup;
-    uint64_t full = block_offset(lookup, lookup->dict.current);
+    struct advance_context *context = step->arg;
+    struct dict_lookup *lookup = context->lookup;
+    struct log_advance *advance = &context->plan;
     if (!event_log_header_unchanged(lookup, bytes))
         return STEP_NOTHING;
     if (structure_is_sealed(lookup->structure, bytes))
         return STEP_SEALED;
-    enum dict_status status = events_advance(bytes + full, &advance->closed, &advance->opened);
+    enum dict_status status = events_advance(bytes + advance->full_offset, &advance->closed, &advance->opened);
     if (status != DICT_DONE) {
         (void)report_damage(lookup, lookup->dict.current);
         return STEP_NOTHING;
     }
-    step->store[step->store_count++] =
-        (struct step_store){lookup->structure->offset + EVENTS_RING_AT, sizeof advance->ring, &advance->ring};
-    step->store[step->store_count++] = (struct step_store){full, sizeof advance->closed, &advance->closed};
+    for (uint32_t i = 0; i < LOG_ADVANCE_STORES; i++)
+        step->store[step->store_count++] = advance->store[i];
     step->store[step->store_count++] =
         (struct step_store){block_offset(lookup, advance->ring.current), sizeof advance->opened, &advance->opened};
     return STEP_DONE;
@@ -186,27 +184,40 @@ static enum segment_outcome grow_towards_capacity(const struct dict_lookup *look
 }
 
 /** If the region may have grown, a client must look up this region's length again before entries are overwritten. */
-enum segment_outcome event_log_advance(struct dict_lookup *lookup)
+enum segment_outcome event_log_plan_advance(const struct dict_lookup *lookup, struct log_advance *advance)
 {
     const struct executor *executor = lookup->executor;
-    struct advance_context advance = {.lookup = lookup, .ring = events_next_block(&lookup->dict)};
+    *advance = (struct log_advance){
+        .full_offset = block_offset(lookup, lookup->dict.current),
+        .ring = events_next_block(&lookup->dict),
+        .store = {{lookup->structure->offset + EVENTS_RING_AT, sizeof advance->ring, &advance->ring},
+                  {block_offset(lookup, lookup->dict.current), sizeof advance->closed, &advance->closed}}};
+    memcpy(advance->header, lookup->header, sizeof advance->header);
     enum segment_outcome outcome = grow_towards_capacity(lookup);
     if (outcome != SEGMENT_DONE)
         return outcome;
-    if (advance.ring.used == lookup->dict.used &&
+    if (advance->ring.used == lookup->dict.used &&
         !structure_table_is_confirmed(executor->node->structures, lookup->dict.id, lookup->structure->offset,
                                       get_length_stamp(lookup)))
         return report_grown(lookup);
-    outcome = advance.ring.used > lookup->dict.used ? bounds_admit_block(lookup) : SEGMENT_DONE;
+    return advance->ring.used > lookup->dict.used ? bounds_admit_block(lookup) : SEGMENT_DONE;
+}
+
+enum segment_outcome event_log_advance(struct dict_lookup *lookup)
+{
+    const struct executor *executor = lookup->executor;
+    struct advance_context context = {.lookup = lookup};
+    struct log_advance *plan = &context.plan;
+    enum segment_outcome outcome = event_log_plan_advance(lookup, plan);
     if (outcome != SEGMENT_DONE)
         return outcome;
     struct segment_step step = {.span = {{lookup->structure->offset, DICT_HEADER_BYTES, true},
-                                         {block_offset(lookup, lookup->dict.current), sizeof advance.closed, true},
-                                         {block_offset(lookup, advance.ring.current), sizeof advance.opened, true}},
+                                         {plan->full_offset, sizeof plan->closed, true},
+                                         {block_offset(lookup, plan->ring.current), sizeof plan->opened, true}},
                                 .span_count = 3,
-                                .store_bytes = sizeof advance,
+                                .store_bytes = sizeof *plan,
                                 .run = run_advance,
-                                .arg = &advance};
+                                .arg = &context};
     struct segment_items items = {.step = &step};
     struct lane_view view;
     outcome = segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);

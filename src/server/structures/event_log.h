@@ -18,8 +18,22 @@ MUST_CHECK enum segment_outcome event_log_find(struct dict_lookup *lookup);
 /** Returns true if the header is unchanged since event_log_find(), and otherwise sets `moved`. The header must be
  *  locked. */
 MUST_CHECK bool event_log_header_unchanged(struct dict_lookup *lookup, const uint8_t *bytes);
-/** Advances the log to its next block, in a separate transaction. This may overwrite the oldest entries. Also returns
- *  DONE if another thread has advanced the log. */
+
+#define LOG_ADVANCE_STORES 2u
+
+/** A log's advance to its next block, which may overwrite the oldest entries. */
+struct log_advance {
+    uint8_t header[DICT_HEADER_BYTES]; /* The log's header for which the advance was planned. */
+    uint64_t full_offset;              /* Segment offset of the block to close. */
+    struct events_ring ring;
+    struct events_block_header closed, opened;
+    struct step_store store[LOG_ADVANCE_STORES]; /* Write `ring` and `closed`. The caller writes the next block. */
+};
+
+/** Plans an advance, and returns DONE if the log may make it. With the header and both blocks locked, the caller then
+ *  fills in `closed` and `opened` with events_advance(). */
+MUST_CHECK enum segment_outcome event_log_plan_advance(const struct dict_lookup *lookup, struct log_advance *advance);
+/** Advances the log in a separate transaction. Also returns DONE if another thread has advanced the log. */
 MUST_CHECK enum segment_outcome event_log_advance(struct dict_lookup *lookup);
 
 /** Reads the log's range of entries and its use of space. */

@@ -27,7 +27,7 @@ _Static_assert(SPANS_OF_STEP + SPANS_OF_KEY <= STORES_OF_STEP + MULTI_STEP_ITEMS
 _Static_assert(DICT_STORES_MAX + 1 <= MULTI_STEP_ITEMS_OF_KEY &&
                    MULTI_STEP_MAX * MULTI_STEP_ITEMS_OF_KEY <= MULTI_STEP_ITEMS_MAX,
                "each step may have a key");
-_Static_assert(EVENTS_STORES <= STORES_OF_STEP, "an append has no more");
+_Static_assert(EVENTS_STORES + LOG_ADVANCE_STORES <= STORES_OF_STEP, "an append has no more");
 _Static_assert(MULTI_STEP_MAX *STORES_OF_STEP + MULTI_STEP_ITEMS_MAX <= MULTI_RANGES_MAX,
                "all stores fit into a redo record");
 _Static_assert(2 * MULTI_STEP_MAX <= DICT_PLANNED_MAX, "room can be made for all steps and their keys");
@@ -37,6 +37,7 @@ struct region_state {
     const struct structure_ref *structure;
     struct jobs_header header;        /* For a queue: its header after the steps so far. */
     const struct dict_lookup *lookup; /* A lookup that has parsed the header in this attempt, or NULL. */
+    struct log_advance *advance;      /* For a log: an advance that is part of the transaction, or NULL. */
     bool is_queue, is_log, has_header;
     bool stores_time; /* A step may store a time here. */
     struct structure_time time;
@@ -201,12 +202,26 @@ static bool find_with_known_header(struct dict_lookup *lookup, const struct dict
                                 &lookup->block) == STRUCTURE_OK;
 }
 
+/** Looks up the block to append to. Abandons the planned advance if another transaction has changed the log's header.
+ */
+static enum segment_outcome find_log_block(struct region_state *region, struct dict_lookup *lookup)
+{
+    enum segment_outcome outcome = event_log_find(lookup);
+    if (outcome != SEGMENT_DONE || !region->advance)
+        return outcome;
+    if (!region->lookup && memcmp(region->advance->header, lookup->header, sizeof lookup->header) != 0)
+        region->advance = NULL;
+    else
+        lookup->block = region->advance->ring.current;
+    return SEGMENT_DONE;
+}
+
 static enum segment_outcome find_block(struct txn_context *context, const struct step_state *state,
                                        struct access *access)
 {
     enum segment_outcome outcome = SEGMENT_DONE;
     if (is_in_log(access))
-        outcome = event_log_find(&access->lookup);
+        outcome = find_log_block(state->region, &access->lookup);
     else if (!find_with_known_header(&access->lookup, state->region->lookup))
         outcome = dict_lookup_find(&access->lookup);
     state->region->lookup = &access->lookup;
@@ -303,7 +318,7 @@ static void collect_spans(struct txn_context *context)
     for (const struct region_state *region = context->region; region < context->region + context->region_count;
          region++)
         add_span(context, region->structure->offset, region->is_log ? DICT_HEADER_BYTES : HEADER_BYTES,
-                 region->is_queue);
+                 region->is_queue || region->advance);
     for (const struct access *access = context->access; access < context->access + context->access_count; access++)
         if (access->block && !is_in_log(access))
             add_slot_span(context, access);
@@ -311,6 +326,8 @@ static void collect_spans(struct txn_context *context)
         add_span(context, block->offset, DICT_BLOCK_BYTES, true);
         if (block->region->is_queue)
             add_span(context, block->due_at, sizeof block->due_us, true);
+        else if (block->region->advance)
+            add_span(context, block->region->advance->full_offset, sizeof(struct events_block_header), true);
     }
     for (const struct txn_item *item = txn->items; item < txn->items + txn->item_count; item++)
         add_span(context, item->address - context->executor->node->base, item->length, txn_item_changes(item));
@@ -557,11 +574,32 @@ static enum dict_status eval_entry(struct txn_context *context, struct step_stat
     return DICT_DONE;
 }
 
-static enum dict_status eval_append(struct txn_context *context, struct step_state *state)
+/** Closes the log's full block, and lets the appends see the next one as empty. */
+static enum dict_status eval_advance(struct txn_context *context, struct step_state *state, const uint8_t *bytes)
+{
+    struct log_advance *advance = state->region->advance;
+    enum dict_status status = events_advance(bytes + advance->full_offset, &advance->closed, &advance->opened);
+    /* If the block is empty, other appends have gone once around the log since the advance was planned. */
+    context->moved = status == DICT_REFUSED && advance->closed.end == sizeof advance->closed;
+    if (status != DICT_DONE) {
+        state->region->advance = NULL;
+        return context->moved ? DICT_STALE_DUE_TIME : DICT_DAMAGED;
+    }
+    for (uint32_t i = 0; i < LOG_ADVANCE_STORES; i++)
+        context->store[context->store_count++] = advance->store[i];
+    state->access->block->current = (const uint8_t *)&advance->opened; /* An append reads only the block's header. */
+    return DICT_DONE;
+}
+
+static enum dict_status eval_append(struct txn_context *context, struct step_state *state, const uint8_t *bytes)
 {
     struct events_change *change = &state->change.event;
-    enum dict_status status = events_append(state->access->block->current, &state->step->dict.value,
-                                            state->access->lookup.now_us / 1000, change);
+    enum dict_status status = DICT_DONE;
+    if (state->region->advance && !state->access->block->is_changed)
+        status = eval_advance(context, state, bytes);
+    if (status == DICT_DONE)
+        status = events_append(state->access->block->current, &state->step->dict.value,
+                               state->access->lookup.now_us / 1000, change);
     if (status != DICT_DONE)
         /* A refusal means that the current block is closed, which only damage can cause. */
         return status == DICT_REFUSED ? DICT_DAMAGED : status;
@@ -592,7 +630,7 @@ static enum step_result eval_step(struct txn_context *context, struct step_state
     }
     enum dict_status status = step_has_job_key(state->step) ? eval_job_with_key(context, state, &access, refusal)
                               : is_job(state)               ? eval_job(context, state, access, refusal)
-                              : is_append(state)            ? eval_append(context, state)
+                              : is_append(state)            ? eval_append(context, state, bytes)
                                                             : eval_entry(context, state, refusal);
     if (status == DICT_NO_SPACE && access->lookup.is_out_of_space) {
         *refusal = DICT_FULL;
@@ -681,6 +719,8 @@ static void collect_locks(struct txn_context *context)
     for (const struct block_state *block = context->block; block < context->block + context->block_count; block++) {
         add_lock(context, block->offset, DICT_BLOCK_BYTES, block->is_changed);
         add_lock(context, block->due_at, block->due_us != block->found_due_us ? sizeof block->due_us : 0, true);
+        for (uint32_t i = 0; block->region->advance && i < LOG_ADVANCE_STORES; i++)
+            add_lock(context, block->region->advance->store[i].offset, block->region->advance->store[i].length, true);
     }
     for (const struct txn_item *item = txn->items; item < txn->items + txn->item_count; item++)
         add_lock(context, item->address - context->executor->node->base, item->length, txn_item_changes(item));
@@ -764,6 +804,21 @@ enum segment_outcome multi_step_abort(const struct executor *executor, struct st
     return step_txn_submit(executor, txn, &items);
 }
 
+/** Advances a log whose block is full. If that overwrites entries, it becomes part of the transaction, which may yet be
+ *  refused. */
+static enum segment_outcome advance_log(struct txn_context *context, struct access *full)
+{
+    const struct dict *log = &full->lookup.dict;
+    struct region_state *region = &context->region[full->block->region - context->region];
+    if (events_next_block(log).used > log->used)
+        return event_log_advance(&full->lookup);
+    region->advance = arena_alloc(context->executor->arena, sizeof *region->advance);
+    if (region->advance)
+        return event_log_plan_advance(&full->lookup, region->advance);
+    (void)err_set(context->err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
+    return SEGMENT_UNDONE;
+}
+
 /** Frees space for the access that found its block full, and for the earlier ones in that block. */
 static enum segment_outcome free_space(void *arg)
 {
@@ -772,7 +827,7 @@ static enum segment_outcome free_space(void *arg)
     struct dict_planned_entry planned[DICT_PLANNED_MAX];
     uint32_t count = 0;
     if (is_in_log(full))
-        return event_log_advance(&full->lookup);
+        return advance_log(context, full);
     for (const struct access *access = context->access; access < full; access++)
         if (access->block == full->block && access->added_bytes > 0)
             planned[count++] = (struct dict_planned_entry){access->lookup.hash, access->added_bytes};

@@ -6,6 +6,7 @@ import collections
 import concurrent.futures
 import contextlib
 import functools
+import itertools
 import json
 import os
 import random
@@ -20,7 +21,9 @@ from lib.memory_loss import lose_memory
 from lib.names import NamesGrid
 from lib.python_client import mcomp
 from lib.snapshots import Exchange, take
+from lib.txn import Session, add, said
 from lib.waiting import PATIENCE_S, idle, wait_until
+from lib.wire import Connection
 
 KIB, MIB = 1 << 10, 1 << 20
 SMALL = MIB + 128 * KIB  # no less than a new dictionary or queue
@@ -269,6 +272,80 @@ class Rules(ShrinkTestCase):
         shop.drop_region("shop:other")
         # The random hash key gives 0.75 to 0.84. Parts of equal length would hold a quarter less.
         self.assertGreater(len(fill(values)) * len(VALUE), 0.68 * 11520 * KIB)
+
+
+class RunningClients(ShrinkTestCase):
+    """Transactions across nodes, whose PREPARE never waits, and sessions that a restore has ended."""
+
+    def setUp(self):
+        self.start(nodes=2, server=SOON, snapd=True, migration="compatible", small_structures=True)
+        self.totals = [self.client.create_region(f"total{node}", 8, node=node).address() for node in (0, 1)]
+
+    def across_nodes(self):
+        return self.client.transaction().add(self.totals[0], 1).add(self.totals[1], 1)
+
+    def restore(self):
+        self.grid.mcomp("snapshot", "restore", "--yes", "newest")
+
+    def test_handles_learn_the_shorter_length(self):
+        values, queue = self.client.dict("values"), self.client.jobs("queue")
+        self.assertEqual((len(values), queue.counts().waiting), (0, 0))
+        for restores in False, True:
+            fill(values, 1)
+            queue.put_many([VALUE] * 350)
+            self.assertTrue(len(values) and queue.counts().waiting)
+            if restores:
+                self.restore()
+            else:
+                lengths = {name: self.held(name) for name in ("values", "queue")}
+                values.clear()
+                queue.clear()
+                for name, length in lengths.items():
+                    self.wait_for_length(name, length // 2)
+                self.grid.mcomp("snapshot", "now")
+            for number in range(200):
+                self.across_nodes().put(values, str(number), VALUE).put(queue, VALUE).commit()
+            self.assertEqual((len(values), queue.counts().waiting), (200, 200))
+
+    def test_sessions_that_a_restore_has_ended_are_remembered(self):
+        with Connection(self.grid.port(0)) as node:
+            session = Session(node)
+            self.assertEqual(said(session.execute(1, adds=[add(self.totals[0], 1)])), "COMMITTED")
+            self.grid.mcomp("snapshot", "now")
+            self.restore()
+        self.grid.kill(0)
+        self.grid.start(0)
+        with Connection(self.grid.port(0)) as session.connection:
+            self.assertEqual([said(session.resolve(number)) for number in (1, 2)], ["NO_SESSION", "NO_SESSION TOLD"])
+
+    def test_refused_transactions_overwrite_no_log_entries(self):
+        log, seen = self.client.log("orders", "1MiB"), self.client.dict("seen", nodes="all")
+        for number in range(60):
+            self.across_nodes().append(log, [number]).append(log, VALUE * 7).put(seen, str(number), 1).commit()
+            before = list(log.read(after=log.state().first - 1, wait=0))
+            self.assertEqual([entry.data for entry in before[-2:]], [[number], VALUE * 7])
+            with self.assertRaises(mcomp.StepRefused):
+                self.client.transaction().append(log, VALUE * 19).put(seen, str(number), 1, if_absent=True).commit()
+            self.assertEqual(list(log.read(after=before[0].number - 1, wait=0)), before)
+        self.assertGreater(log.state().first, 20)
+
+    def test_concurrent_transactions_overwrite_a_log_in_order(self):
+        log, appended, found = self.client.log("orders", "1MiB"), [], []
+
+        def append(transaction):
+            value = os.urandom(8) * 3000
+            appended.append((transaction().append(log, value).append(log, value).commit().steps[0], value))
+
+        def read():
+            with contextlib.suppress(mcomp.OutOfRange):
+                found.extend(itertools.islice(log.read(after=log.state().first - 1, wait=0), 4))
+
+        writers = [functools.partial(append, kind) for kind in (self.across_nodes, self.client.transaction) * 2]
+        with self.repeating(read, *writers):
+            wait_until(lambda: len(appended) > 300 and found)
+        expected = {number + i: value for number, value in appended for i in (0, 1)}
+        self.assertEqual(sorted(expected), list(range(1, 2 * len(appended) + 1)))
+        self.assertTrue(all(entry.data == expected[entry.number] for entry in found))
 
 
 class Gaps(ShrinkTestCase):
