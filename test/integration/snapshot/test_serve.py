@@ -252,6 +252,21 @@ class Structures(unittest.TestCase):
                 finally:
                     process.terminate()
 
+    def test_half_created_dictionary_is_empty(self):
+        with Grid(nodes=2, segment_size="8MiB", snapd=True) as grid, Connection(grid.port(0)) as first, Connection(grid.port(1)) as second:
+            grid.mcomp("dict", "create", "visits", "--nodes", "all")
+            address = json.loads(grid.mcomp("--json", "region", "show", "dict-1/visits").stdout)["address"]
+            self.assertEqual((first, second)[address >> 23].call("write", address=address, data=bytes(4096))["status"], "OK")
+            grid.mcomp("snapshot", "now")
+            past = grid.path("past.cfg")
+            with tempfile.TemporaryDirectory(dir="/tmp") as sockets, subprocess.Popen(
+                    [program("mcomp"), "-c", grid.config, "serve", "newest", "-w", past, "--listen", f"{sockets}:1"], stdout=subprocess.PIPE) as process:
+                try:
+                    self.assertIn(b"read-only", process.stdout.readline())
+                    self.assertEqual(subprocess.check_output([program("mcomp"), "-c", past, "dict", "list", "visits"], timeout=PATIENCE_S), b"")
+                finally:
+                    process.terminate()
+
     def test_lists_are_those_of_then(self):
         with Grid(nodes=2, segment_size="32MiB", snapd=True) as grid, tempfile.TemporaryDirectory(prefix="mcomp-test-") as folder:
             grid.mcomp("dict", "load", "carts", "-", "--format", "tsv", stdin=b"".join(b"user%d\t%d apples\n" % (i, i) for i in range(9000)))

@@ -4,7 +4,9 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "cli/place.h"
 #include "core/regions/format.h"
+#include "core/regions/place.h"
 #include "core/structures/dict_clock.h"
 #include "core/structures/dict_long.h"
 #include "core/structures/messages.h"
@@ -25,6 +27,7 @@ struct stored_structure {
     struct dict dict;
     struct dict_clock clock; /* Unused for a log. */
     uint64_t now_us;         /* Time of the snapshot by the structure's clock. */
+    bool is_unwritten;       /* The part has no header yet, and `dict` describes an empty one. */
 };
 
 /* ---- reading ---- */
@@ -57,6 +60,25 @@ static bool report_damage(const struct stored_structure *structure, uint32_t blo
 
 enum expected_kind { ANY, DICTIONARY, QUEUE, LOG };
 
+static bool read_directory(const struct snapshot_view *view, struct region_directory *directory)
+{
+    return view->read == snapshot_view_read &&
+           place_read_snapshot_directory(view->source, directory, view->err) == MCOMP_OK;
+}
+
+/** Returns true for a later part of a dictionary whose creator had not yet written its header. */
+static bool is_unwritten_part(const struct snapshot_view *view, const Mcomp__V1__Part *part, const uint8_t *header)
+{
+    static const uint8_t zeros[DICT_HEADER_BYTES];
+    struct region_directory directory;
+    if (!part->id || memcmp(header, zeros, sizeof zeros) != 0 || !read_directory(view, &directory))
+        return false;
+    const struct region_entry *entry = region_find_overlap(&directory, part->address, part->address + 1, NULL);
+    bool is_part = entry && entry->info.address == part->address && region_part_number(&entry->info, NULL) > 0;
+    region_directory_free(&directory);
+    return is_part;
+}
+
 static bool open_structure(const struct snapshot_view *view, const Mcomp__V1__Part *part, enum expected_kind kind,
                            struct stored_structure *structure)
 {
@@ -67,8 +89,11 @@ static bool open_structure(const struct snapshot_view *view, const Mcomp__V1__Pa
         return false;
     }
     *structure = (struct stored_structure){.past = view, .address = part->address};
-    if (read_bytes(view, part->address, sizeof head, head) != MCOMP_OK ||
-        dict_parse_header(head, part->length, &structure->dict, view->err) != MCOMP_OK)
+    if (read_bytes(view, part->address, sizeof head, head) != MCOMP_OK)
+        return false;
+    structure->is_unwritten = kind == DICTIONARY && is_unwritten_part(view, part, head) &&
+                              dict_init_header(head, part->length, part->address, part->id, &(struct dict_options){0});
+    if (dict_parse_header(head, part->length, &structure->dict, view->err) != MCOMP_OK)
         return false;
     memcpy(&structure->clock, head + DICT_CLOCK_AT, sizeof structure->clock);
     structure->now_us = dict_clock_read(&structure->clock, &(struct system_time){.wall_us = view->now_us});
@@ -528,6 +553,20 @@ static bool count_blocks(const struct stored_structure *structure, struct struct
     return true;
 }
 
+/** Returns true for the first part of a dictionary whose creator had not yet created all its regions. */
+static bool lacks_parts(const struct stored_structure *first)
+{
+    struct region_directory directory;
+    struct region_parts parts;
+    if (first->dict.parts <= 1 || !read_directory(first->past, &directory))
+        return false;
+    const struct region_entry *entry = region_find_overlap(&directory, first->address, first->address + 1, NULL);
+    bool is_lacking = entry && region_list_parts(&directory, entry->info.name, &parts, first->past->err) == MCOMP_OK &&
+                      !parts.is_ranged && parts.count < first->dict.parts;
+    region_directory_free(&directory);
+    return is_lacking;
+}
+
 bool snapshot_view_open_part(const struct snapshot_view *view, const Mcomp__V1__OpenPart *open,
                              Mcomp__V1__OpenPartResult *result)
 {
@@ -539,6 +578,15 @@ bool snapshot_view_open_part(const struct snapshot_view *view, const Mcomp__V1__
                                      : ANY,
                         &structure))
         return false;
+    if (lacks_parts(&structure)) {
+        (void)err_set(view->err, MCOMP_NOT_FOUND,
+                      "the dictionary was still being created: choose a later snapshot or time");
+        return false;
+    }
+    if (open->dict && structure.is_unwritten) {
+        structure.dict.cache = open->dict->cache;
+        structure.dict.range = (struct hash_range){open->dict->hash_first, open->dict->hash_last};
+    }
     if (open->dict && (bool)open->dict->cache != structure.dict.cache) {
         (void)err_set(view->err, MCOMP_FAILED_PRECONDITION,
                       structure.dict.cache ? "this is a cache: open it as one"
