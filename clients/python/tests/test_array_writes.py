@@ -37,16 +37,17 @@ class Writes(unittest.TestCase):
         region.write(0, local)
         return region.array(views=views)
 
-    def assert_like_numpy(self, local: Any, *programs: str, **names: Any) -> None:
-        """Compares the array `a` and the result `x` of each program, which must not warn."""
+    def assert_like_numpy(self, local: Any, *programs: str, warning: str = "", **names: Any) -> None:
+        """Compares the array `a` and the result `x` of each program, which must give only this warning, once."""
         for program in programs:
-            with self.subTest(program), warnings.catch_warnings(record=True, action="always") as caught:
+            with self.subTest(program), warnings.catch_warnings(record=True, action="default") as caught:
                 found, expected = ({"np": np, "x": 0, "a": a, **names} for a in (self.share(local), local.copy()))
                 for scope in found, expected:
                     exec(program, scope)
                 np.testing.assert_array_equal(found["a"].read(), expected["a"])
                 np.testing.assert_array_equal(found.pop("x"), expected["x"])
-                self.assertEqual([str(one.message) for one in caught], [])
+                texts = [str(one.message) for one in caught]
+                self.assertEqual([warning in text for text in texts], [True] if warning else [], texts)
 
     def test_other_elements_keep_concurrent_writes(self) -> None:
         even, fetch, added = np.arange(3000) % 2 == 0, ArrayBase._fetch, []
@@ -101,14 +102,25 @@ class Writes(unittest.TestCase):
         self.assert_like_numpy(
             np.zeros(3, BODY),
             "r = a[1]; r['at'][0] = 7; r['tag']['id'] = 3; a[1] = a[2] = r",
-            "r = a[1]; a['mass'] = 2; r['mass'] = r['mass'] + 1",
-            "r = a[1]; a[1]['mass'] = 2; x = r.item()[1]",
-            "r = a[1]; a['mass'] = 2; a[0] = r.copy()",
-            "for r in a:\n for s in a: s['mass'] = s['mass'] + r['mass'] + 1",
+            "r = a[1]; a['mass'] = 2; r['mass'] += 1; x = r['mass']",
+            "r = a[1]; a['at'] = 2; x = r['mass'], r['at'][0], r[['mass']].item()[0]",
+            "r = a[1]; a['mass'] = 2; r['mass'] = 3; a[0] = r",
             "fields.assign_fields_by_name(a, np.ones(3, a.dtype))",
             "fields.recursive_fill_fields(np.ones(2, a.dtype), a)",
             "a['mass'][0] = 1; x = a[1:] == a[:-1], a[1:] != a[0]",
             fields=recfunctions,
+        )
+
+    def test_records_warn_where_0_5_had_other_values(self) -> None:
+        self.assert_like_numpy(
+            np.zeros(3, BODY),
+            "r = a[1]; a['mass'] = 2; r['mass'] = r['mass'] + 1",
+            "r = a[1]; a[1]['mass'] = 2; x = r.item()[1]",
+            "r = a[1]; a[1, ...]['mass'] = 2; r['at'][0] = 1; x = r[1]",
+            "r = a[1]; a['mass'] = 2; a[0] = r.copy()",
+            "r = a[1]; a[1:]['mass'] = 2; r['at']; a[0] = r",
+            "for r in a:\n for s in a: s['mass'] = s['mass'] + r['mass'] + 1",
+            warning="shows the new values",
         )
 
     def test_overwritten_records_warn(self) -> None:
