@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Moves 10 from one account to another on the next node, whatever others do to them meanwhile. */
 #include <inttypes.h>
+#include <mcomp_region.h>
 #include <mcomp_txn.h>
 #include <stdio.h>
 
@@ -26,6 +27,19 @@ static enum mcomp_status transfer(struct mcomp *grid, struct mcomp_txn *txn, uin
     return status;
 }
 
+/* Finds the address of an account, which is a region of 8 bytes on this node. Creates it if necessary. */
+static enum mcomp_status find_account(struct mcomp *grid, const char *name, uint32_t node, uint64_t *address, struct mcomp_error *error)
+{
+    const struct mcomp_region_options options = {.on_node = 1, .node = node, .or_open = 1};
+    struct mcomp_region *region;
+    enum mcomp_status status = mcomp_region_create(grid, name, sizeof(uint64_t), &options, &region, MCOMP_TIMEOUT_DEFAULT, error);
+    if (status == MCOMP_OK) {
+        *address = mcomp_region_info(region)->address;
+        mcomp_region_close(region);
+    }
+    return status;
+}
+
 int main(void)
 {
     struct mcomp *grid;
@@ -34,8 +48,12 @@ int main(void)
     uint64_t rich = 0, poor = 0;
     if (mcomp_open(&grid, NULL, NULL, &error) != MCOMP_OK)
         return fprintf(stderr, "%s\n", error.text), 1;
-    uint64_t from = 4096, to = mcomp_segment_size(grid) * (mcomp_nodes(grid) - 1);
-    enum mcomp_status status = mcomp_txn_begin(grid, &txn, &error);
+    uint64_t from = 0, to = 0;
+    enum mcomp_status status = find_account(grid, "account:ana", 0, &from, &error);
+    if (status == MCOMP_OK)
+        status = find_account(grid, "account:ben", mcomp_nodes(grid) - 1, &to, &error);
+    if (status == MCOMP_OK)
+        status = mcomp_txn_begin(grid, &txn, &error);
     if (status == MCOMP_OK) {
         status = transfer(grid, txn, from, to, &error);
         mcomp_txn_reset(txn); /* both balances as they were at one instant */
