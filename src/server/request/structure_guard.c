@@ -11,6 +11,9 @@
 
 #define WRITE_REMEDY \
     "create a region for raw bytes. To overwrite it on purpose, use --force, or turn off the client's protect_structures"
+#define ENLARGED_REMEDY                                                                                           \
+    "to load a backup over it, repeat the whole load with --force, or with the client's protect_structures off. " \
+    "Upgrade clients before 0.6 first"
 #define LOCK_REMEDY "a lock there would damage it. A number is an address, so give the lock a name, such as \"order:8\""
 
 /** The state of one check. */
@@ -107,8 +110,9 @@ enum segment_outcome structure_guard_check(const struct executor *executor, cons
                                            const struct wire_request *request, struct err *err)
 {
     const struct wire_txn *txn = request->txn;
+    const char *remedy = caller->guarded == executor->node->structure_map ? WRITE_REMEDY : ENLARGED_REMEDY;
     const struct guard guard = {
-        executor, caller, caller->guarded, WRITE_REMEDY, txn && compares_directory(executor->node, txn), err};
+        executor, caller, caller->guarded, remedy, txn && compares_directory(executor->node, txn), err};
     if (!txn)
         return check_bytes(&guard, request->address, structure_guard_changed_bytes(request));
     enum segment_outcome outcome = SEGMENT_DONE;

@@ -152,7 +152,9 @@ class NewGrid(DirectoryTestCase):
             self.assertEqual((self.client.dict("shared")[version], self.client.dict(f"own{version}")["key"]), (2, 3))
         with Connection(self.grid.port(1)) as disk:
             start = self.end - 4 * MIB
-            self.assertEqual(disk.call("write", address=start, data=b"x")["status"], "FAILED_PRECONDITION")
+            refused = disk.call("write", address=start, data=b"x")
+            self.assertEqual(refused["status"], "FAILED_PRECONDITION")
+            self.assertIn("Upgrade clients", str(refused))
             self.assertEqual(disk.call("write", address=start - 1, data=b"\0")["status"], "OK")
 
     @case.only_in_full_runs
