@@ -51,7 +51,7 @@ class ReleasedTests:
         raise NotImplementedError
 
     def test_sample(self) -> None:
-        self.check("0.5", *(os.environ.get("MCOMP_SAMPLE") or self.sample).split())
+        self.check("0.6", *(os.environ.get("MCOMP_SAMPLE") or self.sample).split())
 
     def test_all_of_0_3(self) -> None:
         self.check("0.3")
@@ -61,6 +61,9 @@ class ReleasedTests:
 
     def test_all_of_0_5(self) -> None:
         self.check("0.5")
+
+    def test_all_of_0_6(self) -> None:
+        self.check("0.6")
 
 
 def excluded(language: str, release: str) -> list[str]:
@@ -95,7 +98,8 @@ def checkout(test: unittest.TestCase, release: str) -> Path:
         vectors = json.loads(path.read_text(encoding="utf-8"))
         vectors["cases"] = [case for case in vectors["cases"] if case["name"] != name]
         path.write_text(json.dumps(vectors), encoding="utf-8")
-    _replace_invalid_names(tree)
+    if release < "0.6":
+        _replace_invalid_names(tree)
     return tree
 
 

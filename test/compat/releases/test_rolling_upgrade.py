@@ -20,15 +20,15 @@ from lib.python_client import mcomp
 from lib.snapshots import Exchange, File, begin_collection, directory, status
 from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 
-PREVIOUS = releases.COMMITS["0.5"]
+PREVIOUS = releases.COMMITS["0.6"]
 MACHINES = (0, 1, 2)
 MIB = 1 << 20
 
 
-def create_old_launcher() -> list[str]:
-    """Returns a command prefix that replaces either daemon with that of the last release."""
+def create_old_launcher(commit: str = PREVIOUS) -> list[str]:
+    """Returns a command prefix that replaces either daemon with that of a release."""
     script = 'case $2 in *snapd) old=$1 ;; *) old=$0 ;; esac; shift 2; exec "$old" "$@"'
-    return ["sh", "-c", script, releases.server(PREVIOUS), releases.snapshot_process(PREVIOUS)]
+    return ["sh", "-c", script, releases.server(commit), releases.snapshot_process(commit)]
 
 
 class MixedGrid(DurableGrid):
@@ -103,7 +103,7 @@ class RollingUpgrade(unittest.TestCase):
 
 class Spool(unittest.TestCase):
     def test_old_leader_pulls_from_a_spool_for_longer_than_its_timeout(self) -> None:
-        size, old = 32 * MIB, create_old_launcher()
+        size, old = 32 * MIB, create_old_launcher(releases.COMMITS["0.5"])
         settings = "interval = 0 copies = 1 preserve_limit = 4MiB"
         with Grid(nodes=2, segment_size=size, snapd=True, snapshot=settings, launcher=old, start=False) as grid:
             grid.start()
