@@ -30,6 +30,14 @@ class Dict(unittest.TestCase):
         self.assertEqual((done.returncode, done.stdout), (code, ""), arguments)
         self.assertIn(text, done.stderr)
 
+    def test_only_protected_grids_refuse_infinite_sums(self) -> None:
+        self.output("add", "one", "credit", 2.5)
+        self.assertEqual(float(self.output("add", "one", "credit", "inf")), float("inf"))
+        for delta in "-inf", "nan":
+            self.assert_fails(1, "not finite", "add", "one", "credit", "--", delta)
+        self.grid = self.enterContext(Grid(segment_size="4MiB", protect_structures=True))
+        self.assert_fails(1, "not finite", "add", "one", "credit", "inf")
+
     def test_entries(self) -> None:
         self.assert_fails(1, "mcomp dict put", "get", "one", "ana")
         self.assertEqual(self.output("add", "two", "n"), "1\n")

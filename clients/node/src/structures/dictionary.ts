@@ -162,7 +162,9 @@ function listKeys<K extends Key>(keys: Iterable<K>): K[] {
 
 function encodeDelta(delta: Integer): DictAdd["delta"] {
     if (typeof delta !== "number" && typeof delta !== "bigint") throw new TypeError(`${String(delta)} is not a number`);
-    if (typeof delta === "number" && !Number.isFinite(delta))
+    if (delta === Infinity || delta === -Infinity)
+        warnOnce("add() was given an infinity, which would destroy a counter: check the number first");
+    if (Number.isNaN(delta))
         throw fail(
             "INVALID_ARGUMENT",
             `adding ${delta} would destroy the number; nothing was changed: add a finite one`,
