@@ -91,17 +91,21 @@ bool overwrite_check(const struct cli *cli, struct mcomp_region *region)
     return check_region(cli, region, NULL);
 }
 
-bool overwrite_check_lock(const struct cli *cli, struct mcomp *grid, const char *name)
+bool overwrite_check_lock(const struct cli *cli, const char *name)
 {
     char region_name[MCOMP_REGION_NAME_BYTES];
-    struct mcomp_region *region;
+    struct mcomp_region *region = NULL;
+    struct mcomp *grid;
     if (!name || !strchr(name, '+') || !region_is_structure_name(name))
         return true;
     snprintf(region_name, sizeof region_name, "%.*s", (int)strcspn(name, "+"), name);
-    if (mcomp_region_open(grid, region_name, &region, cli_timeout_ms(cli), NULL) != MCOMP_OK)
-        return true; /* Acquiring the lock reports the error. */
-    bool is_allowed = check_region(cli, region, "give the lock a name of its own");
+    if (cli_open(cli, 0, &grid) != MCOMP_OK)
+        return false;
+    /* If the region cannot be opened, acquiring the lock reports why. */
+    bool is_allowed = mcomp_region_open(grid, region_name, &region, cli_timeout_ms(cli), NULL) != MCOMP_OK ||
+                      check_region(cli, region, "give the lock a name of its own");
     mcomp_region_close(region);
+    mcomp_close(grid);
     return is_allowed;
 }
 

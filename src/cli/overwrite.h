@@ -18,7 +18,8 @@ MUST_CHECK bool overwrite_check(const struct cli *cli, struct mcomp_region *regi
 MUST_CHECK bool overwrite_check_source(const struct cli *cli, struct mcomp_region *region, uint64_t address,
                                        struct source *source);
 
-/** Checks a lock, whose name may be NULL or have the form REGION+OFFSET. */
-MUST_CHECK bool overwrite_check_lock(const struct cli *cli, struct mcomp *grid, const char *name);
+/** Checks a lock, whose name may be NULL or have the form REGION+OFFSET. Leaves no connection open, so that the caller
+ *  can fork. */
+MUST_CHECK bool overwrite_check_lock(const struct cli *cli, const char *name);
 
 #endif

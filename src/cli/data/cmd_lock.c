@@ -263,14 +263,14 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     (void)gethostname(runner.name, sizeof runner.name - 24);
     size_t end = strlen(runner.name);
     snprintf(runner.name + end, sizeof runner.name - end, " %ld", (long)getpid());
+    if (!overwrite_check_lock(cli, runner.settings->location.region))
+        return CLI_FAILED;
     if (!guard_fork_worker(&runner.guard, &exit_code))
         return (enum cli_exit)exit_code;
     /* The wait for the lock may be unlimited, but a grid that is down must be reported. */
     const char *name = runner.settings->location.region;
     if (name && mcomp_lock_watch_named(grid, name, 0, 0, &(struct mcomp_lock_state){0}, NULL, 0, &error) != MCOMP_OK)
         return cli_fail(cli, &error, false);
-    if (!overwrite_check_lock(cli, grid, name))
-        return CLI_FAILED;
     if (mcomp_queue_open(grid, &runner.queue, &error) != MCOMP_OK)
         return cli_fail(cli, &error, false);
     enum cli_exit code = acquire_by_name(&runner, grid, address);

@@ -102,7 +102,7 @@ class NewGrid(GridTestCase):
         self.assertEqual(untested, HARMLESS_COMMANDS)
 
     def test_harmless_commands_need_no_force(self) -> None:
-        self.client.create_region("log/plain", 4096)
+        self.grid.mcomp("region", "create", "log/plain", 4096)
         for command in "add dict/s 0", "cas dict/s 0x0 0", "txn 'read dict/s 8'", "write log/plain --text hello":
             self.assertEqual(self.grid.mcomp(*shlex.split(command), check=False).stderr, b"", command)
         self.grid.mcomp("snapshot", "restore", "--yes", "newest", self.client.region("log/plain").address(), 4096)
