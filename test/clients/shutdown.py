@@ -39,7 +39,8 @@ import mcomp  # noqa: E402
 RESTARTS = max(8, case.scale(10) ** 2)
 SEED = int(os.environ.get("MCOMP_SEED", "1"))
 LANGUAGES = ("python", "asyncio", "go", "javascript", "c", "shell")
-WORKERS = (("high",), ("high", "low"))  # the queues of the processes that run at the same time
+# the queues of the processes that run at the same time
+WORKERS = (("high",), ("high", "low"), ("high", "a", "b", "c", "low"))
 BACKLOG = 3  # no jobs are added to a queue that has this many, so that workers often wait
 PERIOD_MS, PERIODS = 50, 20
 SHELL_JOB = 'read -r number; echo "start $number"; echo "end $number"'

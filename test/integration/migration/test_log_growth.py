@@ -89,6 +89,8 @@ class LogGrowth(unittest.TestCase):
             rooms = {name: shop.log(name).state().room for name in "abcde"}
             lengths = [len(shop.region(f"log/{name}")) for name in rooms]
             self.assertEqual(lengths, [512 * KIB] * 2 + [SMALL] * 3)
+            for name in rooms:
+                shop.log(name).append(0)  # unwritten logs would give way
             shop.create_region("ballast", 8 * MIB - sum(lengths))
             for name, length in ("c", 8200), ("d", 22000), ("e", 33000):
                 log = shop.log(name)

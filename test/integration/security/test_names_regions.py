@@ -387,7 +387,8 @@ class Quotas(SharedGrid):
     def test_a_default_length_is_a_sixteenth_of_the_quota(self):
         for user, name in (("shop", "dict/shop:a"), ("shop", "log/shop:a"), ("root", "jobs/shop:a")):
             region = self.create(user, name, 0, structure=True, may_start_small=name != "log/shop:a")
-            self.assertEqual((region.length, region.alignment, region.expected_bytes), (512 * KIB, 64 * KIB, 0))
+            self.assertEqual((region.length, region.alignment), (512 * KIB, 64 * KIB))
+            self.assertEqual(region.expected_bytes, region.length if name == "log/shop:a" else 0)
         self.assertEqual(self.create("both", "dict/both:a", 0, structure=True).length, 256 * KIB)
         self.assertEqual(
             self.create("bank", "dict/bank:a", 0, structure=True, may_start_small=True).expected_bytes, MIB
