@@ -141,16 +141,20 @@ static enum mcomp_status load_certificates(SSL_CTX *tls, const struct tls_contex
     return load_key(tls, files->key, err);
 }
 
-/** Returns the earliest expiry among the CAs above our certificate, or 0. Other CAs in the file do not count. */
-static uint64_t find_ca_expiry(SSL_CTX *tls)
+/** Verifies our own certificate, and returns X509_V_OK or the reason. Sets *ca_expiry_s to the earliest expiry among
+ * the CAs above it, or 0. Other CAs in the file do not count. */
+static int verify_own_chain(SSL_CTX *tls, unsigned long flags, uint64_t *ca_expiry_s)
 {
+    int result = X509_V_ERR_OUT_OF_MEM;
     STACK_OF(X509) *intermediates = NULL, *chain = NULL;
     X509_STORE_CTX *verifier = X509_STORE_CTX_new();
     uint64_t earliest_s = 0;
     (void)SSL_CTX_get0_chain_certs(tls, &intermediates);
     if (verifier &&
         X509_STORE_CTX_init(verifier, SSL_CTX_get_cert_store(tls), SSL_CTX_get0_certificate(tls), intermediates) == 1) {
+        X509_STORE_CTX_set_flags(verifier, flags);
         (void)X509_verify_cert(verifier); /* builds the chain even if a certificate has expired */
+        result = X509_STORE_CTX_get_error(verifier);
         chain = X509_STORE_CTX_get0_chain(verifier);
     }
     for (int i = 1; i < sk_X509_num(chain); i++) {
@@ -160,7 +164,8 @@ static uint64_t find_ca_expiry(SSL_CTX *tls)
     }
     X509_STORE_CTX_free(verifier);
     ERR_clear_error();
-    return earliest_s;
+    *ca_expiry_s = earliest_s;
+    return result;
 }
 
 static void set_options(SSL_CTX *tls, enum config_records records)
@@ -271,8 +276,29 @@ static enum mcomp_status check_same_node(const struct identity *before, const st
                    cert, identity_text(now, text), before->node, before->node);
 }
 
-enum mcomp_status tls_context_reload(struct tls_context *context, const struct tls_context_files *files,
-                                     struct err *err)
+/** Checks that peers with the same CA file and revocations would accept our certificate. */
+static enum mcomp_status check_usable(SSL_CTX *tls, const struct identity *self, const struct tls_context_files *files,
+                                      struct err *err)
+{
+    uint64_t ca_expiry_s;
+    int result = verify_own_chain(tls, X509_V_FLAG_PARTIAL_CHAIN, &ca_expiry_s);
+    if (result == X509_V_OK)
+        return identity_check_revoked(self, files->revoked, err);
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is not valid with %s (%s): check both with 'mcomp cert show'",
+                   files->cert, files->ca, X509_verify_cert_error_string(result));
+}
+
+static bool is_usable(struct tls_context *context)
+{
+    struct err ignored;
+    pthread_mutex_lock(&context->lock);
+    enum mcomp_status code = check_usable(context->tls, &context->self, &context->files, &ignored);
+    pthread_mutex_unlock(&context->lock);
+    return code == MCOMP_OK;
+}
+
+static enum mcomp_status load_files(struct tls_context *context, const struct tls_context_files *files,
+                                    bool must_be_usable, struct err *err)
 {
     SSL_CTX *tls = NULL;
     struct identity self, before;
@@ -283,12 +309,16 @@ enum mcomp_status tls_context_reload(struct tls_context *context, const struct t
         return code;
     tls_context_get_identity(context, &before);
     code = check_same_node(&before, &self, files->cert, err);
+    if (code == MCOMP_OK && must_be_usable)
+        code = check_usable(tls, &self, files, err);
     if (code != MCOMP_OK) {
         SSL_CTX_free(tls);
         return code;
     }
+    uint64_t ca_expiry_s = 0;
     if (self.role == IDENTITY_NODE)
-        atomic_store(&context->ca_expiry_s, find_ca_expiry(tls));
+        (void)verify_own_chain(tls, 0, &ca_expiry_s);
+    atomic_store(&context->ca_expiry_s, ca_expiry_s);
     pthread_mutex_lock(&context->lock);
     SSL_CTX *old = context->tls;
     context->tls = tls;
@@ -301,6 +331,12 @@ enum mcomp_status tls_context_reload(struct tls_context *context, const struct t
     return MCOMP_OK;
 }
 
+enum mcomp_status tls_context_reload(struct tls_context *context, const struct tls_context_files *files,
+                                     struct err *err)
+{
+    return load_files(context, files, false, err);
+}
+
 enum mcomp_status tls_context_refresh(struct tls_context *context, struct err *err)
 {
     struct tls_context_files files;
@@ -310,7 +346,7 @@ enum mcomp_status tls_context_refresh(struct tls_context *context, struct err *e
     pthread_mutex_lock(&context->lock);
     bool same = memcmp(context->stamp, stamp, sizeof stamp) == 0;
     pthread_mutex_unlock(&context->lock);
-    return same ? MCOMP_OK : tls_context_reload(context, &files, err);
+    return same ? MCOMP_OK : load_files(context, &files, is_usable(context), err);
 }
 
 void tls_context_close(struct tls_context *context)

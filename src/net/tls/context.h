@@ -34,7 +34,8 @@ MUST_CHECK enum mcomp_status tls_context_open(struct tls_context **context, cons
 MUST_CHECK enum mcomp_status tls_context_reload(struct tls_context *context, const struct tls_context_files *files,
                                                 struct err *err);
 
-/** Reloads the files if any of them has changed. Otherwise costs three stat(2) calls. */
+/** Reloads the files if any of them has changed. Otherwise costs three stat(2) calls. Fails instead of replacing a
+ *  valid certificate by an invalid one. */
 MUST_CHECK enum mcomp_status tls_context_refresh(struct tls_context *context, struct err *err);
 
 /** Sets and gets the process-wide context, which all connections of a daemon use. Set it before starting other threads.

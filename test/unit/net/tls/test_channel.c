@@ -695,6 +695,14 @@ static void files_are_reloaded(void **state)
     assert_int_equal(tls_context_refresh(context, &err), MCOMP_OK);
     tls_context_get_identity(context, &self);
     assert_string_equal(self.name, "later");
+    struct authority *foreign = authority_create();
+    const struct certificate_defects unusable[] = {
+        {.issuer = foreign}, {.from_days = -3, .to_days = -1}, {.from_days = 1, .to_days = 3}};
+    for (size_t i = 0; i < sizeof unusable / sizeof *unusable; i++) {
+        authority_issue(authority, directory, "late", "mcomp://main/user/quite-unusable", &unusable[i], &files);
+        assert_int_equal(tls_context_refresh(context, &err), MCOMP_INVALID_ARGUMENT);
+    }
+    authority_free(foreign);
     assert_int_equal(unlink(files.key), 0);
     assert_int_equal(tls_context_refresh(context, &err), MCOMP_NOT_FOUND);
     assert_int_equal(tls_context_reload(context, &files, &err), MCOMP_NOT_FOUND);
