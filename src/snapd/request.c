@@ -56,6 +56,15 @@ static enum mcomp_status check_copy(const struct snapd *snapd, const Mcomp__Snap
     return MCOMP_OK;
 }
 
+static enum mcomp_status check_offer(const struct snapd *snapd, const Mcomp__Snapshot__V1__Offer *offer, struct err *err)
+{
+    if (!snapshot_is_name(offer->name, snapd->config->grid))
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "this is not a snapshot of the grid");
+    if (offer->node >= config_node_count(snapd->config) || offer->node == snapd->node)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "no file can be copied from this node to node %" PRIu32, offer->node);
+    return MCOMP_OK;
+}
+
 static enum mcomp_status check_pull_file(const struct conn *conn, const Mcomp__Snapshot__V1__PullFile *pull, struct err *err)
 {
     uint64_t time_ns;
@@ -90,6 +99,8 @@ static enum mcomp_status check_rights(const struct rights *rights, const Request
         return rights_check_privilege(rights, (enum privilege)(MAY_SNAPSHOT | MAY_MONITOR), "see how snapshots go", err);
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_PULL_FILE:
         return rights_check_privilege(rights, MAY_FETCH, "fetch snapshots", err);
+    case MCOMP__SNAPSHOT__V1__REQUEST__OP_OFFER:
+        return rights_check_privilege(rights, MAY_FETCH, "copy snapshots", err);
     case MCOMP__SNAPSHOT__V1__REQUEST__OP__NOT_SET:
         return MCOMP_OK; /* it is not known, which is told later */
     default:
@@ -166,6 +177,9 @@ static enum mcomp_status take_operation(const struct conn *conn, struct task *ta
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_COPY:
         task->op = TASK_COPY;
         return check_copy(conn->conns->snapd, request->copy, err);
+    case MCOMP__SNAPSHOT__V1__REQUEST__OP_OFFER:
+        task->op = TASK_OFFER;
+        return check_offer(conn->conns->snapd, request->offer, err);
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_PULL_FILE:
         task->op = TASK_PULL_FILE;
         task->bytes = EXCHANGE_PULL_BYTES;
@@ -334,7 +348,8 @@ static void follow_node_count(const struct conn *conn, const Request *request)
 {
     uint32_t count;
     struct err err;
-    if ((request->op_case == MCOMP__SNAPSHOT__V1__REQUEST__OP_COPY || request->op_case == MCOMP__SNAPSHOT__V1__REQUEST__OP_PULL_FILE) &&
+    if ((request->op_case == MCOMP__SNAPSHOT__V1__REQUEST__OP_COPY || request->op_case == MCOMP__SNAPSHOT__V1__REQUEST__OP_PULL_FILE ||
+         request->op_case == MCOMP__SNAPSHOT__V1__REQUEST__OP_OFFER) &&
         snapd_follow_node_count(conn->conns->snapd, &count, &err) != MCOMP_OK)
         log_err(LOG_DEBUG, "conn", "nodes", "", &err);
 }

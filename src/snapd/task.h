@@ -28,6 +28,7 @@ enum task_op {
     TASK_TAKE_SNAPSHOT,
     TASK_LIST,
     TASK_COPY, /* this and those behind it are for the thread that looks after the files */
+    TASK_OFFER,
     TASK_PULL_FILE,
     TASK_NEWEST
 };

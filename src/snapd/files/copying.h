@@ -44,6 +44,16 @@ struct copy_offer {
     bool failed;     /* the last offer failed, and the failure was logged */
 };
 
+/** An offer that a client has requested. It goes before the scheduled ones. */
+struct requested_offer {
+    enum { REQUEST_NONE, REQUEST_DUE, REQUEST_RUNNING, REQUEST_FINISHED } state;
+    char name[SNAPSHOT_NAME_BYTES];
+    uint32_t node;
+    enum copies_outcome outcome; /* once finished */
+    uint64_t finished_ns;
+    struct err err;
+};
+
 /** A file that this node is copying from another node. */
 struct fetch {
     Mcomp__Snapshot__V1__Request *request; /* owned; the Copy request that started the fetch, or NULL if idle */
@@ -77,6 +87,7 @@ struct files {
     struct open_file open_file[OPEN_FILES_MAX];
     struct verifier verifier;
     struct copy_offer offer;
+    struct requested_offer requested;
     struct fetch fetch;
     struct copy_scheduler copies;
     struct past_cache *past_cache; /* owned */
@@ -102,6 +113,9 @@ char *files_path(const struct files *files, const char *name);
 /** Sends a request to another node. Returns its newly assigned id, or 0 if out of memory. */
 uint64_t files_send_request(struct files *files, uint32_t node, Mcomp__Snapshot__V1__Request *request);
 
+/** Sets the reply to a Copy or Offer request. */
+void files_answer_copy(struct task *task, Mcomp__Snapshot__V1__CopyResult__Outcome outcome);
+
 /* ---- verify.c ---- */
 
 /** Makes the next round that this process leads write a full file, if its base is the one with this name. */
@@ -115,6 +129,8 @@ void verify_report_failure(struct files *files, const struct snapshot_reader *re
 
 /* ---- offer.c ---- */
 
+/** Handles an Offer request and sets the task's reply. */
+void offer_on_request(struct files *files, struct task *task, uint64_t now_ns);
 void offer_on_timer(struct files *files, uint64_t now_ns);
 uint64_t offer_next_ns(const struct files *files, uint64_t now_ns);
 void offer_on_response(struct files *files, const struct exchange_response *response, uint64_t now_ns);

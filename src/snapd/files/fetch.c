@@ -25,6 +25,9 @@ typedef Mcomp__Snapshot__V1__CopyResult__Outcome Outcome;
 #define BASE_DAMAGED MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_BASE_DAMAGED
 #define UNWANTED MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_UNWANTED
 
+/* A sender polls twice a second. After this much silence, its partial copy gives way to another file. */
+#define ABANDONED_NS UINT64_C(5000000000)
+
 void fetch_reset(struct fetch *fetch)
 {
     snapshot_writer_discard(fetch->writer);
@@ -196,8 +199,12 @@ static enum mcomp_status handle_copy(struct files *files, struct task *task, uin
     enum mcomp_status code;
     *outcome = COPYING;
     if (!current || current->node != copy->node || strcmp(current->name, copy->name) != 0) {
-        if (fetch->writer && now_ns < fetch->requested_ns + COPYING_TIMEOUT_NS)
+        if (fetch->writer && now_ns < fetch->requested_ns + ABANDONED_NS)
             return err_set(err, MCOMP_ABORTED, "it is making a copy of %s", current->name);
+        if (current && fetch->id) { /* the response to its last PullFile must not arrive later */
+            err_set(err, MCOMP_ABORTED, "it has stopped asking for the copy");
+            dialler_drop(&files->dialler, current->node, err);
+        }
         code = classify_offer(files, copy, outcome, err);
         if (code == MCOMP_OK && *outcome == COPYING)
             code = start_fetch(files, task, now_ns, err);
@@ -221,16 +228,11 @@ static enum mcomp_status handle_copy(struct files *files, struct task *task, uin
 void fetch_on_copy(struct files *files, struct task *task, uint64_t now_ns)
 {
     struct err err;
-    Mcomp__Snapshot__V1__CopyResult result = MCOMP__SNAPSHOT__V1__COPY_RESULT__INIT;
-    Mcomp__Snapshot__V1__Response response = MCOMP__SNAPSHOT__V1__RESPONSE__INIT;
-    enum mcomp_status code = handle_copy(files, task, now_ns, &result.outcome, &err);
-    if (code != MCOMP_OK) {
-        task_answer(task, code, err.text);
-        return;
-    }
-    response.result_case = MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_COPY;
-    response.copy = &result;
-    task->reply = exchange_result(task->id, &response);
+    Outcome outcome;
+    if (handle_copy(files, task, now_ns, &outcome, &err) == MCOMP_OK)
+        files_answer_copy(task, outcome);
+    else
+        task_answer(task, err.code, err.text);
 }
 
 /** Commits the copy after the last chunk has arrived, and applies retention. */

@@ -168,6 +168,16 @@ static void handle_newest_query(struct files *files, struct task *task)
     free(entries);
 }
 
+void files_answer_copy(struct task *task, Mcomp__Snapshot__V1__CopyResult__Outcome outcome)
+{
+    Mcomp__Snapshot__V1__CopyResult result = MCOMP__SNAPSHOT__V1__COPY_RESULT__INIT;
+    Mcomp__Snapshot__V1__Response response = MCOMP__SNAPSHOT__V1__RESPONSE__INIT;
+    result.outcome = outcome;
+    response.result_case = MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_COPY;
+    response.copy = &result;
+    task->reply = exchange_result(task->id, &response);
+}
+
 /* ---- peer connections ---- */
 
 uint64_t files_send_request(struct files *files, uint32_t node, Mcomp__Snapshot__V1__Request *request)
@@ -261,6 +271,8 @@ static void wake_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
         }
         if (task->op == TASK_COPY)
             fetch_on_copy(files, task, clock_mono_ns());
+        else if (task->op == TASK_OFFER)
+            offer_on_request(files, task, clock_mono_ns());
         else if (task->op == TASK_PULL_FILE)
             handle_pull(files, task);
         else

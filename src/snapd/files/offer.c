@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The leader's side of snapshot copies: sends the Copy requests that storage/snapshot/copies.h schedules. */
+/** The sending side of snapshot copies: sends the Copy requests that storage/snapshot/copies.h schedules for the
+ *  leader, and those that a client requests. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
 
 #include "base/file_permissions.h"
@@ -13,12 +15,16 @@
 /* The pauses between polls of a copy's progress double within these bounds, since most differentials are small. */
 #define FIRST_POLL_NS 20000000u
 #define POLL_NS 500000000u
+#define OUTCOME_VALID_NS UINT64_C(5000000000) /* of a requested offer */
 
 typedef Mcomp__Snapshot__V1__CopyResult CopyResult;
 
 static const char *offered_name(const struct files *files)
 {
-    return files->offer.is_of_base ? files->offer.base : files->copies.file[files->offer.file].name;
+    if (files->offer.is_of_base)
+        return files->offer.base;
+    return files->requested.state == REQUEST_RUNNING ? files->requested.name
+                                                     : files->copies.file[files->offer.file].name;
 }
 
 static void log_outcome(struct files *files, enum copies_outcome outcome, const struct err *err)
@@ -45,9 +51,17 @@ static void finish_offer(struct files *files, enum copies_outcome outcome, const
     log_outcome(files, outcome, err);
     offer->in_progress = false;
     offer->id = 0;
-    if (!offer->is_of_base || outcome != COPIES_STORED) /* after its base, the differential is still due */
-        copy_scheduler_on_result(&files->copies, offer->file, offer->node, outcome, now_ns);
+    bool is_final = !offer->is_of_base || outcome != COPIES_STORED; /* after its base, the differential is still due */
     offer->is_of_base = false;
+    if (files->requested.state == REQUEST_RUNNING) {
+        files->requested.state = is_final ? REQUEST_FINISHED : REQUEST_DUE;
+        files->requested.outcome = outcome;
+        files->requested.finished_ns = now_ns;
+        files->requested.err = err ? *err : (struct err){.code = MCOMP_OK};
+        return;
+    }
+    if (is_final)
+        copy_scheduler_on_result(&files->copies, offer->file, offer->node, outcome, now_ns);
     /* A node that declines the file must not hide why another could not store it. */
     uint32_t missing = copy_scheduler_count_missing(&files->copies);
     const char *problem = err ? err->text : missing ? NULL : "";
@@ -138,6 +152,29 @@ static void scan_directory(struct files *files, uint64_t now_ns)
     free(entries);
 }
 
+void offer_on_request(struct files *files, struct task *task, uint64_t now_ns)
+{
+    const Mcomp__Snapshot__V1__Offer *params = task->request->offer;
+    struct requested_offer *requested = &files->requested;
+    bool is_finished = requested->state == REQUEST_FINISHED;
+    if (is_finished && now_ns < requested->finished_ns + OUTCOME_VALID_NS && requested->node == params->node &&
+        strcmp(requested->name, params->name) == 0) {
+        requested->state = REQUEST_NONE;
+        if (requested->err.code != MCOMP_OK)
+            task_answer(task, MCOMP_ABORTED, requested->err.text);
+        else
+            files_answer_copy(task, requested->outcome == COPIES_STORED
+                                        ? MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_KEPT
+                                        : MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_UNWANTED);
+        return;
+    }
+    if (is_finished || requested->state == REQUEST_NONE) {
+        *requested = (struct requested_offer){.state = REQUEST_DUE, .node = params->node};
+        snprintf(requested->name, sizeof requested->name, "%s", params->name);
+    }
+    files_answer_copy(task, MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_COPYING);
+}
+
 void offer_on_timer(struct files *files, uint64_t now_ns)
 {
     struct copy_offer *offer = &files->offer;
@@ -152,7 +189,10 @@ void offer_on_timer(struct files *files, uint64_t now_ns)
         dialler_drop(&files->dialler, offer->node, &err); /* this calls offer_on_disconnect() */
         return;
     }
-    if (!offer->in_progress) {
+    if (!offer->in_progress && files->requested.state == REQUEST_DUE) {
+        files->requested.state = REQUEST_RUNNING;
+        offer->node = files->requested.node;
+    } else if (!offer->in_progress) {
         if (atomic_exchange(&files->rescan, false)) {
             if (is_leader)
                 scan_directory(files, now_ns);

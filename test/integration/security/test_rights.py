@@ -129,6 +129,7 @@ SNAPSHOTS: dict[str, tuple[dict[str, Any], set[str]]] = {
     "end": ({"round": 1}, NODES),
     "copy": ({}, NODES),
     "pull_file": ({"name": "x"}, {"root", "node", "keeper"}),
+    "offer": ({"name": "x"}, {"root", "node", "keeper"}),
     "mark": ({}, NODES),
     "round_query": ({}, MONITORS | TAKERS),
     "list": ({}, TAKERS),
