@@ -12,7 +12,7 @@ const struct command *const cli_commands[] = {
     &command_machine_add,
     &command_machine_replace,
     &command_machine_remove,
-    &command_machine_revoke,
+    &command_machine_revoke, &command_machine_check, &command_machine_cancel,
     &command_read,
     &command_dump,
     &command_write,

@@ -17,7 +17,7 @@ extern const struct command command_status, command_read, command_write, command
     command_dict_create, command_dict_get, command_dict_put, command_dict_add, command_dict_remove, command_dict_list, command_dict_status,
     command_dict_check, command_dict_load, command_dict_save, command_jobs_put, command_jobs_take, command_jobs_list, command_jobs_retry, command_jobs_status,
     command_dict_entry, command_dict_ttl, command_dict_renew, command_dict_persist, command_dict_clear,
-    command_machine_add, command_machine_replace, command_machine_remove, command_machine_revoke,
+    command_machine_add, command_machine_replace, command_machine_remove, command_machine_revoke, command_machine_check, command_machine_cancel,
     command_limiter_allow, command_limiter_peek, command_limiter_reset,
     command_jobs_schedule, command_jobs_work, command_jobs_get, command_jobs_cancel, command_jobs_failed, command_jobs_remove,
     command_jobs_clear, command_dict_drop, command_limiter_drop, command_jobs_drop, command_log_drop,

@@ -17,7 +17,14 @@ GOLDEN = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "compat"
 GOLDEN_JSON = os.path.join(os.path.dirname(GOLDEN), "json-0.1.json")
 # commands that print no JSON of their own, or run until a signal
 NOT_COVERED = {"dev", "dump", "completion", "lock", "serve", "web", "jobs schedule"}
-NOT_COVERED |= {"machine add", "machine replace", "machine remove", "machine revoke"}  # see test_machine_change.py
+NOT_COVERED |= {
+    "machine add",
+    "machine replace",
+    "machine remove",
+    "machine revoke",
+    "machine check",
+    "machine cancel",
+}  # see test_machine_change.py
 # Members whose values always fit into 32 bits.
 SMALL = {
     "node",

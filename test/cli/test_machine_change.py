@@ -9,6 +9,7 @@ import os
 import pathlib
 import random
 import re
+import socket
 import subprocess
 import tempfile
 import threading
@@ -82,7 +83,8 @@ class Files(ChangeCase):
             self.mcomp("machine", "replace", B, C, *OFFLINE)
             self.mcomp("machine", "add", "[fd00::1]:9", "--timeout", "1ms")
             expected = text.replace("VALUE", f'"{C}:1"') + end + 'added_node 2 { address = "[fd00::1]:9" }'
-            self.assertEqual(self.config.read_bytes().decode(), expected)
+            moves = f"{end}# Moves by 'mcomp machine', which mcomp-setup compares: 1{end}"
+            self.assertEqual(self.config.read_bytes().decode(), expected + moves)
 
     def test_refusals_and_dry_runs_change_nothing(self) -> None:
         self.init("journal-1s", A, B, C, D)
@@ -98,6 +100,28 @@ class Files(ChangeCase):
         (self.config.parent / "tls/ca.key").unlink()
         self.assert_refused("--no-certificates", "add", D)
         self.assertIn("Issue a new key", self.mcomp("machine", "add", D, "--no-certificates", *OFFLINE))
+
+    def test_cancelling_restores_file_directories_and_hosts(self) -> None:
+        self.init("two-copies", A, B, C, tls=True)
+        text = self.config.read_text()
+        for change in ("replace", B, D), ("add", D):
+            self.mcomp("machine", *change, *OFFLINE)
+            self.assert_refused("--force", "cancel", "--timeout", "1ms", status=4)
+            self.assertIn("file", json.loads(self.mcomp("--json", "machine", "cancel", *OFFLINE)))
+            files = {path.parent.name: path.read_text() for path in self.config.parent.rglob("mcomp.cfg")}
+            self.assertEqual(files, dict.fromkeys(["my lab", A, B, C], text))
+            shown = "".join(self.mcomp("--json", "cert", "show", path) for path in self.top.rglob("node-*.crt"))
+            self.assertEqual((B in shown, D in shown), (True, False))
+        self.assert_refused("no change to cancel", "cancel")
+
+    def test_an_old_file_undoes_no_revocation(self) -> None:
+        self.init("two-copies", A, B, C, tls=True)
+        self.mcomp("machine", "replace", B, D, *OFFLINE)
+        text = self.config.read_text()
+        self.mcomp("machine", "revoke", *OFFLINE)
+        self.assert_refused("lacks the revocation", "cancel", *OFFLINE)
+        self.config.write_text(text)
+        self.assert_refused("lacks the revocation", "add", E)
 
     def test_every_plan_survives_the_loss_of_a_machine(self) -> None:
         for seed in range(case.scale(40, 4)):
@@ -251,9 +275,11 @@ class OneComputer(RunningCase):
             other.write_text(stale)
             self.mcomp("machine", "add", "127.0.0.4", "-c", other, "--timeout", PATIENCE)
             self.assertRegex(run("machine", "list", config=other).stdout, r"127\.0\.0\.4 +joining")
+            self.assert_refused("has not joined", "remove", "127.0.0.4", "-c", str(other))
             steps = self.plan("add", "127.0.0.4")
             self.assert_refused("finish the steps", "add", "127.0.0.4")
             self.follow(steps)
+            self.assert_refused("have begun", "cancel", "--timeout", PATIENCE)
             resized = re.sub(r"(?m)^segment_size.*", "segment_size = 16MiB", self.config.read_text())
             for text, error in (stale, "is outdated"), (resized, "differs from the running grid"):
                 other.write_text(text)
@@ -275,7 +301,21 @@ class Services(RunningCase):
             self.skipTest(reason)
         for host in A, B, C, D, E, F:
             self.hosts.boot(host)
-        self.follow(self.init(durability, *hosts, tls=True))
+        steps = self.init(durability, *hosts, tls=True)
+        self.config.write_text(self.config.read_text().replace("keep = 2", "keep = 100"))
+        self.mcomp("init", "--production", "my lab")
+        self.follow(steps)
+
+    def take_snapshots(self) -> set[str]:
+        for _ in range(2):
+            self.shell("until mcomp --config 'my lab/mcomp.cfg' snapshot now; do :; done")
+        return {path.name for path in self.hosts.top.glob("*/lib/mcomp/snapshots/*Z.mc[sd]???")}
+
+    def assert_two_copies(self, names: set[str]) -> None:
+        self.assertTrue(names)
+        for name in names:
+            paths = [self.hosts.top / host / "lib/mcomp/snapshots" / name for host in set(self.list_hosts())]
+            self.assertGreaterEqual(sum(path.exists() for path in paths), 2, name)
 
     def assert_no_old_copies(self) -> None:
         for host in self.hosts.running:
@@ -306,15 +346,36 @@ class Services(RunningCase):
     def test_a_machine_leaves_and_returns(self) -> None:
         self.start("two-copies", A, B, C, D)
         with self.counting():
+            snapshots = self.take_snapshots()
             steps = self.plan("remove", A)
             self.assert_refused("locked out", "revoke")
             self.plan_while_down("finish the previous change", "replace", B, E)
             self.follow(steps)
-            self.follow(self.plan("add", A))
+            self.assert_two_copies(snapshots)
+            steps = self.plan("add", A)
+            self.follow(steps)
+            targets = re.findall(r"([\d.]+):(\d+)", steps.partition("Prometheus's targets")[2])
+            self.assertEqual(len(targets), 8)
+            for host, port in targets:
+                socket.create_connection((host, int(port))).close()
             self.assertEqual(sorted(self.list_hosts()), [A, A, B, B, C, C, D, D])
             self.assert_no_old_copies()
+        self.assertIn("machine check --before-stop", find_commands(self.plan("replace", B, E))[0])
         self.hosts.cut_power(C)
+        self.mcomp("machine", "check", "--before-stop", status=1)
+        self.plan_while_down("Restored", "cancel")
         self.plan_while_down("only current copy", "replace", B, E)
+
+    @case.only_in_full_runs
+    def test_replacing_all_machines_keeps_the_snapshots_and_names_the_lost_past(self) -> None:
+        self.start("two-copies-journal", A, B, C)
+        with self.counting():
+            snapshots = self.take_snapshots()
+            for old, new in (A, D), (B, E), (C, F):
+                steps = self.plan("replace", old, new)
+                self.assertTrue(old == A or "loses the past from 2" in steps, steps)
+                self.follow(steps)
+                self.assert_two_copies(snapshots)
 
     @case.only_in_full_runs
     def test_a_removal_in_two_rounds_and_a_replacement_in_place(self) -> None:

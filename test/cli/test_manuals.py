@@ -24,7 +24,7 @@ PAGES = {"mcomp.1": ("--help",), "mcomp-status.1": ("status", "--help"), "mcomp-
 GROUPS = {"mcomp-cert.1": ("cert", ("init", "node", "user", "admin", "renew", "list", "show")),
           "mcomp-dict.1": ("dict", ("create", "get", "put", "add", "remove", "entry", "ttl", "renew", "persist", "list", "clear",
                                     "load", "save", "status", "check", "drop")),
-          "mcomp-machine.1": ("machine", ("list", "add", "replace", "remove", "revoke")),
+          "mcomp-machine.1": ("machine", ("list", "add", "replace", "remove", "revoke", "check", "cancel")),
           "mcomp-limiter.1": ("limiter", ("allow", "peek", "reset", "drop")),
           "mcomp-jobs.1": ("jobs", ("put", "schedule", "take", "work", "get", "cancel", "list", "failed", "retry", "remove", "status", "clear", "drop")),
           "mcomp-log.1": ("log", ("append", "read", "list", "status", "drop")),

@@ -4,15 +4,17 @@
 
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 import tempfile
 import unittest
 
 from cli import RUN_S, TOP, environment, run
-from lib import case
+from lib import case, network
 from lib.grid import program
 
+NO_NETWORK = network.enter()  # `mcomp machine` connects to the hosts in the file
 FAKES = """
 id() { echo 0; }
 systemctl() { :; }
@@ -56,6 +58,40 @@ class Setup(unittest.TestCase):
         self.assert_has_ca_of("lab")
         self.install("--replace-ca", "checkout/machines/a")
         self.assert_has_ca_of("checkout")
+
+    def test_old_files_undo_nothing_without_confirmation(self) -> None:
+        config = self.top / "lab/mcomp.cfg"
+        base = re.sub(r"(?ms)^security \{.*?\}", "", config.read_text())
+
+        def install(settings: str, *options: str, status: int = 0) -> str:
+            config.write_text(base + settings + ("" if "security" in settings else " security { }"))
+            self.mcomp("init", "--production", "lab")
+            return self.install(*options, "lab/machines/a", status=status)
+
+        for old, new, error in (
+            ('user "a" { read = all }', "", "removed user a"),
+            ('user "b" { read = all }', 'user "b" { read = all serial = "1f" }', "old keys"),
+            ('user "c" { read = all serial = "1f" }', 'user "c" { read = all serial = "2f" }', "old keys"),
+            ('user "d" { read_names = "*" }', 'user "d" { read_names = "shop:*" }', "withdrawn"),
+            ('user "e" { read = all write = all }', 'user "e" { read = all }', "withdrawn"),
+            ("", 'security { revoked = "3f" }', "certificate 3f"),
+        ):
+            with self.subTest(old):
+                install(old)
+                install(new)
+                self.assertIn(error, install(old, status=1))
+                self.assertIn(new, (self.top / "etc/mcomp/mcomp.cfg").read_text())
+        (self.top / "lab/tls/old-serials").write_text("replaced 0 3f 1000\n")
+        install('user "a" { read = all serial = "4f" }')  # a new key, and no revocation of an expired one
+
+    @unittest.skipIf(NO_NETWORK, NO_NETWORK)
+    def test_old_files_undo_no_change_of_machines(self) -> None:
+        for change, error in (("replace", "b", "d"), "last change"), (("add", "e"), "added node 3"):
+            shutil.copytree(self.top / "lab/machines/a", self.top / change[0])
+            self.mcomp("-c", "lab/mcomp.cfg", "machine", *change, "--force", "--timeout", "1ms")
+            self.install("lab/machines/a")
+            self.assertIn(error, self.install(change[0], status=1))
+            self.install("--undo", change[0])
 
     def test_the_service_may_write_to_shared_snapshots(self) -> None:
         shared = f"{self.top}/unmounted"

@@ -12,6 +12,7 @@ from lib import case
 
 COMMANDS = ("status", "doctor", "recover", "copies", "read", "dump", "write", "add", "cas", "txn list", "txn", "lock list", "lock", "watch", "top", "map",
             "stats", "load", "save", "bench", "machine list", "machine add", "machine replace", "machine remove", "machine revoke",
+            "machine check", "machine cancel",
             "config check", "snapshot now", "snapshot status", "snapshot list", "snapshot fetch", "snapshot show", "snapshot verify", "snapshot read",
             "snapshot diff", "snapshot restore", "serve", "region list", "region show", "region create", "region grow", "region drop", "region trust",
             "region repair",

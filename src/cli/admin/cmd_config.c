@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/text.h"
+#include "cli/admin/rollback.h"
 #include "cli/commands.h"
 #include "cli/output/output.h"
 #include "config/addresses.h"
@@ -13,12 +14,14 @@
 #include "config/patterns.h"
 
 struct config_settings {
-    const char *file, *version;
+    const char *file, *version, *installed;
 };
 
 static const struct arg_spec options[] = {
     {.name = "for", .kind = ARG_TEXT, .value = "VERSION", .offset = offsetof(struct config_settings, version),
      .help = "print a file that programs of this earlier version\naccept, such as 0.1"},
+    {.name = "replaces", .kind = ARG_FILE, .value = "OLD", .offset = offsetof(struct config_settings, installed),
+     .help = "fail if the file would undo a revocation or a\nchange of machines in the file OLD"},
 };
 
 static const struct arg_spec operands[] = {
@@ -165,12 +168,14 @@ static enum cli_exit fail(const struct cli *cli, struct texts *texts, const stru
     return CLI_FAILED;
 }
 
-static enum cli_exit check(const struct cli *cli, const char *path, uint32_t minor, struct texts *texts)
+static enum cli_exit check(const struct cli *cli, const char *path, const char *installed, uint32_t minor, struct texts *texts)
 {
     struct config config = {0};
     struct err err;
     enum mcomp_status status =
         minor ? config_export(path, minor, texts->result, texts->problems, &err) : config_load_strictly(&config, path, texts->problems, &err);
+    if (status == MCOMP_OK && installed)
+        status = rollback_check_file(installed, &config, &err);
     char advice[ERR_TEXT_BYTES];
     if (status == MCOMP_OK && !minor && !cli->json)
         config_print(&config, texts->result);
@@ -199,6 +204,8 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     uint32_t minor = settings->version ? parse_version(settings->version) : 0;
     if (settings->file && cli->config_path)
         return cli_quit(cli, CLI_USAGE, "both FILE and --config name a file: give one");
+    if (settings->version && settings->installed)
+        return cli_quit(cli, CLI_USAGE, "--for and --replaces exclude each other: give one");
     if (settings->version && !minor) {
         char quoted[TEXT_QUOTE_BYTES];
         return cli_quit(cli, CLI_USAGE, "--for: %s is no version that mcomp.cfg can be written for: write 0.1%s", text_quote(settings->version, quoted),
@@ -210,7 +217,7 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     texts.problems = open_memstream(&texts.problems_text, &problems_bytes);
     enum cli_exit code = CLI_FAILED;
     if (texts.result && texts.problems)
-        code = check(cli, path, minor, &texts);
+        code = check(cli, path, settings->installed, minor, &texts);
     else
         cli_message(cli, "out of memory");
     if (texts.result)

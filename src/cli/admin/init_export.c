@@ -14,6 +14,7 @@
 #include "base/text.h"
 #include "cli/admin/cert_files.h"
 #include "cli/admin/needs.h"
+#include "cli/admin/node_keys.h"
 #include "cli/run/process.h"
 #include "config/addresses.h"
 
@@ -244,6 +245,11 @@ static enum mcomp_status export_node_keys(const char *directory, const struct co
 {
     struct cert_paths from = locate_pair(directory, "tls/ca"), to = locate_pair(directory, "machines/%s/tls/ca", host);
     enum mcomp_status code = copy_pair(&from, &to, false, err);
+    /* This tells mcomp-setup which revocations are no longer needed. */
+    snprintf(from.cert, sizeof from.cert, "%s/tls/" NODE_KEYS_FILE, directory);
+    snprintf(to.cert, sizeof to.cert, "%s/machines/%s/tls/" NODE_KEYS_FILE, directory, host);
+    if (code == MCOMP_OK && !is_missing(from.cert))
+        code = copy_pair(&from, &to, false, err);
     for (uint32_t node = 0; code == MCOMP_OK && node < GRID_NODES_MAX; node++) {
         bool is_hosted = false;
         for (uint32_t i = 0; i < DAEMONS_PER_NODE; i++)
@@ -276,7 +282,7 @@ static enum mcomp_status export_machine(const char *directory, const struct conf
 
 void init_remove_export(const char *directory, const char *host)
 {
-    static const char *const names[] = {"tls/ca.crt", "tls", "mcomp.cfg", "shm-mib", ""};
+    static const char *const names[] = {"tls/ca.crt", ("tls/" NODE_KEYS_FILE), "tls", "mcomp.cfg", "shm-mib", ""};
     char path[CONFIG_PATH_BYTES];
     for (uint32_t node = 0; node < GRID_NODES_MAX; node++) {
         const struct cert_paths paths = locate_pair(directory, "machines/%s/tls/node-%" PRIu32, host, node);

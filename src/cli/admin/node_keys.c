@@ -12,8 +12,7 @@
 #include "cli/admin/cert_files.h"
 #include "config/addresses.h"
 
-#define RECORD_FILE "old-serials"
-#define RECORD_PATH_BYTES (CONFIG_PATH_BYTES + sizeof RECORD_FILE)
+#define RECORD_PATH_BYTES (CONFIG_PATH_BYTES + sizeof NODE_KEYS_FILE)
 #define HOSTS_BYTES (2 * ISSUE_NAMES_BYTES + CONFIG_HOST_BYTES)
 #define CLOCK_MARGIN_S (UINT64_C(30) * 86400)
 
@@ -26,7 +25,7 @@ struct record {
 static FILE *open_records(const struct config *config, const char *mode, char path[RECORD_PATH_BYTES])
 {
     const char *ca = config->security.ca, *slash = strrchr(ca, '/');
-    snprintf(path, RECORD_PATH_BYTES, "%.*s" RECORD_FILE, slash ? (int)(slash + 1 - ca) : 0, ca);
+    snprintf(path, RECORD_PATH_BYTES, "%.*s" NODE_KEYS_FILE, slash ? (int)(slash + 1 - ca) : 0, ca);
     return fopen(path, mode);
 }
 
@@ -99,6 +98,36 @@ enum mcomp_status node_keys_replace(const struct issuer *issuer, const struct co
     pem_buffer_free(&cert);
     pem_buffer_free(&key);
     return code;
+}
+
+enum mcomp_status node_keys_retire(const struct config *config, uint32_t node, struct err *err)
+{
+    struct certificate_info old;
+    struct cert_paths paths;
+    if (cert_files_identity_paths(config, &(struct identity){.role = IDENTITY_NODE, .node = node}, &paths, err) !=
+        MCOMP_OK)
+        return err->code;
+    if (access(paths.cert, F_OK) != 0)
+        return MCOMP_OK;
+    if (certificate_inspect(paths.cert, config->security.ca, config->grid, &old, err) != MCOMP_OK ||
+        node_keys_record(config, &old.identity, true, err) != MCOMP_OK)
+        return err->code;
+    (void)unlink(paths.key);
+    return unlink(paths.cert) == 0 ? MCOMP_OK : err_sys(err, errno, "cannot remove %s", paths.cert);
+}
+
+bool node_keys_is_shut_out(const struct config *config, const char *serial)
+{
+    char path[RECORD_PATH_BYTES], revoked[CONFIG_REVOKED_BYTES];
+    struct record record;
+    memcpy(revoked, config->security.revoked, sizeof revoked);
+    bool is_shut_out = find_item(revoked, serial);
+    FILE *file = is_shut_out ? NULL : open_records(config, "re", path);
+    while (file && read_record(file, &record))
+        is_shut_out |= strcmp(record.serial, serial) == 0 && record.expiry_s < clock_utc_ns() / 1000000000u;
+    if (file)
+        fclose(file);
+    return is_shut_out;
 }
 
 enum mcomp_status node_keys_list_revoked(const struct config *config, char revoked[CONFIG_REVOKED_BYTES],

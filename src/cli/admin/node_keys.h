@@ -9,6 +9,8 @@
 #include "config/config.h"
 #include "net/tls/issue.h"
 
+#define NODE_KEYS_FILE "old-serials"
+
 /** Durably records a node's certificate. Call this before overwriting it. */
 MUST_CHECK enum mcomp_status node_keys_record(const struct config *config, const struct identity *old,
                                               bool replaces_key, struct err *err);
@@ -17,6 +19,12 @@ MUST_CHECK enum mcomp_status node_keys_record(const struct config *config, const
  * not its hosts in `before`. */
 MUST_CHECK enum mcomp_status node_keys_replace(const struct issuer *issuer, const struct config *before,
                                                const struct config *after, uint32_t node, struct err *err);
+
+/** Records the key of a node that will not join as replaced, and deletes it and its certificate if they exist. */
+MUST_CHECK enum mcomp_status node_keys_retire(const struct config *config, uint32_t node, struct err *err);
+
+/** Returns true if the certificate is in security.revoked, or is recorded to have expired. */
+bool node_keys_is_shut_out(const struct config *config, const char *serial);
 
 /** Computes a new value for security.revoked, in the form that struct config has: with the certificates of replaced
  * keys, and without recorded ones that expired long ago. Stores the number of additions in *added. */

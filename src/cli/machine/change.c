@@ -13,8 +13,10 @@
 #include "cli/admin/init_export.h"
 #include "cli/admin/needs.h"
 #include "cli/admin/node_keys.h"
+#include "cli/admin/rollback.h"
 #include "cli/data/local_file.h"
 #include "cli/machine/addresses.h"
+#include "cli/machine/backups.h"
 #include "cli/machine/steps.h"
 #include "cli/output/output.h"
 #include "config/addresses.h"
@@ -103,10 +105,30 @@ static enum mcomp_status edit_text(struct change *self, struct err *err)
         code = settings->kind == CHANGE_REMOVE ? plan_remove(plan, settings->old_host, err) : edit_revoked(self, err);
     if (code != MCOMP_OK || addresses_apply(plan, settings->outside, &self->text, err) != MCOMP_OK)
         return err->code;
+    if (plan_has_moves(plan) && !rollback_count_move(&self->text))
+        return out_of_memory(err);
     if (config_parse(&self->after, self->before.path, self->text, strlen(self->text), NULL, err) != MCOMP_OK ||
         config_parse(&self->installed, INSTALLED_CONFIG, self->text, strlen(self->text), NULL, err) != MCOMP_OK)
         return err_wrap(err, err->code, "nothing was written, because the file would be invalid");
     return MCOMP_OK;
+}
+
+/** Checks that the machines' directories, which containers mount, have no revocation that the file lacks. */
+static enum mcomp_status check_exported_files(const struct change *self, struct err *err)
+{
+    char path[LONG_PATH_BYTES];
+    enum mcomp_status code = MCOMP_OK;
+    for (uint32_t i = 0; code == MCOMP_OK && !self->settings->force && i < self->plan.before.count; i++) {
+        struct config exported = {0};
+        snprintf(path, sizeof path, "%s/machines/%s/mcomp.cfg", self->directory, self->plan.before.host[i]);
+        if (config_load(&exported, path, NULL, err) == MCOMP_OK &&
+            rollback_check_access(&exported, &exported, &self->after, err) != MCOMP_OK) {
+            code = err_wrap(err, err->code, "%s is older than %s", self->before.path, path);
+            err_append(err, ". Use the grid's current file, or --force");
+        }
+        config_free(&exported);
+    }
+    return code;
 }
 
 static enum mcomp_status check_files(struct change *self, struct err *err)
@@ -124,6 +146,8 @@ static enum mcomp_status check_files(struct change *self, struct err *err)
     if (!self->before.security.on || self->settings->no_certificates)
         return MCOMP_OK;
     enum mcomp_status code = init_check_export(self->directory, &self->after, err);
+    if (code == MCOMP_OK && check_exported_files(self, err) != MCOMP_OK)
+        return err->code;
     if (self->settings->kind == CHANGE_REVOKE)
         return code;
     if (code == MCOMP_OK)
@@ -173,13 +197,29 @@ static enum mcomp_status check_revocation(struct change *self, struct err *err)
     return MCOMP_OK;
 }
 
+/** Removing a machine whose node never joined would give that node to the other machines. */
+static enum mcomp_status check_has_joined(const struct change *self, struct err *err)
+{
+    uint32_t joined = 0;
+    for (uint32_t server = 0; server < SERVERS_MAX; server++)
+        joined = self->state.server[server].joined > joined ? self->state.server[server].joined : joined;
+    for (uint32_t node = joined; joined && node < self->plan.before.nodes; node++)
+        if (self->settings->kind == CHANGE_REMOVE && !self->settings->force && plan_moves(&self->plan, 2 * node))
+            return err_set(
+                err, MCOMP_FAILED_PRECONDITION,
+                "node %u has not joined: undo its addition with 'mcomp machine cancel', correct its host with 'mcomp machine replace', "
+                "or use --force to start it on the other machines",
+                node);
+    return MCOMP_OK;
+}
+
 static enum mcomp_status check_grid(struct change *self, struct err *err)
 {
     const struct machine_plan *plan = &self->plan;
     enum mcomp_status code = self->revoked ? check_revocation(self, err) : MCOMP_OK;
     if (!self->input.is_revocation) {
         preflight_query(&self->state, plan, cli_timeout_ms(self->cli));
-        if (preflight_check_file(&self->state, plan, err) != MCOMP_OK)
+        if (preflight_check_file(&self->state, plan, err) != MCOMP_OK || check_has_joined(self, err) != MCOMP_OK)
             return err->code;
         code = preflight_check_moves(&self->state, plan, err);
         if (code == MCOMP_UNAVAILABLE && !plan_has_moves(plan)) { /* a stopped grid may grow too */
@@ -218,6 +258,9 @@ static enum mcomp_status prepare(struct change *self, struct err *err)
     if (self->plan.after.nodes > self->plan.before.nodes && self->after.migration != CONFIG_MIGRATION_FULL)
         cli_message(self->cli,
                     "warning: dictionaries, queues and logs move to added nodes only with migration = \"full\"");
+    if (self->before.copies > 1 && self->before.journal.mode != CONFIG_JOURNAL_OFF && plan_has_moves(&self->plan))
+        backups_find_lost_past(&self->plan, cli_timeout_ms(self->cli) * UINT64_C(1000000), &self->input.lost_from_ns,
+                               &self->input.lost_until_ns);
     self->steps = steps_create(&self->input, &self->exports);
     self->exports |= self->issuer || (self->input.is_production && self->before.security.on);
     return self->steps ? MCOMP_OK : out_of_memory(err);
@@ -358,7 +401,7 @@ static void print_result(const struct change *self)
         puts("This is a dry run, and nothing was written. The steps would be:");
     else
         printf(
-            "Wrote %s. To cancel now, copy %s.before over it.\n"
+            "Wrote %s. To cancel now, run 'mcomp --config %s machine cancel'.\n"
             "These steps are also in %s.steps. If a command fails, remove the\ncause and repeat it before you go on.\n",
             path, path, path);
     steps_print(self->steps, stdout);
@@ -413,6 +456,88 @@ static enum cli_exit run_change(struct change *self)
     return CLI_DONE;
 }
 
+/* ---- cancelling ---- */
+
+/** Makes mcomp.cfg.before the new text, provided that the grid still runs with that. */
+static enum mcomp_status prepare_cancel(struct change *self, struct err *err)
+{
+    char path[LONG_PATH_BYTES];
+    size_t bytes;
+    snprintf(path, sizeof path, "%s.before", self->before.path);
+    free(self->text);
+    self->text = NULL;
+    FILE *copy = open_memstream(&self->text, &bytes);
+    if (!copy)
+        return out_of_memory(err);
+    enum mcomp_status code =
+        access(path, F_OK) == 0
+            ? config_load_from(&self->after, self->before.path, path, copy, err)
+            : err_set(err, MCOMP_NOT_FOUND, "there is no change to cancel, since %s does not exist", path);
+    if (fclose(copy) != 0)
+        return out_of_memory(err);
+    if (code != MCOMP_OK)
+        return code;
+    plan_init(&self->plan, &self->after);
+    if (rollback_check_access(&self->after, &self->before, &self->after, err) != MCOMP_OK)
+        return err_wrap(err, err->code, "cannot return to %s", path);
+    if (check_files(self, err) != MCOMP_OK || select_certificate(self, err) != MCOMP_OK ||
+        config_keep(self->before.path, self->text, err) != MCOMP_OK)
+        return err->code;
+    preflight_query(&self->state, &self->plan, cli_timeout_ms(self->cli));
+    code = preflight_check_file(&self->state, &self->plan, err);
+    if (code == MCOMP_OK)
+        code = preflight_check_moves(&self->state, &self->plan, err);
+    if (code == MCOMP_FAILED_PRECONDITION)
+        return err_set(err, code, "the servers have begun to use the change: finish its steps, and then make another");
+    if (code != MCOMP_OK && !self->settings->force)
+        return err_wrap(err, code, "cannot check that the change has not begun, which --force skips");
+    return MCOMP_OK;
+}
+
+/** Restores the file, the hosts in the nodes' certificates, and the machines' directories. */
+static enum mcomp_status commit_cancel(struct change *self, struct err *err)
+{
+    struct machine_plan *plan = &self->plan;
+    char path[LONG_PATH_BYTES];
+    uint32_t nodes = config_listed_nodes(&self->after);
+    enum mcomp_status code = write_file(self, ".cancelled", self->old_text, err);
+    plan_compare(plan, &self->before, &self->after);
+    for (uint32_t node = 0; code == MCOMP_OK && self->issuer && node < plan->before.nodes; node++)
+        if (node >= nodes)
+            code = node_keys_retire(&self->before, node, err);
+        else if (plan_moves(plan, 2 * node) || plan_moves(plan, 2 * node + 1))
+            code = node_keys_replace(self->issuer, &self->before, &self->after, node, err);
+    if (code != MCOMP_OK || (self->input.is_production && export_directories(self, err) != MCOMP_OK) ||
+        write_file(self, "", self->text, err) != MCOMP_OK)
+        return err->code;
+    plan->after.nodes = nodes;
+    for (uint32_t i = 0; i < plan->before.count; i++)
+        if (!plan_count_servers(&plan->after, i))
+            init_remove_export(self->directory, plan->before.host[i]);
+    for (int i = 0; i < 2; i++) {
+        snprintf(path, sizeof path, "%s.%s", self->before.path, i ? "before" : "steps");
+        (void)unlink(path);
+    }
+    return MCOMP_OK;
+}
+
+static enum cli_exit run_cancel(struct change *self)
+{
+    const struct cli *cli = self->cli;
+    struct err err;
+    if (load_file(self, &err) != MCOMP_OK || prepare_cancel(self, &err) != MCOMP_OK ||
+        commit_cancel(self, &err) != MCOMP_OK)
+        return cli_fail_err(cli, &err);
+    if (cli->json)
+        return cli_json_done(cli, output_json(json_pack("{s:o}", "file", output_json_text(self->before.path))));
+    printf("Restored %s, and kept the other version as %s.cancelled.\n"
+           "If the steps have started a new machine, stop it. If they have stopped or\n"
+           "updated others, install their directories with 'mcomp-setup --undo', and\n"
+           "restart them one at a time.\n",
+           self->before.path, self->before.path);
+    return CLI_DONE;
+}
+
 enum cli_exit change_run(const struct cli *cli, const void *opaque)
 {
     struct change *self = calloc(1, sizeof *self);
@@ -421,7 +546,7 @@ enum cli_exit change_run(const struct cli *cli, const void *opaque)
     self->cli = cli;
     self->settings = opaque;
     self->lock_fd = -1;
-    enum cli_exit code = run_change(self);
+    enum cli_exit code = self->settings->kind == CHANGE_CANCEL ? run_cancel(self) : run_change(self);
     if (self->lock_fd >= 0)
         close(self->lock_fd);
     json_decref(self->steps);

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Carries out `mcomp machine add`, `replace`, `remove` and `revoke` on the operator's files. */
+/** Carries out `mcomp machine add`, `replace`, `remove`, `revoke` and `cancel` on the operator's files. */
 #ifndef CLI_MACHINE_CHANGE_H
 #define CLI_MACHINE_CHANGE_H
 
 #include "cli/cli.h"
 
-enum change_kind { CHANGE_ADD, CHANGE_REPLACE, CHANGE_REMOVE, CHANGE_REVOKE };
+enum change_kind { CHANGE_ADD, CHANGE_REPLACE, CHANGE_REMOVE, CHANGE_REVOKE, CHANGE_CANCEL };
 
 struct change_settings {
     enum change_kind kind;

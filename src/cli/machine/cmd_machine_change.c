@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The options and help of mcomp machine add, replace, remove and revoke. */
+/** The options and help of mcomp machine add, replace, remove, revoke and cancel. */
 #include "cli/commands.h"
 #include "cli/machine/change.h"
 
@@ -26,6 +26,7 @@ static const struct arg_spec add_options[] = {
 static const struct arg_spec replace_options[] = {DRY_RUN, OUTSIDE, NO_CERTIFICATES, FORCE};
 static const struct arg_spec remove_options[] = {DRY_RUN, NO_CERTIFICATES, FORCE};
 static const struct arg_spec revoke_options[] = {DRY_RUN, FLAG("quiet", quiet, "print only errors"), FORCE};
+static const struct arg_spec cancel_options[] = {NO_CERTIFICATES, FORCE};
 
 static const struct arg_spec add_operands[] = {
     {.name = "HOST...",
@@ -101,6 +102,20 @@ const struct command command_machine_revoke = {
     .examples = "  mcomp machine revoke",
     .options = ARG_TABLE(revoke_options),
     .defaults = &(const struct change_settings){.kind = CHANGE_REVOKE},
+    .settings_bytes = sizeof(struct change_settings),
+    .run = change_run,
+};
+
+const struct command command_machine_cancel = {
+    .name = "machine cancel",
+    .wants_file = true,
+    .timeout_ms = QUERY_TIMEOUT_MS,
+    .summary = "undo a change that has not taken effect",
+    .description = "Undo the last 'machine add', 'replace' or 'remove' in mcomp.cfg, and update the\n"
+                   "certificates and directories. Refuses once a process has moved or joined.",
+    .examples = "  mcomp machine cancel",
+    .options = ARG_TABLE(cancel_options),
+    .defaults = &(const struct change_settings){.kind = CHANGE_CANCEL},
     .settings_bytes = sizeof(struct change_settings),
     .run = change_run,
 };

@@ -38,6 +38,18 @@ void plan_init(struct machine_plan *plan, const struct config *config)
     plan->after = plan->before;
 }
 
+void plan_compare(struct machine_plan *plan, const struct config *config, const struct config *after)
+{
+    plan_init(plan, config);
+    for (uint32_t node = 0; node < plan->before.nodes && node < config_listed_nodes(after); node++) {
+        plan->after.of[node][0] = machines_find(&plan->before, after->node[node].address.host);
+        plan->after.of[node][1] = machines_find(&plan->before, after->node[node].second_address.host);
+    }
+    for (uint32_t machine = 0; machine < plan->before.count; machine++)
+        if (!plan_count_servers(&plan->after, machine))
+            plan->departing = machine;
+}
+
 /* ---- hosts ---- */
 
 static enum mcomp_status find_machine(const struct machine_plan *plan, const char *text, uint32_t *machine,

@@ -42,6 +42,9 @@ uint32_t plan_count_servers(const struct machines *machines, uint32_t machine);
 /** Returns the size of the council, which consists of the first nodes' home processes. It is 0 with one copy. */
 uint32_t plan_council_size(const struct config *config);
 
+/** Reconstructs the moves that turn `config` into `after`. Omits added nodes, and a new machine is NO_MACHINE. */
+void plan_compare(struct machine_plan *plan, const struct config *config, const struct config *after);
+
 /** Starts a plan without changes. Call one of the next three functions after this. Their hosts are as for `mcomp init`.
  *  Errors of all three: INVALID_ARGUMENT, NOT_FOUND and ALREADY_EXISTS for hosts; FAILED_PRECONDITION. */
 void plan_init(struct machine_plan *plan, const struct config *config);

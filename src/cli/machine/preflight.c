@@ -134,15 +134,22 @@ static enum mcomp_status check_copy(const struct preflight *state, const struct 
 
 enum mcomp_status preflight_check_moves(const struct preflight *state, const struct machine_plan *plan, struct err *err)
 {
+    for (uint32_t server = 0; server < SERVERS_MAX; server++)
+        if (state->server[server].is_outdated)
+            return err_set(
+                err, MCOMP_FAILED_PRECONDITION,
+                "%s runs with other addresses than %s has: finish the previous change first, or use the grid's current file",
+                plan->before.host[plan_machine_of(&plan->before, server)], plan->config->path);
+    return preflight_check_copies(state, plan, err);
+}
+
+enum mcomp_status preflight_check_copies(const struct preflight *state, const struct machine_plan *plan,
+                                         struct err *err)
+{
     const struct config *config = plan->config;
     uint32_t joined = 0, votes = 0, council = plan_council_size(config);
     for (uint32_t server = 0; server < SERVERS_MAX; server++) {
         const struct server_report *report = &state->server[server];
-        if (report->is_outdated)
-            return err_set(
-                err, MCOMP_FAILED_PRECONDITION,
-                "%s runs with other addresses than %s has: finish the previous change first, or use the grid's current file",
-                plan->before.host[plan_machine_of(&plan->before, server)], config->path);
         joined = report->joined > joined ? report->joined : joined;
         votes += server % 2 == 0 && server / 2 < council && report->responds && !plan_moves(plan, server);
     }
@@ -164,8 +171,9 @@ enum mcomp_status preflight_check_moves(const struct preflight *state, const str
             "only %u of the council's %u members would keep running, which is no majority: start the machines that are down. "
             "If their disks are lost, use --force",
             votes, council);
+    /* The steps copy the snapshots before they stop a machine, but not if the new one has the same host. */
     if (council && config->snapshot.copies < 2 && !config->snapshot.shared && config->node[0].snapshot_address.port &&
-        plan_moves(plan, 0) && state->server[0].responds)
+        plan->departing == 0 && plan_count_servers(&plan->after, 0) && state->server[0].responds)
         return err_set(
             err, MCOMP_FAILED_PRECONDITION,
             "%s has the only copy of the snapshots: raise snapshot.copies, or fetch those that you need and use --force",

@@ -36,4 +36,8 @@ MUST_CHECK enum mcomp_status preflight_check_file(const struct preflight *state,
 MUST_CHECK enum mcomp_status preflight_check_moves(const struct preflight *state, const struct machine_plan *plan,
                                                    struct err *err);
 
+/** Like preflight_check_moves(), but accepts servers that already have the new addresses. */
+MUST_CHECK enum mcomp_status preflight_check_copies(const struct preflight *state, const struct machine_plan *plan,
+                                                    struct err *err);
+
 #endif

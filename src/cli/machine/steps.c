@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "cli/admin/init_export.h"
 #include "cli/admin/init_plan.h"
 #include "cli/output/output.h"
@@ -134,14 +135,24 @@ static bool is_vacated(const struct machine_plan *plan, uint32_t machine)
     return machine != NO_MACHINE && plan_count_servers(&plan->after, machine) == 0;
 }
 
-static void install_files(struct builder *self, uint32_t machine, bool starts)
+/** Makes the rest of the command depend on a check of the copies, which may have changed since the plan was made. */
+static void put_check_before_stop(struct builder *self)
+{
+    if (self->plan->config->copies > 1 && !self->input->is_unsafe)
+        put_mcomp(self, "machine check --before-stop --wait 1h && ");
+}
+
+static void install_files(struct builder *self, uint32_t machine, bool starts, bool stops)
 {
     const char *host = self->plan->after.host[machine];
     char target[CONFIG_HOST_BYTES + 2];
     snprintf(target, sizeof target, strchr(host, ':') ? "[%s]" : "%s", host);
+    if (self->deployment == SERVICES)
+        put(self, "scp -r %s/machines/%s %s:\n", self->input->directory, host, target);
+    if (stops)
+        put_check_before_stop(self);
     if (self->deployment == SERVICES) {
-        put(self, "scp -r %s/machines/%s %s:\nssh -t %s sudo mcomp-setup %s\n", self->input->directory, host, target,
-            host, host);
+        put(self, "ssh -t %s sudo mcomp-setup %s\n", host, host);
     } else {
         put_run(self, host);
         put(self, starts && !is_up(self, machine) ? " &\n" : " --signal reload\n");
@@ -154,7 +165,7 @@ static void install_everywhere(struct builder *self)
         put(self, "mcomp --config %s run --signal reload\n", self->plan->config->path);
     for (uint32_t i = 0; self->deployment != ONE_RUN && i < self->plan->after.count; i++)
         if (!is_vacated(self->plan, i))
-            install_files(self, i, false);
+            install_files(self, i, false, false);
 }
 
 static void wait_for_grid(struct builder *self)
@@ -192,6 +203,7 @@ static void stop_departing(struct builder *self)
         copies_files
             ? "Stop the old machine, and copy its files. Its nodes are down meanwhile.\nDo not repeat the copy once the new machine has started:"
             : "Stop the old machine:";
+    put_check_before_stop(self);
     if (self->deployment == SERVICES) {
         put(self, "ssh -t %s sudo systemctl disable --now mcomp\n", host);
     } else {
@@ -237,7 +249,7 @@ static void update_machines(struct builder *self)
         self->heading = headings[turn];
         for (uint32_t i = 0; i < plan->after.count; i++)
             if (!is_vacated(plan, i) && choose_turn(plan, i) == turn)
-                install_files(self, i, turn == IS_NEW);
+                install_files(self, i, turn == IS_NEW, turn == GIVES_SERVERS);
         if (turn == GIVES_SERVERS && plan->config->copies > 1 && plan_has_moves(plan) && !self->input->is_unsafe) {
             self->heading = "Check that the other copies serve all nodes:";
             add_mcomp(self, "status --timeout 5min");
@@ -261,13 +273,47 @@ static void delete_old_copies(struct builder *self)
     }
 }
 
+/** A server keeps its metrics port until it restarts, although a machine with fewer servers has fewer ports. */
+static void renumber_metrics_ports(struct builder *self)
+{
+    const struct machine_plan *plan = self->plan;
+    self->heading = "Restart the machines that have given up processes, for their metrics ports:";
+    for (uint32_t i = 0; plan->config->server.metrics_port && i < plan->before.count; i++) {
+        if (choose_turn(plan, i) != GIVES_SERVERS)
+            continue;
+        put_mcomp(self, "copies --wait 1h >/dev/null");
+        put(self, " && ssh -t %s sudo systemctl restart mcomp\n", plan->before.host[i]);
+        wait_for_grid(self);
+    }
+}
+
+static void warn_of_lost_past(struct builder *self)
+{
+    const struct steps_input *input = self->input;
+    char from[CLOCK_TEXT_BYTES], until[CLOCK_TEXT_BYTES];
+    if (input->lost_from_ns < input->lost_until_ns)
+        add_step(self,
+                 json_sprintf(
+                     "This change loses the past from %s until\n%s, which only the moving processes' journals have.\n"
+                     "Save what you need with 'mcomp snapshot fetch @TIME FILE'.",
+                     clock_format_utc(input->lost_from_ns, from),
+                     input->lost_until_ns == UINT64_MAX ? "now" : clock_format_utc(input->lost_until_ns, until)));
+}
+
 static void apply_plan(struct builder *self)
 {
     const struct steps_input *input = self->input;
     const struct machine_plan *plan = self->plan;
     const struct config *config = plan->config;
+    warn_of_lost_past(self);
     if (self->deployment == SERVICES)
         add_step(self, json_string("Check each machine's memory, disk and firewall. New ones need the mcomp package."));
+    if (self->deployment == SERVICES && plan->departing != NO_MACHINE)
+        add_step(
+            self,
+            json_sprintf(
+                "The disks of the old %s keep the grid's data, unencrypted.\nAfter the last step, erase them before you give them away.",
+                plan->before.host[plan->departing]));
     if (input->has_foreign_ca)
         add_step(
             self,
@@ -282,14 +328,20 @@ static void apply_plan(struct builder *self)
     self->heading = input->is_unsafe ? "Wait for the grid. If a node stays lost, 'mcomp recover' shows your choices:"
                                      : "Wait for the grid:";
     wait_for_grid(self);
-    self->heading = "Take a snapshot, which can fail while the processes settle:";
+    self->heading =
+        "Take a snapshot, which can fail while the processes settle. Like any other,\nit replaces the oldest one that snapshot.keep retains:";
     if (config->node[0].snapshot_address.port) {
         put(self, "until ");
         put_mcomp(self, "snapshot now");
         put(self, "; do sleep 5; done\n");
     }
-    if (self->deployment == SERVICES && config->copies > 1 && !input->is_unsafe)
+    self->heading = "Give each kept snapshot all its copies:";
+    if (config->node[0].snapshot_address.port && !config->snapshot.shared && plan_has_moves(plan))
+        add_mcomp(self, "machine check --wait 1h");
+    if (self->deployment == SERVICES && config->copies > 1 && !input->is_unsafe) {
         delete_old_copies(self);
+        renumber_metrics_ports(self);
+    }
     if (plan->postponed != NO_MACHINE) {
         self->heading = "The machine's member of the council now has a place to go. Continue with:";
         put_mcomp(self, input->has_foreign_ca ? "machine remove --no-certificates" : "machine remove");

@@ -1,0 +1,171 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/admin/rollback.h"
+
+#include <dirent.h>
+#include <libgen.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cli/admin/node_keys.h"
+#include "config/patterns.h"
+
+#define MOVES_COMMENT "# Moves by 'mcomp machine', which mcomp-setup compares: "
+
+/* ---- access ---- */
+
+static const struct config_user *find_user(const struct config *config, const char *name)
+{
+    for (size_t i = 0; i < config->users; i++)
+        if (strcmp(config->user[i].name, name) == 0)
+            return &config->user[i];
+    return NULL;
+}
+
+static bool has_range(const struct config_ranges *ranges, const struct config_range *range)
+{
+    for (size_t i = 0; i < ranges->count; i++)
+        if (ranges->item[i].from <= range->from && range->to <= ranges->item[i].to)
+            return true;
+    return false;
+}
+
+static bool regains_range(const struct config_ranges *earlier, const struct config_ranges *current,
+                          const struct config_ranges *next)
+{
+    for (size_t i = 0; i < earlier->count; i++)
+        if (!has_range(current, &earlier->item[i]) && has_range(next, &earlier->item[i]))
+            return true;
+    return false;
+}
+
+static bool has_pattern(const struct config_user *user, const struct config_pattern *pattern, bool only_reads)
+{
+    return patterns_include(&user->names, pattern) || (only_reads && patterns_include(&user->read_names, pattern));
+}
+
+static bool regains_right(const struct config_user *earlier, const struct config_user *current,
+                          const struct config_user *next)
+{
+    for (int only_reads = 0; only_reads < 2; only_reads++) {
+        const struct config_patterns *patterns = only_reads ? &earlier->read_names : &earlier->names;
+        for (size_t i = 0; i < patterns->count; i++)
+            if (!has_pattern(current, &patterns->item[i], only_reads) &&
+                has_pattern(next, &patterns->item[i], only_reads))
+                return true;
+    }
+    return regains_range(&earlier->read, &current->read, &next->read) ||
+           regains_range(&earlier->write, &current->write, &next->write) ||
+           (earlier->snapshots && !current->snapshots && next->snapshots) ||
+           (earlier->monitor && !current->monitor && next->monitor);
+}
+
+/** `earlier` and `current` are NULL if those files lack the user. */
+static enum mcomp_status check_user(const struct config_user *earlier, const struct config_user *current,
+                                    const struct config_user *next, struct err *err)
+{
+    bool admits_old_key = !next->serial[0] || (earlier && strcmp(earlier->serial, next->serial) == 0);
+    if (earlier && !current && admits_old_key)
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "it lets the removed user %s back in with an old key",
+                       next->name);
+    if (current && current->serial[0] && strcmp(current->serial, next->serial) != 0 && admits_old_key)
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "it lacks serial = \"%s\", which shuts out the old keys of the user %s", current->serial,
+                       next->name);
+    if (earlier && current && regains_right(earlier, current, next))
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "it gives the user %s rights that were withdrawn", next->name);
+    return MCOMP_OK;
+}
+
+enum mcomp_status rollback_check_access(const struct config *earlier, const struct config *current,
+                                        const struct config *next, struct err *err)
+{
+    char revoked[CONFIG_REVOKED_BYTES], *rest;
+    if (!current->security.on)
+        return MCOMP_OK;
+    if (!next->security.on)
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "it lacks the section security, and so lets everybody in");
+    memcpy(revoked, current->security.revoked, sizeof revoked);
+    for (const char *serial = strtok_r(revoked, " ", &rest); serial; serial = strtok_r(NULL, " ", &rest))
+        if (!node_keys_is_shut_out(next, serial))
+            return err_set(err, MCOMP_FAILED_PRECONDITION, "it lacks the revocation of the certificate %s", serial);
+    for (size_t i = 0; i < next->users; i++) {
+        const struct config_user *user = &next->user[i];
+        if (check_user(find_user(earlier, user->name), find_user(current, user->name), user, err) != MCOMP_OK)
+            return err->code;
+    }
+    return MCOMP_OK;
+}
+
+/** Runs rollback_check_access() for each valid backup NAME.~N~ of the current file. */
+static enum mcomp_status check_backups(const struct config *current, const struct config *next, struct err *err)
+{
+    char parent[CONFIG_PATH_BYTES], path[CONFIG_PATH_BYTES + sizeof(struct dirent)];
+    const char *slash = strrchr(current->path, '/'), *name = slash ? slash + 1 : current->path;
+    enum mcomp_status code = MCOMP_OK;
+    snprintf(parent, sizeof parent, "%s", current->path);
+    DIR *entries = opendir(dirname(parent));
+    for (const struct dirent *entry; entries && code == MCOMP_OK && (entry = readdir(entries));) {
+        struct config earlier = {0};
+        if (strncmp(entry->d_name, name, strlen(name)) != 0 || strncmp(entry->d_name + strlen(name), ".~", 2) != 0)
+            continue;
+        snprintf(path, sizeof path, "%s%s", current->path, entry->d_name + strlen(name));
+        if (config_load(&earlier, path, NULL, err) == MCOMP_OK && strcmp(earlier.grid, current->grid) == 0)
+            code = rollback_check_access(&earlier, current, next, err);
+        config_free(&earlier);
+    }
+    if (entries)
+        closedir(entries);
+    return code;
+}
+
+/* ---- machines ---- */
+
+bool rollback_count_move(char **text)
+{
+    char *old = *text, *at = strstr(old, MOVES_COMMENT), *rest = old + strlen(old), *fresh;
+    const char *line_end = strstr(old, "\r\n") ? "\r\n" : strchr(old, '\r') ? "\r" : "\n", *gap = at ? "" : line_end;
+    unsigned long moves = at ? strtoul(at + strlen(MOVES_COMMENT), &rest, 10) : 0;
+    if (asprintf(&fresh, "%.*s%s" MOVES_COMMENT "%lu%s%s", (int)((at ? at : rest) - old), old, gap, moves + 1, gap,
+                 rest) < 0)
+        return false;
+    free(old);
+    *text = fresh;
+    return true;
+}
+
+static unsigned long read_moves(const char *path)
+{
+    char *text = NULL;
+    size_t capacity = 0;
+    FILE *file = fopen(path, "re");
+    const char *at = file && getdelim(&text, &capacity, '\0', file) > 0 ? strstr(text, MOVES_COMMENT) : NULL;
+    unsigned long moves = at ? strtoul(at + strlen(MOVES_COMMENT), NULL, 10) : 0;
+    free(text);
+    if (file)
+        fclose(file);
+    return moves;
+}
+
+static enum mcomp_status check_machines(const struct config *current, const struct config *next, struct err *err)
+{
+    /* Servers refuse such a file themselves, unless the operator has reset them to resize the grid. */
+    if (current->nodes != next->nodes || current->segment_size != next->segment_size)
+        return MCOMP_OK;
+    if (config_listed_nodes(next) < config_listed_nodes(current))
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "it lacks the added node %u", config_listed_nodes(next));
+    if (read_moves(next->path) < read_moves(current->path))
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "it is from before the last change by 'mcomp machine'");
+    return MCOMP_OK;
+}
+
+enum mcomp_status rollback_check_file(const char *installed_path, const struct config *next, struct err *err)
+{
+    struct config current = {0};
+    enum mcomp_status code = config_load(&current, installed_path, NULL, err);
+    if (code == MCOMP_OK && (check_machines(&current, next, err) != MCOMP_OK ||
+                             rollback_check_access(&current, &current, next, err) != MCOMP_OK ||
+                             check_backups(&current, next, err) != MCOMP_OK))
+        code = err_wrap(err, err->code, "%s would undo a change in %s", next->path, installed_path);
+    config_free(&current);
+    return code;
+}
