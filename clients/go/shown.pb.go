@@ -159,6 +159,11 @@ type OperationCount = pbOperationCount
 //	DiskFreeBytes              uint64
 //	DiskDirectory              string
 //	SlowSyncNs                 uint64 // if most recent syncs of the journal took over 0.1 s: the duration of the last such sync; otherwise 0
+//	HasProbes                  bool // the process tests its disks and links periodically, and reports the next four fields
+//	DiskProblem                string // the directory in which test writes fail or hang, and the error; human-readable; empty if they succeed
+//	DiskHangs                  bool // that write has not returned
+//	UnreachablePeers           []uint32
+//	UnresolvedPeers            []uint32
 //	MaxRegions                 uint32 // the directory slots that this process's settings ask for; 0 before 0.6, or if `partial`
 //	DirectoryProblem           string // from the directory's node: why the directory has fewer slots, with the remedy; human-readable
 //	ReadLease                  bool // this primary has the setting read_lease, and a backup in sync that grants leases
