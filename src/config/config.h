@@ -189,7 +189,7 @@ static inline uint64_t config_journal_bytes_min(uint64_t segment_size, uint64_t 
 }
 
 #define CONFIG_PRESERVE_PAGES_MIN 64u /* some writers at once, each with a page or two */
-#define CONFIG_MINOR 6u /* minor number of the last release that added settings */
+#define CONFIG_MINOR 7u /* minor number of the last release that added settings */
 #define CONFIG_FILE_BYTES_MAX (1u << 20) /* 256 nodes need 30 KiB; what is larger is something else */
 
 /** An environment variable for tests: with "1", copies = 2 needs no three nodes. */

@@ -261,6 +261,15 @@ class Data(DevCase):
             self.assertEqual(self.output(dev, "dict", "get", "runs", "count"), f"{count}\n")
         self.assertEqual((dev.stop(), dev.find_leftovers(), os.listdir(self.temporary)), (0, [], []))
 
+    def test_a_stored_grid_keeps_strict_names(self):
+        config, line = self.data / "mcomp.cfg", "strict_names = true\n"
+        for _ in range(2):
+            self.start(*SMALL, "--data", self.data).stop()
+            self.assertIn(line, config.read_text())
+        config.write_text(config.read_text().replace(line, ""))  # as version 0.6 wrote it
+        self.start("--data", self.data).stop()
+        self.assertNotIn("strict_names", config.read_text())
+
     def test_two_copies_keep_their_data(self):
         dev = self.start("--copies", 2, "--size", "4MiB", "--data", self.data)
         self.output(dev, "dict", "put", "runs", "count", 1)
