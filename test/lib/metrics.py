@@ -24,6 +24,8 @@ CONDITIONAL_METRICS = {
     # with copies = 2
     "mcomp_serves",
     "mcomp_old_disk",
+    "mcomp_peers_unreachable",
+    "mcomp_peers_unresolved",
     "mcomp_council_members",
     "mcomp_council_member",
     "mcomp_council_has_leader",

@@ -50,6 +50,13 @@ struct process_query {
     struct process_survey *survey; /* Only for handle_serving(). */
 };
 
+static void set_links(struct process_state *state, const uint32_t *peers, size_t count, enum link_state link)
+{
+    for (size_t i = 0; i < count; i++)
+        if (peers[i] < sizeof state->link)
+            state->link[peers[i]] = (uint8_t)link;
+}
+
 static bool handle_status(const struct query *query, const Mcomp__V1__Response *response)
 {
     struct process_query *result = query->arg;
@@ -71,6 +78,8 @@ static bool handle_status(const struct query *query, const Mcomp__V1__Response *
             status->migration && status->migration->mode == MCOMP__V1__MIGRATION_MODE__MIGRATION_MODE_FULL,
         .disk_bytes = status->disk_bytes,
         .disk_free_bytes = status->disk_free_bytes,
+        .has_probes = status->has_probes,
+        .disk_hangs = status->disk_hangs,
         .slow_sync_ns = status->slow_sync_ns,
         .node_count = status->node_count,
         .restore_state = restore_state_from_wire(status->restore_state),
@@ -86,6 +95,9 @@ static bool handle_status(const struct query *query, const Mcomp__V1__Response *
     text_show(state->version, sizeof state->version, version, strlen(version));
     text_show(state->disk_directory, sizeof state->disk_directory, status->disk_directory,
               strlen(status->disk_directory));
+    text_show(state->disk_problem, sizeof state->disk_problem, status->disk_problem, strlen(status->disk_problem));
+    set_links(state, status->unreachable_peers, status->n_unreachable_peers, LINK_UNREACHABLE);
+    set_links(state, status->unresolved_peers, status->n_unresolved_peers, LINK_UNRESOLVED);
     if (status->journal_state == MCOMP__V1__JOURNAL_STATE__JOURNAL_STATE_FAILS)
         text_show(state->journal_error, sizeof state->journal_error, status->journal_text,
                   strlen(status->journal_text));
@@ -367,6 +379,8 @@ static json_t *process_json(const struct process_state *state, uint32_t node, bo
         json_object_set_new(object, "ca_end_s", output_json_number(state->ca_end_s));
     if (state->old_disk_marker[0])
         json_object_set_new(object, "old_disk_marker", output_json_text(state->old_disk_marker));
+    if (state->disk_problem[0])
+        json_object_set_new(object, "disk_problem", output_json_text(state->disk_problem));
     if (state->council_members)
         json_object_set_new(object, "council",
                             json_pack("{s:i, s:b, s:b, s:o}", "members", (int)state->council_members, "member",

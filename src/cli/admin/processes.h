@@ -13,6 +13,8 @@
 #define EXPIRY_WARNING_S (UINT64_C(30) * 86400)
 #define RENEW_CA_TEXT "run 'mcomp cert renew ca', copy ca.crt to all machines, and send the servers SIGHUP"
 
+enum link_state { LINK_WORKS, LINK_UNREACHABLE, LINK_UNRESOLVED };
+
 /** What one process has reported. Zero if it was not queried. */
 struct process_state {
     bool has_responded;
@@ -30,13 +32,15 @@ struct process_state {
     char council_problem[ERR_TEXT_BYTES];
     char role_text[ERR_TEXT_BYTES];       /* StatusResult.copy_text */
     char old_disk_marker[ERR_TEXT_BYTES]; /* This and the following fields are as in StatusResult. */
-    char disk_directory[256];
+    char disk_directory[256], disk_problem[256];
+    bool has_probes, disk_hangs;
     uint64_t disk_bytes, disk_free_bytes, slow_sync_ns;
     uint32_t node_count;
     uint32_t addresses_hash;            /* 0 if unknown. */
     struct config_endpoint own_address; /* Zero if unknown. */
     enum mcomp_restore_state restore_state;
     enum runner runner;
+    uint8_t link[2 * GRID_NODES_MAX]; /* An enum link_state for each other process, at 2 * node + side. */
 };
 
 struct process_survey {

@@ -305,7 +305,10 @@ static uint32_t check_answers(struct doctor *doctor, const struct patient *patie
             find_effect(doctor, CAUSED_BY_OUTAGE, i, GRADE_BAD, "servers", "%s" REMEDY "%s", patients[i].error.text,
                     is_down(&patients[i]) ? ". Check that mcompd runs there, and read its log" : "");
     }
-    if (well + denied == count)
+    bool is_any_missing = false; /* a node also answers without one of its two processes */
+    for (uint32_t i = 0; i < 2 * doctor->view->survey.nodes; i++)
+        is_any_missing |= doctor->view->survey.state[i / 2][i % 2].error.status != MCOMP_OK;
+    if (well + denied == count && !is_any_missing)
         find(doctor, GRADE_OK, "servers", "%" PRIu32 " of %" PRIu32 " answer", count, count);
     if (denial)
         find(doctor, GRADE_HINT, "rights", "configuration, clocks, memory, copies, journals and network are not checked: %s", denial);
@@ -518,10 +521,10 @@ static void check_restore(struct doctor *doctor, const struct patient *patients,
 }
 
 /** The first node that has both copies on one machine, as far as names tell; count: none. */
-static uint32_t find_pair(const struct config *config, uint32_t count)
+static uint32_t find_pair(const struct machines *machines, uint32_t count)
 {
     uint32_t i = 0;
-    while (i < count && strcmp(config->node[i].address.host, config->node[i].second_address.host) != 0)
+    while (i < count && machines->of[i][0] != machines->of[i][1])
         i++;
     return i;
 }
@@ -562,12 +565,15 @@ static void check_copies(struct doctor *doctor, const struct patient *patients, 
         find(doctor, GRADE_BAD, "copies", "two copies are switched off for %s, but mcomp.cfg still has copies = 2: to keep one copy, stop the second "
              "processes, remove copies and the second addresses from mcomp.cfg, and restart the home processes; to get two again, just restart the home "
              "processes", node_set_format(&switched_off, nodes));
-    uint32_t pair = find_pair(doctor->config, count);
+    uint32_t pair = find_pair(&doctor->view->machines, count);
     if (known && well == known && pair < count)
         find(doctor, GRADE_HINT, "copies", "%" PRIu32 " of %" PRIu32 " nodes have two, but node %" PRIu32 " has both on one machine, and is lost with it: see "
              "'mcomp config check'", well, count, pair);
     else if (known && well == known)
-        find(doctor, GRADE_OK, "copies", "%" PRIu32 " of %" PRIu32 " nodes have two, and survive the loss of a machine", well, count);
+        find(doctor, GRADE_OK, "copies", "%" PRIu32 " of %" PRIu32 " nodes have two%s", well, count,
+             doctor->view->can_lose_machine ? ", and survive the loss of a machine" : "");
+    if (doctor->view->is_untested)
+        find(doctor, GRADE_HINT, "health", "whether the grid survives the loss of a machine is unknown, because " UNTESTED_TEXT ": upgrade them");
 }
 
 #define UNMARKED_MS 10000u /* marks are made about once a second */
@@ -642,7 +648,7 @@ static void check_standby(struct doctor *doctor, const struct patient *patient)
                 patient->status == MCOMP_UNIMPLEMENTED ? "it runs, but is starting, waits for the council, or needs an upgrade to version 0.5"
                                                        : patient->error.text);
     if (doctor->view->survey.state[node][patient->copy.second].is_state_unsafe)
-        find_effect(doctor, CAUSED_BY(CAUSE_DISK_FULL), node, GRADE_BAD, "memory",
+        find_effect(doctor, CAUSED_BY_DISK, node, GRADE_BAD, "memory",
                     "%s would not notice a loss of its memory after a reboot" REMEDY ": make its state directory writable, and "
                 "restart it", patient->name);
     disks_check_journal(&doctor->findings, node, patient->copy.second ? ", second process" : ", home process", &patient->journal, patient->journal_warning);
@@ -763,6 +769,7 @@ static void check_network(struct doctor *doctor, const struct patient *patients,
         }
     }
     report_broken_links(doctor, links, count);
+    broken += causes_find(doctor->findings.causes, CAUSED_BY_NETWORK, MCOMP_NO_NODE) != NULL;
     char slowest[UNITS_TEXT_BYTES];
     if (!broken && slowest_ns && !doctor->all_links && count > ALL_LINKS_NODES && probed < count * (count - 1))
         find(doctor, GRADE_OK, "network", "%" PRIu32 " of the %" PRIu32 " links between nodes were tested, and work; the slowest, from %" PRIu32 " to %" PRIu32
@@ -833,7 +840,8 @@ static void check_snapshots(struct doctor *doctor, const struct patient *patient
     if (!leader)
         return;
     if (leader->directory_problem[0])
-        find(doctor, GRADE_BAD, "snapshots", "node %" PRIu32 ", the leader, cannot write to its folder: %s", leader->node, leader->directory_problem);
+        find_effect(doctor, CAUSED_BY_DISK, leader->node, GRADE_BAD, "snapshots", "node %" PRIu32 ", the leader, cannot write to its folder: %s", leader->node,
+                    leader->directory_problem);
     else if (leader->directory_free_bytes < need)
         find_effect(doctor, CAUSED_BY(CAUSE_DISK_FULL), leader->node, GRADE_HINT, "snapshots",
              "node %" PRIu32 ", the leader, has %s of free disk space; a full snapshot may need %s", leader->node,
@@ -972,7 +980,7 @@ const struct command command_doctor = {
                    "With two copies, also check the council, and both processes of each node.\n"
                    "Problems come first. A cause, such as a dead machine or a full disk, has one\n"
                    "remedy, and its effects are listed under it.\n"
-                   "Exits 1 if a check finds a problem; hints alone do not count.",
+                   "Exits 1 if the grid is degraded or a check finds a problem; hints do not count.",
     .examples = "  mcomp doctor\n"
                 "  mcomp --json doctor | jq '.[] | select(.state != \"ok\")'",
     .options = ARG_TABLE(options),

@@ -184,10 +184,21 @@ void findings_warn(struct findings *findings, const struct cli *cli)
 
 /* ---- printing ---- */
 
-/** Returns the worst grade among a cause's consequences, so that causes never change the exit code. Returns GRADE_OK
- *  for a cause that is not to be printed: memory that is all allocated is no problem unless something needs more. */
+static bool has_bad_finding(const struct findings *findings)
+{
+    for (size_t i = 0; i < findings->count; i++)
+        if (findings->items[i].grade == GRADE_BAD)
+            return true;
+    return false;
+}
+
+/** Returns GRADE_BAD for a cause that degrades the grid, and otherwise the worst grade among its consequences. Returns
+ *  GRADE_OK for a cause that is not to be printed: memory that is all allocated is no problem unless something needs
+ * more. */
 static enum grade grade_cause(const struct findings *findings, const struct cause *cause)
 {
+    if (cause->check && cause->degrades)
+        return GRADE_BAD;
     enum grade grade = cause->check && cause->kind != CAUSE_MEMORY_LOW ? GRADE_HINT : GRADE_OK;
     for (size_t i = 0; i < findings->count; i++)
         if (findings->items[i].cause == cause && findings->items[i].grade > grade)
@@ -269,9 +280,13 @@ static json_t *findings_json(const struct findings *findings)
 
 enum cli_exit findings_print(struct findings *findings, const struct cli *cli)
 {
-    enum cli_exit code = CLI_DONE;
-    for (size_t i = 0; i < findings->count; i++)
-        code = findings->items[i].grade == GRADE_BAD ? CLI_FAILED : code;
+    enum cli_exit code = has_bad_finding(findings) ? CLI_FAILED : CLI_DONE;
+    for (uint32_t at = 0; code == CLI_DONE && findings->causes && at < findings->causes->count; at++) {
+        const struct cause *cause = &findings->causes->item[at];
+        code = cause->degrades ? CLI_FAILED : code;
+        if (cause->degrades && !cause->check) /* the detailed checks have missed it, or ran before it arose */
+            findings_add(findings, MCOMP_NO_NODE, GRADE_BAD, "health", cause->text);
+    }
     for (int grade = GRADE_BAD; !cli->json && grade >= GRADE_OK; grade--)
         print_grade(findings, cli, (enum grade)grade);
     bool is_printed = !cli->json || output_json(findings_json(findings));

@@ -44,7 +44,7 @@ void findings_add_effect(struct findings *findings, unsigned kinds, uint32_t nod
 void findings_warn(struct findings *findings, const struct cli *cli);
 
 /** Prints the causes and the findings, and frees the latter. Three or more that differ only in node, address and
- *  numbers are printed as one. Returns CLI_FAILED if any is GRADE_BAD. */
+ *  numbers are printed as one. Returns CLI_FAILED if any is GRADE_BAD, or a cause degrades the grid. */
 enum cli_exit findings_print(struct findings *findings, const struct cli *cli);
 
 #endif

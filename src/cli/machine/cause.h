@@ -13,13 +13,17 @@ struct node_set {
 /** Causes are reported in this order. An earlier kind can explain a later one. */
 enum cause_kind {
     CAUSE_CERTIFICATE_EXPIRED,
+    CAUSE_CERTIFICATE_REVOKED,
     CAUSE_GRID_DOWN,
-    CAUSE_CLIENT_ADDRESSES,
     CAUSE_MACHINE_DOWN,
     CAUSE_DISK_FULL,
+    CAUSE_DISK_HUNG,
     CAUSE_DISK_FAILED,
     CAUSE_PROCESS_DOWN,
+    CAUSE_CLIENT_ADDRESSES,
     CAUSE_SERVER_ADDRESSES,
+    CAUSE_DNS_FAILED,
+    CAUSE_LINK_DOWN,
     CAUSE_NODE_UNAVAILABLE,
     CAUSE_GRID_FULL,
     CAUSE_DISK_SLOW,
@@ -33,12 +37,13 @@ enum cause_kind {
 
 /* Sets of kinds. */
 #define CAUSED_BY(kind) (1u << (kind))
-#define CAUSED_BY_DISK (CAUSED_BY(CAUSE_DISK_FULL) | CAUSED_BY(CAUSE_DISK_FAILED))
+#define CAUSED_BY_DISK (CAUSED_BY(CAUSE_DISK_FULL) | CAUSED_BY(CAUSE_DISK_HUNG) | CAUSED_BY(CAUSE_DISK_FAILED))
+#define CAUSED_BY_NETWORK (CAUSED_BY(CAUSE_DNS_FAILED) | CAUSED_BY(CAUSE_LINK_DOWN))
 #define CAUSED_BY_MEMORY (CAUSED_BY(CAUSE_GRID_FULL) | CAUSED_BY(CAUSE_MEMORY_LOW))
 #define CAUSED_BY_MACHINE                                                                                    \
     (CAUSED_BY(CAUSE_CERTIFICATE_EXPIRED) | CAUSED_BY(CAUSE_GRID_DOWN) | CAUSED_BY(CAUSE_CLIENT_ADDRESSES) | \
-     CAUSED_BY(CAUSE_MACHINE_DOWN))
-#define CAUSED_BY_OUTAGE (CAUSED_BY_MACHINE | CAUSED_BY_DISK | CAUSED_BY(CAUSE_PROCESS_DOWN))
+     CAUSED_BY(CAUSE_MACHINE_DOWN) | CAUSED_BY(CAUSE_CERTIFICATE_REVOKED))
+#define CAUSED_BY_OUTAGE (CAUSED_BY_MACHINE | CAUSED_BY_DISK | CAUSED_BY_NETWORK | CAUSED_BY(CAUSE_PROCESS_DOWN))
 
 /** Part of MigrationStatus.problem if memory is the obstacle, rather than a quota or rights. */
 #define GRID_FULL_TEXT "the grid has no space for more than"
@@ -51,6 +56,7 @@ struct cause {
     const char *check;     /* Its check in `mcomp doctor`, or NULL if that has more detailed findings of its own. */
     const char *host;      /* NULL unless it is about one machine. */
     struct node_set nodes; /* The nodes that it affects. */
+    bool degrades;         /* It makes the grid degraded, or worse. */
     char text[ERR_TEXT_BYTES], remedy[ERR_TEXT_BYTES];
 };
 

@@ -7,10 +7,10 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/disk_space.h"
 #include "base/units.h"
 
-#define DISK_RESERVE_BYTES (UINT64_C(256) << 20) /* A disk is full if less than this, and less than 1 %, is free. */
-#define MEMORY_FREE_PERCENT 20u                  /* As in the alert McompGridNearlyFull. */
+#define MEMORY_FREE_PERCENT 20u /* As in the alert McompGridNearlyFull. */
 #define NS_PER_S UINT64_C(1000000000)
 #define SEE_DOCTOR "run 'mcomp doctor'"
 
@@ -19,13 +19,17 @@ static const struct {
     enum health health;
 } kinds[CAUSE_KINDS] = {
     [CAUSE_CERTIFICATE_EXPIRED] = {"certificate_expired", "certificate", "certificate expired", HEALTH_DEGRADED},
+    [CAUSE_CERTIFICATE_REVOKED] = {"certificate_revoked", "certificate", "certificate revoked", HEALTH_DEGRADED},
     [CAUSE_GRID_DOWN] = {"grid_down", "servers", NULL, HEALTH_DOWN},
     [CAUSE_CLIENT_ADDRESSES] = {"client_addresses", "addresses", NULL, HEALTH_WARNING},
     [CAUSE_MACHINE_DOWN] = {"machine_down", "machine", "not responding", HEALTH_DEGRADED},
     [CAUSE_DISK_FULL] = {"disk_full", "disk", "disk full", HEALTH_DEGRADED},
+    [CAUSE_DISK_HUNG] = {"disk_hung", "disk", "disk hangs", HEALTH_DEGRADED},
     [CAUSE_DISK_FAILED] = {"disk_failed", "disk", "disk failing", HEALTH_DEGRADED},
     [CAUSE_PROCESS_DOWN] = {"process_down", "process", "server down", HEALTH_DEGRADED},
     [CAUSE_SERVER_ADDRESSES] = {"server_addresses", NULL, "other addresses", HEALTH_WARNING},
+    [CAUSE_DNS_FAILED] = {"dns_failed", "network", "DNS failing", HEALTH_DEGRADED},
+    [CAUSE_LINK_DOWN] = {"link_down", "network", "link down", HEALTH_DEGRADED},
     [CAUSE_NODE_UNAVAILABLE] = {"node_unavailable", NULL, "node unavailable", HEALTH_DOWN},
     [CAUSE_GRID_FULL] = {"grid_full", "grid", NULL, HEALTH_DEGRADED},
     [CAUSE_DISK_SLOW] = {"disk_slow", "disk", "disk slow", HEALTH_WARNING},
@@ -54,10 +58,19 @@ static const struct mcomp_error *get_error(const struct grid_view *view, uint32_
                                                    : &view->survey.outage[process / 2];
 }
 
+/** Returns true if a process was queried at the wrong host, unless its partner shows that it does not serve. */
+static bool is_state_unknown(const struct grid_view *view, uint32_t process)
+{
+    const struct process_state *partner = get_process(view, process ^ 1);
+    const bool follows =
+        (partner->has_backup || partner->role == MCOMP_COPY_ROLE_FILLING) && !partner->council_problem[0];
+    return view->is_elsewhere[process] && (!partner->has_responded || partner->is_serving || follows);
+}
+
 static bool is_silent(const struct grid_view *view, uint32_t process)
 {
     enum mcomp_status status = get_error(view, process)->status;
-    return !view->is_elsewhere[process] && (status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED);
+    return !is_state_unknown(view, process) && (status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED);
 }
 
 /** Returns the process that serves the node, or else its home process. */
@@ -125,6 +138,7 @@ static struct cause *PRINTF_LIKE(5, 6) add_cause(struct grid_view *view, enum ca
     struct cause *cause = &causes->item[at];
     memmove(cause + 1, cause, (causes->count++ - at) * sizeof *cause);
     *cause = (struct cause){.kind = kind, .name = kinds[kind].name, .check = kinds[kind].check, .host = host};
+    cause->degrades = kinds[kind].health >= HEALTH_DEGRADED;
     for (uint32_t node = 0; node < view->survey.nodes; node++)
         cause->nodes.has[node] = !host || view->machine[machine].nodes.has[node];
     snprintf(cause->remedy, sizeof cause->remedy, "%s", remedy);
@@ -200,6 +214,16 @@ static void check_certificates(struct grid_view *view)
     }
 }
 
+static void check_revocation(struct grid_view *view, uint32_t index)
+{
+    const uint32_t machine = get_machine(view, index);
+    char pattern[48];
+    snprintf(pattern, sizeof pattern, " of node %" PRIu32 " was revoked", index / 2);
+    if (strstr(get_error(view, index)->text, pattern))
+        add_cause(view, CAUSE_CERTIFICATE_REVOKED, machine, REMEDY_AT(view, REMEDY_INSTALL_CERTIFICATE, machine),
+                  "machine %s uses a revoked certificate of node %" PRIu32, view->machines.host[machine], index / 2);
+}
+
 static void check_addresses(struct grid_view *view)
 {
     for (uint32_t i = 0; i < 2 * view->survey.nodes; i++) {
@@ -256,7 +280,8 @@ static void check_disk(struct grid_view *view, uint32_t index)
     const uint32_t machine = get_machine(view, index);
     const char *host = view->machines.host[machine], *make_space = REMEDY_AT(view, REMEDY_FREE_DISK, machine);
     char amount[UNITS_TEXT_BYTES];
-    if (process->disk_free_bytes < DISK_RESERVE_BYTES && process->disk_free_bytes < process->disk_bytes / 100)
+    const char *repair = REMEDY_AT(view, REMEDY_REPAIR_DISK, machine);
+    if (disk_space_is_exhausted(process->disk_bytes, process->disk_free_bytes))
         add_cause(view, CAUSE_DISK_FULL, machine, make_space, "the disk of machine %s is full (%s free in %s)", host,
                   units_format_bytes(process->disk_free_bytes, amount), process->disk_directory);
     else if (health_is_disk_full(process->journal_error) || health_is_disk_full(get_refusal(view, index)))
@@ -265,14 +290,55 @@ static void check_disk(struct grid_view *view, uint32_t index)
     else if (view->snapshot_leader == index / 2 && process->is_serving && health_is_disk_full(view->snapshot_error))
         add_cause(view, CAUSE_DISK_FULL, machine, make_space,
                   "the disk of machine %s is full (no space for a snapshot)", host);
+    else if (health_is_disk_full(process->disk_problem))
+        add_cause(view, CAUSE_DISK_FULL, machine, make_space, "the disk of machine %s is full (%s)", host,
+                  process->disk_problem);
+    else if (process->disk_hangs)
+        add_cause(view, CAUSE_DISK_HUNG, machine, repair, "the disk of machine %s hangs (%s)", host,
+                  process->disk_problem);
+    else if (process->disk_problem[0])
+        add_cause(view, CAUSE_DISK_FAILED, machine, repair, "machine %s cannot write to its disk (%s)", host,
+                  process->disk_problem);
     else if (process->journal_error[0])
-        add_cause(view, CAUSE_DISK_FAILED, machine,
-                  "check that disk and the kernel's log, and repair or replace the disk",
-                  "machine %s cannot write to its disk", host);
+        add_cause(view, CAUSE_DISK_FAILED, machine, repair, "machine %s cannot write to its disk", host);
     else if (process->slow_sync_ns)
         add_cause(view, CAUSE_DISK_SLOW, machine, REMEDY_AT(view, REMEDY_FASTER_DISK, machine),
                   "the disk of machine %s is slow (a sync takes %s)", host,
                   units_format_duration(process->slow_sync_ns, amount));
+}
+
+/** Evaluates the link probes of a process. A peer that this client cannot reach either is no fault of the network. */
+static void check_peers(struct grid_view *view, uint32_t index)
+{
+    const uint32_t machine = get_machine(view, index);
+    for (uint32_t peer = 0; peer < 2 * view->survey.nodes; peer++) {
+        const enum link_state link = get_process(view, index)->link[peer];
+        if (!get_process(view, peer)->has_responded || get_machine(view, peer) == NO_MACHINE)
+            continue;
+        view->machine[machine].cannot_reach[get_machine(view, peer)] |= link == LINK_UNREACHABLE;
+        if (link == LINK_UNRESOLVED)
+            add_cause(view, CAUSE_DNS_FAILED, machine, REMEDY_AT(view, REMEDY_REPAIR_DNS, machine),
+                      "DNS fails on machine %s (it cannot resolve %s)", view->machines.host[machine],
+                      view->machines.host[get_machine(view, peer)]);
+    }
+}
+
+/** Reports the first machine that this one cannot reach, unless that machine has reported the same link. */
+static void check_links(struct grid_view *view, uint32_t machine)
+{
+    for (uint32_t other = 0; other < view->machines.count; other++) {
+        const bool *reverse = view->machine[other].cannot_reach;
+        if (!view->machine[machine].cannot_reach[other] ||
+            (other < machine && memchr(reverse, true, MACHINES_MAX) == &reverse[machine]))
+            continue;
+        struct cause *cause = add_cause(view, CAUSE_LINK_DOWN, machine, REMEDY_AT(view, REMEDY_REPAIR_LINK, machine),
+                                        reverse[machine] ? "machines %s and %s cannot reach each other"
+                                                         : "machine %s cannot reach machine %s",
+                                        view->machines.host[machine], view->machines.host[other]);
+        for (uint32_t node = 0; cause && node < view->survey.nodes; node++)
+            cause->nodes.has[node] |= view->machine[other].nodes.has[node];
+        return;
+    }
 }
 
 /** Reports the silent servers of a machine on which others respond. */
@@ -386,19 +452,29 @@ static void conclude(struct grid_view *view)
     const struct causes *causes = &view->causes;
     struct node_set unavailable = {0};
     char nodes[NODE_SET_TEXT_BYTES], more[48] = "", outlook[ERR_TEXT_BYTES];
-    uint32_t down = 0;
-    for (uint32_t node = 0; node < view->survey.nodes; node++) {
-        unavailable.has[node] = !is_available(view, node);
-        down += unavailable.has[node];
-    }
+    uint32_t down = 0, unknown = 0;
     const char *weakness = find_weakness(view);
-    view->can_lose_machine = !weakness;
-    view->health = down ? HEALTH_DOWN : view->is_redacted && !causes->count ? HEALTH_UNKNOWN : view->health;
-    const bool is_misled = causes_find(causes, CAUSED_BY(CAUSE_CLIENT_ADDRESSES), MCOMP_NO_NODE) != NULL;
-    if (is_misled)
-        snprintf(outlook, sizeof outlook, "their state is unknown");
-    else if (down)
+    view->is_untested = false;
+    for (uint32_t node = 0; node < view->survey.nodes; node++) {
+        const bool is_unknown = is_state_unknown(view, 2 * node) || is_state_unknown(view, 2 * node + 1);
+        const struct process_state *pair = view->survey.state[node];
+        unavailable.has[node] = !is_available(view, node) && !is_unknown;
+        down += unavailable.has[node];
+        unknown += !is_available(view, node) && is_unknown;
+        view->is_untested |= !weakness && !(pair[0].has_probes && pair[1].has_probes);
+    }
+    view->can_lose_machine = !weakness && !view->is_untested;
+    const enum health known = down ? HEALTH_DOWN : view->is_redacted && !causes->count ? HEALTH_UNKNOWN : view->health;
+    view->health = unknown ? HEALTH_DOWN : known;
+    if (down)
         snprintf(outlook, sizeof outlook, "the data of %s is unavailable", node_set_format(&unavailable, nodes));
+    else if (causes->count && causes->item[0].kind == CAUSE_CLIENT_ADDRESSES)
+        snprintf(outlook, sizeof outlook, "their state is unknown");
+    else if (unknown)
+        snprintf(outlook, sizeof outlook, "this client cannot reach all its data");
+    else if (view->is_untested)
+        snprintf(outlook, sizeof outlook,
+                 "whether it survives the loss of a machine is unknown, because " UNTESTED_TEXT);
     else if (view->is_redacted)
         snprintf(outlook, sizeof outlook, "only a user with monitor = true can see whether it is healthy");
     else if (weakness)
@@ -412,10 +488,8 @@ static void conclude(struct grid_view *view)
     static const char *const verdicts[] = {"is healthy", "serves all its data", "needs attention", "is degraded",
                                            "is down"};
     snprintf(view->sentence, sizeof view->sentence, "The grid %s%s%s%s; %s.",
-             is_misled                           ? verdicts[HEALTH_WARNING]
-             : down && down < view->survey.nodes ? "is partly down"
-                                                 : verdicts[view->health],
-             causes->count ? ": " : "", causes->count ? causes->item[0].text : "", more, outlook);
+             down && down < view->survey.nodes ? "is partly down" : verdicts[known], causes->count ? ": " : "",
+             causes->count ? causes->item[0].text : "", more, outlook);
 }
 
 void health_assess(struct grid_view *view)
@@ -426,11 +500,17 @@ void health_assess(struct grid_view *view)
     check_certificates(view);
     check_addresses(view);
     check_machines(view);
-    for (uint32_t i = 0; i < 2 * view->survey.nodes; i++)
-        if (get_machine(view, i) != NO_MACHINE)
-            check_disk(view, i);
-    for (uint32_t i = 0; i < view->machines.count; i++)
+    for (uint32_t i = 0; i < 2 * view->survey.nodes; i++) {
+        if (get_machine(view, i) == NO_MACHINE)
+            continue;
+        check_revocation(view, i);
+        check_disk(view, i);
+        check_peers(view, i);
+    }
+    for (uint32_t i = 0; i < view->machines.count; i++) {
         check_servers(view, i);
+        check_links(view, i);
+    }
     check_nodes(view);
     check_memory(view);
     if (view->snapshot_error[0] && !causes_find(&view->causes, CAUSED_BY_OUTAGE, MCOMP_NO_NODE))

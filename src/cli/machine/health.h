@@ -9,6 +9,8 @@
 #define RELOAD_ADDRESSES_TEXT \
     "reload it ('systemctl reload mcomp', 'mcomp run --signal reload' or SIGHUP); new addresses need no restart"
 
+#define UNTESTED_TEXT "some servers do not test their disks and links"
+
 enum health { HEALTH_HEALTHY, HEALTH_UNKNOWN, HEALTH_WARNING, HEALTH_DEGRADED, HEALTH_DOWN };
 
 struct machine_state {
@@ -17,6 +19,7 @@ struct machine_state {
     const struct process_state *disk; /* The process with the least free disk space, or NULL. */
     const char *version;              /* The oldest one, or NULL. */
     const char *problem;              /* Its first cause in a few words, or NULL. */
+    bool cannot_reach[MACHINES_MAX];  /* By machine: a server there responds to this client, but not to one here. */
 };
 
 static inline bool machine_is_down(const struct machine_state *machine)
@@ -42,6 +45,7 @@ struct grid_view {
     struct causes causes;
     enum health health;
     bool is_redacted; /* The user lacks the right to monitor, so can_lose_machine is unknown. */
+    bool is_untested; /* No weakness is known, but some servers have no probes, so can_lose_machine is unknown. */
     bool can_lose_machine;
     char sentence[3 * ERR_TEXT_BYTES];
 };

@@ -14,7 +14,9 @@ static const char *const templates[REMEDIES][RUNNERS] = {
         ("start or reconnect $H, and run 'systemctl start mcomp' there" OR_REPLACE),
     [REMEDY_START_MACHINE][RUNNER_COMPOSE] =
         "run 'docker compose up --detach $H'; 'docker compose logs $H' shows why it stopped",
-    [REMEDY_START_MACHINE][RUNNER_KUBERNETES] = "run '$K describe pod $P' to see why Kubernetes has not restarted it",
+    [REMEDY_START_MACHINE][RUNNER_KUBERNETES] =
+        ("run '$K describe pod $P' to see why it does not run; if there is no such pod, check the replicas and events in "
+         "'$K describe statefulset $S'"),
     [REMEDY_START_MACHINE][RUNNER_CONTAINER] = "start the container of $H; 'docker ps --all' lists it",
 
     [REMEDY_START_GRID][RUNNER_UNKNOWN] = "start the servers, or check this client's addresses and network",
@@ -34,6 +36,23 @@ static const char *const templates[REMEDIES][RUNNERS] = {
     [REMEDY_FREE_DISK][RUNNER_COMPOSE] =
         "free space on the disk with the volumes of $H; 'docker system df' shows what uses it",
     [REMEDY_FREE_DISK][RUNNER_KUBERNETES] = "enlarge the volume claim of $P; '$K get pvc' lists it",
+
+    [REMEDY_REPAIR_DISK][RUNNER_UNKNOWN] = ("check that disk and the kernel's log, and repair or replace the disk; "
+                                            "if you mount it again, restart the servers on $H"),
+    [REMEDY_REPAIR_DISK][RUNNER_SYSTEMD] = ("check that disk and the kernel's log, and repair or replace the disk; "
+                                            "if you mount it again, run 'systemctl restart mcomp' on $H"),
+    [REMEDY_REPAIR_DISK][RUNNER_KUBERNETES] =
+        "repair the volume that '$K describe pod $P' names; '$K delete pod $P' then mounts it again",
+
+    [REMEDY_REPAIR_LINK][RUNNER_UNKNOWN] =
+        "repair the network between them: check their routes, and that firewalls admit the ports in mcomp.cfg",
+    [REMEDY_REPAIR_LINK][RUNNER_KUBERNETES] =
+        "check '$K get networkpolicy', and the network between the nodes in '$K get pods --output wide'",
+
+    [REMEDY_REPAIR_DNS][RUNNER_UNKNOWN] =
+        "repair the name service that $H uses, or list the grid's machines in its /etc/hosts",
+    [REMEDY_REPAIR_DNS][RUNNER_KUBERNETES] =
+        "check the cluster's DNS pods, and that '$K get networkpolicy' lets $P reach them",
 
     [REMEDY_FASTER_DISK][RUNNER_UNKNOWN] = "stop other work on that disk, or set journal_directory to a faster one",
     [REMEDY_FASTER_DISK][RUNNER_COMPOSE] = "stop other work on that disk, or move the volumes of $H to a faster one",
@@ -57,6 +76,13 @@ static const char *const templates[REMEDIES][RUNNERS] = {
     [REMEDY_RENEW][RUNNER_KUBERNETES] = "run 'mcomp cert renew', and repeat 'mcomp init' and 'kubectl apply'",
     [REMEDY_RENEW][RUNNER_HELM] =
         "run '$K create job --from=cronjob/$S-renew $S-renew', or update the Secrets if you supply them",
+
+    [REMEDY_INSTALL_CERTIFICATE][RUNNER_UNKNOWN] =
+        "copy the current mcomp.cfg, certificates and keys to $H, and send the servers SIGHUP",
+    [REMEDY_INSTALL_CERTIFICATE][RUNNER_SYSTEMD] =
+        "copy the current directory machines/$H to that machine, and run mcomp-setup on it",
+    [REMEDY_INSTALL_CERTIFICATE][RUNNER_KUBERNETES] =
+        "put a certificate that is not revoked into the Secret, and run '$K delete pod $P'",
 
     [REMEDY_APPLY_CONFIG][RUNNER_UNKNOWN] = "restart them",
     [REMEDY_APPLY_CONFIG][RUNNER_SYSTEMD] = "run 'systemctl restart mcomp' on one machine at a time",

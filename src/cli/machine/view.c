@@ -2,6 +2,7 @@
 #include "cli/machine/view.h"
 
 #include <errno.h>
+#include <poll.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
@@ -17,6 +18,7 @@
 
 #define LAYOUT_TIMEOUT_MS 5000u /* the request needs a worker, and all may be busy */
 #define OUTAGE_TIMEOUT_MS 1000u
+#define CONFIRM_MS 2500u /* by then, a server has repeated a failed probe */
 #define SNAPD_TIMEOUT_MS 1000u
 #define SNAPD_ATTEMPTS 2u /* node 0, and the leader that it names */
 
@@ -182,13 +184,35 @@ static void survey_added_nodes(struct grid_view *view, uint32_t timeout_ms)
         process_survey_run(survey, nodes, outages, timeout_ms < OUTAGE_TIMEOUT_MS ? timeout_ms : OUTAGE_TIMEOUT_MS);
 }
 
+static bool has_failed_probe(const struct grid_view *view)
+{
+    for (uint32_t i = 0; i < 2 * view->survey.nodes; i++)
+        if (view->survey.state[i / 2][i % 2].disk_problem[0])
+            return true;
+    return causes_find(&view->causes, CAUSED_BY_NETWORK, MCOMP_NO_NODE) != NULL;
+}
+
+/** Queries the processes again, because a failed probe may predate a repair, or the start of the peer. */
+static void confirm_probes(struct grid_view *view, uint32_t timeout_ms)
+{
+    const struct mcomp_error *outages[GRID_NODES_MAX];
+    for (uint32_t i = 0; i < view->survey.nodes; i++)
+        outages[i] = view->survey.outage[i].status == MCOMP_OK ? NULL : &view->survey.outage[i];
+    (void)poll(NULL, 0, (int)(timeout_ms < CONFIRM_MS ? timeout_ms : CONFIRM_MS));
+    process_survey_run(&view->survey, view->survey.nodes, outages, timeout_ms);
+    health_assess(view);
+}
+
 static void complete(struct grid_view *view, uint32_t timeout_ms)
 {
+    const bool is_confirmed = causes_find(&view->causes, CAUSED_BY_DISK | CAUSED_BY_NETWORK, MCOMP_NO_NODE) != NULL;
     survey_added_nodes(view, timeout_ms);
     compare_addresses(view);
     query_layout(view, timeout_ms < LAYOUT_TIMEOUT_MS ? timeout_ms : LAYOUT_TIMEOUT_MS);
     query_snapshots(view, timeout_ms);
     health_assess(view);
+    if (!is_confirmed && has_failed_probe(view))
+        confirm_probes(view, timeout_ms);
 }
 
 void grid_view_refresh_nodes(struct grid_view *view, uint32_t nodes, const struct mcomp_error *const *outages,
@@ -287,9 +311,9 @@ static json_t *health_json(const struct grid_view *view)
         json_array_append_new(causes,
                               json_pack("{s:s, s:o, s:o, s:o}", "kind", cause->name, "machine", text_json(cause->host),
                                         "text", text_json(cause->text), "remedy", text_json(cause->remedy)));
-    return json_pack("{s:s, s:o, s:o, s:o}", "state", names[view->health], "text", text_json(view->sentence),
-                     "can_lose_machine", view->is_redacted ? json_null() : json_boolean(view->can_lose_machine),
-                     "causes", causes);
+    return json_pack(
+        "{s:s, s:o, s:o, s:o}", "state", names[view->health], "text", text_json(view->sentence), "can_lose_machine",
+        view->is_redacted || view->is_untested ? json_null() : json_boolean(view->can_lose_machine), "causes", causes);
 }
 
 json_t *grid_view_json(const struct grid_view *view)

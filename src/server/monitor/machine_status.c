@@ -8,8 +8,10 @@
 
 #include "base/clock.h"
 #include "base/lock_guard.h"
-#include "base/signals.h"
 #include "base/text.h"
+#include "server/monitor/disk_probe.h"
+#include "server/monitor/link_probe.h"
+#include "server/monitor/periodic.h"
 
 #define DIRECTORIES 3u
 #define INTERVAL_NS UINT64_C(2000000000)
@@ -22,13 +24,11 @@ struct disk_space {
 
 static char runner[16];
 static char paths[DIRECTORIES][CONFIG_PATH_BYTES], printable_paths[DIRECTORIES][256];
-static pthread_t thread;
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* Guards the variables below. */
-static pthread_cond_t stopped;
-static bool is_running, is_idle;
+static bool has_probes;
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* Guards `fullest`. */
 static struct disk_space fullest;
 
-static struct disk_space measure(void)
+static uint64_t measure(void)
 {
     struct disk_space least = {.measured_ns = clock_mono_ns()};
     for (size_t i = 0; i < DIRECTORIES; i++) {
@@ -39,26 +39,14 @@ static struct disk_space measure(void)
         if (!least.bytes || free_bytes < least.free_bytes)
             least = (struct disk_space){(uint64_t)disk.f_blocks * disk.f_frsize, free_bytes, least.measured_ns, i};
     }
-    return least;
+    LOCK_GUARD(&lock);
+    fullest = least;
+    return INTERVAL_NS;
 }
 
-static void *measure_main(void *arg)
-{
-    pthread_setname_np(pthread_self(), "disk-space");
-    for (;;) {
-        const struct disk_space space = measure();
-        LOCK_GUARD(&lock);
-        fullest = space;
-        is_idle = true;
-        if (is_running)
-            (void)clock_cond_wait(&stopped, &lock, clock_mono_ns() + INTERVAL_NS);
-        if (!is_running)
-            return arg;
-        is_idle = false;
-    }
-}
+static struct periodic task = {.name = "disk-space", .run = measure};
 
-void machine_status_start(const struct config *config)
+void machine_status_start(const struct config *config, uint32_t node, bool second)
 {
     const char *const directories[DIRECTORIES] = {
         config->state, config->journal.mode == CONFIG_JOURNAL_OFF ? "" : config->journal.directory,
@@ -72,31 +60,23 @@ void machine_status_start(const struct config *config)
         snprintf(paths[i], sizeof paths[i], "%s", directories[i]);
         text_show(printable_paths[i], sizeof printable_paths[i], paths[i], strlen(paths[i]));
     }
-    sigset_t before;
-    clock_cond_init(&stopped);
-    LOCK_GUARD(&lock);
-    signals_block(&before);
-    is_running = pthread_create(&thread, NULL, measure_main, NULL) == 0;
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    has_probes = periodic_start(&task) && disk_probe_start(config) &&
+                 (config->copies < 2 || link_probe_start(config, node, second));
 }
 
 void machine_status_stop(void)
 {
-    pthread_mutex_lock(&lock);
-    const bool has_thread = is_running, may_hang = !is_idle;
-    is_running = false;
-    if (has_thread)
-        pthread_cond_signal(&stopped);
-    pthread_mutex_unlock(&lock);
-    if (has_thread && may_hang)
-        pthread_detach(thread);
-    else if (has_thread)
-        pthread_join(thread, NULL);
+    periodic_stop(&task);
+    disk_probe_stop();
+    link_probe_stop();
 }
 
 void machine_status_fill(Mcomp__V1__StatusResult *status)
 {
     status->runner = runner;
+    status->has_probes = has_probes;
+    disk_probe_fill(status);
+    link_probe_fill(status);
     LOCK_GUARD(&lock);
     if (!fullest.bytes || clock_mono_ns() - fullest.measured_ns > MAX_AGE_NS)
         return;

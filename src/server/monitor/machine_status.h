@@ -1,19 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What a server reports about its machine: the free disk space, and what runs the process. */
+/** What a server reports about its machine: its disks, its links to other machines, and what runs the process. */
 #ifndef SERVER_MONITOR_MACHINE_STATUS_H
 #define SERVER_MONITOR_MACHINE_STATUS_H
 
 #include "config/config.h"
 #include "mcomp.pb-c.h"
 
-/** Starts a thread that measures the disks periodically, so that a file system that hangs delays no request.
- *  If that fails, the disk space stays unknown. Call it once, before other threads start. */
-void machine_status_start(const struct config *config);
+/** Starts threads that test the disks and links periodically, so that one that hangs delays no request. If that
+ *  fails, their state stays unknown. Call it once, before other threads start. Borrows `config` until they stop. */
+void machine_status_start(const struct config *config, uint32_t node, bool second);
 
-/** Stops that thread, without waiting for a disk. */
+/** Stops those threads, without waiting for a disk. */
 void machine_status_stop(void);
 
-/** Fills `runner` and the disk fields. Their text is valid until the process exits. Any thread. */
+/** Fills `runner` and the fields about disks and peers. They are valid until this thread's next call. Any thread. */
 void machine_status_fill(Mcomp__V1__StatusResult *status);
 
 #endif

@@ -11,12 +11,14 @@
 #include <sys/socket.h>
 
 #include "base/clock.h"
+#include "base/disk_space.h"
 #include "base/log.h"
 #include "net/daemon/relay.h"
 #include "server/conn/connected_users.h"
 #include "server/gateway/call_counts.h"
 #include "server/gateway/gateway.h"
 #include "server/join/membership.h"
+#include "server/monitor/machine_status.h"
 #include "server/monitor/process_status.h"
 #include "server/monitor/snapshot_status.h"
 #include "server/request/lock_service.h"
@@ -214,6 +216,15 @@ static void put_process(FILE *out)
     const struct figure unsafe = {"mcomp_state_unsafe", "gauge", "1: the state folder cannot be written, so after a reboot the node may serve zeros.",
                                   status.state_unsafe};
     put_figures(out, &unsafe, 1);
+    machine_status_fill(&status);
+    const struct figure probes[] = {
+        {"mcomp_disk_full", "gauge", "1: the disk of the state, the journal or the snapshots is full.",
+         disk_space_is_exhausted(status.disk_bytes, status.disk_free_bytes)},
+        {"mcomp_disk_failed", "gauge", "1: test writes to a disk fail or hang.", status.disk_problem[0] != 0},
+        {"mcomp_peers_unreachable", "gauge", "Servers on other machines that this process cannot connect to.", status.n_unreachable_peers},
+        {"mcomp_peers_unresolved", "gauge", "Servers whose host names this process cannot resolve.", status.n_unresolved_peers},
+    };
+    put_figures(out, probes, self->config->copies > 1 ? 4 : 2);
     const struct figure certificates[] = {
         {"mcomp_certificate_remaining_seconds", "gauge", "Time until the node's certificate expires; negative once it has.",
          (double)status.certificate_end_s - seconds(clock_utc_ns())},

@@ -23,8 +23,11 @@ static int set_up(void **state UNUSED)
     view = (struct grid_view){.config = &config, .survey = {.state = processes, .outage = outages, .nodes = NODES}};
     machines_from_hosts(&view.machines, (const char *[]){"a", "b", "b", "c", "c", "a"}, NODES);
     for (uint32_t i = 0; i < 2 * NODES; i++)
-        processes[i / 2][i % 2] = (struct process_state){
-            .has_responded = true, .is_serving = i % 2 == 0, .has_backup = true, .council_members = NODES};
+        processes[i / 2][i % 2] = (struct process_state){.has_responded = true,
+                                                         .is_serving = i % 2 == 0,
+                                                         .has_backup = true,
+                                                         .council_members = NODES,
+                                                         .has_probes = true};
     return 0;
 }
 
@@ -85,6 +88,39 @@ static void other_addresses_are_no_dead_machine(void **state UNUSED)
     view.is_elsewhere[1] = view.is_elsewhere[2] = true;
     expect(HEALTH_DOWN, "needs attention: this client has other addresses");
     assert_false(machine_is_down(&view.machine[1]));
+    processes[1][1].has_backup = false;
+    expect(HEALTH_DOWN, "is partly down: the server of node 1 on machine b does not respond");
+    expect(HEALTH_DOWN, "the data of node 1 is unavailable");
+}
+
+static void a_failed_test_write_degrades_the_grid(void **state UNUSED)
+{
+    struct process_state *process = &processes[2][0];
+    snprintf(process->disk_problem, sizeof process->disk_problem, "x: Disk quota exceeded");
+    expect(HEALTH_DEGRADED, "the disk of machine c is full (x: ");
+    process->disk_problem[1] = 0;
+    expect(HEALTH_DEGRADED, "machine c cannot write to its disk (x); it cannot afford");
+    process->disk_hangs = true;
+    expect(HEALTH_DEGRADED, "the disk of machine c hangs (x); it cannot afford");
+}
+
+static void links_count_only_between_running_servers(void **state UNUSED)
+{
+    processes[2][0].link[2] = LINK_UNRESOLVED;
+    expect(HEALTH_DEGRADED, "DNS fails on machine c (it cannot resolve b); it cannot afford");
+    processes[2][0].link[2] = LINK_UNREACHABLE;
+    expect(HEALTH_DEGRADED, "machine c cannot reach machine b; it cannot afford");
+    processes[1][0].link[4] = LINK_UNREACHABLE;
+    expect(HEALTH_DEGRADED, "machines b and c cannot reach each other; it cannot afford");
+    processes[1][0] = (struct process_state){.error.status = MCOMP_UNAVAILABLE};
+    expect(HEALTH_DOWN, "on machine b does not respond;");
+}
+
+static void servers_without_probes_promise_nothing(void **state UNUSED)
+{
+    processes[1][1].has_probes = false;
+    expect(HEALTH_HEALTHY, "is unknown, because " UNTESTED_TEXT);
+    assert_false(view.can_lose_machine);
 }
 
 static void remedies_name_the_service_or_pod(void **state UNUSED)
@@ -110,6 +146,9 @@ int main(void)
         cmocka_unit_test_setup(a_disk_is_full_by_its_space_or_by_an_error, set_up),
         cmocka_unit_test_setup(certificates_expire_on_open_connections, set_up),
         cmocka_unit_test_setup(other_addresses_are_no_dead_machine, set_up),
+        cmocka_unit_test_setup(a_failed_test_write_degrades_the_grid, set_up),
+        cmocka_unit_test_setup(links_count_only_between_running_servers, set_up),
+        cmocka_unit_test_setup(servers_without_probes_promise_nothing, set_up),
         cmocka_unit_test(remedies_name_the_service_or_pod),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,0 +1,19 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Tests the disks with small periodic writes, because an idle server would not notice that one has failed. The result
+ *  is only reported, and never changes a role. */
+#ifndef SERVER_MONITOR_DISK_PROBE_H
+#define SERVER_MONITOR_DISK_PROBE_H
+
+#include "config/config.h"
+#include "mcomp.pb-c.h"
+
+/** Starts the probe's thread, if there is anything to test. Returns false if that fails. Call it once. */
+bool disk_probe_start(const struct config *config);
+
+/** Stops the thread, without waiting for a disk. */
+void disk_probe_stop(void);
+
+/** Fills `disk_problem` and `disk_hangs`. The text is valid until this thread's next call. Any thread. */
+void disk_probe_fill(Mcomp__V1__StatusResult *status);
+
+#endif

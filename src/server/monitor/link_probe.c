@@ -1,0 +1,126 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/monitor/link_probe.h"
+
+#include <poll.h>
+#include <stdatomic.h>
+#include <strings.h>
+
+#include "base/lock_guard.h"
+#include "config/addresses.h"
+#include "net/link/resolver.h"
+#include "server/monitor/periodic.h"
+
+/* Time is counted in ticks, so that a pause of this process does not make a link look broken. */
+#define TICK_NS UINT64_C(1000000000)
+#define INTERVAL_TICKS 10u /* Between the tests of a peer that works. Others are tested at each tick. */
+#define FAILURES_MAX 10u   /* Consecutive failures after which a peer is reported. */
+#define TESTS_PER_TICK 16u
+#define ADDRESSES_MAX 4u
+#define PEERS_MAX (2 * GRID_NODES_MAX)
+
+struct peer {
+    _Atomic uint32_t connect_failures, lookup_failures;
+    uint64_t due_tick;
+    size_t attempts; /* Number of connections that the last tick has started. */
+    struct channel attempt[ADDRESSES_MAX];
+};
+
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* Held during a tick, which never blocks for long. */
+static const struct config *grid;                        /* NULL once stopped. */
+static struct peer peers[PEERS_MAX];                     /* Indexed by 2 * node + side, as are the next two. */
+static uint32_t self, cursor;
+static uint64_t tick;
+
+static const struct config_endpoint *get_endpoint(uint32_t index)
+{
+    return config_endpoint_of(config_addresses(grid, index / 2), index % 2 ? CONFIG_SECOND : CONFIG_HOME);
+}
+
+static void start_test(struct peer *peer, const struct config_endpoint *endpoint)
+{
+    struct sockaddr_storage address[ADDRESSES_MAX];
+    socklen_t bytes[ADDRESSES_MAX];
+    size_t count = 0;
+    bool is_stale = false, is_rejected = false;
+    struct err err;
+    if (resolver_find(endpoint, true, address, bytes, ADDRESSES_MAX, &count, &is_stale, &err) != MCOMP_OK || is_stale) {
+        peer->lookup_failures++;
+        return;
+    }
+    peer->lookup_failures = 0;
+    for (size_t i = 0; i < count; i++) {
+        enum mcomp_status code = connector_start(&peer->attempt[peer->attempts], &address[i], bytes[i], &err);
+        peer->attempts += code == MCOMP_OK;
+        is_rejected |= code == MCOMP_UNAVAILABLE;
+    }
+    peer->connect_failures += peer->attempts > 0 || is_rejected; /* until check_test() finds a connection */
+}
+
+/** Closes the peer's attempts if one has connected, or if their time is up. */
+static void check_test(struct peer *peer, bool is_time_up)
+{
+    bool is_connected = false;
+    for (size_t i = 0; i < peer->attempts; i++) {
+        struct pollfd attempt = {.fd = peer->attempt[i].fd, .events = POLLOUT};
+        is_connected |= poll(&attempt, 1, 0) == 1 && attempt.revents == POLLOUT;
+    }
+    while (peer->attempts > 0 && (is_connected || is_time_up))
+        channel_close(&peer->attempt[--peer->attempts]);
+    if (is_connected) {
+        peer->connect_failures = 0;
+        peer->due_tick = tick + INTERVAL_TICKS;
+    }
+}
+
+static uint64_t run_tick(void)
+{
+    LOCK_GUARD(&lock);
+    const uint32_t count = grid ? 2 * config_node_count(grid) : 0;
+    uint32_t tests = 0, retries = 0;
+    tick++;
+    for (uint32_t i = 0, first = cursor; i < count; i++) {
+        const uint32_t index = (first + i) % count;
+        struct peer *peer = &peers[index];
+        check_test(peer, true);
+        /* Retries have a budget of their own, so that they stay prompt in a large grid. */
+        uint32_t *used = peer->connect_failures || peer->lookup_failures ? &retries : &tests;
+        if (strcasecmp(get_endpoint(index)->host, get_endpoint(self)->host) == 0) {
+            peer->connect_failures = peer->lookup_failures = 0;
+        } else if (tick >= peer->due_tick && *used < TESTS_PER_TICK) {
+            start_test(peer, get_endpoint(index));
+            check_test(peer, false);
+            if (++*used == TESTS_PER_TICK && cursor == first)
+                cursor = index + 1;
+        }
+    }
+    return TICK_NS;
+}
+
+static struct periodic task = {.name = "link-probe", .run = run_tick};
+
+bool link_probe_start(const struct config *config, uint32_t node, bool second)
+{
+    grid = config;
+    cursor = self = 2 * node + second;
+    return periodic_start(&task);
+}
+
+void link_probe_stop(void)
+{
+    periodic_stop(&task);
+    LOCK_GUARD(&lock);
+    grid = NULL;
+}
+
+void link_probe_fill(Mcomp__V1__StatusResult *status)
+{
+    static _Thread_local uint32_t unreachable[PEERS_MAX], unresolved[PEERS_MAX];
+    status->unreachable_peers = unreachable;
+    status->unresolved_peers = unresolved;
+    for (uint32_t i = 0; i < PEERS_MAX; i++) {
+        if (peers[i].lookup_failures >= FAILURES_MAX)
+            unresolved[status->n_unresolved_peers++] = i;
+        else if (peers[i].connect_failures >= FAILURES_MAX)
+            unreachable[status->n_unreachable_peers++] = i;
+    }
+}

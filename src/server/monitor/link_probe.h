@@ -1,0 +1,21 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Tests periodically whether this process can resolve and connect to the servers on other machines. A takeover needs
+ *  links and names that are unused until then. The result is only reported, and never changes a role.
+ *
+ *  A test is only a TCP handshake. The kernel answers that, so an overloaded server does not fail it. */
+#ifndef SERVER_MONITOR_LINK_PROBE_H
+#define SERVER_MONITOR_LINK_PROBE_H
+
+#include "config/config.h"
+#include "mcomp.pb-c.h"
+
+/** Starts the probe's thread. Borrows `config` until link_probe_stop(). Returns false on failure. Call it once. */
+bool link_probe_start(const struct config *config, uint32_t node, bool second);
+
+/** Stops the thread, if it was started, without waiting for the network. */
+void link_probe_stop(void);
+
+/** Fills `unreachable_peers` and `unresolved_peers`, which are valid until this thread's next call. Any thread. */
+void link_probe_fill(Mcomp__V1__StatusResult *status);
+
+#endif
