@@ -1,10 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "net/link/lookup.h"
 
+#include <errno.h>
 #include <pthread.h>
 #include <stdlib.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
 
 #include "config/addresses.h"
+#include "net/link/resolver.h"
 
 enum state { STATE_NONE, STATE_ASKED, STATE_WORKS, STATE_READY };
 
@@ -14,6 +18,7 @@ struct lookup {
     struct ev_loop *loop;        /* borrowed */
     ev_async wake;
     pthread_t thread;
+    int stop_fd;          /* cancels the lookup in progress */
     pthread_mutex_t lock; /* guards: stop, state, and resolved of those that are READY */
     pthread_cond_t work;
     bool stop;
@@ -31,11 +36,11 @@ static uint32_t find_locked(const struct lookup *lookup, enum state state)
 }
 
 /** Add up to `most` addresses. */
-static void add(struct resolved *to, const struct config_endpoint *endpoint, size_t most)
+static void add(int stop_fd, struct resolved *to, const struct config_endpoint *endpoint, size_t most)
 {
     size_t count = 0;
     struct err err;
-    enum mcomp_status code = config_resolve(endpoint, false, to->address + to->count, to->bytes + to->count, most, &count, &err);
+    enum mcomp_status code = resolver_recall(endpoint, stop_fd, to->address + to->count, to->bytes + to->count, most, &count, &err);
     if (code == MCOMP_OK) {
         to->count += count;
         to->code = MCOMP_OK;
@@ -46,38 +51,28 @@ static void add(struct resolved *to, const struct config_endpoint *endpoint, siz
 }
 
 /** second may be missing. */
-static void look_up_both(const struct config_endpoint *first, const struct config_endpoint *second, struct resolved *resolved)
+static void look_up_both(int stop_fd, const struct config_endpoint *first, const struct config_endpoint *second, struct resolved *resolved)
 {
     resolved->count = 0;
     resolved->twofold = second->port != 0;
-    add(resolved, first, resolved->twofold ? LOOKUP_ADDRESSES_MAX / 2 : LOOKUP_ADDRESSES_MAX);
+    add(stop_fd, resolved, first, resolved->twofold ? LOOKUP_ADDRESSES_MAX / 2 : LOOKUP_ADDRESSES_MAX);
     if (resolved->twofold)
-        add(resolved, second, LOOKUP_ADDRESSES_MAX / 2);
+        add(stop_fd, resolved, second, LOOKUP_ADDRESSES_MAX / 2);
 }
 
-void lookup_server(const struct config_node *node, struct resolved *resolved)
-{
-    look_up_both(&node->address, &node->second_address, resolved);
-}
-
-void lookup_snapshot_process(const struct config_node *node, struct resolved *resolved)
-{
-    look_up_both(&node->snapshot_address, &node->second_snapshot_address, resolved);
-}
-
-static void look_up(enum lookup_of of, const struct config_node *node, struct resolved *resolved)
+static void look_up(int stop_fd, enum lookup_of of, const struct config_node *node, struct resolved *resolved)
 {
     const struct config_endpoint none = {0};
     if (of == LOOKUP_SERVERS)
-        lookup_server(node, resolved);
+        look_up_both(stop_fd, &node->address, &node->second_address, resolved);
     else if (of == LOOKUP_SNAPSHOT_PROCESSES)
-        lookup_snapshot_process(node, resolved);
+        look_up_both(stop_fd, &node->snapshot_address, &node->second_snapshot_address, resolved);
     else if (of == LOOKUP_HOME_SNAPSHOT_PROCESSES)
-        look_up_both(&node->snapshot_address, &none, resolved);
+        look_up_both(stop_fd, &node->snapshot_address, &none, resolved);
     else if (of == LOOKUP_SECOND_SNAPSHOT_PROCESSES)
-        look_up_both(&node->second_snapshot_address, &none, resolved);
+        look_up_both(stop_fd, &node->second_snapshot_address, &none, resolved);
     else
-        look_up_both(of == LOOKUP_HOME_PROCESSES ? &node->address : &node->second_address, &none, resolved);
+        look_up_both(stop_fd, of == LOOKUP_HOME_PROCESSES ? &node->address : &node->second_address, &none, resolved);
 }
 
 static void *lookup_main(void *arg)
@@ -92,7 +87,7 @@ static void *lookup_main(void *arg)
         }
         lookup->state[node] = STATE_WORKS;
         pthread_mutex_unlock(&lookup->lock);
-        look_up(lookup->of, config_addresses(lookup->config, node), &lookup->resolved[node]);
+        look_up(lookup->stop_fd, lookup->of, config_addresses(lookup->config, node), &lookup->resolved[node]);
         pthread_mutex_lock(&lookup->lock);
         lookup->state[node] = STATE_READY;
         ev_async_send(lookup->loop, &lookup->wake);
@@ -128,6 +123,8 @@ static void destroy(struct lookup *lookup)
     ev_async_stop(lookup->loop, &lookup->wake);
     pthread_cond_destroy(&lookup->work);
     pthread_mutex_destroy(&lookup->lock);
+    if (lookup->stop_fd >= 0)
+        close(lookup->stop_fd);
     free(lookup->resolved);
     free(lookup);
 }
@@ -151,7 +148,8 @@ enum mcomp_status lookup_start(struct lookup **out, const struct config *config,
     ev_async_init(&lookup->wake, wake_cb);
     lookup->wake.data = data;
     ev_async_start(loop, &lookup->wake);
-    int rc = pthread_create(&lookup->thread, NULL, lookup_main, lookup);
+    lookup->stop_fd = eventfd(0, EFD_CLOEXEC);
+    int rc = lookup->stop_fd < 0 ? errno : pthread_create(&lookup->thread, NULL, lookup_main, lookup);
     if (rc != 0) {
         destroy(lookup);
         return err_thread(err, rc, "start the thread that looks up addresses");
@@ -168,6 +166,7 @@ void lookup_stop(struct lookup *lookup)
     lookup->stop = true;
     pthread_cond_signal(&lookup->work);
     pthread_mutex_unlock(&lookup->lock);
+    (void)eventfd_write(lookup->stop_fd, 1);
     pthread_join(lookup->thread, NULL);
     destroy(lookup);
 }

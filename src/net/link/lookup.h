@@ -22,14 +22,8 @@ struct resolved {
 
 struct lookup;
 
-/** Where a node's server is. Where it has two processes: the addresses of both, of the home process first. Blocks. Errors: as config_resolve(); of two it takes
- *  both. */
-void lookup_server(const struct config_node *node, struct resolved *resolved);
-/** The same of its snapshot processes. */
-void lookup_snapshot_process(const struct config_node *node, struct resolved *resolved);
-
 enum lookup_of {
-    LOOKUP_SERVERS, /* whichever of a node's processes serves it: as lookup_server() */
+    LOOKUP_SERVERS, /* whichever of a node's processes serves it: the addresses of both, the home process first */
     LOOKUP_SNAPSHOT_PROCESSES, /* whichever of them is beside that one */
     LOOKUP_HOME_SNAPSHOT_PROCESSES,
     LOOKUP_SECOND_SNAPSHOT_PROCESSES,
@@ -48,7 +42,7 @@ void lookup_ask(struct lookup *lookup, uint32_t node);
 /** A result that was not taken yet; false: none. The loop's thread. */
 bool lookup_take(struct lookup *lookup, uint32_t *node, struct resolved *resolved);
 
-/** Waits for a look-up that is under way. NULL is allowed. */
+/** Does not wait for the name service. NULL is allowed. */
 void lookup_stop(struct lookup *lookup);
 
 #endif

@@ -4,6 +4,7 @@
 #include <arpa/inet.h>
 #include <poll.h>
 #include <signal.h>
+#include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -189,6 +190,50 @@ enum mcomp_status resolver_wait(const struct config_endpoint *endpoint, struct b
             return status == MCOMP_DEADLINE_EXCEEDED ? (err->code = MCOMP_UNAVAILABLE) : status;
     } while (poll(&cancel, 1, RESOLVER_POLL_MS) <= 0);
     *count = 0;
+    return err_set(err, MCOMP_CANCELLED, "cancelled");
+}
+
+/** Copies the newest addresses of the endpoint's name, and gives them its port. Returns their count. */
+static size_t recall_locked(const struct config_endpoint *endpoint, struct sockaddr_storage *out, socklen_t *out_len,
+                            size_t max)
+{
+    const struct host *newest = NULL;
+    for (const struct host *host = hosts; host; host = host->next)
+        if (strcmp(host->endpoint.host, endpoint->host) == 0 && (!newest || host->resolved_ns > newest->resolved_ns))
+            newest = host;
+    size_t count = newest ? copy_addresses(&newest->known, out, out_len, max) : 0;
+    const in_port_t port = htons(endpoint->port);
+    _Static_assert(offsetof(struct sockaddr_in, sin_port) == offsetof(struct sockaddr_in6, sin6_port), "one offset");
+    for (size_t i = 0; i < count; i++)
+        memcpy((char *)&out[i] + offsetof(struct sockaddr_in, sin_port), &port, sizeof port);
+    return count;
+}
+
+enum mcomp_status resolver_recall(const struct config_endpoint *endpoint, int cancel_fd, struct sockaddr_storage *out,
+                                  socklen_t *out_len, size_t max, size_t *count, struct err *err)
+{
+    if (is_literal(endpoint->host))
+        return config_resolve(endpoint, false, out, out_len, max, count, err);
+    uint64_t begin_ns = clock_mono_ns();
+    struct pollfd cancel = {.fd = cancel_fd, .events = POLLIN};
+    *count = 0;
+    (void)pthread_once(&once, initialize);
+    do {
+        LOCK_GUARD(&lock);
+        struct host *host = find_host_locked(endpoint);
+        if (!host)
+            return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the addresses of %s", endpoint->text);
+        if (!host->is_running && host->ended_ns < begin_ns)
+            start_lookup_locked(host);
+        wait_briefly_locked(host);
+        bool has_ended = !host->is_running || host->ended_ns >= begin_ns;
+        if (has_ended || clock_mono_ns() >= host->started_ns + RESOLVER_REFRESH_MS * UINT64_C(1000000))
+            *count = recall_locked(endpoint, out, out_len, max);
+        if (*count > 0)
+            return MCOMP_OK;
+        if (has_ended)
+            return err_set(err, host->error.code, "%s", host->error.text);
+    } while (poll(&cancel, 1, RESOLVER_POLL_MS) <= 0);
     return err_set(err, MCOMP_CANCELLED, "cancelled");
 }
 

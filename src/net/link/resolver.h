@@ -26,6 +26,13 @@ MUST_CHECK enum mcomp_status resolver_wait(const struct config_endpoint *endpoin
                                            struct sockaddr_storage *out, socklen_t *out_len, size_t max, size_t *count,
                                            struct err *err);
 
+/** Like config_resolve(), but if the name service fails or takes RESOLVER_REFRESH_MS, returns the last addresses that
+ *  the name had with any port. Without those, it waits until `cancel_fd` is readable.
+ *  Errors: UNAVAILABLE, CANCELLED, RESOURCE_EXHAUSTED. */
+MUST_CHECK enum mcomp_status resolver_recall(const struct config_endpoint *endpoint, int cancel_fd,
+                                             struct sockaddr_storage *out, socklen_t *out_len, size_t max,
+                                             size_t *count, struct err *err);
+
 /** Looks up a known name again, unless that was done in the last second. Returns false if the caller should wait for
  * the result, and call again. Otherwise stores the last known addresses, of which an IP address has none. With
  * `may_wait`, it blocks for up to RESOLVER_POLL_MS. */

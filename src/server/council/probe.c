@@ -13,6 +13,7 @@
 #include "config/addresses.h"
 #include "net/link/connector.h"
 #include "net/link/lookup.h"
+#include "net/link/resolver.h"
 
 #define ROUND_PAUSE_MS 1000
 #define CONNECT_TIMEOUT_MS 1200               /* Allows for one retransmission. */
@@ -39,7 +40,7 @@ static bool is_closed(const struct config_endpoint *endpoint, int stop_fd)
     socklen_t bytes[LOOKUP_ADDRESSES_MAX];
     size_t count = 0;
     struct err err;
-    bool closed = config_resolve(endpoint, false, address, bytes, LOOKUP_ADDRESSES_MAX, &count, &err) == MCOMP_OK;
+    bool closed = resolver_recall(endpoint, stop_fd, address, bytes, LOOKUP_ADDRESSES_MAX, &count, &err) == MCOMP_OK;
     for (size_t i = 0; closed && i < count; i++) {
         struct channel channel;
         if (connector_start(&channel, &address[i], bytes[i], &err) != MCOMP_OK) {

@@ -10,6 +10,7 @@
 #include "base/text.h"
 #include "net/link/blocking.h"
 #include "net/link/lookup.h"
+#include "net/link/resolver.h"
 #include "net/wire/wire.h"
 
 #define CONNECT_TIMEOUT_MS 2000u   /* short, so that a machine that is off delays little */
@@ -48,7 +49,7 @@ enum mcomp_status join_connect(struct channel *channel, const struct config_endp
     socklen_t bytes[LOOKUP_ADDRESSES_MAX];
     size_t count = 0;
     *channel = channel_plain(-1);
-    enum mcomp_status code = config_resolve(endpoint, false, address, bytes, LOOKUP_ADDRESSES_MAX, &count, err);
+    enum mcomp_status code = resolver_recall(endpoint, stop_fd, address, bytes, LOOKUP_ADDRESSES_MAX, &count, err);
     for (size_t i = 0; i < count && channel->fd < 0; i++) {
         code = connector_start(channel, &address[i], bytes[i], err);
         if (code == MCOMP_OK)
