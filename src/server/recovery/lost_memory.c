@@ -86,6 +86,7 @@ void lost_memory_close(struct lost_memory *lost)
 {
     recovery_free(lost->recovery);
     lost->recovery = NULL;
+    node_state_close(&lost->state);
 }
 
 static void fill_journal_fields(const struct journal_recovery *recovery, Mcomp__V1__RecoverResult *result,

@@ -11,12 +11,14 @@
 
 /* lock numbers reserved per file write; they follow the clock, so this lasts about half a minute */
 #define LOCK_NUMBERS_AHEAD (UINT64_C(1) << 22)
+#define HUNG_NS UINT64_C(5000000000) /* locks stop waiting for a write that has taken this long */
 #define LOSS_REPORT_NS (86400 * UINT64_C(1000000000))
 
 void node_state_open(struct persistent_state *state, const struct config *config, uint32_t node)
 {
     struct err err;
     *state = (struct persistent_state){.config = config, .node = node, .lock = PTHREAD_MUTEX_INITIALIZER};
+    clock_cond_init(&state->write_ended);
     state->file_status = state_file_read(config->state, config->grid, node, &state->contents, &err);
     state->written = state->file_status == STATE_FILE_VALID;
     state->is_damaged = state->file_status == STATE_FILE_DAMAGED;
@@ -27,39 +29,98 @@ void node_state_open(struct persistent_state *state, const struct config *config
         log_line(LOG_WARN, "memory", "note", "", "%s: the node assumes that it had data", err.text);
 }
 
+void node_state_close(struct persistent_state *state)
+{
+    LOCK_GUARD(&state->lock);
+    while (state->completed != state->requested)
+        pthread_cond_wait(&state->write_ended, &state->lock);
+}
+
+/** The caller holds state->lock. It is released meanwhile, so that a hung disk blocks no reader. */
 static enum mcomp_status write_file(struct persistent_state *state, struct err *err)
 {
     const struct config *config = state->config;
-    if (state->is_damaged)
+    while (state->write_started_ns)
+        pthread_cond_wait(&state->write_ended, &state->lock);
+    const struct state_file contents = state->contents;
+    bool is_damaged = state->is_damaged;
+    state->write_started_ns = clock_mono_ns();
+    pthread_mutex_unlock(&state->lock);
+    if (is_damaged)
         state_file_preserve_damaged(config->state, config->grid, state->node);
-    enum mcomp_status code = state_file_write(config->state, config->grid, state->node, &state->contents, err);
-    state->is_damaged = state->is_damaged && code != MCOMP_OK;
+    enum mcomp_status code = state_file_write(config->state, config->grid, state->node, &contents, err);
+    pthread_mutex_lock(&state->lock);
+    state->is_damaged = is_damaged && code != MCOMP_OK;
+    state->write_started_ns = 0;
+    pthread_cond_broadcast(&state->write_ended);
     return code;
 }
 
 static void write_locked(struct persistent_state *state)
 {
     struct err err;
-    state->written = write_file(state, &err) == MCOMP_OK;
+    bool has_failed = write_file(state, &err) != MCOMP_OK, is_new = !state->problem[0];
     state->problem[0] = 0;
-    process_status_set_state_unsafe(!state->written);
-    if (state->written)
+    process_status_set_state_unsafe(has_failed);
+    if (has_failed) /* sanitized, since clients can read it */
+        text_show(state->problem, sizeof state->problem, err.text, strlen(err.text));
+    if (has_failed && is_new)
+        log_line(LOG_WARN, "memory", "note", "",
+                 "%s: after a reboot the node will not notice that it lost its memory, and may serve zeros. "
+                 "Make the directory writable, or set \"state\" in mcomp.cfg to another one, and restart the server",
+                 state->problem);
+}
+
+static void write_requested_locked(struct persistent_state *state)
+{
+    while (state->completed != state->requested) {
+        uint64_t requested = state->requested;
+        write_locked(state);
+        state->completed = requested;
+    }
+}
+
+static void *writer_main(void *arg)
+{
+    struct persistent_state *state = arg;
+    (void)pthread_setname_np(pthread_self(), "state-file");
+    LOCK_GUARD(&state->lock);
+    write_requested_locked(state);
+    return NULL;
+}
+
+/** Writes the file in the background, or at once if no thread can be started. */
+static void request_write_locked(struct persistent_state *state)
+{
+    pthread_t thread;
+    if (state->requested++ != state->completed)
         return;
-    /* sanitized, since clients can read it */
-    text_show(state->problem, sizeof state->problem, err.text, strlen(err.text));
-    log_line(LOG_WARN, "memory", "note", "",
-             "%s: after a reboot the node will not notice that it lost its memory, and may serve zeros. "
-             "Make the directory writable, or set \"state\" in mcomp.cfg to another one, and restart the server",
-             state->problem);
+    if (pthread_create(&thread, NULL, writer_main, state) == 0)
+        pthread_detach(thread);
+    else
+        write_requested_locked(state);
+}
+
+/** Like write_locked(), but leaves the write to the background if the disk hangs. */
+static void write_unless_hung_locked(struct persistent_state *state)
+{
+    request_write_locked(state);
+    for (uint64_t request = state->requested; state->completed < request;) {
+        uint64_t now_ns = clock_mono_ns(),
+                 until_ns = (state->write_started_ns ? state->write_started_ns : now_ns) + HUNG_NS;
+        if (now_ns >= until_ns)
+            return;
+        (void)clock_cond_wait(&state->write_ended, &state->lock, until_ns);
+    }
 }
 
 void node_state_save(struct persistent_state *state, uint64_t segment_id)
 {
     LOCK_GUARD(&state->lock);
-    state->written = state->written && state->contents.segment_id == segment_id;
+    bool is_current = state->written && !state->problem[0] && state->contents.segment_id == segment_id;
     state->contents.segment_id = segment_id;
-    state->served = true;
-    if (!state->written)
+    state->served = state->written = true;
+    if (!is_current)
         write_locked(state);
 }
 
@@ -84,11 +145,11 @@ void node_state_set_journal(struct persistent_state *state, uint64_t journal)
 void node_state_set_journal_position(struct persistent_state *state, uint64_t position)
 {
     LOCK_GUARD(&state->lock);
-    if (position <= state->contents.journal_position)
-        return;
-    state->contents.journal_position = position;
-    if (has_valid_file(state) && state->written) /* after a failed write, do not retry and log on every call */
-        write_locked(state);
+    bool is_newer = position > state->contents.journal_position;
+    if (is_newer)
+        state->contents.journal_position = position;
+    if (state->written && (is_newer || state->problem[0]))
+        request_write_locked(state);
 }
 
 enum mcomp_status node_state_replace_journal(struct persistent_state *state, uint64_t journal, struct err *err)
@@ -144,7 +205,7 @@ uint64_t node_state_reserve_lock_numbers(struct persistent_state *state, struct 
     if (first + count > contents->lock_number) {
         contents->lock_number = first + count + LOCK_NUMBERS_AHEAD;
         contents->lock_segment = segment_id;
-        write_locked(state);
+        write_unless_hung_locked(state);
     }
     return first;
 }
@@ -209,7 +270,7 @@ bool node_state_had_snapshot(struct persistent_state *state, bool now)
     state->contents.snapshots = had;
     /* otherwise the write could replace a damaged file, or omit a journal that is being read */
     if (is_first && has_valid_file(state))
-        write_locked(state);
+        write_unless_hung_locked(state);
     return had;
 }
 

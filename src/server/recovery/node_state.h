@@ -19,13 +19,16 @@ struct persistent_state {
     const struct config *config; /* borrowed */
     uint32_t node;
     enum state_file_status file_status; /* result of reading the file at startup */
-    pthread_mutex_t lock;               /* protects the fields below and the file */
-    struct state_file contents;         /* the file's intended contents */
-    bool written;                       /* the file on disk is up to date */
-    bool served;                        /* this process has called node_state_save() */
-    bool is_damaged;                    /* the file on disk is still the damaged one found at startup */
-    bool was_reset;                     /* there is no file because the operator reset the node */
-    bool file_is_lost;                  /* there is no file, but snapshots show that the node had data */
+    pthread_mutex_t lock;               /* protects the fields below; not held during writes */
+    pthread_cond_t write_ended;
+    uint64_t write_started_ns;     /* start of the write in progress, or 0 */
+    uint64_t requested, completed; /* counts of background writes; a thread runs while they differ */
+    struct state_file contents;    /* the file's intended contents */
+    bool written;                  /* no change waits for node_state_save() */
+    bool served;                   /* this process has called node_state_save() */
+    bool is_damaged;               /* the file on disk is still the damaged one found at startup */
+    bool was_reset;                /* there is no file because the operator reset the node */
+    bool file_is_lost;             /* there is no file, but snapshots show that the node had data */
     /* readable without the lock; the node started empty although snapshots have data for it */
     _Atomic bool hides_old_data;
     _Atomic uint64_t loss, loss_ns; /* copies of the file's fields, readable while the disk hangs */
@@ -36,6 +39,9 @@ struct persistent_state {
 
 /** Reads the state file. Call it before opening the segment. */
 void node_state_open(struct persistent_state *state, const struct config *config, uint32_t node);
+
+/** Waits for background writes. No other thread may still use the state. */
+void node_state_close(struct persistent_state *state);
 
 /** Returns true if the node had data, so that a missing segment means data loss. */
 static inline bool node_state_had_data(const struct persistent_state *state)
@@ -51,7 +57,8 @@ void node_state_save(struct persistent_state *state, uint64_t segment_id);
 /** Sets the id of the node's journal, or 0 for none. If a state file exists, it is updated before this returns. */
 void node_state_set_journal(struct persistent_state *state, uint64_t journal);
 
-/** Records that all journal records before `position` are durable. Blocks for a sync. Thread-safe. */
+/** Records that all journal records before `position` are durable. Also retries a failed write. Thread-safe,
+ *  and does not wait for the disk. */
 void node_state_set_journal_position(struct persistent_state *state, uint64_t position);
 
 /** Sets the journal id (0 for none) and writes the file, even if no valid one existed. Errors: see
@@ -71,7 +78,8 @@ const char *node_state_describe_loss(const struct persistent_state *state);
 MUST_CHECK enum mcomp_status node_state_check_intact(struct persistent_state *state, struct err *err);
 
 /** Like segment_reserve_lock_numbers(), but the numbers also exceed all that were issued from lost memory, regardless
- *  of the clock. Writes the file for a server's first lock, and then once per few million. Thread-safe. */
+ *  of the clock. Writes the file for a server's first lock, and then once per few million. A disk that hangs for
+ *  seconds is treated like one that fails. Thread-safe. */
 uint64_t node_state_reserve_lock_numbers(struct persistent_state *state, struct segment *segment, uint64_t least,
                                          uint64_t count);
 

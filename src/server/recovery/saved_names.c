@@ -21,7 +21,8 @@ static const char *format_path(char path[STATE_PATH_BYTES], const struct config 
 void saved_names_remove(const struct config *config)
 {
     char path[STATE_PATH_BYTES];
-    (void)unlink(format_path(path, config));
+    if (access(format_path(path, config), F_OK) == 0) /* a hung disk blocks unlink() even without a file */
+        (void)unlink(path);
 }
 
 enum mcomp_status saved_names_write(const struct config *config, uint64_t segment_id,

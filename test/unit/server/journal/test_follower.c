@@ -112,6 +112,7 @@ static void stop_follower(struct env *env)
 {
     env->is_linked = false;
     backup_journal_close(&env->journal);
+    node_state_close(&env->state);
     segment_close(env->copy);
     env->copy = NULL;
     atomic_store(&syncs_fail, false);
