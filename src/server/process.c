@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/log.h"
+#include "net/daemon/deadline.h"
 #include "net/daemon/notify.h"
 #include "server/gateway/gateway.h"
 
@@ -114,6 +115,7 @@ void process_stop(struct process *process)
     ev_timer_stop(process->loop, &process->watchdog);
     ev_timer_stop(process->loop, &process->trim);
     notify_send("STOPPING=1");
+    deadline_begin_exit();
     gateway_stop();
     ev_async_stop(process->loop, &process->gateway_stopped);
 }

@@ -15,6 +15,7 @@
 #include "base/unix_socket.h"
 #include "base/varint.h"
 #include "core/structures/dict.h"
+#include "net/daemon/deadline.h"
 #include "net/tls/context.h"
 #include "server/conn/conn.h"
 #include "server/conn/io_thread.h"
@@ -52,6 +53,7 @@
 
 #define MOVING_MAX 32u /* connections above max_connections, of clients that move from TCP to the Unix socket */
 #define STUCK_NS UINT64_C(30000000000) /* far above what a busy machine costs a thread */
+#define DRAIN_STALL_S 6u /* above the time that clients get to read their last replies */
 #define ID_TAG 0x08 /* of Request.id, with which every encoder begins */
 #define WAITING_SHARE 2u /* of max_buffers, one part in so many is for requests that wait */
 #define PRESERVE_KEEP_S 120u /* for the next snapshot, if it comes that soon. Two of the usual intervals: one of them may fail */
@@ -466,6 +468,7 @@ enum mcomp_status server_start(struct server *server, struct err *err)
 
 void server_stop(struct server *server)
 {
+    deadline_enter_wait("stopping recovery and snapshots");
     region_service_begin_stop(server->node.regions);
     migration_thread_begin_stop(server->migration);
     feed_begin_stop(server->node.feed); /* no thread may wait for it for ever */
@@ -473,9 +476,13 @@ void server_stop(struct server *server)
     journal_writer_begin_stop(server->journal.writer);
     recovery_set_server(server->node.lost->recovery, NULL);
     snapshot_agent_stop(server->agent); /* first: it lets the requests go on that wait for the end of a freeze */
+    deadline_enter_wait("stopping the name table");
     name_fetcher_stop(server->node.names);
+    deadline_enter_wait("refusing the requests that wait");
     waiting_refuse_all(&server->waiting);
     lock_service_stop(server->node.locks);
+    deadline_enter_wait("closing the connections");
+    deadline_set_stall_limit(DRAIN_STALL_S);
     uint32_t io_threads = server->io ? server->config.server.io_threads : 0;
     for (uint32_t i = 0; i < io_threads; i++)
         if (server->io[i])
@@ -484,16 +491,19 @@ void server_stop(struct server *server)
         io_thread_join(server->io[i]);
     if (server->node.primary) /* first: the backup is to get the last records of a checkpoint or gap */
         journal_writer_finish_jobs(server->journal.writer);
+    deadline_enter_wait("stopping replication");
     primary_stop(server->node.primary); /* it wakes their loops */
+    deadline_enter_wait("stopping the cleanup of transactions");
     txn_cleanup_stop(server->cleanup); /* its thread releases jobs */
+    deadline_enter_wait("stopping migrations");
     migration_thread_stop(server->migration);
+    deadline_enter_wait("stopping changes of regions");
     region_service_stop(server->node.regions);
+    deadline_enter_wait("stopping the workers");
     workers_stop(server->workers);
+    deadline_enter_wait("saving the names of regions");
     name_saver_stop(server->name_saver);
-    if (!journal_writer_stop(server->journal.writer)) { /* not before: all threads that change the segment have ended */
-        log_line(LOG_ERROR, "journal", "stop", "", "the disk does not answer: the process ends without it");
-        _exit(EXIT_FAILURE);
-    }
+    journal_writer_stop(server->journal.writer); /* not before: all threads that change the segment have ended */
     for (uint32_t i = 0; i < io_threads; i++) /* not before: the worker that did the last job may still be waking its loop */
         io_thread_free(server->io[i]);
     free(server->io);
@@ -501,7 +511,9 @@ void server_stop(struct server *server)
     tenants_close(&server->tenants);
     lock_service_free(server->node.locks); /* not before: connections end with their I/O threads */
     txn_cleanup_free(server->cleanup); /* not before: workers and I/O threads wake its loop */
+    deadline_enter_wait("closing the operation log");
     oplog_close(server->node.oplog);
+    deadline_enter_work("closing the journal and the memory");
     txn_sessions_close(server->node.sessions);
     name_fetcher_free(server->node.names);
     migration_shared_close(server->node.migration);

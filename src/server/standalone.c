@@ -9,6 +9,7 @@
 #include "base/lock_guard.h"
 #include "base/log.h"
 #include "base/signals.h"
+#include "net/daemon/deadline.h"
 #include "net/daemon/notify.h"
 #include "server/conn/listeners.h"
 #include "server/join/lobby.h"
@@ -103,8 +104,11 @@ static void restart_cb(struct ev_loop *loop, ev_async *watcher UNUSED, int event
     signals_block(&before);
     notify_long_work(true);
     metrics_expect_long_work(self->listeners.metrics);
+    deadline_begin_change();
     stop_server(self);
+    deadline_enter_work("starting the server");
     enum mcomp_status code = start_server(self, self->err);
+    deadline_end_change();
     notify_long_work(false);
     pthread_sigmask(SIG_SETMASK, &before, NULL);
     if (code == MCOMP_OK)
@@ -177,7 +181,9 @@ enum mcomp_status standalone_run(const struct standalone_options *options, struc
     ev_async_init(&self.restart, restart_cb);
     self.restart.data = &self;
     ev_async_start(self.loop, &self.restart);
-    code = lobby_wait(&self.listeners, self.loop, err);
+    code = deadline_start(err);
+    if (code == MCOMP_OK)
+        code = lobby_wait(&self.listeners, self.loop, err);
     if (code == MCOMP_OK)
         code = lost_memory_open(&self.lost, options->config, options->node, false, options->listen_at, err);
     if (code != MCOMP_OK) {
@@ -191,10 +197,14 @@ enum mcomp_status standalone_run(const struct standalone_options *options, struc
         run_loop(&self);
         code = self.code;
     }
+    deadline_enter_wait("closing the ports");
     listeners_close(&self.listeners);
+    deadline_enter_wait("stopping recovery");
     lost_memory_stop(&self.lost); /* stop the recovery thread first, since it uses the server */
     stop_server(&self);
+    deadline_enter_wait("writing the state file");
     lost_memory_close(&self.lost);
+    deadline_enter_work("exiting");
     listeners_release(&self.listeners);
     return code;
 }

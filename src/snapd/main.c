@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "base/priority.h"
 #include "net/daemon/daemon.h"
+#include "net/daemon/deadline.h"
 #include "net/daemon/listener.h"
 #include "net/daemon/notify.h"
 #include "net/daemon/tls_accept.h"
@@ -34,6 +35,7 @@ static void stop(void *arg)
     struct running *running = arg;
     notify_send("STOPPING=1");
     listener_close(&running->listener);
+    deadline_enter_wait("cancelling the snapshot in progress");
     director_begin_stop(running->snapd.director); /* its last messages come to this loop too, which ends when that is over */
 }
 
@@ -128,15 +130,20 @@ static enum mcomp_status serve(const struct config *config, uint32_t node, bool 
     if (!priority_probe())
         log_line(LOG_INFO, "main", "priority", "", "captures compete with other programs, because this process may not restore its priority afterwards "
                  "(grant CAP_SYS_NICE, or a limit for nice values of 20)");
-    code = start_threads(snapd, err);
+    code = deadline_start(err);
+    if (code == MCOMP_OK)
+        code = start_threads(snapd, err);
     if (code == MCOMP_OK)
         code = listener_start(&running.listener, &calls, running.loop, err);
     if (code == MCOMP_OK)
         run(&running);
     listener_close(&running.listener);
     director_stop(snapd->director);
+    deadline_enter_wait("closing the snapshot files");
     files_stop(snapd->files);
+    deadline_enter_wait("releasing the node's memory");
     member_stop(snapd->member);
+    deadline_enter_work("exiting");
     conns_close(&running.conns);
     inbox_close(&snapd->answers);
     board_close(&snapd->board);

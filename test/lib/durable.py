@@ -105,7 +105,7 @@ class DurableGrid(ReplicatedGrid):
         server = self.processes[node, side]
         if not server.killed and server.process.poll():
             if server.process.returncode != 1 or not re.search(
-                r"the disk does not answer|\.mcjournal", server.log().splitlines()[-1]
+                r"op=deadline.*the process ends|\.mcjournal.*\n\Z", server.log()
             ):
                 raise AssertionError(f"the process {node, side} has exited with {server.process.returncode}")
             self.start_processes((node, side))

@@ -20,6 +20,7 @@
 #include "config/compare.h"
 #include "config/endpoint.h"
 #include "config/file_status.h"
+#include "net/daemon/deadline.h"
 #include "net/daemon/outside_port.h"
 #include "net/tls/files.h"
 
@@ -356,6 +357,7 @@ void daemon_block_signals(void)
 
 static void handle_stop(struct daemon_signals *signals, uint32_t number)
 {
+    deadline_begin_exit();
     log_line(LOG_INFO, "main", "stop", "", "received %s: finishing requests in progress", number == SIGINT ? "SIGINT" : "SIGTERM");
     signals->stop(signals->arg);
 }

@@ -112,6 +112,10 @@ uint64_t council_voter_random_id(void);
 /** Stops and frees the voter. Accepts NULL. */
 void council_voter_close(struct council_voter *voter);
 
+/** Checks that the Raft thread runs. While that hangs, as on its disk, it cannot learn of a new leader, so the voter
+ *  does not act as one. Call it every VOTER_TICK_NS. Accepts NULL. */
+void council_voter_tick(struct council_voter *voter);
+
 /** Picks up a change of leader. Call it after `changed`, before any other voter function. Returns the leader's node, or
  *  UINT32_MAX if unknown. */
 uint32_t council_voter_update_leader(struct council_voter *voter);

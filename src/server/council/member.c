@@ -14,6 +14,7 @@
 #include "base/log.h"
 #include "base/test_defects.h"
 #include "copies.pb-c.h"
+#include "net/daemon/deadline.h"
 #include "net/wire/wire.h"
 #include "server/council/files.h"
 #include "server/council/internal.h"
@@ -137,6 +138,7 @@ static void record_row(struct council_member *member, const struct council_row *
         if (!has_own_start_locked(member))
             member->previous_start_id = member->row.start_id[member->options.side];
         member->row = *row;
+        deadline_set_dispensable(row->primary_epoch != 0 && row->side != member->options.side && !row->has_backup);
         member->options.changed(member->options.arg);
     }
     member->has_started = member->has_started || has_own_start_locked(member);
@@ -173,6 +175,7 @@ static void detect_new_council(struct council_member *member)
         return;
     member->stale_ticks = 0;
     member->row = (struct council_row){0};
+    deadline_set_dispensable(false);
     /* a resync may have completed or started since the process started */
     member->options.copy.exists = member->generation != COUNCIL_GENERATION_NONE;
     member->options.copy.history = member->options.copy.predecessor = 0;
@@ -206,6 +209,8 @@ static void fill_poll(void *arg, struct council_poll_request *request)
         request->partner_unreachable = port_probe_is_closed(member->probe, request->node, member->row.side);
     if (member->is_loading)
         request->loading = 1 + (member->options.loading ? atomic_load(member->options.loading) : 0);
+    else if (deadline_is_stalled()) /* the leader then treats this process as unresponsive, but still sends it rows */
+        request->loading = 1;
     else if (!member->has_started)
         request->proposal = COUNCIL_START;
     else if (member->proposal_entry == member->row.entry)
@@ -382,6 +387,7 @@ static void tick_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events U
 {
     struct council_member *member = watcher->data;
     read_generation(member);
+    council_voter_tick(member->voter);
     if (council_voter_leader(member->voter))
         council_leader_tick(council_voter_leader(member->voter));
     process_changes(member);

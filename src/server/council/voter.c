@@ -22,6 +22,8 @@
 /* Ticks of the timeout that a new leader treats as already elapsed, since healthy processes have been seeking it since
  * the old leader failed. */
 #define ELAPSED_TICKS 4u
+/* Ticks without an event after which the Raft thread hangs. The others may elect a new leader from then on. */
+#define HUNG_TICKS 5u
 #define CHECKSUM_BYTES 4u /* Size of the checksum that follows the table in its file. */
 
 struct council_voter {
@@ -35,6 +37,8 @@ struct council_voter {
     bool logged_error;                     /* A write error has been logged. */
     struct council_leader *council_leader; /* owned; NULL unless this voter is the leader */
     uint64_t leader_change_seen;           /* Value of `leader_changes` when council_leader was created. */
+    uint64_t events;                       /* consensus_count_events() at the last tick. */
+    uint32_t silent_ticks;                 /* Ticks since `events` has changed. */
 
     pthread_mutex_t lock;       /* Guards the fields below. */
     struct council_table table; /* owned */
@@ -155,6 +159,20 @@ static bool commit_locally(struct council_voter *voter, const struct council_ent
 
 /* ---- leadership ---- */
 
+static bool is_hung(const struct council_voter *voter)
+{
+    return voter->silent_ticks >= HUNG_TICKS;
+}
+
+void council_voter_tick(struct council_voter *voter)
+{
+    if (!voter || !voter->consensus)
+        return;
+    uint64_t events = consensus_count_events(voter->consensus);
+    voter->silent_ticks = events == voter->events ? voter->silent_ticks + !is_hung(voter) : 0;
+    voter->events = events;
+}
+
 uint32_t council_voter_update_leader(struct council_voter *voter)
 {
     pthread_mutex_lock(&voter->lock);
@@ -177,12 +195,12 @@ uint32_t council_voter_update_leader(struct council_voter *voter)
     if (voter->council_leader && voter->is_recovering)
         council_leader_distrust_table(voter->council_leader);
     voter->is_recovering = voter->is_recovering && leader == UINT32_MAX;
-    return leader;
+    return leader == voter->node && is_hung(voter) ? UINT32_MAX : leader;
 }
 
 struct council_leader *council_voter_leader(const struct council_voter *voter)
 {
-    return voter ? voter->council_leader : NULL;
+    return voter && !is_hung(voter) ? voter->council_leader : NULL;
 }
 
 struct council_row council_voter_row(struct council_voter *voter, uint32_t node)
@@ -193,7 +211,10 @@ struct council_row council_voter_row(struct council_voter *voter, uint32_t node)
 
 void council_voter_explain_no_leader(struct council_voter *voter, char text[ERR_TEXT_BYTES])
 {
-    if (!voter->consensus || consensus_is_formed(voter->consensus, text))
+    if (is_hung(voter))
+        snprintf(text, ERR_TEXT_BYTES, "its member on node %u hangs: check the disk with its state directory",
+                 voter->node);
+    else if (!voter->consensus || consensus_is_formed(voter->consensus, text))
         snprintf(text, ERR_TEXT_BYTES, "its members are choosing a leader");
 }
 

@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "base/lock_guard.h"
 #include "base/log.h"
+#include "net/daemon/deadline.h"
 #include "server/journal/writer_internal.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/changes/journaled.h"
@@ -103,6 +104,17 @@ void journal_writer_check_disk(struct journal_writer *writer)
     }
     if (stopping && atomic_load(&writer->refuses_changes))
         drop_waiting_replies(writer);
+}
+
+void writer_watch_stop(struct journal_writer *writer, uint64_t *consumed)
+{
+    uint64_t before = *consumed;
+    *consumed = atomic_load(&writer->receiver.consumed);
+    if (*consumed != before)
+        deadline_report_progress();
+    journal_writer_check_disk(writer);
+    if (journal_writer_busy_ns(writer) > HANG_STOP_NS) /* clients have already waited for that long */
+        deadline_set_stall_limit(0);
 }
 
 /* ---- writing ---- */

@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/lock_guard.h"
 #include "base/test_defects.h"
+#include "net/daemon/deadline.h"
 #include "server/journal/writer_internal.h"
 #include "storage/segment/changes/changes.h"
 
@@ -158,9 +159,10 @@ bool journal_writer_has_earlier_checkpoint(const struct journal_writer *writer, 
 
 void journal_writer_finish_jobs(struct journal_writer *writer)
 {
-    uint64_t end = UINT64_MAX;
+    uint64_t end = UINT64_MAX, consumed = 0;
     if (!writer || !writer->started)
         return;
+    deadline_enter_wait("interrupting the journal's checkpoint");
     journal_base_interrupt(writer->base);
     while (!atomic_load(&writer->given_up)) {
         if (end == UINT64_MAX && journal_base_has_stopped(writer->base)) {
@@ -172,7 +174,7 @@ void journal_writer_finish_jobs(struct journal_writer *writer)
         pthread_mutex_lock(&writer->lock);
         (void)clock_cond_wait(&writer->changed, &writer->lock, clock_mono_ns() + FINISH_POLL_NS);
         pthread_mutex_unlock(&writer->lock);
-        journal_writer_check_disk(writer);
+        writer_watch_stop(writer, &consumed);
     }
 }
 

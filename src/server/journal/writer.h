@@ -57,9 +57,9 @@ MUST_CHECK enum mcomp_status journal_writer_start(struct journal_writer *writer,
  *  NULL. */
 void journal_writer_begin_stop(struct journal_writer *writer);
 
-/** Flushes the remaining records and stops the threads. No thread may still change the segment. Returns false if the
- *  disk hangs, in which case the process must exit. Accepts NULL. */
-MUST_CHECK bool journal_writer_stop(struct journal_writer *writer);
+/** Flushes the remaining records and stops the threads. No thread may still change the segment. Blocks while the
+ *  disk hangs, as a stage of net/daemon/deadline.h. Accepts NULL. */
+void journal_writer_stop(struct journal_writer *writer);
 void journal_writer_free(struct journal_writer *writer);
 
 /** Detects a sync that hangs. Call it once a second, from any thread. */

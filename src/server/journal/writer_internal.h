@@ -125,6 +125,10 @@ void writer_publish_stamp(struct journal_writer *writer);
 void writer_report_failure(struct journal_writer *writer, const struct err *err);
 void writer_clear_failure(struct journal_writer *writer);
 
+/** Checks the disk, and reports to the deadline. The main thread calls it repeatedly while it waits for the writer.
+ *  *consumed keeps the writer's position between calls. */
+void writer_watch_stop(struct journal_writer *writer, uint64_t *consumed);
+
 /** Syncs the appended blocks, and tells the segment. `io_started_ns` must be set. Errors: as journal_sync(). */
 MUST_CHECK enum mcomp_status writer_sync(struct journal_writer *writer, struct err *err);
 

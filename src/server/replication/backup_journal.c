@@ -2,12 +2,9 @@
 #include "server/replication/backup_journal.h"
 
 #include <inttypes.h>
-#include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "base/clock.h"
-#include "base/log.h"
 #include "base/test_defects.h"
 #include "server/journal/follower.h"
 #include "server/monitor/metrics.h"
@@ -54,10 +51,7 @@ enum mcomp_status backup_journal_start(struct backup_journal *self, struct segme
 void backup_journal_close(struct backup_journal *self)
 {
     metrics_set_standby_journal(self->metrics, NULL, false);
-    if (!journal_writer_stop(self->node.writer)) {
-        log_line(LOG_ERROR, "journal", "stop", "", "the disk does not answer: the process ends without it");
-        _exit(EXIT_FAILURE);
-    }
+    journal_writer_stop(self->node.writer);
     node_journal_close(&self->node);
     feed_close(self->feed);
     self->feed = NULL;

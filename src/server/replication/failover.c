@@ -13,6 +13,7 @@
 #include "base/signals.h"
 #include "base/test_defects.h"
 #include "config/addresses.h"
+#include "net/daemon/deadline.h"
 #include "net/daemon/notify.h"
 #include "server/conn/listeners.h"
 #include "server/council/member.h"
@@ -147,6 +148,7 @@ static enum mcomp_status start_serving(struct failover *failover, struct err *er
                                  .lost = &failover->lost,
                                  .fail_back = options->side == COUNCIL_SECOND ? wake_cb : NULL,
                                  .fail_back_arg = &failover->failback_now};
+    deadline_enter_work("starting the server");
     enum mcomp_status code = server_start(server, err);
     if (code != MCOMP_OK) {
         server_stop(server);
@@ -173,6 +175,7 @@ static void stop_serving(struct failover *failover)
     char keys[48];
     /* the timer refers to this server, and may expire while it stops */
     ev_timer_stop(failover->loop, &failover->failback_timer);
+    deadline_begin_change();
     metrics_set_server(failover->listeners.metrics, NULL);
     failover->process.server = NULL;
     server_stop(failover->server);
@@ -183,6 +186,7 @@ static void stop_serving(struct failover *failover)
     failover->server = NULL;
     snprintf(keys, sizeof keys, "took_us=%" PRIu64, (clock_mono_ns() - begin_ns) / 1000);
     log_line(LOG_INFO, "copies", "stop", keys, "this process does not serve the node any more");
+    deadline_end_change();
 }
 
 /* ---- the council ---- */
@@ -209,7 +213,9 @@ static struct council_copy describe_copy(struct failover *failover)
 static void rejoin_council(struct failover *failover)
 {
     const struct council_copy copy = describe_copy(failover);
+    deadline_begin_change();
     backup_stop_following(&failover->backup);
+    deadline_end_change();
     backup_set_reason(&failover->backup, SWITCHING_TEXT);
     council_member_restart(failover->council, copy);
 }
@@ -300,7 +306,10 @@ static void assume_role(struct failover *failover)
     signals_block(&before);
     notify_long_work(true);
     metrics_expect_long_work(failover->listeners.metrics);
+    deadline_begin_change();
+    deadline_enter_work("opening the journal and the memory");
     enum mcomp_status code = apply_row(failover, failover->err);
+    deadline_end_change();
     notify_long_work(false);
     if (code == MCOMP_ABORTED && signals_stop_pending())
         code = MCOMP_OK;
@@ -526,12 +535,13 @@ static void announce_stop_cb(void *arg)
         council_member_announce_stop(failover->council);
 }
 
-/** Handles a termination signal. A second one stops the process immediately. */
+/** Handles a termination signal. A second one skips the handover. */
 static void stop_cb(void *arg)
 {
     struct failover *failover = arg;
     bool repeated = failover->stopping;
     failover->stopping = true;
+    deadline_begin_change();
     if (repeated) {
         exit_loop(failover, MCOMP_OK);
     } else if (failover->options.config->journal.mode != CONFIG_JOURNAL_OFF && failover->row.has_backup) {
@@ -540,6 +550,7 @@ static void stop_cb(void *arg)
     } else {
         leave_pair(failover);
     }
+    deadline_end_change();
 }
 
 /* ---- connections ---- */
@@ -596,7 +607,9 @@ static void loader_changed_cb(struct ev_loop *loop, ev_async *watcher, int event
     enum mcomp_status code = find_memory(failover, &found, failover->err);
     if (code == MCOMP_OK) {
         council_member_restart(failover->council, copy_at(failover->stamp, found.whole, result->was_replayed));
+        deadline_begin_change();
         code = serve_if_unmarked(failover, &found, failover->err);
+        deadline_end_change();
     }
     pthread_sigmask(SIG_SETMASK, &before, NULL);
     if (code != MCOMP_OK)
@@ -709,7 +722,9 @@ enum mcomp_status failover_run(const struct failover_options *options, struct er
     if (code != MCOMP_OK)
         return code;
     daemon_block_signals();
-    code = lobby_wait(&failover.listeners, failover.loop, err);
+    code = deadline_start(err);
+    if (code == MCOMP_OK)
+        code = lobby_wait(&failover.listeners, failover.loop, err);
     if (code == MCOMP_OK)
         code = lost_memory_open(&failover.lost, options->config, options->node, options->side == COUNCIL_SECOND,
                                 options->listen_at, err);
@@ -738,16 +753,23 @@ enum mcomp_status failover_run(const struct failover_options *options, struct er
         run_loop(&failover);
         code = failover.code;
     }
+    deadline_enter_wait("closing the ports");
     listeners_close(&failover.listeners);
     failover.backup.metrics = failover.backup.journal.metrics = NULL; /* freed with the listeners */
+    deadline_enter_wait("loading the journal");
     journal_loader_stop(&failover.loader);
+    deadline_enter_wait("stopping recovery");
     lost_memory_stop(&failover.lost); /* stop the recovery thread first, since it uses the server */
     if (failover.server)
         stop_serving(&failover);
+    deadline_enter_work("closing the copy");
     backup_close(&failover.backup);
+    deadline_enter_wait("writing the state file");
     lost_memory_close(&failover.lost);
     changes_ring_close(&failover.ring);
+    deadline_enter_wait("leaving the council");
     council_member_close(failover.council);
+    deadline_enter_work("exiting");
     listeners_release(&failover.listeners);
     return code;
 }

@@ -42,6 +42,11 @@ void consensus_recover(struct consensus *consensus UNUSED)
 {
 }
 
+uint64_t consensus_count_events(struct consensus *consensus UNUSED)
+{
+    return 0;
+}
+
 bool consensus_was_rolled_back(struct consensus *consensus UNUSED)
 {
     return false;

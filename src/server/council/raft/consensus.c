@@ -43,6 +43,7 @@ struct consensus {
     pthread_t thread;
     _Atomic bool stopping, is_leader;
     _Atomic bool can_recover, must_recover, was_rolled_back;
+    _Atomic uint64_t events;
     pthread_mutex_t lock; /* Guards the fields below. */
     struct work_item *first, *last;
     bool formed;
@@ -272,6 +273,7 @@ static void finish_event(struct consensus *consensus)
     consensus->engine_tick.repeat = (double)engine_timeout_ms(&consensus->engine) / 1000.;
     ev_timer_again(consensus->loop, &consensus->engine_tick);
     publish_leader(consensus);
+    atomic_fetch_add(&consensus->events, 1);
     if (consensus->stopping && !engine_is_leader(&consensus->engine))
         ev_break(consensus->loop, EVBREAK_ALL);
 }
@@ -461,6 +463,11 @@ bool consensus_can_recover(struct consensus *consensus)
 void consensus_recover(struct consensus *consensus)
 {
     atomic_store(&consensus->must_recover, true);
+}
+
+uint64_t consensus_count_events(struct consensus *consensus)
+{
+    return atomic_load(&consensus->events);
 }
 
 bool consensus_was_rolled_back(struct consensus *consensus)

@@ -69,6 +69,9 @@ void consensus_recover(struct consensus *consensus);
 /** Returns true once another voter has reported that this one started with an old disk. Thread-safe. */
 bool consensus_was_rolled_back(struct consensus *consensus);
 
+/** Returns a number that grows ten times a second or more, unless the thread hangs. Thread-safe. */
+uint64_t consensus_count_events(struct consensus *consensus);
+
 void consensus_close(struct consensus *consensus);
 
 #endif
