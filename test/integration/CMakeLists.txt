@@ -299,6 +299,16 @@ elseif(MCOMP_SANITIZE STREQUAL thread)
   mcomp_some_integration_tests(durable_grid durable_grid 0 rolling_restart)
 endif()
 
+if(NOT MCOMP_SANITIZE)
+  mcomp_some_integration_tests(half_failures half_failures 0 state_disk_hangs link_is_cut_outbound)
+  set_tests_properties(integration-half_failures PROPERTIES SKIP_RETURN_CODE 77 COST 150)
+  foreach(rows state journal snapshots only link dns)
+    mcomp_some_integration_tests(half_failures_${rows} half_failures 0 test_${rows}_)
+    set_tests_properties(integration-half_failures_${rows} PROPERTIES SKIP_RETURN_CODE 77)
+    set_property(TEST integration-half_failures_${rows} APPEND PROPERTY LABELS long)
+  endforeach()
+endif()
+
 mcomp_long_under(address integration shrink migration reshaped regions names_client rights restore_part endings serve clients jobs_library grpc_rights
   differentials durable_pair cache_growth logs basics dict_library)
 # production_bank runs the threads of the journal, replication, the council, migration and TLS.

@@ -1,0 +1,212 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""One machine of the production setup half works: a disk, a link or DNS fails. Each of ROWS is one test.
+
+The faulty machine is $MCOMP_TEST_SEED modulo 3. The default is machine 0, which first leads the council and snapshots."""
+
+import concurrent.futures
+import contextlib
+import os
+import re
+import sys
+import threading
+import time
+import unittest
+from collections.abc import Callable, Iterable
+from typing import Any, NamedTuple
+
+from lib import case, production
+from lib.production import DIRECTORIES, HOSTS, ProductionGrid
+from lib.python_client import mcomp
+from lib.waiting import PATIENCE_S, idle, wait_for_end, wait_until
+
+NODES = range(len(HOSTS))
+FAULTY = int(os.environ.get("MCOMP_TEST_SEED") or 0) % len(HOSTS)
+SEGMENT_BYTES = 16 << 20
+# Short runs share their machine with compilers, so only full runs hold the grid to the promised times.
+SERVE_S, VERDICT_S, TAKEOVER_S = (PATIENCE_S,) * 3 if case.is_short_run() else (30, 60, 10)
+
+
+class Row(NamedTuple):
+    fault: Callable[[ProductionGrid], contextlib.AbstractContextManager[None]]
+    cause: str  # regular expression for the kind and text of a cause in the verdict
+    on_disk: tuple[str, ...] = ()
+
+
+DISK_FAULTS = {
+    "fails": Row(ProductionGrid.disk_failed, "^disk_failed"),
+    "hangs": Row(lambda grid: grid.disk.frozen(), "^disk_(hung|failed)"),
+    "is_full": Row(lambda grid: grid.disk.filled(), "^disk_full"),
+}
+ROWS = {
+    **{
+        f"{directory}_disk_{name}": row._replace(on_disk=(directory,))
+        for directory in DIRECTORIES
+        for name, row in DISK_FAULTS.items()
+    },
+    "only_disk_hangs": DISK_FAULTS["hangs"]._replace(on_disk=DIRECTORIES),
+    "link_is_cut_outbound": Row(lambda grid: grid.link_cut(outbound=True, inbound=False), "^link_down"),
+    "link_is_cut_inbound": Row(lambda grid: grid.link_cut(outbound=False, inbound=True), "^link_down"),
+    "link_is_cut_both_ways": Row(lambda grid: grid.link_cut(outbound=True, inbound=True), "^link_down"),
+    "dns_hangs": Row(ProductionGrid.dns_hung, "^dns_failed"),
+}
+
+
+class Counters:
+    """Keeps incrementing one counter on each node. No call may fail, get lost or count twice."""
+
+    def __init__(self, grid: ProductionGrid) -> None:
+        self.grid, self.counts, self.done = grid, [0 for _ in NODES], threading.Event()
+        for node in NODES:
+            grid.mcomp("region", "create", f"dict/c{node}", "1MiB", "--node", node)
+        self.clients = [mcomp.Grid(str(grid.config), timeout=PATIENCE_S) for _ in NODES]
+        self.pool = concurrent.futures.ThreadPoolExecutor()
+        self.futures = [self.pool.submit(self._count, node) for node in NODES]
+
+    def _count(self, node: int) -> None:
+        counter = self.clients[node].dict(f"c{node}")
+        while not self.done.wait(0.2):
+            count = counter.add("n", 1)
+            assert count == self.counts[node] + 1, f"node {node} has counted from {self.counts[node]} to {count}"
+            self.counts[node] += 1
+
+    def wait_for_progress(self, seconds: float, nodes: Iterable[int] = NODES) -> None:
+        goals = {node: self.counts[node] + 2 for node in nodes}  # the first reply may already be on its way
+
+        def have_counted() -> bool:
+            for future in self.futures:
+                if future.done():
+                    future.result()
+            return all(self.counts[node] >= goal for node, goal in goals.items())
+
+        wait_until(have_counted, seconds, f"counting on the nodes {list(goals)}")
+
+    def close(self) -> None:
+        self.done.set()
+        for client in self.clients:
+            client.close()
+        self.pool.shutdown()
+
+
+class HalfFailures(unittest.TestCase):
+    def check_row(self, row: Row) -> None:
+        self.noted_at, self.verdict = time.monotonic(), ""
+        with ProductionGrid(FAULTY, row.on_disk) as self.grid:
+            self.wait_until_healthy()
+            with contextlib.closing(Counters(self.grid)) as self.counters:
+                self.counters.wait_for_progress(PATIENCE_S)
+                checks = [self.check_verdict, self.check_late_stop]
+                if row.on_disk:  # a cut link makes a copy stale at an unknown moment
+                    checks.append(self.check_early_stop)
+                for check in [self.check_verdict_and_stop] if case.is_short_run() else checks:
+                    self.is_stopped = False
+                    with row.fault(self.grid):
+                        self.note(f"{check.__name__}: the fault starts")
+                        check(row)
+                    if self.is_stopped or self.grid.services[FAULTY].poll() is not None:
+                        wait_for_end(self.grid.services[FAULTY])
+                        self.grid.start(FAULTY)
+                    self.note("the fault is gone")
+                    self.wait_until_healthy()
+                    self.counters.wait_for_progress(SERVE_S)
+
+    def note(self, text: str) -> None:
+        before, self.noted_at = self.noted_at, time.monotonic()
+        print(f"{time.strftime('%T')} +{self.noted_at - before:.1f} s: {text}", file=sys.stderr, flush=True)
+
+    def read_view(self) -> Any:
+        idle(1)  # each view costs a dozen TLS handshakes
+        view = self.grid.mcomp("machine", "list", timeout_s=3)
+        if view["health"]["text"] != self.verdict:
+            self.verdict = view["health"]["text"]
+            self.note(self.verdict)
+        return view
+
+    def wait_until_healthy(self) -> None:
+        def is_healthy() -> bool:
+            view = self.read_view()
+            is_at_home = all(machine["serves"] == [HOSTS.index(machine["host"])] for machine in view["machines"])
+            return is_at_home and view["health"]["state"] == "healthy" and bool(view["health"]["can_lose_machine"])
+
+        wait_until(is_healthy, what="a healthy grid")
+
+    def check_serving(self) -> None:
+        """Also takes locks, since a server records their numbers on its state disk."""
+        deadline = time.monotonic() + SERVE_S
+        self.counters.wait_for_progress(SERVE_S)
+        with mcomp.Grid(str(self.grid.config), timeout=SERVE_S) as client:
+            for node in NODES:
+                with client.lock(node * SEGMENT_BYTES + SEGMENT_BYTES // 2):
+                    pass
+        self.counters.wait_for_progress(deadline - time.monotonic())
+        self.note("all nodes serve")
+
+    def check_verdict(self, row: Row) -> None:
+        deadline = time.monotonic() + VERDICT_S
+        self.check_serving()
+        while True:
+            health = self.read_view()["health"]
+            causes = [f"{cause['kind']} {cause['text']}" for cause in health["causes"]]
+            is_named = any(re.search(row.cause, cause) and HOSTS[FAULTY] in cause for cause in causes)
+            if is_named or time.monotonic() > deadline:
+                break
+        self.counters.wait_for_progress(SERVE_S)
+        if not is_named:
+            self.assertTrue(health["can_lose_machine"], f"the verdict does not name the cause: {causes}")
+            self.lose_each_machine()
+
+    def lose_each_machine(self) -> None:
+        """The faulty machine is the last, because it may be unable to start."""
+        for machine in sorted(NODES, key=lambda machine: machine == FAULTY):
+            wait_until(lambda: self.read_view()["health"]["can_lose_machine"], what="two copies")
+            with self.grid.machine_lost(machine):
+                self.counters.wait_for_progress(SERVE_S)
+                self.note(f"all nodes serve without machine {machine}")
+            if machine != FAULTY:
+                self.grid.start(machine)
+
+    def check_late_stop(self, _: Row) -> None:
+        """Stops the service after the grid has adapted, and while a snapshot may be stuck."""
+        self.check_serving()
+        self.grid.mcomp("snapshot", "now", timeout_s=3)
+        self.check_stop(self.find_sole_copies())
+
+    def check_early_stop(self, _: Row) -> None:
+        """Stops the service after writes have met the fault, but before the grid has reacted."""
+        idle(0.5)
+        self.check_stop([])
+
+    def check_verdict_and_stop(self, row: Row) -> None:
+        self.check_verdict(row)
+        self.check_stop(self.find_sole_copies())
+
+    def find_sole_copies(self) -> list[int]:
+        """Returns the nodes whose only current copy is on the faulty machine."""
+        others = [machine for machine in self.read_view()["machines"] if machine["host"] != HOSTS[FAULTY]]
+        return [node for node in NODES if not any(node in other["serves"] + other["copies"] for other in others)]
+
+    def check_stop(self, sole_copies: list[int]) -> None:
+        """A stale copy that took over would make its counter go back."""
+        self.grid.services[FAULTY].terminate()
+        self.is_stopped = True
+        self.note(f"SIGTERM, with the only copy of the nodes {sole_copies}")
+        nodes = [node for node in NODES if node not in sole_copies]
+        deadline = time.monotonic() + TAKEOVER_S
+        idle(1)  # a stopping primary still serves for half a second
+        self.counters.wait_for_progress(deadline - time.monotonic(), nodes)
+        self.note("the partners serve")
+        while self.grid.list_daemons(FAULTY):
+            self.assertLess(time.monotonic(), deadline + PATIENCE_S, "a process does not end")
+            self.counters.wait_for_progress(TAKEOVER_S, nodes)
+        self.counters.wait_for_progress(TAKEOVER_S, nodes)
+        self.note("all processes have ended")
+
+
+for row_name, table_row in ROWS.items():
+    setattr(HalfFailures, f"test_{row_name}", lambda self, row=table_row: self.check_row(row))
+
+if __name__ == "__main__":
+    if obstacle := production.enter():
+        print(f"skipped: {obstacle}")
+        sys.exit(case.EXIT_SKIPPED)
+    case.main()
