@@ -29,6 +29,8 @@ bool durable_file_sync_directory(const char *directory)
 bool durable_file_create_directory(const char *directory)
 {
     char path[PATH_BYTES];
+    if (access(directory, F_OK) == 0) /* mkdir() would block if the disk of a parent hangs */
+        return true;
     snprintf(path, sizeof path, "%s", directory);
     for (char *at = path + 1;; at++) {
         char end = *at;

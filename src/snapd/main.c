@@ -35,7 +35,7 @@ static void stop(void *arg)
     struct running *running = arg;
     notify_send("STOPPING=1");
     listener_close(&running->listener);
-    deadline_enter_wait("cancelling the snapshot in progress");
+    deadline_enter_wait("cancelling the current snapshot");
     director_begin_stop(running->snapd.director); /* its last messages come to this loop too, which ends when that is over */
 }
 

@@ -25,7 +25,7 @@ from unittest import mock
 from lib import network
 from lib.grid import program
 from lib.stall_meter import EXITED, read_stat
-from lib.waiting import PATIENCE_S, wait_for_end, wait_until
+from lib.waiting import PATIENCE_S, PROGRAM_S, wait_for_end, wait_until
 
 HOSTS = ("m0.test", "m1.test", "m2.test")
 DIRECTORIES = ("state", "journal", "snapshots")
@@ -177,10 +177,10 @@ class ProductionGrid:
     def read_log(self, machine: int) -> str:
         return (self._home(machine) / "log").read_text()
 
-    def mcomp(self, *arguments: object, timeout_s: int = PATIENCE_S) -> Any:
+    def mcomp(self, *arguments: object, timeout_s: int = PATIENCE_S, kill_after_s: int = PROGRAM_S) -> Any:
         """Returns the JSON output of a command, or None."""
         command = [program("mcomp"), "--json", f"--config={self.config}", f"--timeout={timeout_s}s"]
-        done = subprocess.run([*command, *map(str, arguments)], capture_output=True, check=False)
+        done = subprocess.run([*command, *map(str, arguments)], capture_output=True, timeout=kill_after_s, check=False)
         return json.loads(done.stdout or "null")
 
     # ---- services ----

@@ -129,7 +129,7 @@ static void check_stage(struct watch *watch)
     if (is_process_busy(watch) || ++watch->idle_ticks < deadline.stall_s * TICKS_PER_S)
         return;
     if (!atomic_exchange(&deadline.is_stalled, true))
-        log_stage(watch, "still waiting, without holding up a takeover");
+        log_stage(watch, "still waiting");
     bool has_signal = signals_stop_pending(), is_expired = watch->idle_ticks >= EXIT_S * TICKS_PER_S;
     if (deadline.is_exiting ? is_expired || has_signal : is_expired && (has_signal || deadline.is_dispensable)) {
         log_stage(watch, "the process ends, and the node's memory stays. Check this machine's disks");

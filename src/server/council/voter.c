@@ -16,6 +16,7 @@
 #include "base/le.h"
 #include "base/lock_guard.h"
 #include "base/log.h"
+#include "net/daemon/deadline.h"
 #include "server/council/files.h"
 
 #define PROCESS_TIMEOUT_NS UINT64_C(1000000000) /* Time without a poll after which a process is removed. */
@@ -39,6 +40,7 @@ struct council_voter {
     uint64_t leader_change_seen;           /* Value of `leader_changes` when council_leader was created. */
     uint64_t events;                       /* consensus_count_events() at the last tick. */
     uint32_t silent_ticks;                 /* Ticks since `events` has changed. */
+    bool is_stepping_down;                 /* This voter leads although its process is stalled. */
 
     pthread_mutex_t lock;       /* Guards the fields below. */
     struct council_table table; /* owned */
@@ -171,6 +173,11 @@ void council_voter_tick(struct council_voter *voter)
     uint64_t events = consensus_count_events(voter->consensus);
     voter->silent_ticks = events == voter->events ? voter->silent_ticks + !is_hung(voter) : 0;
     voter->events = events;
+    /* a stalled process accepts no connections, so servers that start could not reach it */
+    bool blocks_council = voter->council_leader && deadline_is_stalled();
+    if (blocks_council && !voter->is_stepping_down)
+        consensus_step_down(voter->consensus);
+    voter->is_stepping_down = blocks_council;
 }
 
 uint32_t council_voter_update_leader(struct council_voter *voter)

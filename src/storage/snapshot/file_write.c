@@ -191,6 +191,8 @@ static char *join(const char *directory, const char *name, const char *suffix)
 
 static enum mcomp_status make_directory(const char *directory, struct err *err)
 {
+    if (access(directory, F_OK) == 0) /* mkdir() would block if the disk of the parent hangs */
+        return MCOMP_OK;
     if (mkdir(directory, 0700) != 0)
         return errno == EEXIST ? MCOMP_OK : err_path(err, errno, directory, "cannot make directory %s", directory);
     char *parent = join(directory, "..", "");

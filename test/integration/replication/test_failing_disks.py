@@ -16,8 +16,9 @@ from lib import case
 from lib.durable import DurableGrid
 from lib.grid import Port
 from lib.lock_holder import LockHolder
+from lib.pairs import segment_data
 from lib.replicated import HOME, PRIMARY, SECOND
-from lib.waiting import idle, wait_until
+from lib.waiting import idle, wait_for_end, wait_until
 from lib.wire import Closed, Connection
 
 MIB = 1 << 20
@@ -145,6 +146,44 @@ class FailingDisks(unittest.TestCase):
             write(grid, "other", MIB + 100)
             self.assertEqual(read_after_power_cut(grid, 0, 2), b"first")
             self.assertEqual(grid.mcomp("read", MIB + 100, 5, "--raw").stdout, b"other")
+
+    def test_primary_that_hangs_while_stopping_gives_way(self) -> None:
+        """Its backup takes over before it ends, which a second signal hastens."""
+        grid = self.enterContext(DurableGrid())
+        wait_until(lambda: grid.primary(0) == HOME)
+        server = grid.processes[0, HOME]
+        with grid.disk_fault(0, "stuck"), Connection(grid.port(0)) as writer:
+            writer.send("write", address=100, data=b"first")
+            wait_until(lambda: b"first" in segment_data(grid.memory(0, HOME)))
+            server.process.terminate()
+            wait_until_alone(grid, SECOND)
+            self.assertIsNone(server.process.poll())
+            wait_until(lambda: "op=deadline" in server.log())
+            server.process.send_signal(signal.SIGINT)
+            self.assertEqual(wait_for_end(server.process), 1)
+        self.assertRegex(server.log(), "no progress in .*journal.*: the process ends")
+        grid.start_processes((0, HOME))
+        grid.wait_for_two_copies()
+
+    @case.only_in_full_runs
+    def test_process_that_hangs_ends_only_once_its_partner_serves(self) -> None:
+        grid = self.enterContext(DurableGrid())
+        wait_until(lambda: grid.primary(0) == HOME)
+        server = grid.processes[0, HOME]
+        for node in (1, 2):
+            grid.kill_process(node, HOME, signal.SIGSTOP)
+        wait_until(lambda: grid.status(0, HOME).get("copies") == 2 and "until the council has a leader" in server.log())
+        with grid.disk_fault(0, "stuck"), Connection(grid.port(0)) as writer:
+            writer.send("write", address=100, data=b"first")
+            wait_until(lambda: "the process stays" in server.log() or server.process.poll())
+            self.assertIsNone(server.process.poll())
+            for node in (1, 2):
+                grid.kill_process(node, HOME, signal.SIGCONT)
+            wait_until_alone(grid, SECOND)
+            self.assertEqual(wait_for_end(server.process), 1)
+        self.assertIn(b"first", segment_data(grid.memory(0, HOME)))
+        grid.start_processes((0, HOME))
+        grid.wait_for_two_copies()
 
     def test_idle_node_gets_its_backup_if_the_primary_has_the_slower_disk(self) -> None:
         """The primary completes its checkpoint after the partner's last message, and no client sends a request."""

@@ -4,10 +4,11 @@
 
 The faulty machine is $MCOMP_TEST_SEED modulo 3. The default is machine 0, which first leads the council and snapshots."""
 
-import concurrent.futures
 import contextlib
+import multiprocessing.pool
 import os
 import re
+import subprocess
 import sys
 import threading
 import time
@@ -59,33 +60,31 @@ class Counters:
         self.grid, self.counts, self.done = grid, [0 for _ in NODES], threading.Event()
         for node in NODES:
             grid.mcomp("region", "create", f"dict/c{node}", "1MiB", "--node", node)
-        self.clients = [mcomp.Grid(str(grid.config), timeout=PATIENCE_S) for _ in NODES]
-        self.pool = concurrent.futures.ThreadPoolExecutor()
-        self.futures = [self.pool.submit(self._count, node) for node in NODES]
+        self.pool = multiprocessing.pool.ThreadPool(len(NODES))  # a failed test does not wait for its threads
+        self.results = [self.pool.apply_async(self._count, [node]) for node in NODES]
 
     def _count(self, node: int) -> None:
-        counter = self.clients[node].dict(f"c{node}")
-        while not self.done.wait(0.2):
-            count = counter.add("n", 1)
-            assert count == self.counts[node] + 1, f"node {node} has counted from {self.counts[node]} to {count}"
-            self.counts[node] += 1
+        with mcomp.Grid(str(self.grid.config), timeout=PATIENCE_S) as client:
+            counter = client.dict(f"c{node}")
+            while not self.done.wait(0.2):
+                count = counter.add("n", 1)
+                assert count == self.counts[node] + 1, f"node {node} has counted from {self.counts[node]} to {count}"
+                self.counts[node] += 1
 
     def wait_for_progress(self, seconds: float, nodes: Iterable[int] = NODES) -> None:
         goals = {node: self.counts[node] + 2 for node in nodes}  # the first reply may already be on its way
 
         def have_counted() -> bool:
-            for future in self.futures:
-                if future.done():
-                    future.result()
+            for result in self.results:
+                if result.ready():
+                    result.get()
             return all(self.counts[node] >= goal for node, goal in goals.items())
 
         wait_until(have_counted, seconds, f"counting on the nodes {list(goals)}")
 
     def close(self) -> None:
         self.done.set()
-        for client in self.clients:
-            client.close()
-        self.pool.shutdown()
+        self.pool.close()
 
 
 class HalfFailures(unittest.TestCase):
@@ -109,6 +108,7 @@ class HalfFailures(unittest.TestCase):
                     self.note("the fault is gone")
                     self.wait_until_healthy()
                     self.counters.wait_for_progress(SERVE_S)
+            self.counters.pool.join()
 
     def note(self, text: str) -> None:
         before, self.noted_at = self.noted_at, time.monotonic()
@@ -168,7 +168,8 @@ class HalfFailures(unittest.TestCase):
     def check_late_stop(self, _: Row) -> None:
         """Stops the service after the grid has adapted, and while a snapshot may be stuck."""
         self.check_serving()
-        self.grid.mcomp("snapshot", "now", timeout_s=3)
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            self.grid.mcomp("snapshot", "now", kill_after_s=3)
         self.check_stop(self.find_sole_copies())
 
     def check_early_stop(self, _: Row) -> None:
@@ -182,11 +183,10 @@ class HalfFailures(unittest.TestCase):
 
     def find_sole_copies(self) -> list[int]:
         """Returns the nodes whose only current copy is on the faulty machine."""
-        others = [machine for machine in self.read_view()["machines"] if machine["host"] != HOSTS[FAULTY]]
-        return [node for node in NODES if not any(node in other["serves"] + other["copies"] for other in others)]
+        machine = next(machine for machine in self.read_view()["machines"] if machine["host"] == HOSTS[FAULTY])
+        return [node for node in machine["serves"] if self.grid.mcomp("status", "--node", node)[0]["copies"] < 2]
 
     def check_stop(self, sole_copies: list[int]) -> None:
-        """A stale copy that took over would make its counter go back."""
         self.grid.services[FAULTY].terminate()
         self.is_stopped = True
         self.note(f"SIGTERM, with the only copy of the nodes {sole_copies}")
@@ -200,6 +200,9 @@ class HalfFailures(unittest.TestCase):
             self.counters.wait_for_progress(TAKEOVER_S, nodes)
         self.counters.wait_for_progress(TAKEOVER_S, nodes)
         self.note("all processes have ended")
+        for _ in range(3 if sole_copies else 0):  # a takeover would need a second or two
+            served = {node for machine in self.read_view()["machines"] for node in machine["serves"]}
+            self.assertFalse(served.intersection(sole_copies), "a stale copy has taken over")
 
 
 for row_name, table_row in ROWS.items():

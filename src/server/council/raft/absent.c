@@ -47,6 +47,10 @@ uint64_t consensus_count_events(struct consensus *consensus UNUSED)
     return 0;
 }
 
+void consensus_step_down(struct consensus *consensus UNUSED)
+{
+}
+
 bool consensus_was_rolled_back(struct consensus *consensus UNUSED)
 {
     return false;

@@ -41,7 +41,7 @@ struct consensus {
     bool logged_error; /* A disk error has been logged. */
     uint32_t leader;   /* Last value passed to the `leader` callback. */
     pthread_t thread;
-    _Atomic bool stopping, is_leader;
+    _Atomic bool stopping, is_leader, must_step_down;
     _Atomic bool can_recover, must_recover, was_rolled_back;
     _Atomic uint64_t events;
     pthread_mutex_t lock; /* Guards the fields below. */
@@ -318,6 +318,16 @@ static void restart_engine(struct consensus *consensus)
     transport_reconnect(&consensus->transport);
 }
 
+/** Starts to transfer the leadership, which saves the others a second to notice a shutdown and elect a leader. Returns
+ *  false if this voter does not lead, or no other can. */
+static bool transfer_leadership(struct consensus *consensus)
+{
+    for (uint32_t node = 0; node < consensus->transport.voters; node++)
+        if (consensus->transport.peer[node].inbound && engine_transfer_leadership(&consensus->engine, node))
+            return true;
+    return false;
+}
+
 static void tick_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
 {
     struct consensus *consensus = watcher->data;
@@ -330,6 +340,8 @@ static void tick_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events U
     transport_tick(&consensus->transport);
     bootstrap(consensus);
     replace_voter(consensus);
+    if (atomic_exchange(&consensus->must_step_down, false) && !consensus->stopping)
+        (void)transfer_leadership(consensus);
     finish_event(consensus);
 }
 
@@ -338,23 +350,14 @@ static void transfer_timeout_cb(struct ev_loop *loop, ev_timer *watcher UNUSED, 
     ev_break(loop, EVBREAK_ALL);
 }
 
-/** Transfers leadership before shutdown. Otherwise the other voters would need a second to notice and elect a
- *  leader. */
-static void transfer_leadership(struct consensus *consensus)
-{
-    for (uint32_t node = 0; node < consensus->transport.voters; node++)
-        if (consensus->transport.peer[node].inbound && engine_transfer_leadership(&consensus->engine, node)) {
-            ev_timer_start(consensus->loop, &consensus->transfer_timer);
-            return;
-        }
-    ev_break(consensus->loop, EVBREAK_ALL);
-}
-
-static void wake_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
+static void wake_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
 {
     struct consensus *consensus = watcher->data;
     if (consensus->stopping) {
-        transfer_leadership(consensus);
+        if (transfer_leadership(consensus))
+            ev_timer_start(loop, &consensus->transfer_timer);
+        else
+            ev_break(loop, EVBREAK_ALL);
         return;
     }
     pthread_mutex_lock(&consensus->lock);
@@ -468,6 +471,11 @@ void consensus_recover(struct consensus *consensus)
 uint64_t consensus_count_events(struct consensus *consensus)
 {
     return atomic_load(&consensus->events);
+}
+
+void consensus_step_down(struct consensus *consensus)
+{
+    atomic_store(&consensus->must_step_down, true);
 }
 
 bool consensus_was_rolled_back(struct consensus *consensus)

@@ -72,6 +72,9 @@ bool consensus_was_rolled_back(struct consensus *consensus);
 /** Returns a number that grows ten times a second or more, unless the thread hangs. Thread-safe. */
 uint64_t consensus_count_events(struct consensus *consensus);
 
+/** Tries once to pass the leadership to another voter, if this one has it. Thread-safe. */
+void consensus_step_down(struct consensus *consensus);
+
 void consensus_close(struct consensus *consensus);
 
 #endif
