@@ -141,7 +141,7 @@ bool writer_attach_marks(struct journal_writer *writer, uint64_t end)
         atomic_store(&writer->shared_mark_ns, mark->last_ns);
         writer->mark_written_ns = clock_mono_ns();
         if (!is_deferred_locked(writer, mark))
-            writer->marked_ns = writer->mark_written_ns;
+            writer->unsynced_mark_ns = writer->mark_written_ns;
         put++;
     }
     if (put)
@@ -162,6 +162,16 @@ bool writer_marks_are_due(struct journal_writer *writer, uint64_t now_ns)
         return now_ns >= writer->mark_written_ns + JOURNAL_IDLE_NS || now_ns >= writer->marked_ns + JOURNAL_HOLE_NS;
     /* asynchronous mode does not wait, because a power cut rolls back to a mark */
     return writer->options.async || now_ns >= writer->mark_written_ns + JOURNAL_MARK_NS / 2;
+}
+
+void writer_finish_marks(struct journal_writer *writer, bool is_synced)
+{
+    if (is_synced && writer->unsynced_mark_ns) {
+        LOCK_GUARD(&writer->lock);
+        if (writer->unsynced_mark_ns > writer->marked_ns)
+            writer->marked_ns = writer->unsynced_mark_ns;
+    }
+    writer->unsynced_mark_ns = 0;
 }
 
 void writer_set_marks_from(struct journal_writer *writer, uint64_t position)

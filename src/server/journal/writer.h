@@ -120,7 +120,7 @@ struct journal_writer_status {
     uint64_t sync_ns;        /* total time of all syncs */
     uint64_t slow_syncs;     /* syncs that took longer than JOURNAL_SLOW_NS */
     uint64_t slow_sync_ns;   /* duration of the last such sync if most recent ones were slow, otherwise 0 */
-    uint64_t unmarked_ns;    /* time since the last mark was written or deferred, or since the start */
+    uint64_t unmarked_ns;    /* time since the last synced or deferred mark, or since the start */
     uint64_t last_change_ns; /* wall-clock time of the last change on disk, up to a second too early; 0 if unknown */
     bool late;               /* in asynchronous mode, replies wait because the disk is over a second behind */
     char problem[ERR_TEXT_BYTES]; /* the error, in state JOURNAL_STATE_FAILS */

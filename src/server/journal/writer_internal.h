@@ -99,7 +99,8 @@ struct journal_writer {
     struct journal_mark shared_mark;
     uint64_t newest_mark_ns; /* time of the newest mark, written or not */
     struct timeline mark_timeline;
-    uint64_t marked_ns;        /* when a mark was last written or deferred, monotonic */
+    uint64_t marked_ns;        /* when the last synced mark was written, or one was deferred; monotonic */
+    uint64_t unsynced_mark_ns; /* likewise for a mark that awaits its sync, or 0; only for the writer's thread */
     uint64_t deferred_mark_ns; /* time of the last mark that was deferred */
     bool grid_is_idle;         /* no node had changed at the newest mark */
     /* marks before this position are invalid, because the journal lacks changes from that period */
@@ -151,6 +152,9 @@ static inline bool writer_is_out_of_space(enum mcomp_status code, const struct e
 
 /** Adds the queued marks up to position `end` to the next block, which must end there. Returns true if it added any. */
 bool writer_attach_marks(struct journal_writer *writer, uint64_t end);
+
+/** Records whether the attached marks have reached the disk. Only then does the status count them. */
+void writer_finish_marks(struct journal_writer *writer, bool is_synced);
 
 /** Returns true if a node without pending records should write an empty block for its marks. */
 bool writer_marks_are_due(struct journal_writer *writer, uint64_t now_ns);
