@@ -165,13 +165,29 @@ class Alerts(unittest.TestCase):
         servers = grid_of_two()
         servers[1].end()
         servers[4].end()
-        servers[0].set(copies=then(2, 1))
+        servers[0].set(copies=then(2, 1), peers_unreachable=then(0, 2))
+        servers[2].set(peers_unresolved=then(0, 2))
         self.check(servers, {minute: ("McompNodeDown",) for minute in (25, 40, 60, 119)})
 
     def test_a_node_has_one_copy_although_all_processes_answer(self):
         servers = grid_of_two()
         servers[2].set(copies=then(2, 1, 80))
         self.check(servers, {25: (), 40: ("McompOneCopy",), 70: ("McompOneCopy",), 85: ()})
+
+    def test_probes_fail(self) -> None:
+        servers = grid_of_two()
+        for server in (servers[1], servers[4]):
+            server.set(disk_failed=then(0, 1, 40), disk_full=then(0, 1, 30), peers_unresolved=then(0, 0, 100, 4))
+        servers[0].set(peers_unreachable=then(0, 0, 60, 2), copies=then(2, 1, 110))
+        self.check(
+            servers,
+            {
+                25: ("McompDiskFull",),
+                35: ("McompDiskFails",),
+                90: ("McompLinkDown",),
+                105: ("McompDnsFails", "McompLinkDown"),
+            },
+        )
 
     def test_a_disk_is_rolled_back(self) -> None:
         servers = grid_of_two()

@@ -30,8 +30,45 @@ groups:
         annotations:
           summary: "The council of {{ $labels.grid }} has no majority, so no process can take over"
           description: "Start the members that mcomp doctor names. If most have lost their disks, run mcomp recover."
+      - alert: McompDiskFull
+        expr: |
+          max by (job, machine) (label_replace(mcomp_disk_full > 0, "machine", "$1", "instance", "(.*?)(:[0-9]+)?"))
+        labels: { severity: critical }
+        annotations:
+          summary: "A disk of {{ $labels.machine }} is full"
+          description: "Free space on it or enlarge it, but delete no journal or state file. mcomp doctor names the directory."
+      - alert: McompDiskFails
+        expr: |
+          max by (job, machine) (label_replace(mcomp_disk_failed > 0, "machine", "$1", "instance", "(.*?)(:[0-9]+)?"))
+            unless on (job, machine) label_replace(mcomp_disk_full > 0 or ALERTS{alertname="McompJournalFails", alertstate="firing"},
+              "machine", "$1", "instance", "(.*?)(:[0-9]+)?")
+        labels: { severity: critical }
+        annotations:
+          summary: "Writes to a disk of {{ $labels.machine }} fail or hang"
+          description: "The grid may not survive the loss of another machine. mcomp doctor names the directory and the error."
+      # In the next two, each server that is down explains one failing peer.
+      - alert: McompDnsFails
+        expr: |
+          max by (job, machine) (label_replace(mcomp_peers_unresolved > 0, "machine", "$1", "instance", "(.*?)(:[0-9]+)?"))
+            > on (job) group_left count by (job) (up{job="mcomp"}) - sum by (job) (up{job="mcomp"})
+        for: 20s
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.machine }} cannot resolve the names of other machines"
+          description: "A restart or a takeover may fail. Repair its name service; mcomp doctor has the details."
+      - alert: McompLinkDown
+        expr: |
+          max by (job) (mcomp_peers_unreachable)
+            > on (job) group_left count by (job) (up{job="mcomp"}) - sum by (job) (up{job="mcomp"})
+        for: 20s
+        labels: { severity: critical }
+        annotations:
+          summary: "Some machines of {{ $labels.job }} cannot reach each other"
+          description: "The grid may not survive the loss of a machine. mcomp doctor names the link: check its routes and firewalls."
       - alert: McompCouncilContactLost
-        expr: mcomp_council_has_leader == 0 and on (job) mcomp_council_has_leader == 1
+        expr: |
+          mcomp_council_has_leader == 0 and on (job) mcomp_council_has_leader == 1
+            unless on (job) ALERTS{alertname=~"Mcomp(DiskFull|DiskFails|DnsFails|LinkDown)"}
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -46,7 +83,7 @@ groups:
       - alert: McompOneCopy
         expr: |
           count by (grid) ((mcomp_copies < 2) * on (instance) group_left (grid) mcomp_info
-            unless on (job) ALERTS{alertname=~"McompNodeDown|McompNodeNotServed|McompCouncilNoMajority|McompJournalFails"})
+            unless on (job) ALERTS{alertname=~"Mcomp(NodeDown|NodeNotServed|CouncilNoMajority|JournalFails|DiskFull|DiskFails|DnsFails|LinkDown)"})
         for: 10m # to fill one takes a while
         labels: { severity: critical }
         annotations:
@@ -77,7 +114,7 @@ groups:
           summary: "The memory of {{ $value }} nodes of {{ $labels.grid }} is new"
           description: "After a reboot or mcompd --reset. Changes since the snapshot that it was restored from, if any, are gone."
       - alert: McompStateUnsafe
-        expr: mcomp_state_unsafe > 0
+        expr: mcomp_state_unsafe > 0 unless mcomp_disk_failed > 0
         for: 5m
         labels: { severity: warning }
         annotations:
