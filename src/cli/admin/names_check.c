@@ -68,13 +68,14 @@ static void report_quota(struct findings *findings, const struct user_quota *quo
         return;
     }
     report(findings, GRADE_HINT, "quotas",
-           "user %s uses %s, so it %s %s: raise %s in mcomp.cfg and send the servers SIGHUP, or drop some of what "
+           "user %s uses %s, so it %s %s: raise %s in %s, or drop some of what "
            "'mcomp region list --user %s' shows",
            quota->user, quota_format_use(quota, use), fullness(quota) >= 100 ? "cannot" : "soon cannot",
            lacks_bytes ? "create or grow anything" : "create anything",
            !lacks_names  ? "quota"
            : lacks_bytes ? "quota and max_names"
                          : "max_names",
+           findings->runner == RUNNER_HELM ? "the chart's value 'users'" : "mcomp.cfg and send the servers SIGHUP",
            quota->user);
 }
 

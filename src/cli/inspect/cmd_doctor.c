@@ -18,6 +18,7 @@
 #include "cli/grid_nodes.h"
 #include "cli/inspect/findings.h"
 #include "cli/inspect/growth_check.h"
+#include "cli/machine/backup_count.h"
 #include "cli/machine/health.h"
 #include "cli/machine/view.h"
 #include "cli/snapshot/snapshot.h"
@@ -275,6 +276,7 @@ static uint32_t ask_standbys(struct doctor *doctor, uint32_t count)
         outages[i] = is_down(&doctor->patients[i]) ? &doctor->patients[i].error : NULL;
     grid_view_refresh_nodes(doctor->view, count, outages, cli_timeout_ms(doctor->cli));
     doctor->findings.causes = &doctor->view->causes;
+    doctor->findings.runner = doctor->view->survey.runner;
     for (uint32_t i = 0; i < 2 * doctor->view->survey.nodes; i++) {
         const struct process_state *state = &doctor->view->survey.state[i / 2][i % 2];
         if (state->has_responded && !state->is_serving)
@@ -851,6 +853,8 @@ static void check_snapshots(struct doctor *doctor, const struct patient *patient
     if (leader->files_without_copy && leader->copy_problem[0])
         find_effect(doctor, CAUSED_BY_OUTAGE, MCOMP_NO_NODE, GRADE_HINT, "snapshots",
                     "%" PRIu32 " are on too few nodes: %s", leader->files_without_copy, leader->copy_problem);
+    else if (!leader->files_without_copy && !doctor->cli->connect) /* only the file has the retention */
+        backup_count_check(&doctor->findings, &doctor->view->machines, cli_timeout_ms(doctor->cli));
 }
 
 /* ---- names, dictionaries and queues ---- */

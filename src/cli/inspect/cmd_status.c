@@ -102,14 +102,17 @@ static void query_whole_grid(struct report *report)
 {
     const struct asked *prototype = &report->prototype;
     const char *join_text = "";
+    enum runner runner = RUNNER_UNKNOWN;
     bool has_response = false;
     report->count = grid_nodes_query_all(prototype->grid, prototype->config, prototype->timeout_ms, query_joined_node, report);
     for (uint32_t i = 0; i < report->count; i++) {
         has_response |= report->asked[i].outcome == MCOMP_OK;
         join_text = join_text[0] ? join_text : report->asked[i].growth.join_text;
+        runner = runner != RUNNER_UNKNOWN ? runner : report->asked[i].growth.runner;
     }
     if (has_response) /* otherwise it is unknown which nodes have joined */
-        report->pending = growth_find_pending(prototype->grid, prototype->config, report->count, join_text, prototype->timeout_ms, &report->pending_count);
+        report->pending = growth_find_pending(prototype->grid, prototype->config, report->count, join_text, runner, prototype->timeout_ms,
+                                              &report->pending_count);
 }
 
 static const char *state_name(const struct asked *asked)

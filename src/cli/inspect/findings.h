@@ -6,6 +6,7 @@
 #include "base/limits.h"
 #include "cli/cli.h"
 #include "cli/machine/cause.h"
+#include "cli/machine/runner.h"
 #include "config/config.h"
 
 enum grade { GRADE_OK, GRADE_HINT, GRADE_BAD };
@@ -19,6 +20,7 @@ const char *node_set_format(const struct node_set *set, char text[NODE_SET_TEXT_
 struct findings {
     const struct config *config; /* Borrowed. */
     const struct causes *causes; /* Borrowed. May be NULL. */
+    enum runner runner;          /* Selects the wording of remedies. */
     struct finding *items;       /* Owned. */
     size_t count, capacity;
     bool out_of_memory; /* A finding was dropped because allocation failed. */

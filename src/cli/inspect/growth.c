@@ -51,6 +51,7 @@ static bool handle_status(const struct query *query, const Mcomp__V1__Response *
     text_show(growth->join_text, sizeof growth->join_text, reason, strlen(reason));
     growth->is_unprotected = status->unprotected_structures;
     growth->has_lenient_names = status->lenient_names;
+    growth->runner = runner_parse(status->runner);
     if (status->migration)
         copy_migration(growth, status->migration);
     return true;
@@ -109,6 +110,8 @@ struct pending_query {
     struct mcomp *grid;
     uint32_t timeout_ms;
     struct pending_node *pending;
+    const char *host;
+    enum runner runner;
 };
 
 /** Replaces the reason with the one that the node's own server gives, if it responds. */
@@ -124,17 +127,23 @@ static void *query_pending(void *arg)
         snprintf(pending->reason, sizeof pending->reason, "%s", growth.is_joining ? growth.join_text : JOINING_NOW);
     else if (pending->reason[0])
         return NULL;
-    else if (status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED)
+    else if (status != MCOMP_UNAVAILABLE && status != MCOMP_DEADLINE_EXCEEDED)
+        text_show(pending->reason, sizeof pending->reason, error.text, strlen(error.text));
+    else if (query->runner == RUNNER_UNKNOWN || query->runner == RUNNER_DEV)
         snprintf(pending->reason, sizeof pending->reason,
                  "its server does not respond: start 'mcompd --node %" PRIu32 "' at %s", pending->node,
                  pending->address);
     else
-        text_show(pending->reason, sizeof pending->reason, error.text, strlen(error.text));
+        snprintf(pending->reason, sizeof pending->reason, "its server does not respond: %s",
+                 runner_format_remedy(query->runner,
+                                      query->runner == RUNNER_SYSTEMD ? REMEDY_READ_LOG : REMEDY_START_MACHINE,
+                                      query->host, (char[ERR_TEXT_BYTES]){0}));
     return NULL;
 }
 
 struct pending_node *growth_find_pending(struct mcomp *grid, const struct config *config, uint32_t count,
-                                         const char *join_text, uint32_t timeout_ms, uint32_t *found)
+                                         const char *join_text, enum runner runner, uint32_t timeout_ms,
+                                         uint32_t *found)
 {
     struct pending_query queries[GRID_NODES_MAX];
     uint32_t listed = config_listed_nodes(config) - count;
@@ -149,8 +158,8 @@ struct pending_node *growth_find_pending(struct mcomp *grid, const struct config
     for (uint32_t i = 0; i < listed; i++) {
         pending[i].node = count + i;
         pending[i].address = config->node[count + i].address.text;
-        queries[i] =
-            (struct pending_query){grid, timeout_ms < PENDING_WAIT_MS ? timeout_ms : PENDING_WAIT_MS, &pending[i]};
+        queries[i] = (struct pending_query){grid, timeout_ms < PENDING_WAIT_MS ? timeout_ms : PENDING_WAIT_MS,
+                                            &pending[i], config->node[count + i].address.host, runner};
     }
     if (listed)
         run_parallel(query_pending, queries, sizeof *queries, listed);

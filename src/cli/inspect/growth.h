@@ -5,6 +5,7 @@
 
 #include <jansson.h>
 
+#include "cli/machine/runner.h"
 #include "config/config.h"
 #include "mcomp_region.h"
 
@@ -23,6 +24,7 @@ struct node_growth {
     uint32_t target_node;
     uint64_t copied_bytes, total_bytes;
     bool is_split;
+    enum runner runner;
     uint64_t completed, failed;      /* migrations since the server started */
     char problem[GROWTH_TEXT_BYTES]; /* why the last part that needed space got none, or empty */
 };
@@ -48,6 +50,7 @@ struct pending_node {
  *  one of the joined nodes, or "". Waits briefly for each node's server, which may not run yet. Returns an array of
  *  *found elements that the caller frees, or NULL. */
 struct pending_node *growth_find_pending(struct mcomp *grid, const struct config *config, uint32_t count,
-                                         const char *join_text, uint32_t timeout_ms, uint32_t *found);
+                                         const char *join_text, enum runner runner, uint32_t timeout_ms,
+                                         uint32_t *found);
 
 #endif

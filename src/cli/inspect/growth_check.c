@@ -27,7 +27,8 @@ static void check_pending(struct findings *findings, struct mcomp *grid, const s
     uint32_t found;
     for (uint32_t i = 0; i < count && !join_text[0]; i++)
         join_text = nodes[i].join_text;
-    struct pending_node *pending = growth_find_pending(grid, findings->config, count, join_text, timeout_ms, &found);
+    struct pending_node *pending =
+        growth_find_pending(grid, findings->config, count, join_text, findings->runner, timeout_ms, &found);
     for (uint32_t i = 0; i < found; i++) {
         snprintf(text, sizeof text, "node %" PRIu32 " has not joined: %s", pending[i].node, pending[i].reason);
         findings_add(findings, MCOMP_NO_NODE, GRADE_HINT, "added nodes", text);

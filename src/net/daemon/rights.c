@@ -100,11 +100,23 @@ static const char *config_file_name(void)
     return slash ? slash + 1 : path;
 }
 
+/** Returns true if mcomp.cfg is generated from the values of the Helm chart. */
+static bool is_run_by_helm(void)
+{
+    const char *runner = getenv("MCOMP_RUNNER");
+    return runner && strcmp(runner, "helm") == 0;
+}
+
 /** Returns the user's section, after checking the certificate's serial number if the section specifies one. The caller
  *  holds the lock. */
 static const struct config_user *find_user(const struct identity *identity, struct err *err)
 {
     const struct config_user *user = config_user_find(rules.config, identity->name);
+    if (!user && is_run_by_helm()) {
+        err_set(err, MCOMP_UNAUTHENTICATED,
+                "user \"%s\" has no rights: add it to the chart's value 'users' with 'helm upgrade'", identity->name);
+        return NULL;
+    }
     if (!user) {
         err_set(
             err, MCOMP_UNAUTHENTICATED,
@@ -507,6 +519,8 @@ static void PRINTF_LIKE(3, 4) add_remedy(const struct rights *rights, struct err
     snprintf(text, sizeof text, ": it takes  %s  in the section  user \"%s\"  (%.64s:%" PRIu32 ")", setting,
              rights->identity.name, config_file_name(), user ? user->line : 0);
     pthread_mutex_unlock(&rules.lock);
+    if (is_run_by_helm())
+        snprintf(text, sizeof text, ": it takes  %s  in the chart's value 'users.%s'", setting, rights->identity.name);
     err_append(err, text);
 }
 

@@ -6,11 +6,13 @@ import json
 import os
 import re
 import unittest
+from pathlib import Path
 from unittest import mock
 
 from lib import case
-from lib.grid import Grid
+from lib.grid import Grid, Port
 from lib.incidents import INCIDENTS, SEGMENT_BYTES, IncidentGrid
+from lib.replicated import HOME
 from lib.waiting import wait_until
 
 
@@ -34,6 +36,8 @@ class Health(unittest.TestCase):
     def test_each_incident_is_named_first(self) -> None:
         with IncidentGrid(snapd=False) as grid:
             wait_for_output(grid, r"; it can lose any one machine\.\n$", "status")
+            self.check_revoked_certificate(grid)
+            self.check_idle_disk(grid)
             for name, cause in INCIDENTS.items():
                 with grid.incident(name):
                     if name == "slow_disk":  # the test machine's own disk may be slow too
@@ -44,6 +48,27 @@ class Health(unittest.TestCase):
                     view = wait_for_view(grid, f"The grid [a-z ]+: {cause}", name)
                     if name == "dead_machine":
                         self.check_dead_machine(grid, view)
+
+    def check_revoked_certificate(self, grid: Grid) -> None:
+        config = Path(grid.config)
+        original = config.read_text(encoding="utf-8")
+        serial = grid.authorities[grid.name].certificate("node-1").serial()
+        config.write_text(original.replace("security {", f'security {{ revoked = "{serial}" '), encoding="utf-8")
+        text = wait_for_output(grid, r"^BAD +certificate +machine \S+ uses a revoked", "doctor")
+        config.write_text(original, encoding="utf-8")
+        self.assertNotIn("disks that hang", text)
+
+    def check_idle_disk(self, grid: IncidentGrid) -> None:
+        """Nothing but the probe uses this directory, so the cause has no effects."""
+        blocker = Path(grid.disk(2, "snapshots"))
+        blocker.touch()
+        wait_until(lambda: grid.status(2, HOME).get("disk_problem"), what="a failed probe")
+        done = grid.mcomp("doctor", check=False)
+        self.assertEqual(done.returncode, 1)
+        self.assertRegex(done.stdout, rb"BAD +disk +machine 127.0.0.3 cannot write to its disk \(snapshot directory")
+        self.assertNotIn(b"survive the loss of a machine", done.stdout)
+        blocker.unlink()
+        wait_for_output(grid, "it can lose any one machine", "status")
 
     def check_dead_machine(self, grid: Grid, view: dict) -> None:
         dead = view["machines"][1]
@@ -57,6 +82,7 @@ class Health(unittest.TestCase):
 
         cause, *others = wait_until(find_only_cause, what="one cause for all problems")
         self.assertRegex(cause["remedy"], r"systemctl start mcomp.*mcomp machine replace 127\.0\.0\.2")
+        self.assertNotIn(("ok", "servers"), [(one["state"], one["check"]) for one in others])
         self.assertIn("council", [one["check"] for one in others if one.get("cause") == cause["id"]])
 
     def test_memory_disk_and_rights(self) -> None:
@@ -82,6 +108,16 @@ class Health(unittest.TestCase):
         with Grid(nodes=2, environment={"MCOMP_RUNNER": "container", "KUBERNETES_SERVICE_HOST": "unused"}) as grid:
             grid.kill(1)
             wait_for_output(grid, r"^BAD +process +the server of node 1 .*\n +remedy: +run 'kubectl ", "doctor")
+
+    def test_remedies_name_the_chart(self) -> None:
+        with Grid(nodes=1, tls=True, environment={"MCOMP_RUNNER": "helm"}) as grid:
+            with mock.patch.dict(os.environ, grid.authorities[grid.name].user("app").environment()):
+                self.assertIn(b"the chart's value 'users'", grid.mcomp("read", 0, 1, check=False).stderr)
+            port = Port("127.0.0.1")
+            self.addCleanup(port.close)
+            with open(grid.config, "a", encoding="utf-8") as file:
+                file.write(f'added_node 1 {{ address = "127.0.0.1:{port.number}" }}\n')
+            wait_for_output(grid, "node 1 has not joined: .* describe statefulset", "doctor")
 
 
 if __name__ == "__main__":

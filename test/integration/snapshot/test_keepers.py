@@ -91,6 +91,30 @@ class Keepers(unittest.TestCase):
             self.assertEqual(grid.mcomp("read", 3 * MIB, 5).stdout, b"saved")
             self.assertEqual(grid.list_files(3), [])
 
+    def test_doctor_counts_the_copies_of_kept_snapshots(self) -> None:
+        def has_hint() -> bool:
+            return b"run 'mcomp machine check'" in grid.mcomp("doctor", check=False).stdout
+
+        def take_copied() -> str:
+            name = grid.take()
+            wait_until(lambda: len(grid.find_holders(name)) > 1, what="a copy")
+            return name
+
+        with Hosts(3, "interval = 0 keep = 2") as grid:
+            older = take_copied()
+            take_copied()
+            paths = [Path(grid.disk(machine, "snapshots"), older) for machine in sorted(grid.find_holders(older))]
+            content = paths[0].read_bytes()
+            for path in paths[:-1]:
+                path.unlink()
+            wait_until(has_hint, what="the hint")
+            grid.mcomp("machine", "check", "--wait", "4min")
+            self.assertFalse(has_hint())
+            take_copied()
+            wait_until(lambda: len(grid.find_holders(older)) < 2, what="retention")
+            paths[0].write_bytes(content)
+            self.assertFalse(has_hint())
+
     @case.only_in_full_runs
     def test_four_copies_with_a_full_keeper(self) -> None:
         with Hosts(6, "interval = 0 copies = 4") as grid:
