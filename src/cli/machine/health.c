@@ -109,7 +109,9 @@ static void summarize_machines(struct grid_view *view)
         view->is_redacted |= process->is_redacted;
         machine->responding++;
         machine->serves.has[i / 2] |= process->is_serving && is_available(view, i / 2);
-        machine->copies.has[i / 2] |= process->role == MCOMP_COPY_ROLE_BACKUP;
+        const struct process_state *partner = get_process(view, i ^ 1); /* may have dropped a backup that is cut off */
+        machine->copies.has[i / 2] |=
+            process->role == MCOMP_COPY_ROLE_BACKUP && (!partner->is_serving || partner->has_backup);
         if (process->disk_bytes && (!machine->disk || process->disk_free_bytes < machine->disk->disk_free_bytes))
             machine->disk = process;
         if (!machine->version || strverscmp(process->version, machine->version) < 0)

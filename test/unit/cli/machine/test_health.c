@@ -52,7 +52,9 @@ static void placement_decides_whether_a_machine_can_be_lost(void **state UNUSED)
 static void a_machine_is_down_once_all_its_servers_are(void **state UNUSED)
 {
     processes[0][0].has_backup = false;
+    processes[0][1].role = MCOMP_COPY_ROLE_BACKUP;
     expect(HEALTH_DEGRADED, "only one copy of node 0");
+    assert_false(view.machine[1].copies.has[0]);
     processes[0][1] = (struct process_state){.error.status = MCOMP_UNAVAILABLE};
     expect(HEALTH_DEGRADED, "the server of node 0 on machine b does not respond;");
     processes[1][0] = processes[0][1];
