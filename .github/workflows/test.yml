@@ -30,14 +30,14 @@ jobs:
     env:
       STEPS: ${{ github.event.schedule && 'nightly' || inputs.steps }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
         with:
           fetch-depth: 0 # tests take earlier releases from the history
           persist-credentials: false
 
       - name: Install micromamba for the parts `newest` and `kubernetes`
         if: env.STEPS
-        uses: mamba-org/setup-micromamba@v2
+        uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: ${{ runner.temp }}/bin/micromamba
           init-shell: none
@@ -65,7 +65,7 @@ jobs:
           trap 'docker rm --force --volumes mcomp-test' EXIT
           docker cp mcomp-test:/mcomp/build/results "$RUNNER_TEMP/results"
 
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         if: always()
         with:
           name: results
