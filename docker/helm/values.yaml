@@ -33,6 +33,9 @@ users:
     # Existing namespaces that get a copy of the Secret, and that the NetworkPolicy admits.
     namespaces: []
 
+# Lets one upgrade undo revocations. The refusal names the number to set.
+undo: 0
+
 # Further settings of mcomp.cfg, such as { server: { workers: 4 }, snapshot: { keep_daily: 7 } }.
 config: {}
 
@@ -61,7 +64,7 @@ prometheus:
   labels: {} # the labels by which your Prometheus selects both
 
 backup:
-  enabled: false
+  enabled: null # true or false; unset means false, but is refused if the grid takes backups
   schedule: "47 2 * * *"
   keep: 7 # number of files
   existingClaim: "" # a claim for this release alone; default: one is created from `storage`

@@ -59,7 +59,11 @@ securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true
 
 {{/* The volumes of a pod that connects to the grid. Takes the context and the name of the Secret with its certificate. */}}
 {{- define "mcomp.volumes" -}}
-- { name: config, configMap: { name: {{ include "mcomp.name" (first .) }} } }
+- name: config
+  projected:
+    sources: # the last one that exists provides mcomp.cfg
+      - configMap: { name: {{ include "mcomp.name" (first .) }}, optional: true }
+      - configMap: { name: {{ include "mcomp.name" (first .) }}-active, optional: true }
 - { name: tls, secret: { secretName: {{ quote (last .) }}, defaultMode: 0440 } }
 - { name: fetched, emptyDir: {} }
 {{- end }}

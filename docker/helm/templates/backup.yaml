@@ -5,19 +5,16 @@
 {{- $selector := include "mcomp.selector" (list . "-backup") }}
 {{- $claim := .Values.backup.existingClaim | default (print $name "-backup") }}
 {{- if not .Values.backup.existingClaim }}
-{{- /* A fetch needs space for two more files. An existing claim keeps its size, since not all can grow and none can shrink. */}}
-{{- $size := include "mcomp.claimSize" (mul (add .Values.backup.keep 2) (include "mcomp.mib" .Values.size) .Values.maxPods) }}
-{{- $size = lookup "v1" "PersistentVolumeClaim" .Release.Namespace $claim | dig "spec" "resources" "requests" "storage" $size }}
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: # without the label mcomp-grid, so that deleting the grid's data spares the backups
   name: {{ $claim }}
   namespace: {{ quote .Release.Namespace }}
   labels: {{ $selector }}
-  annotations: { helm.sh/resource-policy: keep }
+  annotations: { helm.sh/resource-policy: keep, argocd.argoproj.io/sync-options: Prune=false }
 spec:
   accessModes: [ReadWriteOnce]
-  resources: { requests: { storage: {{ .Values.backup.storage.size | default $size | trimSuffix "B" }} } }
+  resources: { requests: { storage: {{ include "mcomp.backupSize" . }} } }
   {{- with .Values.backup.storage.className }}
   storageClassName: {{ quote . }}
   {{- end }}

@@ -25,7 +25,21 @@ a hook runs before the release's objects are created or updated.
   {{- end }}
 {{- end }}
 {{- $env := dict "NAME" $name "NAMESPACE" $home "URL" (include "mcomp.url" .) "API_SERVER" (.Values.tls.apiServer | default "" | trimSuffix "/")
-  "CA_SECRET" $ca "TLS_SECRET" (include "mcomp.tlsSecret" .) "CLIENTS" (join " " $clients) "COPIES" (join " " $copies) "REMEDY" (include "mcomp.remedy" .)
+  "CA_SECRET" $ca "TLS_SECRET" (include "mcomp.tlsSecret" .) "CLIENTS" (join " " $clients) "COPIES" (join " " $copies) }}
+
+{{- /* The version of the ConfigMap NAME-active, or "none", or nothing without a cluster. The hook recognizes a rollback by it. */}}
+{{- $renderedFor := lookup "v1" "ConfigMap" $home (print $name "-active") | dig "metadata" "resourceVersion" "" }}
+{{- if not $renderedFor }}{{ if lookup "v1" "ConfigMap" $home "" }}{{ $renderedFor = "none" }}{{ end }}{{ end }}
+{{- $components := list "prometheus" }}
+{{- range list "web" "backup" }}{{ if (get $.Values .).enabled }}{{ $components = append $components . }}{{ end }}{{ end }}
+{{- $disabled := list }}
+{{- range $user, $settings := .Values.users }}
+  {{- if not (dig "enabled" true ($settings | default dict)) }}{{ $disabled = append $disabled $user }}{{ end }}
+{{- end }}
+{{- $hookEnv := dict "RELEASE" .Release.Name "REVISION" .Release.Revision "RENDERED_FOR" $renderedFor "UNDO" (int .Values.undo)
+  "COMPONENTS" (join " " $components) "DISABLED_USERS" (join " " $disabled) "KNOWN_USERS" (include "mcomp.knownUsers" .)
+  "STORAGE_SIZE" (include "mcomp.needs" . | fromYaml).storage "STORAGE_CLASS" (.Values.storage.className | default "")
+  "BACKUP_SIZE" (include "mcomp.backupSize" .) "REMEDY" (include "mcomp.remedy" .) "PODS_REMEDY" (include "mcomp.podsRemedy" .)
   "SETS_STRICT_NAMES" (hasKey (.Values.config | default dict) "strict_names") }}
 
 {{- define "mcomp.certificateJob" -}}
@@ -60,7 +74,7 @@ template:
 
 {{- range $mode := $modes }}
 {{- $metadata := include "mcomp.metadata" (list $ (print "-" $mode)) | nindent 2 }}
-{{- $job := include "mcomp.certificateJob" (dict "root" $ "mode" $mode "env" $env) }}
+{{- $job := include "mcomp.certificateJob" (dict "root" $ "mode" $mode "env" (merge (ternary $hookEnv dict (eq $mode "setup")) $env)) }}
 {{- $hook := dict }}
 {{- if eq $mode "setup" }}
   {{- $hook = dict "helm.sh/hook" "pre-install,pre-upgrade,pre-rollback" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
@@ -76,6 +90,7 @@ kind: ConfigMap
 metadata: {{- $metadata }}
   annotations: {{ toJson $hook }}
 data: {{- dict "mcomp.cfg" (include "mcomp.config" $) "setup.sh" ($.Files.Get "files/setup.sh") | toYaml | nindent 2 }}
+  {{- ($.Files.Glob "files/setup/*").AsConfig | nindent 2 }}
 {{- range $namespace, $names := $secrets }}
 {{- $role := printf "%s-%s.%s" $name $mode $home }}
 ---
@@ -85,11 +100,9 @@ metadata: { name: {{ $role }}, namespace: {{ quote $namespace }}, annotations: {
 rules:
   - { apiGroups: [""], resources: [secrets], verbs: [get{{ if $ca }}, create, patch{{ end }}], resourceNames: {{ toJson $names }} }
   {{- if eq $namespace $home }}
-  - { apiGroups: [apps], resources: [statefulsets], verbs: [get], resourceNames: [{{ $name }}] }
-  - apiGroups: [""]
-    resources: [persistentvolumeclaims]
-    verbs: [get]
-    resourceNames: [snapshots-{{ $name }}-0, snapshots-{{ $name }}-1, snapshots-{{ $name }}-2]
+  - { apiGroups: [""], resources: [configmaps], verbs: [get{{ if $hook }}, create, patch{{ end }}], resourceNames: [{{ $name }}-active] }
+  - { apiGroups: [apps], resources: [statefulsets], verbs: [get{{ if $hook }}, patch{{ end }}], resourceNames: [{{ $name }}] }
+  - { apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get] }
   {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

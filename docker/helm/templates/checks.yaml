@@ -1,8 +1,12 @@
 {{- /* SPDX-License-Identifier: Apache-2.0 */}}
-{{- /* Refuses values that cannot work or would lose data. Where `lookup` has no cluster, files/setup.sh protects the data. */}}
+{{- /* Refuses values that cannot work or would lose data. Where `lookup` has no cluster, files/setup/checks.sh takes over. */}}
 
 {{- define "mcomp.remedy" -}}
 Keep the old value, as helm upgrade --reuse-values does, or restore a backup into a new release: see "Backups" in docs/run/kubernetes.md.
+{{- end }}
+
+{{- define "mcomp.podsRemedy" -}}
+For fewer pods, restore a backup into a new release. If the added ones never started, see "Refused changes" in docs/reference/helm.md.
 {{- end }}
 
 {{- $name := include "mcomp.name" . }}
@@ -42,12 +46,18 @@ Keep the old value, as helm upgrade --reuse-values does, or restore a backup int
   {{- end }}
 {{- end }}
 {{- $installedPods := regexFindAll `(?m)^(added_)?node ` $installed -1 | len }}
-{{- if lt $pods $installedPods }}
-  {{- fail (printf "The grid has %d pods, and pods=%d would lose data. %s" $installedPods $pods $remedy) }}
+{{- range untilStep $pods $installedPods 1 }}
+  {{- $claim := lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "snapshots-%s-%d" $name .) }}
+  {{- if and $claim (ne (dig "status" "phase" "" $claim) "Pending") }}
+    {{- fail (printf "The grid has %d pods, and pods=%d would lose data. Set pods=%d. %s" $installedPods $pods $installedPods (include "mcomp.podsRemedy" $)) }}
+  {{- end }}
 {{- end }}
 {{- range regexFindAll `(?m)^user +"[-a-z0-9]+"` $installed -1 }}
   {{- $user := index (splitList `"` .) 1 }}
-  {{- if not (or (hasKey ($.Values.users | default dict) $user) (has $user (list "prometheus" "web" "backup"))) }}
+  {{- if not (has $user (include "mcomp.knownUsers" $ | splitList " ")) }}
+    {{- if eq $user "backup" }}
+      {{- fail "These values would stop the backups. Keep backup.enabled=true, as helm upgrade --reuse-values does, or set it to false." }}
+    {{- end }}
     {{- fail (printf "These values lack the grid's user %s. Keep it, as helm upgrade --reuse-values does, or set users.%s.enabled=false." $user $user) }}
   {{- end }}
 {{- end }}

@@ -37,6 +37,7 @@ class MockApi(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), Handler)
         self.objects: Objects = {}
         self.roles: list[Objects] = []
+        self.failures: list[int] = []  # status codes for the next reads; 200 sends incomplete JSON
         self.url = f"https://127.0.0.1:{self.server_port}"
         request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=api -keyout key -out ca.crt"
         run("openssl", *request.split(), "-addext", "subjectAltName=IP:127.0.0.1", cwd=account)
@@ -56,7 +57,7 @@ class MockApi(ThreadingHTTPServer):
     def allows(self, verb: str, key: str) -> bool:
         namespace, resource, name = key.split("/")
         return any(
-            verb in rule["verbs"] and resource in rule["resources"] and name in rule["resourceNames"]
+            verb in rule["verbs"] and resource in rule["resources"] and name in rule.get("resourceNames", [name])
             for role in self.roles
             if role["metadata"]["namespace"] == namespace
             for rule in role["rules"]
@@ -70,7 +71,9 @@ class Handler(BaseHTTPRequestHandler):
         pass
 
     def reply(self, code: int, body: Objects) -> None:
-        text = json.dumps(body, indent=2).encode()
+        self.send_text(code, json.dumps(body, indent=2).encode())
+
+    def send_text(self, code: int, text: bytes) -> None:
         self.send_response(code)
         self.send_header("Content-Type", "application/json")
         self.send_header("Content-Length", str(len(text)))
@@ -90,13 +93,17 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         path = self.path.partition("?")[0]
-        if path in DISCOVERY:
+        if self.server.failures:
+            self.send_text(self.server.failures.pop(0), b'{"metadata": {"resourceVersion": "1"}')
+        elif path in DISCOVERY:
             self.reply(200, DISCOVERY[path])
         elif path in KINDS:
             resources = [{"name": f"{kind.lower()}s", "kind": kind, "namespaced": True} for kind in KINDS[path]]
             self.reply(200, {"resources": resources})
         elif not self.is_allowed("get"):
             self.refuse(403, "Forbidden")
+        elif self.key.endswith("/configmaps"):
+            self.reply(200, {"apiVersion": "v1", "kind": "ConfigMapList", "items": []})
         elif self.key in self.server.objects:
             self.reply(200, self.server.objects[self.key])
         else:

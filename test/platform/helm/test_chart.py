@@ -10,6 +10,7 @@ import re
 import tempfile
 import unittest
 from pathlib import Path
+from typing import Any
 
 from chart import CHART, CommandError, Objects, get_config, get_pod, helm, render, run
 from lib import case
@@ -17,6 +18,8 @@ from lib.grid import program
 from mock_api import MockApi
 
 OPTIONS = {name: {"enabled": True} for name in ("web", "prometheus", "backup")}
+CLAIM = {"apiVersion": "v1", "kind": "PersistentVolumeClaim"}
+CLAIMS = "grid/persistentvolumeclaims"
 
 
 class ChartCase(unittest.TestCase):
@@ -39,7 +42,8 @@ class Templates(ChartCase):
         for size in ("4GiB", "64MiB", "32GiB", "256GiB")[: case.scale(4, least=2)]:
             self.mcomp("", "init", "--production", size, "--name", "mcomp", "--size", size, *hosts)
             expected = self.mcomp((self.directory / size / "mcomp.cfg").read_text(), "config", "check")
-            self.assertEqual(self.mcomp(get_config(render(size=size, maxPods=3)), "config", "check"), expected)
+            objects = render(size=size, maxPods=3, config={"strict_names": True})  # the hook adds this by default
+            self.assertEqual(self.mcomp(get_config(objects), "config", "check"), expected)
 
     def test_pods_get_what_init_asks_for(self) -> None:
         tuned = {"server": {"workers": 8, "max_message": "32Mi"}, "snapshot": {"keep_daily": 7}}
@@ -89,6 +93,7 @@ class Templates(ChartCase):
         for values, message in (
             ({"pods": 4}, "Set pods=5"),
             ({"pods": 11}, "Raise maxPods"),
+            ({"users": {"app": {"serial": "ab"}}}, "renewals change serial numbers"),
             ({"replicas": 5}, "replicas"),
             ({"storage": {"size": "1Gi"}}, "3 pods need 8Gi"),
             ({"config": {"journal": "off"}}, "the chart controls"),
@@ -110,8 +115,19 @@ class Cluster(ChartCase):
         self.api.objects |= {
             "grid/configmaps/mcomp": objects["ConfigMap/mcomp"],
             "grid/statefulsets/mcomp": {**objects["StatefulSet/mcomp"], "status": {"readyReplicas": 3}},
-            "grid/persistentvolumeclaims/snapshots-mcomp-1": {"apiVersion": "v1", "kind": "PersistentVolumeClaim"},
+            f"{CLAIMS}/snapshots-mcomp-{objects['StatefulSet/mcomp']['spec']['replicas'] - 1}": CLAIM,
+            f"{CLAIMS}/snapshots-mcomp-1": CLAIM,
         }
+
+    def render_online(self, **values: Any) -> Objects:
+        options = ("--dry-run=server", "--is-upgrade", "--disable-openapi-validation")
+        return render(*options, f"--kubeconfig={self.directory}/kubeconfig", **values)
+
+    def deploy(self, objects: Objects) -> str:
+        """Runs the hook, and installs the objects. Returns the configuration that the pods get."""
+        self.run_job(objects)
+        self.install(objects)
+        return self.api.objects["grid/configmaps/mcomp-active"]["data"]["mcomp.cfg"]
 
     def run_job(self, objects: Objects, job: str = "Job/mcomp-setup") -> set[str]:
         """Runs the Job's script with its variables and roles. Returns the changed NAMESPACE/SECRET/KEY entries."""
@@ -191,37 +207,91 @@ class Cluster(ChartCase):
         objects["Role/mcomp-setup.grid"]["rules"][0]["verbs"].remove("get")
         self.assert_refused(objects, "(?s)/prefix/api/v1/.*403")
 
-    def test_an_upgrade_keeps_strict_names(self) -> None:
-        kubeconfig = self.directory / "kubeconfig"
-        online = ("--dry-run=server", "--is-upgrade", "--disable-openapi-validation", f"--kubeconfig={kubeconfig}")
-        new_grid = render()
-        self.install(new_grid)
-        self.assertIn("strict_names = true", get_config(render(*online)))
-        self.install(render(config={"strict_names": False}))
-        self.assertNotIn("strict_names", get_config(render(*online)))
-        self.assert_refused(new_grid, "Set config.strict_names")
-        del self.api.objects["grid/statefulsets/mcomp"]  # so that the hook may create a CA
-        self.run_job(render(config={"strict_names": True}))
+    def test_a_busy_api_is_retried_and_an_incomplete_response_is_refused(self) -> None:
+        self.api.failures = [429, 503, 200]
+        self.assert_refused(render(), "not valid JSON")
+
+    def test_only_a_new_grid_gets_strict_names(self) -> None:
+        objects = render()
+        for _ in ("installation", "upgrade"):
+            self.assertIn("strict_names = true", self.deploy(objects))
+        del self.api.objects["grid/configmaps/mcomp-active"]  # as with the chart of 0.6
+        self.assertNotIn("strict_names", self.deploy(objects))
+
+    def test_old_values_undo_no_revocation(self) -> None:
+        users = {"blog": {"names": "blog:*", "quota": "1MiB"}}
+        first = self.render_online(users=users)
+        self.deploy(first)
+        restricted = {"blog": {"enabled": False}, "app": {"names": "shop:*"}, "new": {"monitor": True}}
+        second = self.render_online(users=restricted, config={"security": {"revoked": "0A:BC"}})
+        self.deploy(second)
+        rolled_back = self.deploy(first)
+        self.assertRegex(rolled_back, r'(?s)revoked = "abc".*user "app".* names = "shop:\*"')
+        self.assertNotRegex(rolled_back, '"blog"|"new"')
+        self.assert_refused(render(users=users), r"(?s)app names \*.*users.blog.enabled=false.*undo=1.*abc")
+
+        undone = render(users=users, undo=1)
+        self.assertRegex(self.deploy(undone), r'(?s)security {\n}.*names = "\*".*user "blog"')
+        self.assertNotIn('"blog"', self.deploy(second))
+        self.assert_refused(render(users={**restricted, **users}, undo=1), "undo=2")
+
+    def test_a_revoked_certificate_is_not_renewed(self) -> None:
+        self.run_job(objects := render())
+        serial = run("openssl", "x509", "-noout", "-serial", input=self.read_secrets()["grid/mcomp-admin/user.crt"])
+        self.run_job(render(config={"security": {"revoked": serial.strip().removeprefix("serial=")}}))
+        renewed = self.run_job(objects, "CronJob/mcomp-renew")
+        self.assertIn("grid/mcomp-user-app/user.crt", renewed)
+        self.assertNotIn("grid/mcomp-admin/user.crt", renewed)
+
+    def test_forgotten_values_are_refused(self) -> None:
+        defaults = render()
+        for values, message in (
+            ({"users": {"app": {"enabled": False}}}, "forgot --reuse-values"),
+            ({"users": {"app": {"quota": "1MiB"}}}, "app quota all"),
+            ({"users": {"blog": {"monitor": True}}}, "lack the grid's user blog"),
+            ({"storage": {"size": "1Ti"}}, "Set storage.size=1Ti"),
+            ({"storage": {"className": "fast"}}, 'className="fast"'),
+            ({"backup": {"enabled": True}}, "stop the backups"),
+        ):
+            self.install(objects := render(**values))
+            self.assert_refused(defaults, message)
+        self.assertRaisesRegex(CommandError, "stop the backups", self.render_online)
+        self.assertNotIn("CronJob/mcomp-backup", self.render_online(backup={"enabled": False}))
+        claim = self.api.objects[f"{CLAIMS}/mcomp-backup"] = objects["PersistentVolumeClaim/mcomp-backup"]
+        self.assertIn("Prune=false", claim["metadata"]["annotations"].values())
+        self.assert_refused(render(backup={"enabled": True, "keep": 3}), "Set backup.storage.size=23Gi")
+
+    def test_pods_without_volumes_can_be_removed(self) -> None:
+        self.deploy(render(pods=5))
+        self.api.objects[f"{CLAIMS}/snapshots-mcomp-4"] = {**CLAIM, "status": {"phase": "Pending"}}
+        self.assertNotIn("added_node", self.deploy(self.render_online(users={"app": {"namespaces": [""]}})))
+
+    def test_the_installed_configuration_may_be_newer_but_not_invalid(self) -> None:
+        self.deploy(objects := render(grid="kubernetes", size="64MiB"))
+        manual = (CHART.parent / "kubernetes/mcomp.cfg").read_text()
+        for text in ("", 'grid = "kubernetes"', manual + "server {"):
+            (self.directory / "installed").write_text(text)
+            self.assert_refused(objects, "cannot be checked")
+        (self.directory / "installed").write_text(manual.replace('"64MiB"', "65536K/* } */ later_setting = '#'"))
+        self.run_job(objects)
 
     def test_templates_and_hook_both_refuse_to_lose_data(self) -> None:
         self.install(render(pods=5))
-        kubeconfig = self.directory / "kubeconfig"
-        online = ("--dry-run=server", "--is-upgrade", "--disable-openapi-validation", f"--kubeconfig={kubeconfig}")
         for values, message in (
-            ({"pods": 3}, "has 5 pods, and pods=3 would lose data.*restore a backup"),
+            ({"pods": 3}, "has 5 pods, and pods=3 would lose data. Set pods=5.*restore a backup"),
             ({"pods": 5, "size": "1GiB"}, "size.256 ?MiB.*cannot change"),
             ({"pods": 5, "grid": "other"}, "grid.mcomp.*cannot change"),
         ):
-            self.assertRaisesRegex(CommandError, message, render, *online, **values)
+            self.assertRaisesRegex(CommandError, message, self.render_online, **values)
             self.assert_refused(render(**values), message)
-        self.assertRaisesRegex(CommandError, "Set storage.size=17Gi", render, *online, pods=5, maxPods=15)
+        self.assertRaisesRegex(CommandError, "Set storage.size=17Gi", self.render_online, pods=5, maxPods=15)
         self.install(render(users={"blog": {"monitor": True}}))
-        self.assertRaisesRegex(CommandError, "lack the grid's user blog", render, *online)
+        self.assertRaisesRegex(CommandError, "lack the grid's user blog", self.render_online)
         values = {"users": {"blog": {"enabled": False}}, "storage": {"size": "17GiB"}, "image": {"tag": 20270101}}
-        self.assertRegex(json.dumps(render(*online, **values)["StatefulSet/mcomp"]), '"mcomp:20270101".*"17Gi"')
+        self.assertRegex(json.dumps(self.render_online(**values)["StatefulSet/mcomp"]), '"mcomp:20270101".*"17Gi"')
 
         self.api.objects = {"grid/configmaps/mcomp": self.api.objects["grid/configmaps/mcomp"]}  # no data remains
-        self.assertIn("grid/mcomp-ca/ca.key", self.run_job(render(*online, size="1GiB")))
+        self.assertIn("grid/mcomp-ca/ca.key", self.run_job(self.render_online(size="1GiB")))
 
 
 class Backups(ChartCase):

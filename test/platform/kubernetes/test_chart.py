@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from application import Application
 from counters import COMMANDS, Counters
 from images import CURRENT_IMAGE, TOP
+from lib import releases
 from lib.case import scale
 from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 from namespace import CommandFailed, Namespace, run
@@ -17,6 +18,14 @@ from namespace import CommandFailed, Namespace, run
 CHART = TOP / "docker/helm"
 VALUES = "trial=true,size=64MiB,image.repository={},image.tag={}".format(*CURRENT_IMAGE.split(":"))
 (README_PROGRAM,) = re.findall(r"```python\n(.*?)```", (TOP / "README.md").read_text(), re.S)
+MOUNTED_CONFIG = "/etc/mcomp/mcomp.cfg/mcomp.cfg"
+ACCESS_PROGRAM = """
+import contextlib, mcomp
+for name in ("blog", "shop"):
+    with contextlib.suppress(mcomp.PermissionDenied, mcomp.Unauthenticated):
+        mcomp.Grid().dict(name)["key"] = 1
+        print(name)
+"""
 
 
 def install(grid: Namespace, *values: str) -> None:
@@ -123,6 +132,91 @@ class Installation(unittest.TestCase):
             upgrade(grid, VALUES)
             self.assertEqual(grid.container_ids(), containers)
             self.assertEqual(grid.mcomp("dict", "get", "kept", "key").strip(), "value")
+
+
+class FailedOperations(unittest.TestCase):
+    def refusal(self, grid: Namespace, *arguments: str) -> str:
+        """Runs Helm, expects the hook to fail, and returns its message."""
+        self.assertRaisesRegex(CommandFailed, "mcomp-setup", grid.helm, *arguments)
+        return grid.kubectl("logs", "job/mcomp-setup")
+
+    def wait_for_config(self, grid: Namespace) -> None:
+        """Waits until all pods have the active configuration. A new annotation makes the kubelet update it at once."""
+        active = grid.get("configmap/mcomp-active")
+        for pod in ("mcomp-0", "mcomp-1", "mcomp-2"):
+            grid.kubectl("annotate", "--overwrite", "pod", pod, f"config={active['metadata']['resourceVersion']}")
+        wait_until(
+            lambda: {grid.kubectl("exec", f"mcomp-{i}", "--", "cat", MOUNTED_CONFIG) for i in range(3)}
+            == {active["data"]["mcomp.cfg"]},
+            what="the configuration in all pods",
+        )
+
+    def wait_for_access(self, grid: Namespace, application: Application, *names: str) -> None:
+        """Waits until the application can write to exactly these of the dictionaries `blog` and `shop`."""
+        self.wait_for_config(grid)
+        wait_until(lambda: tuple(application.python(ACCESS_PROGRAM).split()) == names, what=f"access to {names}")
+
+    def test_old_values_undo_no_revocation(self) -> None:
+        forgetful = ("upgrade", "mcomp", str(CHART), "--set", VALUES)
+        with installation("backup.enabled=true") as (grid, application):
+            self.wait_for_access(grid, application, "blog", "shop")
+            self.assertRaisesRegex(CommandFailed, "stop the backups", grid.helm, *forgetful)
+            upgrade(grid, "users.app.names=shop,backup.enabled=false")
+            self.assertIn("forgot --reuse-values", self.refusal(grid, *forgetful))
+            grid.helm("rollback", "mcomp", "1")
+            self.wait_for_access(grid, application, "shop")
+
+            # The API refuses the schedule after the user was removed, so the next upgrade gets the earlier values.
+            self.assertRaisesRegex(
+                CommandFailed, "schedule", upgrade, grid, "users.app.enabled=false,tls.renewSchedule=x"
+            )
+            self.assertIn("undo=1", self.refusal(grid, *forgetful, "--reuse-values"))
+            grid.helm("rollback", "mcomp", "2")
+            self.wait_for_access(grid, application)
+
+            upgrade(grid, "undo=1,users.app.namespaces={}")
+            self.wait_for_access(grid, application, "shop")
+            self.assertNotIn(application.namespace.name, str(grid.get("networkpolicy/mcomp")["spec"]))
+
+    def test_failed_addition_and_manual_scaling(self) -> None:
+        with Namespace("grid") as grid:
+            install(grid)
+            grid.kubectl("create", "quota", "claims", "--hard=persistentvolumeclaims=3")
+            with self.assertRaisesRegex(CommandFailed, "has been rolled back"):
+                grid.helm(
+                    "upgrade",
+                    "mcomp",
+                    CHART,
+                    "--reuse-values",
+                    "--set=pods=5",
+                    "--rollback-on-failure",
+                    "--timeout=60s",
+                )
+            self.wait_for_config(grid)
+            grid.wait_for_grid()
+
+            for replicas in (4, 3):
+                grid.kubectl("scale", "statefulset/mcomp", f"--replicas={replicas}")
+            grid.kubectl("delete", "quota", "claims")
+            upgrade(grid, "pods=5")
+            self.wait_for_config(grid)
+            grid.wait_for_grid(5)
+
+            (remedy,) = re.findall("'helm (.*)'", self.refusal(grid, "rollback", "mcomp", "1"))
+            grid.helm(*remedy.split())
+            upgrade(grid, "networkPolicy.enabled=false")
+
+    def test_revocation_outlasts_a_revision_of_the_previous_chart(self) -> None:
+        with Namespace("grid") as grid:
+            previous = f"{releases.sources(releases.COMMITS['0.6'])}/docker/helm"
+            grid.helm("install", "mcomp", previous, "--set", f"{VALUES},users.blog.monitor=true")
+            grid.wait_for_grid()
+            grid.helm("upgrade", "mcomp", CHART, "--reuse-values", "--set=users.blog.enabled=false")
+            grid.wait_for_grid()
+            self.assertNotRegex(grid.mcomp("config", "check"), "blog|strict_names +true")
+            grid.helm("rollback", "mcomp", "1")
+            grid.wait_for_grid()
+            self.assertIn("user blog", self.refusal(grid, "upgrade", "mcomp", str(CHART), "--reset-then-reuse-values"))
 
 
 class RunningClients(unittest.TestCase):
