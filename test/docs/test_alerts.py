@@ -51,7 +51,7 @@ class Server:
         self.series = {"up": 1}
         self.series[f'mcomp_process_info|grid="g",node="{node}"'] = 1
         if two:
-            self.series |= {"mcomp_council_members": 3, "mcomp_council_has_leader": 1}
+            self.series |= {"mcomp_nodes": 3, "mcomp_council_members": 3, "mcomp_council_has_leader": 1}
             self.series["mcomp_serves"] = int(serves)
         if serves:
             self.series |= {f'mcomp_info|grid="g",node="{node}",version="0.2.0"': 1, f'mcomp_segment_id|id="{node}"': 1}

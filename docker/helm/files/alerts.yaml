@@ -46,11 +46,11 @@ groups:
         annotations:
           summary: "Writes to a disk of {{ $labels.machine }} fail or hang"
           description: "The grid may not survive the loss of another machine. mcomp doctor names the directory and the error."
-      # In the next two, each server that is down explains one failing peer.
+      # In the next two, each server that is down, or whose pod is gone, explains one failing peer.
       - alert: McompDnsFails
         expr: |
           max by (job, machine) (label_replace(mcomp_peers_unresolved > 0, "machine", "$1", "instance", "(.*?)(:[0-9]+)?"))
-            > on (job) group_left count by (job) (up{job="mcomp"}) - sum by (job) (up{job="mcomp"})
+            > on (job) group_left () 2 * max by (job) (mcomp_nodes) - sum by (job) (up{job="mcomp"})
         for: 20s
         labels: { severity: critical }
         annotations:
@@ -59,7 +59,7 @@ groups:
       - alert: McompLinkDown
         expr: |
           max by (job) (mcomp_peers_unreachable)
-            > on (job) group_left count by (job) (up{job="mcomp"}) - sum by (job) (up{job="mcomp"})
+            > on (job) group_left () 2 * max by (job) (mcomp_nodes) - sum by (job) (up{job="mcomp"})
         for: 20s
         labels: { severity: critical }
         annotations:
