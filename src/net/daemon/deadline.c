@@ -27,12 +27,13 @@
 
 static struct {
     int wake_fd, signal_fd;
+    pthread_t thread;
     clockid_t main_clock; /* CPU time of the main thread */
     const char *_Atomic stage;
     _Atomic uint32_t stall_s;
     _Atomic uint32_t changes;  /* nesting depth of deadline_begin_change() */
     _Atomic uint64_t progress; /* counts stages and reports */
-    _Atomic bool is_work, is_exiting, is_dispensable, is_stalled;
+    _Atomic bool is_work, is_exiting, is_dispensable, is_stalled, is_over;
 } deadline = {.wake_fd = -1};
 
 /** State of the thread that watches the deadline. It counts ticks, because a clock would include a suspension. */
@@ -143,21 +144,28 @@ static void *deadline_main(void *arg)
 {
     struct pollfd fds[] = {{.fd = deadline.wake_fd, .events = POLLIN}, {.fd = deadline.signal_fd, .events = POLLIN}};
     (void)pthread_setname_np(pthread_self(), "deadline");
-    while (poll(fds, 2, -1) > 0 || errno == EINTR) {
-        struct watch watch = {0};
-        (void)eventfd_read(deadline.wake_fd, &(eventfd_t){0});
-        while (deadline.changes > 0 || deadline.is_exiting || signals_stop_pending()) {
+    for (struct watch watch = {0}; !deadline.is_over;) {
+        if (deadline.changes > 0 || deadline.is_exiting || signals_stop_pending()) {
             check_stage(&watch);
-            (void)poll(NULL, 0, 1000 / TICKS_PER_S);
+            (void)poll(fds, 1, 1000 / TICKS_PER_S);
+        } else {
+            deadline.is_stalled = false;
+            (void)poll(fds, 2, -1);
         }
-        deadline.is_stalled = false;
+        (void)eventfd_read(deadline.wake_fd, &(eventfd_t){0});
     }
     return arg;
 }
 
+static void stop_thread(void)
+{
+    deadline.is_over = true;
+    (void)eventfd_write(deadline.wake_fd, 1);
+    pthread_join(deadline.thread, NULL);
+}
+
 enum mcomp_status deadline_start(struct err *err)
 {
-    pthread_t thread;
     sigset_t stops;
     sigemptyset(&stops);
     sigaddset(&stops, SIGTERM);
@@ -169,10 +177,10 @@ enum mcomp_status deadline_start(struct err *err)
     deadline_enter_work(MAIN_STAGE);
     int rc = pthread_getcpuclockid(pthread_self(), &deadline.main_clock);
     if (rc == 0)
-        rc = pthread_create(&thread, NULL, deadline_main, NULL);
+        rc = pthread_create(&deadline.thread, NULL, deadline_main, NULL);
     if (rc != 0)
         return err_thread(err, rc, "start the thread for the shutdown deadline");
-    pthread_detach(thread);
+    (void)atexit(stop_thread);
     return MCOMP_OK;
 }
 

@@ -19,7 +19,7 @@ from typing import Any, NamedTuple
 from lib import case, production
 from lib.production import DIRECTORIES, HOSTS, ProductionGrid
 from lib.python_client import mcomp
-from lib.waiting import PATIENCE_S, idle, wait_for_end, wait_until
+from lib.waiting import PATIENCE, PATIENCE_S, idle, wait_for_end, wait_until
 
 NODES = range(len(HOSTS))
 FAULTY = int(os.environ.get("MCOMP_TEST_SEED") or 0) % len(HOSTS)
@@ -32,6 +32,7 @@ class Row(NamedTuple):
     fault: Callable[[ProductionGrid], contextlib.AbstractContextManager[None]]
     cause: str  # regular expression for the kind and text of a cause in the verdict
     on_disk: tuple[str, ...] = ()
+    can_lose_machine: bool = False  # even if the verdict does not promise it
 
 
 DISK_FAULTS = {
@@ -49,7 +50,7 @@ ROWS = {
     "link_is_cut_outbound": Row(lambda grid: grid.link_cut(outbound=True, inbound=False), "^link_down"),
     "link_is_cut_inbound": Row(lambda grid: grid.link_cut(outbound=False, inbound=True), "^link_down"),
     "link_is_cut_both_ways": Row(lambda grid: grid.link_cut(outbound=True, inbound=True), "^link_down"),
-    "dns_hangs": Row(ProductionGrid.dns_hung, "^dns_failed"),
+    "dns_hangs": Row(ProductionGrid.dns_hung, "^dns_failed", can_lose_machine=True),
 }
 
 
@@ -126,7 +127,8 @@ class HalfFailures(unittest.TestCase):
         def is_healthy() -> bool:
             view = self.read_view()
             is_at_home = all(machine["serves"] == [HOSTS.index(machine["host"])] for machine in view["machines"])
-            return is_at_home and view["health"]["state"] == "healthy" and bool(view["health"]["can_lose_machine"])
+            kinds = {cause["kind"] for cause in view["health"]["causes"]} - {"disk_slow"}  # other tests share the disk
+            return is_at_home and not kinds and bool(view["health"]["can_lose_machine"])
 
         wait_until(is_healthy, what="a healthy grid")
 
@@ -151,14 +153,14 @@ class HalfFailures(unittest.TestCase):
             if is_named or time.monotonic() > deadline:
                 break
         self.counters.wait_for_progress(SERVE_S)
-        if not is_named:
-            self.assertTrue(health["can_lose_machine"], f"the verdict does not name the cause: {causes}")
+        self.assertTrue(is_named or health["can_lose_machine"], f"the verdict does not name the cause: {causes}")
+        if not is_named or row.can_lose_machine:
             self.lose_each_machine()
 
     def lose_each_machine(self) -> None:
         """The faulty machine is the last, because it may be unable to start."""
         for machine in sorted(NODES, key=lambda machine: machine == FAULTY):
-            wait_until(lambda: self.read_view()["health"]["can_lose_machine"], what="two copies")
+            self.grid.mcomp("copies", "--wait", PATIENCE)
             with self.grid.machine_lost(machine):
                 self.counters.wait_for_progress(SERVE_S)
                 self.note(f"all nodes serve without machine {machine}")
@@ -178,8 +180,18 @@ class HalfFailures(unittest.TestCase):
         self.check_stop([])
 
     def check_verdict_and_stop(self, row: Row) -> None:
+        """The short form. A busy machine can drop a backup at any time, so it asks the partners after the signal."""
+
+        def have_backups_taken_over() -> bool:
+            others = [machine for machine in self.read_view()["machines"] if machine["host"] != HOSTS[FAULTY]]
+            served, copied = ({node for other in others for node in other[key]} for key in ("serves", "copies"))
+            return bool(served) and copied <= served
+
         self.check_verdict(row)
-        self.check_stop(self.find_sole_copies())
+        self.grid.services[FAULTY].terminate()
+        self.is_stopped = True
+        wait_until(have_backups_taken_over, what="the takeover")
+        wait_until(lambda: idle(1) or not self.grid.list_daemons(FAULTY), what="the end of all processes")
 
     def find_sole_copies(self) -> list[int]:
         """Returns the nodes whose only current copy is on the faulty machine."""
