@@ -12,6 +12,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/priority.h"
+#include "net/daemon/deadline.h"
 #include "snapd/exchange.h"
 #include "snapd/oplog.h"
 #include "snapd/round/director.h"
@@ -292,6 +293,8 @@ static void tick_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events U
         next = conn->next;
         if (!acts && conn->of_node && stream_is_open(&conn->stream) && !conn->stream.finishing)
             conn_finish(conn); /* so that the next thing that is asked goes to the process that acts */
+        if (deadline_is_stalled()) /* answers to pings would keep the next node from leading */
+            stream_close(&conn->stream);
         tick_conn(conn, now_ns);
     }
 }
