@@ -53,14 +53,14 @@ static _Atomic uint32_t second_peers; /* the peers that the name of the node's s
 static _Atomic uint32_t lookups;
 static uint16_t ports[PEERS];
 
-enum mcomp_status __wrap_config_resolve(const struct config_endpoint *endpoint, bool passive,
-                                        struct sockaddr_storage *out, socklen_t *out_len, size_t max, size_t *count,
-                                        struct err *err);
-enum mcomp_status __wrap_config_resolve(const struct config_endpoint *endpoint, bool passive,
-                                        struct sockaddr_storage *out, socklen_t *out_len, size_t max, size_t *count,
-                                        struct err *err)
+enum mcomp_status __wrap_resolver_recall(const struct config_endpoint *endpoint, int cancel_fd,
+                                         struct sockaddr_storage *out, socklen_t *out_len, size_t max, size_t *count,
+                                         struct err *err);
+enum mcomp_status __wrap_resolver_recall(const struct config_endpoint *endpoint, int cancel_fd,
+                                         struct sockaddr_storage *out, socklen_t *out_len, size_t max, size_t *count,
+                                         struct err *err)
 {
-    (void)passive;
+    (void)cancel_fd;
     lookups++;
     *count = 0;
     for (uint32_t peers = endpoint->port == SECOND_PORT ? second_peers : name_peers; peers && *count < max;
