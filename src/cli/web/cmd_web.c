@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** The `mcomp web` command, which shows the grid in a browser. */
+#include "base/clock.h"
 #include "base/crc32c.h"
 #include "cli/web/cmd_web.h"
 
@@ -18,6 +19,7 @@
 #include "cli/output/out.h"
 #include "cli/output/output.h"
 #include "client/handle.h"
+#include "net/tls/issue.h"
 #include "snapclient/ask_all_nodes.h"
 
 #define PROGRAM "/proc/self/exe"
@@ -95,8 +97,21 @@ static bool is_regular_file(const char *path)
     return stat(path, &info) == 0 && S_ISREG(info.st_mode);
 }
 
-/** Loads the certificate and its key if their hash differs from *hash, and updates that. */
-static void renew_certificate(struct web *web, const struct web_options *options, uint32_t *hash)
+/** Checks only the dates, since the browsers' CAs are not known here. */
+static enum mcomp_status check_dates(const char *path, struct err *err)
+{
+    struct certificate_info info;
+    int64_t now_s = (int64_t)(clock_utc_ns() / 1000000000u);
+    enum mcomp_status code = certificate_inspect(path, path, "", &info, err);
+    if (code == MCOMP_OK && (now_s < info.not_before_s || now_s > info.identity.not_after_s))
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s has expired, or is not valid yet", path);
+    return code;
+}
+
+/** Loads the certificate and its key if their hash differs from *hash, and updates that. Reports a failure unless the
+ *  hash is *refused_hash. */
+static void renew_certificate(struct web *web, const struct web_options *options, uint32_t *hash,
+                              uint32_t *refused_hash)
 {
     char *certificate = NULL, *key = NULL;
     struct err err;
@@ -104,9 +119,15 @@ static void renew_certificate(struct web *web, const struct web_options *options
         read_pem(options->certificate_path, &certificate, &err) == MCOMP_OK &&
         read_pem(options->key_path, &key, &err) == MCOMP_OK && certificate && key &&
         hash_pems(certificate, key) != *hash) {
-        *hash = hash_pems(certificate, key);
-        if (web_set_certificate(web, certificate, key, &err) != MCOMP_OK)
+        uint32_t found = hash_pems(certificate, key);
+        enum mcomp_status code = check_dates(options->certificate_path, &err);
+        if (code == MCOMP_OK) {
+            *hash = found;
+            code = web_set_certificate(web, certificate, key, &err);
+        }
+        if (code != MCOMP_OK && found != *refused_hash)
             fprintf(stderr, "mcomp web: %s. The previous certificate remains in use\n", err.text);
+        *refused_hash = code == MCOMP_OK ? 0 : found;
     }
     free(certificate);
     free(key);
@@ -138,7 +159,7 @@ static enum mcomp_status find_journal_start(const void *arg, uint64_t *start_ns,
 static enum cli_exit serve_until_stopped(const struct cli *cli, struct web *web, const struct web_options *options,
                                          struct interrupt *interrupt)
 {
-    uint32_t hash = options->certificate_path ? hash_pems(options->certificate, options->key) : 0;
+    uint32_t hash = options->certificate_path ? hash_pems(options->certificate, options->key) : 0, refused_hash = 0;
     struct pollfd fds[] = {{.fd = interrupt->fd, .events = POLLIN}, {.fd = STDOUT_FILENO, .events = 0}};
     enum cli_exit code = CLI_DONE;
     if (cli->json)
@@ -149,7 +170,7 @@ static enum cli_exit serve_until_stopped(const struct cli *cli, struct web *web,
     code = cli_finish_output(cli, code);
     while (code == CLI_DONE && !interrupt_take(interrupt) && !(fds[1].revents & OUT_GONE))
         if (poll(fds, 2, CERTIFICATE_POLL_MS) == 0 && options->certificate_path)
-            renew_certificate(web, options, &hash);
+            renew_certificate(web, options, &hash, &refused_hash);
     return code;
 }
 

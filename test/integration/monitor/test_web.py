@@ -175,6 +175,9 @@ class AccessControl(unittest.TestCase):
             with Web(grid, "--cert", node.cert, "--key", node.key) as web:
                 address = ("127.0.0.1", web.port.number)
                 old = ssl.get_server_certificate(address)
+                authority.node(0, first_day=-3, last_day=-1)
+                self.assertTrue(any("has expired" in line for line in web.process.stderr))
+                self.assertEqual(ssl.get_server_certificate(address), old)
                 authority.node(0)
                 wait_until(lambda: ssl.get_server_certificate(address) != old, what="the new certificate")
 
