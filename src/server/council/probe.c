@@ -33,7 +33,7 @@ struct port_probe {
     struct target target[GRID_NODES_MAX][2];
 };
 
-/** Returns true if all addresses refuse or ignore a connection. A local failure, as of DNS, proves nothing. */
+/** Returns true if all addresses refuse or ignore a connection. A name without any address proves nothing. */
 static bool is_closed(const struct config_endpoint *endpoint, int stop_fd)
 {
     struct sockaddr_storage address[LOOKUP_ADDRESSES_MAX];
