@@ -8,6 +8,7 @@ import contextlib
 import contextvars
 import os
 import random
+import threading
 import unittest
 import weakref
 from concurrent.futures import ThreadPoolExecutor
@@ -185,6 +186,42 @@ class Rules(LockCase):
             self.pool.submit(enter).result()
             self.assertRaisesRegex(RuntimeError, REMEDY, self.pool.submit(list, hold(self.lock)).result)
             leave()
+
+    def test_generators_of_one_thread(self):
+        first, second = hold(self.lock), hold(self.lock)
+        ticket = next(first)
+        with mock.patch("mcomp._base.hooks._warned", set()), self.assertLogs("mcomp"):
+            self.assertEqual(list(second), [ticket])
+        with self.lock:  # as in the body of a loop over the generator
+            self.assertEqual(list(zip(hold(self.lock), hold(self.lock))), [(ticket, ticket)])
+        first.close()
+        self.assertRaisesRegex(RuntimeError, REMEDY, list, zip(hold(self.lock), hold(self.lock)))
+
+    def test_generator_in_another_thread_excludes_its_first(self):
+        def stream():
+            with self.lock:
+                yield self.lock.number
+                is_resumed.set()
+                wait_until(lambda: self.grid.watch_lock(self.name).waiting)
+
+        steps, is_resumed = stream(), threading.Event()
+        number = next(steps)
+        self.pool.submit(list, steps)
+        is_resumed.wait()
+        with self.lock:
+            self.assertGreater(self.lock.number, number)
+
+    def test_abandoned_async_generator_makes_way(self):
+        async def stream(lock):
+            async with lock:
+                yield lock.number
+
+        async def main():
+            async with mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S) as grid:
+                lock = await grid.lock("abandoned", lease=30)
+                return {await anext(stream(lock)) for _ in range(3)}
+
+        self.assertEqual(len(asyncio.run(main())), 3)
 
     def test_wrappers_and_contexts_nest(self):
         async def enter():

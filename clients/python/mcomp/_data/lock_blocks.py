@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from .locks import Ticket
 
 CALL_BYTES = 4  # f_lasti of one call varies by this much, once Python 3.11 has specialized it
+ENTER_METHODS = "__enter__", "__aenter__"
 PRUNE_MIN = 8
 
 
@@ -54,13 +55,27 @@ class Caller:
 
     def shares_flow(self, block: Caller) -> bool:
         """Returns true in the block's task, or else in its thread, where a block may enclose asyncio.run()."""
+        if self.is_concurrent(block):
+            return False
         return self.owner == block.owner if block.is_task else self.thread is block.thread
+
+    @property
+    def is_generator(self) -> bool:
+        """True if the innermost function can be suspended by ``yield``."""
+        return bool(self.frame and self.frame.f_code.co_flags & (inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR))
+
+    @property
+    def is_iterator(self) -> bool:
+        """True in a generator, unless it implements a context manager."""
+        return self.is_generator and not any(frame.f_code.co_name in ENTER_METHODS for frame in self.stack)
+
+    def is_concurrent(self, block: Caller) -> bool:
+        """Returns true if another thread is running the block's generator right now."""
+        return bool(block.is_generator and block.frame and block.frame.f_back and block.frame not in self.stack)
 
     def may_be_next_job(self, block: Caller) -> bool:
         """Returns true if the call that entered the block has returned and is being made again, as in a pool."""
-        flags = block.frame.f_code.co_flags if block.frame else 0
-        is_generator = flags & (inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR)
-        if not is_generator and (block.is_task or block.thread is threading.main_thread()):
+        if not block.is_generator and (block.is_task or block.thread is threading.main_thread()):
             return False  # not a pool, but for example a loop that fills an ExitStack
         common = next((frame for frame in block.stack if frame in self.stack), None)
         return common is not None and not self._has_advanced(block, common)
