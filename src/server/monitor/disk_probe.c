@@ -98,7 +98,8 @@ bool disk_probe_start(const struct config *config)
     if (config->copies < 2)
         return !paths[JOURNAL][0] || periodic_start(&task);
     snprintf(paths[STATE], sizeof *paths, "%s", config->state);
-    snprintf(paths[SNAPSHOTS], sizeof *paths, "%s", config->snapshot.directory);
+    if (!config->snapshot.shared) /* Shared storage would hold up the servers of all machines at once. */
+        snprintf(paths[SNAPSHOTS], sizeof *paths, "%s", config->snapshot.directory);
     return periodic_start(&task);
 }
 
