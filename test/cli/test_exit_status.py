@@ -126,7 +126,7 @@ s14ss serve newest --listen {directory}:7300
 00000 machine add --dry-run 127.0.0.2 -c other/mcomp.cfg --timeout 1ms
 11111 machine replace 127.0.0.1 127.0.0.2
 11111 machine remove 127.0.0.1
-00440 machine check
+04400 machine check --timeout 2s
 11111 machine cancel
 00000 machine revoke -c other/mcomp.cfg
 00000 cert init --replace -c other/mcomp.cfg

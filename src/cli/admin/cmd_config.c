@@ -20,8 +20,8 @@ struct config_settings {
 static const struct arg_spec options[] = {
     {.name = "for", .kind = ARG_TEXT, .value = "VERSION", .offset = offsetof(struct config_settings, version),
      .help = "print a file that programs of this earlier version\naccept, such as 0.1"},
-    {.name = "replaces", .kind = ARG_FILE, .value = "OLD", .offset = offsetof(struct config_settings, installed),
-     .help = "fail if the file would undo a revocation or a\nchange of machines in the file OLD"},
+    {.name = "replaces", .kind = ARG_FILE, .value = "FILE", .offset = offsetof(struct config_settings, installed),
+     .help = "fail if the file would undo a revocation or a\nchange of machines in this installed one"},
 };
 
 static const struct arg_spec operands[] = {

@@ -112,6 +112,7 @@ SERVER: dict[str, tuple[dict[str, Any], set[str]]] = {
 NOT_VIA_GATEWAY = {
     "hello",
     "list_regions",
+    "offer",
     "recover",
     "end_copies",
     "end_clients",
