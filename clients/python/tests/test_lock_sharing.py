@@ -219,7 +219,7 @@ class Rules(LockCase):
         async def main():
             async with mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S) as grid:
                 lock = await grid.lock("abandoned", lease=30)
-                return {await anext(stream(lock)) for _ in range(3)}
+                return {await stream(lock).__anext__() for _ in range(3)}
 
         self.assertEqual(len(asyncio.run(main())), 3)
 
