@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/protection.h"
 
+#include "base/limits.h"
 #include "client/regions/directory_access.h"
 
 /* Raw access must not depend on the directory's node. Without the directory, the nodes still refuse single pieces. */
@@ -21,25 +22,37 @@ static uint64_t find_structure(const struct region_directory *directory, uint64_
     return to > from ? to : from;
 }
 
-bool protection_check_range(const struct cli *cli, struct mcomp *grid, uint64_t address, uint64_t length,
-                            bool *is_plain)
+bool protection_check_ranges(const struct cli *cli, struct mcomp *grid, const struct protection_range *ranges,
+                             size_t count, bool *is_plain)
 {
     struct mcomp_error error = {0};
     uint32_t timeout_ms = cli_timeout_ms(cli) < CHECK_TIMEOUT_MS ? cli_timeout_ms(cli) : CHECK_TIMEOUT_MS;
     const struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = &error};
     struct region_directory directory;
-    uint64_t end = length < UINT64_MAX - address ? address + length : UINT64_MAX, first = end, unused;
     enum mcomp_status status = region_load_directory(&call, &directory);
-    if (status == MCOMP_OK) {
-        first = find_structure(&directory, address, end);
-        region_directory_free(&directory);
-    }
     if (is_plain)
-        *is_plain = first == end && (status == MCOMP_OK || status == MCOMP_NOT_FOUND);
-    /* Adding 0 changes nothing, and leaves the decision and the message to the node. */
-    if (first == end || end == UINT64_MAX ||
-        mcomp_fetch_add(grid, first, 0, &unused, call.timeout_ms, &error) != MCOMP_FAILED_PRECONDITION)
+        *is_plain = status == MCOMP_OK || status == MCOMP_NOT_FOUND;
+    if (status != MCOMP_OK)
         return true;
-    (void)cli_fail(cli, &error, false);
-    return false;
+    bool is_allowed = true;
+    for (const struct protection_range *range = ranges; range < ranges + count && is_allowed; range++) {
+        uint64_t end = range->length < UINT64_MAX - range->address ? range->address + range->length : UINT64_MAX;
+        uint64_t first = find_structure(&directory, range->address, end), unused;
+        if (is_plain && first != end)
+            *is_plain = false;
+        /* Adding 0 changes nothing, and leaves the decision and the message to the node. */
+        is_allowed = first == end || end == UINT64_MAX ||
+                     mcomp_fetch_add(grid, first - first % ATOMIC_WORD_BYTES, 0, &unused, timeout_ms, &error) !=
+                         MCOMP_FAILED_PRECONDITION;
+    }
+    region_directory_free(&directory);
+    if (!is_allowed)
+        (void)cli_fail(cli, &error, false);
+    return is_allowed;
+}
+
+bool protection_check_range(const struct cli *cli, struct mcomp *grid, uint64_t address, uint64_t length,
+                            bool *is_plain)
+{
+    return protection_check_ranges(cli, grid, &(struct protection_range){address, length}, 1, is_plain);
 }

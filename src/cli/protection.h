@@ -18,4 +18,12 @@
 MUST_CHECK bool protection_check_range(const struct cli *cli, struct mcomp *grid, uint64_t address, uint64_t length,
                                        bool *is_plain);
 
+struct protection_range {
+    uint64_t address, length;
+};
+
+/** Like protection_check_range(), for several ranges. */
+MUST_CHECK bool protection_check_ranges(const struct cli *cli, struct mcomp *grid,
+                                        const struct protection_range *ranges, size_t count, bool *is_plain);
+
 #endif

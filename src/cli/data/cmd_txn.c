@@ -201,6 +201,30 @@ static char *read_input(struct err *err)
 
 /* ---- from items to the grid ---- */
 
+static bool is_change(const struct item *item)
+{
+    return item->verb == VERB_WRITE || (item->verb == VERB_ADD && item->delta != 0);
+}
+
+/** Applies protect_structures to the changes by address. A node does not, if the transaction also names one of its regions. */
+static enum cli_exit check_addresses(const struct cli *cli, struct mcomp *grid, const struct script *script)
+{
+    struct protection_range *ranges = calloc(script->capacity, sizeof *ranges);
+    if (!ranges)
+        return cli_quit(cli, CLI_FAILED, "out of memory");
+    size_t count = 0;
+    bool has_name = false;
+    for (const struct item *item = script->items; item < script->items + script->count; item++) {
+        if (item->region)
+            has_name = true;
+        else if (is_change(item))
+            ranges[count++] = (struct protection_range){item->address, item->length};
+    }
+    bool is_allowed = !has_name || count == 0 || protection_check_ranges(cli, grid, ranges, count, NULL);
+    free(ranges);
+    return is_allowed ? CLI_DONE : CLI_FAILED;
+}
+
 /** Make addresses of names. Tells what is wrong. */
 static enum cli_exit find_places(const struct cli *cli, struct mcomp *grid, struct script *script)
 {
@@ -210,8 +234,7 @@ static enum cli_exit find_places(const struct cli *cli, struct mcomp *grid, stru
         enum cli_exit placed = item->at.region ? place_open(cli, grid, &item->at, &item->length, &item->region) : CLI_DONE;
         if (placed != CLI_DONE)
             return placed;
-        bool changes = item->verb == VERB_WRITE || (item->verb == VERB_ADD && item->delta != 0);
-        if (changes && item->region && mcomp_region_info(item->region)->id != checked_id) {
+        if (is_change(item) && item->region && mcomp_region_info(item->region)->id != checked_id) {
             if (!overwrite_check(cli, item->region))
                 return CLI_FAILED;
             checked_id = mcomp_region_info(item->region)->id;
@@ -446,6 +469,7 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     } else if (cli_open(cli, 1, &grid) == MCOMP_OK) {
         mcomp_set_protect_structures(grid, !settings->force);
         code = find_places(cli, grid, &script);
+        code = code == CLI_DONE && !settings->force ? check_addresses(cli, grid, &script) : code;
         code = code == CLI_DONE ? perform(cli, grid, &script, (uint32_t)settings->attempts) : code;
         for (size_t i = 0; i < script.count; i++)
             mcomp_region_close(script.items[i].region);

@@ -28,6 +28,7 @@ WRITING_COMMANDS = (
     "cas {at} {magic} 1",
     "txn 'write {at} 00'",
     "txn 'read {at} 8, add {at} 1'",
+    "txn 'read dict/s+64 8, write {at} ffff'",
     "load {junk} {at}",
     "load - {at}",
     "bench --op write --size 8 --address {at} --span 8 --seconds 0.01",
@@ -134,6 +135,9 @@ class NewGrid(GridTestCase):
             ("dict-1/spread", image),
         ):
             self.assert_refused(name, "load", "-", name, stdin=data)
+
+    def test_unaligned_write_next_to_a_name(self) -> None:
+        self.assert_refused("dict/s", "txn", f"read dict/s+64 8, write {self.client.region('dict/s').address() + 1} ff")
 
     def test_limiter_commands(self) -> None:
         self.client.cache("pages", size=MIB)["kept"] = 1
