@@ -15,6 +15,9 @@
 #include "core/structures/dict.h"
 
 #define FORCE_REMEDY ", or --force to overwrite it on purpose"
+#define IMAGE_REMEDY                                                                                      \
+    "the file is incomplete, is of another structure, or was saved before this one was split or shrunk. " \
+    "Use 'mcomp snapshot restore' with its name" FORCE_REMEDY
 
 /** Returns the terminal on which the user can answer, or NULL. The caller closes it. */
 static FILE *open_terminal(const struct cli *cli)
@@ -140,5 +143,6 @@ bool overwrite_check_source(const struct cli *cli, struct mcomp_region *region, 
         (void)cli_fail_err(cli, &err);
         return false;
     }
-    return is_image(header, source->length, info, &live) || refuse_or_ask(cli, region, &live, NULL);
+    return is_image(header, source->length, info, &live) ||
+           refuse_or_ask(cli, region, &live, dict_has_magic(header) ? IMAGE_REMEDY : NULL);
 }

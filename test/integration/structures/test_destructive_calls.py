@@ -139,6 +139,16 @@ class NewGrid(GridTestCase):
     def test_unaligned_write_next_to_a_name(self) -> None:
         self.assert_refused("dict/s", "txn", f"read dict/s+64 8, write {self.client.region('dict/s').address() + 1} ff")
 
+    def test_image_from_before_a_split(self) -> None:
+        values = self.client.dict("grown")
+        self.addCleanup(values.drop)
+        values["kept"] = 1
+        image = self.grid.mcomp("save", "dict/grown", "all", "-").stdout
+        values.put_many({str(number): "x" * 2000 for number in range(1500)})
+        done = self.grid.mcomp("load", "-", "dict/grown", stdin=image, check=False)
+        self.assertIn(b"before this one was split", done.stderr)
+        self.assertEqual(len(values), 1501)
+
     def test_limiter_commands(self) -> None:
         self.client.cache("pages", size=MIB)["kept"] = 1
         self.grid.mcomp("dict", "create", "created")
