@@ -11,7 +11,7 @@
 #include "cli/output/output.h"
 #include "client/handle.h"
 #include "client/regions/handle.h"
-#include "core/regions/format.h"
+#include "core/regions/lock_table.h"
 #include "core/structures/dict.h"
 
 #define FORCE_REMEDY ", or --force to overwrite it on purpose"
@@ -34,7 +34,7 @@ static FILE *open_terminal(const struct cli *cli)
     return has_data && tcgetpgrp(STDERR_FILENO) == getpgrp() ? fopen("/dev/tty", "re") : NULL;
 }
 
-/** Sets *is_guarded if the region holds a structure that needs a check, and then fills *live. */
+/** Sets *is_guarded if the region needs a check, and then fills *live, with zeros for the lock table. */
 static bool inspect_target(const struct cli *cli, struct mcomp_region *region, struct dict *live, bool *is_guarded)
 {
     uint8_t header[DICT_HEADER_BYTES];
@@ -44,6 +44,8 @@ static bool inspect_target(const struct cli *cli, struct mcomp_region *region, s
     if (!region || !region->grid->protect_structures || !(region->grid->strict_names || cli->err_terminal))
         return true;
     const struct mcomp_region_info *info = mcomp_region_info(region);
+    *live = (struct dict){0};
+    *is_guarded = region_is_lock_table(info);
     if (!region_is_structure_name(info->name) || info->bytes < sizeof header)
         return true;
     if (mcomp_region_read(region, 0, header, sizeof header, cli_timeout_ms(cli), &error) != MCOMP_OK) {
@@ -61,6 +63,10 @@ static bool refuse_or_ask(const struct cli *cli, const struct mcomp_region *regi
 {
     const char *name = mcomp_region_info(region)->name;
     const char *kind = live->is_log ? "an event log" : live->attempts ? "a job queue" : "a dictionary";
+    if (region_is_lock_table(mcomp_region_info(region))) {
+        kind = "the table of named locks";
+        remedy = "use 'mcomp lock'" FORCE_REMEDY;
+    }
     if (!remedy)
         remedy = live->is_log     ? "use 'mcomp log append'" FORCE_REMEDY
                  : live->attempts ? "use 'mcomp jobs put'" FORCE_REMEDY
@@ -119,7 +125,8 @@ static bool is_image(const uint8_t header[DICT_HEADER_BYTES], uint64_t length, c
     char base_name[MCOMP_REGION_NAME_BYTES];
     struct dict image;
     struct err ignored;
-    if (length > info->bytes || dict_parse_header(header, length, &image, &ignored) != MCOMP_OK)
+    if (region_is_lock_table(info) || length > info->bytes ||
+        dict_parse_header(header, length, &image, &ignored) != MCOMP_OK)
         return false;
     bool has_siblings = region_part_number(info, base_name) || live->parts > 1 || image.parts > 1 ||
                         hash_range_is_set(live->range) || hash_range_is_set(image.range);

@@ -149,6 +149,13 @@ class NewGrid(GridTestCase):
         self.assertIn(b"before this one was split", done.stderr)
         self.assertEqual(len(values), 1501)
 
+    def test_lock_table_needs_force(self) -> None:
+        with self.client.lock("held"):
+            for command in WRITING_COMMANDS:
+                if "{at}" in command:
+                    with self.subTest(command):
+                        self.assert_refused("mcomp/locks", *self.expand(command, "mcomp/locks", True))
+
     def test_limiter_commands(self) -> None:
         self.client.cache("pages", size=MIB)["kept"] = 1
         self.grid.mcomp("dict", "create", "created")
