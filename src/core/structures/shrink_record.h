@@ -17,6 +17,9 @@
  *  being unwritten. It is 0 if the structure has options, was created on purpose, or predates version 0.7. */
 #define DISPOSABLE_LENGTH_AT SHRINK_RECORD_END
 
+/** The same word in a dictionary. It is 1 if the dictionary was created on purpose, and its floor cannot say so. */
+#define DICT_KEPT_AT SHRINK_RECORD_END
+
 struct shrink_record {
     uint64_t floor_bytes; /* The part keeps at least this length. */
     uint64_t shortenings; /* How often its region has lost memory. */

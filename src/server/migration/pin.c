@@ -79,9 +79,15 @@ enum segment_outcome pin_keep(const struct executor *executor, const struct stru
         return SEGMENT_DONE;
     enum segment_outcome outcome =
         segment_read(executor->node->segment, offset, sizeof word, &word, executor->may_sleep);
-    if (outcome != SEGMENT_DONE || (is_dictionary ? word != SHRINK_FLOOR_NONE : word == 0))
+    uint64_t kept = is_dictionary ? SHRINK_FLOOR_KEPT : 0;
+    if (outcome == SEGMENT_DONE && is_dictionary && word != SHRINK_FLOOR_NONE && word != kept) {
+        offset = structure->offset + DICT_KEPT_AT;
+        kept = 1;
+        outcome = segment_read(executor->node->segment, offset, sizeof word, &word, executor->may_sleep);
+    }
+    if (outcome != SEGMENT_DONE || dict->cache || word == kept)
         return outcome;
-    word = is_dictionary ? SHRINK_FLOOR_KEPT : 0;
+    word = kept;
     return store_field(executor, &(struct pin_context){structure, err, {offset, sizeof word, &word}});
 }
 

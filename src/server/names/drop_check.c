@@ -131,7 +131,10 @@ enum mcomp_status drop_check_limiter(const struct region_call *call, const struc
         return refuse_limiter(call, part, "no limiter has created it");
     struct shrink_record shrink = {0};
     status = access_if_unchanged(call, part, header, false, SHRINK_RECORD_AT, &shrink, sizeof shrink);
-    if (status == MCOMP_OK && shrink.floor_bytes == SHRINK_FLOOR_KEPT)
+    uint64_t kept = 0;
+    if (status == MCOMP_OK)
+        status = access_if_unchanged(call, part, header, false, DICT_KEPT_AT, &kept, sizeof kept);
+    if (status == MCOMP_OK && (kept || shrink.floor_bytes == SHRINK_FLOOR_KEPT))
         return refuse_limiter(call, part, "it was created as a dictionary");
     if (status == MCOMP_OK) /* The first search only spares a shared dictionary the seal. */
         status = check_blocks(call, part, header, &dict);

@@ -159,13 +159,15 @@ class NewGrid(GridTestCase):
     def test_limiter_commands(self) -> None:
         self.client.cache("pages", size=MIB)["kept"] = 1
         self.grid.mcomp("dict", "create", "created")
-        for name in "s", "pages", "alone", "created":
+        self.grid.mcomp("dict", "create", "sized", "2MiB")
+        for name in "s", "pages", "alone", "created", "sized":
             self.grid.mcomp("limiter", "allow", name, "ana", 1, "100h")
             self.grid.mcomp("limiter", "drop", name)
         self.assertEqual(self.grid.mcomp("limiter", "reset", "s", "kept", check=False).returncode, 1)
         self.assertEqual([dict(self.client.dict("s")), dict(self.client.cache("pages"))], [{"kept": 1}] * 2)
         self.assertRaises(mcomp.NotFound, self.client.region, "dict/alone")
         self.grid.mcomp("dict", "status", "created")
+        self.grid.mcomp("dict", "status", "sized")
 
     def test_damaged_cache_can_be_dropped(self) -> None:
         self.client.cache("damaged", size=MIB)["page"] = 1
