@@ -160,6 +160,16 @@ class Certificates(unittest.TestCase):
         self.cert("renew", "--all")
         self.assertFalse({one["serial"] for one in self.list().values()} & {one["serial"] for one in new.values()})
 
+    def test_revoked_certificates_are_not_renewed(self) -> None:
+        self.cert("init")
+        self.cert("admin", "ana")
+        serial = self.list()["admin ana"]["serial"]
+        self.write(CONFIG.replace("security { }", f'security {{ revoked = "{serial}" }}'))
+        self.assertIn("revoked", self.cert("renew", "admin-ana", code=1).stderr)
+        self.cert("renew", "--all")
+        self.assertIn("revoked", self.list()["admin ana"]["problem"])
+        self.assertIn("revoked", self.cert("show", "tls/admin-ana.crt", code=1).stdout)
+
     def test_certificates_of_another_ca_are_not_renewed(self) -> None:
         self.cert("init")
         self.cert("user", "ana")

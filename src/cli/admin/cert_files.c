@@ -259,10 +259,20 @@ static bool add_certificate(struct cert_search *search, const char *path)
     }
     struct cert_file *cert_file = &search->found[search->count];
     if ((size_t)snprintf(cert_file->path, sizeof cert_file->path, "%s", path) < sizeof cert_file->path &&
-        certificate_inspect(path, search->config->security.ca, search->config->grid, &cert_file->info, NULL) ==
-            MCOMP_OK)
+        cert_files_inspect(search->config, path, &cert_file->info, NULL) == MCOMP_OK)
         search->count++;
     return true;
+}
+
+enum mcomp_status cert_files_inspect(const struct config *config, const char *path, struct certificate_info *info,
+                                     struct err *err)
+{
+    struct err reason;
+    enum mcomp_status code = certificate_inspect(path, config->security.ca, config->grid, info, err);
+    if (code == MCOMP_OK && !info->problem[0] &&
+        identity_check_revoked(&info->identity, config->security.revoked, &reason) != MCOMP_OK)
+        memcpy(info->problem, reason.text, sizeof info->problem);
+    return code;
 }
 
 static int sort_rank(const struct certificate_info *info)

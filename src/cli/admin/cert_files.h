@@ -62,4 +62,8 @@ struct cert_file {
 MUST_CHECK enum mcomp_status cert_files_find(const struct config *config, struct cert_file **cert_file, size_t *count,
                                              struct err *err);
 
+/** Like certificate_inspect(), but also reports a certificate that the configuration revokes. */
+MUST_CHECK enum mcomp_status cert_files_inspect(const struct config *config, const char *path,
+                                                struct certificate_info *info, struct err *err);
+
 #endif

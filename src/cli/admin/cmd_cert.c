@@ -360,6 +360,10 @@ static enum mcomp_status renew_certificate(struct cert_context *context, const s
                     : cert_file->info.authority ? ISSUE_AUTHORITY_DAYS
                                                 : ISSUE_DAYS;
     snprintf(paths.cert, sizeof paths.cert, "%s", cert_file->path);
+    if (identity_check_revoked(&cert_file->info.identity, context->config.security.revoked, err) != MCOMP_OK)
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "%s is revoked, and a renewal would let its key back in: issue a new one with --replace",
+                       cert_file->path);
     enum mcomp_status code = issue_renewal(context->issuer, cert_file->path, days, &cert, err);
     if (code == MCOMP_OK && cert_file->info.identity.role == IDENTITY_NODE)
         code = node_keys_record(&context->config, &cert_file->info.identity, false, err);
@@ -392,7 +396,7 @@ static enum mcomp_status run_renew(struct cert_context *context, struct err *err
             continue;
         code = renew_certificate(context, &cert_file[i], err);
         renewed += code == MCOMP_OK;
-        if (code == MCOMP_INVALID_ARGUMENT && !subject) { /* The certificate is managed by another tool. */
+        if (code == MCOMP_INVALID_ARGUMENT && !subject) { /* The certificate is revoked, or managed by another tool. */
             print_hint(context, "%s\n", err->text);
             code = MCOMP_OK;
         }

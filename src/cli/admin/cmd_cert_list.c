@@ -156,7 +156,7 @@ static enum cli_exit run_show(const struct cli *cli, const void *opaque)
     struct err err;
     if (config_load_client(&config, cli->config_path, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
-    enum mcomp_status code = certificate_inspect(settings->file, config.security.ca, config.grid, &info, &err);
+    enum mcomp_status code = cert_files_inspect(&config, settings->file, &info, &err);
     config_free(&config);
     if (code != MCOMP_OK)
         return cli_fail_err(cli, &err);

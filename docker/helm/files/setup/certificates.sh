@@ -40,6 +40,7 @@ load_or_create_ca() {
 
 # issue_certificate IDENTITY: the identity is a role and a name, such as node-0 or user-app.
 issue_certificate() {
+    [ ! -e "unrenewed/$1.crt" ] || return 0
     if [ ! -e "tls/$1.crt" ]; then
         mcomp cert "${1%%-*}" "${1#*-}" >/dev/null
     elif ! mcomp cert show "tls/$1.crt" >shown 2>&1; then
