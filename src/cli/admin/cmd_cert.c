@@ -372,6 +372,13 @@ static enum mcomp_status renew_certificate(struct cert_context *context, const s
     pem_buffer_free(&cert);
     if (code == MCOMP_OK)
         report_issued(context, &paths, false);
+    for (size_t i = 0; code == MCOMP_OK && cert_file->info.identity.role == IDENTITY_USER && i < context->config.users;
+         i++)
+        if (strcmp(context->config.user[i].serial, cert_file->info.identity.serial) == 0)
+            cli_message(
+                context->cli,
+                "warning: the grid refuses the renewed %s until the user's serial in %s is the new one from 'mcomp cert list'",
+                cert_file->path, context->config.path);
     /* Reload the CA, so that the remaining certificates are limited by its new expiry date. */
     if (code == MCOMP_OK && cert_file->info.authority) {
         issuer_close(context->issuer);
