@@ -164,6 +164,7 @@ type OperationCount = pbOperationCount
 //	DiskHangs                  bool // that write has not returned
 //	UnreachablePeers           []uint32
 //	UnresolvedPeers            []uint32
+//	AccessHash                 uint32 // of the revocations and users' rights in effect; 0 without TLS, and before 0.7
 //	MaxRegions                 uint32 // the directory slots that this process's settings ask for; 0 before 0.6, or if `partial`
 //	DirectoryProblem           string // from the directory's node: why the directory has fewer slots, with the remedy; human-readable
 //	ReadLease                  bool // this primary has the setting read_lease, and a backup in sync that grants leases

@@ -11,16 +11,17 @@
 #include "base/clock.h"
 #include "base/lock_guard.h"
 #include "base/text.h"
+#include "server/council/files.h"
 #include "server/monitor/periodic.h"
 
 #define INTERVAL_NS UINT64_C(20000000000)
 #define RETRY_NS UINT64_C(1000000000)
 #define HUNG_NS UINT64_C(25000000000) /* Longer than a sync takes on a disk that is merely busy. */
 
-enum directory { STATE, JOURNAL, SNAPSHOTS, DIRECTORIES };
+enum directory { STATE, COUNCIL, JOURNAL, SNAPSHOTS, DIRECTORIES };
 
-static char paths[DIRECTORIES][CONFIG_PATH_BYTES]; /* Empty for a directory that is not tested. */
-static bool was_writable[DIRECTORIES];             /* Used only by the probe's thread. */
+static char paths[DIRECTORIES][COUNCIL_PATH_BYTES]; /* Empty for a directory that is not tested. */
+static bool was_writable[DIRECTORIES];              /* Used only by the probe's thread. */
 
 static struct {
     pthread_mutex_t lock; /* Guards the fields below. */
@@ -32,11 +33,11 @@ static struct {
 /** Creates a file without a name. Returns -1 and sets errno on failure. */
 static int create_file(enum directory directory)
 {
-    char path[CONFIG_PATH_BYTES + sizeof "/.probe-XXXXXX"];
+    char path[COUNCIL_PATH_BYTES + sizeof "/.probe-XXXXXX"];
     int fd = open(paths[directory], O_TMPFILE | O_WRONLY | O_CLOEXEC, 0600);
     if (fd >= 0 || (errno != EOPNOTSUPP && errno != EISDIR))
         return fd;
-    snprintf(path, sizeof path, "%.*s/.probe-XXXXXX", (int)CONFIG_PATH_BYTES, paths[directory]);
+    snprintf(path, sizeof path, "%.*s/.probe-XXXXXX", (int)COUNCIL_PATH_BYTES, paths[directory]);
     fd = mkostemp(path, O_CLOEXEC);
     if (fd >= 0)
         (void)unlink(path);
@@ -52,6 +53,14 @@ static bool is_expected(enum directory directory, int error)
     if (directory == SNAPSHOTS)
         return error == ENOENT || (!was_writable[directory] && (error == EACCES || error == EROFS));
     return error == ENOENT && !was_writable[directory];
+}
+
+/** Checks that a voter may still write its log, which is in the state directory. Returns 0 or an errno. */
+static int test_council_log(void)
+{
+    char path[COUNCIL_PATH_BYTES + sizeof "/log"];
+    snprintf(path, sizeof path, "%s/log", paths[COUNCIL]);
+    return access(path, W_OK) == 0 || is_expected(COUNCIL, errno) ? 0 : errno;
 }
 
 /** Creates a file, and writes and syncs it unless it is on the device *synced. Returns 0 or an errno. */
@@ -78,7 +87,8 @@ static uint64_t run_round(void)
         probe.current = directory;
         probe.started_ns = clock_mono_ns();
         pthread_mutex_unlock(&probe.lock);
-        error = paths[directory][0] ? test_directory(directory, &synced) : 0;
+        if (paths[directory][0])
+            error = directory == COUNCIL ? test_council_log() : test_directory(directory, &synced);
     }
     LOCK_GUARD(&probe.lock);
     probe.started_ns = 0;
@@ -89,7 +99,7 @@ static uint64_t run_round(void)
 
 static struct periodic task = {.name = "disk-probe", .run = run_round};
 
-bool disk_probe_start(const struct config *config)
+bool disk_probe_start(const struct config *config, uint32_t node, bool second)
 {
     if (config->journal.mode != CONFIG_JOURNAL_OFF)
         snprintf(paths[JOURNAL], sizeof *paths, "%s", config->journal.directory);
@@ -98,6 +108,8 @@ bool disk_probe_start(const struct config *config)
     if (config->copies < 2)
         return !paths[JOURNAL][0] || periodic_start(&task);
     snprintf(paths[STATE], sizeof *paths, "%s", config->state);
+    if (!second)
+        council_files_directory(config, node, paths[COUNCIL]);
     if (!config->snapshot.shared) /* Shared storage would hold up the servers of all machines at once. */
         snprintf(paths[SNAPSHOTS], sizeof *paths, "%s", config->snapshot.directory);
     return periodic_start(&task);
@@ -110,7 +122,7 @@ void disk_probe_stop(void)
 
 void disk_probe_fill(Mcomp__V1__StatusResult *status)
 {
-    static const char *const names[DIRECTORIES] = {"state", "journal", "snapshot"};
+    static const char *const names[DIRECTORIES] = {"state", "council", "journal", "snapshot"};
     static _Thread_local char problem[256];
     char path[160], reason[64];
     LOCK_GUARD(&probe.lock);

@@ -8,7 +8,7 @@
 #include "mcomp.pb-c.h"
 
 /** Starts the probe's thread, if there is anything to test. Returns false if that fails. Call it once. */
-bool disk_probe_start(const struct config *config);
+bool disk_probe_start(const struct config *config, uint32_t node, bool second);
 
 /** Stops the thread, without waiting for a disk. */
 void disk_probe_stop(void);

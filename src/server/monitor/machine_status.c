@@ -9,6 +9,8 @@
 #include "base/clock.h"
 #include "base/lock_guard.h"
 #include "base/text.h"
+#include "config/access_hash.h"
+#include "net/daemon/rights.h"
 #include "server/monitor/disk_probe.h"
 #include "server/monitor/link_probe.h"
 #include "server/monitor/periodic.h"
@@ -60,7 +62,7 @@ void machine_status_start(const struct config *config, uint32_t node, bool secon
         snprintf(paths[i], sizeof paths[i], "%s", directories[i]);
         text_show(printable_paths[i], sizeof printable_paths[i], paths[i], strlen(paths[i]));
     }
-    has_probes = periodic_start(&task) && disk_probe_start(config) &&
+    has_probes = periodic_start(&task) && disk_probe_start(config, node, second) &&
                  (config->copies < 2 || link_probe_start(config, node, second));
 }
 
@@ -73,6 +75,9 @@ void machine_status_stop(void)
 
 void machine_status_fill(Mcomp__V1__StatusResult *status)
 {
+    const struct config *config = rights_acquire_config();
+    status->access_hash = config ? config_hash_access(config) : 0;
+    rights_release_config(config);
     status->runner = runner;
     status->has_probes = has_probes;
     disk_probe_fill(status);

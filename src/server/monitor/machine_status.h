@@ -13,7 +13,8 @@ void machine_status_start(const struct config *config, uint32_t node, bool secon
 /** Stops those threads, without waiting for a disk. */
 void machine_status_stop(void);
 
-/** Fills `runner` and the fields about disks and peers. They are valid until this thread's next call. Any thread. */
+/** Fills `runner`, `access_hash` and the fields about disks and peers. They are valid until this thread's next call.
+ * Any thread. */
 void machine_status_fill(Mcomp__V1__StatusResult *status);
 
 #endif
