@@ -271,7 +271,9 @@ class Examples(unittest.TestCase):
         in_help_text: set[str] = set()
         for name in commands():
             lines = help_examples(name)
-            if not re.match("machine (add|re)", name):  # test_machine_change.py runs these in a network of its own
+            if not re.match(
+                "machine (add|re|cancel)", name
+            ):  # test_machine_change.py runs these in a network of its own
                 self.run_examples(name, lines)
             in_help_text |= {line.partition(" #")[0].strip() for line in lines}
         for name in sorted(os.listdir(PAGES)):

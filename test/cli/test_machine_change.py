@@ -9,6 +9,7 @@ import os
 import pathlib
 import random
 import re
+import shutil
 import socket
 import subprocess
 import tempfile
@@ -83,8 +84,9 @@ class Files(ChangeCase):
             self.mcomp("machine", "replace", B, C, *OFFLINE)
             self.mcomp("machine", "add", "[fd00::1]:9", "--timeout", "1ms")
             expected = text.replace("VALUE", f'"{C}:1"') + end + 'added_node 2 { address = "[fd00::1]:9" }'
-            moves = f"{end}# Moves by 'mcomp machine', which mcomp-setup compares: 1{end}"
-            self.assertEqual(self.config.read_bytes().decode(), expected + moves)
+            self.assertRegex(
+                self.config.read_bytes().decode(), rf"\A{re.escape(expected)}{end}# Last change .*: 2-\d+{end}\Z"
+            )
 
     def test_refusals_and_dry_runs_change_nothing(self) -> None:
         self.init("journal-1s", A, B, C, D)
@@ -317,6 +319,15 @@ class Services(RunningCase):
             paths = [self.hosts.top / host / "lib/mcomp/snapshots" / name for host in set(self.list_hosts())]
             self.assertGreaterEqual(sum(path.exists() for path in paths), 2, name)
 
+    def assert_other_rights_are_refused(self) -> None:
+        """Neither a change nor a reinstalled machine has earlier files that would show a removed user."""
+        shutil.copytree(self.config.parent, self.top / "stale")
+        for path in (self.top / "stale").rglob("mcomp.cfg"):
+            path.write_text(path.read_text() + 'user "removed" { read = all }\n')
+        self.assert_refused("other users", "replace", B, E, "-c", "stale/mcomp.cfg", "--timeout", PATIENCE)
+        setup = f"XDG_CONFIG_HOME=/nonexistent MCOMP_HOST={B} mcomp-setup {self.top}/stale/machines/{B} 2>&1 || :"
+        self.assertIn("other users", self.hosts.ssh(F, setup))
+
     def assert_no_old_copies(self) -> None:
         for host in self.hosts.running:
             segments = re.findall(r"\.\d+(?:\.second)?$", self.hosts.ssh(host, "ls /dev/shm"), re.M)
@@ -360,6 +371,7 @@ class Services(RunningCase):
                 socket.create_connection((host, int(port))).close()
             self.assertEqual(sorted(self.list_hosts()), [A, A, B, B, C, C, D, D])
             self.assert_no_old_copies()
+        self.assert_other_rights_are_refused()
         self.assertIn("machine check --before-stop", find_commands(self.plan("replace", B, E))[0])
         self.hosts.cut_power(C)
         self.mcomp("machine", "check", "--before-stop", status=1)

@@ -18,6 +18,7 @@ NO_NETWORK = network.enter()  # `mcomp machine` connects to the hosts in the fil
 FAKES = """
 id() { echo 0; }
 systemctl() { :; }
+mcomp() { case $* in *--access) ;; *) command mcomp "$@" ;; esac; }
 df() { printf '\\nshm 0 0\\n'; }
 install() { shift 3; command install -D "$@"; }
 getent() { echo "$ADDRESS STREAM $2"; }
@@ -92,6 +93,10 @@ class Setup(unittest.TestCase):
             self.install("lab/machines/a")
             self.assertIn(error, self.install(change[0], status=1))
             self.install("--undo", change[0])
+        self.install("lab/machines/a")
+        self.mcomp("-c", "lab/mcomp.cfg", "machine", "cancel", "--force", "--timeout", "1ms")
+        self.mcomp("-c", "lab/mcomp.cfg", "machine", "add", "f", "--timeout", "1ms")
+        self.assertIn("last change", self.install("lab/machines/a", status=1))
 
     def test_the_service_may_write_to_shared_snapshots(self) -> None:
         shared = f"{self.top}/unmounted"

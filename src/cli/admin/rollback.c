@@ -6,10 +6,12 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/crc32c.h"
 #include "cli/admin/node_keys.h"
 #include "config/patterns.h"
 
-#define MOVES_COMMENT "# Moves by 'mcomp machine', which mcomp-setup compares: "
+/* Followed by a count, a hyphen, and a checksum that tells apart two changes of the same file. */
+#define CHANGE_COMMENT "# Last change by 'mcomp machine', which mcomp-setup compares: "
 
 /* ---- access ---- */
 
@@ -120,30 +122,47 @@ static enum mcomp_status check_backups(const struct config *current, const struc
 
 /* ---- machines ---- */
 
-bool rollback_count_move(char **text)
+struct change_mark {
+    unsigned long count, checksum;
+    size_t start, end; /* offsets of the comment, or both the text's length */
+};
+
+static struct change_mark parse_mark(char *text)
 {
-    char *old = *text, *at = strstr(old, MOVES_COMMENT), *rest = old + strlen(old), *fresh;
-    const char *line_end = strstr(old, "\r\n") ? "\r\n" : strchr(old, '\r') ? "\r" : "\n", *gap = at ? "" : line_end;
-    unsigned long moves = at ? strtoul(at + strlen(MOVES_COMMENT), &rest, 10) : 0;
-    if (asprintf(&fresh, "%.*s%s" MOVES_COMMENT "%lu%s%s", (int)((at ? at : rest) - old), old, gap, moves + 1, gap,
-                 rest) < 0)
+    char *at = strstr(text, CHANGE_COMMENT), *end;
+    if (!at)
+        return (struct change_mark){.start = strlen(text), .end = strlen(text)};
+    struct change_mark mark = {.start = (size_t)(at - text), .count = strtoul(at + strlen(CHANGE_COMMENT), &end, 10)};
+    mark.checksum = *end == '-' ? strtoul(end + 1, &end, 10) : 0;
+    mark.end = (size_t)(end - text);
+    return mark;
+}
+
+bool rollback_count_change(char **text)
+{
+    char *old = *text, *fresh;
+    const struct change_mark mark = parse_mark(old);
+    const char *gap = mark.start < mark.end ? "" : strstr(old, "\r\n") ? "\r\n" : strchr(old, '\r') ? "\r" : "\n";
+    if (asprintf(&fresh, "%.*s%s" CHANGE_COMMENT "%lu-%u%s%s", (int)mark.start, old, gap, mark.count + 1,
+                 crc32c(0, old, strlen(old)), gap, old + mark.end) < 0)
         return false;
     free(old);
     *text = fresh;
     return true;
 }
 
-static unsigned long read_moves(const char *path)
+static struct change_mark read_mark(const char *path)
 {
+    struct change_mark mark = {0};
     char *text = NULL;
     size_t capacity = 0;
     FILE *file = fopen(path, "re");
-    const char *at = file && getdelim(&text, &capacity, '\0', file) > 0 ? strstr(text, MOVES_COMMENT) : NULL;
-    unsigned long moves = at ? strtoul(at + strlen(MOVES_COMMENT), NULL, 10) : 0;
+    if (file && getdelim(&text, &capacity, '\0', file) > 0)
+        mark = parse_mark(text);
     free(text);
     if (file)
         fclose(file);
-    return moves;
+    return mark;
 }
 
 static enum mcomp_status check_machines(const struct config *current, const struct config *next, struct err *err)
@@ -153,8 +172,9 @@ static enum mcomp_status check_machines(const struct config *current, const stru
         return MCOMP_OK;
     if (config_listed_nodes(next) < config_listed_nodes(current))
         return err_set(err, MCOMP_FAILED_PRECONDITION, "it lacks the added node %u", config_listed_nodes(next));
-    if (read_moves(next->path) < read_moves(current->path))
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "it is from before the last change by 'mcomp machine'");
+    const struct change_mark installed = read_mark(current->path), found = read_mark(next->path);
+    if (found.count < installed.count || (found.count == installed.count && found.checksum != installed.checksum))
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "it lacks the last change by 'mcomp machine'");
     return MCOMP_OK;
 }
 

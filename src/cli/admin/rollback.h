@@ -15,8 +15,8 @@ MUST_CHECK enum mcomp_status rollback_check_file(const char *installed_path, con
 MUST_CHECK enum mcomp_status rollback_check_access(const struct config *earlier, const struct config *current,
                                                    const struct config *next, struct err *err);
 
-/** Increments the count of moves in a comment of the allocated text, which it replaces. Addresses alone do not show
+/** Increments the count of changes in a comment of the allocated text, which it replaces. Addresses alone do not show
  *  which of two files is newer, since a machine may return. Returns false if out of memory. */
-MUST_CHECK bool rollback_count_move(char **text);
+MUST_CHECK bool rollback_count_change(char **text);
 
 #endif

@@ -55,14 +55,17 @@ void backups_find_lost_past(const struct machine_plan *plan, uint64_t timeout_ns
     *from_ns = *until_ns = 0;
     for (uint32_t node = 0; self && node < self->nodes; node++) {
         uint64_t before_ns = UINT64_MAX, after_ns = UINT64_MAX;
+        bool is_unknown = false;
         for (uint32_t second = 0; second < 2; second++) {
             const exchange_response *response = self->process[second * self->nodes + node].response;
             uint64_t since_ns = response && response->list->past_since_ns ? response->list->past_since_ns : UINT64_MAX;
+            is_unknown |= !response && plan_moves(plan, 2 * node + second);
             before_ns = since_ns < before_ns ? since_ns : before_ns;
             after_ns = since_ns < after_ns && !plan_moves(plan, 2 * node + second) ? since_ns : after_ns;
         }
         if (before_ns == UINT64_MAX) /* the node has not joined, or its past is unknown */
             continue;
+        before_ns = is_unknown ? 0 : before_ns;
         *from_ns = before_ns > *from_ns ? before_ns : *from_ns;
         *until_ns = after_ns > *until_ns ? after_ns : *until_ns;
     }

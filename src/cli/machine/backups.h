@@ -7,8 +7,8 @@
 #include "cli/machine/preflight.h"
 
 /** Finds the times that @TIME can name now, but no longer once the journals of the moving servers are deleted. They are
- *  in nanoseconds since 1970, and *until_ns is UINT64_MAX if none would remain. Both are equal if no whole second is
- * lost. */
+ *  in nanoseconds since 1970, and *until_ns is UINT64_MAX if none would remain. A moving server that does not respond
+ * may have any earlier time, so *from_ns can be 0. Both are equal if no whole second is lost. */
 void backups_find_lost_past(const struct machine_plan *plan, uint64_t timeout_ns, uint64_t *from_ns,
                             uint64_t *until_ns);
 

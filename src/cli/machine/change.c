@@ -105,7 +105,7 @@ static enum mcomp_status edit_text(struct change *self, struct err *err)
         code = settings->kind == CHANGE_REMOVE ? plan_remove(plan, settings->old_host, err) : edit_revoked(self, err);
     if (code != MCOMP_OK || addresses_apply(plan, settings->outside, &self->text, err) != MCOMP_OK)
         return err->code;
-    if (plan_has_moves(plan) && !rollback_count_move(&self->text))
+    if (settings->kind != CHANGE_REVOKE && !rollback_count_change(&self->text))
         return out_of_memory(err);
     if (config_parse(&self->after, self->before.path, self->text, strlen(self->text), NULL, err) != MCOMP_OK ||
         config_parse(&self->installed, INSTALLED_CONFIG, self->text, strlen(self->text), NULL, err) != MCOMP_OK)

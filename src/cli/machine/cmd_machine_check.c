@@ -13,7 +13,7 @@
 #define RETRY_MS 500
 
 struct check_settings {
-    bool before_stop;
+    bool before_stop, access;
     uint64_t wait_ns;
 };
 
@@ -69,8 +69,12 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     if (!self)
         return cli_quit(cli, CLI_FAILED, "out of memory");
     enum mcomp_status code = load_plan(self, cli, settings->before_stop, &err);
-    if (code == MCOMP_OK)
+    if (code == MCOMP_OK && settings->access) {
+        preflight_query(&self->state, &self->plan, cli_timeout_ms(cli));
+        code = preflight_check_access(&self->state, &self->current, &err);
+    } else if (code == MCOMP_OK) {
         code = wait_until_safe(self, cli, settings->wait_ns, &err);
+    }
     config_free(&self->current);
     config_free(&self->earlier);
     free(self);
@@ -84,6 +88,10 @@ static const struct arg_spec options[] = {
      .kind = ARG_FLAG,
      .offset = offsetof(struct check_settings, before_stop),
      .help = "also check that the moving processes can stop"},
+    {.name = "access",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct check_settings, access),
+     .help = "only compare the file's rights with the servers'"},
     {.name = "wait",
      .kind = ARG_DURATION,
      .value = "TIME",

@@ -7,6 +7,7 @@
 #include "base/parallel.h"
 #include "client/call.h"
 #include "client/handle.h"
+#include "config/access_hash.h"
 #include "mcomp_look.h"
 
 struct server_query {
@@ -42,6 +43,7 @@ static bool handle_status(const struct query *call, const Mcomp__V1__Response *r
                         status->location->addresses_hash != preflight_hash_addresses(query->config, joined)),
         .has_other_size = is_same_grid && (status->segment_size != query->config->segment_size ||
                                            status->nodes != query->config->nodes),
+        .access_hash = is_same_grid ? status->access_hash : 0,
         .joined = is_same_grid ? joined : 0,
     };
     return true;
@@ -104,6 +106,22 @@ enum mcomp_status preflight_check_file(const struct preflight *state, const stru
     return MCOMP_OK;
 }
 
+enum mcomp_status preflight_check_access(const struct preflight *state, const struct config *config, struct err *err)
+{
+    uint32_t hash = config_hash_access(config);
+    bool is_known = false, is_same = false;
+    for (const struct server_report *report = state->server; report < state->server + SERVERS_MAX; report++) {
+        is_known |= report->access_hash != 0;
+        is_same |= report->access_hash == hash;
+    }
+    if (!is_known || is_same)
+        return MCOMP_OK;
+    return err_set(
+        err, MCOMP_FAILED_PRECONDITION,
+        "%s has other users, rights or revocations than the running grid: use the grid's current file, or install this one on the running machines first",
+        config->path);
+}
+
 static enum mcomp_status check_copy(const struct preflight *state, const struct machine_plan *plan, uint32_t server,
                                     struct err *err)
 {
@@ -140,6 +158,9 @@ enum mcomp_status preflight_check_moves(const struct preflight *state, const str
                 err, MCOMP_FAILED_PRECONDITION,
                 "%s runs with other addresses than %s has: finish the previous change first, or use the grid's current file",
                 plan->before.host[plan_machine_of(&plan->before, server)], plan->config->path);
+    /* Otherwise mcomp-setup might refuse the file after the steps have stopped a machine. */
+    if (plan_has_moves(plan) && preflight_check_access(state, plan->config, err) != MCOMP_OK)
+        return err->code;
     return preflight_check_copies(state, plan, err);
 }
 

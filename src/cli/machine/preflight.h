@@ -13,6 +13,7 @@ struct preflight {
         bool is_alone;                /* it is a primary without a backup */
         bool is_outdated;             /* it has other addresses than the file */
         bool has_other_size;          /* its segment_size or nodes differs from the file */
+        uint32_t access_hash;         /* its config_hash_access(), or 0 if unknown */
         uint32_t joined;              /* its node count */
         char problem[ERR_TEXT_BYTES]; /* why it does not respond */
     } server[SERVERS_MAX];
@@ -35,6 +36,11 @@ MUST_CHECK enum mcomp_status preflight_check_file(const struct preflight *state,
  * UNAVAILABLE if no server has responded; FAILED_PRECONDITION. */
 MUST_CHECK enum mcomp_status preflight_check_moves(const struct preflight *state, const struct machine_plan *plan,
                                                    struct err *err);
+
+/** Checks that the file has the rights and revocations of at least one server, if any reports them. Errors:
+ *  FAILED_PRECONDITION. */
+MUST_CHECK enum mcomp_status preflight_check_access(const struct preflight *state, const struct config *config,
+                                                    struct err *err);
 
 /** Like preflight_check_moves(), but accepts servers that already have the new addresses. */
 MUST_CHECK enum mcomp_status preflight_check_copies(const struct preflight *state, const struct machine_plan *plan,

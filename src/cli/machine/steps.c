@@ -292,12 +292,13 @@ static void warn_of_lost_past(struct builder *self)
     const struct steps_input *input = self->input;
     char from[CLOCK_TEXT_BYTES], until[CLOCK_TEXT_BYTES];
     if (input->lost_from_ns < input->lost_until_ns)
-        add_step(self,
-                 json_sprintf(
-                     "This change loses the past from %s until\n%s, which only the moving processes' journals have.\n"
-                     "Save what you need with 'mcomp snapshot fetch @TIME FILE'.",
-                     clock_format_utc(input->lost_from_ns, from),
-                     input->lost_until_ns == UINT64_MAX ? "now" : clock_format_utc(input->lost_until_ns, until)));
+        add_step(
+            self,
+            json_sprintf(
+                "This change loses the past from %s until\n%s, which only the moving processes' journals can have.\n"
+                "Save what you need with 'mcomp snapshot fetch @TIME FILE'.",
+                input->lost_from_ns ? clock_format_utc(input->lost_from_ns, from) : "its start",
+                input->lost_until_ns == UINT64_MAX ? "now" : clock_format_utc(input->lost_until_ns, until)));
 }
 
 static void apply_plan(struct builder *self)
