@@ -18,6 +18,7 @@ import struct
 import subprocess
 import tempfile
 import threading
+import unittest
 from collections.abc import Iterator
 from typing import Any, Self
 from unittest import mock
@@ -45,8 +46,8 @@ def run(*command: object) -> None:
 
 def enter() -> str | None:
     """Gives this process its own network and mounts. Returns None, or why that is not possible."""
-    if os.getuid() != 0 or not os.path.exists("/dev/loop-control") or not shutil.which("mkfs.ext4"):
-        return "needs root, loop devices and mkfs.ext4"
+    if os.getuid() != 0:
+        return "needs root"
     if ctypes.CDLL(None).unshare(CLONE_NEWNS) != 0:
         return "needs a mount namespace"
     run("mount", "--make-rprivate", "/")
@@ -57,6 +58,8 @@ class Disk:
     """An ext4 file system in a sparse file."""
 
     def __init__(self, path: pathlib.Path) -> None:
+        if not shutil.which("mkfs.ext4") or subprocess.call(["losetup", "--find"], stdout=subprocess.DEVNULL):
+            raise unittest.SkipTest("needs loop devices and mkfs.ext4")
         self.path, self.image = path, path.with_suffix(".image")
         path.mkdir()
         run("truncate", "--size=2G", self.image)
@@ -143,8 +146,9 @@ class ProductionGrid:
                 (self.top / name).write_text(text)
                 run("mount", "--bind", self.top / name, f"/etc/{name}")
                 stack.callback(run, "umount", "--lazy", f"/etc/{name}")
-            self.disk = Disk(self.top / "disk")
-            stack.callback(self.disk.unmount)
+            if self.on_disk:
+                self.disk = Disk(self.top / "disk")
+                stack.callback(self.disk.unmount)
             init = [program("mcomp"), "init", "--production", "lab", "--name", "lab", "--size", "16MiB", *HOSTS]
             subprocess.run(init, cwd=top, stdout=subprocess.DEVNULL, check=True)
             for machine in range(len(HOSTS)):
@@ -188,7 +192,7 @@ class ProductionGrid:
     def start(self, machine: int) -> None:
         home = self._home(machine)
         # Another machine's mount would keep a failed file system alive.
-        script = BOOT if machine == self.faulty else f"umount --lazy {self.disk.path}; {BOOT}"
+        script = BOOT if machine == self.faulty or not self.on_disk else f"umount --lazy {self.disk.path}; {BOOT}"
         boot = [*self.network.launcher(machine), "unshare", "--mount", "sh", "-ec", script, "boot"]
         with (home / "log").open("ab") as log:
             command = [*boot, program("mcomp"), f"--config={home}/mcomp.cfg", "run"]
