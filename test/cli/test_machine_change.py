@@ -372,9 +372,9 @@ class Services(RunningCase):
             self.assertEqual(sorted(self.list_hosts()), [A, A, B, B, C, C, D, D])
             self.assert_no_old_copies()
         self.assert_other_rights_are_refused()
-        self.assertIn("machine check --before-stop", find_commands(self.plan("replace", B, E))[0])
+        self.assertIn("machine check --can-stop", find_commands(self.plan("replace", B, E))[0])
         self.hosts.cut_power(C)
-        self.mcomp("machine", "check", "--before-stop", status=1)
+        self.mcomp("machine", "check", "--can-stop", status=1)
         self.plan_while_down("Restored", "cancel")
         self.plan_while_down("only current copy", "replace", B, E)
 

@@ -13,7 +13,7 @@
 #define RETRY_MS 500
 
 struct check_settings {
-    bool before_stop, access;
+    bool can_stop, access;
     uint64_t wait_ns;
 };
 
@@ -23,15 +23,15 @@ struct check {
     struct preflight state;
 };
 
-static enum mcomp_status load_plan(struct check *self, const struct cli *cli, bool before_stop, struct err *err)
+static enum mcomp_status load_plan(struct check *self, const struct cli *cli, bool can_stop, struct err *err)
 {
     char path[CONFIG_PATH_BYTES + sizeof ".before"];
     if (config_load(&self->current, cli->config_path, NULL, err) != MCOMP_OK)
         return err->code;
     snprintf(path, sizeof path, "%s.before", self->current.path);
-    if (before_stop && config_load(&self->earlier, path, NULL, err) != MCOMP_OK)
+    if (can_stop && config_load(&self->earlier, path, NULL, err) != MCOMP_OK)
         return err_wrap(err, err->code, "no change by 'mcomp machine' is in progress");
-    plan_compare(&self->plan, before_stop ? &self->earlier : &self->current, &self->current);
+    plan_compare(&self->plan, can_stop ? &self->earlier : &self->current, &self->current);
     return MCOMP_OK;
 }
 
@@ -68,7 +68,7 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     struct err err;
     if (!self)
         return cli_quit(cli, CLI_FAILED, "out of memory");
-    enum mcomp_status code = load_plan(self, cli, settings->before_stop, &err);
+    enum mcomp_status code = load_plan(self, cli, settings->can_stop, &err);
     if (code == MCOMP_OK && settings->access) {
         preflight_query(&self->state, &self->plan, cli_timeout_ms(cli));
         code = preflight_check_access(&self->state, &self->current, &err);
@@ -84,9 +84,9 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
 }
 
 static const struct arg_spec options[] = {
-    {.name = "before-stop",
+    {.name = "can-stop",
      .kind = ARG_FLAG,
-     .offset = offsetof(struct check_settings, before_stop),
+     .offset = offsetof(struct check_settings, can_stop),
      .help = "also check that the moving processes can stop"},
     {.name = "access",
      .kind = ARG_FLAG,

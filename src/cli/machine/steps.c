@@ -139,7 +139,7 @@ static bool is_vacated(const struct machine_plan *plan, uint32_t machine)
 static void put_check_before_stop(struct builder *self)
 {
     if (self->plan->config->copies > 1 && !self->input->is_unsafe)
-        put_mcomp(self, "machine check --before-stop --wait 1h && ");
+        put_mcomp(self, "machine check --can-stop --wait 1h && ");
 }
 
 static void install_files(struct builder *self, uint32_t machine, bool starts, bool stops)

@@ -15,7 +15,7 @@
 /* The pauses between polls of a copy's progress double within these bounds, since most differentials are small. */
 #define FIRST_POLL_NS 20000000u
 #define POLL_NS 500000000u
-#define OUTCOME_VALID_NS UINT64_C(5000000000) /* of a requested offer */
+#define OUTCOME_VALID_NS UINT64_C(5000000000) /* how long the outcome of a requested offer is kept */
 
 typedef Mcomp__Snapshot__V1__CopyResult CopyResult;
 
