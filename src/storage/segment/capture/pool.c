@@ -108,16 +108,22 @@ static int populate(const struct preserve *preserve, uint32_t from, uint32_t cou
     return failed;
 }
 
+/* Allocates memory for slots without mapping them. */
+static bool reserve(const struct preserve *preserve, uint32_t from, uint32_t count)
+{
+    int failed;
+    do
+        failed = posix_fallocate(preserve->fd, (off_t)slot_bytes(from), (off_t)slot_bytes(count));
+    while (failed == EINTR);
+    return failed == 0;
+}
+
 static bool allocate(const struct preserve *preserve, uint32_t from, uint32_t count)
 {
     off_t begin = (off_t)slot_bytes(from), bytes = (off_t)slot_bytes(count), hole = lseek(preserve->fd, begin, SEEK_HOLE);
     if (hole < begin + bytes && !object_has_room(preserve->fd, slot_bytes(count), MARGIN_BYTES))
         return false;
-    int failed;
-    do
-        failed = posix_fallocate(preserve->fd, begin, bytes);
-    while (failed == EINTR);
-    return failed == 0;
+    return reserve(preserve, from, count);
 }
 
 /* Why there is no memory for more. */
@@ -155,7 +161,8 @@ bool pool_get_one(struct preserve *preserve, uint32_t slot)
         atomic_store_explicit(&preserve->out_of_memory, (uint8_t)shortage(), memory_order_relaxed);
         return false;
     }
-    return populate(preserve, slot, 1) == 0;
+    int failed = populate(preserve, slot, 1);
+    return failed == EINVAL ? reserve(preserve, slot, 1) : failed == 0; /* EINVAL: Linux before 5.14 */
 }
 
 /* Nobody uses slots any more: what the capture had stays for the next. */

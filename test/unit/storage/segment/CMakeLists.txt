@@ -26,7 +26,7 @@ mcomp_unit_test(segment_interrupt test_interrupt.c LINK segment_fixture mcomp_se
 mcomp_unit_test(segment_kill test_kill.c LINK segment_fixture mcomp_segment)
 mcomp_unit_test(segment_concurrency test_concurrency.c LINK segment_fixture mcomp_segment)
 mcomp_unit_test(segment_gate test_gate.c LINK segment_fixture mcomp_segment)
-mcomp_unit_test(segment_capture capture/test_capture.c LINK segment_fixture mcomp_segment)
+mcomp_unit_test(segment_capture capture/test_capture.c LINK segment_fixture mcomp_segment -Wl,--wrap=madvise)
 mcomp_unit_test(segment_mailbox capture/test_mailbox.c LINK segment_fixture mcomp_segment)
 mcomp_unit_test(segment_restore test_restore.c LINK segment_fixture mcomp_segment)
 mcomp_unit_test(segment_writes capture/test_writes.c LINK segment_fixture mcomp_segment)

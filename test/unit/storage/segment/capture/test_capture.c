@@ -2,6 +2,7 @@
 /** Cuts, preserved pages and captures, step by step in one process; the mailbox, with a thread as the server's agent. */
 #include "fixture.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <pthread.h>
@@ -17,6 +18,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/madvise.h"
 #include "storage/segment/object.h"
 #include "storage/segment/capture/preserve.h"
 
@@ -762,6 +764,25 @@ static void capture_ends_when_memory_does_and_writers_go_on(void **state)
     run_apart(*state, capture_in_small_shm);
 }
 
+static bool lacks_populate; /* as Linux before 5.14 */
+
+int __real_madvise(void *start, size_t bytes, int advice);
+int __wrap_madvise(void *start, size_t bytes, int advice);
+int __wrap_madvise(void *start, size_t bytes, int advice)
+{
+    if (!lacks_populate || advice != MADV_POPULATE_WRITE)
+        return __real_madvise(start, bytes, advice);
+    errno = EINVAL;
+    return -1;
+}
+
+static void writers_allocate_on_old_kernels(void **state)
+{
+    lacks_populate = true;
+    memory_is_got_ahead_and_given_back(state);
+    lacks_populate = false;
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, fixture_setup_open, fixture_teardown)
 #define TEST_CLOSED(name) cmocka_unit_test_setup_teardown(name, fixture_setup, fixture_teardown)
 
@@ -786,6 +807,7 @@ int main(void)
         TEST(capture_of_another_segment_is_refused),
         TEST(second_capture_is_refused_and_names_the_first),
         TEST_CLOSED(memory_is_got_ahead_and_given_back),
+        TEST_CLOSED(writers_allocate_on_old_kernels),
         TEST_CLOSED(memory_stays_for_the_next_capture),
         TEST_CLOSED(memory_is_kept_for_a_while_only),
         TEST_CLOSED(memory_is_not_kept_from_others),
