@@ -329,7 +329,9 @@ enum cli_exit supervisor_run(struct local_grid *grid)
         (void)setsid();
         close(pipe_fds[1]);
         close(grid->workspace.command_lock_fd);
-        _exit((int)supervise(grid, signal_fd, pipe_fds[0]));
+        /* On gVisor, an inherited signalfd reports the parent's signals. On Linux, it serves if no new one opens. */
+        int own_fd = signalfd(-1, &signals, SFD_CLOEXEC | SFD_NONBLOCK);
+        _exit((int)supervise(grid, own_fd >= 0 ? own_fd : signal_fd, pipe_fds[0]));
     }
     if (supervisor < 0) {
         err_sys(&err, errno, "cannot start the supervisor process");
