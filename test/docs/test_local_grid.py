@@ -20,7 +20,7 @@ from lib.waiting import PATIENCE_S
 TOP = pathlib.Path(__file__).resolve().parents[2]
 PAGE = (TOP / "docs" / "use" / "local-grid.md").read_text(encoding="utf-8")
 MORE_PYTHON = """
-import mcomp, mcomp.testing, pytest
+import mcomp, mcomp.testing, os, pytest, shutil
 
 def test_the_next_test_gets_an_empty_grid_through_the_environment(mcomp_local):
     with mcomp.Grid() as grid:
@@ -29,6 +29,13 @@ def test_the_next_test_gets_an_empty_grid_through_the_environment(mcomp_local):
 @pytest.mark.parametrize("mcomp_options", [["--nodes", "1", "--size", "2MiB"]])
 def test_options(mcomp_grid):
     assert (mcomp_grid.config.nodes, mcomp_grid.config.segment_size) == (1, 2 << 20)
+
+def test_program_in_an_environment_that_is_not_activated(monkeypatch, tmp_path):
+    scripts = os.path.dirname(shutil.which("mcomp"))
+    monkeypatch.setattr("sysconfig.get_path", {"scripts": scripts}.get)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with pytest.raises(RuntimeError, match="status 2"):
+        mcomp.testing.LocalGrid("--nodes", "0")
 
 def test_errors(tmp_path):
     (tmp_path / "other").touch()
@@ -94,7 +101,7 @@ class Snippets(unittest.TestCase):
         package = tomllib.loads((TOP / "clients" / "python" / "pyproject.toml").read_text(encoding="utf-8"))
         (plugin,) = package["project"]["entry-points"]["pytest11"].values()
         self.assertIn(
-            "4 passed",
+            "5 passed",
             self.run_tests(
                 {"test_grid.py": find_block("python") + MORE_PYTHON}, sys.executable, "-m", "pytest", "-p", plugin
             ),

@@ -6,7 +6,9 @@ from __future__ import annotations
 import json
 import os
 import shutil
+import site
 import subprocess
+import sysconfig
 
 __all__ = ["LocalGrid"]
 
@@ -22,11 +24,13 @@ class LocalGrid:
     def __init__(self, *options: str | os.PathLike[str], program: str | os.PathLike[str] | None = None) -> None:
         """Start the grid with these options of `mcomp dev`, and wait until it is ready.
 
-        `program` is the mcomp executable; by default $MCOMP_PROGRAM, or mcomp in $PATH. Raises FileNotFoundError if it
-        is missing, and RuntimeError if the grid does not start.
+        `program` is the mcomp executable; by default $MCOMP_PROGRAM, or mcomp in $PATH, or that of the wheel
+        mcomp-server. Raises FileNotFoundError if it is missing, and RuntimeError if the grid does not start.
         """
         name = os.fspath(program or os.environ.get("MCOMP_PROGRAM") or "mcomp")
-        path = shutil.which(name)
+        # pip's directories are not in PATH if a virtual environment is not activated, and often not with --user.
+        directories = [*os.get_exec_path(), sysconfig.get_path("scripts"), os.path.join(site.getuserbase(), "bin")]
+        path = shutil.which(name, path=os.pathsep.join(directories))
         if not path:
             raise FileNotFoundError(
                 f"the program {name} was not found: install mcomp, and add it to PATH or set MCOMP_PROGRAM to its path"
