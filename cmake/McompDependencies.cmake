@@ -31,6 +31,12 @@ foreach(function nghttp2_option_set_stream_reset_rate_limit nghttp2_option_set_m
 endforeach()
 unset(CMAKE_REQUIRED_LIBRARIES)
 
+# Before glibc 2.34, threads and shared memory are in libraries of their own. Nearly every program here uses them.
+check_symbol_exists(shm_open sys/mman.h HAVE_SHM_OPEN_IN_LIBC)
+if(NOT HAVE_SHM_OPEN_IN_LIBC)
+  string(APPEND CMAKE_C_STANDARD_LIBRARIES " -pthread -lrt")
+endif()
+
 # musl comes without these headers.
 include(CheckIncludeFiles)
 check_include_files("sys/queue.h;linux/futex.h" HAVE_SYSTEM_HEADERS)
@@ -49,9 +55,16 @@ add_library(libev INTERFACE)
 target_include_directories(libev SYSTEM INTERFACE ${LIBEV_INCLUDE})
 target_link_libraries(libev INTERFACE ${LIBEV_LIBRARY})
 
-find_program(PROTOC_C protoc-c)
-if(NOT PROTOC_C)
-  message(FATAL_ERROR "mcomp needs protoc-c, which was not found. On Debian: apt-get install protobuf-c-compiler")
+# Newer packages of protobuf-c have only the plugin for protoc. Either must match the library, so look next to the first plugin.
+find_program(PROTOC_GEN_C protoc-gen-c)
+get_filename_component(plugin_directory ${PROTOC_GEN_C} DIRECTORY)
+find_program(PROTOC_C NAMES protoc-c protoc NAMES_PER_DIR HINTS ${plugin_directory})
+if(NOT PROTOC_GEN_C OR NOT PROTOC_C)
+  unset(PROTOC_C CACHE)
+  message(FATAL_ERROR "mcomp needs protoc-c, or protoc with protoc-gen-c, which were not found. On Debian: apt-get install protobuf-c-compiler")
+endif()
+if(PROTOC_C MATCHES "/protoc$") # it would search PATH for the plugin
+  list(APPEND PROTOC_C --plugin=${PROTOC_GEN_C})
 endif()
 
 # For two copies of each byte. Debian 12 has it in its backports, which scripts/install-deps knows; 0.15, in Debian 12 itself, can lose entries that were

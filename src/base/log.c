@@ -184,6 +184,9 @@ void log_line(enum log_level level, const char *mod, const char *op, const char 
     errno = saved_errno;
 }
 
+/* NULL if the C library at run time is musl, or glibc before 2.32. */
+extern const char *strerrorname_np(int error) __attribute__((weak));
+
 void log_err(enum log_level level, const char *mod, const char *op, const char *keys, const struct err *err)
 {
     if (level < the_log.lowest)
@@ -193,11 +196,7 @@ void log_err(enum log_level level, const char *mod, const char *op, const char *
     line_begin(&line, level, mod, op);
     line_add_keys(&line, keys);
     line_add(&line, " code=%s", status_name(err->code));
-#ifdef __GLIBC__
-    const char *name = err->sys_errno ? strerrorname_np(err->sys_errno) : NULL;
-#else
-    const char *name = NULL;
-#endif
+    const char *name = err->sys_errno && strerrorname_np ? strerrorname_np(err->sys_errno) : NULL;
     if (name)
         line_add(&line, " errno=%s", name);
     else if (err->sys_errno)

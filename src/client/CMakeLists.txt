@@ -34,7 +34,7 @@ set_target_properties(mcomp_static PROPERTIES OUTPUT_NAME mcomp EXPORT_NAME stat
 target_include_directories(mcomp_static INTERFACE
   $<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/include> $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
 # By their bare names, so that the installed package needs no find module for them.
-target_link_libraries(mcomp_static INTERFACE protobuf-c ssl crypto pthread)
+target_link_libraries(mcomp_static INTERFACE protobuf-c ssl crypto pthread rt)
 
 # ---- installation ----
 set(package_dir ${CMAKE_INSTALL_LIBDIR}/cmake/mcomp)

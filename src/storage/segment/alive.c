@@ -30,7 +30,7 @@ void alive_register(_Atomic uint32_t *word)
         alive.head.futex_offset = (long)((uintptr_t)word - (uintptr_t)&alive.entry);
         alive.head.list_op_pending = NULL;
         alive.process = getpid();
-        alive.thread = gettid();
+        alive.thread = (pid_t)syscall(SYS_gettid);
         if (syscall(SYS_set_robust_list, &alive.head, sizeof alive.head) == 0) {
             alive.word = word;
             atomic_store(word, (uint32_t)alive.thread);
@@ -45,7 +45,7 @@ void alive_unregister(_Atomic uint32_t *word)
     if (alive.word == word && alive.process == getpid()) {
         atomic_store(word, 0);
         alive.head.list.next = &alive.head.list;
-        if (alive.thread == gettid())
+        if (alive.thread == (pid_t)syscall(SYS_gettid))
             (void)syscall(SYS_set_robust_list, alive.saved_head, sizeof *alive.saved_head);
         alive.word = NULL;
     }

@@ -99,6 +99,8 @@ static void line_has_the_fixed_form(void **state)
     free(text);
 }
 
+extern const char *strerrorname_np(int error) __attribute__((weak));
+
 static void error_has_code_and_errno(void **state)
 {
     (void)state;
@@ -109,7 +111,8 @@ static void error_has_code_and_errno(void **state)
     assert_log_ends_with(" warn  role=mcompd-2 mod=conn op=decode conn=17 code=INVALID_ARGUMENT msg=\"frame is malformed\"\n");
     err_sys(&err, ENOENT, "open x");
     log_err(LOG_ERROR, "seg", "open", "", &err);
-    assert_log_ends_with(" op=open code=NOT_FOUND errno=ENOENT msg=\"open x: No such file or directory\"\n");
+    assert_log_ends_with(strerrorname_np ? " op=open code=NOT_FOUND errno=ENOENT msg=\"open x: No such file or directory\"\n"
+                                         : " op=open code=NOT_FOUND errno=2 msg=\"open x: No such file or directory\"\n");
     err.sys_errno = 4000;
     log_err(LOG_ERROR, "seg", "open", "", &err);
     assert_log_ends_with(" code=NOT_FOUND errno=4000 msg=\"open x: No such file or directory\"\n");
