@@ -28,7 +28,6 @@ static enum mcomp_status send_request(const struct region_call *call, struct mco
     Mcomp__V1__OpenPart open = MCOMP__V1__OPEN_PART__INIT;
     Mcomp__V1__Part part = MCOMP__V1__PART__INIT;
     part.address = region->info.address;
-    part.length = region->info.bytes;
     open.part = &part;
     open.maintenance = &progress->request;
     uint32_t node = (uint32_t)(part.address / mcomp_segment_size(call->grid));
@@ -37,7 +36,9 @@ static enum mcomp_status send_request(const struct region_call *call, struct mco
     do {
         struct query query = query_create(WIRE_OP_OPEN_PART, &open, handle_result, progress);
         struct submission submission = {.kind = WIRE_OP_OPEN_PART, .node = node, .query = &query};
-        status = place_confirm(region, part.address, part.length, call->timeout_ms, call->error);
+        /* The part can shrink at any time, so confirm only its start, and then use its current length. */
+        status = place_confirm(region, part.address, 1, call->timeout_ms, call->error);
+        part.length = atomic_load(&region->bytes);
         query.request.region_epoch = region_io_request_epoch(&region->epochs[node]);
         if (status == MCOMP_OK)
             status = call_sync(call->grid, &submission, call->timeout_ms, NULL, call->error);

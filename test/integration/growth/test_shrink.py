@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Dictionaries and queues return their memory to the grid, and make way for each other, while they are in use."""
 
+import concurrent.futures
 import collections
 import concurrent.futures
 import contextlib
@@ -227,6 +228,17 @@ class Rules(ShrinkTestCase):
         self.grid.mcomp("region", "shrink", "dict/values")
         self.grid.mcomp("region", "scrub", "dict/values")
         self.assertFalse(VALUE[:20] in self.client.read(0, 4 * MIB))
+
+    def test_commands_follow_a_dictionary_that_shrinks(self):
+        self.start(mib=64)
+        for name in ("first", "second", "third"):
+            self.client.dict(name, size=48 * MIB)["key"] = 1
+            with concurrent.futures.ThreadPoolExecutor(4) as pool:
+                actions = ("scrub", "scrub", "shrink", *["scrub"] * 9)
+                for command in [pool.submit(self.grid.mcomp, "region", action, f"dict/{name}") for action in actions]:
+                    command.result()
+            self.assertEqual(dict(self.client.dict(name)), {"key": 1})
+            self.client.dict(name).drop()
 
     def test_user_gets_its_quota_back(self):
         self.start(mib=32, kind=NamesGrid, users={"shop": 'names = "shop:*" quota = "12MiB"'})
