@@ -129,6 +129,7 @@ MUST_CHECK bool cli_fit_size(const struct cli *cli, uint64_t size, uint64_t addr
 
 /** --version, --help, help COMMAND. */
 void help_print_overview(void);
+void help_print_all(void);
 void help_print_command(const struct command *command);
 void help_print_group(const char *group);
 extern const struct arg_table cli_common_options, cli_first_options;

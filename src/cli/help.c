@@ -118,6 +118,29 @@ void help_print_group(const char *group)
 
 void help_print_overview(void)
 {
+    puts("usage: mcomp [-c FILE | --connect HOST:PORT] [--json] COMMAND [ARGUMENT]...\n"
+         "\n"
+         "Use and run a memory grid: the memory of N machines as one array of bytes.\n"
+         "To try it, start a local grid with 'mcomp dev'.\n"
+         "\n"
+         "Commands:\n"
+         "  Start a grid            dev, init, run\n"
+         "  Share data and work     dict, jobs, log, lock, limiter\n"
+         "  Read and write bytes    region, read, write, add, cas, txn, watch\n"
+         "  Copy bytes and files    load, save\n"
+         "  Check its health        status, doctor, copies\n"
+         "  See what it is doing    top, web, stats, clients, map, dump\n"
+         "  Back up and recover     snapshot, serve, recover\n"
+         "  Administer it           machine, cert, config\n"
+         "  Measure its speed       bench\n"
+         "  Set up your shell       completion\n"
+         "\n"
+         "'mcomp help COMMAND' explains a command, with examples.\n"
+         "'mcomp help --all' lists all commands, the common options and the exit status.");
+}
+
+void help_print_all(void)
+{
     puts("usage: mcomp [OPTION]... COMMAND [OPTION]... [OPERAND]...\n"
          "\n"
          "Look at, change and measure a memory grid: the memory of N machines as one\n"

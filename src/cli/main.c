@@ -95,6 +95,8 @@ static enum cli_exit print_help_for(const struct cli *cli, int argc, char **argv
         help_print_group(argv[0]);
     else if (argc == 1 && strcmp(argv[0], "help") == 0)
         help_print_overview();
+    else if (argc == 1 && (strcmp(argv[0], "--all") == 0 || strcmp(argv[0], "-a") == 0))
+        help_print_all();
     else
         return unknown_command(cli, argc, argv);
     return CLI_DONE;

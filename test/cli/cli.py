@@ -88,7 +88,7 @@ class Terminal:
 
 
 def commands():
-    """Names of all commands, from the overview of the help."""
-    text = run("--help").stdout
+    """Names of all commands, from the full list of the help."""
+    text = run("help", "--all").stdout
     found = re.findall(r"^  ([a-z]+(?: [a-z]+)?)(?: +[A-Z\[].*| {2,}\S.*)$", text.split("Commands:\n")[1].split("\n\n")[0], re.M)
     return [name for name in found if name != "help"]

@@ -12,7 +12,7 @@ from lib import case
 from lib.grid import program
 
 FOLDER = os.path.join(TOP, "docs", "man")
-PAGES = {"mcomp.1": ("--help",), "mcomp-status.1": ("status", "--help"), "mcomp-read.1": ("read", "--help"), "mcomp-write.1": ("write", "--help"),
+PAGES = {"mcomp.1": ("help", "--all"), "mcomp-status.1": ("status", "--help"), "mcomp-read.1": ("read", "--help"), "mcomp-write.1": ("write", "--help"),
          "mcomp-add.1": ("add", "--help"), "mcomp-cas.1": ("cas", "--help"), "mcomp-load.1": ("load", "--help"), "mcomp-save.1": ("save", "--help"),
          "mcomp-bench.1": ("bench", "--help"), "mcomp-txn.1": ("txn", "--help"), "mcomp-serve.1": ("serve", "--help"),
          "mcomp-watch.1": ("watch", "--help"), "mcomp-map.1": ("map", "--help"), "mcomp-lock.1": ("lock", "--help"),

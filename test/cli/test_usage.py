@@ -7,7 +7,7 @@ import subprocess
 import tempfile
 import unittest
 
-from cli import TOP, command_line, environment, run, start
+from cli import TOP, command_line, commands, environment, run, start
 from lib import case
 
 COMMANDS = ("status", "doctor", "recover", "copies", "read", "dump", "write", "add", "cas", "txn list", "txn", "lock list", "lock", "watch", "top", "map",
@@ -46,8 +46,16 @@ class Help(unittest.TestCase):
         for arguments in (("--help",), ("-h",), ("help",), ("help", "help")):
             done = run(*arguments)
             self.assertEqual((done.returncode, done.stderr), (0, ""), arguments)
-            for command in COMMANDS:
-                self.assertIn(f"\n  {command} ", done.stdout)
+            lines = done.stdout.splitlines()
+            self.assertLess(len(lines), 24)
+            self.assertLessEqual(max(map(len, lines)), 80)
+            listed = [name for line in lines if line.startswith("  ") for name in line.split("  ")[-1].strip().split(", ")]
+            self.assertCountEqual(listed, {command.split()[0] for command in commands()})
+
+    def test_full_list_names_every_action(self):
+        text = run("help", "--all").stdout
+        for command in COMMANDS:
+            self.assertIn(f"\n  {command} ", text)
 
     def test_each_command_has_help_with_examples_in_80_columns(self):
         for command in COMMANDS:
