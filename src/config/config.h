@@ -128,6 +128,7 @@ struct config {
         enum config_journal mode;          /* default off */
         char directory[CONFIG_PATH_BYTES]; /* absolute; default: config_parse() */
         uint64_t bytes;                    /* of a node's file: at least config_journal_bytes_min(), which is the default */
+        bool reserve;                      /* allocate the whole file in advance; default true */
     } journal;
     struct {
         uint32_t io_threads;        /* 1 … 64, default 1 */

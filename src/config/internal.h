@@ -84,7 +84,7 @@ struct schema_key {
     const char *example;      /* a right value, as written in a file */
 };
 
-#define SCHEMA_KEYS 65u
+#define SCHEMA_KEYS 66u
 extern const struct schema_key schema_keys[SCHEMA_KEYS];
 _Static_assert(SCHEMA_KEYS <= 128, "config->literal_paths has a bit for each key");
 

@@ -46,6 +46,8 @@ const struct schema_key schema_keys[SCHEMA_KEYS] = {
      .initial_path = "journal", .example = "\"/var/lib/mcomp/journal\""},
     {.section = SECTION_ROOT, .name = "journal_size", .kind = KIND_BYTES, .since = 3, .of_journal = true, .offset = FIELD(journal.bytes),
      .least = MIB, .most = INT64_MAX, .initial = INITIAL_BY_SUMS, .example = "\"8GiB\""},
+    {.section = SECTION_ROOT, .name = "journal_reserve", .kind = KIND_FLAG, .since = 7, .of_journal = true, .offset = FIELD(journal.reserve),
+     .initial = true, .example = "false"},
     {.section = SECTION_ROOT, .name = "migration", .kind = KIND_CHOICE, .since = 4, .offset = FIELD(migration), .choices = migrations,
      .initial = CONFIG_MIGRATION_COMPATIBLE, .example = "\"full\""},
     {.section = SECTION_ROOT, .name = "max_regions", .kind = KIND_COUNT, .since = 6, .offset = FIELD(max_regions),

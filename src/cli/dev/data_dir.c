@@ -89,6 +89,7 @@ static enum mcomp_status read_config(const struct data_dir *data, struct plan *s
     stored->copies = config.copies;
     stored->segment_size = config.segment_size;
     stored->strict_names = config.strict_names;
+    stored->reserves_journal = config.journal.reserve;
     config_free(&config);
     return code;
 }
@@ -122,6 +123,7 @@ static enum mcomp_status adopt_grid(struct data_dir *data, struct plan *plan, st
     plan->nodes = stored.nodes;
     plan->segment_size = stored.segment_size;
     plan->strict_names = stored.strict_names;
+    plan->reserves_journal = stored.reserves_journal;
     return MCOMP_OK;
 }
 

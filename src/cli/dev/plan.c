@@ -124,6 +124,8 @@ static void print_config(const struct plan *plan, FILE *out)
         fprintf(out, "max_regions = %u\n", REGION_SLOTS_MAX);
     if (plan->journal)
         fputs("journal = \"always\"\njournal_directory = \"" PLAN_JOURNAL_DIRECTORY "\"\n", out);
+    if (plan->journal && !plan->reserves_journal)
+        fputs("journal_reserve = false\n", out);
     for (uint32_t node = 0; node < plan->nodes; node++) {
         fprintf(out, "node %" PRIu32 " {", node);
         for (uint32_t group = 0; group < 2 * plan->copies; group++)

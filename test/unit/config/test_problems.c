@@ -267,6 +267,7 @@ static void unknown_names(void **state)
     static const struct wrong table[] = {
         {SOUND "colour = red",
          {{5, "unknown key \"colour\"|allowed here: grid, segment_size, nodes, state, on_loss, copies, journal, journal_directory, journal_size, "
+              "journal_reserve, "
               "migration, max_regions, large_values, protect_structures, small_structures, strict_names, read_lease, outside_port_offset, node, server, "
               "snapshot, oplog"}}},
         {SOUND "segmentsize = 1", {{5, "unknown key \"segmentsize\"|did you mean segment_size?"}}},

@@ -22,8 +22,8 @@ int fixture_setup(void **state)
     if (!mkdtemp(fixture->directory))
         return -1;
     snprintf(fixture->path, sizeof fixture->path, "%s/%s", fixture->directory, FIXTURE_NAME);
-    if (journal_create(&fixture->journal, fixture->directory, FIXTURE_NAME, JOURNAL_BYTES_MIN, &info, &err) !=
-        MCOMP_OK) {
+    if (journal_create(&fixture->journal, fixture->directory, FIXTURE_NAME, JOURNAL_BYTES_MIN, JOURNAL_RESERVED, &info,
+                       &err) != MCOMP_OK) {
         print_error("%s\n", err.text);
         return -1;
     }

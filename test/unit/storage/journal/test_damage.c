@@ -208,7 +208,7 @@ static void lost_header_of_a_long_block_is_found_by_later_blocks(void **state)
     uint64_t position;
     size_t bytes;
     info.redo_bytes = 6u << 20;
-    assert_ok(journal_resize(fixture->journal, 24 * JOURNAL_BYTES_MIN, &err), err);
+    assert_ok(journal_resize(fixture->journal, 24 * JOURNAL_BYTES_MIN, JOURNAL_RESERVED, &err), err);
     assert_ok(journal_write_info(fixture->journal, &info, &err), err);
     for (unsigned i = 0; i < 3; i++) /* one sync covers all three, so none proves that another is durable */
         append(fixture, &history, 0, 6u << 20);

@@ -93,7 +93,9 @@ static void interrupted_calls_are_retried(void **state)
     struct err err;
     fault.seed = 5;
     fixture_close(fixture);
-    assert_ok(journal_create(&fixture->journal, fixture->directory, FIXTURE_NAME, JOURNAL_BYTES_MIN, &info, &err), err);
+    assert_ok(journal_create(&fixture->journal, fixture->directory, FIXTURE_NAME, JOURNAL_BYTES_MIN, JOURNAL_RESERVED,
+                             &info, &err),
+              err);
     for (unsigned i = 0; i < 50; i++)
         fixture_append(fixture, 0, i, 8 * i * i);
     fixture_sync(fixture);
@@ -185,12 +187,14 @@ static void disk_full_error_reports_required_size(void **state)
     struct err err;
     char name[300];
     fault.allocate_errno = ENOSPC;
-    assert_int_equal(journal_create(&journal, fixture->directory, "other", 5 * JOURNAL_BYTES_MIN, &info, &err),
-                     MCOMP_RESOURCE_EXHAUSTED);
+    assert_int_equal(
+        journal_create(&journal, fixture->directory, "other", 5 * JOURNAL_BYTES_MIN, JOURNAL_RESERVED, &info, &err),
+        MCOMP_RESOURCE_EXHAUSTED);
     assert_non_null(strstr(err.text, "needs 5242880 bytes"));
     snprintf(name, sizeof name, "%s/other.new", fixture->directory);
     assert_int_not_equal(access(name, F_OK), 0);
-    assert_int_equal(journal_resize(fixture->journal, 5 * JOURNAL_BYTES_MIN, &err), MCOMP_RESOURCE_EXHAUSTED);
+    assert_int_equal(journal_resize(fixture->journal, 5 * JOURNAL_BYTES_MIN, JOURNAL_RESERVED, &err),
+                     MCOMP_RESOURCE_EXHAUSTED);
     fixture_append(fixture, 0, 1, 104); /* the journal still works at its old size */
     fixture_sync(fixture);
 }
@@ -203,9 +207,11 @@ static void free_space_is_checked_before_allocating(void **state)
     struct journal *journal;
     struct err err;
     fault.allocate_errno = EIO;
-    assert_int_equal(journal_create(&journal, fixture->directory, "other", UINT64_C(1) << 60, &info, &err),
+    assert_int_equal(
+        journal_create(&journal, fixture->directory, "other", UINT64_C(1) << 60, JOURNAL_RESERVED, &info, &err),
+        MCOMP_RESOURCE_EXHAUSTED);
+    assert_int_equal(journal_resize(fixture->journal, UINT64_C(1) << 60, JOURNAL_RESERVED, &err),
                      MCOMP_RESOURCE_EXHAUSTED);
-    assert_int_equal(journal_resize(fixture->journal, UINT64_C(1) << 60, &err), MCOMP_RESOURCE_EXHAUSTED);
 }
 
 int main(void)

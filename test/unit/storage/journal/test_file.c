@@ -136,10 +136,10 @@ static void journal_can_be_resized(void **state)
     uint64_t seed = 0;
     while (journal_append(fixture->journal, 0, fixture_records(seed, 50000), 50000, &err) == MCOMP_OK)
         seed++;
-    assert_ok(journal_resize(fixture->journal, 3 * JOURNAL_BYTES_MIN, &err), err);
+    assert_ok(journal_resize(fixture->journal, 3 * JOURNAL_BYTES_MIN, JOURNAL_RESERVED, &err), err);
     for (unsigned i = 0; i < 20; i++)
         fixture_append(fixture, 0, seed++, 50000);
-    assert_ok(journal_resize(fixture->journal, JOURNAL_BYTES_MIN, &err), err); /* cannot shrink yet */
+    assert_ok(journal_resize(fixture->journal, JOURNAL_BYTES_MIN, JOURNAL_RESERVED, &err), err); /* cannot shrink yet */
     assert_int_equal(journal_bytes(fixture->journal), 3 * JOURNAL_BYTES_MIN - JOURNAL_FIRST_BLOCK_AT);
     fixture_sync(fixture);
     fixture_close(fixture);
@@ -159,7 +159,7 @@ static void journal_can_be_resized(void **state)
     info.base_end = info.base.position;
     assert_true(seed > first + 5);
     assert_ok(journal_write_info(fixture->journal, &info, &err), err);
-    assert_ok(journal_resize(fixture->journal, JOURNAL_BYTES_MIN, &err), err);
+    assert_ok(journal_resize(fixture->journal, JOURNAL_BYTES_MIN, JOURNAL_RESERVED, &err), err);
     assert_int_equal(journal_bytes(fixture->journal), JOURNAL_BYTES_MIN - JOURNAL_FIRST_BLOCK_AT);
     fixture_append(fixture, 0, 5, 50000);
     fixture_close(fixture);
@@ -174,7 +174,7 @@ static void journal_shrinks_from_beyond_its_new_end(void **state)
     struct journal_info info = *journal_get_info(fixture->journal);
     struct err err;
     uint64_t seed = 0;
-    assert_ok(journal_resize(fixture->journal, 8 * JOURNAL_BYTES_MIN, &err), err);
+    assert_ok(journal_resize(fixture->journal, 8 * JOURNAL_BYTES_MIN, JOURNAL_RESERVED, &err), err);
     while (seed < 30)
         fixture_append(fixture, 0, seed++, 50000);
     for (bool needs_base = true; needs_base;) {
