@@ -19,6 +19,7 @@ import subprocess
 import tempfile
 import unittest
 
+import failover
 import toolchains
 from lib import case
 from lib.gateway import SERVICE, Status, api
@@ -278,6 +279,9 @@ class Java(EveryMethod, unittest.TestCase):
             self.assertEqual(output, "hello\nvisits: 1\n")
             verify_snapshot(f"{directory}/backup.mcsnap")
 
+    def test_failover(self) -> None:
+        failover.check_counter(self, self.build()["counter"], has_locks=True)
+
 
 class Rust(EveryMethod, unittest.TestCase):
     build = staticmethod(toolchains.build_rust)
@@ -289,6 +293,9 @@ class Rust(EveryMethod, unittest.TestCase):
                 [*command, f"http://{address}"], stdout=subprocess.PIPE, text=True, timeout=PATIENCE_S, check=True
             ).stdout
         self.assertEqual(output, "job 1 finished: true\n")
+
+    def test_failover(self) -> None:
+        failover.check_counter(self, self.build()["counter"], has_locks=False)
 
 
 class Grpcurl(unittest.TestCase):

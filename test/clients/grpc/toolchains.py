@@ -47,28 +47,38 @@ def build_go(name="driver"):
     return {name: [path]}
 
 
-@functools.cache
-def build_java():
-    directory = prepare(
-        "java", {"src/main/proto/api.proto": PROTO, "src/main/java/Driver.java": HERE / "java/Driver.java"}
-    )
+def run_maven(directory: pathlib.Path) -> str:
+    """Compiles a project, and returns its class path."""
     subprocess.run(
         ["mvn", "-q", "-B", "compile", "dependency:build-classpath", "-Dmdep.outputFile=target/classpath"],
         env={**os.environ, "MAVEN_OPTS": f"{os.environ.get('MAVEN_OPTS', '')} {QUICK_JVM}"},
         cwd=directory,
         check=True,
     )
-    java = ["java", QUICK_JVM, "-cp", f"{directory}/target/classes:{(directory / 'target/classpath').read_text()}"]
-    return {"driver": [*java, "Driver"], "example": [*java, "Example"]}
+    return f"{directory}/target/classes:{(directory / 'target/classpath').read_text()}"
+
+
+def compile_java() -> str:
+    """Compiles the example and the test programs, and returns their class path."""
+    sources = {f"src/main/java/{path.name}": path for path in HERE.glob("java/*.java")}
+    return run_maven(prepare("java", {"src/main/proto/api.proto": PROTO, **sources}))
+
+
+@functools.cache
+def build_java():
+    java = ["java", QUICK_JVM, "-cp", compile_java()]
+    return {"driver": [*java, "Driver"], "example": [*java, "Example"], "counter": [*java, "Counter"]}
 
 
 @functools.cache
 def build_rust():
-    directory = prepare("rust", {"proto/api.proto": PROTO, "src/bin/driver.rs": HERE / "rust/driver.rs"})
+    sources = {f"src/bin/{path.name}": path for path in HERE.glob("rust/*.rs")}
+    directory = prepare("rust", {"proto/api.proto": PROTO, **sources})
     subprocess.run(
         ["cargo", "build", "-q"], cwd=directory, env={**os.environ, "CARGO_PROFILE_DEV_DEBUG": "false"}, check=True
     )
-    return {"driver": [directory / "target/debug/driver"], "example": [directory / "target/debug/mcomp-example"]}
+    debug = directory / "target/debug"
+    return {"driver": [debug / "driver"], "example": [debug / "mcomp-example"], "counter": [debug / "counter"]}
 
 
 def find_grpcurl():

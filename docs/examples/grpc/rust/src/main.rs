@@ -3,34 +3,38 @@
 //!
 //! ```text
 //! mkdir -p proto && cp /usr/share/mcomp/proto/mcomp/api/v1/api.proto proto
-//! cargo run -q http://127.0.0.1:7100
+//! cargo run -q http://127.0.0.1:7100,http://127.0.0.1:7101,http://127.0.0.1:7102
 //! ```
-pub mod api {
-    tonic::include_proto!("mcomp.api.v1");
-}
-use api::{grid_service_client::GridServiceClient, operation::Kind, *};
+//!
+//! For TLS, write `https`, and add four arguments: `demo tls/ca.crt tls/user-bo.crt tls/user-bo.key`.
+use mcomp_example::{api::operation::Kind, api::*, load_tls, Client, Grid, POLL_MS};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let address = std::env::args().nth(1).ok_or("give the URL of a node")?;
-    let mut grid = GridServiceClient::connect(address).await?;
+    let args: Vec<_> = std::env::args().skip(1).collect();
+    let grid = match &args[..] {
+        [urls] => Grid::new(urls, None)?,
+        [urls, name, ca, cert, key] => Grid::new(urls, Some(load_tls(name, ca, cert, key)?))?,
+        _ => return Err("usage: mcomp-example URL[,URL...] [GRID CA CERT KEY]".into()),
+    };
 
-    grid.put_job(PutJobRequest {
+    let put = Kind::PutJob(PutJobRequest {
         queue: "mails".into(),
         value: Some(Value {
             kind: Some(value::Kind::Text("ana".into())),
         }),
         ..Default::default()
-    })
-    .await?;
+    });
+    grid.transact(vec![put]).await?;
 
     let take = TakeJobRequest {
         queue: "mails".into(),
-        wait_ms: 30_000,
+        wait_ms: POLL_MS,
         ..Default::default()
     };
+    let call = |mut client: Client, request| async move { client.take_job(request).await };
     let job = loop {
-        if let Some(job) = grid.take_job(take.clone()).await?.into_inner().job {
+        if let Some(job) = grid.retry(POLL_MS, take.clone(), call).await?.job {
             break job;
         }
     };
@@ -44,13 +48,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let finish = Kind::FinishJob(FinishJobRequest {
         job_token: job.job_token,
     });
-    let request = TransactRequest {
-        operations: [record, finish]
-            .map(|kind| Operation { kind: Some(kind) })
-            .into(),
-        idempotency_key: None,
-    };
-    let committed = grid.transact(request).await?.into_inner().committed;
+    let committed = grid.transact(vec![record, finish]).await?.committed;
     println!("job {} finished: {committed}", job.id);
     Ok(())
 }
