@@ -28,11 +28,16 @@ rule delete priority 0
 """
 
 
+def enter_network_namespace() -> None:
+    """Moves this process into a new namespace. Its only device is loopback, which is down."""
+    if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET) != 0:
+        raise RuntimeError(f"cannot create a network namespace: {os.strerror(ctypes.get_errno())}; run as root")
+
+
 @contextlib.contextmanager
 def enter_delayed_network(one_way_us: int) -> Iterator[None]:
     """Moves this process into a new namespace, which it never leaves. Packets flow until the context exits."""
-    if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET) != 0:
-        raise RuntimeError(f"cannot create a network namespace: {os.strerror(ctypes.get_errno())}; run as root")
+    enter_network_namespace()
     # With a raised priority, the delay depends less on how busy the clients and servers are.
     command = ["nice", "-n", "-20", tool("delay_line"), DEVICE, str(one_way_us)]
     with subprocess.Popen(command, stdout=subprocess.PIPE) as delay_line:
