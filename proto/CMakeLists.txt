@@ -22,7 +22,8 @@ foreach(path ${services})
   set(made ${CMAKE_CURRENT_BINARY_DIR}/${name}.pb-c.c ${CMAKE_CURRENT_BINARY_DIR}/${name}.pb-c.h ${CMAKE_CURRENT_BINARY_DIR}/${name}.descriptor.inc)
   add_custom_command(
     OUTPUT ${made}
-    COMMAND ${CMAKE_COMMAND} "-DPROTOC_C=${PROTOC_C}" -DROOT=${CMAKE_CURRENT_SOURCE_DIR} -DPROTO=${path}.proto -P ${PROJECT_SOURCE_DIR}/cmake/CompileService.cmake
+    COMMAND ${CMAKE_COMMAND} "-DPROTOC_C=${PROTOC_C}" -DROOT=${CMAKE_CURRENT_SOURCE_DIR} -DPROTO=${path}.proto
+      -P ${PROJECT_SOURCE_DIR}/cmake/CompileService.cmake
     DEPENDS ${path}.proto ${PROJECT_SOURCE_DIR}/cmake/CompileService.cmake
     VERBATIM)
   list(APPEND generated_services ${made})
