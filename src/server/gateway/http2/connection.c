@@ -356,10 +356,21 @@ static void process_refused_input(struct http2_connection *connection, const uin
         ev_feed_event(connection->server->loop, &connection->reader, EV_READ);
 }
 
+/** Closes the connection if this process was paused for long. Callers have retried the unread requests elsewhere, and
+ *  their idempotency records may have expired since, so they would be applied twice. */
+static void close_after_pause(struct http2_connection *connection)
+{
+    if (!connection->session || clock_coarse_ns() - connection->ticked_ns < PAUSE_NS_MAX)
+        return;
+    log_closing(connection, MCOMP_UNAVAILABLE, "this server was paused for minutes, so unread requests are outdated");
+    connection_close(connection);
+}
+
 static void reader_cb(struct ev_loop *loop UNUSED, ev_io *watcher, int events UNUSED)
 {
     struct http2_connection *connection = watcher->data;
     uint8_t *in = connection->server->in;
+    close_after_pause(connection);
     connection_check_access(connection);
     if (connection->state == CONNECTION_CLOSED)
         return;
@@ -426,6 +437,7 @@ void connection_serve(struct http2_connection *connection, const uint8_t *input,
     /* these two calls cannot fail on TCP */
     (void)setsockopt(connection->channel.fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
     (void)enable_tcp_keepalive(connection->channel.fd, KEEPALIVE_S);
+    connection->ticked_ns = clock_coarse_ns();
     connection->has_slot = true;
     connection->share->connections++;
     connection->server->slots_used++;
@@ -534,6 +546,8 @@ static void tick_session(struct http2_connection *connection)
 
 void connection_tick(struct http2_connection *connection)
 {
+    close_after_pause(connection);
+    connection->ticked_ns = clock_coarse_ns();
     connection_check_access(connection);
     bool is_overdue = connection->close_tick && connection->server->tick >= connection->close_tick;
     if (is_overdue || (connection->state == CONNECTION_LINGERING && can_skip_linger(connection))) {

@@ -27,6 +27,7 @@
 /* Timeouts count ticks of a timer, so that the time in which this process did not run is not held against its
  * callers. */
 #define TICK_MS 250u
+#define PAUSE_NS_MAX UINT64_C(120000000000) /* between ticks; well below the default ttl_ms of an idempotency key */
 #define CLOSE_TICKS 8u /* time allowed for a peer to read our last frames, or to finish its calls after an eviction */
 
 #define HTTP2_NO_MEMORY_TEXT \
@@ -123,6 +124,7 @@ struct http2_connection {
     bool has_acknowledged_notice; /* the peer has answered the PING that follows the first GOAWAY */
     const char *goaway_reason;    /* a literal */
     ev_io reader, writer;
+    uint64_t ticked_ns;      /* coarse time of the last tick, or of the start of the session */
     uint64_t active_tick;    /* last input, or end of a stream */
     uint64_t output_tick;    /* when `unsent` last advanced */
     uint64_t state_tick;     /* when it became NOTIFIED or REFUSING */

@@ -285,6 +285,27 @@ static void idle_timeout_applies_only_without_streams(void **state UNUSED)
     assert_true(peer.goaways == 2 && peer.goaway_error == NGHTTP2_NO_ERROR && peer.is_closed);
 }
 
+static void requests_from_a_long_pause_are_dropped(void **state UNUSED)
+{
+    for (unsigned ticks = 0; ticks < 2; ticks++) { /* either the timer or the socket may be served first */
+        peer_connect(16 * MIB, 0);
+        uint64_t *ticked_ns = &TAILQ_FIRST(&peer.server->connections)->ticked_ns;
+        for (int i = 0; i < 5; i++) { /* short pauses do not add up */
+            *ticked_ns -= PAUSE_NS_MAX / 4;
+            peer_tick(1);
+        }
+        peer_call(1, 'e');
+        peer_exchange();
+        assert_true(peer_call_of(1)->is_answered);
+        peer_call(3, 'e');
+        *ticked_ns -= PAUSE_NS_MAX;
+        peer_tick(ticks);
+        peer_exchange();
+        assert_true(peer.is_closed && !peer_call_of(3)->is_started);
+        peer_disconnect();
+    }
+}
+
 #define PEER_TEST(name) cmocka_unit_test_setup_teardown(name, connect_peer, disconnect_peer)
 
 int main(void)
@@ -305,6 +326,7 @@ int main(void)
         PEER_TEST(no_call_starts_while_the_final_goaway_waits_for_the_socket),
         PEER_TEST(a_burst_of_resets_is_allowed_and_a_flood_is_not),
         cmocka_unit_test_teardown(idle_timeout_applies_only_without_streams, disconnect_peer),
+        cmocka_unit_test(requests_from_a_long_pause_are_dropped),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
