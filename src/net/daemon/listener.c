@@ -67,10 +67,33 @@ static void set_reuse(int fd, int on)
     (void)setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
 }
 
+/** Returns true if SO_REUSEADDR has no effect once a socket is bound, as on gVisor. A port that was bound without it then stays blocked after a restart. */
+static bool is_reuse_fixed_at_bind(void)
+{
+    struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    socklen_t bytes = sizeof address;
+    bool is_fixed = false;
+    int first = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    if (first < 0)
+        return false;
+    int second = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    if (second >= 0 && bind(first, (struct sockaddr *)&address, bytes) == 0 && getsockname(first, (struct sockaddr *)&address, &bytes) == 0) {
+        set_reuse(first, 1);
+        set_reuse(second, 1);
+        is_fixed = bind(second, (struct sockaddr *)&address, bytes) < 0 && errno == EADDRINUSE;
+    }
+    if (second >= 0)
+        close(second);
+    close(first);
+    return is_fixed;
+}
+
 /* SO_REUSEADDR would let another process bind the port, but is needed where connections of a former server have not timed out. It is then cleared again,
  * which keeps others out as long as there are such connections. */
 int listener_bind_exclusive(int fd, const struct sockaddr *address, socklen_t bytes)
 {
+    if (address->sa_family != AF_UNIX && is_reuse_fixed_at_bind())
+        set_reuse(fd, 1);
     if (bind(fd, address, bytes) == 0)
         return 0;
     if (errno != EADDRINUSE)
