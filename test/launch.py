@@ -17,7 +17,12 @@ def main():
     start = time.monotonic()
     # Linux shares the CPUs equally between sessions (see "autogroup" in sched(7)). With a session for each test, one
     # that runs many busy clients cannot starve the others.
-    pid = os.posix_spawnp(command[0], command, environment, setsid=True, setsigdef=(signal.SIGPIPE, signal.SIGXFSZ))
+    pid = os.fork()  # conda-forge's Python lacks posix_spawn(setsid=True)
+    if pid == 0:
+        os.setsid()
+        signal.signal(signal.SIGPIPE, signal.SIG_DFL)
+        signal.signal(signal.SIGXFSZ, signal.SIG_DFL)
+        os.execvpe(command[0], command, environment)
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, lambda received, _: os.killpg(pid, received))
     _, status, usage = os.wait4(pid, 0)

@@ -47,7 +47,13 @@ SHOWN int clock_gettime(clockid_t clock, struct timespec *now)
     return (int)rc;
 }
 
-SHOWN int gettimeofday(struct timeval *restrict now, void *restrict zone)
+#if defined(__GLIBC__) && __GLIBC__ == 2 && __GLIBC_MINOR__ < 31
+typedef struct timezone zone_argument;
+#else
+typedef void zone_argument;
+#endif
+
+SHOWN int gettimeofday(struct timeval *restrict now, zone_argument *restrict zone)
 {
     struct timespec precise;
     (void)zone;

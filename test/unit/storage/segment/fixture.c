@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "base/crc32c.h"
+#include "base/madvise.h"
 #include "lib/run_id.h"
 #include "storage/segment/object.h"
 
