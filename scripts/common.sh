@@ -45,3 +45,55 @@ need_shared_memory() {
     [ "$free_mib" -ge "$need_mib" ] || die "/dev/shm has $free_mib MiB free and $need_mib MiB are needed. Make it larger:
     mount -o remount,size=$((need_mib + 512))M /dev/shm        (in a container: docker run --shm-size=$((need_mib + 512))m …)"
 }
+
+# ---- the machine's size ----
+
+# smallest NUMBER...: prints the smallest number, but at least 1.
+smallest() {
+    local number result=$1
+    for number; do result=$((number < result ? number : result)); done
+    echo $((result > 1 ? result : 1))
+}
+
+# read_cgroups CONTROLLER FILE...: prints the files' contents, with one line for this process's cgroup and one for each ancestor.
+# CONTROLLER is empty for cgroup v2.
+read_cgroups() {
+    local controller=$1 path
+    shift
+    path=$(awk -F : -v name=",$controller," 'index("," $2 ",", name) { sub(/^[^\/]*/, ""); print }' /proc/self/cgroup)/
+    while [ -n "$path" ]; do
+        path=${path%/*}
+        (cd "/sys/fs/cgroup/$controller$path" && paste "$@")
+    done
+} 2>/dev/null
+
+# Prints the number of cores, or the CPU quota if that is lower.
+usable_cores() {
+    { read_cgroups "" cpu.max; read_cgroups cpu cpu.cfs_quota_us cpu.cfs_period_us; } |
+        awk -v cores="$(nproc)" '/^[0-9]/ && $1 / $2 < cores { cores = int(($1 + $2 - 1) / $2) } END { print cores }'
+}
+
+# Prints the available memory in MiB, or the memory limit if that is lower. Assumes 2 GiB if /proc is missing.
+usable_memory() {
+    local kib
+    kib=$(awk '$1 == "MemAvailable:" { print $2 }' /proc/meminfo 2>/dev/null)
+    { read_cgroups "" memory.max; read_cgroups "" memory.high; read_cgroups memory memory.limit_in_bytes; } |
+        awk -v kib="${kib:-2097152}" '/^[0-9]/ && $1 / 1024 < kib { kib = $1 / 1024 } END { print int(kib / 1024) }'
+}
+
+count_build_jobs() { smallest $(($(usable_cores) + 1)) $(($(usable_memory) / 256)); }
+
+# Most tests wait for other processes, so several can share a core. Nearly all need less than 256 MiB of shared memory, and 512 MiB in all.
+# They all share one disk, hence the upper limit.
+count_test_jobs() { smallest $((4 * $(usable_cores))) $(($(free_shared_memory) / 256)) $(($(usable_memory) / 512)) 32; }
+
+# ---- tools from conda-forge ----
+
+conda_prefix=$PWD/build/conda
+
+# Selects the tools and libraries that scripts/install-deps took from conda-forge. Fails if it took none.
+use_conda_tools() {
+    [ -e "$conda_prefix/installed" ] || return
+    export PATH=$conda_prefix/bin:$PATH CC=$conda_prefix/bin/gcc CMAKE_PREFIX_PATH=$conda_prefix
+    export PKG_CONFIG_LIBDIR=$conda_prefix/lib/pkgconfig:$conda_prefix/share/pkgconfig
+}

@@ -95,11 +95,12 @@ def read_suite(step: Step, path: pathlib.Path, allow_skips: bool) -> None:
     for test in ElementTree.fromstring(text).iter("testcase"):
         name, output = test.attrib["name"], test.findtext("system-out") or ""
         skipped = test.find("skipped")
+        reasons = sorted(set(SKIPPED_CASE.findall(output)))
         if test.attrib["status"] == "run":
             step.passed += 1
-            step.skipped += [f"part of {name}: {reason}" for reason in sorted(set(SKIPPED_CASE.findall(output)))]
+            step.skipped += [f"part of {name}: {reason}" for reason in reasons]
         elif skipped is not None and skipped.attrib["message"].startswith("SKIP_") and allow_skips:
-            step.skipped.append(f"{name}: {last_line(output)}")
+            step.skipped += [f"{name}: {reason}" for reason in reasons or [last_line(output)]]
         else:
             seed = SEED.search(output)
             reason = f" could not run ({last_line(output)})" if skipped is not None else ""

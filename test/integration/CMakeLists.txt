@@ -231,6 +231,7 @@ if(NOT MCOMP_SANITIZE STREQUAL thread) # the clients have one thread
   mcomp_some_integration_tests(names_client names_client 0 Names)
 endif()
 if(NOT MCOMP_SANITIZE)
+  mcomp_some_integration_tests(journal_brief journal 0 OtherState) # for test/quick
   mcomp_some_integration_tests(names_markers names_markers 0 OneCopy)
   mcomp_some_integration_tests(names_markers_two_copies names_markers 0 TwoCopies)
   set_property(TEST integration-names_markers_two_copies APPEND PROPERTY LABELS long)

@@ -26,6 +26,7 @@ import unittest
 
 from lib import case
 from lib.certificates import Authority
+from lib.requirements import explain_small_shm
 from lib.snapshots import late
 from lib.waiting import PATIENCE, PATIENCE_S, wait_for_end, wait_until
 from lib.wire import Closed, Connection, Malformed
@@ -157,6 +158,8 @@ class Daemon:
                     if notice in self.notify.recv(4096).decode().split("\n"):
                         return
                 elif end in events:
+                    if reason := explain_small_shm(self.log()):
+                        raise unittest.SkipTest(reason)
                     raise AssertionError(f"{self.name} ended with {self.process.wait()} before it said {notice}:\n{self.log()}")
         finally:
             os.close(end)
@@ -195,7 +198,7 @@ class Daemon:
         """What is wrong with the way this process ended; empty when nothing is."""
         found = self.bug_reports()
         code = self.process.returncode
-        if code != 0 and not (self.killed and code == -signal.SIGKILL):
+        if code != 0 and not (self.killed and code == -signal.SIGKILL) and not explain_small_shm(self.log()):
             found.append(f"{self.name} (pid {self.pid}) ended with {code}")
         return found
 

@@ -5,9 +5,11 @@ See docs/internals/replication.md."""
 import glob
 import os
 import signal
+import unittest
 
-from lib.grid import SHARED_MEMORY, Daemon, Grid, Port
+from lib.grid import SHARED_MEMORY, Daemon, Grid, Port, program
 from lib.pairs import segment_data
+from lib.requirements import has_libraft
 from lib.waiting import wait_until
 from lib.wire import Closed, Connection, Malformed
 
@@ -32,6 +34,8 @@ class ReplicatedGrid(Grid):
         self.processes: dict[tuple[int, int], Daemon] = {}
 
     def __enter__(self) -> "ReplicatedGrid":
+        if not has_libraft(program("mcompd")):
+            raise unittest.SkipTest("two copies need libraft 0.22, which this build lacks")
         super().__enter__()
         try:
             self.start_processes(*self.all_processes())
