@@ -335,8 +335,7 @@ static void tick_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events U
     handle_rollback(consensus);
     recover_if_requested(consensus);
     witness_save(&consensus->transport.witness, consensus->engine.store.directory_fd);
-    if (atomic_load(&consensus->engine.abandoned))
-        pthread_exit(NULL);
+    engine_halt_if_abandoned(&consensus->engine);
     transport_tick(&consensus->transport);
     bootstrap(consensus);
     replace_voter(consensus);

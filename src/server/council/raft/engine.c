@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/council/raft/engine.h"
 
-#include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/random.h>
+#include <unistd.h>
 
 #include "base/clock.h"
 #include "base/crc32c.h"
@@ -51,16 +51,16 @@ static void fail_with_raft_error(struct engine *engine, int error)
 
 /* ---- disk ---- */
 
-static void exit_if_abandoned(const struct engine *engine)
+void engine_halt_if_abandoned(const struct engine *engine)
 {
-    if (atomic_load(&engine->abandoned))
-        pthread_exit(NULL);
+    while (atomic_load(&engine->abandoned))
+        pause(); /* pthread_exit() aborts the process on a system without libgcc_s */
 }
 
 static enum mcomp_status sync_store(struct engine *engine, struct err *err)
 {
     enum mcomp_status code = store_sync(&engine->store, err);
-    exit_if_abandoned(engine);
+    engine_halt_if_abandoned(engine);
     return code;
 }
 
@@ -68,7 +68,7 @@ enum mcomp_status engine_open(struct engine *engine, struct err *err)
 {
     const struct consensus_options *options = engine->options;
     enum mcomp_status code = store_open(&engine->store, options->directory, options->config->grid, options->self, err);
-    exit_if_abandoned(engine);
+    engine_halt_if_abandoned(engine);
     if (code != MCOMP_OK)
         engine->err = *err;
     return code;
@@ -613,7 +613,7 @@ void engine_discard_log(struct engine *engine)
     const struct consensus_options *options = engine->options;
     struct err err;
     enum mcomp_status code = store_set_aside(&engine->store, &engine->err);
-    exit_if_abandoned(engine);
+    engine_halt_if_abandoned(engine);
     engine_stop(engine);
     if (code != MCOMP_OK)
         return;

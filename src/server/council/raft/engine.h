@@ -28,7 +28,7 @@ struct engine {
     struct store_bytes initial_state; /* The state machine before any entry. Set and freed by the engine's owner. */
     struct err err;                   /* Why the engine stopped. */
     /** Set by a thread that has given up waiting for a hung disk. If the disk call ever returns, the engine's thread
-     *  exits immediately, since the data that it uses may have been freed. */
+     *  halts immediately, since the data that it uses may have been freed. */
     _Atomic bool abandoned;
 };
 
@@ -38,6 +38,8 @@ MUST_CHECK enum mcomp_status engine_open(struct engine *engine, struct err *err)
 void engine_start(struct engine *engine);
 /** Stops Raft and closes the store. Safe if the engine is not running. */
 void engine_stop(struct engine *engine);
+/** Never returns if the engine is abandoned. Call it on the engine's thread after each access to the disk. */
+void engine_halt_if_abandoned(const struct engine *engine);
 
 /** Returns true if the voter's log is empty, so it has never been part of a council. */
 bool engine_is_new(const struct engine *engine);
