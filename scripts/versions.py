@@ -19,6 +19,7 @@ PLACES = [
     ("docker/k8s/copies-pods.yaml", r"image: mcomp:(\S+)"),
     ("docker/k8s/mcomp.yaml", r"image: mcomp:(\S+)"),
     ("docker/kubernetes/mcomp.yaml", r"image: mcomp:(\S+)"),
+    ("docs/run/install.md", r"mcomp-([\d.]+)-linux"),
     ("include/mcomp.h", r'Version of the library, "([^"]+)"'),
     ("package.json", r'^  "version": "([^"]+)"'),
 ]

@@ -56,6 +56,8 @@ def program(name):
     build = os.environ.get("MCOMP_BUILD") or os.path.join(here, "..", "..", "build", "release")
     has_defect = name in ("mcompd", "mcomp-snapd") and os.environ.get("MCOMP_TEST_DEFECT")  # see src/base/test_defects.h
     path = os.path.abspath(os.path.join(build, f"test/faults/defects/{name}_with_defects" if has_defect else PROGRAMS[name]))
+    if name.startswith("mcomp") and "MCOMP_TEST_PROGRAMS" in os.environ:  # such as the directory bin of the tarball
+        path = os.path.join(os.environ["MCOMP_TEST_PROGRAMS"], name)
     if not os.access(path, os.X_OK):
         raise FileNotFoundError(f"{path} is missing: build it, or set MCOMP_BUILD to the build folder")
     return path

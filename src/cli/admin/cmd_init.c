@@ -225,7 +225,7 @@ static void print_next_steps(const struct config *config, const char *url)
         print_word("1. Start the grid:\n\n     mcomp --config ", config->path);
         puts(" run &");
     } else {
-        puts("1. On every machine, install the mcomp package, and copy the file to\n"
+        puts("1. On every machine, install mcomp, and copy the file to\n"
              "   /etc/mcomp/mcomp.cfg. If /dev/shm is too small, enlarge it. Anyone who can\n"
              "   reach the ports has full access: for TLS, use 'mcomp init --production'.\n"
              "   Then start the service:\n\n"
@@ -239,7 +239,7 @@ static void print_production_steps(const struct config *config, const char *dire
                                    bool has_own_certificate)
 {
     const char *host;
-    puts("1. Install the mcomp package on each machine, open its ports, and run:\n");
+    puts("1. Install mcomp on each machine, open its ports, and run:\n");
     for (uint32_t cursor = 0; (host = init_next_host(config, &cursor));) {
         char target[CONFIG_HOST_BYTES + 2];
         snprintf(target, sizeof target, strchr(host, ':') ? "[%s]" : "%s", host);

@@ -308,7 +308,7 @@ static void apply_plan(struct builder *self)
     const struct config *config = plan->config;
     warn_of_lost_past(self);
     if (self->deployment == SERVICES)
-        add_step(self, json_string("Check each machine's memory, disk and firewall. New ones need the mcomp package."));
+        add_step(self, json_string("Check each machine's memory, disk and firewall. New ones need mcomp installed."));
     if (self->deployment == SERVICES && plan->departing != NO_MACHINE)
         add_step(
             self,
