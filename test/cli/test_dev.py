@@ -21,6 +21,7 @@ import urllib.request
 from cli import environment, run
 from lib import case, network
 from lib.grid import program
+from lib.production import Disk
 from lib.waiting import PATIENCE, PATIENCE_S, wait_for_end, wait_until
 
 SMALL = ("--nodes", "2", "--size", "4MiB")
@@ -269,6 +270,40 @@ class Data(DevCase):
         config.write_text(config.read_text().replace(line, ""))  # as version 0.6 wrote it
         self.start("--data", self.data).stop()
         self.assertNotIn("strict_names", config.read_text())
+
+    def test_journals_are_sparse_unless_reserved(self):
+        def count_mib():
+            return sum(path.stat().st_blocks for path in self.data.rglob("*")) // 2048
+
+        self.start("--nodes", 1, "--size", "4MiB", "--data", self.data).stop()
+        self.assertLess(count_mib(), 50)
+        config = self.data / "mcomp.cfg"
+        config.write_text(config.read_text().replace("journal_reserve = false\n", ""))
+        self.start("--data", self.data).stop()
+        self.assertGreater(count_mib(), 512)
+
+    def test_a_full_disk_refuses_changes_and_loses_none(self):
+        if os.geteuid() != 0:
+            self.skipTest("needs root, to mount a disk")
+        disk = Disk(self.data.with_name("disk"))
+        self.addCleanup(disk.unmount)
+        dev = self.start("--nodes", 1, "--size", "16MiB", "--data", disk.path)
+        self.output(dev, "dict", "put", "values", "before", 1)
+        stored, value = [], "v" * 100000
+        with disk.filled():
+            for key in range(20):
+                done = dev.call("--timeout", "2s", "dict", "put", "values", key, value)
+                if done.returncode == 0:
+                    stored.append(key)
+                elif "No space left" in done.stderr:
+                    break
+            self.assertIn("No space left", done.stderr)
+            self.assertIn("No space left", dev.call("status").stderr)
+        wait_until(lambda: dev.call("dict", "put", "values", "after", 2).returncode == 0, what="an accepted change")
+        self.assertEqual((dev.stop(), dev.find_leftovers()), (0, []))
+        dev = self.start("--data", disk.path)
+        found = self.output(dev, "dict", "get", "values", "before", "after", *stored)
+        self.assertEqual((found.count(value), len(found.splitlines())), (len(stored), len(stored) + 2))
 
     def test_two_copies_keep_their_data(self):
         dev = self.start("--copies", 2, "--size", "4MiB", "--data", self.data)

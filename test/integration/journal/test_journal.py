@@ -540,6 +540,22 @@ class Startup(unittest.TestCase):
             grid.start()
             self.assertEqual(self.read(grid), b"later", "the journal did not get what the last server could not write")
 
+    def test_a_long_response_is_replaced_by_the_disk_error(self) -> None:
+        """The response has outgrown its first buffer when the server finds that it reveals an unstored change."""
+        with Journaled(segment_size="2MiB") as grid:
+            for number in range(20):
+                grid.mcomp("region", "create", f"region{number}", 4096)
+            with Connection(grid.port()) as writer, Connection(grid.port()) as reader:
+                directory_end = (2 << 20) - 8
+                with open(f"{grid.disk}/broken", "wb"):
+                    writer.send("fetch_add", address=directory_end, delta=0)
+                wait_until(lambda: "changes are refused" in grid.servers[0].log())
+                # The change is refused instead if the server has noticed the failure first.
+                expected = reader.call("read", address=directory_end, length=8)["status"]
+                for _ in range(100):
+                    self.assertEqual(reader.call("look_up")["status"], expected)
+            os.unlink(f"{grid.disk}/broken")
+
     def test_clients_are_told_that_the_disk_is_broken(self) -> None:
         """Covers every kind of change, and requests that were already waiting. Durable data stays readable, and locks
         stay held."""
