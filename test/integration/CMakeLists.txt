@@ -183,6 +183,7 @@ add_executable(migrating_user migration/migrating_user.c)
 target_link_libraries(migrating_user PRIVATE mcomp_client mcomp_flags Threads::Threads)
 mcomp_integration_test(log_growth 1800 address)
 mcomp_integration_test(cache_growth 1800 address thread)
+mcomp_integration_test(full_cache 1800)
 mcomp_integration_test(migration 1800 address)
 mcomp_integration_test(migration_load 1800 thread)
 

@@ -112,6 +112,27 @@ static void test_drops_the_oldest_if_none_is_read(void **state)
     region_close(&region);
 }
 
+/** Each rewrite of a block costs up to 64 KiB of journal, so it must make space for several values. */
+static void test_long_entries_share_a_rewrite(void **state)
+{
+    (void)state;
+    static const uint8_t value[DICT_VALUE_BYTES_MAX];
+    const uint32_t puts = 5000;
+    for (uint32_t bytes = 1000; bytes <= DICT_VALUE_BYTES_MAX; bytes += 500) {
+        struct region region;
+        open_cache(&region);
+        for (uint32_t i = 0; i < puts; i++) {
+            struct dict_step step = {.kind = DICT_PUT,
+                                     .key = (const uint8_t *)&i,
+                                     .key_bytes = sizeof i,
+                                     .value = {DICT_DATA, bytes, value}};
+            assert_int_equal(region_execute(&region, &step, ++now_us), DICT_DONE);
+        }
+        assert_in_range(region.compactions, 1, 8 * puts * bytes / DICT_BLOCK_BYTES);
+        region_close(&region);
+    }
+}
+
 /** Overwriting an entry resets its age. */
 static void test_keeps_overwritten_entries(void **state)
 {
@@ -179,6 +200,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_keeps_entries_that_are_read),       cmocka_unit_test(test_evicts_entries_read_long_ago),
         cmocka_unit_test(test_drops_the_oldest_if_none_is_read),  cmocka_unit_test(test_keeps_overwritten_entries),
-        cmocka_unit_test(test_keeps_entries_that_become_popular), cmocka_unit_test(test_hit_ratio)};
+        cmocka_unit_test(test_keeps_entries_that_become_popular), cmocka_unit_test(test_hit_ratio),
+        cmocka_unit_test(test_long_entries_share_a_rewrite)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
