@@ -39,13 +39,11 @@ target_link_libraries(local_bench PRIVATE mcomp_shared mcomp_flags)
 # Delays the packets of a network; used by test/bench/goals/run.
 add_executable(delay_line goals/delay_line.c)
 target_link_libraries(delay_line PRIVATE mcomp_base mcomp_flags)
+add_subdirectory(replay)
 add_subdirectory(workloads)
 
 pkg_check_modules(HIREDIS QUIET IMPORTED_TARGET hiredis) # from `scripts/install-deps bench`
 if(HIREDIS_FOUND)
-  # The hit rate of a cache in mcomp or Redis; used by test/bench/dict.
-  add_executable(cache_hit_rate cache_hit_rate.c)
-  target_link_libraries(cache_hit_rate PRIVATE mcomp_client mcomp_base mcomp_flags m PkgConfig::HIREDIS)
   # Writes that wait for a replica of Redis; used by test/bench/copies.
   add_executable(replicated replicated.c)
   target_link_libraries(replicated PRIVATE mcomp_base mcomp_flags PkgConfig::HIREDIS)
