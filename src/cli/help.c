@@ -149,6 +149,7 @@ void help_print_all(void)
          "Commands:");
     print_commands(NULL);
     print_words("  help COMMAND", "show help for a command, with examples");
+    print_words("       --all", "list all commands");
     print_common_options("Options", NULL);
     for (size_t i = 0; i < cli_first_options.count; i++)
         print_option(&cli_first_options.specs[i], NULL);
