@@ -55,6 +55,9 @@ public class Counter {
 
         var lock = Example.connect(addresses, args).lock("last");
         System.out.println("stopped");
+        try (lock) {
+            while (lock.isHeld()) Thread.sleep(1);
+        }
         lock.whenLost().join();
         System.exit(lock.isHeld() ? 1 : 0);
     }

@@ -50,7 +50,7 @@ async fn count(grid: Grid, worker: usize) -> Result<(), tonic::Status> {
 }
 
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> Result<(), Box<dyn Error>> {
+async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
     let args: Vec<_> = std::env::args().skip(1).collect();
     let tls = load_tls(&args[1], &args[2], &args[3], &args[4])?;
     let mut urls: Vec<_> = args[0]

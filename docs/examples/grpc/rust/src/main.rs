@@ -10,7 +10,7 @@
 use mcomp_example::{api::operation::Kind, api::*, load_tls, Client, Grid, POLL_MS};
 
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
+async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     let args: Vec<_> = std::env::args().skip(1).collect();
     let grid = match &args[..] {
         [urls] => Grid::new(urls, None)?,

@@ -20,6 +20,7 @@ public final class Grid implements AutoCloseable {
     /** The wait_ms for long polls. A machine that hangs delays a poll by this time, plus ATTEMPT_MS. */
     public static final int POLL_MS = 5_000;
 
+    private static final int MAX_POLL_MS = 30_000;
     private static final long ATTEMPT_MS = 1_000;
     private static final long RETRY_MS = 60_000; // must be much less than OUTCOME_TTL_MS
     private static final long RENEWAL_RETRY_MS = 300;
@@ -76,11 +77,12 @@ public final class Grid implements AutoCloseable {
         return retry(stub -> stub.transact(request));
     }
 
-    /** Waits for an exclusive lock, which is not reentrant. To stop waiting, interrupt the thread. */
+    /** Waits for an exclusive lock, which is not reentrant. To stop waiting, interrupt the thread. Fails like retry() if the grid is down. */
     public Lock lock(String name) throws InterruptedException {
-        var request = AcquireLockRequest.newBuilder().setLock(name).setWaitMs(POLL_MS).build();
-        while (true) {
-            Lock lock = poll(stub -> {
+        // Each poll joins the end of the line, so later ones wait as long as they may.
+        for (int waitMs = POLL_MS; ; waitMs = MAX_POLL_MS) {
+            var request = AcquireLockRequest.newBuilder().setLock(name).setWaitMs(waitMs).build();
+            Lock lock = retry(waitMs, RETRY_MS + waitMs, stub -> {
                 var sent = Deadline.after(0, SECONDS);
                 var grant = stub.acquireLock(request);
                 return grant.getAcquired() ? new Lock(grant, sent) : null;
@@ -172,15 +174,21 @@ public final class Grid implements AutoCloseable {
         public void close() {
             synchronized (this) {
                 if (closed) return;
+                if (expiry.isExpired()) renew(0); // reports the loss
                 closed = true;
                 nextRenewal.cancel(false);
             }
+            boolean wasInterrupted = Thread.interrupted(); // an interrupt or a cancelled context would stop the release
+            var previous = Context.ROOT.attach();
             try {
                 retry(0, RELEASE_MS, stub -> stub.releaseLock(ReleaseLockRequest.newBuilder().setLockToken(grant.getLockToken()).build()));
             } catch (InterruptedException interrupted) {
                 Thread.currentThread().interrupt();
             } catch (StatusRuntimeException ignored) {
                 // The work under the lock is done, and must not appear to have failed.
+            } finally {
+                Context.ROOT.detach(previous);
+                if (wasInterrupted) Thread.currentThread().interrupt();
             }
         }
 
