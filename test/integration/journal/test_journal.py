@@ -540,6 +540,18 @@ class Startup(unittest.TestCase):
             grid.start()
             self.assertEqual(self.read(grid), b"later", "the journal did not get what the last server could not write")
 
+    def test_nodes_can_be_discovered_while_the_disk_fails(self) -> None:
+        with (
+            Journaled(nodes=2, segment_size="1MiB") as grid,
+            Connection(grid.port()) as writer,
+            Connection(grid.port()) as reader,
+        ):
+            with open(f"{grid.disk}/broken", "wb"):
+                writer.send("write", address=0, data=b"unstored")
+            wait_until(lambda: "changes are refused" in grid.servers[0].log())
+            self.assertEqual(reader.call("read", address=1 << 20, length=1)["status"], "WRONG_NODE")
+            os.unlink(f"{grid.disk}/broken")
+
     def test_a_long_response_is_replaced_by_the_disk_error(self) -> None:
         """The response has outgrown its first buffer when the server finds that it reveals an unstored change."""
         with Journaled(segment_size="2MiB") as grid:
