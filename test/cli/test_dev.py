@@ -291,7 +291,7 @@ class Data(DevCase):
         self.output(dev, "dict", "put", "values", "before", 1)
         stored, value = [], "v" * 100000
         with disk.filled():
-            for key in range(20):
+            for key in range(100):  # The first ones can fit into space that the journal already has.
                 done = dev.call("--timeout", "2s", "dict", "put", "values", key, value)
                 if done.returncode == 0:
                     stored.append(key)
@@ -299,6 +299,7 @@ class Data(DevCase):
                     break
             self.assertIn("No space left", done.stderr)
             self.assertIn("No space left", dev.call("status").stderr)
+            wait_until(lambda: "is full: free some space" in dev.read_errors())
         wait_until(lambda: dev.call("dict", "put", "values", "after", 2).returncode == 0, what="an accepted change")
         self.assertEqual((dev.stop(), dev.find_leftovers()), (0, []))
         dev = self.start("--data", disk.path)

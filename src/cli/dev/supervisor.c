@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/signalfd.h>
+#include <sys/statvfs.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -23,6 +24,8 @@
 #define STABLE_NS UINT64_C(60000000000)     /* a process that has run for this long starts with no failures */
 #define FAILURES_MAX 5u                     /* in a row, after which the grid stops */
 #define LOG_POLL_MS 200
+#define DISK_POLL_MS 2000
+#define FULL_DISK_BYTES (1u << 20) /* a disk with less free space counts as full */
 #define SALVAGE_OPTION "--salvage-journal"
 #define SALVAGE_ADVICE "'mcompd " SALVAGE_OPTION "'"
 
@@ -36,7 +39,7 @@ struct supervisor {
     unsigned failures[PLAN_PROCESSES_MAX];
     bool needs_salvage[PLAN_NODES_MAX]; /* the node's server has refused its journal */
     pid_t probe_pid;                    /* 0 if not running */
-    bool is_ready, is_stopping;
+    bool is_ready, is_stopping, is_disk_full;
     enum cli_exit code;
 };
 
@@ -217,21 +220,50 @@ static void check_refused_journals(struct supervisor *self)
     }
 }
 
+/** A server waits for disk space for ever. Stops a grid that therefore cannot become ready. */
+static void check_disk_space(struct supervisor *self)
+{
+    struct err err;
+    for (uint32_t i = 0; i < self->count && !self->is_stopping; i++) {
+        if (plan_get_process(&self->grid->plan, i).program == PLAN_SERVER &&
+            child_has_logged(self->grid, i, strerror(ENOSPC), &err)) {
+            (void)err_wrap(&err, MCOMP_RESOURCE_EXHAUSTED, "free some disk space, and start again");
+            fail(self, &err);
+        }
+    }
+}
+
+/** Tells the user when the disk has become full, since the calls that were in progress only time out. */
+static void report_full_disk(struct supervisor *self)
+{
+    struct statvfs space;
+    bool was_full = self->is_disk_full;
+    self->is_disk_full = fstatvfs(self->grid->data.lock_fd, &space) == 0 && space.f_blocks > 0 &&
+                         (uint64_t)space.f_bavail * space.f_frsize < FULL_DISK_BYTES;
+    if (self->is_disk_full && !was_full)
+        cli_message(self->grid->cli, "the disk of %s is full: free some space, or changes will fail",
+                    self->grid->data.path);
+}
+
 static void run_until_stopped(struct supervisor *self)
 {
     struct pollfd fds[] = {
         {.fd = self->signal_fd, .events = POLLIN}, {.fd = self->command_fd, .events = POLLIN}, {.fd = STDOUT_FILENO}};
     while (!self->is_stopping) {
-        bool watches_logs = !self->is_ready && self->grid->plan.copies > 1 && self->grid->plan.journal;
-        (void)poll(fds, sizeof fds / sizeof *fds, watches_logs ? LOG_POLL_MS : -1);
+        bool watches_logs = !self->is_ready && self->grid->plan.journal;
+        (void)poll(fds, sizeof fds / sizeof *fds, watches_logs ? LOG_POLL_MS : DISK_POLL_MS);
         self->is_stopping = read_signals(self->signal_fd) || fds[1].revents;
         if (!self->is_stopping && fds[2].revents & OUT_GONE) {
             cli_message(self->grid->cli, "standard output was closed: stopping the grid");
             self->is_stopping = true;
         }
         (void)reap_children(self);
-        if (watches_logs)
+        if (watches_logs && self->grid->plan.copies > 1)
             check_refused_journals(self);
+        if (watches_logs)
+            check_disk_space(self);
+        else if (self->grid->plan.journal)
+            report_full_disk(self);
     }
 }
 
