@@ -30,10 +30,12 @@ class LocalGrid:
         name = os.fspath(program or os.environ.get("MCOMP_PROGRAM") or "mcomp")
         # pip's directories are not in PATH if a virtual environment is not activated, and often not with --user.
         directories = [*os.get_exec_path(), sysconfig.get_path("scripts"), os.path.join(site.getuserbase(), "bin")]
+        directories.append(os.path.join(os.path.dirname(os.path.dirname(__file__)), "bin"))  # pip install --target
         path = shutil.which(name, path=os.pathsep.join(directories))
         if not path:
             raise FileNotFoundError(
-                f"the program {name} was not found: install mcomp, and add it to PATH or set MCOMP_PROGRAM to its path"
+                f"the program {name} was not found: install the wheel mcomp-server, or "
+                "install mcomp, and add it to PATH or set MCOMP_PROGRAM to its path"
             )
         command = [path, "dev", "--free-ports", "--no-web", "--json", *(os.fspath(option) for option in options)]
         environment = {key: value for key, value in os.environ.items() if key != "MCOMP_URL"}
