@@ -2,7 +2,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Dictionaries and queues return their memory to the grid, and make way for each other, while they are in use."""
 
-import concurrent.futures
 import collections
 import concurrent.futures
 import contextlib

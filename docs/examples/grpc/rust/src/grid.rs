@@ -46,7 +46,10 @@ fn is_transient(error: &Status) -> bool {
 impl Grid {
     /// Takes a URL for each machine, separated by commas: `http://HOST:PORT`, or `https://HOST:PORT`
     /// with TLS. Calls go to the first until it fails.
-    pub fn new(urls: &str, tls: Option<ClientTlsConfig>) -> Result<Self, Box<dyn Error + Send + Sync>> {
+    pub fn new(
+        urls: &str,
+        tls: Option<ClientTlsConfig>,
+    ) -> Result<Self, Box<dyn Error + Send + Sync>> {
         let scheme = if tls.is_some() { "https://" } else { "http://" };
         let mut clients = Vec::new();
         for url in urls.split(',') {
