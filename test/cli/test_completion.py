@@ -88,7 +88,8 @@ class Completion(unittest.TestCase):
 
     def test_every_option_is_offered(self):
         for name in ["", *commands()]:
-            told = set(re.findall(r"^ +(?:-\w, )?(--[a-z-]+)", run(*name.split(), "--help").stdout, re.M))
+            text = run(*name.split(), "--help").stdout if name else run("help", "--all").stdout.split("\nOptions:")[1]
+            told = set(re.findall(r"^ +(?:-\w, )?(--[a-z-]+)", text, re.M))
             self.assertEqual(complete(*name.split(), "--"), told, name)
 
     def test_values_and_beginnings(self):
