@@ -44,7 +44,12 @@ def problems(name, *words):
     if name == "mcomp":
         while words and (words[0].startswith("-") or words[0] == "help"):
             del words[: 2 if words[0] in BEFORE_COMMAND else 1]
-        while words and words[0].isalpha() and len(command) < 3 and help_of(*command, words[0]) not in ("", help_of(*command)):
+        while (
+            words
+            and words[0].isalpha()
+            and len(command) < 3
+            and help_of(*command, words[0]) not in ("", help_of(*command))
+        ):
             command.append(words.pop(0))
         if len(command) == 1 and words and re.fullmatch(r"[a-z]+", words[0]):
             yield f"there is no command {words[0]}"
