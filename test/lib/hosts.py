@@ -2,13 +2,15 @@
 """Simulated hosts that run the commands which mcomp prints for operators.
 
 Each host has its own processes, /dev/shm, /etc and /var/lib. Scripts stand in for ssh, scp, sudo and systemctl, while
-mcomp-setup is the real one. Call network.enter() first.
+mcomp-setup is the real one. The service gets the variables of the script service.env in the host's directory, if that
+exists. Call network.enter() first.
 """
 
 import os
 import pathlib
 import shutil
 import subprocess
+from collections.abc import Sequence
 
 from lib import network
 from lib.grid import program
@@ -22,11 +24,12 @@ SCRIPTS = {
 export HOME="$HOSTS/$1" MCOMP_HOST="$1"
 shift
 read -r pid <"$HOME/pid"
-exec nsenter --mount="/proc/$pid/ns/mnt" --root="/proc/$pid/root" --pid="/proc/$pid/ns/pid_for_children" sh -c "cd && $*"
+exec nsenter --target "$pid" --mount --net --root --pid="/proc/$pid/ns/pid_for_children" sh -c "cd && $*"
 """,
     "scp": 'test -e "$HOSTS/${3%:}/pid" && exec cp -r "$2" "$HOSTS/${3%:}/"',
     "sudo": '[ "$1" != -u ] || shift 2\nexec "$@"',
     "systemctl": """run="mcomp --timeout 5min --config /etc/mcomp/mcomp.cfg run"
+[ ! -e service.env ] || . ./service.env
 case $1 in
     enable) : >/etc/enabled ;;
     disable) rm -f /etc/enabled; $run --signal stop ;;
@@ -56,17 +59,20 @@ class Hosts:
             (tools / name).symlink_to(program(name))
         self.variables = {"HOSTS": str(self.top), "PATH": f"{tools}{os.pathsep}{os.environ['PATH']}"}
 
-    def boot(self, host: str) -> None:
-        """Starts a host, and its service if that is enabled. A new one has empty disks."""
+    def boot(self, host: str, launcher: Sequence[str] = ()) -> None:
+        """Starts a host, and its service if that is enabled. A new one has empty disks. Without the `launcher` of a
+        network.Network, it shares the test's network."""
         home = self.top / host
-        if not home.exists():
+        if not launcher:
             network.ip("addr", "replace", host, "dev", "lo")
+        if not home.exists():
             for name in "lib", "etc/systemd/system", "etc/alternatives":
                 (home / name).mkdir(parents=True)
             (home / "etc/passwd").write_text("root:x:0:0:::\nmcomp:x:0:0:::\n")
             (home / "etc/alternatives/awk").symlink_to(os.path.realpath("/usr/bin/awk"))
             shutil.copy("/etc/ld.so.cache", home / "etc")
-        init = subprocess.Popen([*UNSHARE, "sh", "-c", BOOT], cwd=home, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        command = [*launcher, *UNSHARE, "sh", "-c", BOOT]
+        init = subprocess.Popen(command, cwd=home, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         self.running[host] = init
         assert init.stdout
         assert init.stdout.readline() == b"up\n"

@@ -8,7 +8,6 @@ show trends, and only checks what is left at its end.
 
 from __future__ import annotations
 
-import copy
 import json
 import os
 import random
@@ -23,7 +22,8 @@ from lib.replicated import HOME, ReplicatedGrid
 from lib.waiting import PATIENCE_S, wait_until
 from lib.wire import Connection
 from mcomp._data.regions import read_directory
-from shop import Shop, Tenant, generate_entries
+from model import Atomicity
+from shop import Shop, Tenant
 
 DAYS = int(os.environ.get("MCOMP_YEAR_DAYS") or "365")
 SEED = int(os.environ.get("MCOMP_YEAR_SEED") or "1")
@@ -70,18 +70,17 @@ class ProductionGrid(NamesGrid, ReplicatedGrid):
 class Year(unittest.TestCase):
     def run_short_lived_clients(self, user: str, tenant: Tenant) -> None:
         """Runs the command line, Python, gRPC, and a client that vanishes without closing its session."""
-        grid, totals = self.grid, self.shop.model.totals
-        totals["visits"] += 2
+        grid, visits = self.grid, self.shop.record_addition("visits", 2)
         grid.mcomp_as("shop", "dict", "add", "shop:totals", "visits", 1)
         with grid.open_as("shop") as client:
-            self.assertEqual(client.dict("shop:totals").add("visits"), totals["visits"])
+            self.assertEqual(client.dict("shop:totals").add("visits"), visits)
         # The last two clients know one address, so their node must not be about to fail back.
         nodes = wait_until(lambda: [node for node in range(NODES) if grid.primary(node) == HOME], what="a failback")
         address = grid.address(nodes[-1], HOME)
         key, value = next(iter(tenant.entries.items()))
         certificate = grid.authorities[grid.name].certificate(f"user-{user}")
         with gateway.Client(grid, port=address[1], certificate=certificate) as client:
-            self.assertEqual(client.Get(dictionary=tenant.name, key=key).entry.value.data, value)
+            self.assertEqual(client.Get(dictionary=tenant.name, key=key).entry.value.text, value)
         with Connection(address, tls=True, environment=grid.environment_of(user)) as connection:
             txn.Session(connection)
 
@@ -101,7 +100,7 @@ class Year(unittest.TestCase):
         return done.returncode == 0
 
     def restore_after_a_mistake(self) -> None:
-        backup, model = self.grid.path("backup.mcsnap"), copy.deepcopy(self.shop.model)
+        backup, state = self.grid.path("backup.mcsnap"), self.shop.model.state
         taken = json.loads(self.grid.mcomp("snapshot", "now", "--json").stdout)
         self.grid.mcomp("snapshot", "fetch", os.path.basename(taken["file"]), backup)
         self.shop.take_orders()
@@ -109,7 +108,7 @@ class Year(unittest.TestCase):
         wait_until(lambda: self.try_restore(backup), what="a pause between snapshots")
         self.grid.mcomp("snapshot", "now")
         os.unlink(backup)
-        self.shop.model = model
+        self.shop.model.record(0, state, Atomicity.NONE)
 
     def replace_snapshots(self) -> None:
         """Displaces the large snapshots of the last peak. Periodic ones follow the real clock, so on a fast machine
@@ -122,7 +121,7 @@ class Year(unittest.TestCase):
         backlog, imported, live = PEAK_DAYS[day // 7 % len(PEAK_DAYS)] if day % 7 == 0 else ORDINARY_DAY
         self.grid.set_users(rights_of("shop", user))
         with self.grid.open_as(user) as client:
-            tenant = Tenant(client, user, generate_entries(self.rng, imported * PERCENT))
+            tenant = Tenant(client, user, shop.create_entries(imported * PERCENT))
             self.run_short_lived_clients(user, tenant)
             shop.start_sessions((live - imported - backlog) * PERCENT - shop.count_live_bytes())
             shop.build_backlog(backlog * PERCENT)
@@ -161,8 +160,8 @@ class Year(unittest.TestCase):
 
     def test_nothing_is_refused_and_usage_levels_off(self) -> None:
         with ProductionGrid() as grid, grid.open_as("root") as admin, grid.open_as("shop") as client:
-            self.grid, self.admin, self.rng = grid, admin, random.Random(SEED)
-            self.shop = Shop(client, self.rng)
+            self.grid, self.admin = grid, admin
+            self.shop = Shop(client, random.Random(SEED))
             self.run_year()
 
 
