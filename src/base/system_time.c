@@ -3,10 +3,10 @@
 
 #include <fcntl.h>
 #include <stdatomic.h>
-#include <sys/random.h>
 #include <unistd.h>
 
 #include "base/err.h"
+#include "base/random.h"
 
 #define FNV_OFFSET_BASIS UINT64_C(0xcbf29ce484222325)
 #define FNV_PRIME UINT64_C(0x100000001b3)
@@ -33,7 +33,7 @@ static uint64_t read_boot_id(void)
          * file. */
         (void)hash_file("/proc/self/timens_offsets", &id);
     else
-        MC_ASSERT(getrandom(&id, sizeof id, 0) == (ssize_t)sizeof id);
+        random_fill(&id, sizeof id);
     return id | UINT64_C(1) << 63;
 }
 

@@ -2,9 +2,7 @@
 #ifndef TEST_LIB_RUN_ID_H
 #define TEST_LIB_RUN_ID_H
 
-#include <sys/random.h>
-
-#include "base/err.h"
+#include "base/random.h"
 
 /** Returns a random number of at most nine digits, for the name of a file in /dev/shm. A process id would not do: a
  *  killed test leaves its files behind, and a later one can get the same id. The number is the same for all calls from
@@ -13,7 +11,7 @@ static inline unsigned test_run_id(void)
 {
     static unsigned id;
     while (id == 0)
-        MC_ASSERT(getrandom(&id, sizeof id, 0) == sizeof id);
+        random_fill(&id, sizeof id);
     return id % 1000000000;
 }
 

@@ -5,10 +5,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/random.h>
 #include <sys/statvfs.h>
 
 #include "base/durable_file.h"
+#include "base/random.h"
 #include "base/units.h"
 #include "core/regions/format.h"
 
@@ -34,8 +34,7 @@ struct plan_process plan_get_process(const struct plan *plan, uint32_t index)
 void plan_generate_name(struct plan *plan)
 {
     uint32_t random;
-    /* short requests cannot fail once the entropy pool is ready */
-    MC_ASSERT(getrandom(&random, sizeof random, 0) == (ssize_t)sizeof random);
+    random_fill(&random, sizeof random);
     snprintf(plan->grid, sizeof plan->grid, PLAN_GRID_PREFIX "%08" PRIx32, random);
 }
 

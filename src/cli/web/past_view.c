@@ -4,9 +4,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/random.h>
 
 #include "base/clock.h"
+#include "base/random.h"
 #include "cli/web/details.h"
 
 #define TICKET_NS UINT64_C(60000000000)
@@ -124,7 +124,7 @@ enum mcomp_status handle_comparison_request(struct comparison_cache *comparisons
 void download_ticket_issue(struct download_ticket_table *tickets, const char *name, char text[TICKET_BYTES])
 {
     uint8_t random[TICKET_BYTES / 2];
-    MC_ASSERT(getrandom(random, sizeof random, 0) == (ssize_t)sizeof random);
+    random_fill(random, sizeof random);
     for (size_t i = 0; i < sizeof random; i++)
         snprintf(text + 2 * i, 3, "%02x", random[i]);
     pthread_mutex_lock(&tickets->lock);

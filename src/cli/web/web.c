@@ -8,7 +8,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
-#include <sys/random.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -16,6 +15,7 @@
 #include <jansson.h>
 #include <microhttpd.h>
 
+#include "base/random.h"
 #include "base/text.h"
 #include "base/units.h"
 #include "cli/web/access.h"
@@ -649,8 +649,7 @@ enum mcomp_status web_set_certificate(struct web *web, const char *certificate, 
 void web_generate_token(char token[WEB_TOKEN_TEXT_BYTES])
 {
     uint8_t random[TOKEN_BYTES];
-    /* short requests cannot fail once the entropy pool is ready */
-    MC_ASSERT(getrandom(random, sizeof random, 0) == (ssize_t)sizeof random);
+    random_fill(random, sizeof random);
     for (size_t i = 0; i < TOKEN_BYTES; i++)
         snprintf(token + 2 * i, 3, "%02x", random[i]);
 }

@@ -106,9 +106,6 @@ struct council_voter;
 MUST_CHECK enum mcomp_status council_voter_open(struct council_voter **voter, const struct config *config,
                                                 uint32_t node, void (*changed)(void *arg), void *arg, struct err *err);
 
-/** Returns a random nonzero ID for a process, primary epoch or term. Thread-safe. */
-uint64_t council_voter_random_id(void);
-
 /** Stops and frees the voter. Accepts NULL. */
 void council_voter_close(struct council_voter *voter);
 

@@ -12,6 +12,7 @@
 #include "base/durable_file.h"
 #include "base/lock_guard.h"
 #include "base/log.h"
+#include "base/random.h"
 #include "base/test_defects.h"
 #include "copies.pb-c.h"
 #include "net/daemon/deadline.h"
@@ -90,7 +91,7 @@ static bool has_own_start_locked(const struct council_member *member)
 /** Picks a new start ID, so that the council sees a new process. */
 static void renew_start_id_locked(struct council_member *member)
 {
-    member->start_id = council_voter_random_id();
+    member->start_id = random_nonzero();
     member->has_started = false;
     member->proposal = COUNCIL_NOTHING;
 }
@@ -497,7 +498,7 @@ static enum mcomp_status start_member(struct council_member *member, struct err 
     const struct config *config = member->options.config;
     uint32_t node = member->options.node;
     enum council_side side = member->options.side;
-    member->start_id = council_voter_random_id();
+    member->start_id = random_nonzero();
     read_generation(member);
     member->loop = ev_loop_new(EVFLAG_AUTO);
     if (!member->loop)

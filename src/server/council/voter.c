@@ -7,7 +7,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/random.h>
 #include <unistd.h>
 
 #include "base/crc32c.h"
@@ -16,6 +15,7 @@
 #include "base/le.h"
 #include "base/lock_guard.h"
 #include "base/log.h"
+#include "base/random.h"
 #include "net/daemon/deadline.h"
 #include "server/council/files.h"
 
@@ -47,14 +47,6 @@ struct council_voter {
     uint32_t leader;            /* The leader's node, or UINT32_MAX if unknown. */
     uint64_t leader_changes;    /* Incremented on each change of leader, including a re-election. */
 };
-
-uint64_t council_voter_random_id(void)
-{
-    uint64_t number = 0;
-    while (number == 0 && getrandom(&number, sizeof number, 0) != (ssize_t)sizeof number)
-        MC_ASSERT(errno == EINTR);
-    return number;
-}
 
 /* ---- callbacks, run on the consensus thread ---- */
 
@@ -192,7 +184,7 @@ uint32_t council_voter_update_leader(struct council_voter *voter)
     }
     if (!voter->council_leader && leader == voter->node) { /* if out of memory, the next call retries */
         voter->council_leader = council_leader_create(config_node_count(voter->config), VOTER_TICK_NS,
-                                                      PROCESS_TIMEOUT_NS, council_voter_random_id());
+                                                      PROCESS_TIMEOUT_NS, random_nonzero());
         voter->leader_change_seen = leader_changes;
         for (uint32_t i = 0; voter->council_leader && i < ELAPSED_TICKS && voter->consensus; i++)
             council_leader_tick(voter->council_leader);
@@ -260,7 +252,7 @@ bool council_voter_record_poll(struct council_voter *voter, const struct council
 static bool next_entry(struct council_voter *voter, struct council_entry *entry)
 {
     LOCK_GUARD(&voter->lock);
-    return council_leader_next_entry(voter->council_leader, &voter->table, council_voter_random_id(), entry);
+    return council_leader_next_entry(voter->council_leader, &voter->table, random_nonzero(), entry);
 }
 
 void council_voter_propose_due(struct council_voter *voter)

@@ -4,11 +4,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/random.h>
 
 #include "base/clock.h"
 #include "base/le.h"
 #include "base/log.h"
+#include "base/random.h"
 #include "base/test_defects.h"
 #include "base/units.h"
 #include "client/regions/epochs.h"
@@ -56,15 +56,6 @@ struct migration {
     /* the source's header and what follows it, such as its clock, as read under the seal */
     uint8_t sealed_page[REGION_ENTRY_COPY_AT];
 };
-
-uint64_t migration_random_token(void)
-{
-    uint64_t token = 0;
-    while (token == 0)
-        /* Such a short request cannot fail after boot. */
-        MC_ASSERT(getrandom(&token, sizeof token, 0) == (ssize_t)sizeof token);
-    return token;
-}
 
 uint64_t migration_restore_id(const struct node *node)
 {
@@ -411,7 +402,7 @@ static enum mcomp_status seal_and_cut_over(struct migration *migration)
 {
     struct migration_shared *shared = migration->context->shared;
     for (uint64_t long_open_ns = clock_mono_ns() + SEALING_NS; !migration_is_stopping(shared);) {
-        migration->seal = migration_random_token();
+        migration->seal = random_nonzero();
         migration->sealed_at_ns = clock_mono_ns();
         migration_begin_seal(shared, migration->seal,
                              DEFECT(IGNORES_LOST_SEAL) ? 1 : migration->sealed_at_ns + migration->seal_ns);
@@ -501,7 +492,7 @@ enum mcomp_status migration_run(struct migration_context *context, const struct 
                                     .plan = plan,
                                     .restore_id = migration_restore_id(context->node),
                                     .seal_ns = SEAL_NS_MIN};
-    status = part_copy_open(&migration->copy, context, part, plan, migration_random_token());
+    status = part_copy_open(&migration->copy, context, part, plan, random_nonzero());
     if (status == MCOMP_OK)
         status = create_target(migration);
     if (status == MCOMP_OK)

@@ -130,9 +130,6 @@ const struct region_entry *migration_find_unchanged(const struct region_director
 /** Builds a new entry "migration/I", without an address. If the directory is full, its slot is header.slots. */
 void migration_init_target_entry(const struct migration_context *context, uint64_t bytes, struct region_entry *entry);
 
-/** Returns a random number other than 0. */
-uint64_t migration_random_token(void);
-
 /** Waits for the writers that saw the header before it was sealed, and for prepared transactions. Returns false if they
  *  take too long. */
 bool migration_drain_writers(struct migration_context *context, const struct migration_part *part, uint64_t until_ns);

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "base/random.h"
 #include "core/structures/dict_layout.h"
 #include "core/structures/shrink_record.h"
 #include "mcomp_txn.h"
@@ -119,7 +120,7 @@ static enum mcomp_status check_blocks(const struct region_call *call, const stru
 enum mcomp_status drop_check_limiter(const struct region_call *call, const struct mcomp_region_info *part,
                                      uint32_t attempt, struct region_header_swap *swap)
 {
-    uint64_t seal = migration_random_token();
+    uint64_t seal = random_nonzero();
     uint8_t *header = swap->before;
     struct dict dict;
     if (attempt == LIMITER_ATTEMPTS_MAX)

@@ -5,11 +5,11 @@
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/random.h>
 
 #include "base/clock.h"
 #include "base/lock_guard.h"
 #include "base/log.h"
+#include "base/random.h"
 #include "net/daemon/rights.h"
 #include "server/names/local_directory.h"
 #include "server/recovery/restore_gate.h"
@@ -461,8 +461,7 @@ struct name_fetcher *name_fetcher_open(const struct name_fetcher_options *option
     const struct segment_info segment = segment_info(node->segment);
     fetcher->first_epoch = segment_region_epoch(node->segment);
     fetcher->may_have_old_regions = !segment.created || segment.restoring || node->journal || node->config->copies > 1;
-    /* cannot fail after boot */
-    MC_ASSERT(getrandom(&fetcher->memory_id, sizeof fetcher->memory_id, 0) == (ssize_t)sizeof fetcher->memory_id);
+    random_fill(&fetcher->memory_id, sizeof fetcher->memory_id);
     pthread_mutex_init(&fetcher->lock, NULL);
     clock_cond_init(&fetcher->changed);
     return fetcher;

@@ -7,11 +7,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/random.h>
 
 #include "base/clock.h"
 #include "base/lock_guard.h"
 #include "base/log.h"
+#include "base/random.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/segment.h"
 
@@ -93,11 +93,8 @@ static bool end_step(struct resync *resync)
  *  error. */
 static bool compare_stripes(struct resync *resync)
 {
-    uint64_t key = 0;
+    uint64_t key = random_nonzero();
     struct err err;
-    while (key == 0)
-        if (getrandom(&key, sizeof key, 0) != (ssize_t)sizeof key)
-            return false;
     for (uint32_t first = 0; first < resync->stripes; first += COMPARE_BATCH) {
         uint32_t count = resync->stripes - first < COMPARE_BATCH ? resync->stripes - first : COMPARE_BATCH;
         begin_step(resync);

@@ -3,9 +3,9 @@
 
 #include <inttypes.h>
 #include <string.h>
-#include <sys/random.h>
 
 #include "base/le.h"
+#include "base/random.h"
 #include "core/structures/dict_layout.h"
 #include "core/structures/log_capacity.h"
 #include "core/structures/shrink_record.h"
@@ -46,11 +46,8 @@ enum segment_outcome dictionary_create(const struct executor *executor, const st
     static const uint8_t zeros[DICT_HEADER_BYTES];
     const struct node *node = executor->node;
     uint8_t header[DICT_HEADER_BYTES];
-    uint64_t id = structure->id, address = node->base + structure->offset;
+    uint64_t id = structure->id ? structure->id : random_nonzero(), address = node->base + structure->offset;
     struct lane_view view;
-    while (id == 0)
-        /* Such a short request cannot fail after boot. */
-        MC_ASSERT(getrandom(&id, sizeof id, 0) == (ssize_t)sizeof id);
     bool fits = structure->kind == DICTIONARY_LOG
                     ? dict_init_log_header(header, structure->length, structure->offset, id)
                 : attempts ? dict_init_queue_header(header, structure->length, structure->offset, id, attempts)

@@ -6,6 +6,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/random.h"
 #include "client/regions/epochs.h"
 #include "core/regions/entry_copy.h"
 #include "core/structures/dict_layout.h"
@@ -191,7 +192,7 @@ static enum mcomp_status seal_and_rebase(struct rebase *rebase, uint64_t seal_ns
 {
     struct migration_context *context = rebase->context;
     const struct migration_part *part = rebase->part;
-    uint64_t seal = migration_random_token(), now_ns = clock_mono_ns();
+    uint64_t seal = random_nonzero(), now_ns = clock_mono_ns();
     struct update update;
     memcpy(rebase->sealed_header, part->header, sizeof rebase->sealed_header);
     le64_put(rebase->sealed_header + DICT_SEAL_AT, seal);

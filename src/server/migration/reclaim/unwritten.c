@@ -6,6 +6,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/random.h"
 #include "client/regions/epochs.h"
 #include "config/patterns.h"
 #include "core/structures/dict_layout.h"
@@ -182,7 +183,7 @@ static enum mcomp_status commit_drop(struct batch *batch, uint64_t restore_id)
 static enum mcomp_status seal_and_drop(struct batch *batch)
 {
     struct migration_context *context = batch->context;
-    uint64_t seal = migration_random_token(), restore_id = migration_restore_id(context->node);
+    uint64_t seal = random_nonzero(), restore_id = migration_restore_id(context->node);
     migration_begin_seal(context->shared, seal, clock_mono_ns() + SEAL_NS);
     enum mcomp_status status = seal_batch(batch, seal);
     if (status == MCOMP_OK && batch->count > 0)

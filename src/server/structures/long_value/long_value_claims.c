@@ -2,9 +2,9 @@
 #include "server/structures/long_value/long_value_claims.h"
 
 #include <stdatomic.h>
-#include <sys/random.h>
 
 #include "base/err.h"
+#include "base/random.h"
 
 #define CLAIMS_MAX 256u /* Exceeds the number of threads, so a slot is always free. */
 
@@ -29,8 +29,7 @@ static uint64_t draw_id(void)
     static _Thread_local uint64_t pool[32];
     static _Thread_local uint32_t left;
     if (left == 0) {
-        /* A request of up to 256 bytes cannot fail after boot. */
-        MC_ASSERT(getrandom(pool, sizeof pool, 0) == (ssize_t)sizeof pool);
+        random_fill(pool, sizeof pool);
         left = sizeof pool / sizeof *pool;
     }
     return pool[--left];
