@@ -148,6 +148,8 @@ static bool check_writable(const struct cli *cli, const char *file)
     struct err err;
     const char *slash = strrchr(file, '/');
     bool exists = stat(file, &st) == 0;
+    if (exists && S_ISREG(st.st_mode) && st.st_size > 0 && !strchr(slash ? slash : file, '.'))
+        cli_message(cli, "warning: this replaces the file %s: to keep each backup, name an existing directory", file);
     if (strcmp(file, "-") == 0 || (exists && !S_ISDIR(st.st_mode)))
         return true;
     if (exists)

@@ -46,6 +46,13 @@ class Newest(unittest.TestCase):
             self.assertEqual([file["file"] for file in listed if file.get("abandoned")], [spoilt])
             self.assertRegex(grid.mcomp("snapshot", "list").stdout.decode(), f"{spoilt} +abandoned")
 
+    def test_a_missing_directory_for_backups_gets_a_warning(self) -> None:
+        with Grid(snapd=True) as grid:
+            snapshot(grid)
+            for name, warns in ("backup", False), ("backup", True), ("a.mcsnap", False), ("a.mcsnap", False):
+                done = grid.mcomp("snapshot", "fetch", "newest", grid.path(name))
+                self.assertEqual(b"name an existing directory" in done.stderr, warns)
+
     def test_max_age_of_zero_is_refused(self) -> None:
         with Grid(snapd=True, start=False) as grid:
             self.assertEqual(grid.mcomp("snapshot", "fetch", "--max-age", "0", "newest", check=False).returncode, 2)
