@@ -8,10 +8,8 @@
 #include "core/regions/format.h"
 #include "mcomp_txn.h"
 
-#define FIELDS_SUFFIX ".dtype"
 #define FIELDS_TYPE_PREFIX ">S"
 #define ALIGNED_SUFFIX " # aligned" /* may follow the fields; a .npy file has no such flag */
-#define FIELDS_NAME_BYTES (MCOMP_REGION_NAME_BYTES + sizeof FIELDS_SUFFIX)
 
 /** Opens the region that would list the fields of array `name`. On OK, the caller closes *region. */
 static enum mcomp_status open_fields(const struct cli *cli, struct mcomp *grid, const char *name,
@@ -22,8 +20,7 @@ static enum mcomp_status open_fields(const struct cli *cli, struct mcomp *grid, 
     return mcomp_region_open(grid, fields_name, region, cli_timeout_ms(cli), error);
 }
 
-/** Distinguishes a list of fields from a user's region that happens to have its name. */
-static bool is_field_list(const struct mcomp_region_info *info)
+bool array_region_lists_fields(const struct mcomp_region_info *info)
 {
     return strncmp(info->type, FIELDS_TYPE_PREFIX, 2) == 0 && info->dimensions == 0 &&
            info->bytes <= NPY_FIELDS_BYTES_MAX;
@@ -52,7 +49,7 @@ enum cli_exit array_region_describe(const struct cli *cli, struct mcomp *grid, c
         return CLI_DONE;
     enum mcomp_status status = open_fields(cli, grid, info->name, &region, &error);
     if (status == MCOMP_OK) {
-        if (is_field_list(mcomp_region_info(region)))
+        if (array_region_lists_fields(mcomp_region_info(region)))
             status = mcomp_region_read(region, 0, array->fields, mcomp_region_info(region)->bytes, cli_timeout_ms(cli),
                                        &error);
         mcomp_region_close(region);
@@ -80,7 +77,7 @@ enum cli_exit array_region_drop_fields(const struct cli *cli, struct mcomp *grid
         return CLI_DONE;
     const struct mcomp_region_info *info = mcomp_region_info(region);
     enum mcomp_status status =
-        is_field_list(info) ? mcomp_region_drop(grid, info->name, cli_timeout_ms(cli), &error) : MCOMP_OK;
+        array_region_lists_fields(info) ? mcomp_region_drop(grid, info->name, cli_timeout_ms(cli), &error) : MCOMP_OK;
     mcomp_region_close(region);
     return status == MCOMP_OK || status == MCOMP_NOT_FOUND ? CLI_DONE : cli_fail(cli, &error, false);
 }
@@ -124,7 +121,7 @@ static enum cli_exit store_fields(const struct cli *cli, struct mcomp *grid, con
         status = open_fields(cli, grid, name, &region, &error);
     if (status == MCOMP_OK) {
         const struct mcomp_region_info *info = mcomp_region_info(region);
-        status = is_field_list(info) && info->bytes == strlen(fields)
+        status = array_region_lists_fields(info) && info->bytes == strlen(fields)
                      ? write_fields_once(region, fields, cli_timeout_ms(cli), &error)
                      : MCOMP_ALREADY_EXISTS;
         mcomp_region_close(region);

@@ -1,11 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Regions that hold arrays. An array of records has a second region, NAME.dtype, which lists its fields; see "Element
- *  types" in docs/internals/regions.md. All functions report their errors and return the exit code. */
+ *  types" in docs/internals/regions.md. Functions that return an exit code report their errors. */
 #ifndef CLI_DATA_ARRAY_REGION_H
 #define CLI_DATA_ARRAY_REGION_H
 
 #include "cli/cli.h"
 #include "cli/data/npy_header.h"
+
+#define FIELDS_SUFFIX ".dtype"
+#define FIELDS_NAME_BYTES (MCOMP_REGION_NAME_BYTES + sizeof FIELDS_SUFFIX)
+
+/** Distinguishes a list of fields from a user's region that happens to have its name. */
+bool array_region_lists_fields(const struct mcomp_region_info *info);
 
 /** Gets the type, fields and shape of a region. Fails if it holds no array. */
 MUST_CHECK enum cli_exit array_region_describe(const struct cli *cli, struct mcomp *grid,

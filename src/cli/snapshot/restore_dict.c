@@ -438,12 +438,17 @@ static enum cli_exit recreate_dict(const struct cli *cli, struct dict_restore *r
     char staging[MCOMP_REGION_NAME_BYTES];
     struct mcomp_error error, ignored;
     restore_temporary_name(staging, REGION_DICT_PREFIX, "restoring", restore->old_regions->dict.seed);
-    if (mcomp_dict_open(restore->part->grid, staging + strlen(REGION_DICT_PREFIX), &options, &restore->staging,
-                        cli_timeout_ms(cli), &error) == MCOMP_OK)
+    enum mcomp_status status = mcomp_dict_open(restore->part->grid, staging + strlen(REGION_DICT_PREFIX), &options,
+                                               &restore->staging, cli_timeout_ms(cli), &error);
+    /* To make space, the grid may just have dropped a live dictionary that was never written. */
+    enum cli_exit code = open_live_dict(cli, restore);
+    if (status == MCOMP_OK && code == CLI_DONE)
         return switch_to_staging(cli, restore, staging);
     /* Clean up: some parts of the staging dictionary may have been created. */
     (void)!mcomp_region_drop(restore->part->grid, staging, cli_timeout_ms(cli), &ignored);
-    if (error.status != MCOMP_RESOURCE_EXHAUSTED || !restore->dict)
+    if (code != CLI_DONE)
+        return code;
+    if (status != MCOMP_RESOURCE_EXHAUSTED || !restore->dict)
         return cli_fail(cli, &error, false);
     if (restore->live.dict.cache != options.cache) {
         cli_message(cli,

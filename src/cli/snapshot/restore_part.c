@@ -7,6 +7,7 @@
 
 #include "base/name.h"
 #include "base/units.h"
+#include "cli/data/array_region.h"
 #include "cli/data/suspects.h"
 #include "cli/output/output.h"
 #include "cli/place.h"
@@ -73,6 +74,20 @@ static enum cli_exit recreate_region(const struct cli *cli, struct mcomp *grid, 
     return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
 }
 
+/** Restores the list of fields that was dropped with an array of records. Does nothing for other regions. */
+static enum cli_exit restore_fields(const struct cli *cli, const struct restore_part *part, const char *array_name)
+{
+    char name[FIELDS_NAME_BYTES];
+    struct mcomp_region_info fields;
+    struct err err;
+    snprintf(name, sizeof name, "%s" FIELDS_SUFFIX, array_name);
+    if (place_find_snapshot_region(part->reader, name, &fields, &err) != MCOMP_OK ||
+        !array_region_lists_fields(&fields))
+        return CLI_DONE;
+    enum cli_exit code = recreate_region(cli, part->grid, &fields);
+    return code == CLI_DONE ? restore_copy_to_region(cli, part, fields.address, fields.name, 0, fields.bytes) : code;
+}
+
 /** Applies protect_structures to an address range, unless it is the whole grid. */
 static enum cli_exit check_structures(const struct cli *cli, const struct restore_part *part, uint64_t address,
                                       uint64_t length)
@@ -99,6 +114,8 @@ static enum cli_exit find_target(const struct cli *cli, const struct restore_par
     if (code != CLI_DONE || (dropped && !confirmed))
         return code;
     if (dropped)
+        code = restore_fields(cli, part, info->name);
+    if (dropped && code == CLI_DONE)
         code = recreate_region(cli, part->grid, info);
     if (code == CLI_DONE)
         code = place_resolve(cli, part->grid, to, &length);

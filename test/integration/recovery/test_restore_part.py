@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import importlib.util
 import json
+import pathlib
 import random
 import resource
 import subprocess
@@ -76,6 +77,32 @@ class Names(unittest.TestCase):
             grid.mcomp("write", "r", stdin=b"offset")
             self.assertEqual(grid.mcomp("read", "r+2", 4, "--raw").stdout, b"fset")
             self.assertEqual(grid.mcomp("snapshot", "read", "newest", "r+2", 4, "--raw").stdout, b"name")
+
+
+class DroppedRegion(unittest.TestCase):
+    def test_an_array_of_records_gets_its_fields_back(self) -> None:
+        header = b"{'descr': [('id', '<i4'), ('age', '<i4')], 'fortran_order': False, 'shape': (1,), }".ljust(117)
+        with Grid(segment_size="8MiB", snapd=True) as grid:
+            file = pathlib.Path(grid.path("people.npy"))
+            file.write_bytes(b"\x93NUMPY\1\0\x76\0" + header + b"\n12345678")
+            grid.mcomp("load", "--npy", file, "people")
+            self.assertEqual(take(grid)["status"], "OK")
+            grid.mcomp("region", "drop", "people")
+            grid.mcomp("snapshot", "restore", "--yes", "newest", "people")
+            self.assertIn(b"('age', '<i4')", grid.mcomp("read", "people.dtype", "--raw").stdout)
+
+    @unittest.skipUnless(HAS_CLIENT, "needs python3-protobuf")
+    def test_the_restore_needs_the_space_of_an_unwritten_successor(self) -> None:
+        with Grid(nodes=1, segment_size="8MiB", snapd=True, migration="full") as grid:
+            grid.mcomp("region", "create", "ballast", "3MiB")
+            grid.mcomp("dict", "create", "users", "4MiB")
+            grid.mcomp("dict", "put", "users", "ann", "here")
+            self.assertEqual(take(grid)["status"], "OK")
+            with mcomp.Grid(grid.config, timeout=PATIENCE_S) as client:
+                client.dict("users").drop()
+                self.assertIsNone(client.dict("users").get("ann"))
+                grid.mcomp("snapshot", "restore", "--yes", "newest", "dict/users")
+                self.assertEqual(client.dict("users").get("ann"), "here")
 
 
 class Cost(unittest.TestCase):
