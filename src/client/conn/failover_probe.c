@@ -67,7 +67,8 @@ static bool is_setup_advancing(const struct conn *conn)
     return (active_ns && conn->queue->now_ns < active_ns + PING_AFTER_NS) || poll(&socket, 1, 0) > 0;
 }
 
-/** Returns the time until which a handshake that follows a shutdown notice runs without a probe, or else 0. */
+/** After a shutdown notice, no probe starts while the client connects to the new primary. Returns the time at which
+ *  that grace period expires, or 0 if there was no notice. */
 static uint64_t switch_deadline_ns(const struct conn *conn)
 {
     if (!conn_expects_switch(conn))

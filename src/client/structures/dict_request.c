@@ -637,7 +637,7 @@ const void *dict_append_bytes(char **at, const uint8_t *data, size_t bytes)
     return begin;
 }
 
-static bool has_bytes(enum wire_value_type type)
+static bool is_string_type(enum wire_value_type type)
 {
     return type == WIRE_VALUE_DATA || type == WIRE_VALUE_TEXT || type == WIRE_VALUE_JSON;
 }
@@ -646,7 +646,7 @@ struct wire_value dict_value_from_message(const Mcomp__V1__Value *value)
 {
     /* the type values equal the field numbers */
     struct wire_value found = {.type = value ? (enum wire_value_type)value->value_case : WIRE_VALUE_NONE};
-    if (has_bytes(found.type)) {
+    if (is_string_type(found.type)) {
         found.data = value->data.data; /* data, text and json share one union member */
         found.bytes = value->data.len;
     } else if (found.type == WIRE_VALUE_REAL) {
@@ -663,6 +663,6 @@ void dict_copy_value_to_buffer(struct mcomp_value *to, const struct wire_value *
                                .integer = value->integer,
                                .real = value->real,
                                .bytes = value->bytes};
-    if (has_bytes(value->type))
+    if (is_string_type(value->type))
         to->data = dict_append_bytes(at, value->data, value->bytes);
 }

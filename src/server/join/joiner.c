@@ -95,7 +95,7 @@ static void ask_nodes(struct tally *tally, Mcomp__Copies__V1__JoinNode__Step ste
     join.sender = &sender;
     join.step = step;
     join.node_count = self->node + 1;
-    join.problem = step == CHECK ? membership_reason(reason) : reason;
+    join.problem = step == CHECK ? membership_copy_wait_reason(reason) : reason;
     for (uint32_t node = first; node < end; node++)
         for (uint32_t side = 0; side < self->config->copies && wait_ms(0); side++)
             if (node != self->node || (side != 0) != self->second)
@@ -196,7 +196,7 @@ static void report_wait(const struct member *self, struct err *err)
     err_wrap(err, err->code, "node %" PRIu32 " %s", self->node,
              self->node < self->config->nodes ? "must learn the node count from the others" : "has not joined yet");
     if (wait_ms(0) && membership_report(self->node, err->text))
-        log_line(LOG_WARN, "join", "wait", "", "%s", membership_reason(reason));
+        log_line(LOG_WARN, "join", "wait", "", "%s", membership_copy_wait_reason(reason));
 }
 
 /** Repeats the attempt until it succeeds. Returns false if the thread must stop. */

@@ -57,7 +57,7 @@ static struct outgoing *build_response(uint64_t id, enum mcomp_status code, cons
 static struct outgoing *build_refusal(const struct lobby *lobby, uint64_t id)
 {
     char text[JOIN_TEXT_BYTES];
-    if (!membership_reason(text)[0])
+    if (!membership_copy_wait_reason(text)[0])
         snprintf(text, sizeof text, "node %" PRIu32 " is starting: try again", lobby->self->node);
     return build_response(id, MCOMP_UNAVAILABLE, text, MCOMP__V1__RESPONSE__RESULT__NOT_SET, NULL);
 }
@@ -208,7 +208,7 @@ static void refuse_cb(void *arg, struct channel *channel, enum mcomp_status code
 static void notify_manager(struct lobby *lobby)
 {
     char reason[JOIN_TEXT_BYTES];
-    if (lobby->has_notified || !membership_reason(reason)[0])
+    if (lobby->has_notified || !membership_copy_wait_reason(reason)[0])
         return;
     gateway_set_joining(true);
     notify_ready();

@@ -264,7 +264,7 @@ bool membership_report(uint32_t node, const char *text)
     return is_news;
 }
 
-char *membership_reason(char text[JOIN_TEXT_BYTES])
+char *membership_copy_wait_reason(char text[JOIN_TEXT_BYTES])
 {
     LOCK_GUARD(&state.reason_lock);
     snprintf(text, JOIN_TEXT_BYTES, "%s", has_reason_locked() ? state.reason : "");
@@ -277,6 +277,6 @@ void membership_fill_status(Mcomp__V1__StatusResult *result, char text[JOIN_TEXT
         return;
     result->node_count = config_node_count(state.self.config);
     result->joining = !state.is_settled;
-    result->join_text = membership_reason(text);
+    result->join_text = membership_copy_wait_reason(text);
     result->joined_ns = state.self.node >= state.self.config->nodes ? state.joined_ns : 0;
 }

@@ -71,7 +71,7 @@ void membership_detach(void);
 bool membership_report(uint32_t node, const char *text);
 
 /** Copies the published reason, or an empty string, into `text` and returns it. */
-char *membership_reason(char text[JOIN_TEXT_BYTES]);
+char *membership_copy_wait_reason(char text[JOIN_TEXT_BYTES]);
 
 /** Fills the fields about the node count and joining. `text` holds join_text. */
 void membership_fill_status(Mcomp__V1__StatusResult *result, char text[JOIN_TEXT_BYTES]);

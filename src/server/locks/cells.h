@@ -68,7 +68,8 @@ bool cells_describe(const struct lock_cells *cells, uint64_t address, struct loc
 /** Returns true if a lock of the cell at `address` is held, awaited or watched, or may still be reclaimed. */
 bool cells_is_in_use(const struct lock_cells *cells, uint64_t address);
 
-/** Sets *address to the cell that is bound to the name, or to 0. After BUSY, refresh and try again. */
+/** Looks up a lock's name in the lock table, and sets *address to its cell, or to 0 if it has none. If the result is
+ *  SEGMENT_BUSY, the caller must refresh `cells` and try again. */
 MUST_CHECK enum segment_outcome cells_find(struct lock_cells *cells, const char *name, uint64_t *address);
 
 enum bind_result {

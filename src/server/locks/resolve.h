@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Finds the lock word that a request means, and checks the rights that admission has left open. The caller holds the
- *  lock service's mutex, and keeps it until the lock manager has seen the request. */
+/** Translates the lock in a request to the address of its lock word, and checks the rights that depend on that address.
+ *  The caller must hold the lock service's mutex until the lock manager has seen the request. */
 #ifndef SERVER_LOCKS_RESOLVE_H
 #define SERVER_LOCKS_RESOLVE_H
 

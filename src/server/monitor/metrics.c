@@ -250,7 +250,7 @@ static void put_growth(FILE *out, const struct config *config, const Mcomp__V1__
     bool is_migrating = migration->region[0];
     const struct figure figures[] = {
         {"mcomp_nodes", "gauge", "Nodes of the grid, including the added nodes that have joined.", config_node_count(config)},
-        {"mcomp_join_blocked", "gauge", "1: an added node tries to join, and cannot.", membership_reason(join_text)[0] != 0},
+        {"mcomp_join_blocked", "gauge", "1: an added node tries to join, and cannot.", membership_copy_wait_reason(join_text)[0] != 0},
         {"mcomp_reclaimed_bytes_total", "counter", "Memory that dictionaries and queues on the node have returned to the grid.", migration->reclaimed_bytes},
         {"mcomp_migrations_total", "counter", "Migrations and splits that the node has completed as their source.", migration->completed},
         {"mcomp_migration_failures_total", "counter", "Migrations that it started and aborted.", migration->failed},

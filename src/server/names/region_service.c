@@ -371,7 +371,7 @@ static void refuse_queued_jobs(struct region_service *service, const char *text)
 }
 
 /** Opens the client if it is closed, and the reverse. Releases the lock meanwhile, since I/O threads need it. */
-static void toggle_client(struct region_service *service)
+static void open_or_close_client(struct region_service *service)
 {
     const struct node *node = service->node;
     struct mcomp_error error;
@@ -431,7 +431,7 @@ static void *dispatcher_main(void *arg)
             sweep_ns = now_ns + SWEEP_NS;
             queue_sweep(service);
         } else if (service->grid ? now_ns >= close_ns : !TAILQ_EMPTY(&service->lanes)) {
-            toggle_client(service);
+            open_or_close_client(service);
         } else if (now_ns >= alone_until_ns && (job = take_job(service, false))) {
             start_job(service, job);
         } else if (!service->is_stopping || service->running_count > 0) {

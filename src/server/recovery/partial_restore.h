@@ -11,7 +11,7 @@
  *  failures. */
 void partial_restore_invalidate_regions(struct mcomp *grid, const bool *only, uint32_t count, uint32_t timeout_ms);
 
-/** Sets the plan's callbacks for the users' rights by range and by name, as far as the grid has such rights. */
+/** Adds callbacks to the plan that keep the restore from exposing one user's data to another. */
 void partial_restore_protect_users(struct restore_plan *plan, const struct config *config);
 
 /** Returns true if this node has the region directory, and a recovery can rebuild names from the other nodes: from

@@ -88,7 +88,7 @@ enum segment_outcome dictionary_create(const struct executor *executor, const st
     return outcome;
 }
 
-struct feature_context {
+struct feature_check {
     const struct structure_ref *structure;
     struct err *err;
     uint32_t needs;
@@ -96,7 +96,7 @@ struct feature_context {
 
 static enum step_result run_require_features(struct segment_step *step, const uint8_t *bytes)
 {
-    struct feature_context *context = step->arg;
+    struct feature_check *context = step->arg;
     const uint8_t *header = bytes + context->structure->offset;
     struct dict dict;
     if (dict_lookup_parse_header(context->structure, header, &dict, context->err) != MCOMP_OK)
@@ -112,7 +112,7 @@ static enum step_result run_require_features(struct segment_step *step, const ui
 enum segment_outcome dictionary_require_features(const struct executor *executor, const struct structure_ref *structure,
                                                  uint32_t needs, struct err *err)
 {
-    struct feature_context context = {.structure = structure, .err = err, .needs = needs};
+    struct feature_check context = {.structure = structure, .err = err, .needs = needs};
     struct segment_step step = {.span = {{structure->offset, DICT_HEADER_BYTES, true}},
                                 .span_count = 1,
                                 .store_bytes = sizeof needs,

@@ -113,7 +113,7 @@ struct http2_connection {
     struct http2_share *share;
     struct channel channel;
     struct identity caller;
-    uint32_t rights_version; /* with which the caller was last admitted */
+    uint32_t rights_version; /* version of the rights at the caller's last access check */
     struct connected_user user;
     nghttp2_session *session;      /* owned; NULL from REFUSING on */
     struct http2_refusal *refusal; /* owned; NULL unless REFUSING */

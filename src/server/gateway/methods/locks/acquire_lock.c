@@ -73,7 +73,7 @@ static void withdraw(struct acquisition *acquisition)
               RENEWAL_INTERVAL_MS, on_withdrawn);
 }
 
-static void conclude(struct ev_loop *loop UNUSED, ev_timer *timer, int events UNUSED)
+static void handle_take_result(struct ev_loop *loop UNUSED, ev_timer *timer, int events UNUSED)
 {
     struct acquisition *acquisition = timer->data;
     enum mcomp_status status = acquisition->error.status;
@@ -219,7 +219,7 @@ void handle_acquire_lock(struct rpc *rpc, const ProtobufCMessage *message)
     acquisition->lookup = (struct lock_lookup){
         .rpc = rpc, .name = request->lock, .may_wait = request->wait_ms > 0, .found = send_take, .arg = acquisition};
     ev_timer_init(&acquisition->renewal, on_renewal_due, 0, RENEWAL_INTERVAL_MS / 1000.0);
-    ev_timer_init(&acquisition->conclusion, conclude, 0, 0);
+    ev_timer_init(&acquisition->conclusion, handle_take_result, 0, 0);
     ev_set_priority(&acquisition->conclusion, EV_MINPRI);
     acquisition->renewal.data = acquisition->conclusion.data = acquisition;
     rpc_on_interrupt(rpc, on_interrupt, acquisition);
