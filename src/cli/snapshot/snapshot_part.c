@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cli/data/array_region.h"
 #include "cli/place.h"
 #include "core/regions/directory.h"
 
@@ -47,18 +48,20 @@ static enum mcomp_status read_directory(void *self, uint64_t address, void *byte
 static void add_regions(const struct snapshot_part *part, const struct region_directory *directory,
                         struct snapshot_ranges *needed)
 {
-    char name[MCOMP_REGION_NAME_BYTES], base_name[MCOMP_REGION_NAME_BYTES];
+    char name[MCOMP_REGION_NAME_BYTES], base_name[MCOMP_REGION_NAME_BYTES], fields_name[FIELDS_NAME_BYTES];
     struct arg_place place = part->location;
     place_disambiguate(directory, part->whole_structure, &place);
     snprintf(name, sizeof name, "%.*s", (int)strcspn(place.region, "+"), place.region);
+    snprintf(fields_name, sizeof fields_name, "%s" FIELDS_SUFFIX, name);
     for (size_t i = 0; i < directory->count; i++) {
         const struct mcomp_region_info *info = &directory->entries[i].info;
         if (directory->entries[i].state != REGION_IN_USE)
             continue;
         if (region_names_are_equal(info->name, name))
             add_range_if_inside(needed, info->address, info->bytes, place.address, part->length);
-        else if (part->whole_structure && region_part_number(info, base_name) &&
-                 region_names_are_equal(base_name, name))
+        else if (part->whole_structure &&
+                 (region_names_are_equal(info->name, fields_name) ||
+                  (region_part_number(info, base_name) && region_names_are_equal(base_name, name))))
             add_range_if_inside(needed, info->address, info->bytes, 0, ARG_ALL);
     }
 }

@@ -10,7 +10,7 @@
 struct snapshot_part {
     struct arg_place location;
     uint64_t length;      /* ARG_ALL means up to the end of the region or grid. */
-    bool whole_structure; /* For a multi-node dictionary, include the regions of all its parts. */
+    bool whole_structure; /* Include all parts of a dictionary, and the list of an array's fields. */
     bool with_directory;  /* Include the region directory even for an address range. */
     bool summary_only;    /* No data is needed, and the other fields are ignored. See struct file_summary. */
     bool without_counts;  /* With summary_only: do not rebuild all data of a point in time just to count its pages. */
