@@ -131,7 +131,8 @@ def snapshot_under_load(run: Scenario) -> None:
 
 @action(4)
 def verify_snapshot(run: Scenario) -> None:
-    if run.rng.random() < 0.5 or not run.cluster.query("snapshot", "list"):
+    """Only periodic snapshots are differential, so it often takes the newest one that exists."""
+    if run.rng.random() < 0.3 or not run.cluster.query("snapshot", "list"):
         snapshot_under_load(run)
     verify_past(run, "newest")
 
