@@ -255,6 +255,7 @@ class Structures(unittest.TestCase):
     def test_half_created_dictionary_is_empty(self):
         with Grid(nodes=2, segment_size="8MiB", snapd=True) as grid, Connection(grid.port(0)) as first, Connection(grid.port(1)) as second:
             grid.mcomp("dict", "create", "visits", "--nodes", "all")
+            grid.mcomp("region", "create", "jobs/mails", "1MiB")
             address = json.loads(grid.mcomp("--json", "region", "show", "dict-1/visits").stdout)["address"]
             self.assertEqual((first, second)[address >> 23].call("write", address=address, data=bytes(4096))["status"], "OK")
             grid.mcomp("snapshot", "now")
@@ -264,6 +265,8 @@ class Structures(unittest.TestCase):
                 try:
                     self.assertIn(b"read-only", process.stdout.readline())
                     self.assertEqual(subprocess.check_output([program("mcomp"), "-c", past, "dict", "list", "visits"], timeout=PATIENCE_S), b"")
+                    done = subprocess.run([program("mcomp"), "-c", past, "jobs", "list", "mails"], capture_output=True, timeout=PATIENCE_S, check=False)
+                    self.assertIn(b"still being created", done.stderr)
                 finally:
                     process.terminate()
 

@@ -93,7 +93,10 @@ static bool open_structure(const struct snapshot_view *view, const Mcomp__V1__Pa
         return false;
     structure->is_unwritten = kind == DICTIONARY && is_unwritten_part(view, part, head) &&
                               dict_init_header(head, part->length, part->address, part->id, &(struct dict_options){0});
-    if (dict_parse_header(head, part->length, &structure->dict, view->err) != MCOMP_OK)
+    enum mcomp_status status = dict_parse_header(head, part->length, &structure->dict, view->err);
+    if (status == MCOMP_NOT_FOUND)
+        (void)err_set(view->err, status, "the structure was still being created: choose a later snapshot or time");
+    if (status != MCOMP_OK)
         return false;
     memcpy(&structure->clock, head + DICT_CLOCK_AT, sizeof structure->clock);
     structure->now_us = dict_clock_read(&structure->clock, &(struct system_time){.wall_us = view->now_us});
