@@ -88,11 +88,11 @@ class Cluster:
 
     # ---- commands and clients ----
 
-    def build_command(self, *words: object) -> list[str]:
-        return [f"{self.top}/new/mcomp", f"--config={self.config}", f"--timeout={TIMEOUT_S}s", *map(str, words)]
+    def build_command(self, *words: object, timeout_s: int = TIMEOUT_S) -> list[str]:
+        return [f"{self.top}/new/mcomp", f"--config={self.config}", f"--timeout={timeout_s}s", *map(str, words)]
 
-    def mcomp(self, *words: object, check: bool = True) -> subprocess.CompletedProcess[str]:
-        return self._execute(self.build_command(*words), check)
+    def mcomp(self, *words: object, check: bool = True, timeout_s: int = TIMEOUT_S) -> subprocess.CompletedProcess[str]:
+        return self._execute(self.build_command(*words, timeout_s=timeout_s), check)
 
     def _execute(self, command: list[str], check: bool = True) -> subprocess.CompletedProcess[str]:
         options = {"cwd": self.top, "env": os.environ | self.machines.variables, "timeout": 4 * TIMEOUT_S}

@@ -187,7 +187,7 @@ def recover(run: Scenario) -> tuple[str, str]:
     for _ in range(20):
         done = run.cluster.mcomp("recover", "--yes", method, check=False)
         run.log("recover", method, done.returncode, done.stdout, done.stderr)
-        if not run.cluster.mcomp("--timeout=3s", "status", check=False).returncode:
+        if not run.cluster.mcomp("status", check=False, timeout_s=3).returncode:
             break
         method = "rewind" if "no longer fits" in done.stderr else method
         idle(0.5)

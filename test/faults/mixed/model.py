@@ -10,6 +10,7 @@ from __future__ import annotations
 import enum
 import itertools
 import math
+import re
 import time
 from collections.abc import Collection, Iterator
 from typing import Any, NamedTuple
@@ -22,6 +23,7 @@ CACHE = "dict/cache"  # may evict any entry
 REGIONS = ("r", "r:2", "mein Feld", "array", "array é")  # the plain regions that belong to the model
 EXPIRING = "expiring:"  # the prefix of keys that the model omits, since they are about to expire
 LOG_RETAINED_BYTES = 60000  # beyond this, even the smallest log may discard entries
+HALF_CREATED = "was still being created|the dictionary is incomplete"  # in a snapshot, or in a full grid
 HISTORY_LENGTH = 1500
 
 Entries = dict[Any, Any]
@@ -128,8 +130,14 @@ def read_entries(client: mcomp.Grid, name: str) -> Entries:
 def read_state(client: mcomp.Grid, names: Collection[str] | None = None) -> State:
     """Reads all data, or these regions. Lists the regions first, since reading a missing structure creates it."""
     listed = [region.name for region in client.regions() if names is None or region.name in names]
-    modelled = [name for name in listed if name in REGIONS or kind_of(name) in ("dict", "jobs", "log")]
-    return {name: read_entries(client, name) for name in modelled}
+    state = {}
+    for name in (name for name in listed if name in REGIONS or kind_of(name) in ("dict", "jobs", "log")):
+        try:
+            state[name] = read_entries(client, name)
+        except (mcomp.NotFound, mcomp.ResourceExhausted) as error:
+            if not re.search(HALF_CREATED, str(error)):
+                raise
+    return state
 
 
 class Model:

@@ -73,7 +73,7 @@ def run_seed(seed: int, setup: Setup, options: argparse.Namespace, results: Conn
             run.log(traceback.format_exc())
             run.report(f"{type(error).__name__}: {error}")
             for words in ["doctor"], ["region", "list"]:
-                run.log(cluster.mcomp("--timeout=3s", *words, check=False).stdout)
+                run.log(cluster.mcomp(*words, check=False, timeout_s=3).stdout)
         for writer in run.writers:
             writer.kill()
         run.background.shutdown()
