@@ -37,14 +37,27 @@ def hold(lock):
 
 
 class LockCase(unittest.TestCase):
+    strict_names = True
+
     @classmethod
     def setUpClass(cls):
-        cls.real = cls.enterClassContext(real.Grid(nodes=1, segment_size="8MiB"))
+        cls.real = cls.enterClassContext(real.Grid(nodes=1, segment_size="8MiB", strict_names=cls.strict_names))
 
     def setUp(self):
         self.pool = self.enterContext(ThreadPoolExecutor(1))
         self.grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S))
         self.name = self._testMethodName
+
+    @contextlib.contextmanager
+    def risky(self, problem=REMEDY):
+        """Expects an error with strict_names, and otherwise a warning."""
+        if self.strict_names:
+            with self.assertRaisesRegex(RuntimeError, problem):
+                yield
+        else:
+            with mock.patch("mcomp._base.hooks._warned", set()), self.assertLogs("mcomp") as logs:
+                yield
+            self.assertRegex("".join(logs.output), problem)
 
     def passes(self, lock):
         try:
@@ -175,7 +188,8 @@ class Rules(LockCase):
             list(hold(lock))
             other = hold(lock)
             ticket = self.pool.submit(next, other).result()
-            self.assertRaisesRegex(RuntimeError, REMEDY, lock.release)
+            with self.risky():
+                lock.release()
             self.assertTrue(ticket.is_held)
             other.close()
             lock.release()
@@ -184,18 +198,66 @@ class Rules(LockCase):
         first = hold(self.lock)
         for enter, leave in (first.__next__, first.close), (self.lock.__enter__, self.lock.__exit__):
             self.pool.submit(enter).result()
-            self.assertRaisesRegex(RuntimeError, REMEDY, self.pool.submit(list, hold(self.lock)).result)
+            with self.risky("generator|job"):
+                self.pool.submit(list, hold(self.lock)).result()
             leave()
 
     def test_generators_of_one_thread(self):
-        first, second = hold(self.lock), hold(self.lock)
-        ticket = next(first)
-        with mock.patch("mcomp._base.hooks._warned", set()), self.assertLogs("mcomp"):
-            self.assertEqual(list(second), [ticket])
-        with self.lock:  # as in the body of a loop over the generator
-            self.assertEqual(list(zip(hold(self.lock), hold(self.lock))), [(ticket, ticket)])
+        first = hold(self.lock)
+        next(first)
+        with self.risky("suspended generator"):
+            list(hold(self.lock))
+        with self.risky("suspended generator"), self.lock:
+            pass
         first.close()
-        self.assertRaisesRegex(RuntimeError, REMEDY, list, zip(hold(self.lock), hold(self.lock)))
+        with self.lock:
+            self.assertEqual(list(zip(hold(self.lock), hold(self.lock))), [(self.lock._ticket,) * 2])
+            for _ in hold(self.lock):
+                list(hold(self.lock))
+        with self.risky("generator"):
+            list(zip(hold(self.lock), hold(self.lock)))
+
+    def test_helper_serves_requests_in_turn(self):
+        def request():
+            with self.lock:
+                self.assertTrue(self.pool.submit(self.passes, self.lock).result())
+
+        with ThreadPoolExecutor(1) as other:
+            other.submit(request).result()
+        request()
+        with contextlib.suppress(asyncio.CancelledError), self.lock:
+            raise asyncio.CancelledError
+        with self.risky():  # the helper might still be working for the cancelled block
+            request()
+        with self.lock, self.risky():
+            self.pool.submit(self.lock.release).result()
+            self.assertFalse(self.lock.is_held)
+
+    def test_helper_of_a_lost_block_does_not_get_the_next_fence(self):
+        with self.lock, ThreadPoolExecutor(1) as other, contextlib.closing(hold(self.lock)) as second:
+            lose(self.lock._ticket)
+            other.submit(next, second).result()
+            self.assertRaisesRegex(RuntimeError, REMEDY, self.pool.submit(self.passes, self.lock).result)
+
+    def test_loop_fills_an_exit_stack(self):
+        def fill():
+            with contextlib.ExitStack() as stack:
+                tickets = {stack.enter_context(contextlib.contextmanager(hold)(self.lock)) for _ in range(3)}
+            self.assertEqual([ticket.is_held for ticket in tickets], [False])
+
+        async def fill_async():
+            @contextlib.asynccontextmanager
+            async def locked():
+                with self.lock:
+                    yield
+
+            async with contextlib.AsyncExitStack() as stack:
+                for _ in range(3):
+                    await stack.enter_async_context(locked())
+
+        fill()
+        self.pool.submit(fill).result()
+        asyncio.run(fill_async())
 
     def test_generator_in_another_thread_excludes_its_first(self):
         def stream():
@@ -247,8 +309,8 @@ class Rules(LockCase):
         async def main():
             await asyncio.gather(enter(), enter())
 
-        with self.lock:
-            self.assertRaisesRegex(RuntimeError, "event loop", asyncio.run, main())
+        with self.lock, self.risky("event loop|task of its thread"):
+            asyncio.run(main())
 
     def test_callback_releases_the_lost_acquisition(self):
         lock = self.grid.lock("callback", lease=30, lost=mcomp.Lock.release)
@@ -260,15 +322,30 @@ class Rules(LockCase):
 
     def test_second_request_does_not_wait_for_itself(self):
         with self.lock:
-            self.assertRaisesRegex(RuntimeError, "not re-entrant", self.grid.lock, self.name)
-            with mock.patch("mcomp._base.hooks._warned", set()), self.assertLogs("mcomp"):
-                self.assertRaises(mcomp.TimedOut, self.grid.lock, self.name, timeout=0.05)
+            if not self.strict_names:
+                self.pool.submit(wait_until, lambda: self.grid.watch_lock(self.name).waiting)
+                self.pool.submit(self.lock.release)
+            with self.risky("not re-entrant"):
+                self.grid.lock(self.name).release()
+        with self.lock, mock.patch("mcomp._base.hooks._warned", set()), self.assertLogs("mcomp"):
+            self.assertRaises(mcomp.TimedOut, self.grid.lock, self.name, timeout=0.05)
 
     def test_context_forgets_old_locks(self):
         tickets = weakref.WeakSet()
         for i in range(100):
             tickets.update(hold(self.grid.lock(f"many:{i}")))
         wait_until(lambda: len(tickets) < 50)
+
+
+class RulesInUpgradedGrid(Rules):
+    strict_names = False
+
+    def test_subtask_may_serve_later_blocks(self):
+        with self.lock:
+            context = contextvars.copy_context()
+        self.pool.submit(list, hold(self.lock)).result()
+        with self.lock, self.risky():
+            self.assertTrue(self.pool.submit(context.run, self.passes, self.lock).result())
 
 
 if __name__ == "__main__":

@@ -6,6 +6,7 @@ recognized by the call stack, and by a context variable, which subtasks inherit.
 
 from __future__ import annotations
 
+import contextlib
 import contextvars
 import inspect
 import sys
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
 
 CALL_BYTES = 4  # f_lasti of one call varies by this much, once Python 3.11 has specialized it
 ENTER_METHODS = "__enter__", "__aenter__"
+EXIT_STACK_CODE = contextlib.ExitStack.enter_context.__code__, contextlib.AsyncExitStack.enter_async_context.__code__
 PRUNE_MIN = 8
 
 
@@ -78,7 +80,14 @@ class Caller:
         if not block.is_generator and (block.is_task or block.thread is threading.main_thread()):
             return False  # not a pool, but for example a loop that fills an ExitStack
         common = next((frame for frame in block.stack if frame in self.stack), None)
-        return common is not None and not self._has_advanced(block, common)
+        if common is None or self._has_advanced(block, common):
+            return False
+        return not self._exit_stacks(block) & block._exit_stacks(self)  # the blocks of one ExitStack are nested
+
+    def _exit_stacks(self, other: Caller) -> set[int]:
+        """Returns the ids of the ExitStacks through which this caller enters, in frames that `other` lacks."""
+        frames = (frame for frame in self.stack if frame.f_code in EXIT_STACK_CODE and frame not in other.stack)
+        return {id(frame.f_locals.get("self", frame)) for frame in frames}
 
 
 # For each lock, the ticket with which this context or an ancestor last entered it, and that block's owner. Contexts

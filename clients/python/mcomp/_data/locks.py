@@ -58,6 +58,7 @@ class Ticket:
     was_sent = False  # true if a request may have reached the node
     is_released = False  # true once the application has released the lock, as opposed to losing it
     was_lost = False  # true if the lock was already lost at that time
+    was_abandoned = False  # true if a cancellation or timeout ended its block, whose helpers may still be running
     spawn: Callable[..., None] | None = None  # under gevent, calls a function in the thread that requested the lock
     is_notified = False  # true once done() has been called with the acquired lock
     done: Callable[[Any], None]  # called with the ticket on success, or with the error

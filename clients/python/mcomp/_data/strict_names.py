@@ -42,10 +42,15 @@ def _get_setting(options: Options) -> bool | None:
     return any(reported) if reported else None
 
 
+def is_strict(options: Options) -> bool:
+    """Returns the grid's setting, whatever the client's option. A node must have responded before."""
+    return bool(_get_setting(options))
+
+
 def _fetch_setting(options: Options) -> Steps[bool]:
     if _get_setting(options) is None:
         yield from send_look_up(options.config.nodes - 1, any_node(options.config), probe=True)
-    return bool(_get_setting(options))
+    return is_strict(options)
 
 
 def _warn_of_alias(options: Options, name: str) -> None:
