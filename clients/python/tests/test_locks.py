@@ -14,7 +14,7 @@ import unittest
 import support
 from lib import grid as real
 from lib.pairs import Cable
-from lib.stalls import Late, repeat_if_stalled
+from lib.stalls import Late, StallMeter, repeat_if_stalled
 from lib.waiting import PATIENCE_S, idle, wait_until
 
 import mcomp
@@ -92,9 +92,6 @@ class Locks(unittest.TestCase):
         self.assertTrue(waiting[0].is_held)
 
     def test_waiter_order_survives_server_restart(self) -> None:
-        repeat_if_stalled(self, WAITER_GAP_S, self.check_waiter_order, margin_scales=True)
-
-    def check_waiter_order(self, scale: int) -> None:
         """The new server orders waiters by their age, which omits the time that a request is in transit."""
         order, threads = [], []
 
@@ -102,21 +99,21 @@ class Locks(unittest.TestCase):
             with grid.lock(K + 256):
                 order.append(number)
 
-        with self.grid.lock(K + 256, lease=30):
+        with StallMeter(os.getpid()) as stalls, self.grid.lock(K + 256, lease=30):
             for number in range(8):
                 grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S))
                 threads.append(threading.Thread(target=take, args=(number, grid), daemon=True))
                 threads[-1].start()
                 wait_until(lambda number=number: self.grid.watch_lock(K + 256).waiting == number + 1)
-                idle(WAITER_GAP_S * scale)
+                idle(WAITER_GAP_S)
             self.real.kill(1)
             self.real.start(1)
             wait_until(lambda: self.grid.watch_lock(K + 256).waiting == 8 or order)
         for thread in threads:
             thread.join()
         self.assertCountEqual(order, range(8))
-        if order != sorted(order):
-            raise Late(f"a request was in transit for longer than the gap between waiters: {order}")
+        if stalls.seconds < WAITER_GAP_S / 2:  # no order is promised if a request is in transit for longer than the gap
+            self.assertEqual(order, sorted(order))
 
     def test_lost_lock_calls_back_and_fails_its_fence(self) -> None:
         lost: list[mcomp.Lock] = []
