@@ -13,6 +13,7 @@ from .._base import wire
 from .._data.regions import Steps
 from ..errors import Error, NotFound, PermissionDenied, Status
 from . import waits
+from .job_messages import pack_select
 from .layout import PartLocation
 from .queue_ops import QueueOps
 from .requests import node_request
@@ -106,7 +107,7 @@ class Group(Watchable):
         self.checked_at = -math.inf  # both fields are from this monotonic time, or later
 
     def wait_for_job(self, seconds: float) -> Steps[bool]:
-        call = node_request(self.node, wire.JOB_SELECT, self.parts + b"\x10" + wire.varint(math.ceil(seconds * 1000)))
+        call = node_request(self.node, wire.JOB_SELECT, pack_select(self.parts, math.ceil(seconds * 1000)))
         call.waits, sent_at = seconds > 0, time.monotonic()
         try:
             found = yield call

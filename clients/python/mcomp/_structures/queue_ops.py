@@ -14,6 +14,7 @@ from .._base import wire
 from .._base.units import Duration, Size, to_seconds, warn_unless_integer
 from .._data.regions import JOBS_PREFIX, Steps
 from ..errors import Error, FailedPrecondition, InvalidArgument, StepRefused
+from .job_messages import pack_change, pack_put, pack_take
 from .layout import Layout
 from .parts import JOB_LOST, NO_JOB, SECONDS_MAX, Refused, Structure, check_integer
 from .values import SHORT_BYTES_MAX, Serializer, from_numpy
@@ -178,8 +179,8 @@ class QueueOps(Structure):
     def put(self, value: Any, delay: Duration, key: Key | None) -> Steps[tuple[int, bool]]:
         """Adds a job unless its key is in use. Returns the number of the new or the earlier job, and whether it is
         new."""
-        if key is None and delay == 0:  # packed by hand, which is faster
-            found = yield from self.step("job_put", wire.field(b"\x0a", self.codec.pack(value)))
+        if key is None and delay == 0:
+            found = yield from self.step("job_put", pack_put(self.codec.pack(value)))
         else:
             found = yield from self.step(*self.put_step(value, delay, key))
         return found.number, not found.found
@@ -260,7 +261,7 @@ class QueueOps(Structure):
     def take(self, wait: float) -> Steps[Any]:
         """Takes a job. Returns its Job message, or None if there is none."""
         try:
-            return (yield from self.step("job_take", b"\x10" + wire.varint(self.lease_ms), wait)).jobs[0]
+            return (yield from self.step("job_take", pack_take(self.lease_ms), wait)).jobs[0]
         except Refused as error:
             if error.refusal != NO_JOB:
                 raise
@@ -272,7 +273,7 @@ class QueueOps(Structure):
             if fields:
                 yield from self.step(kind, {"number": number, "token": token, **fields})
             else:
-                yield from self.step(kind, b"\x08%b\x10%b" % (wire._varint(number), wire._varint(token)))
+                yield from self.step(kind, pack_change(number, token))
         except Refused as error:
             if error.refusal != JOB_LOST:
                 raise
