@@ -11,13 +11,19 @@ import (
 const anyLimiter uint64 = 1 << 63
 
 // Drop deletes the dictionary, if it exists, and frees its memory. Using it again creates an empty one. A cache returns FailedPrecondition if its name is that
-// of a plain dictionary.
+// of a plain dictionary, in a grid with strict_names.
 func (d *Dict) Drop(ctx context.Context) error {
 	if d.dict.GetCache() {
-		if err := d.dropChecked(ctx); !errors.Is(err, errNoRegionService) {
-			return err
+		err := d.dropChecked(ctx)
+		if err == nil {
+			return nil
 		}
-		if _, err := d.open(ctx, false); err != nil { // servers before 0.7 check the kind only here
+		if errors.Is(err, errNoRegionService) {
+			_, err = d.open(ctx, false) // servers before 0.7 check the kind only here
+		}
+		if errors.Is(err, FailedPrecondition) && d.grid.lacksStrictNames() {
+			d.grid.warnOnce("dropping a cache", "deletes a plain dictionary of its name: set strict_names in mcomp.cfg to refuse that")
+		} else if err != nil {
 			return err
 		}
 	}
@@ -40,10 +46,14 @@ func (l *Limiter) Drop(ctx context.Context) error {
 	return err
 }
 
-// Reset forgets the events of a key, so that its whole limit is available again. It returns FailedPrecondition if the key holds another type of value.
+// Reset forgets the events of a key, so that its whole limit is available again.
+// In a grid with strict_names, it returns FailedPrecondition if the key holds another type of value.
 func (l *Limiter) Reset(ctx context.Context, key string) error {
 	holdsData, err := l.remove(ctx, key)
-	if holdsData {
+	if holdsData && l.grid.lacksStrictNames() {
+		l.grid.warnOnce("resetting a limiter", "deletes a plain entry of its dictionary: set strict_names in mcomp.cfg to refuse that")
+		_, err = (&Dict{l.dictBase}).Delete(ctx, key)
+	} else if holdsData {
 		fail := failf(FailedPrecondition, "the value of %q does not belong to a limiter; nothing was changed: to delete it, use a Dict", key)
 		return fail.of("dict_remove", nil, nil)
 	}

@@ -53,7 +53,7 @@ type LockOptions struct {
 func (g *Grid) Lock(ctx context.Context, place string, options *LockOptions) (*Lock, error) {
 	err := g.checkLockName(ctx, "lock", place)
 	if err == nil && isAddress(place) {
-		err = g.refuseIfSetting(ctx, true, "lock", addressRefusal)
+		err = g.checkLockAddress(ctx, place)
 	}
 	if err != nil {
 		return nil, err

@@ -39,6 +39,7 @@ type Log struct {
 // A logPosition is the entry that a reader has seen last. The node compares its time, to detect a log that was replaced or restored.
 type logPosition struct {
 	number, timeMs uint64 // timeMs is 0 if it is unknown
+	isLost         bool   // the last read from here returned OutOfRange
 }
 
 // A LogEntry is an entry read from a Log.
@@ -106,7 +107,7 @@ func (l *Log) position(number uint64) logPosition {
 
 // advance records entry as the last one delivered, and returns its position.
 func (l *Log) advance(entry *LogEntry) logPosition {
-	at := logPosition{entry.Number, uint64(entry.Time.UnixMilli())}
+	at := logPosition{number: entry.Number, timeMs: uint64(entry.Time.UnixMilli())}
 	l.last.Store(&at)
 	return at
 }
@@ -128,7 +129,7 @@ func (l *Log) read(ctx context.Context, at logPosition, wait time.Duration) ([]*
 			return &pbRequest{Op: &pbRequest_LogRead{LogRead: read}}
 		}, func(r *pbResponse) bool { return r.GetLogRead() != nil })
 		if errors.Is(err, OutOfRange) { // after this error, the caller may read the new log from any position
-			l.last.Store(nil)
+			l.last.Store(&logPosition{number: at.number, isLost: true})
 		}
 		if err != nil && time.Since(begin) < wait && awaitRetry(ctx, err) {
 			continue
@@ -136,13 +137,16 @@ func (l *Log) read(ctx context.Context, at logPosition, wait time.Duration) ([]*
 		if err != nil {
 			return nil, err
 		}
+		if at.isLost {
+			l.grid.warnOnce("a read of a log", "was repeated after an out-of-range error, and may skip entries: restart from 0 instead")
+		}
 		var entries []*LogEntry
 		for _, one := range response.GetLogRead().Entries {
 			entries = append(entries, &LogEntry{one.Number, time.UnixMilli(int64(one.TimeMs)), l.name, one.Value})
 		}
 		if needsTime && len(entries) == 0 {
 			at.timeMs, needsTime = response.GetLogRead().AfterTimeMs, false
-			l.last.Store(&logPosition{at.number, at.timeMs})
+			l.last.Store(&logPosition{number: at.number, timeMs: at.timeMs})
 		}
 		if len(entries) > 0 || left <= part {
 			return entries, nil

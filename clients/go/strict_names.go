@@ -41,8 +41,23 @@ func (g *Grid) refuseIfSetting(ctx context.Context, isStrict bool, op, reason st
 
 // acceptsAliases reports whether checkSpelling is known to accept all names.
 func (g *Grid) acceptsAliases() bool {
+	return g.config.LenientNames || g.lacksStrictNames()
+}
+
+// lacksStrictNames reports whether the grid is known not to have the setting.
+func (g *Grid) lacksStrictNames() bool {
 	isStrict := g.strictNames.Load()
-	return g.config.LenientNames || isStrict != nil && !*isStrict
+	return isStrict != nil && !*isStrict
+}
+
+// checkLockAddress refuses an address as the name of a lock, or warns about one that looks like an id.
+func (g *Grid) checkLockAddress(ctx context.Context, place string) error {
+	err := g.refuseIfSetting(ctx, true, "lock", addressRefusal)
+	if err == nil && !g.config.LenientNames && strings.Trim(place, "0123456789") == "" {
+		g.warnOnce("the lock", "%s is an address in C and Go, but a name in Python, JavaScript and gRPC, so they do not exclude each other: "+
+			"add a prefix, as in order:4096", place)
+	}
+	return err
 }
 
 // checkSpelling refuses a name that is the stored spelling of another, or warns about it.

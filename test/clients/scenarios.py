@@ -145,6 +145,41 @@ class LargeValues(unittest.TestCase):
                     self.assertEqual("max_message" in runner.message, isinstance(result, Failure), runner.message)
 
 
+class UpgradedGrid(unittest.TestCase):
+    def test_risky_calls_work_and_warn_once(self) -> None:
+        grid, call = self.enterContext(Grid(nodes=1, segment_size="16MiB", tls=False)), scenario.operation
+        steps = [
+            (call("put")("c", "page", 1, cache=True), True),
+            (call("drop_dict")("c", cache=True), None),
+            (call("put")("c", "k", 1), True),
+            (call("reset_limit")("c", "k", limit=1, per_ms=1000), None),
+            (call("put")("c", "k", 1), True),
+            (call("drop_dict")("c", cache=True), None),
+            (call("read")("l", after=1), Failure("OUT_OF_RANGE")),
+            (call("append")("l", "new"), 1),
+            (call("read")("l", after=1), []),
+            (call("drop_log")("l"), None),
+        ]
+        for name, command in runner_commands().items():
+            with (
+                self.subTest(name),
+                subprocess.Popen(
+                    [*command, *[grid.config] * 3],
+                    env=environment(grid.config),
+                    text=True,
+                    stdin=subprocess.PIPE,
+                    stdout=subprocess.PIPE,
+                    stderr=subprocess.PIPE,
+                ) as process,
+            ):
+                runner = Runner(name, process)
+                for step, expected in steps * 2:
+                    self.assertEqual(runner.run(step), expected, f"{step['op']}: {runner.message}")
+                warnings = process.communicate()[1]
+                for text in "resetting a limiter", "dropping a cache", "may skip entries":
+                    self.assertEqual(warnings.count(text), 1, warnings)
+
+
 class NodeDown(unittest.TestCase):
     """New clients read a dictionary while the node of its first part, or of the directory, is down."""
 
@@ -204,7 +239,7 @@ class Scenarios(unittest.TestCase):
     @classmethod
     def setUpClass(cls) -> None:
         commands = runner_commands()
-        cls.grid = cls.enterClassContext(Grid(nodes=2, segment_size="64MiB", tls=False))
+        cls.grid = cls.enterClassContext(Grid(nodes=2, segment_size="64MiB", tls=False, strict_names=True))
         foreign = cls.enterClassContext(Grid(nodes=3, segment_size="64MiB", server='max_message = "256KiB"', tls=False))
         foreign.write_config(server="")
         cls.grid.write_config(server='max_message = "256KiB"')

@@ -42,7 +42,7 @@ const char *strict_names_find_refusal(const char *name, enum name_use use, bool 
 enum mcomp_status strict_names_check(struct mcomp *grid, const char *name, enum name_use use, uint32_t timeout_ms,
                                      struct mcomp_error *error)
 {
-    static atomic_bool has_warned;
+    static atomic_bool has_warned, has_warned_of_number;
     if (grid->skips_name_checks)
         return MCOMP_OK;
     const char *if_strict = strict_names_find_refusal(name, use, true);
@@ -63,6 +63,11 @@ enum mcomp_status strict_names_check(struct mcomp *grid, const char *name, enum 
         fprintf(stderr,
                 "mcomp: warning: %s is the stored spelling of another name, and shares its data: set strict_names in "
                 "mcomp.cfg to refuse such names, or call mcomp_set_strict_names(grid, 0) if you mean it\n",
+                name);
+    if (if_strict == address_text && !name[strspn(name, "0123456789")] && !atomic_exchange(&has_warned_of_number, true))
+        fprintf(stderr,
+                "mcomp: warning: the lock %s is an address in C and Go, but a name in Python, JavaScript and gRPC, "
+                "so they do not exclude each other: add a prefix, as in order:4096\n",
                 name);
     return MCOMP_OK;
 }

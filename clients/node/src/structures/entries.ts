@@ -82,8 +82,16 @@ export class DictionaryStore extends Structure {
 
     protected override async dropRegions(options: CallOptions): Promise<void> {
         if (this.cache) {
-            if (await this.access.regions(options).dropAs(this.region, "cache")) return;
-            await this.openAll(options); // servers before 0.7 check the kind only here
+            try {
+                if (await this.access.regions(options).dropAs(this.region, "cache")) return;
+                await this.openAll(options); // servers before 0.7 check the kind only here
+            } catch (error) {
+                if (!hasStatus(error, "FAILED_PRECONDITION") || this.access.context.strictNames.setting !== false)
+                    throw error;
+                warnOnce(
+                    "dropping a cache deletes a plain dictionary of its name: set strict_names in mcomp.cfg to refuse that",
+                );
+            }
             this.unshareLayout();
         }
         await super.dropRegions(options);
@@ -103,13 +111,21 @@ export class DictionaryStore extends Structure {
         });
     }
 
-    /** Removes the key if it is a limiter's, after the earlier calls on it. Returns false if it holds another value. */
+    /** Removes the key, after the earlier calls on it. With strict_names, returns false unless it is a limiter's. */
     resetLimit(key: Uint8Array, options: CallOptions): Promise<boolean> {
         const timed = withExplicitDeadline(options);
-        return this.order.run(key, false, timed, () => this.removeLimit(key, timed));
+        return this.order.run(key, false, timed, async () => {
+            if (await this.removeLimit(key, timed)) return true;
+            if (this.access.context.strictNames.setting) return false;
+            warnOnce(
+                "resetting a limiter deletes a plain entry of its dictionary: set strict_names in mcomp.cfg to refuse that",
+            );
+            await this.step({case: "dictRemove", value: create(DictRemoveSchema, {key})}, timed, false);
+            return true;
+        });
     }
 
-    /** Like resetLimit(), for a caller that has locked the key in `order`. */
+    /** Removes the key, or returns false if it is not a limiter's. The caller has locked the key in `order`. */
     private async removeLimit(key: Uint8Array, options: CallOptions): Promise<boolean> {
         const retries = new Retries(this.access.context, options, this.access.defaultMs);
         for (let ifVersion = ANY_LIMITER; ; ) {

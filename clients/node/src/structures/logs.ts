@@ -5,6 +5,7 @@ import {now} from "../base/context.js";
 import {fail, hasStatus} from "../base/errors.js";
 import {checkOptions, OPTIONS} from "../base/options.js";
 import type {Integer} from "../base/split.js";
+import {warnOnce} from "../base/warnings.js";
 import {type CallOptions, checkTimeout} from "../conn/call.js";
 import {
     LogAppendSchema,
@@ -73,6 +74,8 @@ const START: Position = {number: 0, timeMs: 0n};
 export class LogStore extends Structure {
     /** Position of the most recent reader, so that a later read that resumes there is checked too. */
     position = START;
+    /** The entry after which the last read began, if it failed with OUT_OF_RANGE. */
+    private lostNumber: number | undefined;
 
     constructor(access: GridAccess, name: string, {size}: LogOptions) {
         super(access, name, PREFIX + name, size, {log: {}});
@@ -109,14 +112,23 @@ export class LogStore extends Structure {
         // the wait does not start over when the log moves
         const remainingMs = () => Math.ceil(Math.max(0, Math.min(waitMs, end - now())));
         try {
-            return await this.query<LogReadResult>(
+            const result = await this.query<LogReadResult>(
                 ({part}) => ({case: "logRead", value: {part, ...read, waitMs: remainingMs()}}),
                 "logRead",
                 options,
             );
+            if (number === this.lostNumber)
+                warnOnce(
+                    "a read of a log was repeated after an out-of-range error, and may skip entries: restart from 0 instead",
+                );
+            this.lostNumber = undefined;
+            return result;
         } catch (error) {
             // this error is reported once; the program may then read the new log from any position
-            if (hasStatus(error, "OUT_OF_RANGE")) this.position = START;
+            if (hasStatus(error, "OUT_OF_RANGE")) {
+                this.position = START;
+                this.lostNumber = number;
+            }
             throw error;
         }
     }
