@@ -95,7 +95,14 @@ class DistinctNames(unittest.TestCase):
         )
         self.client = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S))
 
-    def use(self, language: str, uses: list[Use], option: str = "strict", warnings: int = 0) -> list[str]:
+    def use(
+        self,
+        language: str,
+        uses: list[Use],
+        option: str = "strict",
+        warnings: int = 0,
+        topic: bytes = b"stored spelling",
+    ) -> list[str]:
         """Returns the result of each use, with "refused" for the errors of strict_names."""
         if language == "grpc":
             with Client(self.grid) as client:
@@ -104,7 +111,7 @@ class DistinctNames(unittest.TestCase):
             command = [*self.commands[language], option, *(word for use in uses for word in use)]
             env = {**environment(self.grid.config), "PYTHONUTF8": "1"}
             done = subprocess.run(command, env=env, capture_output=True, timeout=2 * PATIENCE_S, check=False)
-            self.assertEqual((done.returncode, done.stderr.count(b"stored spelling")), (0, warnings), done.stderr)
+            self.assertEqual((done.returncode, done.stderr.count(topic)), (0, warnings), done.stderr)
             lines = done.stdout.decode().splitlines()
         return ["refused" if "strict_names re" in line else line for line in lines]
 
@@ -181,6 +188,16 @@ class DistinctNames(unittest.TestCase):
                 self.assertEqual(results, ["shared", "ok", "ok", "ok"])
                 self.assertIn("multiple of 8", unaligned)
         self.assertIn(STORED, "".join(self.get_hints()))
+        for language, address in ("c", 1 << 25), ("go", 3 << 24):
+            if language in self.commands:
+                self.assertEqual(
+                    self.use(language, [("lock", str(address))], warnings=1, topic=b"is an address"), ["ok"]
+                )
+        self.client.create_region("records", dtype=[("x", "u1")], shape=1)
+        for name in "log/raw", "z.dtype":
+            self.client.create_region(name, 8)
+        listed = {name for hint in self.get_hints()[1:] for name in hint.rpartition(": ")[2].split(", ")}
+        self.assertEqual(listed, {"a.-b", "log/raw", "z.dtype"})
         self.client.lock("jobs/nightly").release()
         self.assertRaisesRegex(mcomp.InvalidArgument, "a lock has its name", self.client.jobs("nightly").put, 1)
         self.client.drop_region("jobs/nightly")

@@ -2,9 +2,48 @@
 #include "cli/admin/spelling_check.h"
 
 #include <stdio.h>
+#include <string.h>
 
 #include "base/name.h"
 #include "client/regions/directory_access.h"
+
+#define LISTED_MAX 5u
+
+typedef bool name_filter(const struct region_directory *directory, const struct mcomp_region_info *info);
+
+/** The directory does not record whether a program wrote ".-" or a colon. */
+static bool has_stored_colon(const struct region_directory *directory UNUSED, const struct mcomp_region_info *info)
+{
+    return strchr(info->name, ':') != NULL;
+}
+
+/** Returns true for a program's own region or lock that is named like a structure, or like the fields of an array. */
+static bool has_reserved_name(const struct region_directory *directory, const struct mcomp_region_info *info)
+{
+    char array_name[MCOMP_REGION_NAME_BYTES];
+    if (name_has_prefix(info->name))
+        return !info->one_node || info->type[0] || info->bytes < DICT_BLOCK_BYTES;
+    if (!name_has_suffix(info->name))
+        return false;
+    (void)snprintf(array_name, sizeof array_name, "%.*s", (int)(strrchr(info->name, '.') - info->name), info->name);
+    const struct region_entry *array = region_find(directory, array_name);
+    return !array || !strchr(array->info.type, 'V');
+}
+
+static void list_names(struct findings *findings, const struct region_directory *directory, name_filter *matches,
+                       const char *problem)
+{
+    char names[LISTED_MAX * (MCOMP_REGION_NAME_BYTES + 2)], *end = names, text[ERR_TEXT_BYTES];
+    char stored[MCOMP_REGION_NAME_BYTES];
+    size_t count = 0;
+    for (const struct region_entry *entry = directory->entries; entry < directory->entries + directory->count; entry++)
+        if (entry->state == REGION_IN_USE && matches(directory, &entry->info) && ++count <= LISTED_MAX)
+            end = stpcpy(stpcpy(end, count > 1 ? ", " : ""), region_stored_name(entry->info.name, stored));
+    if (count == 0)
+        return;
+    (void)snprintf(text, sizeof text, "strict_names would refuse %s (%zu in all): %s", problem, count, names);
+    findings_add(findings, MCOMP_NO_NODE, GRADE_HINT, "spellings", text);
+}
 
 void spelling_check(struct findings *findings, struct mcomp *grid, const struct node_growth *nodes, uint32_t count,
                     uint32_t timeout_ms)
@@ -27,14 +66,15 @@ void spelling_check(struct findings *findings, struct mcomp *grid, const struct 
         if (name_is_alias(name))
             (void)snprintf(example, sizeof example, " or the one in 'mcomp region show %s'", name);
     }
-    region_directory_free(&directory);
-    if (!has_structures && !example[0])
-        return;
     (void)snprintf(
         text, sizeof text,
         "two names can reach the same data: set strict_names = true in mcomp.cfg, and restart the servers "
         "one at a time. Libraries then refuse stored spellings, such as a.-b for a:b%s, locks and new "
         "regions named like jobs/a, new regions like a.dtype, and locks like a+0, a+0x8 or, in C and Go, 4096",
         example);
-    findings_add(findings, MCOMP_NO_NODE, GRADE_HINT, "spellings", text);
+    if (has_structures || example[0])
+        findings_add(findings, MCOMP_NO_NODE, GRADE_HINT, "spellings", text);
+    list_names(findings, &directory, has_stored_colon, "these names, unless programs write a colon for \".-\"");
+    list_names(findings, &directory, has_reserved_name, "to create these regions, also with exist_ok, so rename them");
+    region_directory_free(&directory);
 }

@@ -193,13 +193,12 @@ static bool has_bad_finding(const struct findings *findings)
 }
 
 /** Returns GRADE_BAD for a cause that degrades the grid, and otherwise the worst grade among its consequences. Returns
- *  GRADE_OK for a cause that is not to be printed: memory that is all allocated is no problem unless something needs
- * more. */
+ *  GRADE_OK for a cause that is not to be printed. */
 static enum grade grade_cause(const struct findings *findings, const struct cause *cause)
 {
     if (cause->check && cause->degrades)
         return GRADE_BAD;
-    enum grade grade = cause->check && cause->kind != CAUSE_MEMORY_LOW ? GRADE_HINT : GRADE_OK;
+    enum grade grade = cause->check && !cause->is_latent ? GRADE_HINT : GRADE_OK;
     for (size_t i = 0; i < findings->count; i++)
         if (findings->items[i].cause == cause && findings->items[i].grade > grade)
             grade = findings->items[i].grade;

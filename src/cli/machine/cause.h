@@ -57,6 +57,7 @@ struct cause {
     const char *host;      /* NULL unless it is about one machine. */
     struct node_set nodes; /* The nodes that it affects. */
     bool degrades;         /* It makes the grid degraded, or worse. */
+    bool is_latent;        /* `mcomp doctor` reports it only together with a consequence. */
     char text[ERR_TEXT_BYTES], remedy[ERR_TEXT_BYTES];
 };
 

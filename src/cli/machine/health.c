@@ -9,6 +9,7 @@
 #include "base/clock.h"
 #include "base/disk_space.h"
 #include "base/units.h"
+#include "core/structures/dict_layout.h"
 
 #define MEMORY_FREE_PERCENT 20u /* As in the alert McompGridNearlyFull. */
 #define NS_PER_S UINT64_C(1000000000)
@@ -401,9 +402,10 @@ static void check_memory(struct grid_view *view)
     char free_text[UNITS_TEXT_BYTES], total_text[UNITS_TEXT_BYTES], remedy[2 * ERR_TEXT_BYTES];
     const bool uses_added_nodes = get_process(view, find_primary(view, view->config->nodes - 1))->uses_added_nodes;
     uint64_t free_bytes = 0, total_bytes = 0;
-    bool has_refused = false, has_empty_node = false;
+    bool has_refused = false, has_empty_node = false, fits_structure = false;
     for (uint32_t node = 0; node < (uses_added_nodes ? view->survey.nodes : view->config->nodes); node++) {
         free_bytes += view->free_bytes[node];
+        fits_structure |= view->free_bytes[node] >= DICT_SMALLEST_BYTES;
         has_empty_node |= node >= view->config->nodes && view->free_bytes[node] == view->config->segment_size;
         total_bytes += view->config->segment_size;
         has_refused |= get_process(view, find_primary(view, node))->has_refused_growth;
@@ -419,8 +421,11 @@ static void check_memory(struct grid_view *view)
     char figures[ERR_TEXT_BYTES];
     snprintf(figures, sizeof figures, " (%s of %s free%s)", units_format_bytes(free_bytes, free_text),
              units_format_bytes(total_bytes, total_text), is_low ? "" : ", which a growing structure cannot use");
-    add_cause(view, has_refused ? CAUSE_GRID_FULL : CAUSE_MEMORY_LOW, NO_MACHINE, remedy,
-              "the grid's memory is %sfull%s", has_refused ? "" : "nearly ", view->has_memory ? figures : "");
+    struct cause *cause =
+        add_cause(view, has_refused ? CAUSE_GRID_FULL : CAUSE_MEMORY_LOW, NO_MACHINE, remedy,
+                  "the grid's memory is %sfull%s", has_refused ? "" : "nearly ", view->has_memory ? figures : "");
+    if (cause) /* Allocated memory is no problem unless something needs more, or no structure can be created. */
+        cause->is_latent = !has_refused && fits_structure;
 }
 
 /* ---- the verdict ---- */

@@ -22,7 +22,13 @@ VALUE = b"v" * 3000
 
 class EmptyTestCase(unittest.TestCase):
     def start(self, nodes: int, mib: int, kind: Any = Grid, **options: Any) -> None:
-        options = {"migration": "full", "protect_structures": True, "small_structures": True, **options}
+        options = {
+            "migration": "full",
+            "protect_structures": True,
+            "small_structures": True,
+            "strict_names": True,
+            **options,
+        }
         self.grid = self.enterContext(kind(nodes=nodes, segment_size=mib * MIB, **options))
         self.client = self.connect()
 
@@ -160,6 +166,21 @@ class Unwritten(EmptyTestCase):
         self.look_at_missing(40)
         self.assertEqual({name for name in self.lengths() if "missing" not in name or name.endswith(":0")}, kept)
         self.assertEqual((jobs.put(1), log.append(1)), (1, 1))
+
+    def test_queues_and_logs_stay_without_strict_names(self) -> None:
+        self.start(1, 8, strict_names=False)
+        self.look_at_missing(1)
+        self.read_missing(40)
+        self.assertLessEqual({"jobs/missing:0", "log/missing:0"}, set(self.lengths()))
+
+    def test_doctor_reports_that_no_structure_fits(self) -> None:
+        self.start(1, 8)
+        self.client.create_region("most", 7 * MIB)
+        self.assertNotIn(b"memory is", self.grid.mcomp("doctor", check=False).stdout)
+        with self.assertRaises(mcomp.ResourceExhausted):
+            for number in range(8):
+                self.client.create_region(f"rest{number}", SMALLEST // 2)
+        self.assertRegex(self.grid.mcomp("doctor", check=False).stdout, b"hint +grid +the grid's memory is")
 
     def test_queues_and_logs_make_way_in_a_quota(self) -> None:
         for small_structures in True, False:
