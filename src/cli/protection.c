@@ -22,12 +22,11 @@ static uint64_t find_structure(const struct region_directory *directory, uint64_
     return to > from ? to : from;
 }
 
-bool protection_check_ranges(const struct cli *cli, struct mcomp *grid, const struct protection_range *ranges,
-                             size_t count, bool *is_plain)
+bool protection_allows_ranges(const struct cli *cli, struct mcomp *grid, const struct protection_range *ranges,
+                              size_t count, bool *is_plain, struct mcomp_error *error)
 {
-    struct mcomp_error error = {0};
     uint32_t timeout_ms = cli_timeout_ms(cli) < CHECK_TIMEOUT_MS ? cli_timeout_ms(cli) : CHECK_TIMEOUT_MS;
-    const struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = &error};
+    const struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error};
     struct region_directory directory;
     enum mcomp_status status = region_load_directory(&call, &directory);
     if (is_plain)
@@ -42,10 +41,18 @@ bool protection_check_ranges(const struct cli *cli, struct mcomp *grid, const st
             *is_plain = false;
         /* Adding 0 changes nothing, and leaves the decision and the message to the node. */
         is_allowed = first == end || end == UINT64_MAX ||
-                     mcomp_fetch_add(grid, first - first % ATOMIC_WORD_BYTES, 0, &unused, timeout_ms, &error) !=
+                     mcomp_fetch_add(grid, first - first % ATOMIC_WORD_BYTES, 0, &unused, timeout_ms, error) !=
                          MCOMP_FAILED_PRECONDITION;
     }
     region_directory_free(&directory);
+    return is_allowed;
+}
+
+bool protection_check_ranges(const struct cli *cli, struct mcomp *grid, const struct protection_range *ranges,
+                             size_t count, bool *is_plain)
+{
+    struct mcomp_error error = {0};
+    bool is_allowed = protection_allows_ranges(cli, grid, ranges, count, is_plain, &error);
     if (!is_allowed)
         (void)cli_fail(cli, &error, false);
     return is_allowed;

@@ -26,4 +26,9 @@ struct protection_range {
 MUST_CHECK bool protection_check_ranges(const struct cli *cli, struct mcomp *grid,
                                         const struct protection_range *ranges, size_t count, bool *is_plain);
 
+/** Like protection_check_ranges(), but stores a refusal in *error instead of reporting it. */
+MUST_CHECK bool protection_allows_ranges(const struct cli *cli, struct mcomp *grid,
+                                         const struct protection_range *ranges, size_t count, bool *is_plain,
+                                         struct mcomp_error *error);
+
 #endif

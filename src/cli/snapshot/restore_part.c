@@ -17,6 +17,7 @@
 #include "cli/snapshot/restore_owners.h"
 #include "cli/snapshot/snapshot.h"
 #include "cli/structures/overrun.h"
+#include "client/handle.h"
 #include "client/regions/directory_access.h"
 #include "core/structures/dict_layout.h"
 
@@ -88,16 +89,65 @@ static enum cli_exit restore_fields(const struct cli *cli, const struct restore_
     return code == CLI_DONE ? restore_copy_to_region(cli, part, fields.address, fields.name, 0, fields.bytes) : code;
 }
 
+/** Returns true if the region holds no readable structure, or if the range replaces it with a complete older state. */
+static bool survives_restore(const struct region_call *call, struct snapshot_reader *reader,
+                             const struct mcomp_region_info *info, struct region_span range)
+{
+    uint8_t header[DICT_HEADER_BYTES];
+    struct dict live, old;
+    struct err ignored;
+    if (mcomp_read(call->grid, info->address, header, sizeof header, call->timeout_ms, call->error) != MCOMP_OK)
+        return false;
+    if (dict_parse_header(header, UINT64_MAX / 2, &live, &ignored) != MCOMP_OK) /* It may have grown meanwhile. */
+        return true;
+    uint64_t length = range.to - info->address < info->bytes ? range.to - info->address : info->bytes;
+    return !call->grid->strict_names && range.from <= info->address &&
+           snapshot_reader_read(reader, info->address, sizeof header, header, &ignored) == MCOMP_OK &&
+           dict_parse_header(header, length, &old, &ignored) == MCOMP_OK && old.id == live.id;
+}
+
+/** Checks a range that has protected bytes. Only a grid without strict_names lets it replace whole structures. */
+static enum cli_exit check_protected_range(const struct cli *cli, const struct restore_part *part,
+                                           struct region_span range)
+{
+    struct mcomp_error error;
+    const struct region_call call = {.grid = part->grid, .timeout_ms = cli_timeout_ms(cli), .error = &error};
+    struct region_directory directory;
+    if (region_load_directory(&call, &directory) != MCOMP_OK)
+        return cli_fail(cli, &error, false);
+    bool has_directory = range.from < directory.grid_bytes && region_directory_start(&directory) < range.to;
+    const char *victim = has_directory ? "the region directory" : NULL;
+    for (size_t i = 0; i < directory.count && !victim; i++) {
+        const struct mcomp_region_info *info = &directory.entries[i].info;
+        if (directory.entries[i].state == REGION_IN_USE && region_is_structure_name(info->name) &&
+            range.from < info->address + info->bytes && info->address < range.to &&
+            !survives_restore(&call, part->reader, info, range))
+            victim = info->name;
+    }
+    enum cli_exit code = CLI_DONE;
+    if (victim)
+        code = cli_quit(cli, CLI_FAILED,
+                        "this range overlaps %s, and could destroy it; nothing was changed: restore by name, "
+                        "with 'mcomp snapshot restore FILE NAME', or use --force to overwrite it on purpose",
+                        victim);
+    region_directory_free(&directory);
+    return code;
+}
+
 /** Applies protect_structures to an address range, unless it is the whole grid. */
 static enum cli_exit check_structures(const struct cli *cli, const struct restore_part *part, uint64_t address,
                                       uint64_t length)
 {
+    struct mcomp_error ignored;
     bool is_plain;
     if (part->force || length == mcomp_total_size(part->grid))
         return CLI_DONE;
     mcomp_set_protect_structures(part->grid, true);
-    if (!protection_check_range(cli, part->grid, address, length, &is_plain))
-        return CLI_FAILED;
+    if (!protection_allows_ranges(cli, part->grid, &(struct protection_range){address, length}, 1, &is_plain,
+                                  &ignored)) {
+        mcomp_set_protect_structures(part->grid, false);
+        return check_protected_range(cli, part, (struct region_span){address, address + length});
+    }
     mcomp_set_protect_structures(part->grid, !is_plain); /* Structures in the snapshot must not stop later pieces. */
     return CLI_DONE;
 }

@@ -79,7 +79,7 @@ static enum cli_exit ask_limiter(const struct cli *cli, struct mcomp *grid, cons
         return cli_quit(cli, CLI_USAGE, "--count is larger than LIMIT, so it would never be allowed");
     if (limit.period_ms == 0)
         return cli_quit(cli, CLI_USAGE, "PERIOD must be longer than 0");
-    enum cli_exit code = dictionary_open(cli, grid, settings->name, !peek, &dict);
+    enum cli_exit code = dictionary_open_limiter(cli, grid, settings->name, !peek, &dict);
     if (code != CLI_DONE)
         return code;
     enum mcomp_status status =
@@ -138,7 +138,7 @@ static enum cli_exit run_reset(const struct cli *cli, struct mcomp *grid, const 
     const struct limiter_settings *settings = opaque;
     struct mcomp_dict *dict = NULL;
     struct mcomp_error error;
-    enum cli_exit code = dictionary_open(cli, grid, settings->name, false, &dict);
+    enum cli_exit code = dictionary_open_limiter(cli, grid, settings->name, false, &dict);
     if (code == CLI_DONE &&
         mcomp_dict_reset(dict, settings->key, strlen(settings->key), cli_timeout_ms(cli), &error) != MCOMP_OK)
         code = cli_fail(cli, &error, false);
@@ -169,7 +169,7 @@ static enum cli_exit run_drop(const struct cli *cli, struct mcomp *grid, const v
     const struct limiter_settings *settings = opaque;
     struct mcomp_dict *dict = NULL;
     struct mcomp_error error;
-    enum cli_exit code = dictionary_open(cli, grid, settings->name, false, &dict);
+    enum cli_exit code = dictionary_open_limiter(cli, grid, settings->name, false, &dict);
     if (code == CLI_DONE && dict_drop_limiter(dict, cli_timeout_ms(cli), &error) != MCOMP_OK)
         code = cli_fail(cli, &error, false);
     if (code == CLI_DONE && cli->json)

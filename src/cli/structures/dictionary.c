@@ -8,8 +8,9 @@
 #include "cli/output/output.h"
 #include "core/regions/format.h"
 
-enum cli_exit dictionary_open(const struct cli *cli, struct mcomp *grid, const char *name, bool create,
-                              struct mcomp_dict **dict)
+/** `kind` and `remedy` are for the message about a missing one. */
+static enum cli_exit open_as(const struct cli *cli, struct mcomp *grid, const char *name, bool create, const char *kind,
+                             const char *remedy, struct mcomp_dict **dict)
 {
     struct mcomp_dict_options options = {.must_exist = !create};
     struct mcomp_error error;
@@ -21,9 +22,21 @@ enum cli_exit dictionary_open(const struct cli *cli, struct mcomp *grid, const c
             return CLI_DONE;
     }
     if (status == MCOMP_NOT_FOUND)
-        return cli_quit(cli, CLI_FAILED, "there is no dictionary %s%s", name,
-                        region_is_structure_name(name) ? "" : ": 'mcomp dict put' and 'mcomp dict create' create it");
+        return cli_quit(cli, CLI_FAILED, "there is no %s %s%s", kind, name,
+                        region_is_structure_name(name) ? "" : remedy);
     return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
+}
+
+enum cli_exit dictionary_open(const struct cli *cli, struct mcomp *grid, const char *name, bool create,
+                              struct mcomp_dict **dict)
+{
+    return open_as(cli, grid, name, create, "dictionary", ": 'mcomp dict put' and 'mcomp dict create' create it", dict);
+}
+
+enum cli_exit dictionary_open_limiter(const struct cli *cli, struct mcomp *grid, const char *name, bool create,
+                                      struct mcomp_dict **dict)
+{
+    return open_as(cli, grid, name, create, "limiter", ": 'mcomp region list' shows limiters as dict/NAME", dict);
 }
 
 enum cli_exit dictionary_report_result(const struct cli *cli, const char *name, const char *key,

@@ -17,6 +17,10 @@
 enum cli_exit dictionary_open(const struct cli *cli, struct mcomp *grid, const char *name, bool create,
                               struct mcomp_dict **dict);
 
+/** Like dictionary_open(), for the commands of limiters. */
+enum cli_exit dictionary_open_limiter(const struct cli *cli, struct mcomp *grid, const char *name, bool create,
+                                      struct mcomp_dict **dict);
+
 /** Converts the status of an operation on `key` to an exit code, and reports any error. */
 enum cli_exit dictionary_report_result(const struct cli *cli, const char *name, const char *key,
                                        const struct mcomp_error *error, enum mcomp_status status);

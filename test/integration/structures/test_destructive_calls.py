@@ -183,6 +183,7 @@ class NewGrid(GridTestCase):
         self.assertEqual(self.grid.mcomp("limiter", "reset", "s", "kept", check=False).returncode, 1)
         self.assertEqual([dict(self.client.dict("s")), dict(self.client.cache("pages"))], [{"kept": 1}] * 2)
         self.assertRaises(mcomp.NotFound, self.client.region, "dict/alone")
+        self.assertIn(b"there is no limiter", self.grid.mcomp("limiter", "drop", "alone", check=False).stderr)
         self.grid.mcomp("dict", "status", "created")
         self.grid.mcomp("dict", "status", "sized")
 
@@ -216,6 +217,27 @@ class NewGrid(GridTestCase):
                 dropping.result()
                 self.assertEqual(dict(values), expected, number)
                 values.drop()
+
+
+class ProtectedGrid(unittest.TestCase):
+    """Has the settings that version 0.6 gave to new grids."""
+
+    def test_range_restore_may_replace_whole_structures(self) -> None:
+        grid = self.enterContext(Grid(nodes=1, segment_size=16 * MIB, snapd=True, protect_structures=True))
+        client = self.enterContext(mcomp.Grid(grid.config, timeout=PATIENCE_S))
+        values, jobs, log = client.dict("s"), client.jobs("s"), client.log("s", size=MIB)
+        for number in 1, 2:
+            client.transaction().put(values, "k", number).put(jobs, number).append(log, number).commit()
+            if number == 1:
+                grid.mcomp("snapshot", "now")
+        client.dict("newer")["k"] = 1
+        for name in *REGIONS, "dict/newer":
+            region = client.region(name)
+            for length in 4096, len(region):
+                done = grid.mcomp("snapshot", "restore", "--yes", "newest", region.address(), length, check=False)
+                is_refused = length == 4096 or name == "dict/newer"
+                self.assertEqual((done.returncode, b"restore by name" in done.stderr), (is_refused, is_refused), name)
+        self.assertEqual((values["k"], jobs.counts().waiting, log.state().last), (1, 1, 1))
 
 
 class UpgradedGrid(GridTestCase):
