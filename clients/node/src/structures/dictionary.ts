@@ -499,7 +499,7 @@ export class Dictionary<Value = unknown, K extends Key = string> {
     }
 
     /** Deletes the dictionary, if it exists, and frees its memory. Using it again creates an empty one.
-     *  Errors: FAILED_PRECONDITION for a cache whose name is that of a plain dictionary. */
+     *  Errors: with strict_names, FAILED_PRECONDITION for a cache whose name is that of a plain dictionary. */
     async drop(options: CallOptions = {}): Promise<void> {
         checkOptions("drop", options);
         await this.store.drop(options);
