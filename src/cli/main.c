@@ -187,6 +187,7 @@ int main(int argc, char **argv)
     guard_standard_descriptors();
     /* A broken pipe is an error of write(2), so that temporary files are removed and the right thing is said. */
     signal(SIGPIPE, SIG_IGN);
+    signal(SIGCHLD, SIG_DFL); /* if it is ignored, the kernel discards the exit status of children */
     config_read_pipes_once();
     struct cli cli = {
         .timeout_ns = UINT64_MAX,

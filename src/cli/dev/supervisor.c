@@ -60,7 +60,6 @@ static sigset_t get_signals(void)
 void supervisor_block_signals(void)
 {
     sigset_t set = get_signals();
-    signal(SIGCHLD, SIG_DFL); /* if it is ignored, the kernel discards the exit status of children */
     sigprocmask(SIG_BLOCK, &set, NULL);
 }
 

@@ -539,7 +539,6 @@ static enum mcomp_status open_service(struct service *self, struct err *err)
     sigaddset(&signals, SIGINT);
     sigaddset(&signals, SIGTERM);
     sigaddset(&signals, SIGUSR1);
-    signal(SIGCHLD, SIG_DFL); /* if it is ignored, the kernel discards the exit status of children */
     sigprocmask(SIG_BLOCK, &signals, NULL);
     self->signal_fd = signalfd(-1, &signals, SFD_CLOEXEC | SFD_NONBLOCK);
     self->lookup = mmap(NULL, sizeof *self->lookup, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
