@@ -79,8 +79,9 @@ func newTimedRequest(message *pbRequest, accept func(*pbResponse) bool) *timedRe
 	return &timedRequest{request{op: op, accept: accept, followsRelease: true, done: make(chan struct{}, 1)}, sinceBoot()}
 }
 
-// extendLease extends the lease after the node has responded to s. The caller must hold k.mu.
+// extendLease extends the lease after the node has responded to s. That does not revive locks whose lease has expired. The caller must hold k.mu.
 func (k *lockOwner) extendLease(s *timedRequest) {
+	k.expireLocks()
 	if end := s.at + k.lease; end > k.expiry { // s may have been sent long ago, if it waited for a lock
 		k.expiry, k.renewal = end, s.at+k.lease/renewals
 	}
@@ -128,15 +129,16 @@ func (k *lockOwner) acquire(ctx context.Context, take *pbTake) (*Lock, *Error) {
 			return nil, fail
 		}
 		take.WaitedUs = uint64((sinceBoot() - begun).Microseconds())
-		s := newTimedRequest(&pbRequest{Op: &pbRequest_Take{Take: take}}, isTakeResponse)
-		c.exchange(ctx, &s.request)
+		s := k.exchangeTake(ctx, c, take)
 		sent = sent || s.outcome == Maybe
 		switch {
 		case s.outcome == Done && k.applyTakeResult(l, s):
 			return l, nil
+		case s.outcome == Done && s.response.GetTake().Taken: // the node confirms a stale grant, or queues the ticket again
+			sent = true
 		case s.outcome == Done && take.WaitMs > 0 && ctx.Err() == nil: // the lease expired while waiting
 			k.endWait()
-			k.beginWait(l, 0)
+			k.beginWait(l, take.LeaseMs)
 			sent = false
 		case s.outcome == Done:
 			return nil, k.heldByOthers(take)
@@ -144,12 +146,26 @@ func (k *lockOwner) acquire(ctx context.Context, take *pbTake) (*Lock, *Error) {
 			k.release(l)
 			return nil, k.heldByOthers(take)
 		case !s.again || ctx.Err() != nil:
+			if sent {
+				k.release(l)
+			}
 			return nil, s.fail
 		case s.refused:
 			pauses++
 			pause(ctx, pauses, backoffFirst, backoffLast)
 		}
 	}
+}
+
+// exchangeTake sends a Take with the current lease, and waits for the response. The mutex keeps it from following a Take with a longer one.
+func (k *lockOwner) exchangeTake(ctx context.Context, c *conn, take *pbTake) *timedRequest {
+	k.mu.Lock()
+	take.LeaseMs = k.requestedMs
+	s := newTimedRequest(&pbRequest{Op: &pbRequest_Take{Take: take}}, isTakeResponse)
+	borrows := c.startExchange(ctx, &s.request)
+	k.mu.Unlock()
+	c.finishExchange(ctx, &s.request, borrows)
+	return s
 }
 
 func (k *lockOwner) heldByOthers(take *pbTake) *Error {
@@ -164,11 +180,11 @@ func (k *lockOwner) beginWait(l *Lock, leaseMs uint32) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.ticket++
-	k.waiters++
-	if leaseMs != 0 {
+	if leaseMs != 0 && leaseMs >= k.leaseInUseMs() {
 		k.requestedMs, k.leaseTicket = leaseMs, k.ticket
 	}
-	l.take.Owner, l.take.Ticket, l.take.LeaseMs = k.id[:], k.ticket, k.requestedMs
+	k.waiters++
+	l.take.Owner, l.take.Ticket = k.id[:], k.ticket
 	lease := time.Duration(k.requestedMs) * time.Millisecond
 	if lease == 0 || lease > k.lease { // a longer lease applies only once the node has confirmed it
 		lease = k.lease
@@ -180,20 +196,39 @@ func (k *lockOwner) beginWait(l *Lock, leaseMs uint32) {
 	k.setLease(lease)
 }
 
+// leaseInUseMs returns the lease on which held or awaited locks rely, or 0 if there are none. The caller must hold k.mu.
+func (k *lockOwner) leaseInUseMs() uint32 {
+	switch {
+	case len(k.locks) == 0 && k.waiters == 0:
+		return 0
+	case k.requestedMs == 0:
+		return uint32(defaultLease.Milliseconds())
+	}
+	return k.requestedMs
+}
+
 func (k *lockOwner) endWait() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.waiters--
 }
 
+// applyTakeResult reports whether the lock is now held. It ignores a stale grant: one whose request is so old that the lease may have expired since.
 func (k *lockOwner) applyTakeResult(l *Lock, s *timedRequest) bool {
 	result := s.response.GetTake()
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if lease := time.Duration(result.LeaseMs) * time.Millisecond; lease > 0 && l.take.Ticket >= k.leaseTicket {
+	lease := time.Duration(result.LeaseMs) * time.Millisecond
+	if lease > 0 && l.take.Ticket >= k.leaseTicket {
 		k.setLease(lease)
 	}
 	k.extendLease(s)
+	if lease == 0 || lease > k.lease {
+		lease = k.lease
+	}
+	if sinceBoot()-s.at > lease-lease/renewals {
+		return false
+	}
 	if result.Taken {
 		l.value, l.memory, l.id, l.held = result.Value, result.Memory, result.Holder, true
 		if l.take.Lock != "" {
@@ -299,15 +334,19 @@ func (k *lockOwner) run() {
 	}
 }
 
-func (k *lockOwner) expireAndCheckActive() bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	now := sinceBoot()
-	for l := range k.locks {
-		if now >= k.expiry {
+// expireLocks marks all locks as lost if the lease has expired. The caller must hold k.mu.
+func (k *lockOwner) expireLocks() {
+	if len(k.locks) > 0 && sinceBoot() >= k.expiry {
+		for l := range k.locks {
 			k.markLost(l)
 		}
 	}
+}
+
+func (k *lockOwner) expireAndCheckActive() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.expireLocks()
 	k.running = (len(k.locks) > 0 || k.waiters > 0) && k.node.grid.life.Err() == nil && !k.node.isClosed()
 	return k.running
 }

@@ -48,6 +48,11 @@ func (l *inputLoan) endIfVacant() {
 
 // exchange is like begin followed by wait.
 func (c *conn) exchange(ctx context.Context, r *request) {
+	c.finishExchange(ctx, r, c.startExchange(ctx, r))
+}
+
+// startExchange submits a request, and reports whether the caller has borrowed the input. finishExchange must follow at once.
+func (c *conn) startExchange(ctx context.Context, r *request) bool {
 	deadline, isLimited := ctx.Deadline()
 	hasTime := ctx.Err() == nil && (!isLimited || time.Until(deadline) > 2*lendInterval)
 	c.mu.Lock()
@@ -61,6 +66,10 @@ func (c *conn) exchange(ctx context.Context, r *request) {
 		c.loan.endIfVacant()
 	}
 	c.mu.Unlock()
+	return borrows
+}
+
+func (c *conn) finishExchange(ctx context.Context, r *request, borrows bool) {
 	if borrows {
 		c.returnInput(c.readUntilDone(r))
 	}

@@ -77,7 +77,7 @@ struct lock_runner {
     bool needs_region; /* The node does not serve the lock by name. */
     struct mcomp_lock *lock;
     struct guard guard;
-    bool pending, held, lost;
+    bool pending, held, lost, has_started;
     bool replaced; /* The lock's memory was replaced, so look up its name again. */
     enum cli_exit failure;
     int signal;       /* Signal that interrupted the wait, or 0. */
@@ -106,10 +106,9 @@ static void lost_cb(void *arg, struct mcomp_lock *lock UNUSED)
     struct lock_runner *runner = arg;
     runner->lost = true;
     runner->kill_ns = clock_mono_ns() + KILL_GRACE_NS;
-    if (!runner->child)
-        return;
-    cli_message(runner->cli, "the lock is lost: the command is stopped");
-    (void)kill(runner->child, SIGTERM);
+    cli_message(runner->cli, "the lock is lost: %s", runner->child ? "the command is stopped" : runner->has_started ? "the command may have finished without it" : "the command was not started; try again");
+    if (runner->child)
+        (void)kill(runner->child, SIGTERM);
 }
 
 /** Kills the command and all its descendants, which must not run without the lock. */
@@ -181,6 +180,7 @@ static bool set_fence(const struct mcomp_lock *lock, bool shared)
 static enum cli_exit start_command(struct lock_runner *runner, char **line)
 {
     int error = set_fence(runner->lock, runner->settings->shared) ? guard_spawn(line, &runner->child) : ENOMEM;
+    runner->has_started = error == 0;
     if (error == 0)
         return CLI_DONE;
     runner->child = 0;

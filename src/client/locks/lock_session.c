@@ -70,6 +70,8 @@ struct mcomp_lock {
     uint8_t fence[ATOMIC_WORD_BYTES]; /* `value` in the grid's byte order */
     bool take_pending;                /* the caller's take operation is in flight */
     bool taken;                       /* the node granted the lock */
+    bool is_stale;                    /* the grant's request is so old that the lease may have expired since */
+    uint64_t deadline_ns;             /* end of the caller's wait */
     _Atomic uint8_t state;            /* enum lock_state; read by any thread */
     Mcomp__V1__Take take;
     Mcomp__V1__Release release;
@@ -404,15 +406,20 @@ static bool handle_take_result(const struct query *query, const Mcomp__V1__Respo
 {
     struct mcomp_lock *lock = query->arg;
     const Mcomp__V1__TakeResult *result = response->take;
+    struct node_locks *node_state = lock->node_state;
+    uint32_t lease_ms = result->lease_ms ? result->lease_ms : node_state->lease_ms;
+    if (lease_ms != node_state->lease_ms && lock->take.ticket >= node_state->lease_ticket)
+        set_lease(node_state, lease_ms);
+    uint64_t lease_ns = earlier(lease_ms, node_state->lease_ms) * UINT64_C(1000000);
     lock->taken = result->taken;
+    lock->is_stale = result->taken && clock_mono_ns() > query->sent_ns + lease_ns - lease_ns / RENEWALS;
+    if (lock->is_stale)
+        return true;
     lock->address = lock->take.lock[0] ? result->address : lock->address;
     lock->value = result->value;
     lock->memory = result->memory;
     lock->holder = result->holder;
     le64_put(lock->fence, result->value);
-    if (result->lease_ms && result->lease_ms != lock->node_state->lease_ms &&
-        lock->take.ticket >= lock->node_state->lease_ticket)
-        set_lease(lock->node_state, result->lease_ms);
     return true;
 }
 
@@ -445,6 +452,19 @@ static void fail_take(struct mcomp_lock *lock, const struct mcomp_completion *co
     callback(arg, &(struct mcomp_completion){status, 0, &error});
 }
 
+static void on_take_done(void *arg, const struct mcomp_completion *completion);
+
+static enum mcomp_status submit_take(struct mcomp_lock *lock, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    struct conn *conn = lock->node_state->conn;
+    struct submission submission = {.kind = WIRE_OP_TAKE, .node = conn->node, .query = &lock->query};
+    enum mcomp_status status = submit_async(conn->queue, &submission, timeout_ms, on_take_done, lock, error);
+    lock->deadline_ns = submission.deadline_ns;
+    lock->take_pending = status == MCOMP_OK;
+    lock->node_state->pending_takes += lock->take_pending;
+    return status;
+}
+
 static void on_take_done(void *arg, const struct mcomp_completion *completion)
 {
     struct mcomp_lock *lock = arg;
@@ -455,6 +475,12 @@ static void on_take_done(void *arg, const struct mcomp_completion *completion)
         extend_lease(node_state, lock->query.sent_ns);
     if (completion->status != MCOMP_OK || !lock->taken || atomic_load(&lock->state) == LOCK_RELEASING) {
         fail_take(lock, completion);
+        return;
+    }
+    if (lock->is_stale) { /* the node confirms the grant, or queues the ticket again */
+        struct mcomp_error error;
+        if (submit_take(lock, region_io_remaining_ms(lock->deadline_ns), &error) != MCOMP_OK)
+            fail_take(lock, &(struct mcomp_completion){error.status, 0, &error});
         return;
     }
     if (TAILQ_EMPTY(&node_state->locks))
@@ -491,6 +517,25 @@ static enum mcomp_status check_take_arguments(const struct mcomp *grid, uint64_t
     return status == MCOMP_OK ? plan_check_word(grid, &word, error) : status;
 }
 
+/** Returns the lease to send for a lock that asks for `lease_ms`. It does not shrink while other locks rely on it. */
+static uint32_t choose_lease_ms(const struct node_locks *node_state, uint32_t lease_ms)
+{
+    uint32_t current_ms = node_state->requested_lease_ms;
+    bool is_shorter = lease_ms < (current_ms ? current_ms : LEASE_MS);
+    return !lease_ms || (is_shorter && (node_state->pending_takes || holds_any_lock(node_state))) ? current_ms : lease_ms;
+}
+
+/** Adopts the lease of a new request. Earlier requests get it too, since they may be sent again. */
+static void request_lease(struct node_locks *node_state, const Mcomp__V1__Take *take)
+{
+    struct mcomp_lock *lock;
+    node_state->requested_lease_ms = take->lease_ms;
+    node_state->lease_ticket = take->ticket;
+    TAILQ_FOREACH (lock, &node_state->lock_session->others, link)
+        if (lock->node_state == node_state)
+            lock->take.lease_ms = take->lease_ms;
+}
+
 enum mcomp_status lock_queue_take(struct mcomp_queue *queue, const char *place, uint64_t address,
                                   const struct mcomp_lock_options *options, struct mcomp_lock **out,
                                   uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
@@ -509,7 +554,6 @@ enum mcomp_status lock_queue_take(struct mcomp_queue *queue, const char *place, 
         return error_memory(error);
     *lock = (struct mcomp_lock){.node_state = node_state,
                                 .address = address,
-                                .take_pending = true,
                                 .background = {.node_state = node_state, .lock = lock},
                                 .callback = callback,
                                 .arg = arg,
@@ -522,27 +566,24 @@ enum mcomp_status lock_queue_take(struct mcomp_queue *queue, const char *place, 
     lock->take.shared = options->shared;
     /* the client enforces the timeout itself, by cancelling the request with Release */
     lock->take.wait_ms = options->no_wait ? 0 : UINT32_MAX;
-    lock->take.lease_ms = options->lease_ms ? options->lease_ms : node_state->requested_lease_ms;
+    lock->take.lease_ms = choose_lease_ms(node_state, options->lease_ms);
     lock->take.name = lock->name;
     lock->take.lock = (char *)(place ? place : "");
     lock->query = query_create(WIRE_OP_TAKE, &lock->take, handle_take_result, lock);
     lock->query.begun_ns = clock_mono_ns();
     lock->query.waited_us = &lock->take.waited_us;
-    struct submission submission = {.kind = WIRE_OP_TAKE, .node = node, .query = &lock->query};
-    status = submit_async(queue, &submission, timeout_ms, on_take_done, lock, error);
+    status = submit_take(lock, timeout_ms, error);
     if (status != MCOMP_OK) {
         free(lock);
         return status;
     }
     TAILQ_INSERT_TAIL(&lock_session->others, lock, link);
-    node_state->pending_takes++;
-    if (options->lease_ms) {
-        node_state->requested_lease_ms = options->lease_ms;
-        node_state->lease_ticket = lock->take.ticket;
-    }
+    uint32_t lease_ms = lock->take.lease_ms;
+    if (lease_ms != node_state->requested_lease_ms)
+        request_lease(node_state, &lock->take);
     /* a longer lease applies only once the node confirms it */
     set_lease(node_state,
-              options->lease_ms && options->lease_ms < node_state->lease_ms ? options->lease_ms : node_state->lease_ms);
+              lease_ms && lease_ms < node_state->lease_ms ? lease_ms : node_state->lease_ms);
     *out = lock;
     return MCOMP_OK;
 }

@@ -36,7 +36,8 @@ export interface LockOptions extends CallOptions {
     /** The holder's name as shown to other clients, at most 256 bytes. Default: "HOST PID". */
     readonly name?: string | undefined;
     /** The lease in milliseconds, 1000 to 30000. A node that receives nothing from this Grid for that long releases all
-     *  its locks. Default: the previous value, initially 10000. */
+     *  its locks. The lease does not shrink while others are held or awaited. Default: the previous value, initially
+     *  10000. */
     readonly leaseMs?: number | undefined;
 }
 
@@ -71,6 +72,8 @@ export class Lock {
     };
     /** @internal True while a request to reclaim the lock is in flight. */
     isReclaiming = false;
+    /** @internal True if the node has granted the lock, even if that grant was stale. */
+    wasGranted = false;
     private lostController: AbortController | undefined;
     private isLost = false;
 
@@ -223,6 +226,8 @@ export function lockByNameAddress({config}: Context): bigint {
 
 // ---- per-node state ----
 
+/** A grant is stale if its request is so old that the lease may have expired since. */
+type TakeOutcome = "taken" | "busy" | "stale";
 type ResultKind = "take" | "release" | "keepOwner";
 type Result<K extends ResultKind> = Extract<Response["result"], {case: K}>["value"];
 
@@ -250,13 +255,18 @@ class TakeFields {
         lock: Lock,
         readonly owner: Uint8Array,
         readonly waitMs: number,
-        readonly leaseMs: number,
+        private readonly nodeLocks: NodeLocks,
     ) {
         this.address = lock.address;
         this.ticket = lock.ticket;
         this.lock = lock.place;
         this.shared = lock.shared;
         this.name = lock.name;
+    }
+
+    /** Evaluated on each send, so that a repeated request does not shorten the lease. */
+    get leaseMs(): number {
+        return this.nodeLocks.requestedLeaseMs;
     }
 
     /** Evaluated on each send, so that waiters keep their order across a server restart. */
@@ -272,10 +282,10 @@ class NodeLocks {
     leaseEnd = -Infinity;
     /** Number of calls that are waiting for a lock. */
     waiterCount = 0;
+    /** The lease last requested, or 0. Every Take repeats it, in case the server has restarted. */
+    requestedLeaseMs = 0;
     private readonly locks = new Map<bigint, Lock>(); // by ticket
     private leaseMs = LEASE_DEFAULT_MS;
-    // the lease last requested, or 0; every Take repeats it, in case the server has restarted
-    private requestedLeaseMs = 0;
     private leaseTicket = 0n;
     private renewAt = Infinity;
     private isRenewing = false;
@@ -326,6 +336,7 @@ class NodeLocks {
     /** Extends the lease after a response. It counts from `at`, when the request was sent, so time spent waiting for a
      *  lock does not extend it. */
     private extendLease(at: number): void {
+        if (this.locks.size > 0 && clock() >= this.leaseEnd) return; // onTimer() must first mark the locks as lost
         if (at + this.leaseMs <= this.leaseEnd) return;
         this.leaseEnd = at + this.leaseMs;
         this.renewAt = at + this.leaseMs / RENEWALS;
@@ -387,31 +398,36 @@ class NodeLocks {
         lock: Lock,
         wait: boolean,
         leaseMs: number,
-        onResponse: (isTaken: boolean) => void,
+        onResponse: (outcome: TakeOutcome) => void,
         onFailure: (reason: Why) => void,
     ): LockPiece {
-        if (leaseMs) {
+        const isLeaseInUse = this.locks.size > 0 || this.waiterCount > 1;
+        if (leaseMs && (!isLeaseInUse || leaseMs >= (this.requestedLeaseMs || LEASE_DEFAULT_MS))) {
             this.leaseTicket = lock.ticket;
             this.requestedLeaseMs = leaseMs;
             // a longer lease applies only once the node has confirmed it
             this.leaseMs = Math.min(this.leaseMs, leaseMs);
         }
-        const value = new TakeFields(lock, this.owner, wait ? WAIT_FOREVER : 0, this.requestedLeaseMs);
+        const value = new TakeFields(lock, this.owner, wait ? WAIT_FOREVER : 0, this);
         const request = this.send(
             {case: "take", value},
             "take",
             (result) => {
+                const freshMs = Math.min(this.leaseMs, result.leaseMs) * (1 - 1 / RENEWALS),
+                    isStale = clock() >= Math.min(request.lastSentAt + freshMs, this.leaseEnd),
+                    outcome = !result.taken ? "busy" : isStale ? "stale" : "taken";
                 if (lock.ticket >= this.leaseTicket) this.leaseMs = result.leaseMs;
-                if (result.taken) {
+                lock.wasGranted = result.taken;
+                if (outcome === "taken") {
                     lock.taken = result;
                     lock.state = "held";
                     this.locks.set(lock.ticket, lock);
                 }
-                onResponse(result.taken);
+                onResponse(outcome);
                 this.scheduleTimer();
             },
             (reason, notDone) => {
-                if (!notDone) this.release(lock); // the node may have granted the lock
+                if (!notDone || lock.wasGranted) this.release(lock); // the node may have granted the lock
                 onFailure(reason);
             },
         );
@@ -513,9 +529,10 @@ class AcquireCall extends Call<Lock | undefined> {
             lock,
             wait,
             options.leaseMs ?? 0,
-            (isTaken) => {
+            (outcome) => {
                 this.endRequest();
-                if (isTaken) this.succeed(lock);
+                if (outcome === "taken") this.succeed(lock);
+                else if (outcome === "stale") this.send(wait);
                 else if (!wait && options.wait !== false) this.send(true);
                 else this.fail(this.busyError);
             },
@@ -549,7 +566,7 @@ class AcquireCall extends Call<Lock | undefined> {
     cancel(reason: Why): void {
         const {nodeLocks, lock, request} = this;
         if (request) {
-            const mayBeKnown = request.state === "sent" || request.sentBefore;
+            const mayBeKnown = request.state === "sent" || request.sentBefore || lock.wasGranted;
             this.endRequest();
             nodeLocks.conn.abandon(request);
             if (mayBeKnown) nodeLocks.release(lock);

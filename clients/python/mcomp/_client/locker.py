@@ -62,10 +62,10 @@ class _Request(PlainOp):
         kind: int,
         fields: dict[str, Any],
         done: Callable[[_Request], None],
-        begun: float | None = None,
+        ticket: Ticket | None = None,
     ) -> None:
         super().__init__(engine, timeout)
-        self.node, self.fields, self.callback, self.begun = node, fields, done, begun
+        self.node, self.fields, self.callback, self.ticket = node, fields, done, ticket
         piece = Piece(self, engine.connections[node], kind)
         self.pieces[piece] = None
         self.begin()
@@ -73,8 +73,10 @@ class _Request(PlainOp):
 
     def encode(self, piece: Piece, timeout_ms: int) -> list[wire.Buffer]:
         self.sent_at = now()
-        if self.begun is not None:
-            self.fields["waited_us"] = int((self.sent_at - self.begun) * 1e6)
+        if self.ticket is not None:  # a Take. When it is resent, it must not shorten the lease
+            self.fields["lease_ms"] = int(self.ticket.node_state.requested_lease * 1000)
+            if not self.ticket.value:
+                self.fields["waited_us"] = int((self.sent_at - self.ticket.begun) * 1e6)
         elif piece.kind == wire.RELEASE:
             piece.head = wire.release_answer(piece.id)
         return [
@@ -116,8 +118,19 @@ class NodeLockState:
     def extend_lease(self, request: _Request) -> None:
         """Extends the lease after a response. The lease counts from when the request was sent, so time spent waiting
         for a lock does not extend it."""
+        if self.held and now() >= self.end:
+            return  # the locks must first be marked as lost
         if request.sent_at + self.lease > self.end:
             self.end, self.renew = request.sent_at + self.lease, request.sent_at + self.lease / RENEWALS
+
+    def lease_in_use(self) -> float:
+        """Returns the lease on which held or awaited locks rely, or 0 if there are none."""
+        return (self.requested_lease or LEASE_S) if self.held or self.pending_count else 0.0
+
+    def is_stale(self, grant: _Request) -> bool:
+        """Returns true if the lease may have expired since the node granted this request."""
+        lease: float = grant.value.lease_ms / 1000 or self.lease
+        return now() >= min(self.end, grant.sent_at + lease - lease / RENEWALS)
 
 
 class Locker:
@@ -371,7 +384,7 @@ class Locker:
         ticket.node_state, ticket.name = self.nodes[node], self.name if ticket.name is None else ticket.name
         ticket.number = next(self.numbers)
         self.tickets[ticket.number] = ticket
-        if ticket.lease:
+        if ticket.lease and ticket.lease >= ticket.node_state.lease_in_use():
             ticket.node_state.requested_lease, ticket.node_state.lease_number = ticket.lease, ticket.number
         self._send_acquire(ticket)
 
@@ -386,7 +399,6 @@ class Locker:
             "wait_ms": WAIT_FOREVER_MS if ticket.wait and not ticket.lookup_timeout else 0,
             "lock": ticket.place,
             "name": ticket.name,
-            "lease_ms": int(node_state.requested_lease * 1000),
         }
         _Request(
             self.session.engine,
@@ -395,7 +407,7 @@ class Locker:
             wire.TAKE,
             fields,
             functools.partial(self._on_acquire_reply, ticket),
-            ticket.begun,
+            ticket,
         )
 
     def _on_acquire_reply(self, ticket: Ticket, op: _Request) -> None:
@@ -407,6 +419,9 @@ class Locker:
                 node_state.set_lease(op.value.lease_ms / 1000)
             node_state.extend_lease(op)
         if error is None and op.value.taken and ticket.state == PENDING:
+            if node_state.is_stale(op):  # the node confirms the grant, or queues the ticket again
+                self._send_acquire(ticket)
+                return
             if not node_state.held:
                 node_state.epoch = node_state.conn.epoch
             ticket.value, ticket.memory, ticket.holder_id = op.value.value, op.value.memory, op.value.holder
@@ -489,7 +504,6 @@ class Locker:
                         **self._lock_fields(ticket),
                         "shared": ticket.shared,
                         "name": ticket.name,
-                        "lease_ms": int(node_state.requested_lease * 1000),
                     }
                     ticket.claim = _Request(
                         self.session.engine,
@@ -498,6 +512,7 @@ class Locker:
                         wire.TAKE,
                         fields,
                         functools.partial(self._on_reclaim_reply, ticket),
+                        ticket,
                     )
         if at >= node_state.renew:
             if node_state.renewal is None:
