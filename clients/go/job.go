@@ -156,7 +156,9 @@ func (j *Job) runHandler(ctx context.Context, do func(context.Context, *Job) err
 		case <-ctx.Done():
 		}
 	}()
-	err = do(ctx, j)
+	if err = do(ctx, j); err != nil { // the error's methods may panic too, as those of a nil pointer do
+		_, _ = err.Error(), errors.Is(err, errPanic)
+	}
 	returned = true
 	return err
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"reflect"
 	"strings"
 	"sync/atomic"
@@ -200,7 +201,7 @@ func TestWorkerSkipsQueueWhoseNodeIsDown(t *testing.T) {
 
 func testPanicFailsOnlyItsJob(t *testing.T, g *Grid, q *Queue) {
 	for _, loop := range []func(context.Context, func(context.Context, *Job) error) error{q.Work, g.Worker(q).Run} {
-		putJobs(t, q, "bad", "good", "last")
+		putJobs(t, q, "bad", "good", "nil", "last")
 		ctx, stop := context.WithCancel(patient(t))
 		loop(ctx, func(_ context.Context, job *Job) error {
 			var value string
@@ -208,13 +209,16 @@ func testPanicFailsOnlyItsJob(t *testing.T, g *Grid, q *Queue) {
 			if value == "last" {
 				stop()
 			}
+			if value == "nil" {
+				return (*os.PathError)(nil)
+			}
 			if value != "good" {
 				panic(value)
 			}
 			return nil
 		})
 		stop()
-		expectCounts(t, q, JobCounts{Failed: 2})
+		expectCounts(t, q, JobCounts{Failed: 3})
 		failed, err := q.Failed(patient(t))
 		check(t, err)
 		if !strings.HasPrefix(failed[0].Error, "panic: bad\n") {
