@@ -15,7 +15,7 @@ from cli import run, start
 from lib import case
 from lib.grid import Grid, program
 from lib.pairs import Cable
-from lib.waiting import wait_until
+from lib.waiting import PATIENCE_S, wait_until
 
 
 class LockTestCase(unittest.TestCase):
@@ -78,6 +78,10 @@ class Lock(LockTestCase):
         stopped.send_signal(signal.SIGTERM)
         stopped.wait()
         self.assertEqual(stopped.returncode, 128 + signal.SIGTERM)
+
+    def test_parent_that_ignores_sigchld(self) -> None:
+        line = [program("mcomp"), "-c", self.grid.config, "lock", "child", "--", "sh", "-c", "exit 7"]
+        self.assertEqual(subprocess.call(["env", "--ignore-signal=CHLD", *line], timeout=PATIENCE_S), 7)
 
     def test_data_region_is_not_used_as_a_lock(self) -> None:
         self.grid.mcomp("region", "create", "data", 8)

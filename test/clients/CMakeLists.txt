@@ -54,6 +54,7 @@ mcomp_client_test(under_faults node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/
 mcomp_client_test(across_nodes node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/across_nodes.py)
 mcomp_client_test(shutdown node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/shutdown.py)
 mcomp_client_test(many_queues node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/many_queues.py)
+mcomp_client_test(lock_leases node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/lock_leases.py)
 mcomp_client_test(scaling node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/scaling.py)
 mcomp_client_test(growth node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/growth.py)
 

@@ -106,7 +106,10 @@ static void lost_cb(void *arg, struct mcomp_lock *lock UNUSED)
     struct lock_runner *runner = arg;
     runner->lost = true;
     runner->kill_ns = clock_mono_ns() + KILL_GRACE_NS;
-    cli_message(runner->cli, "the lock is lost: %s", runner->child ? "the command is stopped" : runner->has_started ? "the command may have finished without it" : "the command was not started; try again");
+    cli_message(runner->cli, "the lock is lost: %s",
+                runner->child         ? "the command is stopped"
+                : runner->has_started ? "the command may have finished without it"
+                                      : "the command was not started; try again");
     if (runner->child)
         (void)kill(runner->child, SIGTERM);
 }

@@ -522,7 +522,8 @@ static uint32_t choose_lease_ms(const struct node_locks *node_state, uint32_t le
 {
     uint32_t current_ms = node_state->requested_lease_ms;
     bool is_shorter = lease_ms < (current_ms ? current_ms : LEASE_MS);
-    return !lease_ms || (is_shorter && (node_state->pending_takes || holds_any_lock(node_state))) ? current_ms : lease_ms;
+    return !lease_ms || (is_shorter && (node_state->pending_takes || holds_any_lock(node_state))) ? current_ms
+                                                                                                  : lease_ms;
 }
 
 /** Adopts the lease of a new request. Earlier requests get it too, since they may be sent again. */
@@ -582,8 +583,7 @@ enum mcomp_status lock_queue_take(struct mcomp_queue *queue, const char *place, 
     if (lease_ms != node_state->requested_lease_ms)
         request_lease(node_state, &lock->take);
     /* a longer lease applies only once the node confirms it */
-    set_lease(node_state,
-              lease_ms && lease_ms < node_state->lease_ms ? lease_ms : node_state->lease_ms);
+    set_lease(node_state, lease_ms && lease_ms < node_state->lease_ms ? lease_ms : node_state->lease_ms);
     *out = lock;
     return MCOMP_OK;
 }
