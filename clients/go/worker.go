@@ -13,6 +13,7 @@ import (
 const (
 	workerGrace     = 8 * time.Second // default for Worker.Grace; Docker kills a process 10 s after SIGTERM
 	workerUnwind    = time.Second     // time for a cancelled handler to return, before its job is requeued anyway
+	workerFullPause = time.Second     // between attempts to create a queue for which there is no space
 	workerLongSleep = time.Second     // see workerRun.wasIdle
 )
 
@@ -44,7 +45,8 @@ func (g *Grid) Worker(queues ...*Queue) *Worker {
 // When ctx is done, Run takes no more jobs, and returns nil once the running job has finished. The context passed to `do` is cancelled only after the grace
 // period. If `do` then returns an error, or has not returned a second later, the job is requeued and the attempt does not count.
 //
-// Run waits for nodes that are down. It returns an error if a queue becomes unusable, or if the grid is closed.
+// Run waits for nodes that are down, and skips one of several queues while there is no space to create it.
+// It returns an error if a queue becomes unusable, or if the grid is closed.
 func (w *Worker) Run(ctx context.Context, do func(ctx context.Context, job *Job) error) error {
 	if len(w.queues) == 0 {
 		return failf(InvalidArgument, "a worker needs at least one queue").of("job_take", nil, nil)
@@ -108,6 +110,7 @@ type workerRun struct {
 type watchState struct {
 	watched bool               // a goroutine is waiting for a job in the queue, and will send a wakeup
 	down    bool               // the queue's node did not respond, so the queue is skipped until the wakeup
+	refusal error              // the take failed for lack of space, so the watch starts with a pause
 	cancel  context.CancelFunc // ends the goroutine without a wakeup
 }
 
@@ -225,6 +228,10 @@ func (r *workerRun) tryQueue(ctx context.Context, index int) (*Job, error) {
 	switch {
 	case errors.Is(err, NotFound):
 		return nil, nil
+	case errors.Is(err, ResourceExhausted):
+		r.states[index].refusal = err
+		r.markDown(index)
+		return nil, nil
 	case isOutage(err) && ctx.Err() == nil:
 		r.markDown(index)
 		return nil, nil
@@ -248,11 +255,11 @@ func (r *workerRun) watch(index int) {
 	}
 	ctx, cancel := context.WithCancel(r.ctx)
 	state.watched, state.cancel = true, cancel
-	go func(wasDown bool) {
+	go func(wasDown bool, refusal error) {
 		defer cancel()
 		wakeup := queueWakeup{index: index, group: group}
 		if group == nil {
-			wakeup.err = r.queues[index].awaitJob(ctx)
+			wakeup.err = r.queues[index].awaitJob(ctx, refusal)
 		} else {
 			wakeup.found, wakeup.err = group.awaitJob(ctx, wasDown)
 		}
@@ -263,7 +270,7 @@ func (r *workerRun) watch(index int) {
 		case r.wakeups <- wakeup:
 		case <-ctx.Done():
 		}
-	}(state.down)
+	}(state.down, state.refusal)
 }
 
 func (r *workerRun) recordWakeup(wakeup queueWakeup) error {
@@ -357,13 +364,21 @@ func (g *Grid) awaitStoppedWorkers() {
 	})
 }
 
-// awaitJob blocks until the queue has a job that can be taken. It waits for a node that is down.
-func (q *Queue) awaitJob(ctx context.Context) error {
+// awaitJob blocks until the queue has a job that can be taken. It waits for a node that is down, and for space to create the queue.
+// err is the error of the preceding take, or nil.
+func (q *Queue) awaitJob(ctx context.Context, err error) error {
 	for {
-		response, err := q.query(ctx, "job_wait", partSelector{}, func(region *partRegion) *pbRequest {
+		if errors.Is(err, ResourceExhausted) {
+			q.grid.warnOnce("the queue "+q.name, "is skipped until there is space for it: %v", err)
+			if pause(ctx, 1, workerFullPause, workerFullPause); ctx.Err() != nil {
+				return err
+			}
+		}
+		var response *pbResponse
+		response, err = q.query(ctx, "job_wait", partSelector{}, func(region *partRegion) *pbRequest {
 			return &pbRequest{Op: &pbRequest_JobWait{JobWait: &pbJobWait{Part: region.part, WaitMs: uint32(jobWait.Milliseconds())}}}
 		}, func(r *pbResponse) bool { return r.GetJobWait() != nil })
-		if response.GetJobWait().GetReady() || (err != nil && !awaitRetry(ctx, err)) {
+		if response.GetJobWait().GetReady() || (err != nil && !errors.Is(err, ResourceExhausted) && !awaitRetry(ctx, err)) {
 			return err
 		}
 	}

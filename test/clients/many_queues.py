@@ -20,6 +20,7 @@ from languages import environment
 from shutdown import LANGUAGES, SEED, command
 
 from lib import case
+from lib.gateway import Client
 from lib.grid import Grid
 from lib.names import NamesGrid
 from lib.old_release import OldReleaseRelay
@@ -186,7 +187,66 @@ class Outage(Base):
             self.run_job(down)
 
 
-for suite in ManyQueues, OlderServer, Rights, Outage:
+class FullGrid(Base):
+    """There is no space to create the queue of rank 0."""
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        cls.servers = cls.enterClassContext(Grid(nodes=1, tls=False, **{**OPTIONS, "segment_size": "8MiB"}))
+        cls.open_queues(6)
+        for queue in cls.queues:  # queues that were never written might give way
+            queue.put(0)
+            queue.clear()
+
+    @contextlib.contextmanager
+    def fill_grid(self) -> Iterator[None]:
+        self.queues[0].drop()
+        with contextlib.ExitStack() as regions:
+            for shift in range(22, 11, -1):
+                with contextlib.suppress(mcomp.ResourceExhausted):
+                    for number in range(100):
+                        name = f"filler-{shift}-{number}"
+                        self.grid.create_region(name, 1 << shift)
+                        regions.callback(self.grid.drop_region, name)
+            self.assertRaises(mcomp.ResourceExhausted, self.queues[0].counts)
+            yield
+
+    def check(self, language: str) -> None:
+        for count in 2, len(self.names):
+            with contextlib.ExitStack() as stack:
+                worker = self.run_worker(language, self.names[:count])
+                if language == "c":  # the program opens its queues itself
+                    stack.enter_context(worker)
+                    self.run_job(0)
+                    self.wait_until_empty()
+                    self.worker.send_signal(signal.SIGSTOP)
+                    os.waitid(os.P_PID, self.worker.pid, os.WSTOPPED)
+                with self.fill_grid():
+                    if language == "c":
+                        self.worker.send_signal(signal.SIGCONT)
+                    else:
+                        stack.enter_context(worker)
+                    for _ in range(3):
+                        self.run_job(count - 1)
+                self.run_job(0)
+                self.wait_until_empty()
+
+    def wait_until_empty(self) -> None:
+        wait_until(lambda: not any(queue.counts().taken for queue in self.queues))
+
+    def test_grpc(self) -> None:
+        request = {"queue": self.names[0], "fallback_queues": self.names[1:2]}
+        with Client(self.servers) as client:
+            with self.fill_grid():
+                self.queues[1].put(1, delay=1.2)  # after the call's next attempt to create the queue
+                self.assertEqual(client.TakeJob(**request, wait_ms=20000).job.value.integer, 1)
+                self.queues[1].clear()
+            self.queues[0].put(0)
+            self.assertEqual(client.TakeJob(**request).job.queue, self.names[0])
+            self.queues[0].clear()
+
+
+for suite in ManyQueues, OlderServer, Rights, Outage, FullGrid:
     for name in LANGUAGES:
         setattr(suite, f"test_{name}", lambda self, language=name: self.check(language))
 del suite

@@ -351,8 +351,13 @@ static enum cli_exit open_queues(struct work *work, struct mcomp *grid)
     struct mcomp_error error;
     bool has_warned = false;
     for (size_t i = 0; i < work->queue_count; i++) {
-        while (mcomp_jobs_open(grid, work->names[i], &queue_options, &work->queues[i], cli_timeout_ms(work->cli),
-                               &error) != MCOMP_OK) {
+        while (jobs_open(grid, work->names[i], &queue_options, work->queue_count > 1, &work->queues[i],
+                         cli_timeout_ms(work->cli), &error) != MCOMP_OK) {
+            if (work->queues[i]) {
+                cli_message(work->cli, "queue %s is skipped until there is space for it: %s", work->names[i],
+                            error.text);
+                break;
+            }
             if (!long_wait_is_outage(error.status) || !long_wait_pause_for_retry(until_ns))
                 return cli_fail(work->cli, &error, false);
             if (!has_warned)

@@ -26,8 +26,8 @@ static enum mcomp_status set_error(struct mcomp_error *error, const struct err *
 
 /* ---- opening ---- */
 
-enum mcomp_status mcomp_jobs_open(struct mcomp *grid, const char *name, const struct mcomp_jobs_options *options,
-                                  struct mcomp_jobs **jobs, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status jobs_open(struct mcomp *grid, const char *name, const struct mcomp_jobs_options *options,
+                            bool may_defer, struct mcomp_jobs **jobs, uint32_t timeout_ms, struct mcomp_error *error)
 {
     static const struct mcomp_jobs_options defaults = {0};
     struct err err;
@@ -44,11 +44,20 @@ enum mcomp_status mcomp_jobs_open(struct mcomp *grid, const char *name, const st
     created->structure.bytes = options->bytes;
     lease_renewer_open(&created->renewer, grid, created);
     enum mcomp_status status = structure_handle_open(&created->structure, name, timeout_ms, error);
-    if (status == MCOMP_OK)
+    bool is_deferred = may_defer && status == MCOMP_RESOURCE_EXHAUSTED;
+    if (is_deferred)
+        location_mark_stale(&created->structure.location, &(struct wire_part){0}, false);
+    if (status == MCOMP_OK || is_deferred)
         *jobs = created;
     else
         mcomp_jobs_close(created);
     return status;
+}
+
+enum mcomp_status mcomp_jobs_open(struct mcomp *grid, const char *name, const struct mcomp_jobs_options *options,
+                                  struct mcomp_jobs **jobs, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    return jobs_open(grid, name, options, false, jobs, timeout_ms, error);
 }
 
 const char *mcomp_jobs_ignored_options(const struct mcomp_jobs *jobs)

@@ -11,6 +11,12 @@ struct mcomp_jobs {
     struct lease_renewer renewer;
 };
 
+/** Like mcomp_jobs_open(). With `may_defer`, it also sets *jobs if it fails because there is no space for the queue.
+ *  That handle is only for mcomp_worker_open(), whose worker creates the queue later. */
+MUST_CHECK enum mcomp_status jobs_open(struct mcomp *grid, const char *name, const struct mcomp_jobs_options *options,
+                                       bool may_defer, struct mcomp_jobs **jobs, uint32_t timeout_ms,
+                                       struct mcomp_error *error);
+
 /** Checks the length of a job's key. Errors: INVALID_ARGUMENT. */
 MUST_CHECK enum mcomp_status jobs_check_key(size_t key_bytes, struct mcomp_error *error);
 

@@ -23,6 +23,7 @@
 #define SLOW_NODE_MS 5000u     /* how long a node that is connected but silent may hold up queues of lower priority */
 #define CONNECT_CHECK_MS 20u   /* how often a take checks whether its node has turned out to be unreachable */
 #define RENEWERS_MAX 8u        /* only the queues of so many recent jobs keep their idle renewer threads */
+#define FULL_PAUSE_MS 1000u    /* between attempts to create a queue for which there is no space */
 #define LONG_SLEEP_MS 1000u
 #define REPORT_AGE_MAX_MS 20u /* a worker that wakes up later than this after a node's response asks again */
 
@@ -59,7 +60,10 @@ static bool is_stopped(const struct mcomp_worker *worker)
 static void record_failure(struct job_source *source, enum mcomp_status status, const struct mcomp_error *error)
 {
     source->error = *error;
-    if (long_wait_is_outage(status)) {
+    if (source->is_missing && (status == MCOMP_RESOURCE_EXHAUSTED || long_wait_is_outage(status))) {
+        source->is_down = true; /* during an outage, each attempt holds up the other queues */
+        source->retry_ns = after_ms(long_wait_is_outage(status) ? 4 * SLOW_NODE_MS : FULL_PAUSE_MS);
+    } else if (long_wait_is_outage(status)) {
         source->is_down = true;
         source->retry_ns = after_ms(WORKER_OUTAGE_PAUSE_MS);
     } else {
@@ -110,6 +114,8 @@ static void start_take(struct job_source *source, uint64_t until_ns, uint32_t ti
     timeout_ms = long_wait_extend_timeout(worker->grid, timeout_ms, long_wait_remaining_ms(until_ns));
     if (source->has_moved)
         status = mcomp_jobs_refresh(source->jobs, SLOW_NODE_MS, &error);
+    source->is_missing =
+        status == MCOMP_RESOURCE_EXHAUSTED ? worker->count > 1 : source->is_missing && status != MCOMP_OK;
     if (status == MCOMP_OK)
         status = mcomp_queue_jobs_take(worker->queue, source->jobs, wait_ms, worker->options.lease_ms, &source->job,
                                        timeout_ms, on_take_done, source, &error);
@@ -126,6 +132,11 @@ static void start_wait(struct job_source *source, uint32_t timeout_ms)
     struct mcomp_error error;
     if (source->is_waiting || source->is_taking || clock_mono_ns() < source->retry_ns)
         return;
+    if (source->is_missing) { /* the next take tries to create the queue */
+        source->is_down = false;
+        worker->has_event = true;
+        return;
+    }
     source->part = dict_first_part(&source->jobs->structure);
     source->part_message = dict_part_to_message(&source->part);
     source->wait = (Mcomp__V1__JobWait)MCOMP__V1__JOB_WAIT__INIT;
@@ -453,6 +464,7 @@ enum mcomp_status mcomp_worker_open(struct mcomp_jobs *const *queues, size_t cou
     for (size_t i = 0; i < count; i++) {
         created->sources[i].worker = created;
         created->sources[i].jobs = queues[i];
+        created->sources[i].is_missing = created->sources[i].has_moved = !dict_first_part(&queues[i]->structure).length;
     }
     enum mcomp_status status = open_descriptors(created, error);
     if (status == MCOMP_OK)

@@ -451,7 +451,8 @@ static void answer_waiter(const struct lookup *lookup, struct waiter *waiter)
     stop_waiting(waiter);
     if (lookup->found)
         deliver(waiter->rpc, lookup->found, waiter->refusals, waiter->ready, waiter->arg);
-    else if (lookup->status == MCOMP_NOT_FOUND && !waiter->create)
+    else if (waiter->create ? lookup->status == MCOMP_RESOURCE_EXHAUSTED && waiter->rpc->tolerates_no_space
+                            : lookup->status == MCOMP_NOT_FOUND)
         waiter->ready(waiter->arg, NULL);
     else
         rpc_fail(waiter->rpc, lookup->status, "%s", lookup->error.text);
@@ -623,6 +624,11 @@ void resource_refresh(struct rpc *rpc, struct resource *resource, bool create, r
         rpc_start_timer(rpc, &waiter->timer, pause_ms * NS_PER_MS);
     else
         serve_waiter(waiter);
+}
+
+void resource_tolerate_no_space(struct rpc *rpc, bool tolerates)
+{
+    rpc->tolerates_no_space = tolerates;
 }
 
 bool resource_is_fresh(const struct rpc *rpc, const struct resource *resource)

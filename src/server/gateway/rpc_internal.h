@@ -42,6 +42,7 @@ struct rpc {
     bool has_own_deadline; /* the caller has set it */
     bool is_finished, is_cancelled, is_partly_applied;
     bool is_awaiting_lookup; /* its failure would mean that nothing was applied */
+    bool tolerates_no_space; /* see resource_tolerate_no_space() */
     atomic_bool is_interrupted;
 
     /* Memory. */

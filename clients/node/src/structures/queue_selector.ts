@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // Takes jobs from several queues in order of priority, without polling.
 import {setMaxListeners} from "node:events";
+import {setTimeout as sleep} from "node:timers/promises";
+import {hasStatus} from "../base/errors.js";
+import {warnOnce} from "../base/warnings.js";
 import type {CallOptions} from "../conn/call.js";
 import {type Interruption, type Job, takeJob} from "./job.js";
 import {isOutage, pauseForRetry, REQUEST_WAIT_MS} from "./long_poll.js";
@@ -8,8 +11,14 @@ import {regroup, Source, type Watchable} from "./queue_group.js";
 import type {QueueStore} from "./queue_store.js";
 
 const LONG_SLEEP_MS = 1000;
+/** Time between attempts to create a queue for which there is no space. */
+const FULL_PAUSE_MS = 1000;
 /** A worker that wakes up later than this after a node's response asks again. */
 const REPORT_AGE_MAX_MS = 20;
+
+function lacksSpace(source: Watchable, error: unknown): boolean {
+    return source instanceof Source && hasStatus(error, "RESOURCE_EXHAUSTED");
+}
 
 /** The source of jobs for one worker loop. */
 export class QueueSelector<Value> {
@@ -109,27 +118,33 @@ export class QueueSelector<Value> {
                 signal: this.interrupt.signal,
             });
         } catch (error) {
-            if (!isOutage(error)) throw error;
+            if (!isOutage(error) && !lacksSpace(source, error)) throw error;
             source.isDown = true;
-            void this.watch(source);
+            void this.watch(source, error);
             return undefined;
         }
     }
 
+    private async pauseForSpace({store}: Watchable): Promise<void> {
+        warnOnce(`the queue ${store.name} is skipped until there is space for it: free some, or raise the quota`);
+        await sleep(FULL_PAUSE_MS, undefined, {signal: this.closing.signal});
+    }
+
     /** Wakes next() when the queue has a job, or when waiting has failed for good. Does nothing if the queue is already
-     *  being watched. */
-    private async watch(source: Watchable): Promise<void> {
+     *  being watched. `cause` is the error of the preceding request. */
+    private async watch(source: Watchable, cause?: unknown): Promise<void> {
         if (source.isWatched) return;
         const {store} = source,
             options = {timeoutMs: REQUEST_WAIT_MS + store.defaultMs, signal: this.closing.signal};
         source.isWatched = true;
         try {
+            if (lacksSpace(source, cause)) await this.pauseForSpace(source);
             for (let isReady = false; !isReady; ) {
                 try {
                     isReady = await source.waitForJob(REQUEST_WAIT_MS, options);
                     source.isDown = false;
                 } catch (error) {
-                    await pauseForRetry(error, Infinity);
+                    await (lacksSpace(source, error) ? this.pauseForSpace(source) : pauseForRetry(error, Infinity));
                 }
             }
         } catch (error) {

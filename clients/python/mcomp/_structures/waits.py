@@ -8,10 +8,11 @@ import time
 
 from .._base.hooks import logger
 from .._base.units import Duration, to_seconds
-from ..errors import Conflict, Error, InvalidArgument, TimedOut, Unavailable
+from ..errors import Conflict, Error, InvalidArgument, ResourceExhausted, TimedOut, Unavailable
 
 REQUEST_WAIT_S = 20.0  # longest time that a node waits in one request
 RETRY_PAUSE_S = 0.2  # pause before a request is retried during an outage
+FULL_PAUSE_S = 1.0  # between attempts to create a queue for which there is no space
 # transient errors. Conflict means that a transaction waiting for another node has the data locked
 OUTAGE = (TimedOut, Unavailable, Conflict)
 
@@ -31,6 +32,7 @@ class Wait:
         self.end = time.monotonic() + seconds
         self.subject = subject
         self.had_outage = False
+        self.awaits_space = False  # true if a lack of space counts as an outage
 
     def request_seconds(self) -> float:
         """Returns how long the node may wait in the next request."""
@@ -43,9 +45,12 @@ class Wait:
     def retry_pause(self, error: Error) -> float:
         """Returns the seconds to sleep before a failed request is repeated. Raises the error unless it is an outage and
         time is left."""
-        if not isinstance(error, OUTAGE) or self.is_over():
+        lacks_space = self.awaits_space and isinstance(error, ResourceExhausted)
+        if not (lacks_space or isinstance(error, OUTAGE)) or self.is_over():
             raise error
         if not self.had_outage:
             self.had_outage = True
-            logger().warning("waiting for the node of %s: %s", self.subject, error)
-        return RETRY_PAUSE_S
+            logger().warning(
+                "waiting for %s %s: %s", "space for" if lacks_space else "the node of", self.subject, error
+            )
+        return FULL_PAUSE_S if lacks_space else RETRY_PAUSE_S

@@ -18,7 +18,7 @@ from typing import Any
 from .._base.hooks import logger
 from .._base.threads import is_spawned_in_main_thread
 from .._base.units import Duration, to_seconds
-from ..errors import Error, InvalidArgument
+from ..errors import Error, InvalidArgument, ResourceExhausted
 from . import shutdown
 from .job_sources import Selector, Source
 from .jobs import BaseJob, recover_take
@@ -95,6 +95,8 @@ class BaseLoop:
         self.worker, self.grid, self.pid = worker, worker._grid, os.getpid()
         self.thread, self.is_spawned = threading.current_thread(), is_spawned_in_main_thread()
         self.sources = [Source(queue, rank) for rank, queue in enumerate(worker._queues)]
+        for source in self.sources:
+            source.waiting.awaits_space = len(self.sources) > 1  # the jobs of the other queues may free some
         self.selector = Selector(self.sources)
         self.job: BaseJob | None = None  # the job that the application has now
         self.lease: Lease | None = None  # of the take in progress, until the application gets its job
@@ -148,6 +150,8 @@ class BaseLoop:
         lease, self.lease = self.lease, None
         assert lease is not None
         self._track(lease)
+        if isinstance(error, ResourceExhausted) and source.waiting.had_outage and source.steps.layout is not None:
+            source.waiting.awaits_space = False  # the queue exists, so its watch would not wait
         pause = recover_take(lease, source.waiting, error)
         if len(self.sources) == 1:
             return pause

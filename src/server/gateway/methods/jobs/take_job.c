@@ -13,10 +13,11 @@
 #define FALLBACK_QUEUES_MAX 15u
 /* timeout for returning the job of a cancelled call; it outlasts a restart of the node */
 #define RETURN_JOB_TIMEOUT_MS 30000u
+#define FULL_PAUSE_MS 1000u /* between attempts to create a queue for which there is no space */
 #define OUTAGE_CHECK_S 0.05 /* how often a take checks whether its node has turned out to be unreachable */
 
 struct source {
-    struct resource *queue;
+    struct resource *queue; /* NULL while there is no space to create it */
     struct job_sleeper sleeper;
     struct wire_part part; /* where the last take was sent */
 };
@@ -124,6 +125,7 @@ static void hand_out(struct take_call *call)
 /* ---- sleeping ---- */
 
 static void start_round(struct take_call *call);
+static void open_source(struct take_call *call, size_t index);
 
 static void stop_sleeping(struct take_call *call)
 {
@@ -151,23 +153,31 @@ static void on_wait_over(struct ev_loop *loop UNUSED, ev_timer *timer, int event
     respond_without_job(timer->data);
 }
 
+static void on_pause_over(struct ev_loop *loop UNUSED, ev_timer *timer, int events UNUSED)
+{
+    stop_sleeping(timer->data);
+    open_source(timer->data, 0);
+}
+
 static void start_sleeping(struct take_call *call)
 {
     uint32_t wait_ms = long_wait_remaining_ms(call->until_ns);
     struct mcomp_error error;
+    bool reopens = false;
     if (wait_ms == 0 || must_stop(call)) {
         respond_without_job(call);
         return;
     }
     for (struct source *source = call->sources; source < call->sources + call->count; source++) {
         source->sleeper = (struct job_sleeper){.wake = on_woken, .arg = call};
-        if (job_watch_add(&source->sleeper, rpc_queue(call->rpc), &source->part, &error) != MCOMP_OK) {
+        reopens |= !source->queue && wait_ms > 2 * FULL_PAUSE_MS;
+        if (source->queue && job_watch_add(&source->sleeper, rpc_queue(call->rpc), &source->part, &error) != MCOMP_OK) {
             on_woken(call, &error);
             return;
         }
     }
     call->is_sleeping = true;
-    start_timer(call, on_wait_over, wait_ms / 1000.0, 0);
+    start_timer(call, reopens ? on_pause_over : on_wait_over, (reopens ? FULL_PAUSE_MS : wait_ms) / 1000.0, 0);
 }
 
 /* ---- taking ---- */
@@ -227,12 +237,16 @@ static void send_take(void *arg, struct resource *queue)
         respond_without_job(call);
         return;
     }
+    call->sources[call->current].queue = queue;
+    if (!queue) {
+        try_next_source(call);
+        return;
+    }
     if (jobs_execute_async(rpc_queue(rpc), &queue->jobs->structure.location, &step, rpc_time_left_ms(rpc), on_take_done,
                            call, &error) != MCOMP_OK) {
         rpc_fail_with(rpc, &error, MCOMP_NOT_DONE);
         return;
     }
-    call->sources[call->current].queue = queue;
     call->sources[call->current].part = step.part;
     call->is_taking = true;
     /* a node that is down must not hold up the queues on other nodes */
@@ -264,9 +278,19 @@ static void on_queue_opened(void *arg, struct resource *queue)
 {
     struct take_call *call = arg;
     call->sources[call->current].queue = queue;
-    if (++call->current < call->count)
-        resource_open(call->rpc, RESOURCE_QUEUE, call->request->fallback_queues[call->current - 1], true,
-                      on_queue_opened, call);
+    open_source(call, call->current + 1);
+}
+
+/** Opens the missing queues from `index` on, and then starts a round. */
+static void open_source(struct take_call *call, size_t index)
+{
+    while (index < call->count && call->sources[index].queue)
+        index++;
+    call->current = index;
+    if (index < call->count)
+        resource_open(call->rpc, RESOURCE_QUEUE,
+                      index ? call->request->fallback_queues[index - 1] : call->request->queue, true, on_queue_opened,
+                      call);
     else
         start_round(call);
 }
@@ -310,5 +334,6 @@ void handle_take_job(struct rpc *rpc, const ProtobufCMessage *message)
     call->count = count;
     call->until_ns = long_wait_deadline_ns(rpc_start_long_poll(rpc, (uint32_t)request->wait_ms));
     rpc_on_interrupt(rpc, on_interrupt, call);
-    resource_open(rpc, RESOURCE_QUEUE, request->queue, true, on_queue_opened, call);
+    resource_tolerate_no_space(rpc, count > 1);
+    open_source(call, 0);
 }
