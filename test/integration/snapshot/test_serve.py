@@ -13,6 +13,7 @@ import unittest
 
 from lib import case
 from lib.grid import Grid, neighbours, program
+from lib.python_client import mcomp
 from lib.snapshots import directory, take
 from lib.waiting import PATIENCE_S, wait_for_end
 from lib.wire import Connection
@@ -260,13 +261,17 @@ class Structures(unittest.TestCase):
             self.assertEqual((first, second)[address >> 23].call("write", address=address, data=bytes(4096))["status"], "OK")
             grid.mcomp("snapshot", "now")
             past = grid.path("past.cfg")
-            with tempfile.TemporaryDirectory(dir="/tmp") as sockets, subprocess.Popen(
-                    [program("mcomp"), "-c", grid.config, "serve", "newest", "-w", past, "--listen", f"{sockets}:1"], stdout=subprocess.PIPE) as process:
+            ports = neighbours(2)
+            for port in ports:
+                self.addCleanup(port.close)
+            with subprocess.Popen(
+                    [program("mcomp"), "-c", grid.config, "serve", "newest", "-w", past, "--listen", f"127.0.0.1:{ports[0].number}"],
+                    stdout=subprocess.PIPE) as process:
                 try:
                     self.assertIn(b"read-only", process.stdout.readline())
                     self.assertEqual(subprocess.check_output([program("mcomp"), "-c", past, "dict", "list", "visits"], timeout=PATIENCE_S), b"")
-                    done = subprocess.run([program("mcomp"), "-c", past, "jobs", "list", "mails"], capture_output=True, timeout=PATIENCE_S, check=False)
-                    self.assertIn(b"still being created", done.stderr)
+                    with mcomp.Grid(past, timeout=PATIENCE_S) as client:
+                        self.assertRaisesRegex(mcomp.NotFound, "still being created", client.jobs("mails").counts)
                 finally:
                     process.terminate()
 
