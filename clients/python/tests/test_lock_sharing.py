@@ -336,6 +336,12 @@ class Rules(LockCase):
             tickets.update(hold(self.grid.lock(f"many:{i}")))
         wait_until(lambda: len(tickets) < 50)
 
+    def test_subtask_keeps_its_fence_if_one_thread_enters_again(self):
+        with self.lock:
+            context = contextvars.copy_context()
+        with self.lock:
+            self.assertEqual(self.pool.submit(context.run, self.passes, self.lock).result(), not self.strict_names)
+
 
 class RulesInUpgradedGrid(Rules):
     strict_names = False
