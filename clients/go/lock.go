@@ -44,7 +44,7 @@ type LockOptions struct {
 	Shared bool          // acquire in shared mode. An exclusive request waits for all shared holders, and later requests queue after it
 	NoWait bool          // fail with DeadlineExceeded instead of waiting if the lock is held
 	Name   string        // holder name shown to other clients, at most 256 bytes. Default: host name and process id
-	Lease  time.Duration // how long a node waits for an unreachable holder, 1 s to 30 s. Default 10 s. The latest value applies to all the Grid's locks there
+	Lease  time.Duration // time until a silent holder loses it, 1 s to 30 s. Default: unchanged, at first 10 s. Overlapping locks share the longest
 }
 
 // Lock acquires a named lock, such as "billing", waiting in FIFO order. A name that nobody holds or awaits costs nothing. "jobs+64" denotes a lock

@@ -478,8 +478,9 @@ static void on_take_done(void *arg, const struct mcomp_completion *completion)
         return;
     }
     if (lock->is_stale) { /* the node confirms the grant, or queues the ticket again */
+        uint64_t left_ms = (lock->deadline_ns - earlier(lock->deadline_ns, clock_mono_ns())) / 1000000u + 1;
         struct mcomp_error error;
-        if (submit_take(lock, region_io_remaining_ms(lock->deadline_ns), &error) != MCOMP_OK)
+        if (submit_take(lock, (uint32_t)earlier(left_ms, MCOMP_NO_TIMEOUT), &error) != MCOMP_OK)
             fail_take(lock, &(struct mcomp_completion){error.status, 0, &error});
         return;
     }
