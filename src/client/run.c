@@ -52,6 +52,17 @@ static void probe_idle(struct conn *conn)
     conn_lost(conn, &why, false); /* nothing is under way: nothing calls back */
 }
 
+/** Like probe_idle(), while the acknowledgements of a completed transaction may still be unread. If the node has closed the connection, nothing more is
+ *  sent, and a timer reads the remaining input. */
+static void probe_hangup(struct conn *conn)
+{
+    if (poll(&(struct pollfd){.fd = conn->socket.fd, .events = POLLRDHUP}, 1, 0) <= 0)
+        return;
+    err_set(&conn->fault, MCOMP_UNAVAILABLE, "the node closed the connection");
+    conn->broken = true;
+    conn_set_timer(conn, 0);
+}
+
 /** Connect when there is something to send; send it as far as the socket takes it. Never calls back. */
 static void flush(struct conn *conn)
 {
@@ -63,6 +74,9 @@ static void flush(struct conn *conn)
             probe_idle(conn);
         if (conn->state == CONN_READY)
             conn->touched_ns = now;
+    } else if (waits && conn->queue->orphans > 0 && now > conn->touched_ns + PROBE_AFTER_NS && conn->state == CONN_READY &&
+               !conn->broken && !conn->in_receive) {
+        probe_hangup(conn);
     }
     if (conn->state == CONN_DOWN && waits) {
         conn_schedule_connect(conn);

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from .._base.portable import POLLIN, POLLOUT, new_poll
 from .._base.threads import socket_pair
+from .._conn.connection import PROBE_AFTER_S, Connection
 from .._conn.engine import Watcher
 from .._data.fast_commit import FastCommit
 from .._data.fast_path import INTERRUPTED, ask, check_fork, exchange, execute
@@ -18,7 +19,6 @@ from .._data.fast_round import run_round
 from .._txn.transact import inherit
 
 if TYPE_CHECKING:
-    from .._conn.connection import Connection
     from .._conn.line_locks import LineLocks
     from .._conn.ops import Op
     from .._data.calls import Call
@@ -63,6 +63,10 @@ class _Session(Watcher):
         """Starts the call, and blocks until it is done."""
         engine = self.engine
         engine.steady = False
+        if engine.internal and not engine.decisions and time.monotonic() > engine.now + PROBE_AFTER_S:
+            # Unread acknowledgements would hide that a node has closed its connection since the last call.
+            if self.poll_once(0):
+                self.poll_once(0)
         engine.tick()
         if (engine.decisions or (call.plan and call.plan.takes_turns)) and (fast := self._commit(call, timeout)):
             op = fast
