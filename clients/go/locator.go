@@ -130,7 +130,7 @@ func (n *node) recordFailure(isMismatch bool) (retry bool) {
 	l, a := &n.grid.locator, n.addresses
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if isMismatch && !a.hasMismatch && n.mayQueryGrid() {
+	if isMismatch && !a.hasMismatch && (n.mayQueryGrid() || n.number >= 0 && n.pair() != nil) {
 		a.hasMismatch, a.due = true, longAgo
 	} else if a.due.IsZero() {
 		a.due = time.Now().Add(firstSearch)

@@ -19,8 +19,11 @@ import pathlib
 import re
 import signal
 import socket
+import socketserver
+import ssl
 import subprocess
 import tempfile
+import threading
 import unittest
 from typing import Any
 from unittest import mock
@@ -420,6 +423,28 @@ class TwoCopies(Scenario):
         self.add(1)
         self.fail_over(0)
         self.add()
+        self.close()
+
+    def test_a_new_client_avoids_a_revoked_home_process(self) -> None:
+        grid = self.start(ReplicatedGrid, tls=True)
+        old = grid.authorities[grid.name].issue("old", "node/0")
+        self.fail_over(0)
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(old.cert, old.key)
+
+        class Handshake(socketserver.BaseRequestHandler):
+            def handle(self) -> None:
+                with contextlib.suppress(OSError), context.wrap_socket(self.request, server_side=True) as peer:
+                    peer.recv(1)
+
+        port = next(FIXED_PORTS)
+        home = self.enterContext(socketserver.ThreadingTCPServer(("127.0.0.1", port), Handshake))
+        home.daemon_threads = True
+        threading.Thread(target=home.serve_forever).start()
+        self.addCleanup(home.shutdown)
+        text = pathlib.Path(grid.config).read_text(encoding="utf-8").replace(f':{grid.port(0)}"', f':{port}"')
+        self.succeed("open", self.write_client_file(text.replace('ca = "', f'revoked = "{old.serial()}"  ca = "')))
+        self.add(0)
         self.close()
 
     def test_name_moves_while_the_backup_responds(self) -> None:

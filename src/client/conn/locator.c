@@ -245,7 +245,8 @@ void locator_record_failure(struct locator *locator, uint32_t node)
 bool locator_record_mismatch(struct locator *locator, uint32_t node)
 {
     struct node_state *state = &locator->node[node];
-    if (!is_enabled(locator->grid) || !may_query_grid(locator))
+    if (!is_enabled(locator->grid) ||
+        !(may_query_grid(locator) || config_addresses(&locator->grid->config, node)->second_address.port))
         return false;
     LOCK_GUARD(&locator->lock);
     if (state->mismatch == MISMATCH_NONE) {

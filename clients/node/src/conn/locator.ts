@@ -143,7 +143,7 @@ export function recordFailure(context: Context, node: number): void {
  *  attempt and retry, and false if no search can help. */
 export function recordMismatch(context: Context, node: number): boolean {
     const endpoints = context.nodes.listed[node]!;
-    if (!mayQueryGrid(context)) return false;
+    if (!mayQueryGrid(context) && !(context.isKnown && endpoints.isPair)) return false;
     if (endpoints.mismatch === "none") {
         endpoints.mismatch = "suspected";
         endpoints.searchAt = now();

@@ -89,7 +89,8 @@ class Locator:
     def record_mismatch(self, node: int) -> bool:
         """Records that something other than the node responded. Returns true if the caller should count this as a
         failed attempt and retry, and false if no search can help."""
-        if not self.may_query_grid:
+        has_two_processes = self.config.segment_size and len(self.addresses_of(node).all) > 1
+        if not (self.may_query_grid or has_two_processes):
             return False
         if node not in self._mismatches:
             self._mismatches[node], self._due[node] = False, 0.0
