@@ -132,6 +132,17 @@ class Certificates(unittest.TestCase):
             (issued,) = json.loads(self.cert(*who.split(), "--replace", "--json").stdout)
             self.assertEqual((issued["replaced_serial"], issued["serial"]), (old, self.list()[who]["serial"]))
 
+    def test_replace_reports_all_certificates_of_the_key(self) -> None:
+        self.cert("init")
+        for role, name in ("node", "0"), ("admin", "root"), ("user", "ana"):
+            issued = json.loads(self.cert(role, name, "--json").stdout)
+            for _ in range(2):
+                issued += json.loads(self.cert("renew", f"{role}-{name}", "--json").stdout)
+            (new,) = json.loads(self.cert(role, name, "--replace", "--json").stdout)
+            self.assertCountEqual(new["serials_to_revoke"].split(","), [one["serial"] for one in issued])
+            (renewed,) = json.loads(self.cert("renew", f"{role}-{name}", "--json").stdout)
+            self.assertIn(f'"{renewed["serial"]},{new["serial"]}"', self.cert(role, name, "--replace").stdout)
+
     def test_renewal_keeps_keys(self) -> None:
         self.cert("init")
         self.cert("node")

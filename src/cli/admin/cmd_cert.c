@@ -144,18 +144,20 @@ static enum mcomp_status add_remedy(enum mcomp_status code, const char *name, st
     return code;
 }
 
-/** Reports the serial number of the certificate that the last issued one has overwritten, because no file records it
- *  any more. */
-static void report_replaced(struct cert_context *context, const char *serial)
+/** Reports the serial number of the certificate that the last issued one has overwritten, and all `serials` of its
+ *  key. */
+static void report_replaced(struct cert_context *context, const char *serial, const char *serials)
 {
-    if (context->cli->json)
-        json_object_set_new(json_array_get(context->issued, json_array_size(context->issued) - 1), "replaced_serial",
-                            json_string(serial));
+    if (context->cli->json) {
+        json_t *issued = json_array_get(context->issued, json_array_size(context->issued) - 1);
+        json_object_set_new(issued, "replaced_serial", json_string(serial));
+        json_object_set_new(issued, "serials_to_revoke", json_string(serials));
+    }
     print_hint(
         context,
-        "The replaced certificate stays valid until it expires. To revoke it, install the new files, add its serial number to %s on all\n"
+        "The replaced key works until its certificates expire. To revoke them, install the new files, add their serial numbers to %s on all\n"
         "machines, and reload the services:\n  security { revoked = \"%s\" }\n",
-        context->config.path, serial);
+        context->config.path, serials);
 }
 
 /** Appends hosts to a comma-separated list. Omits an IPv6 zone ID, which is meaningless on other machines. */
@@ -194,10 +196,13 @@ static enum mcomp_status issue_and_write(struct cert_context *context, const str
         code == MCOMP_OK && context->settings->replace &&
         certificate_inspect(paths.cert, context->authority.cert, context->config.grid, &old, NULL) == MCOMP_OK &&
         old.identity.serial[0];
+    char *serials = NULL;
+    if (has_old)
+        code = node_keys_list_serials(&context->config, &old, &serials, err);
     if (code == MCOMP_OK)
         code = issue_certificate(context->issuer, &spec, &cert, &key, err);
     if (code == MCOMP_OK && has_old && old.identity.role == IDENTITY_NODE)
-        code = node_keys_record(&context->config, &old.identity, true, err);
+        code = node_keys_record(&context->config, &old, true, err);
     if (code == MCOMP_OK)
         code = cert_files_write(&paths, &cert, &key, context->settings->replace, owner, err);
     pem_buffer_free(&cert);
@@ -205,7 +210,8 @@ static enum mcomp_status issue_and_write(struct cert_context *context, const str
     if (code == MCOMP_OK)
         report_issued(context, &paths, true);
     if (code == MCOMP_OK && has_old)
-        report_replaced(context, old.identity.serial);
+        report_replaced(context, old.identity.serial, serials);
+    free(serials);
     return code;
 }
 
@@ -351,6 +357,18 @@ static bool is_due_for_renewal(const struct cert_file *cert_file)
     return left < DAY_S * (cert_file->info.authority ? ISSUE_DAYS : RENEW_WITHIN_DAYS);
 }
 
+/** Records a user's or administrator's old and new certificate, since copies of a key are renewed separately. */
+static void record_renewal(const struct cert_context *context, const struct cert_file *old)
+{
+    struct certificate_info renewed;
+    struct err err;
+    if (node_keys_record(&context->config, &old->info, false, &err) != MCOMP_OK ||
+        cert_files_inspect(&context->config, old->path, &renewed, &err) != MCOMP_OK ||
+        node_keys_record(&context->config, &renewed, false, &err) != MCOMP_OK)
+        cli_message(context->cli, "warning: if you ever revoke %s, also list its old serial number %s: %s", old->path,
+                    old->info.identity.serial, err.text);
+}
+
 static enum mcomp_status renew_certificate(struct cert_context *context, const struct cert_file *cert_file,
                                            struct err *err)
 {
@@ -366,12 +384,14 @@ static enum mcomp_status renew_certificate(struct cert_context *context, const s
                        cert_file->path);
     enum mcomp_status code = issue_renewal(context->issuer, cert_file->path, days, &cert, err);
     if (code == MCOMP_OK && cert_file->info.identity.role == IDENTITY_NODE)
-        code = node_keys_record(&context->config, &cert_file->info.identity, false, err);
+        code = node_keys_record(&context->config, &cert_file->info, false, err);
     if (code == MCOMP_OK)
         code = cert_files_write(&paths, &cert, NULL, true, UINT32_MAX, err);
     pem_buffer_free(&cert);
     if (code == MCOMP_OK)
         report_issued(context, &paths, false);
+    if (code == MCOMP_OK && !cert_file->info.authority && cert_file->info.identity.role != IDENTITY_NODE)
+        record_renewal(context, cert_file);
     for (size_t i = 0; code == MCOMP_OK && cert_file->info.identity.role == IDENTITY_USER && i < context->config.users;
          i++)
         if (strcmp(context->config.user[i].serial, cert_file->info.identity.serial) == 0)

@@ -14,12 +14,14 @@
 
 #define RECORD_PATH_BYTES (CONFIG_PATH_BYTES + sizeof NODE_KEYS_FILE)
 #define HOSTS_BYTES (2 * ISSUE_NAMES_BYTES + CONFIG_HOST_BYTES)
+#define OWNER_BYTES 24
+#define NO_NODE GRID_NODES_MAX
 #define CLOCK_MARGIN_S (UINT64_C(30) * 86400)
 
 struct record {
     bool replaces_key;
-    uint64_t node, expiry_s;
-    char serial[CONFIG_SERIAL_BYTES];
+    uint64_t node, expiry_s; /* `node` is NO_NODE for a user or administrator */
+    char owner[OWNER_BYTES], serial[CONFIG_SERIAL_BYTES];
 };
 
 static FILE *open_records(const struct config *config, const char *mode, char path[RECORD_PATH_BYTES])
@@ -29,16 +31,25 @@ static FILE *open_records(const struct config *config, const char *mode, char pa
     return fopen(path, mode);
 }
 
-enum mcomp_status node_keys_record(const struct config *config, const struct identity *old, bool replaces_key,
+static const char *format_owner(const struct certificate_info *info, char owner[OWNER_BYTES])
+{
+    if (info->identity.role == IDENTITY_NODE)
+        snprintf(owner, OWNER_BYTES, "%" PRIu32, info->identity.node);
+    else
+        snprintf(owner, OWNER_BYTES, "key-%016" PRIx64, info->key_id);
+    return owner;
+}
+
+enum mcomp_status node_keys_record(const struct config *config, const struct certificate_info *old, bool replaces_key,
                                    struct err *err)
 {
-    char path[RECORD_PATH_BYTES];
+    char path[RECORD_PATH_BYTES], owner[OWNER_BYTES];
     FILE *file = open_records(config, "ae", path);
     if (!file)
         return err_sys(err, errno, "cannot open %s", path);
     /* The first line break ends a line that a crash has cut short. */
-    fprintf(file, "\n%s %" PRIu32 " %s %" PRId64 "\n", replaces_key ? "replaced" : "renewed", old->node, old->serial,
-            old->not_after_s);
+    fprintf(file, "\n%s %s %s %" PRId64 "\n", replaces_key ? "replaced" : "renewed", format_owner(old, owner),
+            old->identity.serial, old->identity.not_after_s);
     enum mcomp_status code =
         fflush(file) == 0 && fsync(fileno(file)) == 0 ? MCOMP_OK : err_sys(err, errno, "cannot write %s", path);
     fclose(file);
@@ -48,11 +59,12 @@ enum mcomp_status node_keys_record(const struct config *config, const struct ide
 /** Reads the next complete record. Returns false at the end of the file. */
 static bool read_record(FILE *file, struct record *record)
 {
-    char line[256], kind[16], node[24], expiry[24];
+    char line[256], kind[16], expiry[24];
     while (fgets(line, sizeof line, file)) {
-        if (sscanf(line, "%15s %23s %64[0-9a-f] %23s", kind, node, record->serial, expiry) == 4 &&
-            units_parse_integer(node, &record->node, NULL) == MCOMP_OK && record->node < GRID_NODES_MAX &&
+        if (sscanf(line, "%15s %23s %64[0-9a-f] %23s", kind, record->owner, record->serial, expiry) == 4 &&
             units_parse_integer(expiry, &record->expiry_s, NULL) == MCOMP_OK) {
+            if (units_parse_integer(record->owner, &record->node, NULL) != MCOMP_OK || record->node > NO_NODE)
+                record->node = NO_NODE;
             record->replaces_key = strcmp(kind, "replaced") == 0;
             return true;
         }
@@ -69,6 +81,32 @@ static char *find_item(char *list, const char *item)
             return list;
     }
     return NULL;
+}
+
+enum mcomp_status node_keys_list_serials(const struct config *config, const struct certificate_info *current,
+                                         char **serials, struct err *err)
+{
+    char path[RECORD_PATH_BYTES], owner[OWNER_BYTES];
+    struct record record;
+    *serials = strdup(current->identity.serial);
+    FILE *file = open_records(config, "re", path);
+    if (!file && errno != ENOENT)
+        return err_sys(err, errno, "cannot read %s", path);
+    while (file && *serials && read_record(file, &record)) {
+        char *list = *serials;
+        if (strcmp(record.owner, format_owner(current, owner)) != 0 || find_item(list, record.serial))
+            continue;
+        if (record.replaces_key) { /* the lines so far belong to earlier keys */
+            list[strcspn(list, ",")] = '\0';
+        } else if (record.expiry_s + CLOCK_MARGIN_S >= clock_utc_ns() / 1000000000u) {
+            if (asprintf(serials, "%s,%s", list, record.serial) < 0)
+                *serials = NULL;
+            free(list);
+        }
+    }
+    if (file)
+        fclose(file);
+    return *serials ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
 }
 
 enum mcomp_status node_keys_replace(const struct issuer *issuer, const struct config *before,
@@ -92,7 +130,7 @@ enum mcomp_status node_keys_replace(const struct issuer *issuer, const struct co
             snprintf(hosts + strlen(hosts), sizeof hosts - strlen(hosts), ",%s", name);
     enum mcomp_status code = issue_certificate(issuer, &spec, &cert, &key, err);
     if (code == MCOMP_OK)
-        code = node_keys_record(after, &old.identity, true, err);
+        code = node_keys_record(after, &old, true, err);
     if (code == MCOMP_OK)
         code = cert_files_write(&paths, &cert, &key, true, UINT32_MAX, err);
     pem_buffer_free(&cert);
@@ -110,7 +148,7 @@ enum mcomp_status node_keys_retire(const struct config *config, uint32_t node, s
     if (access(paths.cert, F_OK) != 0)
         return MCOMP_OK;
     if (certificate_inspect(paths.cert, config->security.ca, config->grid, &old, err) != MCOMP_OK ||
-        node_keys_record(config, &old.identity, true, err) != MCOMP_OK)
+        node_keys_record(config, &old, true, err) != MCOMP_OK)
         return err->code;
     (void)unlink(paths.key);
     return unlink(paths.cert) == 0 ? MCOMP_OK : err_sys(err, errno, "cannot remove %s", paths.cert);
@@ -142,7 +180,7 @@ enum mcomp_status node_keys_list_revoked(const struct config *config, char revok
     if (!file)
         return errno == ENOENT ? MCOMP_OK : err_sys(err, errno, "cannot read %s", path);
     for (uint32_t i = 1; read_record(file, &record); i++)
-        if (record.replaces_key)
+        if (record.replaces_key && record.node != NO_NODE)
             last_replaced[record.node] = i;
     enum mcomp_status code =
         !ferror(file) && fseek(file, 0, SEEK_SET) == 0 ? MCOMP_OK : err_sys(err, errno, "cannot read %s", path);
@@ -152,7 +190,7 @@ enum mcomp_status node_keys_list_revoked(const struct config *config, char revok
         char *listed = find_item(revoked, record.serial);
         if (listed && has_expired)
             memmove(listed, listed + bytes, strlen(listed + bytes) + 1);
-        if (listed || has_expired || i > last_replaced[record.node])
+        if (listed || has_expired || record.node == NO_NODE || i > last_replaced[record.node])
             continue;
         ++*added;
         if ((size_t)snprintf(revoked + used, CONFIG_REVOKED_BYTES - used, "%s ", record.serial) >=

@@ -2,7 +2,8 @@
 /** Replaces the keys of nodes, and remembers which certificates must then be revoked.
  *
  *  The file `old-serials`, next to the CA, has a line "renewed|replaced NODE SERIAL EXPIRY" for each certificate that
- * was overwritten. A renewal keeps the key, so replacing a key also retires the node's earlier lines. */
+ *  was overwritten. A renewal keeps the key, so replacing a key also retires the node's earlier lines. Users and
+ *  administrators can have several keys, so their lines have "key-ID" in place of NODE. */
 #ifndef CLI_ADMIN_NODE_KEYS_H
 #define CLI_ADMIN_NODE_KEYS_H
 
@@ -11,9 +12,14 @@
 
 #define NODE_KEYS_FILE "old-serials"
 
-/** Durably records a node's certificate. Call this before overwriting it. */
-MUST_CHECK enum mcomp_status node_keys_record(const struct config *config, const struct identity *old,
+/** Durably records a certificate. Call this before overwriting it. */
+MUST_CHECK enum mcomp_status node_keys_record(const struct config *config, const struct certificate_info *old,
                                               bool replaces_key, struct err *err);
+
+/** Lists the serial numbers of a current certificate, and of the other recorded and unexpired ones with its key,
+ *  separated by commas. The caller frees *serials, also after an error. */
+MUST_CHECK enum mcomp_status node_keys_list_serials(const struct config *config, const struct certificate_info *current,
+                                                    char **serials, struct err *err);
 
 /** Issues a new key and certificate for a node's hosts in `after`. Keeps those names of the old certificate that are
  * not its hosts in `before`. */

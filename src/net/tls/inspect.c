@@ -99,6 +99,15 @@ static enum mcomp_status verify_for_grid(X509 *cert, STACK_OF(X509) * intermedia
     return code == MCOMP_OK ? certificate_check_identity(&policy, &info->identity, err) : code;
 }
 
+static uint64_t hash_public_key(const X509 *cert)
+{
+    unsigned char digest[EVP_MAX_MD_SIZE];
+    uint64_t id = 0;
+    if (X509_pubkey_digest(cert, EVP_sha256(), digest, NULL) == 1)
+        memcpy(&id, digest, sizeof id);
+    return id;
+}
+
 enum mcomp_status certificate_inspect(const char *path, const char *ca_path, const char *grid,
                                       struct certificate_info *info, struct err *err)
 {
@@ -112,6 +121,7 @@ enum mcomp_status certificate_inspect(const char *path, const char *ca_path, con
         info->not_before_s = certificate_time_to_unix(X509_get0_notBefore(cert));
         format_alt_names(cert, info->names);
         format_key_type(cert, info->key, sizeof info->key);
+        info->key_id = hash_public_key(cert);
         char issuer[256] = "";
         X509_NAME_oneline(X509_get_issuer_name(cert), issuer, sizeof issuer);
         text_show(info->issuer, sizeof info->issuer, issuer, strlen(issuer));

@@ -60,6 +60,7 @@ struct certificate_info {
     char names[ISSUE_NAMES_BYTES]; /* DNS names and IP addresses, e.g. "demo.mcomp,10.0.0.1" */
     char issuer[128];
     char key[32];                 /* "P-256", "RSA 2048" */
+    uint64_t key_id;              /* a hash of the public key, which a renewal keeps */
     char problem[ERR_TEXT_BYTES]; /* reason why the grid would reject the certificate now, or empty */
 };
 
