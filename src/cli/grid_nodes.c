@@ -74,8 +74,9 @@ uint32_t grid_nodes_query_all(struct mcomp *grid, const struct config *config, u
 
 void grid_nodes_cover(const struct cli *cli, struct mcomp *grid, uint64_t end)
 {
-    if (end > mcomp_total_size(grid))
-        (void)!mcomp_refresh_nodes(grid, cli_timeout_ms(cli), NULL);
+    struct mcomp_error error;
+    if (end > mcomp_total_size(grid) && mcomp_refresh_nodes(grid, cli_timeout_ms(cli), &error) == MCOMP_UNAUTHENTICATED)
+        cli_message(cli, "cannot check for added nodes: %s", error.text);
 }
 
 enum cli_exit grid_nodes_pick(const struct cli *cli, struct mcomp *grid, const struct config *config, const char *text,

@@ -15,7 +15,7 @@ uint32_t grid_nodes_query_all(struct mcomp *grid, const struct config *config, u
                               node_query_fn *query, void *arg);
 
 /** Asks the grid for added nodes if the handle knows of fewer than `end` bytes. A failure is left to the call that then
- *  uses these bytes. */
+ *  uses these bytes, but a refused certificate is also reported. */
 void grid_nodes_cover(const struct cli *cli, struct mcomp *grid, uint64_t end);
 
 /** Parses the value of --node, as snapshot_pick_node() does. First asks the grid for added nodes if `config` lacks the
