@@ -22,6 +22,7 @@
 #include "config/addresses.h"
 #include "config/edit.h"
 #include "config/file_status.h"
+#include "config/first_nodes.h"
 #include "config/metrics_port.h"
 
 #define LONG_PATH_BYTES (CONFIG_PATH_BYTES + CONFIG_HOST_BYTES + 64)
@@ -458,6 +459,43 @@ static enum cli_exit run_change(struct change *self)
 
 /* ---- cancelling ---- */
 
+/** Returns what config_print() prints without its tables of nodes, or NULL if out of memory. The caller frees it. */
+static char *format_settings(const struct config *config)
+{
+    char *text = NULL;
+    size_t bytes;
+    FILE *out = open_memstream(&text, &bytes);
+    if (!out)
+        return NULL;
+    config_print(config, out);
+    char *nodes = fclose(out) == 0 ? strstr(text, "\n\nnode ") : NULL;
+    if (nodes) {
+        const char *users = strstr(nodes, "\n\nuser ");
+        users = users ? users : "";
+        memmove(nodes, users, strlen(users) + 1);
+    }
+    return text;
+}
+
+/** Checks that returning to the file at `path` changes only the nodes. */
+static enum mcomp_status check_later_edits(const struct change *self, const char *path, struct err *err)
+{
+    struct config current = {0};
+    if (config_load_first_nodes(&current, self->before.path, config_listed_nodes(&self->after), err) != MCOMP_OK)
+        return err->code;
+    char *edited = format_settings(&current), *restored = format_settings(&self->after);
+    enum mcomp_status code = edited && restored ? MCOMP_OK : out_of_memory(err);
+    if (code == MCOMP_OK && strcmp(edited, restored) != 0)
+        code = err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "%s has later edits of settings or users, which would be lost: make them in %s too. "
+                       "Comparing the files with diff shows them",
+                       self->before.path, path);
+    free(edited);
+    free(restored);
+    config_free(&current);
+    return code;
+}
+
 /** Makes mcomp.cfg.before the new text, provided that the grid still runs with that. */
 static enum mcomp_status prepare_cancel(struct change *self, struct err *err)
 {
@@ -480,8 +518,8 @@ static enum mcomp_status prepare_cancel(struct change *self, struct err *err)
     plan_init(&self->plan, &self->after);
     if (rollback_check_access(&self->after, &self->before, &self->after, err) != MCOMP_OK)
         return err_wrap(err, err->code, "cannot return to %s", path);
-    if (check_files(self, err) != MCOMP_OK || select_certificate(self, err) != MCOMP_OK ||
-        config_keep(self->before.path, self->text, err) != MCOMP_OK)
+    if (check_later_edits(self, path, err) != MCOMP_OK || check_files(self, err) != MCOMP_OK ||
+        select_certificate(self, err) != MCOMP_OK || config_keep(self->before.path, self->text, err) != MCOMP_OK)
         return err->code;
     preflight_query(&self->state, &self->plan, cli_timeout_ms(self->cli));
     code = preflight_check_file(&self->state, &self->plan, err);
