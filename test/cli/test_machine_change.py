@@ -116,6 +116,17 @@ class Files(ChangeCase):
             self.assertEqual((B in shown, D in shown), (True, False))
         self.assert_refused("no change to cancel", "cancel")
 
+    def test_cancelling_loses_no_later_edit(self) -> None:
+        self.init("two-copies", A, B, C, tls=True)
+        before = self.config.with_suffix(".cfg.before")
+        for old, new in ("keep = ", "keep = 1"), ('user "app"', 'user "new" { read = all } user "app"'):
+            self.mcomp("machine", "add", D, *OFFLINE)
+            self.config.write_text(self.config.read_text().replace(old, new))
+            self.assert_refused("later edits", "cancel", *OFFLINE)
+            before.write_text(before.read_text().replace(old, new))
+            self.mcomp("machine", "cancel", *OFFLINE)
+            self.assertIn(new, self.config.read_text())
+
     def test_an_old_file_undoes_no_revocation(self) -> None:
         self.init("two-copies", A, B, C, tls=True)
         self.mcomp("machine", "replace", B, D, *OFFLINE)
@@ -325,8 +336,27 @@ class Services(RunningCase):
         for path in (self.top / "stale").rglob("mcomp.cfg"):
             path.write_text(path.read_text() + 'user "removed" { read = all }\n')
         self.assert_refused("other users", "replace", B, E, "-c", "stale/mcomp.cfg", "--timeout", PATIENCE)
-        setup = f"XDG_CONFIG_HOME=/nonexistent MCOMP_HOST={B} mcomp-setup {self.top}/stale/machines/{B} 2>&1 || :"
-        self.assertIn("other users", self.hosts.ssh(F, setup))
+        self.assertIn("other users", self.try_setup("stale"))
+
+    def try_setup(self, directory: str) -> str:
+        """Runs mcomp-setup with B's files on a spare machine, and returns its output."""
+        return self.hosts.ssh(F, f"MCOMP_HOST={B} mcomp-setup {self.top}/{directory}/machines/{B} 2>&1 || :")
+
+    def assert_old_directories_are_refused(self) -> None:
+        self.assertIn("revocation of the certificate", self.try_setup("first"))
+        node = f"{self.top}/first/tls/node-0"
+        revoked = {"MCOMP_CERT": f"{node}.crt", "MCOMP_KEY": f"{node}.key"}
+        done = run("--timeout", PATIENCE, "read", "1GiB", 1, config=self.config, env=revoked)
+        self.assertIn("was revoked", done.stderr)
+        stale = self.top / "stale/machines" / B
+        text = self.config.read_text()
+        (stale / "mcomp.cfg").write_text(text.replace(f"{C}:", f"{E}:"))
+        self.assertIn("other addresses", self.try_setup("stale"))
+        (stale / "mcomp.cfg").write_text(text + 'user "removed" { read = all }\n')
+        shutil.copytree(stale, self.hosts.top / F / "etc/mcomp")  # as on a former member
+        self.assertIn("other users", self.try_setup("stale"))
+        (stale / "mcomp.cfg").write_text(re.sub(r"(?m)^segment_size.*", "segment_size = 16MiB", text))
+        self.assertIn("segment_size", self.try_setup("stale"))
 
     def assert_no_old_copies(self) -> None:
         for host in self.hosts.running:
@@ -358,6 +388,7 @@ class Services(RunningCase):
         self.start("two-copies", A, B, C, D)
         with self.counting():
             snapshots = self.take_snapshots()
+            shutil.copytree(self.config.parent, self.top / "first")
             steps = self.plan("remove", A)
             self.assert_refused("locked out", "revoke")
             self.plan_while_down("finish the previous change", "replace", B, E)
@@ -372,6 +403,7 @@ class Services(RunningCase):
             self.assertEqual(sorted(self.list_hosts()), [A, A, B, B, C, C, D, D])
             self.assert_no_old_copies()
         self.assert_other_rights_are_refused()
+        self.assert_old_directories_are_refused()
         self.assertIn("machine check --can-stop", find_commands(self.plan("replace", B, E))[0])
         self.hosts.cut_power(C)
         self.mcomp("machine", "check", "--can-stop", status=1)

@@ -85,6 +85,20 @@ class Setup(unittest.TestCase):
         (self.top / "lab/tls/old-serials").write_text("replaced 0 3f 1000\n")
         install('user "a" { read = all serial = "4f" }')  # a new key, and no revocation of an expired one
 
+    def test_a_user_who_was_removed_on_the_machine_stays_out(self) -> None:
+        self.install("lab/machines/a")
+        installed = self.top / "etc/mcomp/mcomp.cfg"
+        installed.write_text(re.sub(r'(?m)^user "app".*', "", installed.read_text()))
+        self.assertIn("removed user app", self.install("lab/machines/a", status=1))
+
+    def test_old_files_undo_no_renewal(self) -> None:
+        for name, days in ("node-0", "700"), ("ca", "4000"):
+            shutil.copytree(self.top / "lab/machines/a", self.top / name)
+            self.mcomp("-c", "lab/mcomp.cfg", "cert", "renew", name, "--days", days)
+            self.mcomp("init", "--production", "lab")
+            self.install("lab/machines/a")
+            self.assertIn(f"{name}.crt is older", self.install(name, status=1))
+
     @unittest.skipIf(NO_NETWORK, NO_NETWORK)
     def test_old_files_undo_no_change_of_machines(self) -> None:
         for change, error in (("replace", "b", "d"), "last change"), (("add", "e"), "added node 3"):

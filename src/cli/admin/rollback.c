@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/crc32c.h"
+#include "cli/admin/cert_files.h"
 #include "cli/admin/node_keys.h"
 #include "config/patterns.h"
 
@@ -120,6 +121,33 @@ static enum mcomp_status check_backups(const struct config *current, const struc
     return code;
 }
 
+/* ---- certificates ---- */
+
+/** Checks that a certificate is no older than the installed one, unless that is unusable with `next`. */
+static enum mcomp_status check_certificate(const char *installed_path, const char *path, const struct config *next,
+                                           struct err *err)
+{
+    struct certificate_info installed, found;
+    if (cert_files_inspect(next, installed_path, &installed, NULL) != MCOMP_OK || installed.problem[0] ||
+        cert_files_inspect(next, path, &found, NULL) != MCOMP_OK)
+        return MCOMP_OK;
+    bool is_older = found.not_before_s == installed.not_before_s
+                        ? found.identity.not_after_s < installed.identity.not_after_s
+                        : found.not_before_s < installed.not_before_s;
+    return is_older ? err_set(err, MCOMP_FAILED_PRECONDITION, "%s is older than %s", path, installed_path) : MCOMP_OK;
+}
+
+static enum mcomp_status check_certificates(const struct config *current, const struct config *next, struct err *err)
+{
+    char installed[CONFIG_PATH_BYTES], path[CONFIG_PATH_BYTES];
+    enum mcomp_status code = check_certificate(current->security.ca, next->security.ca, next, err);
+    for (uint32_t node = 0; code == MCOMP_OK && node < config_listed_nodes(next); node++)
+        if (config_security_file(current->security.cert, node, installed) &&
+            config_security_file(next->security.cert, node, path))
+            code = check_certificate(installed, path, next, err);
+    return code;
+}
+
 /* ---- machines ---- */
 
 struct change_mark {
@@ -186,6 +214,8 @@ enum mcomp_status rollback_check_file(const char *installed_path, const struct c
                              rollback_check_access(&current, &current, next, err) != MCOMP_OK ||
                              check_backups(&current, next, err) != MCOMP_OK))
         code = err_wrap(err, err->code, "%s would undo a change in %s", next->path, installed_path);
+    if (code == MCOMP_OK && current.security.on)
+        code = check_certificates(&current, next, err);
     config_free(&current);
     return code;
 }

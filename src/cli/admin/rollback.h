@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Detects an mcomp.cfg that would undo a revocation or a change of machines. */
+/** Detects files that would undo a revocation, a renewal or a change of machines. */
 #ifndef CLI_ADMIN_ROLLBACK_H
 #define CLI_ADMIN_ROLLBACK_H
 

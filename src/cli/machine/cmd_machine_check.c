@@ -14,11 +14,12 @@
 
 struct check_settings {
     bool can_stop, access;
+    const char *installed;
     uint64_t wait_ns;
 };
 
 struct check {
-    struct config current, earlier;
+    struct config current, earlier, installed;
     struct machine_plan plan;
     struct preflight state;
 };
@@ -64,19 +65,24 @@ static enum mcomp_status wait_until_safe(struct check *self, const struct cli *c
 static enum cli_exit run(const struct cli *cli, const void *opaque)
 {
     const struct check_settings *settings = opaque;
+    if (settings->installed && !settings->access)
+        return cli_quit(cli, CLI_USAGE, "--replaces needs --access");
     struct check *self = calloc(1, sizeof *self);
     struct err err;
     if (!self)
         return cli_quit(cli, CLI_FAILED, "out of memory");
     enum mcomp_status code = load_plan(self, cli, settings->can_stop, &err);
+    if (code == MCOMP_OK && settings->installed)
+        code = config_load(&self->installed, settings->installed, NULL, &err);
     if (code == MCOMP_OK && settings->access) {
         preflight_query(&self->state, &self->plan, cli_timeout_ms(cli));
-        code = preflight_check_access(&self->state, &self->current, &err);
+        code = preflight_check_install(&self->state, &self->plan, settings->installed ? &self->installed : NULL, &err);
     } else if (code == MCOMP_OK) {
         code = wait_until_safe(self, cli, settings->wait_ns, &err);
     }
     config_free(&self->current);
     config_free(&self->earlier);
+    config_free(&self->installed);
     free(self);
     if (code != MCOMP_OK)
         return cli_fail_err(cli, &err);
@@ -91,7 +97,12 @@ static const struct arg_spec options[] = {
     {.name = "access",
      .kind = ARG_FLAG,
      .offset = offsetof(struct check_settings, access),
-     .help = "only compare the file's rights with the servers'"},
+     .help = "only compare the file with the servers'"},
+    {.name = "replaces",
+     .kind = ARG_FILE,
+     .value = "FILE",
+     .offset = offsetof(struct check_settings, installed),
+     .help = "with --access, also accept an update of this\nfile, if a server has its rights"},
     {.name = "wait",
      .kind = ARG_DURATION,
      .value = "TIME",

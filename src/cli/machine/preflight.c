@@ -5,10 +5,13 @@
 
 #include "base/crc32c.h"
 #include "base/parallel.h"
+#include "cli/admin/node_keys.h"
 #include "client/call.h"
 #include "client/handle.h"
 #include "config/access_hash.h"
 #include "mcomp_look.h"
+
+#define USE_CURRENT_FILE "use the grid's current file, or install this one on the running machines first"
 
 struct server_query {
     const struct config *config;
@@ -106,7 +109,8 @@ enum mcomp_status preflight_check_file(const struct preflight *state, const stru
     return MCOMP_OK;
 }
 
-enum mcomp_status preflight_check_access(const struct preflight *state, const struct config *config, struct err *err)
+/** Checks that the file has the rights and revocations of at least one server, if any reports them. */
+static enum mcomp_status check_access(const struct preflight *state, const struct config *config, struct err *err)
 {
     uint32_t hash = config_hash_access(config);
     bool is_known = false, is_same = false;
@@ -116,10 +120,44 @@ enum mcomp_status preflight_check_access(const struct preflight *state, const st
     }
     if (!is_known || is_same)
         return MCOMP_OK;
-    return err_set(
-        err, MCOMP_FAILED_PRECONDITION,
-        "%s has other users, rights or revocations than the running grid: use the grid's current file, or install this one on the running machines first",
-        config->path);
+    return err_set(err, MCOMP_FAILED_PRECONDITION,
+                   "%s has other users, rights or revocations than the running grid: " USE_CURRENT_FILE, config->path);
+}
+
+/** A server that refuses our certificate reports no status, and only its error shows what the file lacks. */
+static enum mcomp_status check_refusal(const char *problem, const struct config *config, struct err *err)
+{
+    char serial[CONFIG_SERIAL_BYTES];
+    const char *subject = strstr(problem, "the certificate ");
+    if (subject && strstr(subject, " was revoked") && sscanf(subject, "the certificate %64[0-9a-f]", serial) == 1 &&
+        !node_keys_is_shut_out(config, serial))
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "%s lacks the running grid's revocation of the certificate %s: use the grid's current file",
+                       config->path, serial);
+    return MCOMP_OK;
+}
+
+enum mcomp_status preflight_check_install(const struct preflight *state, const struct machine_plan *plan,
+                                          const struct config *installed, struct err *err)
+{
+    bool is_up = false, has_addresses = false;
+    for (const struct server_report *report = state->server; report < state->server + SERVERS_MAX; report++) {
+        if (check_refusal(report->problem, plan->config, err) != MCOMP_OK)
+            return err->code;
+        is_up |= report->joined > 0;
+        has_addresses |= report->joined > 0 && !report->is_outdated;
+    }
+    if (preflight_check_file(state, plan, err) != MCOMP_OK)
+        return err->code;
+    if (installed && check_access(state, installed, err) == MCOMP_OK)
+        return MCOMP_OK;
+    if (is_up && !has_addresses)
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "%s has other addresses than the running grid: " USE_CURRENT_FILE, plan->config->path);
+    enum mcomp_status code = check_access(state, plan->config, err);
+    if (code != MCOMP_OK && installed)
+        err_append(err, ". If they already have it, reload them");
+    return code;
 }
 
 static enum mcomp_status check_copy(const struct preflight *state, const struct machine_plan *plan, uint32_t server,
@@ -159,7 +197,7 @@ enum mcomp_status preflight_check_moves(const struct preflight *state, const str
                 "%s runs with other addresses than %s has: finish the previous change first, or use the grid's current file",
                 plan->before.host[plan_machine_of(&plan->before, server)], plan->config->path);
     /* Otherwise mcomp-setup might refuse the file after the steps have stopped a machine. */
-    if (plan_has_moves(plan) && preflight_check_access(state, plan->config, err) != MCOMP_OK)
+    if (plan_has_moves(plan) && check_access(state, plan->config, err) != MCOMP_OK)
         return err->code;
     return preflight_check_copies(state, plan, err);
 }

@@ -37,10 +37,11 @@ MUST_CHECK enum mcomp_status preflight_check_file(const struct preflight *state,
 MUST_CHECK enum mcomp_status preflight_check_moves(const struct preflight *state, const struct machine_plan *plan,
                                                    struct err *err);
 
-/** Checks that the file has the rights and revocations of at least one server, if any reports them. Errors:
- *  FAILED_PRECONDITION. */
-MUST_CHECK enum mcomp_status preflight_check_access(const struct preflight *state, const struct config *config,
-                                                    struct err *err);
+/** Checks that a machine can install plan->config without undoing a change in the running grid. A file that no server
+ *  has is accepted only as an update of `installed`, which may be NULL, and whose rights a server must then have.
+ *  Succeeds if the grid is down. Errors: FAILED_PRECONDITION. */
+MUST_CHECK enum mcomp_status preflight_check_install(const struct preflight *state, const struct machine_plan *plan,
+                                                     const struct config *installed, struct err *err);
 
 /** Like preflight_check_moves(), but accepts servers that already have the new addresses. */
 MUST_CHECK enum mcomp_status preflight_check_copies(const struct preflight *state, const struct machine_plan *plan,
