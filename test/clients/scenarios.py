@@ -176,8 +176,9 @@ class UpgradedGrid(unittest.TestCase):
                 for step, expected in steps * 2:
                     self.assertEqual(runner.run(step), expected, f"{step['op']}: {runner.message}")
                 warnings = process.communicate()[1]
-                for text in "resetting a limiter", "dropping a cache", "may skip entries":
+                for text in "resetting a limiter", "dropping a cache":
                     self.assertEqual(warnings.count(text), 1, warnings)
+                self.assertEqual(warnings.count("may skip entries"), int(name.lower() != "c"), warnings)
 
 
 class NodeDown(unittest.TestCase):

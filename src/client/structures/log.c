@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Public event log API. A log is located like a dictionary. */
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/clock.h"
@@ -17,7 +16,6 @@ struct mcomp_log {
     pthread_mutex_t lock; /* guards `last` */
     /* where the last read stopped, so that a read that continues from there can be validated */
     struct log_position last;
-    _Atomic uint64_t lost_number; /* where the last read began, if it failed with OUT_OF_RANGE */
 };
 
 static enum mcomp_status set_error(struct mcomp_error *error, const struct err *err)
@@ -179,15 +177,6 @@ static void save_position(struct mcomp_log *log, struct log_position position)
     log->last = position;
 }
 
-static void warn_if_repeated(struct mcomp_log *log, uint64_t after)
-{
-    static atomic_bool has_warned;
-    if (atomic_exchange(&log->lost_number, 0) == after && after && !atomic_exchange(&has_warned, true))
-        fputs("mcomp: warning: a read of a log was repeated after an out-of-range error, and may skip entries: "
-              "restart from 0 instead\n",
-              stderr);
-}
-
 enum mcomp_status mcomp_log_read(struct mcomp_log *log, uint64_t after, uint32_t wait_ms, mcomp_log_visitor visitor,
                                  void *arg, uint32_t timeout_ms, struct mcomp_error *error)
 {
@@ -201,13 +190,10 @@ enum mcomp_status mcomp_log_read(struct mcomp_log *log, uint64_t after, uint32_t
             read_page(log, at, needs_time ? 0 : long_wait_next_request_ms(until_ns), &page, timeout_ms, error);
         if (long_wait_is_outage(status) && long_wait_pause_for_retry(until_ns))
             continue;
-        if (status == MCOMP_OUT_OF_RANGE) { /* after this error, the program may read the new log from any position */
+        if (status == MCOMP_OUT_OF_RANGE) /* after this error, the program may read the new log from any position */
             save_position(log, (struct log_position){0});
-            atomic_store(&log->lost_number, at.number);
-        }
         if (status != MCOMP_OK)
             return status;
-        warn_if_repeated(log, at.number);
         at.time_ms = needs_time ? page->after_time_ms : at.time_ms;
         needs_time = false;
         for (size_t i = 0; i < page->count && !stop; i++) {
