@@ -217,6 +217,20 @@ class Rules(LockCase):
         with self.risky("generator"):
             list(zip(hold(self.lock), hold(self.lock)))
 
+    def test_generators_that_enter_through_wrappers(self):
+        def hold_indirectly(manager):
+            with contextlib.ExitStack() as stack:
+                stack.enter_context(manager)
+                with self.lock:
+                    pass
+                yield
+
+        for wrap in contextlib.contextmanager(hold), lambda lock: lock:
+            with contextlib.closing(hold_indirectly(wrap(self.lock))) as first:
+                next(first)
+                with self.risky("generator"):
+                    list(hold_indirectly(wrap(self.lock)))
+
     def test_helper_serves_requests_in_turn(self):
         def request():
             with self.lock:

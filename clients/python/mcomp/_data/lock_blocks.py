@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 CALL_BYTES = 4  # f_lasti of one call varies by this much, once Python 3.11 has specialized it
 ENTER_METHODS = "__enter__", "__aenter__"
 EXIT_STACK_CODE = contextlib.ExitStack.enter_context.__code__, contextlib.AsyncExitStack.enter_async_context.__code__
+GENERATOR_FLAGS = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
 PRUNE_MIN = 8
 
 
@@ -64,12 +65,17 @@ class Caller:
     @property
     def is_generator(self) -> bool:
         """True if the innermost function can be suspended by ``yield``."""
-        return bool(self.frame and self.frame.f_code.co_flags & (inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR))
+        return bool(self.frame and self.frame.f_code.co_flags & GENERATOR_FLAGS)
 
     @property
-    def is_iterator(self) -> bool:
-        """True in a generator, unless it implements a context manager."""
-        return self.is_generator and not any(frame.f_code.co_name in ENTER_METHODS for frame in self.stack)
+    def iterator(self) -> FrameType | None:
+        """The frame of the generator that enters the block, directly or through other context managers, or None."""
+        frames, user = list(self.stack), self.frame
+        for frame, outer in zip(frames, frames[1:]):
+            if frame.f_code.co_name in ENTER_METHODS or frame.f_code in EXIT_STACK_CODE:
+                user = outer
+        # A generator expression has no block of its own. It can only fill the ExitStack of the code around it.
+        return user if user and user.f_code.co_flags & GENERATOR_FLAGS and user.f_code.co_name != "<genexpr>" else None
 
     def is_concurrent(self, block: Caller) -> bool:
         """Returns true if another thread is running the block's generator right now."""
