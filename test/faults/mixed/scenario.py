@@ -116,7 +116,8 @@ class Scenario:
 
     def open(self, name: str) -> Any:
         """Mostly returns a handle that is as old as the run, and thus has stale lengths and sessions."""
-        is_new = self.rng.random() < 0.3
+        # A transaction refuses the handles of a client that knows other machines.
+        is_new = self.rng.random() < 0.3 and self.other_client.config.addresses == self.client.config.addresses
         if not is_new and name in self.handles:
             return self.handles[name]
         method = getattr(self.other_client if is_new else self.client, "cache" if name == CACHE else kind_of(name))
