@@ -23,10 +23,10 @@ from scenario import Scenario, action
 CALLS_PER_WRITER = 25
 
 
-def start_writers(run: Scenario) -> None:
+def start_missing_writers(run: Scenario) -> None:
     options = json.dumps({"timeout": TIMEOUT_S, **run.cluster.get_credentials()})
     command = [sys.executable, str(Path(__file__).with_name("writer.py")), run.cluster.build_url(), options]
-    for top in releases.TOP, releases.TOP, releases.sources(LAST_RELEASE):
+    for top in [releases.TOP, releases.TOP, releases.sources(LAST_RELEASE)][len(run.writers) :]:
         environment = os.environ | {"PYTHONPATH": f"{top}/clients/python"}
         run.writers.append(
             subprocess.Popen(command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
@@ -79,8 +79,7 @@ def derive_updates(run: Scenario, outcomes: list[tuple[tuple[str, ...], Any]]) -
 
 @action(5, is_data=True, when=lambda cluster: not cluster.old_hosts)  # like data_actions.transact()
 def write_concurrently(run: Scenario) -> None:
-    if not run.writers:
-        start_writers(run)
+    start_missing_writers(run)
     start, names = time.time(), [run.pick(kind) for kind in ("dict", "jobs", "log")]
     run.log("concurrent writers", names)
     plans = [plan_calls(run, *names) for _ in run.writers]
