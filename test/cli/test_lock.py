@@ -163,6 +163,14 @@ class Termination(LockTestCase):
         self.assertEqual(process.wait(), 1)
         self.assert_exited(pids)
 
+    def test_process_group_is_killed(self) -> None:
+        line = 'setsid sh -c "echo $PPID $$ \\$\\$; exec sleep 1000"; true'
+        with start("lock", "end", "--", "sh", "-c", line, config=self.grid.config, start_new_session=True) as process:
+            pids = [int(pid) for pid in process.stdout.readline().split()]
+            wait_until(lambda: os.getpgid(pids[0]) != process.pid, what="the holder's own process group")
+            os.killpg(process.pid, signal.SIGKILL)
+        self.assert_exited(pids)
+
     def test_stopped_for_longer_than_its_lease(self) -> None:
         """The lease is long enough to survive a stall of the machine, so all cases run at the same time."""
         cases = []

@@ -182,7 +182,8 @@ static bool set_fence(const struct mcomp_lock *lock, bool shared)
 
 static enum cli_exit start_command(struct lock_runner *runner, char **line)
 {
-    int error = set_fence(runner->lock, runner->settings->shared) ? guard_spawn(line, &runner->child) : ENOMEM;
+    int error =
+        set_fence(runner->lock, runner->settings->shared) ? guard_spawn(&runner->guard, line, &runner->child) : ENOMEM;
     runner->has_started = error == 0;
     if (error == 0)
         return CLI_DONE;

@@ -129,7 +129,7 @@ int guard_read_signal(const struct guard *guard, bool *by_terminal)
     return 0;
 }
 
-int guard_spawn(char **line, pid_t *child)
+int guard_spawn(const struct guard *guard, char **line, pid_t *child)
 {
     int failed[2], error = 0;
     pid_t self = getpid();
@@ -150,6 +150,9 @@ int guard_spawn(char **line, pid_t *child)
         _exit(FAILED_CODE);
     }
     error = *child < 0 ? errno : 0;
+    /* Leave the command's process group, to survive a SIGKILL for all of it and kill the descendants outside it. */
+    if (guard->supervisor_fd >= 0)
+        (void)setpgid(0, 0);
     close(failed[1]);
     if (*child > 0 && read(failed[0], &error, sizeof error) == (ssize_t)sizeof error)
         (void)waitpid(*child, NULL, 0);

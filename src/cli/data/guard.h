@@ -29,7 +29,7 @@ bool guard_fork_worker(struct guard *guard, int *code);
 int guard_read_signal(const struct guard *guard, bool *by_terminal);
 
 /** Starts a program with no signals blocked. It is killed if this process dies. Returns 0 or an errno value. */
-int guard_spawn(char **line, pid_t *child);
+int guard_spawn(const struct guard *guard, char **line, pid_t *child);
 
 /** Kills all descendants of this process and waits for them to exit. */
 void guard_kill_descendants(void);
