@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import contextlib
+import math
 import re
 import subprocess
 import time
@@ -122,6 +123,13 @@ def verify_past(run: Scenario, source: str, requested: float = 0) -> None:
     run.backups = [*run.backups[-3:], Backup(source if requested and requested - cut < 2 else file, file, state)]
 
 
+def find_start_of_past(run: Scenario) -> float:
+    """Returns the earliest time that the grid claims to have in its journals, or infinity."""
+    with run.cluster.connect(None) as admin:
+        since = admin.snapshots().past_since
+    return since.timestamp() + 0.01 if since else math.inf
+
+
 def snapshot_under_load(run: Scenario) -> None:
     delay = run.rng.random() * 0.3
     taking = run.background.submit(lambda: idle(delay) or run.cluster.retry("snapshot", "now"))
@@ -139,16 +147,15 @@ def verify_snapshot(run: Scenario) -> None:
 
 @action(4, when=lambda cluster: cluster.setup.has_journal)
 def verify_journal(run: Scenario) -> None:
-    with run.cluster.connect(None) as admin:
-        since = admin.snapshots().past_since
-    if since and (start := max(since.timestamp() + 0.01, time.time() - 20)) < (end := time.time() - 1.5):
+    if (start := max(find_start_of_past(run), time.time() - 20)) < (end := time.time() - 1.5):
         requested = round(run.rng.uniform(start, end), 3)
         verify_past(run, f"@{requested}", requested)
 
 
-def restore(run: Scenario, source: str, *names: str) -> Any:
+def restore(run: Scenario, backup: Backup, *names: str) -> Any:
     """Sometimes kills the command first, since running it again must finish the restore."""
-    words = ["snapshot", "restore", "--yes", source, *names]
+    is_in_journal = backup.source != backup.file and float(backup.source[1:]) >= find_start_of_past(run)
+    words = ["snapshot", "restore", "--yes", backup.source if is_in_journal else backup.file, *names]
     if run.rng.random() < 0.25 and not {"jobs", "log"}.intersection(map(kind_of, names)):
         run.log("interrupt", *words)
         with contextlib.suppress(subprocess.TimeoutExpired):
@@ -170,7 +177,7 @@ def restore_grid(run: Scenario) -> None:
         with run.cluster.connect(None) as admin:
             admin.restore_snapshot(backup.file)
     else:
-        restore(run, backup.source)
+        restore(run, backup)
     run.rewind(start, backup.state)
     run.cluster.retry("snapshot", "now")
     run.verify("after a restore")
@@ -192,7 +199,7 @@ def restore_name(run: Scenario) -> None:
             run.change("reopen", {name: {}}, getattr(run.open(name), method))
     start, restored = time.time(), run.model.state | {name: entries}
     states = [restored]
-    if (done := restore(run, backup.source, name)).returncode:
+    if (done := restore(run, backup, name)).returncode:
         run.log("  failed:", error := done.stderr.strip())
         if re.search("RESOURCE_EXHAUSTED|space|is full|fit|free", error):
             run.check_refusal(f"the restore of {name}", restored | {"temporary": entries}, [name], error)
