@@ -45,6 +45,12 @@ class ConnectionStrings(unittest.TestCase):
         for first in (("--connect", urls[0]), ("--config", urls[0]), ("--config", grids[0].config)):
             self.assertEqual(self.read("--timeout", PATIENCE, *first, **files, MCOMP_URL=urls[1]), "a")
 
+    def test_copies_waits_for_the_first_server(self):
+        grid = self.start(start=False)
+        done = run("copies", "--wait", "3100ms", env={"MCOMP_URL": f"mcomp://127.0.0.1:{grid.port()}"})
+        self.assertEqual(done.returncode, 4)
+        self.assertIn("within 3100 ms", done.stderr)
+
     def test_snapshot_commands_ignore_the_file_of_a_grid_with_the_same_name(self) -> None:
         production = self.start(snapd=True)
         staging = self.start(snapd=True, name=production.name, start=False)

@@ -475,6 +475,13 @@ static enum cli_exit disable_replication(const struct cli *cli)
 static enum cli_exit run(const struct cli *cli, const void *opaque)
 {
     const struct copies_settings *settings = opaque;
+    struct cli waiting = *cli; /* A connection string needs a running server, so --wait covers that, too. */
+    uint64_t wait_ms = settings->wait_ns / 1000000u;
+    if (wait_ms > cli->usual_timeout_ms && !settings->number)
+        waiting.usual_timeout_ms = wait_ms < INT32_MAX ? (uint32_t)wait_ms : INT32_MAX;
+    enum cli_exit code = cli_connect(&waiting);
+    if (code != CLI_DONE)
+        return code;
     if (!settings->number)
         return show_copies(cli, settings->wait_ns);
     if (settings->wait_ns)
@@ -492,6 +499,7 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
 
 const struct command command_copies = {
     .name = "copies",
+    .without_grid = true,
     .timeout_ms = 3000,
     .timeout_note = "with 1, 30s in all",
     .summary = "show both copies of each node, or go back to one",
