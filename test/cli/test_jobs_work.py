@@ -78,12 +78,11 @@ class Work(unittest.TestCase):
 
     def test_lines_of_other_bytes_without_strict_names(self):
         path = self.grid.path("lines")
-        for source, line in (path, b"Zo\xeb\n"), (path, b"a\0b\n"), ("-", b"Zo\xeb\r\n"):
+        for source, line in (path, b"Zo\xeb\n"), (path, b"a\0b\n"), ("-", b"Zo\xeb\r\n"), (path, b"Zo\xeb\r\n"):
             with open(path, "wb") as file:
                 file.write(line)
             self.assertIn(b"warning", self.grid.mcomp("jobs", "put", "q", "--lines", source, stdin=line).stderr)
             self.assertEqual(self.grid.mcomp("jobs", "take", "q").stdout.rstrip(b"\n"), line.rstrip())
-        self.assertIn("nothing was added", self.jobs("put", "q", "--lines", path).stderr)
 
     def test_queues_have_priority_and_nothing_passes_through_a_shell(self):
         text = "$(echo no); 'x' \\ *"

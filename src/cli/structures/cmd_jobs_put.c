@@ -149,8 +149,8 @@ struct job_lines {
 };
 
 /** Checks that a list is text in UTF-8. Other bytes may be meant, since programs such as find(1) print arbitrary names.
- *  A named file and carriage returns each suggest an editor's encoding instead. With strict_names one of these signs
- *  refuses the list, and otherwise both together do. */
+ *  A named file and carriage returns each suggest an editor's encoding instead. With strict_names, either sign
+ *  refuses the list. */
 static enum cli_exit check_encoding(const struct cli *cli, struct mcomp *grid, const char *path, const char *text,
                                     size_t bytes, char separator)
 {
@@ -163,8 +163,7 @@ static enum cli_exit check_encoding(const struct cli *cli, struct mcomp *grid, c
     const struct region_call call = {.grid = grid, .timeout_ms = cli_timeout_ms(cli), .error = &error};
     if (region_probe_any_node(&call) != MCOMP_OK) /* to learn the setting */
         return cli_fail(cli, &error, false);
-    bool is_file = strcmp(path, "-") != 0, has_returns = memchr(text, '\r', bytes) != NULL;
-    if (grid->strict_names ? is_file || has_returns : is_file && has_returns)
+    if (grid->strict_names && (strcmp(path, "-") != 0 || memchr(text, '\r', bytes)))
         return cli_quit(cli, CLI_USAGE, "line %zu: %s; nothing was added", line,
                         text[valid] ? VALUE_NOT_UTF8_TEXT : "it has a byte 0, as in UTF-16: save the file as UTF-8");
     cli_message(cli, "warning: line %zu is not text in UTF-8, and is added as it is: iconv converts other encodings",
