@@ -89,24 +89,7 @@ static enum cli_exit restore_fields(const struct cli *cli, const struct restore_
     return code == CLI_DONE ? restore_copy_to_region(cli, part, fields.address, fields.name, 0, fields.bytes) : code;
 }
 
-/** Returns true if the region holds no readable structure, or if the range replaces it with a complete older state. */
-static bool survives_restore(const struct region_call *call, struct snapshot_reader *reader,
-                             const struct mcomp_region_info *info, struct region_span range)
-{
-    uint8_t header[DICT_HEADER_BYTES];
-    struct dict live, old;
-    struct err ignored;
-    if (mcomp_read(call->grid, info->address, header, sizeof header, call->timeout_ms, call->error) != MCOMP_OK)
-        return false;
-    if (dict_parse_header(header, UINT64_MAX / 2, &live, &ignored) != MCOMP_OK) /* It may have grown meanwhile. */
-        return true;
-    uint64_t length = range.to - info->address < info->bytes ? range.to - info->address : info->bytes;
-    return !call->grid->strict_names && range.from <= info->address &&
-           snapshot_reader_read(reader, info->address, sizeof header, header, &ignored) == MCOMP_OK &&
-           dict_parse_header(header, length, &old, &ignored) == MCOMP_OK && old.id == live.id;
-}
-
-/** Checks a range that has protected bytes. Only a grid without strict_names lets it replace whole structures. */
+/** Refuses a range that has protected bytes. A grid without strict_names only gets a warning. */
 static enum cli_exit check_protected_range(const struct cli *cli, const struct restore_part *part,
                                            struct region_span range)
 {
@@ -120,12 +103,16 @@ static enum cli_exit check_protected_range(const struct cli *cli, const struct r
     for (size_t i = 0; i < directory.count && !victim; i++) {
         const struct mcomp_region_info *info = &directory.entries[i].info;
         if (directory.entries[i].state == REGION_IN_USE && region_is_structure_name(info->name) &&
-            range.from < info->address + info->bytes && info->address < range.to &&
-            !survives_restore(&call, part->reader, info, range))
+            range.from < info->address + info->bytes && info->address < range.to)
             victim = info->name;
     }
     enum cli_exit code = CLI_DONE;
-    if (victim)
+    if (victim && !part->grid->strict_names)
+        cli_message(cli,
+                    "warning: this range overlaps %s, and could destroy it: it is safer to restore by name, "
+                    "with 'mcomp snapshot restore FILE NAME'",
+                    victim);
+    else if (victim)
         code = cli_quit(cli, CLI_FAILED,
                         "this range overlaps %s, and could destroy it; nothing was changed: restore by name, "
                         "with 'mcomp snapshot restore FILE NAME', or use --force to overwrite it on purpose",
@@ -148,7 +135,9 @@ static enum cli_exit check_structures(const struct cli *cli, const struct restor
         mcomp_set_protect_structures(part->grid, false);
         return check_protected_range(cli, part, (struct region_span){address, address + length});
     }
-    mcomp_set_protect_structures(part->grid, !is_plain); /* Structures in the snapshot must not stop later pieces. */
+    /* Structures in the snapshot must not stop later pieces. */
+    bool is_lenient = part->grid->knows_strict_names && !part->grid->strict_names;
+    mcomp_set_protect_structures(part->grid, !is_plain && !is_lenient);
     return CLI_DONE;
 }
 

@@ -8,35 +8,40 @@
 #include "cli/output/output.h"
 #include "core/regions/format.h"
 
-/** `kind` and `remedy` are for the message about a missing one. */
-static enum cli_exit open_as(const struct cli *cli, struct mcomp *grid, const char *name, bool create, const char *kind,
-                             const char *remedy, struct mcomp_dict **dict)
+static enum mcomp_status open_dictionary_or_cache(const struct cli *cli, struct mcomp *grid, const char *name,
+                                                  bool create, struct mcomp_dict **dict, struct mcomp_error *error)
 {
     struct mcomp_dict_options options = {.must_exist = !create};
-    struct mcomp_error error;
-    enum mcomp_status status = mcomp_dict_open(grid, name, &options, dict, cli_timeout_ms(cli), &error);
+    enum mcomp_status status = mcomp_dict_open(grid, name, &options, dict, cli_timeout_ms(cli), error);
     if (status == MCOMP_FAILED_PRECONDITION) { /* The name may refer to a cache, which uses the same commands. */
         options = (struct mcomp_dict_options){.must_exist = 1, .cache = 1};
         struct mcomp_error other;
         if (mcomp_dict_open(grid, name, &options, dict, cli_timeout_ms(cli), &other) == MCOMP_OK)
-            return CLI_DONE;
+            return MCOMP_OK;
     }
-    if (status == MCOMP_NOT_FOUND)
-        return cli_quit(cli, CLI_FAILED, "there is no %s %s%s", kind, name,
-                        region_is_structure_name(name) ? "" : remedy);
-    return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
+    return status;
 }
 
 enum cli_exit dictionary_open(const struct cli *cli, struct mcomp *grid, const char *name, bool create,
                               struct mcomp_dict **dict)
 {
-    return open_as(cli, grid, name, create, "dictionary", ": 'mcomp dict put' and 'mcomp dict create' create it", dict);
+    struct mcomp_error error;
+    enum mcomp_status status = open_dictionary_or_cache(cli, grid, name, create, dict, &error);
+    if (status == MCOMP_NOT_FOUND)
+        return cli_quit(cli, CLI_FAILED, "there is no dictionary %s%s", name,
+                        region_is_structure_name(name) ? "" : ": 'mcomp dict put' and 'mcomp dict create' create it");
+    return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
 }
 
 enum cli_exit dictionary_open_limiter(const struct cli *cli, struct mcomp *grid, const char *name, bool create,
                                       struct mcomp_dict **dict)
 {
-    return open_as(cli, grid, name, create, "limiter", ": 'mcomp region list' shows limiters as dict/NAME", dict);
+    struct mcomp_error error;
+    enum mcomp_status status = open_dictionary_or_cache(cli, grid, name, create, dict, &error);
+    if (status == MCOMP_NOT_FOUND)
+        snprintf(error.text, sizeof error.text, "there is no limiter %s%s", name,
+                 region_is_structure_name(name) ? "" : ": 'mcomp region list' shows limiters as dict/NAME");
+    return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
 }
 
 enum cli_exit dictionary_report_result(const struct cli *cli, const char *name, const char *key,

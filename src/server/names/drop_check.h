@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Checks what a dictionary holds before it is dropped as a cache or as a limiter. Both checks block on the part's
+/** Checks what a dictionary holds before it is dropped as a cache or as a limiter. The checks block on the part's
  * node, and refuse with FAILED_PRECONDITION. */
 #ifndef SERVER_NAMES_DROP_CHECK_H
 #define SERVER_NAMES_DROP_CHECK_H
@@ -14,5 +14,8 @@ region_drop_check drop_check_cache;
  *  The part is sealed before it is searched. No migration owns that seal, so a writer removes it without waiting. The
  *  drop swaps the sealed header for a tombstone, and therefore commits only if nothing was written since. */
 region_drop_check drop_check_limiter;
+
+/** The same for a grid with strict_names. It also refuses a dictionary that was created on purpose. */
+region_drop_check drop_check_limiter_strictly;
 
 #endif

@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """A destructive call checks what it destroys. test/clients/scenarios/drops.txt has the cases for each library."""
 
+import json
 import os
 import pty
 import re
@@ -222,7 +223,7 @@ class NewGrid(GridTestCase):
 class ProtectedGrid(unittest.TestCase):
     """Has the settings that version 0.6 gave to new grids."""
 
-    def test_range_restore_may_replace_whole_structures(self) -> None:
+    def test_range_restore_over_structures_only_warns(self) -> None:
         grid = self.enterContext(Grid(nodes=1, segment_size=16 * MIB, snapd=True, protect_structures=True))
         client = self.enterContext(mcomp.Grid(grid.config, timeout=PATIENCE_S))
         values, jobs, log = client.dict("s"), client.jobs("s"), client.log("s", size=MIB)
@@ -230,13 +231,11 @@ class ProtectedGrid(unittest.TestCase):
             client.transaction().put(values, "k", number).put(jobs, number).append(log, number).commit()
             if number == 1:
                 grid.mcomp("snapshot", "now")
-        client.dict("newer")["k"] = 1
-        for name in *REGIONS, "dict/newer":
+        for name in REGIONS:
             region = client.region(name)
-            for length in 4096, len(region):
-                done = grid.mcomp("snapshot", "restore", "--yes", "newest", region.address(), length, check=False)
-                is_refused = length == 4096 or name == "dict/newer"
-                self.assertEqual((done.returncode, b"restore by name" in done.stderr), (is_refused, is_refused), name)
+            for length in len(region) - 4096, len(region):
+                done = grid.mcomp("snapshot", "restore", "--yes", "newest", region.address(), length)
+                self.assertIn(f"warning: this range overlaps {name}".encode(), done.stderr)
         self.assertEqual((values["k"], jobs.counts().waiting, log.state().last), (1, 1, 1))
 
 
@@ -258,6 +257,16 @@ class UpgradedGrid(GridTestCase):
             stderr=slave,
             timeout=PATIENCE_S,
         )
+
+    def test_dropping_a_limiter_frees_a_created_dictionary(self) -> None:
+        for size in (), ("2MiB",):
+            self.grid.mcomp("dict", "create", "created", *size)
+            self.grid.mcomp("limiter", "allow", "created", "ana", 1, "100h")
+            self.grid.mcomp("limiter", "drop", "created")
+            done = self.grid.mcomp("--json", "limiter", "drop", "created", check=False)
+            self.assertEqual((done.returncode, json.loads(done.stdout)["error"]["status"]), (1, "NOT_FOUND"))
+        self.grid.mcomp("limiter", "drop", "s")
+        self.assertEqual(self.client.dict("s")["kept"], 1)
 
     def test_writing_commands_ask_at_a_terminal(self) -> None:
         header = self.read_header("dict/s")
