@@ -244,7 +244,7 @@ void config_ranges_print(const struct config_ranges *ranges, uint64_t grid_bytes
 {
     if (ranges->count == 0)
         fputs("none", out);
-    else if (ranges->count == 1 && ranges->item[0].from == 0 && ranges->item[0].to >= grid_bytes)
+    else if (grid_bytes && ranges->count == 1 && ranges->item[0].from == 0 && ranges->item[0].to >= grid_bytes)
         fputs("all", out);
     else
         for (size_t i = 0; i < ranges->count; i++) {
