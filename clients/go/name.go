@@ -177,8 +177,31 @@ func (s *structure) label() string {
 	return ""
 }
 
-// readFullNames replaces the hashed names of structures with the full ones, as far as those can be read.
-func (g *Grid) readFullNames(ctx context.Context, all []RegionInfo) {
+// withFullNames completes a listing. It lists again if a structure has moved before its label was read.
+func (g *Grid) withFullNames(ctx context.Context, all []RegionInfo) []RegionInfo {
+	const attempts = 4
+	for attempt := 1; ; attempt++ {
+		unnamed := g.readFullNames(ctx, all)
+		if len(unnamed) == 0 || attempt == attempts {
+			return all
+		}
+		current, err := g.listRegions(ctx)
+		for i := range current {
+			if unnamed[current[i].Name] == current[i].Address {
+				delete(unnamed, current[i].Name)
+			}
+		}
+		if err != nil || len(unnamed) == 0 {
+			return all
+		}
+		all = current
+	}
+}
+
+// readFullNames replaces the hashed names of structures with the full ones, as far as those can be read. It returns the
+// addresses of the others by name.
+func (g *Grid) readFullNames(ctx context.Context, all []RegionInfo) map[string]uint64 {
+	unnamed := map[string]uint64{}
 	var hashed []*RegionInfo
 	var reads []Item
 	for i := range all {
@@ -192,8 +215,11 @@ func (g *Grid) readFullNames(ctx context.Context, all []RegionInfo) {
 	for i, info := range hashed {
 		if full := namePrefix.FindString(info.Name) + strings.TrimRight(string(reads[i].data), "\x00"); encodeName(full) == info.Name {
 			info.Name = full
+		} else {
+			unnamed[info.Name] = info.Address
 		}
 	}
+	return unnamed
 }
 
 // showNames replaces recently hashed names in a message with the full ones, except in suggested commands.

@@ -212,3 +212,15 @@ func TestUnwrittenDictionariesGiveWay(t *testing.T) {
 		t.Fatal(value, err)
 	}
 }
+
+func TestListingFollowsAStructureThatMoves(t *testing.T) {
+	_, g := serveWith(t, `{"nodes": 1, "segment_size": "32MiB"}`)
+	ctx, name := patient(t), strings.Repeat("é", 60)
+	expectOK(t, errorOf(g.Dict(name).Add(ctx, "k", 1)))
+	outdated, err := g.listRegions(ctx)
+	expectOK(t, err)
+	outdated[0].Address += outdated[0].Length
+	if all := g.withFullNames(ctx, outdated); all[0].Name != "dict/"+name {
+		t.Fatal(all)
+	}
+}

@@ -90,6 +90,14 @@ func (g *Grid) regionOf(e *regionEntry) *Region {
 
 // Regions returns all regions that the user may see, sorted by address.
 func (g *Grid) Regions(ctx context.Context) (all []RegionInfo, err error) {
+	if all, err = g.listRegions(ctx); err != nil {
+		return nil, err
+	}
+	return g.withFullNames(ctx, all), nil
+}
+
+// listRegions is like Regions, but leaves long names hashed.
+func (g *Grid) listRegions(ctx context.Context) (all []RegionInfo, err error) {
 	d, err := g.search(ctx, "")
 	if errors.Is(err, NotFound) {
 		return nil, nil
@@ -102,7 +110,6 @@ func (g *Grid) Regions(ctx context.Context) (all []RegionInfo, err error) {
 			all = append(all, e.RegionInfo)
 		}
 	}
-	g.readFullNames(ctx, all)
 	return all, nil
 }
 

@@ -37,7 +37,7 @@ import {growRegion} from "./structures/placement.js";
 import {Plan} from "./txn/plan.js";
 import {isConfigAbsent, openDefaultGrid} from "./base/default_grid.js";
 import {largeTempDirectory} from "./base/platform.js";
-import {withFullNames} from "./regions/full_names.js";
+import {listWithFullNames} from "./regions/full_names.js";
 import type {Region} from "./regions/region.js";
 import {type NewRegion, Regions} from "./regions/regions.js";
 import {RegionService} from "./regions/service.js";
@@ -700,7 +700,8 @@ export class Grid extends EventEmitter {
     /** All regions that the user may see, in the order of their addresses. */
     async regions(options: CallOptions = {}): Promise<RegionInfo[]> {
         checkOptions("regions", options);
-        return withFullNames(await this.names(withDeadline(options, this.timeoutMs)).list(), (ranges) => this.multi(ranges, options));
+        const names = this.names(withDeadline(options, this.timeoutMs));
+        return listWithFullNames(() => names.list(), (ranges) => this.multi(ranges, options));
     }
 
     /** Give a name to bytes that are zero and have none, or, with `at`, to those that are there.

@@ -7,6 +7,7 @@ import {test} from "node:test";
 import {type Grid, McompError, type StatusName} from "../src/index.js";
 import {KeyvMcomp} from "../src/plugins/keyv.js";
 import {Directory, encodeEntry, State} from "../src/regions/directory.js";
+import {listWithFullNames} from "../src/regions/full_names.js";
 import {failure, TestGrid} from "./lib.js";
 
 const MIB = 1 << 20;
@@ -202,3 +203,16 @@ test("an entry keeps the flag SUSPECT", () => {
     assert.ok(entry.isSuspect);
     assert.deepEqual(encodeEntry(entry), data);
 });
+
+test("a listing follows a structure that moves", () =>
+    TestGrid.withClient({segment_size: 32 * MIB}, async (grid) => {
+        const name = "é".repeat(60);
+        await grid.dict(name).set("k", 1);
+        const [current] = await grid["names"]({}).list();
+        const listings = [[{...current!, address: current!.address + current!.length}], [current!]];
+        const [listed] = await listWithFullNames(
+            () => Promise.resolve(listings.shift()!),
+            (ranges) => grid.multi(ranges),
+        );
+        assert.equal(listed!.name, `dict/${name}`);
+    }));

@@ -10,11 +10,11 @@ from unittest import mock
 import support  # noqa: F401
 from lib.grid import Grid
 from lib.names import NamesGrid
-from lib.waiting import PATIENCE_S
+from lib.waiting import PATIENCE_S, wait_until
 import mcomp
 import mcomp.aio
 from mcomp._base import wire
-from mcomp._data import region_requests
+from mcomp._data import region_requests, regions
 
 MIB = 1 << 20
 USERS = {
@@ -34,6 +34,28 @@ class Case(unittest.TestCase):
     def open_as(self, user):
         with self.real.acting_as(user):
             return self.enterContext(mcomp.Grid(self.real.config, **OPTIONS))
+
+
+class LongNames(unittest.TestCase):
+    def test_listing_follows_a_structure_that_moves(self):
+        real = self.enterContext(Grid(nodes=1, segment_size="32MiB", migration="full"))
+        grid = self.enterContext(mcomp.Grid(real.config, **OPTIONS))
+        name, list_regions = "é" * 60, regions.list_regions
+        grid.dict(name)["k"] = 1
+        [before] = grid.regions()
+        grid.create_region("obstacle", 4096, at=before.address + before.length)
+
+        def list_and_move(config):
+            patch.stop()
+            listed = yield from list_regions(config)
+            real.mcomp("region", "grow", before.name, 2 * before.length)
+            wait_until(lambda: name.encode() not in real.mcomp("read", before.address, 4096).stdout, what="the move")
+            return listed
+
+        patch = mock.patch.object(regions, "list_regions", list_and_move)
+        patch.start()
+        self.addCleanup(patch.stop)
+        self.assertIn(f"dict/{name}", [region.name for region in grid.regions()])
 
 
 class Rights(Case):

@@ -6,6 +6,11 @@
 
 #define TIMEOUT_MS_MAX 5000u /* a node that is down should not hold up a listing */
 
+static uint32_t limit_timeout(uint32_t timeout_ms)
+{
+    return timeout_ms && timeout_ms < TIMEOUT_MS_MAX ? timeout_ms : TIMEOUT_MS_MAX;
+}
+
 static bool needs_label(const struct mcomp_region_info *info)
 {
     return name_has_label(info->name) && info->bytes >= NAME_LABEL_AT + NAME_LABEL_BYTES &&
@@ -25,8 +30,7 @@ void region_learn_names(struct mcomp *grid, const struct mcomp_region_info *regi
         used++;
     }
     if (used > 0) /* After an error, the labels from other nodes still count. */
-        (void)!mcomp_multi(grid, ranges, used, timeout_ms && timeout_ms < TIMEOUT_MS_MAX ? timeout_ms : TIMEOUT_MS_MAX,
-                           NULL);
+        (void)!mcomp_multi(grid, ranges, used, limit_timeout(timeout_ms), NULL);
     for (size_t i = 0; i < used; i++)
         name_learn(ranges[i].buffer);
     free(labels);
@@ -36,6 +40,13 @@ void region_learn_names(struct mcomp *grid, const struct mcomp_region_info *regi
 const char *mcomp_region_full_name(struct mcomp *grid, const struct mcomp_region_info *info,
                                    char name[MCOMP_FULL_NAME_BYTES], uint32_t timeout_ms)
 {
+    struct mcomp_region *region;
     region_learn_names(grid, info, 1, timeout_ms);
+    if (needs_label(info) &&
+        mcomp_region_open(grid, info->name, &region, limit_timeout(timeout_ms), NULL) == MCOMP_OK) {
+        if (mcomp_region_info(region)->address != info->address) /* The structure has moved since it was listed. */
+            region_learn_names(grid, mcomp_region_info(region), 1, timeout_ms);
+        mcomp_region_close(region);
+    }
     return name_show(info->name, name);
 }

@@ -14,6 +14,8 @@ from . import regions
 from .calls import multi
 from .regions import RegionInfo, Steps
 
+_ATTEMPTS = 4
+
 
 def _needs_label(info: RegionInfo) -> bool:
     return has_label(info.name) and info.length >= LABEL_AT + LABEL_BYTES
@@ -31,8 +33,20 @@ def with_full_names(infos: list[RegionInfo], read: Callable[[int, int], bytes]) 
 
 
 def list_regions(config: Config) -> Steps[list[RegionInfo]]:
-    """Returns all regions, for the application."""
+    """Returns all regions, for the application. Starts again if a structure has moved before its label was read."""
     infos = yield from regions.list_regions(config)
+    for _ in range(_ATTEMPTS):
+        named = yield from _read_full_names(config, infos)
+        unnamed = {(info.name, info.address) for info in named if _needs_label(info)}
+        if unnamed:
+            with contextlib.suppress(Error):
+                infos = yield from regions.list_regions(config)
+        if not unnamed or unnamed <= {(info.name, info.address) for info in infos}:
+            break
+    return named
+
+
+def _read_full_names(config: Config, infos: list[RegionInfo]) -> Steps[list[RegionInfo]]:
     labels = {info.address + LABEL_AT: memoryview(bytearray(LABEL_BYTES)) for info in infos if _needs_label(info)}
     if labels:
         with contextlib.suppress(Error):  # the labels from other nodes still count

@@ -27,8 +27,10 @@ int main(int argc, char **argv)
     size_t count;
     require(mcomp_open(&grid, NULL, &(struct mcomp_options){.timeout_ms = 300000}, &error));
     require(mcomp_region_list(grid, regions, REGIONS_MAX, &count, MCOMP_TIMEOUT_DEFAULT, &error));
-    for (size_t i = 0; i < count && i < REGIONS_MAX; i++)
+    for (size_t i = 0; i < count && i < REGIONS_MAX; i++) {
+        regions[i].address += i % 2 * 4096; /* as if every other region had moved since */
         puts(mcomp_region_full_name(grid, &regions[i], name, MCOMP_TIMEOUT_DEFAULT));
+    }
     for (int i = 1; i < argc; i++) {
         struct mcomp_dict *dict;
         struct mcomp_lock *lock;
