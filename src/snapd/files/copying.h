@@ -31,7 +31,7 @@ struct open_file {
     bool is_in_transfer; /* a reader has some of its chunks, and will ask for more */
 };
 
-/** The leader's request that another node copy a file. */
+/** This node's request that another node copy a file. */
 struct copy_offer {
     bool in_progress;
     uint32_t file, node;
@@ -90,6 +90,7 @@ struct files {
     struct requested_offer requested;
     struct fetch fetch;
     struct copy_scheduler copies;
+    uint64_t recheck_ns;           /* when to offer all files again, or 0 */
     struct past_cache *past_cache; /* owned */
 };
 
@@ -134,8 +135,8 @@ void offer_on_request(struct files *files, struct task *task, uint64_t now_ns);
 void offer_on_timer(struct files *files, uint64_t now_ns);
 uint64_t offer_next_ns(const struct files *files, uint64_t now_ns);
 void offer_on_response(struct files *files, const struct exchange_response *response, uint64_t now_ns);
-/** Handles the loss of the connection to the offer's target node. */
-void offer_on_disconnect(struct files *files, const struct err *err, uint64_t now_ns);
+/** Handles the loss of the connection to any node. */
+void offer_on_disconnect(struct files *files, uint32_t node, const struct err *err, uint64_t now_ns);
 
 /* ---- fetch.c ---- */
 

@@ -222,8 +222,7 @@ static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes
 static void lost_cb(void *arg, uint32_t node, const struct err *err)
 {
     struct files *files = arg;
-    if (files->offer.in_progress && files->offer.node == node)
-        offer_on_disconnect(files, err, clock_mono_ns());
+    offer_on_disconnect(files, node, err, clock_mono_ns());
     if (files->fetch.id && files->fetch.request->copy->node == node)
         fetch_on_disconnect(files, err);
     schedule_work(files);

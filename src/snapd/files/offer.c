@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The sending side of snapshot copies: sends the Copy requests that storage/snapshot/copies.h schedules for the
- *  leader, and those that a client requests. */
+/** The sending side of snapshot copies: sends the Copy requests that storage/snapshot/copies.h schedules, and
+ *  those that a client requests. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -16,6 +16,7 @@
 #define FIRST_POLL_NS 20000000u
 #define POLL_NS 500000000u
 #define OUTCOME_VALID_NS UINT64_C(5000000000) /* how long the outcome of a requested offer is kept */
+#define RECHECK_NS UINT64_C(10000000000)      /* lets a peer restart before its files go to another node */
 
 typedef Mcomp__Snapshot__V1__CopyResult CopyResult;
 
@@ -38,9 +39,10 @@ static void log_outcome(struct files *files, enum copies_outcome outcome, const 
         offer->failed = false;
         /* NOT_FOUND is normal if retention has deleted the file */
     } else if (outcome == COPIES_FAILED || (outcome == COPIES_SOURCE_MISSING && err->code != MCOMP_NOT_FOUND)) {
-        log_line(offer->failed ? LOG_DEBUG : LOG_WARN, "copy", "failed", keys, "no copy of %s: %s", offered_name(files),
-                 err->text);
-        offer->failed = true;
+        bool is_routine = files->copies.is_follower && files->requested.state != REQUEST_RUNNING;
+        log_line(offer->failed || is_routine ? LOG_DEBUG : LOG_WARN, "copy", "failed", keys, "no copy of %s: %s",
+                 offered_name(files), err->text);
+        offer->failed = !is_routine;
     }
 }
 
@@ -62,6 +64,8 @@ static void finish_offer(struct files *files, enum copies_outcome outcome, const
     }
     if (is_final)
         copy_scheduler_on_result(&files->copies, offer->file, offer->node, outcome, now_ns);
+    if (files->copies.is_follower)
+        return;
     /* A node that declines the file must not hide why another could not store it. */
     uint32_t missing = copy_scheduler_count_missing(&files->copies);
     const char *problem = err ? err->text : missing ? NULL : "";
@@ -152,6 +156,27 @@ static void scan_directory(struct files *files, uint64_t now_ns)
     free(entries);
 }
 
+/** Updates the scheduler's files after a round, a change of role or a lost connection. No offer may be in progress. */
+static void update_schedule(struct files *files, uint64_t now_ns)
+{
+    struct copy_scheduler *copies = &files->copies;
+    bool needs_scan = atomic_exchange(&files->rescan, false), is_leader = atomic_load(&files->is_leader);
+    bool is_due = files->recheck_ns && now_ns >= files->recheck_ns;
+    if (is_leader == copies->is_follower || !(is_leader || snapd_acts(files->snapd))) {
+        copy_scheduler_reset(copies, !is_leader);
+        files->recheck_ns = is_leader ? 0 : now_ns + RECHECK_NS;
+        is_due = is_leader;
+    } else if (is_due) {
+        copy_scheduler_reset(copies, !is_leader);
+        files->recheck_ns = 0;
+    }
+    if ((is_due || (needs_scan && is_leader)) && copies->target > 0)
+        scan_directory(files, now_ns);
+    if (needs_scan)
+        board_post_copies(&files->snapd->board, is_leader ? copy_scheduler_count_missing(copies) : 0,
+                          is_leader ? NULL : "");
+}
+
 void offer_on_request(struct files *files, struct task *task, uint64_t now_ns)
 {
     const Mcomp__Snapshot__V1__Offer *params = task->request->offer;
@@ -180,7 +205,6 @@ void offer_on_timer(struct files *files, uint64_t now_ns)
     struct copy_offer *offer = &files->offer;
     if (config_node_count(files->config) > files->copies.nodes)
         copy_scheduler_set_nodes(&files->copies, config_node_count(files->config), files->config->snapshot.copies);
-    bool is_leader = atomic_load(&files->is_leader) && files->copies.target > 0;
     struct err err;
     if (offer->in_progress && now_ns < offer->due_ns)
         return;
@@ -193,13 +217,8 @@ void offer_on_timer(struct files *files, uint64_t now_ns)
         files->requested.state = REQUEST_RUNNING;
         offer->node = files->requested.node;
     } else if (!offer->in_progress) {
-        if (atomic_exchange(&files->rescan, false)) {
-            if (is_leader)
-                scan_directory(files, now_ns);
-            board_post_copies(&files->snapd->board, is_leader ? copy_scheduler_count_missing(&files->copies) : 0,
-                              is_leader ? NULL : "");
-        }
-        if (!is_leader || !copy_scheduler_pick(&files->copies, now_ns, &offer->file, &offer->node))
+        update_schedule(files, now_ns);
+        if (!copy_scheduler_pick(&files->copies, now_ns, &offer->file, &offer->node))
             return;
     }
     send_offer(files, now_ns);
@@ -209,9 +228,8 @@ uint64_t offer_next_ns(const struct files *files, uint64_t now_ns)
 {
     if (files->offer.in_progress)
         return files->offer.due_ns;
-    return atomic_load(&files->is_leader) && files->copies.target > 0
-               ? copy_scheduler_next_due_ns(&files->copies, now_ns)
-               : UINT64_MAX;
+    uint64_t due_ns = copy_scheduler_next_due_ns(&files->copies, now_ns);
+    return files->recheck_ns && files->recheck_ns < due_ns ? files->recheck_ns : due_ns;
 }
 
 void offer_on_response(struct files *files, const struct exchange_response *response, uint64_t now_ns)
@@ -250,7 +268,11 @@ void offer_on_response(struct files *files, const struct exchange_response *resp
     mcomp__snapshot__v1__copy_result__free_unpacked(result, NULL);
 }
 
-void offer_on_disconnect(struct files *files, const struct err *err, uint64_t now_ns)
+void offer_on_disconnect(struct files *files, uint32_t node, const struct err *err, uint64_t now_ns)
 {
-    finish_offer(files, COPIES_FAILED, err, now_ns);
+    /* The node may return with an empty disk. Further failures to reach it change nothing. */
+    if (!files->copies.node[node].backoff_ns && !files->recheck_ns)
+        files->recheck_ns = now_ns + RECHECK_NS;
+    if (files->offer.in_progress && files->offer.node == node)
+        finish_offer(files, COPIES_FAILED, err, now_ns);
 }

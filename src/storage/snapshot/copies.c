@@ -19,6 +19,14 @@ void copy_scheduler_set_nodes(struct copy_scheduler *copies, uint32_t nodes, uin
     copies->target = files - 1 < nodes - 1 ? files - 1 : nodes - 1;
 }
 
+void copy_scheduler_reset(struct copy_scheduler *copies, bool is_follower)
+{
+    copies->is_follower = is_follower;
+    copies->files = 0;
+    for (uint32_t node = 0; node < copies->nodes; node++)
+        copies->node[node].until_ns = 0;
+}
+
 /** Returns the entry with the given name, or NULL. */
 static const struct copy_scheduler_file *find_file(const struct copy_scheduler_file *files, uint32_t count,
                                                    const char *name)
@@ -51,6 +59,8 @@ void copy_scheduler_set_files(struct copy_scheduler *copies, const struct snapsh
         }
         memset(file, 0, sizeof *file);
         memcpy(file->name, entries[i].name, sizeof file->name);
+        for (uint32_t node = 1; copies->is_follower && node < GRID_NODES_MAX; node++)
+            file->responded[node] = true;
     }
 }
 

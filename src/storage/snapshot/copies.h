@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The leader's policy for replicating its snapshot files to other nodes.
+/** The policy for replicating a node's snapshot files to other nodes.
  *
  *  Performs no I/O, like freeze.h; times are monotonic. The newest file goes first, to the leader's successor. If that
- *  node is full, down or too old, the file goes to the next node, and so on. Only one copy is in progress at a time. */
+ *  node is full, down or too old, the file goes to the next node, and so on. Only one copy is in progress at a time.
+ *  A follower offers its files only to node 0, which leads all successful rounds, in case that has lost its disk. */
 #ifndef STORAGE_SNAPSHOT_COPIES_H
 #define STORAGE_SNAPSHOT_COPIES_H
 
@@ -39,6 +40,7 @@ struct copy_scheduler_file {
 struct copy_scheduler {
     uint32_t self, nodes;
     uint32_t target; /* target number of copies on other nodes */
+    bool is_follower;
     uint64_t cache_expiry_ns;
     uint32_t files;
     struct copy_scheduler_file *file; /* points into `storage`; newest first */
@@ -54,6 +56,9 @@ void copy_scheduler_init(struct copy_scheduler *copies, uint32_t self, uint32_t 
 
 /** Raises the number of nodes after nodes were added. `files` is as in copy_scheduler_init(). */
 void copy_scheduler_set_nodes(struct copy_scheduler *copies, uint32_t nodes, uint32_t files);
+
+/** Forgets all files and results, and sets the role. Must not be called during a copy. */
+void copy_scheduler_reset(struct copy_scheduler *copies, bool is_follower);
 
 /** Sets the list of files, newest first. Results for known files are kept for up to COPIES_CACHE_NS. Must not be called
  *  during a copy. */

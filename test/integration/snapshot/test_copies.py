@@ -161,6 +161,18 @@ class Copies(unittest.TestCase):
             self.assertEqual(files(grid.snapshot_directory(1))[1], [])
             self.assertIn(name, grid.snapshot_names(0))
 
+    def test_snapshots_survive_replacing_each_disk_in_turn(self):
+        with machines(2) as grid:
+            grid.fill(b"four")
+            names = [self.take(grid), self.take(grid)]
+            wait_until(lambda: grid.snapshot_names(1) == names, what="the copies")
+            for node in (0, 1):
+                grid.kill_snapd(node)
+                shutil.rmtree(grid.snapshot_directory(node))
+                grid.start_machine(node)
+                wait_until(lambda node=node: grid.snapshot_names(node) == names, what=f"new copies on node {node}")
+            self.assertEqual(grid.mcomp("snapshot", "read", names[0], 70000, 4).stdout, b"four")
+
     def test_shared_directory_has_each_file_once(self):
         with Grid(nodes=3, segment_size=K, snapd=True) as grid:
             name = self.take(grid)
