@@ -108,6 +108,8 @@ def verify_past(run: Scenario, source: str, requested: float = 0) -> None:
     cluster.mcomp("snapshot", "fetch", source, file)
     header = cluster.query("snapshot", "show", file)
     cut, slack = header["cut_utc_ns"] / 1e9, 0.05 + header["longest_pause_ns"] / 1e9
+    if requested and header["nodes"] == 1 and cluster.setup.durability == "journal-1s":
+        slack += 1  # a change has the time of its journal block; see docs/reference/limits.md
     command = cluster.build_command("--json", "serve", file, "--listen=127.0.0.1:9000", f"--write-config={file}.cfg")
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as server:
         try:
