@@ -55,6 +55,7 @@ struct dict_restore {
     const struct old_region *current_region; /* The region being read. */
     struct live_region live;                 /* First region of the live dictionary with this name. */
     bool was_dropped;           /* Dropped since the snapshot. A client may have created another with the same name. */
+    bool restores_limits;       /* The dictionary was dropped, or has no rate limiter entries left. */
     struct mcomp_dict *dict;    /* The live dictionary with this name, or NULL. */
     struct mcomp_dict *staging; /* The replacement that is about to take over the name, or NULL. */
     struct entry_sender *sender;
@@ -271,7 +272,7 @@ static void send_old_entry(void *arg, uint64_t hash, const struct dict_entry *ol
     const struct fingerprint *live = find_fingerprint(&restore->live_entries, hash);
     if (old->expiry_ms != 0 && entry.left_ms == 0) /* The entry has expired since it was listed. */
         return;
-    if (old->value.type == DICT_LIMIT && restore->was_dropped)
+    if (old->value.type == DICT_LIMIT && restore->restores_limits)
         restore_rate_limiter(restore, &entry, &old->value, live);
     else if (old->value.type != DICT_LIMIT && needs_store(restore, live, &entry, old))
         entry_sender_put(restore->sender, &entry, ++restore->number);
@@ -604,7 +605,7 @@ static enum cli_exit report(const struct cli *cli, const struct dict_restore *re
     uint64_t cut_utc_ns = snapshot_reader_header(restore->part->reader)->cut_utc_ns;
     char when[SNAPSHOT_TIME_BYTES];
     uint64_t entries = restore->old_entries.count + restore->old_limits, removed = sent->removed + restore->discarded;
-    if (restore->was_dropped && restore->old_limits)
+    if (restore->restores_limits && restore->old_limits)
         cli_message(cli, "%" PRIu64 " entries of limiters were restored", restore->old_limits);
     else if (restore->live_limits)
         cli_message(cli, "%" PRIu64 " entries of limiters were left as they are", restore->live_limits);
@@ -637,6 +638,7 @@ static enum cli_exit run(const struct cli *cli, struct dict_restore *restore)
     restore->was_dropped = !restore->dict || restore->live.dict.seed != restore->old_regions->dict.seed;
     if (code == CLI_DONE)
         code = plan_updates(cli, restore);
+    restore->restores_limits = restore->was_dropped || restore->live_limits == 0;
     if (code == CLI_DONE && !restore->part->yes) {
         if (restore->dict && needs_new_dict(restore))
             fprintf(stderr, "%s was dropped and created again. It gets back its earlier kind and size.\n",

@@ -221,6 +221,15 @@ class RecreatedRegion(unittest.TestCase):
         self.assertEqual(self.restore("dict/logins")["removed"], 1)
         self.assertEqual([bool(logins.allow(key)) for key in ("early", "late")], [True, False])
 
+    def test_dropped_limiter_returns_to_a_dictionary_with_other_entries(self) -> None:
+        self.client.dict("logins")["note"] = 1
+        logins = self.client.limiter("logins", 1, per=3600)
+        self.assertTrue(logins.allow("ana"))
+        self.snapshot_and_drop()
+        logins.drop()
+        self.restore("dict/logins")
+        self.assertFalse(logins.allow("ana"))
+
     def test_dropped_limiter_has_the_old_and_the_new_state(self) -> None:
         for name, strict, size in (("bucket", False, "8MiB"), ("window", True, "1MiB")):
             with self.subTest(name):
