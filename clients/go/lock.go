@@ -17,6 +17,7 @@ import (
 
 const (
 	lockBytes     = 64  // size of a lock's region: a full line, to avoid false conflicts with transactions
+	lockAlignment = 128 // marks a lock's region that is not bound to a node
 	lockNameBytes = 256 // maximum length of a holder's name
 	lockExclusive = 0xffff
 	leaseMin      = time.Second
@@ -179,7 +180,7 @@ func (g *Grid) FindLock(ctx context.Context, place string) (uint64, error) {
 	}
 	if name != "" {
 		region, err := g.lockRegion(ctx, name, address, inRegion)
-		if err == nil && !inRegion && (region.Length != lockBytes || region.Type != "") {
+		if err == nil && !inRegion && !g.acceptsLock(&region.RegionInfo) {
 			return 0, failf(InvalidArgument, "region %s does not hold a lock: name the lock %s.lock, or write %s+0 if it may take the first %d bytes",
 				region.Name, place, name, wordBytes).of("lock", nil, nil)
 		}
@@ -214,7 +215,7 @@ func (g *Grid) lockRegion(ctx context.Context, name string, offset uint64, hasOf
 	// Prefer the node that stores the directory: a lock that outlived its name would still be held when another client recreates the name.
 	region, err := g.createWithAnyName(ctx, NewRegion{Name: name, Length: lockBytes, OnNode: true, Node: len(g.nodes) - 1})
 	if errors.Is(err, ResourceExhausted) || errors.Is(err, PermissionDenied) {
-		region, err = g.createWithAnyName(ctx, NewRegion{Name: name, Length: lockBytes})
+		region, err = g.createWithAnyName(ctx, NewRegion{Name: name, Length: lockBytes, Alignment: lockAlignment})
 	}
 	if errors.Is(err, AlreadyExists) { // another client created it concurrently
 		return g.openRegion(ctx, name)

@@ -110,9 +110,22 @@ func (g *Grid) checkLockName(ctx context.Context, op, place string) (err error) 
 	return g.checkUnreserved(ctx, op, place)
 }
 
+// isNamedLock reports whether the region was created for the lock of its name.
+func isNamedLock(info *RegionInfo) bool {
+	return info.Length == lockBytes && info.Type == "" && (info.OneNode || info.Alignment == lockAlignment)
+}
+
+// acceptsLock reports whether a lock of the region's name, without an offset, may use its first word.
+func (g *Grid) acceptsLock(info *RegionInfo) bool {
+	if isStrict := g.strictNames.Load(); isStrict != nil && *isStrict {
+		return isNamedLock(info)
+	}
+	return info.Length == lockBytes && info.Type == ""
+}
+
 // checkZeroOffset checks the place NAME+0. region is the one of that name, or nil.
 func (g *Grid) checkZeroOffset(ctx context.Context, name string, region *regionEntry) error {
-	if region != nil && (region.Length != lockBytes || region.Type != "" || !region.OneNode) {
+	if region != nil && !isNamedLock(&region.RegionInfo) {
 		return nil
 	}
 	return g.refuseIfSetting(ctx, true, "lock", "strict_names refuses "+name+"+0, because it is the lock "+name+": omit +0, or add text after it")

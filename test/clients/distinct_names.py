@@ -153,6 +153,25 @@ class DistinctNames(unittest.TestCase):
                     )
         self.assertEqual(self.get_hints(), [])
 
+    def test_lock_spares_a_region_of_its_size(self) -> None:
+        for is_strict in True, False:
+            self.start(is_strict)
+            for language in *self.commands, "grpc":
+                with self.subTest(language, is_strict=is_strict):
+                    region = self.client.create_region(language, 64)
+                    [result] = self.use(language, [("lock", language)])
+                    self.assertRegex(result, "does not hold a lock" if is_strict else "^ok$")
+                    self.assertEqual(region.read(0, 64) == bytes(64), is_strict)
+
+    def test_lock_when_the_directory_node_is_full(self) -> None:
+        self.grid = self.enterContext(Grid(nodes=2, segment_size="1MiB", tls=False, strict_names=True))
+        with mcomp.Grid(self.grid.config, timeout=PATIENCE_S) as client:
+            client.create_region("filler", 15 << 16, node=1)
+            for language in *self.commands, "grpc":
+                with self.subTest(language):
+                    self.assertEqual(self.use(language, [("lock", language), ("find", language)]), ["ok", "ok"])
+                    self.assertLess(client.find_lock(language), 1 << 20)
+
     def test_open_handles_do_not_admit_a_stored_spelling(self) -> None:
         self.start()
         client, alias = self.client, self.client.dict(STORED)

@@ -130,6 +130,7 @@ export interface GridEvents {
 const TIMEOUT = 10000, CONNECT_TIMEOUT = 2000; // ms
 const LOCK_LOOKUP_MIN_MS = 500; // a very short wait must still find the lock
 const LOCK_BYTES = 64;   // of its region: a whole line, so that no transaction meets it by chance
+const LOCK_ALIGNMENT = 128n; // marks a lock's region that is not bound to a node
 const LOCK_LOOK = 10000; // ms: that a node waits before it says that nothing has changed
 const CLOSE_TIME = 1000; // ms: that close() waits for nodes to acknowledge transactions which are decided
 
@@ -572,16 +573,18 @@ export class Grid extends EventEmitter {
         options = withDeadline(callOptions(options), this.timeoutMs);
         await this.names(options).checkStrict(place, "lock");
         const find = () => this.names(options).find(name), last = this.context.config.nodes.length - 1;
-        const create = (node?: number) => this.names(options).create(name, {length: LOCK_BYTES, node});
+        const create = (node?: number) => this.names(options).create(name, {length: LOCK_BYTES, node, alignment: node === undefined ? LOCK_ALIGNMENT : undefined});
+        const mayBeLock = (info: RegionInfo) => info.length === BigInt(LOCK_BYTES) && !info.type;
+        const isLock = (info: RegionInfo) => mayBeLock(info) && (info.oneNode || info.alignment === LOCK_ALIGNMENT);
         // On the node that has the names: a lock that outlived its name would be held when another client creates one of this name.
         const mayCreate = bytes <= LOCK_BYTES - WORD_BYTES; // else it is in a region that should exist
         const names = this.names(options), existing = mayCreate ? await names.lookUp(name) : (await find()).entry;
-        if (offset === "0" && (!existing || (existing.length === BigInt(LOCK_BYTES) && !existing.type && existing.oneNode)))
+        if (offset === "0" && (!existing || isLock(existing)))
             this.context.strictNames.checkZeroOffset(name);
         const region = existing ? names.open(existing) : await create(last)
             .catch(otherwise(["RESOURCE_EXHAUSTED", "PERMISSION_DENIED"], () => create()))
             .catch(otherwise(["ALREADY_EXISTS"], find)); // meanwhile
-        if (offset === undefined && (region.info.length !== BigInt(LOCK_BYTES) || region.info.type))
+        if (offset === undefined && !(this.context.strictNames.setting ? isLock : mayBeLock)(region.info))
             throw new McompError({status: "INVALID_ARGUMENT", text: `region ${place} does not hold a lock: name the lock ${place}.lock, or write `
                 + `${name}+0 if it may take the first ${WORD_BYTES} bytes`});
         return checkLockAddress(this.context, region.address(bytes, WORD_BYTES));

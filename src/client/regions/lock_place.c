@@ -40,7 +40,7 @@ static enum mcomp_status open_lock_region(const struct region_call *call, const 
         return region_explain_missing(call, name);
     status =
         region_create_part(call->grid, name, LOCK_REGION_BYTES, &options, NULL, region, call->timeout_ms, call->error);
-    options.on_node = 0;
+    options = (struct mcomp_region_options){.alignment = LOCK_FALLBACK_ALIGNMENT};
     if (status == MCOMP_RESOURCE_EXHAUSTED || status == MCOMP_PERMISSION_DENIED)
         status = region_create_part(call->grid, name, LOCK_REGION_BYTES, &options, NULL, region, call->timeout_ms,
                                     call->error);
@@ -49,9 +49,9 @@ static enum mcomp_status open_lock_region(const struct region_call *call, const 
 
 /** Checks that the region was created for a lock. Other data is overwritten only if the caller gives an explicit
  *  offset. */
-static enum mcomp_status check_is_lock_region(const struct mcomp_region_info *info, struct err *err)
+static enum mcomp_status check_is_lock_region(struct mcomp *grid, const struct mcomp_region_info *info, struct err *err)
 {
-    if (region_may_be_lock(info))
+    if (region_accepts_lock(info, atomic_load(&grid->strict_names)))
         return MCOMP_OK;
     return err_set(err, MCOMP_INVALID_ARGUMENT,
                    "region %s does not hold a lock: name the lock %s.lock, or write %s+0 if it may take the "
@@ -99,7 +99,7 @@ enum mcomp_status lock_place_find(struct mcomp *grid, const char *location, bool
         status = open_lock_region(&call, name, offset, checks_names && location[name_bytes] && offset == 0, &region);
     if (status != MCOMP_OK)
         return status;
-    status = location[name_bytes] ? MCOMP_OK : check_is_lock_region(mcomp_region_info(region), &err);
+    status = location[name_bytes] ? MCOMP_OK : check_is_lock_region(grid, mcomp_region_info(region), &err);
     status = status == MCOMP_OK ? mcomp_region_address(region, offset, WORD_BYTES, address, error)
                                 : region_set_error(&call, &err);
     mcomp_region_close(region);

@@ -29,10 +29,19 @@ static inline bool region_may_be_lock(const struct mcomp_region_info *info)
     return info->bytes == LOCK_REGION_BYTES && info->type[0] == 0;
 }
 
-/** Like region_may_be_lock(), but false for a program's own table of eight locks, unless that is bound to a node. */
+/** A lock's region is bound to the directory's node. If that refuses it, it is marked by this alignment instead. */
+#define LOCK_FALLBACK_ALIGNMENT 128u
+
+/** Like region_may_be_lock(), but false for a region that a program has created with default options. */
 static inline bool region_is_named_lock(const struct mcomp_region_info *info)
 {
-    return region_may_be_lock(info) && info->one_node;
+    return region_may_be_lock(info) && (info->one_node || info->alignment == LOCK_FALLBACK_ALIGNMENT);
+}
+
+/** Returns true if a lock of the region's name, without an offset, may use its first word. */
+static inline bool region_accepts_lock(const struct mcomp_region_info *info, bool strict_names)
+{
+    return strict_names ? region_is_named_lock(info) : region_may_be_lock(info);
 }
 
 /** Returns true if `pin` covers exactly the lock words of a cell of `table`. No other regions may overlap. */

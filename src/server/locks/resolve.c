@@ -64,7 +64,7 @@ static enum mcomp_status resolve_in_region(const struct lock_cells *cells, const
 {
     *address = region->address + place->offset;
     bool fits = place->has_offset ? place->offset < region->bytes && region->bytes - place->offset >= ATOMIC_WORD_BYTES
-                                  : region_may_be_lock(region);
+                                  : region_accepts_lock(region, node->config->strict_names);
     if (!fits || region_is_lock_table(region) || *address % ATOMIC_WORD_BYTES || *address - node->base >= node->size ||
         !lock_may_hold(cells, node, rights, *address))
         return refer_to_region(err);

@@ -28,9 +28,8 @@
 #define GRACE_NS UINT64_C(5000000000)
 _Static_assert(GRACE_NS >= LOCKMGR_DETACHED_LEASE_MS * UINT64_C(1000000),
                "a restart must not shorten the lease of a detached owner");
-#define TICKET_BYTES 10u            /* Maximum length of a ticket as a varint. */
-#define RESTORE_POLL_NS 50000000u   /* Interval for checking whether a restore has finished. */
-#define PLAUSIBLE_HOLDERS_MAX 4096u /* A word that counts more holders, of which none is known, is taken for data. */
+#define TICKET_BYTES 10u          /* Maximum length of a ticket as a varint. */
+#define RESTORE_POLL_NS 50000000u /* Interval for checking whether a restore has finished. */
 
 struct lock_service {
     const struct node *node; /* borrowed */
@@ -326,32 +325,11 @@ static enum mcomp_status find_word(const struct executor *executor, const struct
     return lock_resolve_name(locks->cells, executor, caller, request, &args->address, err);
 }
 
-/** Returns true if the word starts a region that only looks like a lock's, and has a value that no lock left there. */
-static bool holds_other_data(const struct executor *executor, uint64_t address)
-{
-    struct lock_service *locks = executor->node->locks;
-    struct region_span table;
-    uint64_t word;
-    bool is_cell = locks->cells && cells_get_span(locks->cells, &table) && table.from <= address && address < table.to;
-    if (is_cell || address % LOCK_REGION_BYTES || !read_cb(locks, address, &word) || word == 0)
-        return false;
-    uint64_t number = word >> LOCKMGR_HOLDERS_BITS, holders = word & LOCKMGR_EXCLUSIVE;
-    if (number != 0 && (holders <= PLAUSIBLE_HOLDERS_MAX || holders == LOCKMGR_EXCLUSIVE))
-        return false;
-    return !lockmgr_is_in_use(locks->owners, address) && structure_guard_is_lock_lookalike(executor, address);
-}
-
-/** Refuses a new lock inside a structure, or on a region's data. The caller holds the mutex. */
+/** Refuses a new lock inside a structure. The caller holds the mutex. */
 static enum mcomp_status check_new_lock(const struct executor *executor, const struct caller *caller,
                                         const struct lockmgr_request *args, struct err *err)
 {
     const struct node *node = executor->node;
-    if (node->config->strict_names && !args->value && holds_other_data(executor, args->address))
-        return err_set(
-            err, MCOMP_FAILED_PRECONDITION,
-            "the region at 0x%" PRIx64
-            " holds data, which a lock would overwrite: add .lock to the lock's name, or zero the region's first 8 bytes",
-            args->address);
     if (!node->structure_map || lockmgr_has_ticket(node->locks->owners, &args->id, args->ticket, args->address))
         return MCOMP_OK;
     return structure_guard_check_lock(executor, caller, args->address, err);

@@ -4,7 +4,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "core/regions/lock_table.h"
 #include "core/regions/place.h"
 #include "server/names/directory/extent.h"
 #include "server/names/local_directory.h"
@@ -131,13 +130,6 @@ enum mcomp_status structure_guard_check_lock(const struct executor *executor, co
     if (outcome == SEGMENT_DONE)
         return MCOMP_OK;
     return outcome == SEGMENT_UNDONE ? err->code : err_set(err, MCOMP_UNAVAILABLE, STRUCTURE_GUARD_BUSY_TEXT);
-}
-
-bool structure_guard_is_lock_lookalike(const struct executor *executor, uint64_t address)
-{
-    struct region_entry entry = {0};
-    return find_entry(executor, address, &entry) && region_may_be_lock(&entry.info) &&
-           !region_is_named_lock(&entry.info);
 }
 
 void structure_guard_track_writes(const struct node *node, const struct wire_request *request)

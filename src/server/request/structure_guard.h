@@ -49,10 +49,6 @@ MUST_CHECK enum segment_outcome structure_guard_check(const struct executor *exe
 MUST_CHECK enum mcomp_status structure_guard_check_lock(const struct executor *executor, const struct caller *caller,
                                                         uint64_t address, struct err *err);
 
-/** Returns true if a program's own region is known to start here, and clients accept its name as a lock's. Needs no
- * map. */
-bool structure_guard_is_lock_lookalike(const struct executor *executor, uint64_t address);
-
 /** Adds the structures that an unguarded request has created or extended to the map. Call it after the request. */
 void structure_guard_track_writes(const struct node *node, const struct wire_request *request);
 

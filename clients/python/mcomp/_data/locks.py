@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from .lock_handle import Lock
 
 LOCK_BYTES = 64  # size of a lock's region: a full line, so that unrelated transactions do not conflict with it
+FALLBACK_ALIGNMENT = 128  # marks a lock's region that is not bound to a node
 NAME_BYTES_MAX = 256
 PENDING, HELD, RELEASED = range(3)
 EXCLUSIVE = 0xFFFF
@@ -206,13 +207,15 @@ def resolve_address(options: Options, target: str | int) -> named.Steps[int]:
             try:  # prefer the directory's node, or the lock could outlive its name and be held twice
                 info = yield from region_requests.create(options, spec, config.nodes - 1, False)
             except (ResourceExhausted, PermissionDenied):
+                spec = named.region_spec(config, name, LOCK_BYTES, None, None, FALLBACK_ALIGNMENT, None, None)
                 info = yield from region_requests.create(options, spec, None, False)
         except AlreadyExists:  # another client has just created it
             info = yield from named.look_up(config, name)
     may_be_lock = info.length == LOCK_BYTES and not info.dtype
-    if plus and not offset and may_be_lock and info.one_node:
+    is_lock = may_be_lock and (info.one_node or info.alignment == FALLBACK_ALIGNMENT)
+    if plus and not offset and is_lock:
         yield from strict_names.check_zero_offset(options, name)
-    if not plus and not may_be_lock:
+    if not plus and not (is_lock if strict_names.is_strict(options) else may_be_lock):
         raise InvalidArgument(
             f"region {info.name} does not hold a lock: name the lock {target}.lock, or write {name}+0 if it may take the first "
             f"{wire.WORD_BYTES} bytes"
