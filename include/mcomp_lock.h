@@ -34,8 +34,8 @@ struct mcomp_lock_options {
     int shared;  /* 1: shared mode. An exclusive request waits for all sharers, and later requests wait behind it */
     int no_wait; /* 1: fail instead of waiting if the lock is held */
     const char *name; /* holder name shown to other clients, at most 256 bytes. Default: "HOST PID" */
-    /* new lease for all locks of the handle or queue on that node, 1000 to 30000. It does not shrink while others
-     * are held or awaited. Default: unchanged, initially 10000 */
+    /* new lease for all locks of the handle or queue on that node, 1000 to 30000. A shorter one starts once no
+     * lock is awaited, or held with a longer one. Default: unchanged, initially 10000 */
     uint32_t lease_ms;
     /** Called at most once, when the lock is lost. It runs on the library's thread, in any thread that is making a lock
      *  call, or in mcomp_queue_run(). It must not make lock calls itself. */

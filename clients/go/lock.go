@@ -37,7 +37,8 @@ type Lock struct {
 	id            uint64
 	lost          chan struct{}
 
-	held, released bool // guarded by owner.mu
+	held, released bool   // guarded by owner.mu
+	leaseMs        uint32 // the lease that the caller relies on
 }
 
 // LockOptions configures how a lock is acquired. Zero values select the defaults.

@@ -32,6 +32,7 @@ type lockOwner struct {
 	running     bool
 	lease       time.Duration
 	requestedMs uint32 // last requested lease in ms, or 0; sent with each Take so that a new server learns it
+	deferredMs  uint32 // a shorter one that was requested while other locks relied on that, or 0
 	leaseTicket uint64
 	expiry      time.Duration // lease expiry as far as we know, on the sinceBoot clock
 	renewal     time.Duration // time of the next renewal, on the sinceBoot clock
@@ -138,7 +139,7 @@ func (k *lockOwner) acquire(ctx context.Context, take *pbTake) (*Lock, *Error) {
 			sent = true
 		case s.outcome == Done && take.WaitMs > 0 && ctx.Err() == nil: // the lease expired while waiting
 			k.endWait()
-			k.beginWait(l, take.LeaseMs)
+			k.beginWait(l, l.leaseMs)
 			sent = false
 		case s.outcome == Done:
 			return nil, k.heldByOthers(take)
@@ -181,9 +182,14 @@ func (k *lockOwner) beginWait(l *Lock, leaseMs uint32) {
 	defer k.mu.Unlock()
 	k.ticket++
 	if leaseMs != 0 && leaseMs >= k.leaseInUseMs() {
-		k.requestedMs, k.leaseTicket = leaseMs, k.ticket
+		k.requestedMs, k.deferredMs, k.leaseTicket = leaseMs, 0, k.ticket
+	} else if leaseMs != 0 {
+		k.deferredMs = leaseMs
 	}
 	k.waiters++
+	if l.leaseMs = k.deferredMs; l.leaseMs == 0 {
+		l.leaseMs = k.leaseInUseMs()
+	}
 	l.take.Owner, l.take.Ticket = k.id[:], k.ticket
 	lease := time.Duration(k.requestedMs) * time.Millisecond
 	if lease == 0 || lease > k.lease { // a longer lease applies only once the node has confirmed it
@@ -211,6 +217,28 @@ func (k *lockOwner) endWait() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.waiters--
+	k.applyDeferredLease()
+}
+
+// applyDeferredLease shortens the lease once no lock relies on a longer one. The caller must hold k.mu.
+func (k *lockOwner) applyDeferredLease() {
+	if k.deferredMs == 0 || k.waiters > 0 {
+		return
+	}
+	for l := range k.locks {
+		if l.leaseMs > k.deferredMs {
+			return
+		}
+	}
+	k.requestedMs, k.deferredMs = k.deferredMs, 0
+	if lease := time.Duration(k.requestedMs) * time.Millisecond; lease < k.lease {
+		k.setLease(lease)
+	}
+	if k.conn != nil { // otherwise connect reclaims the locks
+		for l := range k.locks {
+			k.reclaim(k.conn, l) // sends the new lease
+		}
+	}
 }
 
 // applyTakeResult reports whether the lock is now held. It ignores a stale grant: one whose request is so old that the lease may have expired since.
@@ -297,6 +325,7 @@ func (k *lockOwner) release(l *Lock) {
 	} else {
 		go s.onFailure()
 	}
+	k.applyDeferredLease()
 }
 
 // repeatRelease resends a release that has failed on c. If c is nil, it was not sent yet.

@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Pauses a program of each language while it holds or awaits a lock. The programs read lines "take NAME short|long",
-which ask for a lease of 1 or 30 seconds, and print "taken NUMBER"."""
+which ask for a lease of 1 or 30 seconds, and print "taken NUMBER". With "short,swap", they also release the previous lock."""
 
+import functools
 import os
 import select
 import signal
@@ -69,6 +70,25 @@ class LockLeases(unittest.TestCase):
                     self.read_number()
                 self.pause()
                 self.assertRaises(mcomp.TimedOut, self.grid.lock, f"{language}:long", timeout=1.5)
+
+    def is_lost_in_a_pause(self, name: str) -> bool:
+        self.pause()
+        try:
+            self.grid.lock(name, timeout=1.5).release()
+        except mcomp.TimedOut:
+            return False
+        finally:
+            self.process.send_signal(signal.SIGCONT)
+        return True
+
+    def test_shorter_lease_starts_when_the_other_lock_is_released(self) -> None:
+        for language in self.commands:
+            with self.subTest(language):
+                self.start(language)
+                for name, length in (f"{language}:first", "long"), (f"{language}:second", "short,swap"):
+                    self.request(name, length)
+                    self.read_number()
+                wait_until(functools.partial(self.is_lost_in_a_pause, f"{language}:second"))
 
 
 if __name__ == "__main__":

@@ -45,6 +45,7 @@ struct node_locks {
     uint32_t lease_ms;
     /* last requested lease length, or 0. Sent with each Take, in case the server has restarted */
     uint32_t requested_lease_ms;
+    uint32_t deferred_lease_ms; /* a shorter one that was requested while other locks relied on that, or 0 */
     uint64_t lease_ticket;
     uint64_t expiry_ns, renew_ns;    /* our estimate of the lease's expiry, and when to renew it */
     _Atomic uint64_t expiry_boot_ns; /* expiry on CLOCK_BOOTTIME, which also runs during suspend; read by any thread */
@@ -71,6 +72,7 @@ struct mcomp_lock {
     bool take_pending;                /* the caller's take operation is in flight */
     bool taken;                       /* the node granted the lock */
     bool is_stale;                    /* the grant's request is so old that the lease may have expired since */
+    uint32_t lease_ms;                /* the lease that the caller relies on */
     uint64_t deadline_ns;             /* end of the caller's wait */
     _Atomic uint8_t state;            /* enum lock_state; read by any thread */
     Mcomp__V1__Take take;
@@ -235,6 +237,8 @@ void lock_session_release(struct mcomp_lock *lock)
         TAILQ_INSERT_TAIL(&lock->node_state->lock_session->others, lock, link);
     }
     atomic_store(&lock->state, LOCK_RELEASING);
+    if (lock->node_state->deferred_lease_ms)
+        set_alarm(lock->node_state->lock_session, 0);
     if (!lock->background.op) /* otherwise a reclaim is in flight, and the release follows it */
         send_release(lock);
 }
@@ -324,11 +328,28 @@ static bool holds_any_lock(const struct node_locks *node_state)
     return lock;
 }
 
+/** Shortens the lease once no lock relies on a longer one. */
+static void apply_deferred_lease(struct node_locks *node_state)
+{
+    const uint32_t lease_ms = node_state->deferred_lease_ms;
+    const struct mcomp_lock *lock;
+    if (!lease_ms || node_state->pending_takes)
+        return;
+    TAILQ_FOREACH (lock, &node_state->locks, link)
+        if (lock->lease_ms > lease_ms && atomic_load(&lock->state) == LOCK_HELD)
+            return;
+    node_state->requested_lease_ms = lease_ms;
+    node_state->deferred_lease_ms = 0;
+    set_lease(node_state, lease_ms < node_state->lease_ms ? lease_ms : node_state->lease_ms);
+    reclaim_all(node_state); /* sends the new lease */
+}
+
 /** Expires, reclaims or renews the locks on one node, as needed. Returns when to run again. */
 static uint64_t maintain_node(struct node_locks *node_state, uint64_t now_ns)
 {
     if (now_ns >= node_state->expiry_ns)
         mark_all_lost(node_state);
+    apply_deferred_lease(node_state);
     if (node_state->pending_takes == 0 && !holds_any_lock(node_state))
         return NEVER;
     if (node_state->epoch != node_state->conn->epoch)
@@ -471,6 +492,8 @@ static void on_take_done(void *arg, const struct mcomp_completion *completion)
     struct node_locks *node_state = lock->node_state;
     lock->take_pending = false;
     node_state->pending_takes--;
+    if (node_state->deferred_lease_ms)
+        set_alarm(node_state->lock_session, 0);
     if (completion->status == MCOMP_OK)
         extend_lease(node_state, lock->query.sent_ns);
     if (completion->status != MCOMP_OK || !lock->taken || atomic_load(&lock->state) == LOCK_RELEASING) {
@@ -533,6 +556,8 @@ static void request_lease(struct node_locks *node_state, const Mcomp__V1__Take *
     struct mcomp_lock *lock;
     node_state->requested_lease_ms = take->lease_ms;
     node_state->lease_ticket = take->ticket;
+    TAILQ_FOREACH (lock, &node_state->locks, link)
+        lock->take.lease_ms = take->lease_ms;
     TAILQ_FOREACH (lock, &node_state->lock_session->others, link)
         if (lock->node_state == node_state)
             lock->take.lease_ms = take->lease_ms;
@@ -581,6 +606,9 @@ enum mcomp_status lock_queue_take(struct mcomp_queue *queue, const char *place, 
     }
     TAILQ_INSERT_TAIL(&lock_session->others, lock, link);
     uint32_t lease_ms = lock->take.lease_ms;
+    if (options->lease_ms)
+        node_state->deferred_lease_ms = options->lease_ms == lease_ms ? 0 : options->lease_ms;
+    lock->lease_ms = node_state->deferred_lease_ms ? node_state->deferred_lease_ms : lease_ms ? lease_ms : LEASE_MS;
     if (lease_ms != node_state->requested_lease_ms)
         request_lease(node_state, &lock->take);
     /* a longer lease applies only once the node confirms it */

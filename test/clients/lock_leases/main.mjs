@@ -5,9 +5,12 @@ import {createInterface} from "node:readline";
 
 const {Grid} = createRequire(import.meta.url)(process.env.MCOMP_CLIENT);
 const grid = await Grid.open({timeoutMs: 300000});
+let previous;
 for await (const line of createInterface({input: process.stdin})) {
     const [, name, length] = line.split(" ");
-    const lock = await grid.lock(name, {leaseMs: length === "short" ? 1000 : 30000});
+    const lock = await grid.lock(name, {leaseMs: length === "long" ? 30000 : 1000});
+    if (length === "short,swap") previous.release();
+    previous = lock;
     console.log(`taken ${lock.number}`);
 }
 await grid.close();

@@ -2,7 +2,7 @@
 /** A scripted lock holder for test_locks.py. `lock_steps CONFIG` reads commands, and prints one line for each:
  *
  *      take PLACE [shared] [now] [short|5s]  "taken NUMBER", or a status. Uses the shortest lease, 5 s, or by default
- *                                            the longest.
+ *                                            the longest. With "swap", it then releases the previous lock.
  *      write ADDRESS TEXT                    The status of a write that is fenced by the lock.
  *      next ADDRESS TEXT                     Waits until ADDRESS holds TEXT, overwrites it with x, and prints the
  *                                            transaction's status.
@@ -30,7 +30,10 @@ static void take_lock(const char *location, const char *flags)
     struct mcomp_lock_options options = {.shared = strstr(flags, "shared") != NULL,
                                          .no_wait = strstr(flags, "now") != NULL};
     options.lease_ms = strstr(flags, "short") ? 1000 : strstr(flags, "5s") ? 5000 : 30000;
+    struct mcomp_lock *previous = lock;
     enum mcomp_status status = mcomp_lock_take_named(grid, location, &options, &lock, MCOMP_NO_TIMEOUT, &error);
+    if (strstr(flags, "swap"))
+        mcomp_lock_release(previous);
     if (status == MCOMP_OK)
         printf("taken %" PRIu64 "\n", mcomp_lock_number(lock));
     else

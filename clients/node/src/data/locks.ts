@@ -36,7 +36,7 @@ export interface LockOptions extends CallOptions {
     /** The holder's name as shown to other clients, at most 256 bytes. Default: "HOST PID". */
     readonly name?: string | undefined;
     /** The lease in milliseconds, 1000 to 30000. A node that receives nothing from this Grid for that long releases all
-     *  its locks. The lease does not shrink while others are held or awaited. Default: the previous value, initially
+     *  its locks. A shorter lease starts once no lock is awaited, or held with a longer one. Default: the previous value, initially
      *  10000. */
     readonly leaseMs?: number | undefined;
 }
@@ -74,6 +74,8 @@ export class Lock {
     isReclaiming = false;
     /** @internal True if the node has granted the lock, even if that grant was stale. */
     wasGranted = false;
+    /** @internal The lease that the caller relies on. */
+    leaseMs = 0;
     private lostController: AbortController | undefined;
     private isLost = false;
 
@@ -284,6 +286,8 @@ class NodeLocks {
     waiterCount = 0;
     /** The lease last requested, or 0. Every Take repeats it, in case the server has restarted. */
     requestedLeaseMs = 0;
+    /** A shorter lease that was requested while other locks relied on the current one, or 0. */
+    private deferredLeaseMs = 0;
     private readonly locks = new Map<bigint, Lock>(); // by ticket
     private leaseMs = LEASE_DEFAULT_MS;
     private leaseTicket = 0n;
@@ -343,6 +347,24 @@ class NodeLocks {
     }
 
     // ---- the lease ----
+
+    /** Brings the expiry and the renewal forward if the lease has become shorter. */
+    private limitDeadlines(): void {
+        this.leaseEnd = Math.min(this.leaseEnd, clock() + this.leaseMs);
+        this.renewAt = Math.min(this.renewAt, clock() + this.leaseMs / RENEWALS);
+        this.scheduleTimer();
+    }
+
+    /** Shortens the lease once no lock relies on a longer one. */
+    private applyDeferredLease(): void {
+        if (!this.deferredLeaseMs || this.waiterCount > 0) return;
+        for (const lock of this.locks.values()) if (lock.leaseMs > this.deferredLeaseMs) return;
+        this.requestedLeaseMs = this.deferredLeaseMs;
+        this.deferredLeaseMs = 0;
+        this.leaseMs = Math.min(this.leaseMs, this.requestedLeaseMs);
+        this.limitDeadlines();
+        this.reclaimAll(); // sends the new lease
+    }
 
     /** Sets the timer for the next renewal or expiry. Firing early is harmless. */
     private scheduleTimer(): void {
@@ -405,9 +427,11 @@ class NodeLocks {
         if (leaseMs && (!isLeaseInUse || leaseMs >= (this.requestedLeaseMs || LEASE_DEFAULT_MS))) {
             this.leaseTicket = lock.ticket;
             this.requestedLeaseMs = leaseMs;
+            this.deferredLeaseMs = 0;
             // a longer lease applies only once the node has confirmed it
             this.leaseMs = Math.min(this.leaseMs, leaseMs);
-        }
+        } else if (leaseMs) this.deferredLeaseMs = leaseMs;
+        lock.leaseMs ||= this.deferredLeaseMs || this.requestedLeaseMs || LEASE_DEFAULT_MS;
         const value = new TakeFields(lock, this.owner, wait ? WAIT_FOREVER : 0, this);
         const request = this.send(
             {case: "take", value},
@@ -424,6 +448,7 @@ class NodeLocks {
                     this.locks.set(lock.ticket, lock);
                 }
                 onResponse(outcome);
+                this.applyDeferredLease();
                 this.scheduleTimer();
             },
             (reason, notDone) => {
@@ -431,9 +456,7 @@ class NodeLocks {
                 onFailure(reason);
             },
         );
-        this.leaseEnd = Math.min(this.leaseEnd, clock() + this.leaseMs);
-        this.renewAt = Math.min(this.renewAt, clock() + this.leaseMs / RENEWALS);
-        this.scheduleTimer();
+        this.limitDeadlines();
         return request;
     }
 
@@ -463,6 +486,7 @@ class NodeLocks {
         lock.state = "released";
         this.locks.delete(lock.ticket);
         this.send({case: "release", value: this.lockFields(lock)}, "release", () => {});
+        this.applyDeferredLease();
     }
 
     /** Marks a held lock as lost. Also releases it, in case the node still considers it ours. */

@@ -104,6 +104,7 @@ class NodeLockState:
         self.lease = LEASE_S
         # the lease last requested, or 0. Every Take repeats it, in case the server has restarted
         self.requested_lease = 0.0
+        self.deferred_lease = 0.0  # a shorter one that was requested while other locks relied on that, or 0
         self.lease_number = 0
         self.end, self.renew = -math.inf, math.inf  # when the lease expires and when to renew it, by our estimate
         self.renewal: _Request | None = None
@@ -123,9 +124,23 @@ class NodeLockState:
         if request.sent_at + self.lease > self.end:
             self.end, self.renew = request.sent_at + self.lease, request.sent_at + self.lease / RENEWALS
 
-    def lease_in_use(self) -> float:
-        """Returns the lease on which held or awaited locks rely, or 0 if there are none."""
-        return (self.requested_lease or LEASE_S) if self.held or self.pending_count else 0.0
+    def request_lease(self, ticket: Ticket) -> None:
+        """Adopts a new ticket's lease, or defers it. A ticket without one gets the latest."""
+        current = self.requested_lease or LEASE_S
+        if not ticket.lease:
+            ticket.lease = self.deferred_lease or current
+        elif ticket.lease < current and (self.held or self.pending_count):
+            self.deferred_lease = ticket.lease
+        else:
+            self.requested_lease, self.deferred_lease, self.lease_number = ticket.lease, 0.0, ticket.number
+
+    def apply_deferred_lease(self) -> None:
+        """Shortens the lease once no lock relies on a longer one."""
+        lease = self.deferred_lease
+        if not self.pending_count and all((ticket.lease or 0) <= lease for ticket in self.held.values()):
+            self.set_lease(min(self.lease, lease))
+            self.requested_lease, self.deferred_lease = lease, 0.0
+            self.epoch -= 1  # reclaiming the locks sends the new lease
 
     def is_stale(self, grant: _Request) -> bool:
         """Returns true if the lease may have expired since the node granted this request."""
@@ -384,8 +399,7 @@ class Locker:
         ticket.node_state, ticket.name = self.nodes[node], self.name if ticket.name is None else ticket.name
         ticket.number = next(self.numbers)
         self.tickets[ticket.number] = ticket
-        if ticket.lease and ticket.lease >= ticket.node_state.lease_in_use():
-            ticket.node_state.requested_lease, ticket.node_state.lease_number = ticket.lease, ticket.number
+        ticket.node_state.request_lease(ticket)
         self._send_acquire(ticket)
 
     def _send_acquire(self, ticket: Ticket) -> None:
@@ -490,6 +504,8 @@ class Locker:
 
     def _maintain_lease(self, node_state: NodeLockState) -> float:
         """Expires, reclaims and renews the locks at one node as needed. Returns when to call again."""
+        if node_state.deferred_lease:
+            node_state.apply_deferred_lease()
         if not node_state.held and not node_state.pending_count:
             return math.inf
         at = now()
