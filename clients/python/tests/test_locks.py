@@ -10,6 +10,7 @@ import subprocess
 import sys
 import threading
 import unittest
+from unittest import mock
 
 import support
 from lib import grid as real
@@ -36,6 +37,15 @@ class Locks(unittest.TestCase):
 
     def setUp(self) -> None:
         self.grid, self.other = (self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S)) for _ in range(2))
+
+    def test_discarded_lock_is_released_with_a_warning(self) -> None:
+        with mock.patch("mcomp._base.hooks._warned", set()):
+            with self.assertNoLogs("mcomp"):
+                self.grid.lock("leader").release()
+            with self.assertLogs("mcomp") as logs:
+                self.grid.election("leader", name="first", lease=30)
+        self.assertIn("discarded", logs.output[0])
+        self.other.lock("leader").release()
 
     def test_mutual_exclusion(self) -> None:
         place, count = self.grid.find_lock("counter.lock"), self.grid.create_region("counter", 8).address()

@@ -6,7 +6,7 @@ from __future__ import annotations
 import threading
 import time
 
-from .._base.hooks import logger
+from .._base.hooks import logger, report_warning
 from .._base.units import Duration, to_seconds
 from ..errors import Conflict, Error, InvalidArgument, ResourceExhausted, TimedOut, Unavailable
 
@@ -50,7 +50,8 @@ class Wait:
             raise error
         if not self.had_outage:
             self.had_outage = True
-            logger().warning(
-                "waiting for %s %s: %s", "space for" if lacks_space else "the node of", self.subject, error
-            )
+            if lacks_space:
+                report_warning(f"waiting for space for {self.subject}: {error}")
+            else:
+                logger().warning("waiting for the node of %s: %s", self.subject, error)
         return FULL_PAUSE_S if lacks_space else RETRY_PAUSE_S
