@@ -573,7 +573,8 @@ export class Grid extends EventEmitter {
         options = withDeadline(callOptions(options), this.timeoutMs);
         await this.names(options).checkStrict(place, "lock");
         const find = () => this.names(options).find(name), last = this.context.config.nodes.length - 1;
-        const create = (node?: number) => this.names(options).create(name, {length: LOCK_BYTES, node, alignment: node === undefined ? LOCK_ALIGNMENT : undefined});
+        const create = (node?: number) =>
+            this.names(options).create(name, {length: LOCK_BYTES, node, alignment: node === undefined ? LOCK_ALIGNMENT : undefined});
         const mayBeLock = (info: RegionInfo) => info.length === BigInt(LOCK_BYTES) && !info.type;
         const isLock = (info: RegionInfo) => mayBeLock(info) && (info.oneNode || info.alignment === LOCK_ALIGNMENT);
         // On the node that has the names: a lock that outlived its name would be held when another client creates one of this name.
