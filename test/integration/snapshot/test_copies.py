@@ -85,7 +85,8 @@ class Copies(unittest.TestCase):
             # Lose the disk that the snapshot was written to, and restore from the copy.
             shutil.rmtree(grid.snapshot_directory(0))
             [listed] = json.loads(grid.mcomp("--json", "snapshot", "list").stdout)
-            self.assertEqual(listed["nodes"], [1])
+            is_copied_back = listed["nodes"] == [0, 1] and grid.snapshot_names(0) == [name]
+            self.assertTrue(listed["nodes"] == [1] or is_copied_back, listed)
             grid.fill(b"two")
             grid.mcomp("snapshot", "restore", "--yes", os.path.join(grid.snapshot_directory(1), name))
             for node in range(3):

@@ -105,9 +105,13 @@ class Keepers(unittest.TestCase):
             take_copied()
             paths = [Path(grid.disk(machine, "snapshots"), older) for machine in sorted(grid.find_holders(older))]
             content = paths[0].read_bytes()
-            for path in paths[:-1]:
-                path.unlink()
-            wait_until(has_hint, what="the hint")
+
+            def delete_copies() -> bool:
+                for path in paths[:-1]:  # Soon after their start, the processes replace missing copies once.
+                    path.unlink(missing_ok=True)
+                return has_hint()
+
+            wait_until(delete_copies, what="the hint")
             grid.mcomp("machine", "check", "--wait", "4min")
             self.assertFalse(has_hint())
             take_copied()
