@@ -39,6 +39,8 @@ class Locks(unittest.TestCase):
         self.grid, self.other = (self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S)) for _ in range(2))
 
     def test_discarded_lock_is_released_with_a_warning(self) -> None:
+        servers = self.enterContext(real.Grid(strict_names=True))
+        self.grid, self.other = (self.enterContext(mcomp.Grid(servers.config, timeout=PATIENCE_S)) for _ in range(2))
         with mock.patch("mcomp._base.hooks._warned", set()):
             with self.assertNoLogs("mcomp"):
                 self.grid.lock("leader").release()
