@@ -124,7 +124,7 @@ void disk_probe_fill(Mcomp__V1__StatusResult *status)
 {
     static const char *const names[DIRECTORIES] = {"state", "council", "journal", "snapshot"};
     static _Thread_local char problem[256];
-    char path[160], reason[64];
+    char path[160];
     LOCK_GUARD(&probe.lock);
     status->disk_hangs = probe.started_ns && clock_mono_ns() - probe.started_ns > HUNG_NS;
     if (!status->disk_hangs && !probe.error)
@@ -132,6 +132,6 @@ void disk_probe_fill(Mcomp__V1__StatusResult *status)
     const enum directory directory = status->disk_hangs ? probe.current : probe.failed;
     text_show(path, sizeof path, paths[directory], strlen(paths[directory]));
     snprintf(problem, sizeof problem, "%s directory %s: %s", names[directory], path,
-             status->disk_hangs ? "a write does not return" : strerror_r(probe.error, reason, sizeof reason));
+             status->disk_hangs ? "a write does not return" : strerror(probe.error));
     status->disk_problem = problem;
 }
