@@ -91,7 +91,7 @@ def find_difference(actual: State, *states: State, names: Collection[str] | None
             keys -= set(range(min(entries)))
         if wrong := [key for key in keys if all(entries.get(key) != choice.get(key) for choice in choices)]:
             example = f"{wrong[0]!r:.30} is {entries.get(wrong[0])!r:.40}, not {choices[-1].get(wrong[0])!r:.40}"
-            return f"{name}: {len(wrong)} of {len(keys)} keys differ: {example}"
+            return f"{name}: {len(wrong)} of {len(keys)} keys differ: {example}; others: {wrong[1:9]!r:.200}"
     return None
 
 

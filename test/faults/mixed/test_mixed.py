@@ -72,7 +72,7 @@ def run_seed(seed: int, setup: Setup, options: argparse.Namespace, results: Conn
         except Exception as error:
             run.log(traceback.format_exc())
             run.report(f"{type(error).__name__}: {error}")
-            for words in ["doctor"], ["region", "list"]:
+            for words in ["doctor"], ["region", "list"], ["snapshot", "now"]:
                 run.log(cluster.mcomp(*words, check=False, timeout_s=3).stdout)
         for writer in run.writers:
             writer.kill()
