@@ -177,6 +177,7 @@ mcomp_integration_test(serve 1800 address)
 mcomp_integration_test(restore_running 1800)
 mcomp_integration_test(idle_restart 1800)
 mcomp_integration_test(restore_part 1800 address)
+mcomp_integration_test(interrupted_drop 900)
 mcomp_integration_test(damaged_snapshots 1800)
 mcomp_integration_test(differentials 1800 address)
 

@@ -8,6 +8,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/name.h"
 #include "core/structures/dict_layout.h"
 #include "server/migration/balance.h"
 #include "server/migration/bounds.h"
@@ -15,6 +16,7 @@
 #include "server/migration/policy.h"
 #include "server/migration/reclaim/shortage.h"
 #include "server/migration/redistribute.h"
+#include "server/migration/update.h"
 #include "server/recovery/restore_gate.h"
 #include "server/recovery/survey.h"
 
@@ -31,10 +33,10 @@ struct migration_thread {
     bool is_joined;
     struct migration_context context;
     struct mcomp_error error;
-    bool has_seen_memory;    /* the segment was checked for structures since the start or the last restore */
-    uint64_t restore_id;     /* migration_restore_id() at that check */
-    uint64_t clean_up_ns;    /* no clean-up is retried before this time */
-    bool has_unchecked_logs; /* policy_grow_small_logs() is due */
+    bool has_seen_memory;     /* the segment was checked for structures since the start or the last restore */
+    uint64_t restore_id;      /* migration_restore_id() at that check */
+    uint64_t clean_up_ns;     /* no clean-up is retried before this time */
+    bool has_unchecked_parts; /* finish_drops() and policy_grow_small_logs() are due */
     struct compactor compactor;
     struct shrinker *shrinker;             /* owned */
     struct redistribution *redistribution; /* owned; NULL if none is in progress */
@@ -99,7 +101,7 @@ static bool has_structures(const struct node *node)
 }
 
 /** After a start or a restore, forgets what was known about the segment. The directory may then have the region of an
- *  unfinished migration. */
+ *  unfinished migration or drop. */
 static void notice_new_memory(struct migration_thread *thread)
 {
     const struct node *node = thread->context.node;
@@ -109,8 +111,8 @@ static void notice_new_memory(struct migration_thread *thread)
     thread->has_seen_memory = true;
     thread->restore_id = restore_id;
     memset(thread->context.zero_writes, 0, (node->size / DICT_BLOCK_BYTES + 1) * sizeof *thread->context.zero_writes);
-    thread->has_unchecked_logs = has_structures(node);
-    thread->context.needs_clean_up |= thread->has_unchecked_logs;
+    thread->has_unchecked_parts = has_structures(node);
+    thread->context.needs_clean_up |= thread->has_unchecked_parts;
 }
 
 static void serve_claim(struct migration_context *context, const struct space_demand *demand)
@@ -178,18 +180,39 @@ static void clear_outdated_problem(struct migration_thread *thread)
     }
 }
 
+/** Zeroes this node's parts whose drop was interrupted. Until then, they accept writes through old handles. */
+static enum mcomp_status finish_drops(struct migration_context *context)
+{
+    const struct region_directory *directory = &context->directory;
+    enum mcomp_status status = MCOMP_OK;
+    bool has_changed = false;
+    for (size_t i = 0; i < directory->count && status == MCOMP_OK; i++) {
+        const struct region_entry *entry = &directory->entries[i];
+        if (entry->state != REGION_DROPPED || entry->info.address / context->node->size != context->node->number ||
+            !name_has_prefix(entry->info.name))
+            continue;
+        status = migration_is_stopping(context->shared)
+                     ? migration_fail(context, MCOMP_CANCELLED, "the node is stopping")
+                     : region_clear_dropped(&context->call, directory, entry->info.id);
+        has_changed = true;
+    }
+    return status == MCOMP_OK && has_changed ? migration_load_directory(context) : status;
+}
+
 static void clean_up_if_needed(struct migration_thread *thread)
 {
     struct migration_context *context = &thread->context;
-    if (!(context->needs_clean_up || thread->has_unchecked_logs) || clock_mono_ns() < thread->clean_up_ns ||
+    if (!(context->needs_clean_up || thread->has_unchecked_parts) || clock_mono_ns() < thread->clean_up_ns ||
         restore_gate_is_closed(context->node->gate) || migration_is_stopping(context->shared))
         return;
     enum mcomp_status status = begin_work(context);
-    if (thread->has_unchecked_logs)
-        thread->has_unchecked_logs = status == MCOMP_OK ? !policy_grow_small_logs(context) : status != MCOMP_NOT_FOUND;
+    if (status == MCOMP_OK && thread->has_unchecked_parts)
+        status = finish_drops(context);
+    if (thread->has_unchecked_parts)
+        thread->has_unchecked_parts = status == MCOMP_OK ? !policy_grow_small_logs(context) : status != MCOMP_NOT_FOUND;
     if (status != MCOMP_OK)
         log_line(LOG_DEBUG, "migration", "clean-up", "", "%s", thread->error.text);
-    if (context->needs_clean_up || thread->has_unchecked_logs)
+    if (context->needs_clean_up || thread->has_unchecked_parts)
         thread->clean_up_ns = clock_mono_ns() + CLEAN_UP_RETRY_NS;
 }
 

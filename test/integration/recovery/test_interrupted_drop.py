@@ -1,0 +1,44 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""A drop that has freed the name, but not yet zeroed the memory."""
+
+import unittest
+
+from lib import case
+from lib.grid import Grid
+from lib.python_client import mcomp
+from lib.waiting import PATIENCE_S, wait_until
+
+SEGMENT_BYTES = 8 << 20
+FIRST_ENTRY_STATE = 2 * SEGMENT_BYTES - 4096 - 256 + 8  # see docs/internals/regions.md
+DROPPED = b"\2"
+
+
+class InterruptedDrop(unittest.TestCase):
+    def setUp(self) -> None:
+        self.grid = self.enterContext(Grid(nodes=2, segment_size=SEGMENT_BYTES, snapd=True, migration="full"))
+        self.client = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S))
+        self.old_handle = self.client.dict("carts")
+        self.old_handle["ana"] = 1
+        self.address = self.client.region("dict/carts").address()
+        self.client.write(FIRST_ENTRY_STATE, DROPPED)
+
+    def check_old_handle(self) -> None:
+        wait_until(lambda: self.client.read(FIRST_ENTRY_STATE, 1) != DROPPED, what="the end of the drop")
+        self.old_handle["bo"] = 2
+        with mcomp.Grid(self.grid.config, timeout=PATIENCE_S) as other:
+            self.assertEqual(other.dict("carts").copy(), {"bo": 2})
+
+    def test_is_finished_after_a_restore(self) -> None:
+        self.grid.mcomp("snapshot", "now")
+        self.grid.mcomp("snapshot", "restore", "--yes", "newest")
+        self.check_old_handle()
+
+    def test_is_finished_after_a_restart(self) -> None:
+        self.grid.kill(self.address // SEGMENT_BYTES)
+        self.grid.restart(self.address // SEGMENT_BYTES)
+        self.check_old_handle()
+
+
+if __name__ == "__main__":
+    case.main()
