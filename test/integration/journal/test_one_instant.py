@@ -251,6 +251,18 @@ class OneInstant(unittest.TestCase):
                 "half a transaction is there",
             )
 
+    def test_names_survive_a_power_cut_of_the_directory_node(self) -> None:
+        with PowerCutGrid(on_loss="journal") as grid:
+            grid.wait_until_durable()
+            names = [f"r{number}" for number in range(4)]
+            for name in names:
+                grid.mcomp("region", "create", name, 4096, "--node", 0)
+            grid.cut_power(NODES - 1)
+            grid.start(NODES - 1)
+            grid.start_snapd(NODES - 1)
+            listed = json.loads(grid.mcomp("--json", "region", "list").stdout)["regions"]
+            self.assertEqual([region["name"] for region in listed], names)
+
     def test_recover_offers_the_journal(self) -> None:
         with PowerCutGrid() as grid:
             self.power_cycle_one_node(grid)
