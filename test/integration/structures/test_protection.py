@@ -16,12 +16,13 @@ from lib.names import NamesGrid
 from lib.pairs import Pairs
 from lib.python_client import mcomp
 from lib.splitting import wait_for_migration_thread
-from lib.waiting import PATIENCE_S, wait_until
+from lib.waiting import PATIENCE_S, idle, wait_until
 from lib.wire import Connection
 
 KIB, MIB = 1 << 10, 1 << 20
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or "1")
 KINDS = {"dict": "dictionary", "jobs": "job queue", "log": "event log"}
+RETRY_PAUSE_S = 0.25  # see src/server/migration/shared.c
 VALUE = b"v" * 3000
 RAW_CALLS = (
     lambda client, at: client.write(at, bytes(8)),
@@ -62,6 +63,7 @@ class ProtectionTestCase(unittest.TestCase):
 
         def is_unchanged():
             before = self.client.regions()
+            idle(RETRY_PAUSE_S)  # The thread ignores a repeated demand for that long.
             for node in range(self.grid.nodes):
                 wait_for_migration_thread(self.grid, node)
             return self.client.regions() == before
