@@ -81,6 +81,7 @@ MUST_CHECK enum mcomp_status region_store_entry(const struct region_call *call,
 /** A change of a structure's header that is committed together with its entry. */
 struct region_header_swap {
     bool is_set;
+    bool is_unconditional; /* `before` is not compared */
     uint8_t before[DICT_HEADER_BYTES], after[DICT_HEADER_BYTES];
 };
 

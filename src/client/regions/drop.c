@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/limits.h"
 #include "base/name.h"
 #include "client/handle.h"
 #include "client/regions/epochs.h"
@@ -13,9 +14,11 @@
 #include "client/regions/policy.h"
 #include "client/regions/remote.h"
 #include "core/regions/lock_table.h"
+#include "core/structures/dict_layout.h"
 #include "mcomp_txn.h"
 
 #define CLEAR_BYTES (UINT64_C(1) << 20) /* maximum bytes zeroed per transaction */
+#define PROBE_TIMEOUT_DIVISOR 4u
 
 /** Zeroes a range on one node, provided that the directory entry is unchanged. Otherwise sets *removed. */
 static enum mcomp_status clear_range(const struct region_call *call, const uint8_t *entry, uint64_t entry_address,
@@ -187,6 +190,35 @@ static enum mcomp_status finish_drop(const struct region_call *call, const struc
     return status;
 }
 
+/** Adds a tombstone for each part of a structure, so that old handles cannot write to it once its name is free. Skips
+ *  nodes that do not respond, since they must not prevent the drop, and deducts their time from call->timeout_ms. */
+static void add_tombstones(struct region_call *call, const struct region_entry *const *dropped, size_t count,
+                           struct region_header_swap *swaps)
+{
+    bool is_down[GRID_NODES_MAX] = {0};
+    struct mcomp_error ignored;
+    struct region_call probe = *call;
+    probe.error = &ignored;
+    for (size_t i = 0; i < count; i++) {
+        const struct mcomp_region_info *part = &dropped[i]->info;
+        uint64_t node = part->address / mcomp_segment_size(call->grid);
+        if (swaps[i].is_set || part->in_place || part->bytes < DICT_HEADER_BYTES || !name_has_prefix(part->name) ||
+            node >= GRID_NODES_MAX || is_down[node])
+            continue;
+        probe.timeout_ms = call->timeout_ms / PROBE_TIMEOUT_DIVISOR + 1;
+        is_down[node] = region_check_progress(&probe, part->address, DICT_HEADER_BYTES) != MCOMP_OK ||
+                        region_check_reachable(&probe, dropped[i]) != MCOMP_OK ||
+                        mcomp_read(call->grid, part->address, swaps[i].before, DICT_HEADER_BYTES, probe.timeout_ms,
+                                   &ignored) != MCOMP_OK;
+        if (is_down[node]) {
+            call->timeout_ms -= call->timeout_ms / PROBE_TIMEOUT_DIVISOR;
+        } else if (dict_has_magic(swaps[i].before)) {
+            swaps[i].is_set = swaps[i].is_unconditional = true;
+            dict_init_tombstone(swaps[i].after);
+        }
+    }
+}
+
 /** Tries once to drop the region. Sets *raced if the directory changed concurrently. */
 static enum mcomp_status try_drop(const struct region_call *call, struct region_directory *directory, const char *name,
                                   region_drop_check *check, uint32_t attempt, bool *raced)
@@ -197,8 +229,8 @@ static enum mcomp_status try_drop(const struct region_call *call, struct region_
     struct err err;
     if (select_entries(directory, name, dropped, &count, &err) != MCOMP_OK)
         return region_set_error(call, &err);
-    struct region_header_swap *swaps = check ? calloc(REGION_DICT_PARTS_MAX, sizeof *swaps) : NULL;
-    if (check && !swaps)
+    struct region_header_swap *swaps = calloc(REGION_DICT_PARTS_MAX, sizeof *swaps);
+    if (!swaps)
         return error_memory(call->error);
     enum mcomp_status status = MCOMP_OK;
     for (size_t i = 0; i < count && status == MCOMP_OK; i++)
@@ -208,10 +240,13 @@ static enum mcomp_status try_drop(const struct region_call *call, struct region_
         if (status == MCOMP_OK)
             status = check(call, &dropped[i]->info, attempt, &swaps[i]);
     }
+    struct region_call remaining = *call;
+    if (status == MCOMP_OK && call->policy) /* Clients get here only with servers that may not know tombstones. */
+        add_tombstones(&remaining, dropped, count, swaps);
     if (status == MCOMP_OK)
-        status = region_store_entries_and_swap(call, directory, dropped, swaps, count, raced);
+        status = region_store_entries_and_swap(&remaining, directory, dropped, swaps, count, raced);
     free(swaps);
-    return status == MCOMP_OK && !*raced ? finish_drop(call, directory, dropped, count) : status;
+    return status == MCOMP_OK && !*raced ? finish_drop(&remaining, directory, dropped, count) : status;
 }
 
 /** Zeroes the dropped regions of this name, and the dropped parts of its dictionary. */

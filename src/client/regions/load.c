@@ -153,7 +153,8 @@ static enum mcomp_status commit_update(const struct region_call *call, const uin
     for (size_t i = 0; swaps && i < count && status == MCOMP_OK; i++) {
         if (!swaps[i].is_set)
             continue;
-        status = mcomp_txn_compare(txn, entries[i]->info.address, swaps[i].before, DICT_HEADER_BYTES, error);
+        if (!swaps[i].is_unconditional)
+            status = mcomp_txn_compare(txn, entries[i]->info.address, swaps[i].before, DICT_HEADER_BYTES, error);
         if (status == MCOMP_OK)
             status = mcomp_txn_write(txn, entries[i]->info.address, swaps[i].after, DICT_HEADER_BYTES, error);
     }

@@ -3,6 +3,7 @@
 """A drop that has freed the name, but not yet zeroed the memory."""
 
 import unittest
+import zlib
 
 from lib import case
 from lib.grid import Grid
@@ -38,6 +39,28 @@ class InterruptedDrop(unittest.TestCase):
         self.grid.kill(self.address // SEGMENT_BYTES)
         self.grid.restart(self.address // SEGMENT_BYTES)
         self.check_old_handle()
+
+
+class DropWithoutOneNode(unittest.TestCase):
+    def test_other_parts_lose_no_later_write(self) -> None:
+        grid = self.enterContext(Grid(nodes=3, segment_size=SEGMENT_BYTES, migration="off"))
+        client = self.enterContext(mcomp.Grid(grid.config, timeout=PATIENCE_S))
+        grid.mcomp("dict", "create", "carts", "3MiB", "--nodes", "all")
+        old_handle = client.dict("carts")
+        nodes = [client.region(name).address() // SEGMENT_BYTES for name in ("dict/carts", "dict-1/carts")]
+        key = next(key for key in map(str, range(100)) if zlib.crc32(key.encode()) * 3 >> 32 == 2)  # in the last part
+        old_handle[key] = "old"
+        grid.kill(min(nodes))  # The directory is on the last node.
+
+        def has_lost_its_name() -> bool:
+            grid.mcomp("region", "drop", "--timeout", "8s", "dict/carts", check=False)
+            return "dict/carts" not in [region.name for region in client.regions()]
+
+        wait_until(has_lost_its_name)
+        grid.restart(min(nodes))
+        old_handle[key] = "new"
+        with mcomp.Grid(grid.config, timeout=PATIENCE_S) as other:
+            self.assertEqual(other.dict("carts").copy(), {key: "new"})
 
 
 if __name__ == "__main__":
