@@ -228,6 +228,8 @@ class FullGrid(Base):
                         stack.enter_context(worker)
                     for _ in range(3):
                         self.run_job(count - 1)
+                    if language == "python":  # its program has not configured logging
+                        wait_until(lambda: "waiting for space" in self.output.read_text(), what="a warning")
                 self.run_job(0)
                 self.wait_until_empty()
 
