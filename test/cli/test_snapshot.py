@@ -16,7 +16,7 @@ import unittest
 from cli import RUN_S, TOP, Terminal, run, start
 from lib import case
 from lib.exact import plain
-from lib.grid import Grid
+from lib.grid import Grid, Port
 from lib.snapshots import SCHEMA, Exchange, File, begin_collection, directory, files, late, take
 from lib.waiting import PATIENCE_S, wait_until
 from lib.wire import Connection, decode, encode, frame, take_varint
@@ -436,15 +436,14 @@ class Actors:
     def __enter__(self):
         self.folder = tempfile.mkdtemp(prefix="mcomp-test-")
         self.config = os.path.join(self.folder, "mcomp.cfg")
-        self.listeners = [socket.create_server(("127.0.0.1", 0)) for _ in self.answers]
+        self.listeners = [Port().socket for _ in self.answers]
         lines = ['grid = "demo"', 'segment_size = "1MiB"', f"nodes = {len(self.answers)}"]
         for node, listener in enumerate(self.listeners):
             port = listener.getsockname()[1]
             lines.append(f'node {node} {{ address = "127.0.0.1:{node + 1}" snapshot_address = "127.0.0.1:{port}" }}')
             if self.answers[node]:
+                listener.listen()
                 threading.Thread(target=self.listen, args=(node, listener), daemon=True).start()
-            else:
-                listener.close()
         with open(self.config, "w", encoding="utf-8") as file:
             file.write("\n".join(lines) + "\n")
         return self
@@ -453,7 +452,7 @@ class Actors:
         for listener in self.listeners:
             try:
                 listener.shutdown(socket.SHUT_RDWR)
-            except OSError: # closed before
+            except OSError: # never listened
                 pass
             listener.close()
         shutil.rmtree(self.folder)
@@ -614,7 +613,7 @@ class LeadershipMoves(unittest.TestCase):
     def test_a_leader_that_cannot_be_reached_is_named(self):
         with Actors(None, lambda op: round_of(1, 0)) as actors:
             done = run("snapshot", "now", config=actors.config)
-            self.assertEqual((done.returncode, done.stdout), (4, ""))
+            self.assertEqual((done.returncode, done.stdout), (4, ""), done.stderr)
             self.assertIn("the leader cannot be reached (another node takes over after a while): snapshot process of node 0", done.stderr)
 
     def test_nobody_leads(self):

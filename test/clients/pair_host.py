@@ -314,9 +314,10 @@ class Process:
         self.backlog_fillers = []  # connections that fill the listen backlog, so that further connects hang
         self.mode = ""  # "freeze", "hold", "refuse", "slow", or "" for normal behaviour
         self.received = {}
-        with socket.socket() as unused:
-            unused.bind(("127.0.0.1", 0))
-            self.port = unused.getsockname()[1]
+        self.reservation = socket.socket()  # keeps other tests off the port while this server is down
+        self.reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        self.reservation.bind(("127.0.0.1", 0))
+        self.port = self.reservation.getsockname()[1]
 
     def listen(self, backlog):
         self.listener = socket.socket()

@@ -12,11 +12,12 @@ import sys
 import unittest
 
 from lib import case
-from lib.grid import SHARED_MEMORY, Grid, Port, program
+from lib.grid import SHARED_MEMORY, Grid, program
 from lib.stalls import assert_answered, with_timeout_option
 from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 from lib.wire import Connection
 
+LOW_PORTS = iter(range(20000 + os.getpid() % 1000 * 10, 32768))  # two runs at once start at different ports
 NOBODY = 65534
 AS_NOBODY = ("setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups")
 HOSTS = "127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n"
@@ -26,9 +27,12 @@ OWN_NETWORK = 'mount --bind "$0" /etc/hosts && ip link set lo up && echo $((1 - 
 
 def free_port():
     """Returns an unbound port. The grid's own ports will not do: the socket that reserves them lets other processes
-    bind them too."""
-    with contextlib.closing(Port()) as port:
-        return port.number
+    bind them too. This one lies below Linux's default ephemeral range, from which other tests get their ports."""
+    for port in LOW_PORTS:
+        with contextlib.suppress(OSError), socket.socket() as probe:
+            probe.bind(("127.0.0.1", port))
+            return port
+    raise AssertionError("no port is free")
 
 
 def accepts_connections(port):
