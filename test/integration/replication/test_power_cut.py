@@ -46,6 +46,7 @@ class Disks:
     def __init__(self, grid: ReplicatedGrid) -> None:
         self.grid = grid
         self.damaged: set[str] = set()
+        self.abandoned: set[str] = set()
 
     def files(self, machine: int | str = "?") -> list[str]:
         return glob.glob(self.grid.disk(machine, "snapshots/*.mcsnap"))  # type: ignore[arg-type]
@@ -62,9 +63,13 @@ class Disks:
                 file.write(bytes([byte ^ 1]))
         self.damaged.add(path)
 
+    def abandon_after(self, restored: str) -> None:
+        """Records that the grid has gone back to this file. A recovery must not undo that."""
+        self.abandoned = {path for path in self.files() if os.path.basename(path) > os.path.basename(restored)}
+
     def newest(self) -> str:
-        """Returns the intact file with the highest round number, on any disk."""
-        return max((path for path in self.files() if path not in self.damaged), key=os.path.basename)
+        """Returns the file with the highest round number, on any disk, that is neither damaged nor abandoned."""
+        return max(set(self.files()) - self.damaged - self.abandoned, key=os.path.basename)
 
 
 class PowerCuts(unittest.TestCase):
@@ -115,7 +120,7 @@ class PowerCuts(unittest.TestCase):
     def cut_power_during_a_command(self, grid: ReplicatedGrid, disks: Disks) -> list[str]:
         """Cuts the power during a status request, a snapshot or a restore. Returns the files from which the grid may
         recover."""
-        older = self.rng.choice([path for path in disks.files() if path not in disks.damaged])
+        older = self.rng.choice(sorted(set(disks.files()) - disks.damaged))
         command = self.rng.choice((["status"], ["snapshot", "now"], ["snapshot", "restore", "--yes", older]))
         with subprocess.Popen(
             [program("mcomp"), "-c", grid.config, "--timeout", PATIENCE, *command],
@@ -153,7 +158,10 @@ class PowerCuts(unittest.TestCase):
                     f"MCOMP_TEST_SEED={SEED}, round {number}: {orders}, {[os.path.relpath(path, grid.directory) for path in expected]}",
                     flush=True,
                 )
-                self.assertIn(self.read_image(grid), [File(path).image() for path in expected], "these are other bytes")
+                image = self.read_image(grid)
+                matches = [path for path in expected if File(path).image() == image]
+                self.assertTrue(matches, f"the grid equals none of {expected}")
+                disks.abandon_after(matches[0])
                 grid.wait_for_two_copies()
                 grid.assert_copies_are_equal()
                 grid.start_snapshot_processes(*grid.all_processes())
