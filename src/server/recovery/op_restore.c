@@ -16,6 +16,14 @@
 #include "server/request/structure_map.h"
 #include "storage/segment/changes/journaled.h"
 
+/** Makes later snapshots use round numbers above `round`. Ignores very high numbers, which may come from another grid
+ *  and would exhaust the counter. */
+static void raise_round(const struct node *node, uint32_t round)
+{
+    if (round_counter(round) < ROUND_COUNTER_MAX / 2)
+        segment_raise_max_round(node->segment, round);
+}
+
 enum execute_result run_restore_begin(const struct executor *executor, const struct wire_request *request,
                                       struct reply *reply)
 {
@@ -29,6 +37,8 @@ enum execute_result run_restore_begin(const struct executor *executor, const str
     enum mcomp_status code = restore_gate_begin(node->gate, &params, lost, &err);
     if (code != MCOMP_OK)
         return reply_fail(node, request, reply, code, err.text);
+    if (lost) /* if this file proves damaged and an older one is restored, new snapshots must still rank above it */
+        raise_round(node, params.round);
     recovery_wake(node->lost->recovery); /* watch the restore, in case its client abandons it */
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_RESTORE_BEGIN, &result);
 }
@@ -85,14 +95,6 @@ enum execute_result run_new_region_epoch(const struct executor *executor, const 
         restore_gate_renew_region_epoch(node->gate);
     result.region_epoch = segment_region_epoch(node->segment);
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_NEW_REGION_EPOCH, &result);
-}
-
-/** Makes later snapshots use round numbers above `round`. Ignores very high numbers, which may come from another grid
- *  and would exhaust the counter. */
-static void raise_round(const struct node *node, uint32_t round)
-{
-    if (round_counter(round) < ROUND_COUNTER_MAX / 2)
-        segment_raise_max_round(node->segment, round);
 }
 
 /** Updates the journal before the node serves restored data. After a rollback to a mark, repeats that mark, so that all

@@ -29,6 +29,10 @@ MACHINES = range(3)
 LOST = 4  # StatusResult.restore_state
 
 
+def round_of(path: str) -> int:
+    return int(path.split("-")[-2], 16)
+
+
 class Machines(ReplicatedGrid):
     """A grid in which each machine has its own disk and its own clock."""
 
@@ -46,6 +50,7 @@ class Disks:
     def __init__(self, grid: ReplicatedGrid) -> None:
         self.grid = grid
         self.damaged: set[str] = set()
+        self.truncated: set[str] = set()  # also in `damaged`; servers do not trust the round numbers of these
         self.abandoned: set[str] = set()
 
     def files(self, machine: int | str = "?") -> list[str]:
@@ -56,6 +61,7 @@ class Disks:
         with open(path, "r+b") as file:
             if len(self.damaged) % 2:
                 file.truncate(os.path.getsize(path) // 2)
+                self.truncated.add(path)
             else:
                 file.seek(4096 + 200)
                 byte = file.read(1)[0]
@@ -65,7 +71,7 @@ class Disks:
 
     def abandon_after(self, restored: str) -> None:
         """Records that the grid has gone back to this file. A recovery must not undo that."""
-        self.abandoned = {path for path in self.files() if os.path.basename(path) > os.path.basename(restored)}
+        self.abandoned = {path for path in self.files() if round_of(path) > round_of(restored)}
 
     def newest(self) -> str:
         """Returns the file with the highest round number, on any disk, that is neither damaged nor abandoned."""
@@ -83,13 +89,20 @@ class PowerCuts(unittest.TestCase):
     def start(self, grid: ReplicatedGrid, *machines: int) -> None:
         grid.start_processes(*[process for machine in machines for process in grid.processes_of(machine)])
 
+    def wait_for_missing_machine(self, grid: ReplicatedGrid) -> None:
+        """Waits until the recovery reports that a machine is missing."""
+        wait_until(
+            lambda: b"which does not answer: start it, or replace its machine"
+            in grid.mcomp("recover", "--timeout", "1s", check=False).stdout
+        )
+
     def snapshot(self, grid: ReplicatedGrid, disks: Disks) -> str:
         """Changes some bytes on each node, takes a snapshot, and returns its file name."""
-        before = max((os.path.basename(path) for path in disks.files()), default="")
+        before = max(map(round_of, set(disks.files()) - disks.truncated), default=0)
         for node in range(grid.nodes):
             grid.mcomp("write", node * K + self.rng.randrange(K - 8), stdin=self.rng.randbytes(8))
         name = json.loads(grid.mcomp("snapshot", "now", "--json").stdout)["file"]
-        self.assertGreater(name, before, "a snapshot has a lower number than an older one, perhaps on another disk")
+        self.assertGreater(round_of(name), before, "an older snapshot, perhaps on another disk, ranks as high")
         return name
 
     def scatter(self, disks: Disks, name: str) -> None:
@@ -190,6 +203,29 @@ class PowerCuts(unittest.TestCase):
             self.start(grid, *MACHINES)
             self.assertTrue(self.read_image(grid) == expected, "a later snapshot counts as abandoned")
 
+    def test_round_of_a_damaged_snapshot_is_not_reused(self) -> None:
+        with ReplicatedGrid(snapd=True, own_disks=True, segment_size=K, snapshot="interval = 0  copies = 1") as grid:
+            disks = Disks(grid)
+            self.snapshot(grid, disks)
+            expected = self.read_image(grid)
+            grid.cut_power(*MACHINES)
+            self.start(grid, *MACHINES)
+            grid.wait_for_two_copies()
+            grid.start_snapshot_processes(*grid.all_processes())
+            name = self.snapshot(grid, disks)
+            grid.cut_power(*MACHINES)
+
+            # No primary sees the file when it starts, as if it were on a machine that has only backups.
+            os.rename(disks.newest(), grid.path(name))
+            disks.damage(grid.path(name))
+            self.start(grid, 1, 2)
+            self.wait_for_missing_machine(grid)
+            os.renames(grid.path(name), grid.disk(2, f"snapshots/{name}"))
+            self.start(grid, 0)
+            self.assertTrue(self.read_image(grid) == expected, "the older snapshot did not come back")
+            grid.start_snapshot_processes(*grid.all_processes())
+            self.assertGreater(round_of(self.snapshot(grid, disks)), round_of(name))
+
     def test_a_machine_that_never_returns_is_replaced(self) -> None:
         with SteppingClocks(len(MACHINES), SEED) as clocks, Machines(clocks) as grid:
             for lost_machine in MACHINES:
@@ -206,10 +242,7 @@ class PowerCuts(unittest.TestCase):
                         shutil.copy(newest, grid.disk(machine, "snapshots"))
                 grid.cut_power(*MACHINES)
                 self.start(grid, *[machine for machine in MACHINES if machine != lost_machine])
-                wait_until(
-                    lambda: b"which does not answer: start it, or replace its machine"
-                    in grid.mcomp("recover", "--timeout", "1s", check=False).stdout
-                )
+                self.wait_for_missing_machine(grid)
                 for node in range(grid.nodes):
                     self.assertNotEqual(
                         grid.mcomp("read", node * K, 8, "--timeout", "100ms", check=False).returncode, 0
