@@ -9,8 +9,9 @@
 #include "base/text.h"
 #include "server/monitor/process_status.h"
 
-/* lock numbers reserved per file write; they follow the clock, so this lasts about half a minute */
-#define LOCK_NUMBERS_AHEAD (UINT64_C(1) << 22)
+/* Maximum of lock numbers reserved per file write. A server that has lost its memory skips the unused ones, while one
+ * without this file starts from the clock. So reservations start small, to keep the numbers from passing the clock. */
+#define LOCK_NUMBERS_AHEAD_MAX (UINT64_C(1) << 22)
 #define HUNG_NS UINT64_C(5000000000) /* locks stop waiting for a write that has taken this long */
 #define LOSS_REPORT_NS (86400 * UINT64_C(1000000000))
 
@@ -203,10 +204,12 @@ uint64_t node_state_reserve_lock_numbers(struct persistent_state *state, struct 
         least = contents->lock_number + 1;
     uint64_t first = segment_reserve_lock_numbers(segment, least, count);
     if (first + count > contents->lock_number) {
-        contents->lock_number = first + count + LOCK_NUMBERS_AHEAD;
+        contents->lock_number = first + count + state->lock_numbers_ahead;
         contents->lock_segment = segment_id;
         write_unless_hung_locked(state);
     }
+    if (state->lock_numbers_ahead < LOCK_NUMBERS_AHEAD_MAX)
+        state->lock_numbers_ahead += count;
     return first;
 }
 

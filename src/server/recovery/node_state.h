@@ -24,6 +24,7 @@ struct persistent_state {
     uint64_t write_started_ns;     /* start of the write in progress, or 0 */
     uint64_t requested, completed; /* counts of background writes; a thread runs while they differ */
     struct state_file contents;    /* the file's intended contents */
+    uint64_t lock_numbers_ahead;   /* lock numbers that the next write reserves; grows with their use */
     bool written;                  /* no change waits for node_state_save() */
     bool served;                   /* this process has called node_state_save() */
     bool is_damaged;               /* the file on disk is still the damaged one found at startup */
@@ -78,7 +79,7 @@ const char *node_state_describe_loss(const struct persistent_state *state);
 MUST_CHECK enum mcomp_status node_state_check_intact(struct persistent_state *state, struct err *err);
 
 /** Like segment_reserve_lock_numbers(), but the numbers also exceed all that were issued from lost memory, regardless
- *  of the clock. Writes the file for a server's first lock, and then once per few million. A disk that hangs for
+ *  of the clock. Writes the file for a server's first lock, and then at doubling intervals. A disk that hangs for
  *  seconds is treated like one that fails. Thread-safe. */
 uint64_t node_state_reserve_lock_numbers(struct persistent_state *state, struct segment *segment, uint64_t least,
                                          uint64_t count);
