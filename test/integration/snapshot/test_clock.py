@@ -169,30 +169,35 @@ class Clock(unittest.TestCase):
                 return False
             wait_until(is_notified, what="the notice")
 
-    def take_lock_and_lose_memory(self, grid):
+    def take_lock(self, grid):
         """Returns the lock's number."""
         wait_until(lambda: grid.mcomp("read", 0, 1, check=False).returncode == 0)
         with Connection(grid.port()) as node:
             taken = node.call("take", address=8, owner=os.urandom(16), ticket=1, wait_ms=PATIENCE_S * 1000)["take"]
+        return taken["value"] >> 16
+
+    def lose_memory(self, grid):
         grid.kill()
         os.unlink(f"{SHARED_MEMORY}/mcomp.{grid.name}.0")
-        return taken["value"] >> 16
 
     def test_lock_numbers_grow_without_the_state_file_after_quick_reboots(self):
         with ClockGrid(segment_size=K) as grid:
-            self.take_lock_and_lose_memory(grid)
+            self.take_lock(grid)
+            self.lose_memory(grid)
             grid.start()
-            before = self.take_lock_and_lose_memory(grid)
+            before = self.take_lock(grid)
+            self.lose_memory(grid)
             shutil.rmtree(grid.path("state"))  # a node's other process does not have this file either
             grid.set_clock(10**9)  # no machine reboots within a second
             grid.start()
-            self.assertGreater(self.take_lock_and_lose_memory(grid), before)
+            self.assertGreater(self.take_lock(grid), before)
 
     def test_lock_numbers_grow_though_the_memory_is_lost_and_the_clock_goes_back(self):
         with ClockGrid(segment_size=K) as grid:
             numbers = []
             for days in (1, 2, 3):
-                numbers.append(self.take_lock_and_lose_memory(grid))
+                numbers.append(self.take_lock(grid))
+                self.lose_memory(grid)
                 grid.set_clock(-days * DAY_NS)
                 grid.start()
             self.assertEqual(numbers, sorted(set(numbers)))
