@@ -9,7 +9,7 @@ import threading
 import time
 from collections.abc import Iterator
 
-SAMPLE_S = 0.04
+SAMPLE_MIN_S = 0.04
 EXITED = (FileNotFoundError, ProcessLookupError)
 
 
@@ -58,10 +58,13 @@ class ProcessTree:
 
 
 class StallMeter:
-    """Adds up the time in its block during which a thread of `root_pid` or of its descendants was delayed."""
+    """Adds up the time in its block during which a thread of `root_pid` or of its descendants was delayed.
 
-    def __init__(self, root_pid: int) -> None:
+    Each sample reads two files for each thread, so `period_s` should be as long as the required precision allows."""
+
+    def __init__(self, root_pid: int, period_s: float = SAMPLE_MIN_S) -> None:
         self.seconds = 0.0
+        self._period_s = max(period_s, SAMPLE_MIN_S)
         self._tree = ProcessTree(root_pid)
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._sample, args=(time.monotonic(),), daemon=True)
@@ -77,10 +80,10 @@ class StallMeter:
     def _sample(self, previous: float) -> None:
         is_last = False
         while not is_last:
-            is_last = self._stop.wait(SAMPLE_S)
+            is_last = self._stop.wait(self._period_s)
             elapsed = time.monotonic() - previous
             previous += elapsed
             delays = self._tree.sample(elapsed)
             delays.pop(threading.get_native_id(), None)
-            was_suspended = elapsed > 2 * SAMPLE_S  # as by a hypervisor, which no counter of a thread shows
+            was_suspended = elapsed > 2 * self._period_s  # as by a hypervisor, which no counter of a thread shows
             self.seconds += elapsed if was_suspended else min(elapsed, sum(delays.values()))

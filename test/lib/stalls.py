@@ -17,6 +17,7 @@ from lib.stall_meter import StallMeter
 T = TypeVar("T")
 
 SCALE_MAX = 64
+SAMPLES_PER_MARGIN = 8
 # Client messages for a timeout that expired before the node had either answered or refused the connection.
 NO_ANSWER = re.compile(
     r"no answer within|still waiting for an answer|accepted no requests|no connection within"
@@ -63,11 +64,14 @@ def repeat_if_stalled(
     """Returns attempt(scale). The scale starts at 1 and doubles with each repeat, for stretching time limits.
 
     `margin_s` is the shortest delay that can make the case fail. Since stalls are sampled, half of it is enough.
-    With `margin_scales`, it grows with the scale. `root_pid` is the test's process, if that is not the caller."""
+    With `margin_scales`, it grows with the scale. A margin of 0 allows no repeat. `root_pid` is the test's process, if
+    that is not the caller."""
+    if not margin_s:
+        return attempt(1)
     name = case if isinstance(case, str) else case.id().replace("__main__", os.path.basename(sys.argv[0]))
     scale = 1
     while True:
-        meter = StallMeter(root_pid or os.getpid())
+        meter = StallMeter(root_pid or os.getpid(), margin_s / SAMPLES_PER_MARGIN)
         try:
             with meter:
                 return attempt(scale)

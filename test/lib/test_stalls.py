@@ -44,6 +44,10 @@ class Repeats(unittest.TestCase):
         self.assertRaisesRegex(AssertionError, "no stall", self.run_case, 0.4, stalls.Late(), "passed")
         self.assertEqual(self.report.read_text(), "")
 
+    def test_case_without_a_margin_is_never_repeated(self):
+        attempt = mock.Mock(side_effect=[stalls.Late(), "passed"])
+        self.assertRaises(stalls.Late, stalls.repeat_if_stalled, "case", 0, attempt)
+
     def test_repeats_are_limited(self):
         self.assertRaisesRegex(AssertionError, "every attempt", self.run_case, 2, *[stalls.Late()] * 7, "passed")
         self.assertEqual(len(self.report.read_text().splitlines()), 6)

@@ -116,12 +116,7 @@ class Pairs(unittest.TestCase):
 
     def run_case(self, case, kind):
         """Runs one case with a client of the given class."""
-        if case["margin_ms"]:
-            repeat_if_stalled(
-                f"{self.id()} {case['name']}", case["margin_ms"] / 1000, lambda _: self.try_case(case, kind)
-            )
-        else:
-            self.try_case(case, kind)
+        repeat_if_stalled(f"{self.id()} {case['name']}", case["margin_ms"] / 1000, lambda _: self.try_case(case, kind))
 
     def try_case(self, case, kind):
         client = None

@@ -356,7 +356,7 @@ class Exchanges(unittest.TestCase):
         """Side by side, since they wait most of the time."""
         def play(case):
             try:
-                return repeat_if_stalled(f"{self.id()} {case['name']}", playing.MARGIN_S, lambda scale: self.play(case, client, scale))
+                return repeat_if_stalled(f"{self.id()} {case['name']}", playing.stall_margin(case), lambda scale: self.play(case, client, scale))
             except AssertionError as error:
                 return f"{case['name']}: {error}"
         chosen = [case for case in map(change, cases("exchanges.json") + cases("transactions.json")) if case and set(case.get("needs", [])) <= have]

@@ -23,6 +23,11 @@ MARGIN_S = 0.3         # the shortest timeout_ms of the cases
 TIMEOUT_STATUSES = ("DEADLINE_EXCEEDED", "UNAVAILABLE", "ABORTED")
 
 
+def stall_margin(case: dict) -> float:
+    """Returns the shortest delay in seconds that can make the case fail, or 0 if the case has no time limit."""
+    return MARGIN_S if "timeouts" in case.get("needs", ()) else 0
+
+
 class Fault(Exception):
     """The client did something else than the script says."""
 

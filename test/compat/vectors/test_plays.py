@@ -180,7 +180,7 @@ class Plays(Calls):
                 if wanted not in one["name"] or not needs <= self.have:
                     continue
                 with self.subTest(one["name"]):
-                    repeat_if_stalled(f"libmcomp {one['name']}", playing.MARGIN_S, functools.partial(self.play, one))
+                    repeat_if_stalled(f"libmcomp {one['name']}", playing.stall_margin(one), functools.partial(self.play, one))
 
 
 class LostPlays(Calls):
