@@ -40,7 +40,7 @@ def wait_until(condition, seconds=PATIENCE_S, what="the condition"):
         if waited > seconds:
             raise AssertionError(f"{what} did not come about within {seconds} s")
         cost = own_cpu_seconds() - before
-        idle(max(STEP_S, min(waited / 32, LATER_STEP_S), min(max(2 * cost, min(10 * cost, waited / 8)), LONGEST_STEP_S)))
+        idle(max(STEP_S, min(waited / 32, LATER_STEP_S), min(max(4 * cost, min(10 * cost, waited / 8)), LONGEST_STEP_S)))
 
 
 def describe_threads(pid):
