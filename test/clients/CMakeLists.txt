@@ -74,8 +74,11 @@ mcomp_client_test(go go ${go_test} -race -vet=off "-gcflags=all=-l -dwarf=false"
 # Their files have the constraint !race. They use the default compiler flags, and so share Go's build cache with scripts/lint and the other tests.
 mcomp_client_test(go-install go ${go_test} -vet=off -short
   -run "^Test(FromGit|OldPath|Examples|GeneratedCode|Format|Documentation|FastDecoder.*)$" .)
-# The race detector turns off the raw system calls that programs use on Linux.
-mcomp_client_test(go-no-race go ${go_test} -vet=off -short .)
+# The race detector turns off the raw system calls that programs use on Linux. CI repeats the tests of connections without it, and `long` all tests.
+mcomp_client_test(go-no-race go ${go_test} -vet=off -short
+  -run "^Test(RawSystemCalls.*|Leave.*|.*Cancelled.*|ReadAndWriteAnywhere|WritesWhileServersDie|ServerThatStandsStill|Close|PlannedRestart|UnixSocket)$" .)
+mcomp_client_test(go-no-race-long go ${go_test} -vet=off -short .)
+set_property(TEST clients-go-no-race-long APPEND PROPERTY LABELS long)
 mcomp_client_test(go-otel go ${go_test} -vet=off ./otelmcomp)
 
 # These build or analyze a whole client again. The one for Go also vets all packages.

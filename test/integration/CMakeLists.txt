@@ -314,7 +314,7 @@ if(NOT MCOMP_SANITIZE)
 endif()
 
 mcomp_long_under(address integration shrink migration reshaped regions names_client rights restore_part endings serve clients jobs_library grpc_rights
-  differentials durable_pair cache_growth logs basics dict_library)
+  differentials durable_pair cache_growth logs basics dict_library shrunk destructive_calls)
 # production_bank runs the threads of the journal, replication, the council, migration and TLS.
 mcomp_long_under(thread integration cache_growth shrink journal durable_grid council migration_load split join tls restart long_values prepared_steps
   jobs_library web grpc_rights damaged_files logs basics dict_library several_steps hostile basics_tls)

@@ -108,6 +108,7 @@ class FullGrid(ShrinkTestCase):
     def test_cleared(self):
         self.check(lambda values: values.clear())
 
+    @case.only_in_full_runs
     def test_emptied(self):
         self.check(lambda values: values.delete_many(list(values)))
 

@@ -347,6 +347,7 @@ class Machines(ModelTest):
         wait_until(lambda: self.grid.primary(node) == HOME, what="the failback")
         self.assert_new_base(before)
 
+    @case.only_in_full_runs
     def test_production_grid(self):
         self.start(DurableGrid, nodes=3, tls=True)
         self.fail_over(0)
