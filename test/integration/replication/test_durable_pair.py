@@ -242,6 +242,11 @@ class Responses(unittest.TestCase):
 
 class Roles(unittest.TestCase):
     def test_primary_switches_only_with_a_complete_journal(self):
+        for number in range(case.scale(5)):  # one round does not always expose a missing sync
+            with self.subTest(number):
+                self.switch_with_a_stuck_disk()
+
+    def switch_with_a_stuck_disk(self):
         with Pair() as grid:
             grid.stop_side(HOME)
             grid.start_sides(HOME)
