@@ -374,9 +374,10 @@ class Data(DevCase):
         dev = self.start_with_data()
         self.assertRegex(self.output(dev, "doctor"), "2 of 2 nodes have a complete journal")
         self.delete("journal/*")
-        done = wait_until(lambda: (done := dev.call("doctor")).returncode == 1 and done, what="a finding")
-        self.assertIn("cannot write its journal", done.stdout)
-        self.assertRegex(dev.call("status").stdout, r"(?s)JOURNAL.*failed")
+        # The doctor queries each node more than once, so it must not run while the nodes are noticing the loss.
+        wait_until(lambda: dev.call("status").stdout.count("failed") >= 2, what="two failed journals")
+        done = dev.call("doctor")
+        self.assertEqual((done.returncode, done.stdout.count("cannot write its journal")), (1, 2), done)
         self.assertEqual(dev.stop(), 1)
         self.assertIn("the only copy of the data", dev.read_errors())
         self.start(*SMALL).stop()
