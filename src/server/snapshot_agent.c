@@ -58,9 +58,8 @@ static void send_answer(struct snapshot_agent *agent, const struct segment_comma
         segment_mailbox_answer(agent->node->segment, command, &reply);
 }
 
-/** Applies the effects and then answers, so that the answer is true when the snapshot process reads it. */
-static void apply_effects(struct snapshot_agent *agent, const struct segment_command *command,
-                          const struct freeze_effects *effects)
+/** Call this before send_answer(), so that the answer is true when the snapshot process reads it. */
+static void apply_effects(struct snapshot_agent *agent, const struct freeze_effects *effects)
 {
     if (effects->store_max_round)
         segment_set_max_round(agent->node->segment, agent->freeze.max_round);
@@ -77,7 +76,6 @@ static void apply_effects(struct snapshot_agent *agent, const struct segment_com
         if (agent->node->names)
             (void)name_fetcher_request(agent->node->names, NAME_FETCH_FOR_ACCESS);
     }
-    send_answer(agent, command, effects);
 }
 
 /** Checks the capture, which writers or the snapshot process may have advanced or ended without this thread. */
@@ -211,8 +209,10 @@ static void handle_freeze(struct snapshot_agent *agent, const struct segment_com
     freeze_on_freeze(&agent->freeze, command->round, (uint64_t)command->lease_ms * 1000000u, clock_mono_ns(), &effects);
     if (effects.answer == FREEZE_ANSWER_NONE) /* do not store a command that was rejected */
         agent->pending = *command;
-    apply_effects(agent, command, &effects);
+    apply_effects(agent, &effects);
+    /* The answer may wait until the main thread drops a dead backup, and that thread needs the gate's lock. */
     restore_gate_freeze_end(agent->node->gate);
+    send_answer(agent, command, &effects);
 }
 
 static void handle_command(struct snapshot_agent *agent, const struct segment_command *command)
@@ -231,7 +231,8 @@ static void handle_command(struct snapshot_agent *agent, const struct segment_co
     }
     /* the mailbox admits no other kinds */
     decide[command->kind](&agent->freeze, command->round, clock_mono_ns(), &effects);
-    apply_effects(agent, command, &effects);
+    apply_effects(agent, &effects);
+    send_answer(agent, command, &effects);
 }
 
 static void check_drained(struct snapshot_agent *agent)
@@ -240,7 +241,8 @@ static void check_drained(struct snapshot_agent *agent)
     if (agent->freeze.mode != FREEZE_DRAINING || !segment_wait_drained(agent->node->segment, 0))
         return;
     freeze_on_drained(&agent->freeze, clock_mono_ns(), &effects);
-    apply_effects(agent, &agent->pending, &effects);
+    apply_effects(agent, &effects);
+    send_answer(agent, &agent->pending, &effects);
 }
 
 static void check_timeouts(struct snapshot_agent *agent)
@@ -255,7 +257,8 @@ static void check_timeouts(struct snapshot_agent *agent)
         log_line(LOG_WARN, "agent", "lease", keys,
                  "the lease ran out before the snapshot's leader took its cut: writers continue");
     }
-    apply_effects(agent, &agent->pending, &effects);
+    apply_effects(agent, &effects);
+    send_answer(agent, &agent->pending, &effects);
 }
 
 static uint32_t wait_ms(const struct snapshot_agent *agent)

@@ -13,7 +13,7 @@ import unittest
 from faults.bank.bank import Clients
 from lib import case
 from lib.replicated import HOME, SECOND, ReplicatedGrid
-from lib.snapshots import directory
+from lib.snapshots import Exchange, directory
 from lib.waiting import wait_until
 
 K = 1 << 20
@@ -62,6 +62,23 @@ class Snapshots(unittest.TestCase):
                 self.assertEqual(grid.mcomp("snapshot", "read", take_snapshot(grid), node * K, 5).stdout, b"other")
                 grid.processes[node, side].kill(signal.SIGCONT)
                 grid.wait_for_two_copies()
+
+    def test_a_freeze_that_waits_for_the_backup_blocks_nothing(self) -> None:
+        """The refusal of an old round waits for the backup. Status requests and the start of a server need the lock
+        that a freeze takes, so the refusal must not hold it."""
+        with ReplicatedGrid(snapd=True, segment_size=K) as grid, Exchange(grid) as leader:
+            take_snapshot(grid)
+            wait_until(lambda: grid.primary(0) == HOME, what="the home process to serve")
+            others = [grid.processes[which] for which in grid.all_processes() if which != (0, HOME)]
+            try:
+                for process in others:  # without a majority, nobody can drop the backup
+                    process.kill(signal.SIGSTOP)
+                grid.mcomp("--timeout", "1s", "write", 0, "--text", "unconfirmed", check=False)
+                leader.call("freeze", round=1, lease_ms=1000, segment_size=K, nodes=grid.nodes)
+                wait_until(lambda: grid.status(0, HOME), what="a status")
+            finally:
+                for process in others:
+                    process.kill(signal.SIGCONT)
 
     def check_snapshots_until_failback(self, grid: ReplicatedGrid, node: int, address: int) -> None:
         grid.wait_for_two_copies()
