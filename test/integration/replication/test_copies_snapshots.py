@@ -66,7 +66,7 @@ class Snapshots(unittest.TestCase):
     def test_a_freeze_that_waits_for_the_backup_blocks_nothing(self) -> None:
         """The refusal of an old round waits for the backup. Status requests and the start of a server need the lock
         that a freeze takes, so the refusal must not hold it."""
-        with ReplicatedGrid(snapd=True, segment_size=K) as grid, Exchange(grid) as leader:
+        with ReplicatedGrid(snapd=True, segment_size=K) as grid:
             take_snapshot(grid)
             wait_until(lambda: grid.primary(0) == HOME, what="the home process to serve")
             others = [grid.processes[which] for which in grid.all_processes() if which != (0, HOME)]
@@ -74,7 +74,8 @@ class Snapshots(unittest.TestCase):
                 for process in others:  # without a majority, nobody can drop the backup
                     process.kill(signal.SIGSTOP)
                 grid.mcomp("--timeout", "1s", "write", 0, "--text", "unconfirmed", check=False)
-                leader.call("freeze", round=1, lease_ms=1000, segment_size=K, nodes=grid.nodes)
+                with Exchange(grid) as leader:
+                    leader.call("freeze", round=1, lease_ms=1000, segment_size=K, nodes=grid.nodes)
                 wait_until(lambda: grid.status(0, HOME), what="a status")
             finally:
                 for process in others:
