@@ -58,7 +58,7 @@ static void send_answer(struct snapshot_agent *agent, const struct segment_comma
         segment_mailbox_answer(agent->node->segment, command, &reply);
 }
 
-/** Call this before send_answer(), so that the answer is true when the snapshot process reads it. */
+/** Applies the effects to the segment. Call it before send_answer(), which reports them as done. */
 static void apply_effects(struct snapshot_agent *agent, const struct freeze_effects *effects)
 {
     if (effects->store_max_round)
@@ -210,7 +210,7 @@ static void handle_freeze(struct snapshot_agent *agent, const struct segment_com
     if (effects.answer == FREEZE_ANSWER_NONE) /* do not store a command that was rejected */
         agent->pending = *command;
     apply_effects(agent, &effects);
-    /* The answer may wait until the main thread drops a dead backup, and that thread needs the gate's lock. */
+    /* Unlock the gate first: send_answer() may wait for the main thread, which also takes the gate's lock. */
     restore_gate_freeze_end(agent->node->gate);
     send_answer(agent, command, &effects);
 }
