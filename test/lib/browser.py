@@ -132,7 +132,10 @@ class Browser:
             except RuntimeError:
                 return None
 
-        return wait_until(value, what=what or script)
+        try:
+            return wait_until(value, what=what or script)
+        except AssertionError as error:
+            raise AssertionError(f"{error}. The page shows:\n{self.run('document.body?.innerText')}") from None
 
     def type(self, text):
         """Types the text into the focused element, one key at a time."""
