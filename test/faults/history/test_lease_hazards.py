@@ -258,10 +258,12 @@ class Hazards(unittest.TestCase):
             self.grid.lose_disk(machine)
         self.grid.start_machines(1, 2)
         self.assertTrue(self.read())
+        # Until node 0 notices that it no longer leads, the command spends its whole timeout on nodes 1 and 2.
         wait_until(
-            lambda: b"the council works again" in self.grid.mcomp("recover", "--yes", "council", check=False).stdout,
-            what="the council's recovery",
+            lambda: b"--yes council" in self.grid.mcomp("recover", "--timeout", "1s", check=False).stderr,
+            what="the offer to recover the council",
         )
+        self.assertIn(b"the council works again", self.grid.mcomp("recover", "--yes", "council").stdout)
         self.isolate_primary()
         self.check_takeover()
 
