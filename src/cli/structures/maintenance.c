@@ -3,6 +3,7 @@
 
 #include "cli/place.h"
 #include "client/call.h"
+#include "client/regions/directory_access.h"
 #include "client/regions/handle.h"
 #include "client/submit.h"
 
@@ -32,16 +33,19 @@ static enum mcomp_status send_request(const struct region_call *call, struct mco
     open.maintenance = &progress->request;
     uint32_t node = (uint32_t)(part.address / mcomp_segment_size(call->grid));
     uint64_t deadline_ns = region_io_deadline_ns(call->grid, call->timeout_ms);
+    struct mcomp_region_info info = region->info;
     enum mcomp_status status;
     do {
         struct query query = query_create(WIRE_OP_OPEN_PART, &open, handle_result, progress);
         struct submission submission = {.kind = WIRE_OP_OPEN_PART, .node = node, .query = &query};
         /* The part can shrink at any time, so confirm only its start, and then use its current length. */
         status = place_confirm(region, part.address, 1, call->timeout_ms, call->error);
-        part.length = atomic_load(&region->bytes);
+        part.length = info.bytes = atomic_load(&region->bytes);
         query.request.region_epoch = region_io_request_epoch(&region->epochs[node]);
         if (status == MCOMP_OK)
             status = call_sync(call->grid, &submission, call->timeout_ms, NULL, call->error);
+        if (status == MCOMP_PERMISSION_DENIED)
+            status = region_explain_denial(call, &info);
     } while (status == MCOMP_ABORTED && clock_mono_ns() < deadline_ns);
     if (status == MCOMP_OK && !progress->is_supported)
         return error_set(call->error, MCOMP_UNIMPLEMENTED, 0, node,

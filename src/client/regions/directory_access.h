@@ -59,6 +59,12 @@ MUST_CHECK enum mcomp_status region_read_entry_anywhere(const struct region_call
 MUST_CHECK enum mcomp_status region_confirm_in_directory(const struct region_call *call,
                                                          const struct mcomp_region_info *info);
 
+/** Explains a PERMISSION_DENIED for a region's memory. Rights by name follow the region, so they end for memory that it
+ *  has left, even before the node's epoch changes. Returns ABORTED if the region has shrunk, moved or been dropped.
+ *  Otherwise returns PERMISSION_DENIED, and keeps the error. */
+MUST_CHECK enum mcomp_status region_explain_denial(const struct region_call *call,
+                                                   const struct mcomp_region_info *info);
+
 /** Like region_remote_confirm_missing(), and suggests a similar name. */
 MUST_CHECK enum mcomp_status region_explain_missing(const struct region_call *call, const char *name);
 

@@ -2,6 +2,7 @@
 #include "client/regions/grow_structure.h"
 
 #include "client/call.h"
+#include "client/regions/directory_access.h"
 
 bool region_node_migrates(const struct mcomp *grid, uint32_t node)
 {
@@ -45,6 +46,8 @@ enum mcomp_status region_request_length(const struct region_call *call, const st
     open.min_bytes = bytes;
     enum mcomp_status status =
         call_node(call->grid, WIRE_OP_OPEN_PART, node, &open, NULL, NULL, call->timeout_ms, &error);
+    if (status == MCOMP_PERMISSION_DENIED)
+        status = region_explain_denial(call, info);
     if (status == MCOMP_OK || status == MCOMP_NOT_FOUND || status == MCOMP_ABORTED)
         return status == MCOMP_OK ? MCOMP_RESOURCE_EXHAUSTED : MCOMP_OK;
     *call->error = error;

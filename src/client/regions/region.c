@@ -92,6 +92,19 @@ enum mcomp_status region_confirm_in_directory(const struct region_call *call, co
     return status;
 }
 
+enum mcomp_status region_explain_denial(const struct region_call *call, const struct mcomp_region_info *info)
+{
+    struct mcomp_error ignored;
+    const struct region_call lookup = {.grid = call->grid, .timeout_ms = call->timeout_ms, .error = &ignored};
+    struct region_entry now;
+    enum mcomp_status status = region_read_entry(&lookup, info->name, &now);
+    if (status == MCOMP_NOT_FOUND ||
+        (status == MCOMP_OK && (!region_is_same(&now.info, info) || now.info.bytes < info->bytes)))
+        return error_set(call->error, MCOMP_ABORTED, 0, MCOMP_NO_NODE, "region %s has shrunk, moved or been dropped",
+                         info->name);
+    return MCOMP_PERMISSION_DENIED;
+}
+
 enum mcomp_status region_explain_missing(const struct region_call *call, const char *name)
 {
     const struct mcomp_error missing = *call->error;

@@ -481,6 +481,8 @@ static enum mcomp_status find_all_parts(struct mcomp_dict *dict, struct open_par
         status = ranged_locate(dict, &parts, stale_count, args, deadline_ns, error);
     else if (status == MCOMP_OK || status == MCOMP_NOT_FOUND)
         status = locate_unsplit(dict, &parts, stale_count, args, deadline_ns, error);
+    for (uint32_t i = 0; i < parts.count && status == MCOMP_PERMISSION_DENIED; i++)
+        status = region_explain_denial(&call, &parts.entry[i]->info);
     region_directory_free(&matches.directory);
     return status;
 }

@@ -2,8 +2,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """Rights by name, quotas and names with colons, through the gRPC gateway."""
 
+import signal
+import struct
+from concurrent.futures import ThreadPoolExecutor
+
 from lib import case
 from lib.gateway import Client, GatewayCase, Status, api, grpc, is_not_applied
+from lib.name_table import NameTableCase
 from lib.names import NamesGrid
 from lib.waiting import wait_until
 
@@ -230,6 +235,41 @@ class Names(GatewayCase):
         )
         self.grid.set_users(USERS | {"shop": 'read_names = "prices"'})
         self.assert_refused(Status.PERMISSION_DENIED, "user shop may not", shop.Get, dictionary="shop:kept", key="k")
+
+
+class Shrinking(NameTableCase):
+    def create_dictionary(self, name):
+        region = self.create("shop", f"dict/{name}", MIB, alignment=64 << 10)
+        self.ok(self.connect("shop"), "open_part", part={"address": region.address, "length": MIB}, dict={})
+        return region
+
+    def set_length(self, region, length):
+        """Changes only the directory entry, as a shrinking part does before its node starts a new epoch."""
+        self.at_directory("root", "write", address=self.entry_address(region) + 24, data=struct.pack("<Q", length))
+
+    def count_lookups(self):
+        operations = self.at_directory("root", "stats")["operations"]
+        return sum(sum(each["latency_count"]) for each in operations if each["operation"] == "look-up")
+
+    def test_a_dictionary_shrinks_between_its_lookup_and_its_opening(self):
+        self.grid = self.enterContext(NamesGrid(USERS, nodes=2, segment_size=str(16 * MIB)))
+        self.create_dictionary("shop:first")
+        region = self.create_dictionary("shop:shrinking")
+        client = self.enterContext(Client(self.grid, 1, self.grid.authorities[self.grid.name].certificate("user-shop")))
+        client.Put(dictionary="shop:first", key="k", value=ONE)  # The gateway learns the epoch of node 0.
+        server = self.grid.servers[0]
+        with ThreadPoolExecutor() as pool:
+            server.kill(signal.SIGSTOP)
+            try:
+                self.set_length(region, 2 * MIB)
+                lookups = self.count_lookups()
+                put = pool.submit(client.Put, dictionary="shop:shrinking", key="k", value=ONE)
+                wait_until(lambda: self.count_lookups() > lookups, what="the gateway's lookup")
+                self.set_length(region, MIB)
+            finally:
+                server.kill(signal.SIGCONT)
+            put.result()
+        self.assertEqual(client.Get(dictionary="shop:shrinking", key="k").entry.value, ONE)
 
 
 class OneNode(GatewayCase):
