@@ -68,8 +68,9 @@ def url(*addresses: str) -> str:
     return "mcomp://" + ",".join(addresses)
 
 
-def tunnel_url(*addresses: str) -> str:
-    """Like url(), with a long connect timeout. Clients skip their check for a tunnel or another grid if that expires."""
+def patient_url(*addresses: str) -> str:
+    """Like url(), with a long connect timeout. If that expires, clients skip their check for a tunnel or another grid,
+    and end their search for a node whose address leads to another one."""
     return f"{url(*addresses)}?connect_timeout={PATIENCE}"
 
 
@@ -196,7 +197,7 @@ class OneCopy(Scenario):
         self.visit(url(f"alias:{ports[1]}"))
         self.visit(url(*(f"127.0.0.1:{ports[node]}" for node in (0, 2, 1))))
         self.mcomp(self.outside, "--connect", url(shared.address), "status")
-        self.succeed("open", url(shared.address))
+        self.succeed("open", patient_url(shared.address))
         self.add()
         self.move({1: ports[2], 2: ports[1]})  # each old address leads to the wrong node
         self.add()
@@ -239,9 +240,9 @@ class OneCopy(Scenario):
     def test_tunnels(self) -> None:
         grid = self.start(hidden=True, nodes=2)
         tunnels = [self.forward(grid.port(node)).address for node in range(2)]
-        self.visit(tunnel_url(*tunnels))
-        self.visit(tunnel_url(*reversed(tunnels)))
-        self.succeed("open", tunnel_url(tunnels[1]))
+        self.visit(patient_url(*tunnels))
+        self.visit(patient_url(*reversed(tunnels)))
+        self.succeed("open", patient_url(tunnels[1]))
         self.add(1)
         self.assert_fails(0, "inside:.*set its outside_address", 1)
         self.close()
@@ -283,10 +284,10 @@ class TwoGrids(Scenario):
         for node in range(2):
             self.forward(twin.port(node), host="127.0.0.2", port=grid.port(node))
         tunnels, text = [f"127.0.0.1:{grid.port(node)}" for node in range(2)], "where another grid responds"
-        self.assert_replies(self.send("open", tunnel_url(tunnels[0])), text)
+        self.assert_replies(self.send("open", patient_url(tunnels[0])), text)
         for command in ("status", "doctor"):
-            self.assert_command_fails(text, "--connect", tunnel_url(tunnels[0]), command)
-        self.succeed("open", tunnel_url(*tunnels))
+            self.assert_command_fails(text, "--connect", patient_url(tunnels[0]), command)
+        self.succeed("open", patient_url(*tunnels))
         self.add()
 
         def request_snapshot(_scale: int) -> None:
@@ -296,7 +297,7 @@ class TwoGrids(Scenario):
                 self.assert_replies(replies, text)
 
         repeat_if_stalled(self, 0.5, request_snapshot)
-        self.assert_command_fails(text, "--connect", tunnel_url(*tunnels), "snapshot", "list")
+        self.assert_command_fails(text, "--connect", patient_url(*tunnels), "snapshot", "list")
         self.close()
 
     def test_backup_redirects_to_the_twin(self) -> None:
@@ -305,7 +306,7 @@ class TwoGrids(Scenario):
         for side in (HOME, SECOND):
             self.forward(twin.address(0, side)[1], host="127.0.0.2", port=grid.address(0, side)[1])
         self.assert_replies(
-            self.send("open", tunnel_url(f"127.0.0.1:{grid.address(0, SECOND)[1]}")), "where another grid responds"
+            self.send("open", patient_url(f"127.0.0.1:{grid.address(0, SECOND)[1]}")), "where another grid responds"
         )
 
     def test_given_addresses_mix_the_grids(self) -> None:
