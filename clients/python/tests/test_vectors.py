@@ -345,6 +345,8 @@ class Exchanges(unittest.TestCase):
                 client(case, path, factor)
             except Late as late:
                 problems.append(str(late))
+            except AssertionError as error:  # the scripted nodes end all calls after a problem, which is then the cause
+                raise AssertionError("; ".join([*play.problems, str(error)])) from error
             finally:
                 play.calls_are_made()
                 problems += play.wait()

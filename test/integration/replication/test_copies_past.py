@@ -112,7 +112,8 @@ class Past(unittest.TestCase):
                 grid.lose_disk(machine)
                 grid.start_machines(machine)
                 grid.wait_for_two_copies()
-                self.assertEqual(read_at(grid, moment, MIB - 5, 10)[0], b"firstfirst")
+                data, messages = read_at(grid, moment, MIB - 5, 10)
+                self.assertEqual(data, b"firstfirst", messages)
 
     def test_time_that_two_leaders_have_shown_is_refused(self) -> None:
         """The second process of node 0 becomes the leader with a clock that is behind. Its journal has no mark from
