@@ -3,6 +3,9 @@
 """With two copies and a journal, @TIME shows moments from before and after a takeover, and never a write that was not
 acknowledged."""
 
+from __future__ import annotations
+
+import itertools
 import os
 import re
 import shutil
@@ -96,24 +99,28 @@ class Past(unittest.TestCase):
             self.assertEqual(grid.mcomp("read", MIB - 5, 10, "--raw").stdout, b"thirdthird")
 
     def test_past_survives_the_loss_of_a_machine(self) -> None:
+        # A lost machine takes its last marks with it. Until there is a new one, the past shows an earlier write, so no
+        # two attempts may write the same text.
+        texts = (f"{number:05}" for number in itertools.count())
         with DurableGrid(snapd=True) as grid:
 
-            def write_with_two_copies() -> int:
+            def write_with_two_copies() -> tuple[str, int] | None:
                 grid.wait_for_two_copies()
                 changes = grid.count_role_changes(0, 1, 2)
                 grid.wait_for_two_copies()  # a node may have lost its backup just before the count
-                time_ns = write_and_wait_for_mark(grid, "first")
-                write_and_wait_for_mark(grid, "other")
-                return time_ns if grid.count_role_changes(0, 1, 2) == changes else 0
+                text = next(texts)
+                time_ns = write_and_wait_for_mark(grid, text)
+                write_and_wait_for_mark(grid, next(texts))
+                return (text, time_ns) if grid.count_role_changes(0, 1, 2) == changes else None
 
             for machine in (1, 0):  # the second loss leaves node 0 only a journal that a full resync has filled
-                moment = wait_until(write_with_two_copies)
+                text, moment = wait_until(write_with_two_copies)
                 grid.cut_power(machine)
                 grid.lose_disk(machine)
                 grid.start_machines(machine)
                 grid.wait_for_two_copies()
                 data, messages = read_at(grid, moment, MIB - 5, 10)
-                self.assertEqual(data, b"firstfirst", messages)
+                self.assertEqual(data, 2 * text.encode(), messages)
 
     def test_time_that_two_leaders_have_shown_is_refused(self) -> None:
         """The second process of node 0 becomes the leader with a clock that is behind. Its journal has no mark from
