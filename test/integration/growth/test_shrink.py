@@ -440,7 +440,12 @@ class Gaps(ShrinkTestCase):
         log, jobs = self.client.log("events"), self.client.jobs("mail")
         cache["key"] = 1
         jobs.put("job")
-        with self.repeating(lambda: self.assertEqual(values.add("count"), log.append("event"))):
+
+        def write():
+            self.assertEqual(values.add("count"), log.append("event"))
+
+        write()  # creates both, which could otherwise take the range that is being vacated
+        with self.repeating(write):
             wide = self.client.create_region("wide", 36 * MIB)
         self.assertEqual((cache["key"], jobs.take(wait=0).data), (1, "job"))
         self.assertFalse(wide.read(0, 36 * MIB).strip(b"\0"))
