@@ -614,7 +614,7 @@ static void set_initial(struct check *check)
         if (check->given[i].line || schema_has_title(key->section) || key->required)
             continue;
         char *field = (char *)check->config + key->offset;
-        uint32_t count = (uint32_t)key->initial;
+        uint32_t count = schema_is_implied(key, check->config) ? key->initial_0_8 : (uint32_t)key->initial;
         char path[32];
         switch (key->kind) {
         case KIND_COUNT:
@@ -626,7 +626,7 @@ static void set_initial(struct check *check)
             memcpy(field, &key->initial, sizeof key->initial);
             break;
         case KIND_FLAG:
-            *(bool *)field = key->initial != 0;
+            *(bool *)field = count != 0;
             break;
         case KIND_PATH:
             snprintf(path, sizeof path, "%s", key->initial_path);

@@ -97,6 +97,23 @@ static bool needs_directory(const struct config *config, const struct reading *r
            strcmp(old_default, config->snapshot.directory) != 0;
 }
 
+/** Writes the settings that `defaults` implies and the file omits. Those that version 0.`minor` knows are all flags or
+ *  choices outside sections. */
+static void expand_defaults(FILE *out, const struct config *config, const struct reading *reading, uint32_t minor)
+{
+    for (const struct schema_key *key = schema_keys; key < schema_keys + SCHEMA_KEYS; key++) {
+        if (!schema_is_implied(key, config) || reading_find(reading, key))
+            continue;
+        if (key->since > minor) {
+            fprintf(out, "# without %s\n", key->name);
+            continue;
+        }
+        fprintf(out, "%s = ", key->name);
+        write_value(out, config, &(struct setting){.key = key, .value = ""});
+        fputc('\n', out);
+    }
+}
+
 /** Writes the settings of one section, or the top-level settings for IN_ROOT. */
 static void write_settings(FILE *out, const struct config *config, const struct reading *reading, uint32_t section,
                            uint32_t minor)
@@ -107,7 +124,10 @@ static void write_settings(FILE *out, const struct config *config, const struct 
         if (setting->section != section)
             continue;
         if (setting->key->since > minor) {
-            fprintf(out, "%s# without %s\n", indent, setting->name);
+            if (setting->key->offset == offsetof(struct config, defaults))
+                expand_defaults(out, config, reading, minor);
+            else
+                fprintf(out, "%s# without %s\n", indent, setting->name);
             continue;
         }
         fprintf(out, "%s%s = ", indent, setting->name);

@@ -194,16 +194,23 @@ static void print_users(const struct config *config, FILE *out)
     }
 }
 
-/** reading: leave out what version 0.1 does not know and the file does not give. NULL: leave out nothing. */
+/** Returns true if the key counts in the hashes. Keys that are newer than version 0.1 count only if the file gives or implies them. So a file keeps its
+ *  hash in later releases, and when `defaults` replaces the lines that it implies. */
+static bool is_hashed(const struct config *config, const struct reading *reading, const struct schema_key *key)
+{
+    bool always_counts = !key->since || (key->section == SECTION_SECURITY && key->since <= 2);
+    bool is_implied = schema_is_implied(key, config) && reading_find(reading, schema_find_key(SECTION_ROOT, "defaults"));
+    return !key->is_unhashed && (always_counts || is_implied || reading_find(reading, key));
+}
+
+/** Prints only the keys that count in the hashes, or all keys if `reading` is NULL. */
 static void print(const struct config *config, const struct reading *reading, FILE *out)
 {
     int name_bytes = reading || config->copies < 2 ? 24 : 27; /* hashes depend on it */
     fprintf(out, "%-*s %s\n", name_bytes, "file", config->path);
     for (size_t i = 0; i < SCHEMA_KEYS; i++) {
         const struct schema_key *key = &schema_keys[i];
-        if (!is_shown(config, key))
-            continue;
-        if (key->since && (key->section != SECTION_SECURITY || key->since > 2) && reading && !reading_find(reading, key))
+        if (!is_shown(config, key) || (reading && !is_hashed(config, reading, key)))
             continue;
         char name[64];
         snprintf(name, sizeof name, "%s%s%s", schema_section_name(key->section), key->section == SECTION_ROOT ? "" : ".", key->name);
