@@ -26,6 +26,9 @@ target_link_libraries(locker PRIVATE mcomp_client mcomp_base mcomp_flags)
 # Gets, puts and adds in a dictionary, and entries of a log; used by test/bench/dict.
 add_executable(dict_bench dict_bench.c)
 target_link_libraries(dict_bench PRIVATE mcomp_client mcomp_base mcomp_flags)
+# Bursts of puts; used by test/bench/bursts.
+add_executable(burst clients/burst.c)
+target_link_libraries(burst PRIVATE mcomp_shared mcomp_flags)
 # Thousands of workers that wait for jobs; used by test/bench/scaling.
 add_executable(idle_workers idle_workers.c)
 target_link_libraries(idle_workers PRIVATE mcomp_shared Threads::Threads mcomp_flags)
