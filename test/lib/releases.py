@@ -15,7 +15,14 @@ from pathlib import Path
 from lib.grid import Grid, program
 
 TOP = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
-COMMITS = {"0.2": "4d9c154", "0.3": "5ace7b0", "0.4": "d98959e8", "0.5": "f06ecd02", "0.6": "a23b7192"}
+COMMITS = {
+    "0.2": "4d9c154",
+    "0.3": "5ace7b0",
+    "0.4": "d98959e8",
+    "0.5": "f06ecd02",
+    "0.6": "a23b7192",
+    "0.7": "51a3d8ab",
+}
 
 
 @contextmanager

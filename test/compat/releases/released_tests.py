@@ -51,7 +51,7 @@ class ReleasedTests:
         raise NotImplementedError
 
     def test_sample(self) -> None:
-        self.check("0.6", *(os.environ.get("MCOMP_SAMPLE") or self.sample).split())
+        self.check("0.7", *(os.environ.get("MCOMP_SAMPLE") or self.sample).split())
 
     def test_all_of_0_3(self) -> None:
         self.check("0.3")
@@ -64,6 +64,9 @@ class ReleasedTests:
 
     def test_all_of_0_6(self) -> None:
         self.check("0.6")
+
+    def test_all_of_0_7(self) -> None:
+        self.check("0.7")
 
 
 def excluded(language: str, release: str) -> list[str]:

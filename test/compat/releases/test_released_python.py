@@ -67,7 +67,13 @@ RETRIED = {
 # A kept record warns where its values differ from those of 0.5.
 WARNED = {"for one in caught], [])": 'for one in caught if "shows the new values" not in str(one.message)], [])'}
 
-REPLACEMENTS = {"0.3": NOW_ACCEPTED | RENAMED, "0.4": NOW_ACCEPTED | RENAMED_SINCE_0_4, "0.5": RETRIED, "0.6": WARNED}
+REPLACEMENTS = {
+    "0.3": NOW_ACCEPTED | RENAMED,
+    "0.4": NOW_ACCEPTED | RENAMED_SINCE_0_4,
+    "0.5": RETRIED,
+    "0.6": WARNED,
+    "0.7": {},
+}
 
 
 class Python(ReleasedTests, unittest.TestCase):

@@ -32,7 +32,6 @@ from model import MIB
 
 TIMEOUT_S = PATIENCE_S if case.is_short_run() else 90  # short runs share their machine with compilers
 LAST_RELEASE = list(releases.COMMITS.values())[-1]
-NEW_SETTINGS = "strict_names"  # a regular expression for those that the last release refuses
 PROGRAMS = ("mcomp", "mcompd", "mcomp-snapd")
 ADDRESSES = 6
 
@@ -134,7 +133,8 @@ class Cluster:
         self.edit_config(r"^server .*", "")
         self.edit_config(r"\Z", 'server { shrink_after = "1min"  io_threads = 1 }\n')
         if setup.starts_old:
-            self.edit_config(rf"^({NEW_SETTINGS}) .*", "")
+            flags = "large_values", "protect_structures", "small_structures", "strict_names"
+            self.edit_config("^defaults .*", 'migration = "full"' + "".join(f"\n{flag} = true" for flag in flags))
 
     def edit_config(self, pattern: str, replacement: str) -> None:
         edited = self.config.with_suffix(".new")

@@ -163,8 +163,7 @@ def change_region(run: Scenario) -> bool:
     return run.change("write", {name: split_pages(data, page)}, lambda: region.write(page * PAGE, data), **BATCH)
 
 
-# Servers of 0.6 let transactions time out after a structure has shrunk.
-@action(8, is_data=True, when=lambda cluster: not cluster.old_hosts)
+@action(8, is_data=True)
 def transact(run: Scenario) -> None:
     rng, txn, jobs = run.rng, run.client.transaction(), []
     updates: State = {}

@@ -166,8 +166,6 @@ def lose_memory(run: Scenario, hosts: list[str]) -> tuple[float, tuple[float, fl
     end = time.time()
     cluster.boot(*hosts)
     run.forget_past()
-    if cluster.setup.starts_old:  # servers of 0.6 reserve lock numbers ahead of the clock, from which a backup starts
-        run.lock_numbers.clear()
     if cluster.setup.has_journal:
         return start, (start - (11 if hosts == cluster.hosts else 1.5), end)
     return start, (newest - 0.1, end if cluster.settings["interval"] == "2s" else newest + 0.1)

@@ -209,7 +209,5 @@ class Scenario:
         """Notes that the grid has gone back in time. Locks and regions may be gone, but other handles must work."""
         self.model.record(start, state, Atomicity.NONE)
         self.handles = {name: handle for name, handle in self.handles.items() if name not in REGIONS}
-        if self.writers[2:]:  # the library of 0.6 can miss a restart, and then not learn the outcome of its next call
-            self.writers.pop().kill()
         while self.locks:
             self.locks.popitem()[1].release()

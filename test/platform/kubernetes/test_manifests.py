@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Upgrades docker/kubernetes of the last release to today's manifests and to the chart, with the manual's commands."""
+"""Upgrades docker/kubernetes of 0.5 to today's manifests and to the chart, with the manual's commands."""
 
 import re
 import shutil
@@ -54,7 +54,7 @@ class Checkout:
 class Manifests(unittest.TestCase):
     @contextmanager
     def released_grid(self) -> Iterator[tuple[Checkout, Application]]:
-        """Yields a grid of the last release with data on each node. Afterwards, checks the data and the version."""
+        """Yields a grid of 0.5 with data on each node. Afterwards, checks the data and the version."""
         with tempfile.TemporaryDirectory() as directory, Namespace("grid") as grid, Namespace("shop") as shop:
             checkout = Checkout(Path(directory), grid)
             sources = Path(releases.sources(RELEASE))
