@@ -36,7 +36,7 @@
 {{- if ge $size 256 }}{{ $_ := set $settings "max_regions" 16368 }}{{ end -}}
 {{- if .Values.readLease }}{{ $_ := set $settings "read_lease" true }}{{ end -}}
 {{- $settings = mergeOverwrite $settings (.Values.config | default dict) -}}
-{{- /* files/setup.sh chooses the default of strict_names. If it is off, it is omitted, because servers of 0.6 do not know it. */ -}}
+{{- /* Only files/setup.sh knows if the grid is new, so it adds `defaults`. It also adds strict_names = false, which servers of 0.6 refuse. */ -}}
 {{- if not $settings.strict_names }}{{ $_ := unset $settings "strict_names" }}{{ end -}}
 {{ toJson $settings }}
 {{- end }}

@@ -42,7 +42,7 @@ class Templates(ChartCase):
         for size in ("4GiB", "64MiB", "32GiB", "256GiB")[: case.scale(4, least=2)]:
             self.mcomp("", "init", "--production", size, "--name", "mcomp", "--size", size, *hosts)
             expected = self.mcomp((self.directory / size / "mcomp.cfg").read_text(), "config", "check")
-            objects = render(size=size, maxPods=3, config={"strict_names": True})  # the hook adds this by default
+            objects = render(size=size, maxPods=3, config={"defaults": "0.8"})  # the hook adds this for a new grid
             self.assertEqual(self.mcomp(get_config(objects), "config", "check"), expected)
 
     def test_pods_get_what_init_asks_for(self) -> None:
@@ -211,12 +211,35 @@ class Cluster(ChartCase):
         self.api.failures = [429, 503, 200]
         self.assert_refused(render(), "not valid JSON")
 
-    def test_only_a_new_grid_gets_strict_names(self) -> None:
+    def deploy_switches(self, objects: Objects) -> str:
+        """Like deploy(), but returns only `defaults` and the settings that it implies, as sorted KEY=VALUE words."""
+        found = re.findall(
+            r'(?m)^ *(defaults|migration|\w+_(?:values|structures)|strict_names|pace_writers) = "?([\w.]+)',
+            self.deploy(objects),
+        )
+        return " ".join(sorted(map("=".join, found)))
+
+    def test_a_new_grid_gets_the_defaults_unless_values_differ(self) -> None:
         objects = render()
         for _ in ("installation", "upgrade"):
-            self.assertIn("strict_names = true", self.deploy(objects))
+            self.assertEqual(self.deploy_switches(objects), "defaults=0.8")
+        config = {"large_values": False, "strict_names": False, "snapshot": {"pace_writers": False}}
+        self.assertEqual(
+            self.deploy_switches(render(config=config)),
+            "defaults=0.8 large_values=false pace_writers=false strict_names=false",
+        )
+        self.assertEqual(self.deploy_switches(objects), "defaults=0.8 strict_names=false")
+
+    def test_an_existing_grid_keeps_its_settings(self) -> None:
+        four = "large_values=true migration=full protect_structures=true small_structures=true"
+        objects = render()
+        self.assertIn("strict_names=true", self.deploy_switches(render(config={"defaults": "none"})))
+        active = self.api.objects["grid/configmaps/mcomp-active"]["data"]
+        active["mcomp.cfg"] = active["mcomp.cfg"].replace('defaults = "none"\n', "")  # as with the chart of 0.7
+        self.assertEqual(self.deploy_switches(objects), f"{four} strict_names=true")
         del self.api.objects["grid/configmaps/mcomp-active"]  # as with the chart of 0.6
-        self.assertNotIn("strict_names", self.deploy(objects))
+        self.assertEqual(self.deploy_switches(objects), four)
+        self.assertEqual(self.deploy_switches(render(config={"defaults": "0.8"})), "defaults=0.8")
 
     def test_old_values_undo_no_revocation(self) -> None:
         users = {"blog": {"names": "blog:*", "quota": "1MiB"}}
