@@ -65,6 +65,11 @@ class Check(unittest.TestCase):
         for version in ("", "1", "0.0", "0.99", "0.1x", "0.1.x", "new"):
             self.assertEqual(run("config", "check", "--for", version, path).returncode, 2, version)
 
+    def test_defaults_are_suggested_if_missing(self):
+        line = 'defaults = "0.8"'
+        self.assertIn(f"add {line}", run("config", "check", self.write(GOOD)).stdout)
+        self.assertNotIn("hint", run("config", "check", self.write(f"{GOOD}\n{line}")).stdout)
+
     def test_warnings(self):
         path = self.write(GOOD.replace('"a:1"', '"10.0.0.4:1" snapshot_address = "10.0.0.1:2"'))
         done = run("config", "check", path)

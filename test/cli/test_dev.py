@@ -262,14 +262,17 @@ class Data(DevCase):
             self.assertEqual(self.output(dev, "dict", "get", "runs", "count"), f"{count}\n")
         self.assertEqual((dev.stop(), dev.find_leftovers(), os.listdir(self.temporary)), (0, [], []))
 
-    def test_a_stored_grid_keeps_strict_names(self):
-        config, line = self.data / "mcomp.cfg", "strict_names = true\n"
-        for _ in range(2):
-            self.start(*SMALL, "--data", self.data).stop()
-            self.assertIn(line, config.read_text())
-        config.write_text(config.read_text().replace(line, ""))  # as version 0.6 wrote it
-        self.start("--data", self.data).stop()
-        self.assertNotIn("strict_names", config.read_text())
+    def test_a_stored_grid_keeps_its_defaults(self):
+        config, line = self.data / "mcomp.cfg", 'defaults = "0.8"\n'
+        four = 'migration = "full"\nlarge_values = true\nprotect_structures = true\nsmall_structures = true\n'
+        switches = r"(?m)(?:^(?:defaults|migration|large_values|\w+_structures|strict_names) = .*\n)+"
+        self.start(*SMALL, "--data", self.data).stop()
+        self.assertEqual(re.findall(switches, config.read_text()), [line])
+        # as versions 0.8, 0.7 and 0.6 write them, and with an explicit key
+        for lines in line, four + "strict_names = true\n", four, line + "strict_names = false\n":
+            config.write_text(re.sub(switches, lines, config.read_text()))
+            self.start("--data", self.data).stop()
+            self.assertEqual(re.findall(switches, config.read_text()), [lines])
 
     def test_journals_are_sparse_unless_reserved(self):
         def count_mib():

@@ -74,8 +74,8 @@ class Files(InitCase):
             config = self.generate("--durability", level, "--name", "shop", "--size", "1.5GiB", "a", "b", "c")
             self.assertEqual((config["journal"], config["on_loss"], config.get("copies", 1)), expected)
             self.assertEqual(
-                (config["grid"], config["segment_size"], config["warnings"], config["migration"]),
-                ("shop", 3 << 29, [], "full"),
+                (config["grid"], config["segment_size"], config["warnings"], config["defaults"]),
+                ("shop", 3 << 29, [], "0.8"),
             )
 
     def test_hosts_and_ports(self):

@@ -179,6 +179,8 @@ static enum cli_exit check(const struct cli *cli, const char *path, const char *
     char advice[ERR_TEXT_BYTES];
     if (status == MCOMP_OK && !minor && !cli->json)
         config_print(&config, texts->result);
+    if (status == MCOMP_OK && !minor && !cli->json && config.defaults == CONFIG_DEFAULTS_NONE)
+        fputs("\nhint: once all servers run 0.8, add defaults = \"0.8\" for the recommended settings: see mcomp.cfg(5)\n", texts->result);
     for (size_t i = 0; status == MCOMP_OK && !minor && !cli->json && config_advice(&config, i, advice); i++)
         cli_message(cli, "warning: %s", advice);
     enum cli_exit code = CLI_DONE;

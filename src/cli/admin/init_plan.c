@@ -308,12 +308,7 @@ void init_plan_print(const struct init_plan *plan, FILE *out)
     if (has_large_directory)
         fprintf(out, "max_regions  = %u  # each region, queue, log and part of a dictionary counts\n",
                 REGION_SLOTS_MAX);
-    fputs("migration    = \"full\"  # dictionaries, queues and logs may use all nodes; needs clients of 0.4 or later\n"
-          "large_values = true  # values and jobs may exceed 1 MiB\n"
-          "protect_structures = true  # refuse writes and locks by address inside them\n"
-          "small_structures = true  # dictionaries and queues start with 256 KiB\n"
-          "strict_names = true  # refuse a name that is the stored spelling of another\n\n",
-          out);
+    fputs("defaults     = \"0.8\"  # the settings that this release recommends\n\n", out);
     fprintf(out, "# %s\n%s\n", init_plan_describe_durability(plan), durability_settings[plan->durability]);
     if (init_plan_has_two_copies(plan))
         fprintf(

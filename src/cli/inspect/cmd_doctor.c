@@ -394,6 +394,8 @@ static void check_configuration(struct doctor *doctor, struct patient *patients,
                  doctor->view->has_other_addresses[2 * patients[i].node + (patients[i].copy.second != 0)]
                      ? RELOAD_ADDRESSES_TEXT
                      : advise(doctor, REMEDY_APPLY_CONFIG, patients, ours.security.on ? RELOAD_TEXT : "restart the server"));
+    if (!other)
+        growth_check_defaults(&doctor->findings, &ours, doctor->growth, config_node_count(doctor->config));
     config_free(&ours);
 }
 

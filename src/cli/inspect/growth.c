@@ -51,6 +51,7 @@ static bool handle_status(const struct query *query, const Mcomp__V1__Response *
     text_show(growth->join_text, sizeof growth->join_text, reason, strlen(reason));
     growth->is_unprotected = status->unprotected_structures;
     growth->has_lenient_names = status->lenient_names;
+    growth->knows_defaults = strverscmp(status->server, "mcompd/0.8") >= 0;
     growth->runner = runner_parse(status->runner);
     if (status->migration)
         copy_migration(growth, status->migration);

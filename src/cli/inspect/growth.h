@@ -18,6 +18,7 @@ struct node_growth {
     char join_text[GROWTH_TEXT_BYTES]; /* why that node, or the next added one, has not joined */
     bool is_unprotected;               /* the server knows protect_structures, and has it off */
     bool has_lenient_names;            /* the server knows strict_names, and has it off */
+    bool knows_defaults;               /* the server accepts the setting `defaults` */
     bool has_migration;                /* the following members are valid */
     enum config_migration mode;
     char region[MCOMP_REGION_NAME_BYTES]; /* the region that is being migrated, or empty */

@@ -152,6 +152,18 @@ void growth_check_protection(struct findings *findings, const struct node_growth
                  "mcomp.cfg, and restart the servers one at a time");
 }
 
+void growth_check_defaults(struct findings *findings, const struct config *file, const struct node_growth *nodes,
+                           uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (!nodes[i].knows_defaults)
+            return;
+    if (file->defaults == CONFIG_DEFAULTS_NONE)
+        findings_add(findings, MCOMP_NO_NODE, GRADE_HINT, "defaults",
+                     "the grid lacks recommended settings, which can affect older programs: read the manual's notes on "
+                     "upgrading, add defaults = \"0.8\" to mcomp.cfg, and restart the servers one at a time");
+}
+
 void growth_check(struct findings *findings, struct mcomp *grid, const struct node_growth *nodes, uint32_t count,
                   uint32_t timeout_ms)
 {
