@@ -96,7 +96,7 @@ func (g *Grid) ballot(ctx context.Context, t *transaction) (verdict, *Error) {
 	b := g.newBallot(ctx, t)
 	b.voters = make([]voter, 0, len(t.shares))
 	for i, s := range t.shares {
-		lane, id, fail := s.node.takeLane(ctx, conns[i], false)
+		lane, id, fail := s.node.takeLane(ctx, conns[i], true)
 		if fail != nil {
 			b.giveLanes()
 			return verdict{}, fail

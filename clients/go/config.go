@@ -78,7 +78,8 @@ type Config struct {
 	Lazy bool `json:",omitempty"`
 
 	// Timeout is for calls whose context has no deadline; 0: they wait as long as it takes, as do in any case those that wait for locks and jobs, and those that
-	// take, fetch or restore snapshots. The time that a call is told to wait for compares, or for entries of a log, is added to it.
+	// take, fetch or restore snapshots. The time that a call is told to wait for compares, or for entries of a log, is added to it. While a call
+	// waits behind a burst of others, it restarts whenever one of those succeeds.
 	Timeout        time.Duration
 	ConnectTimeout time.Duration // of one attempt to connect; 0: 2 s
 

@@ -109,10 +109,19 @@ type batchShare struct {
 }
 
 // run processes all items, with the parts in parallel. It redistributes the remaining items whenever a part has moved or split.
-func (b *batch) run(ctx context.Context) error {
+func (b *batch) run(ctx context.Context) (err error) {
+	if len(b.items) == 0 {
+		return nil
+	}
+	ctx, admitted, err := b.dict.admit(ctx, b.op, len(b.items), func(i int) partSelector { return partSelector{key: b.items[i].key} })
+	if err != nil {
+		return b.failure(err)
+	}
+	defer admitted.end(&err)
+	ctx = exemptFromWindows(ctx) // for its steps
 	retry, attempt := b.dict.grid.newRetrier(b.op), ctx
 	defer retry.close()
-	for len(b.items) > 0 {
+	for {
 		hasMoved, hasProgress, err := b.runRound(attempt)
 		if err != nil {
 			return b.failure(err)

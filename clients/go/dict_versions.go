@@ -5,7 +5,6 @@ package mcomp
 import (
 	"context"
 	"errors"
-	"hash/crc32"
 	"reflect"
 	"time"
 )
@@ -46,11 +45,23 @@ func newCheckStep(key string, version uint64) *pbStep {
 	return &pbStep{Step: &pbStep_DictCheck{DictCheck: &pbDictCheck{Key: []byte(key), IfVersion: version}}}
 }
 
-// newKeyTicket returns a ticket for Grid.keyLocks. Keys with the same hash merely wait for each other.
-func newKeyTicket(dict, key string) *lineTicket {
-	ticket := &lineTicket{ready: make(chan struct{})}
-	ticket.claims = []lineClaim{{lineTicket: ticket, line: uint64(crc32.ChecksumIEEE([]byte(dict + "/" + key)))}}
-	return ticket
+// lockKey waits for the earlier updates of a key, and returns the context for this one. The caller must call unlock with its result. The next update
+// starts after lineHoldMax in any case.
+func (d *Dict) lockKey(ctx context.Context, key string) (_ context.Context, unlock func(error), _ error) {
+	table, limit := &d.grid.windows, d.grid.newWaitLimit(ctx, "dict_put")
+	w := table.enter(ctx, windowKey{structure: d.region, class: key}, 1, &limit, nil)
+	ctx, cancel := limit.apply(ctx)
+	if w == nil {
+		defer cancel()
+		fail := failf(DeadlineExceeded, "earlier updates of this key by this client have not finished; nothing was changed")
+		return ctx, nil, fail.within(ctx).of("dict_put", nil, nil)
+	}
+	late := time.AfterFunc(lineHoldMax, func() { table.leave(w, false) })
+	return ctx, func(err error) {
+		if cancel(); late.Stop() {
+			table.leave(w, !mayBeTimeout(err))
+		}
+	}, nil
 }
 
 // Update changes a value atomically. It decodes the value into the variable that `into` points to, or zeroes the variable if the key is missing, calls change,
@@ -63,21 +74,18 @@ func newKeyTicket(dict, key string) *lineTicket {
 //		cart.Items = append(cart.Items, 9)
 //		return nil
 //	})
-func (d *Dict) Update(ctx context.Context, key string, into any, change func(found bool) error, options ...DictOption) error {
+func (d *Dict) Update(ctx context.Context, key string, into any, change func(found bool) error, options ...DictOption) (err error) {
 	if into == nil {
 		return failf(InvalidArgument, "Update needs a pointer to a variable, not nil").of("dict_put", nil, nil)
 	}
 	if err := checkVariable("dict_put", into); err != nil {
 		return err
 	}
-	ctx, cancel := d.grid.withTimeout(ctx)
-	defer cancel()
-	ticket := newKeyTicket(d.name, key)
-	if !d.grid.keyLocks.await(ctx, ticket) {
-		fail := failf(DeadlineExceeded, "earlier updates of this key by this client have not finished; nothing was changed")
-		return fail.within(ctx).of("dict_put", nil, nil)
+	ctx, unlock, err := d.lockKey(ctx, key)
+	if err != nil {
+		return err
 	}
-	defer d.grid.keyLocks.release(ticket)
+	defer func() { unlock(err) }()
 	keepExpiry := true
 	for _, o := range options {
 		keepExpiry = keepExpiry && o.expire == nil
@@ -102,6 +110,11 @@ func (d *Dict) Update(ctx context.Context, key string, into any, change func(fou
 		condition.keepExpiry = keepExpiry && found
 		if err = d.Put(ctx, key, updatedValue(variable), append(options[:len(options):len(options)], condition)...); !errors.Is(err, ErrVersionMismatch) {
 			return err
+		}
+		if longest == conflictFirst { // Config.Timeout limits all further attempts together
+			var cancel context.CancelFunc
+			ctx, cancel = d.grid.withTimeout(ctx)
+			defer cancel()
 		}
 		time.Sleep(betweenHalfAndAll(longest))
 		if longest < conflictLast {

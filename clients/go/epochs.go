@@ -95,11 +95,18 @@ func (r *Region) isCurrent(first, last uint64) bool {
 	return true
 }
 
+// A revalidationKey identifies a call of revalidate for shareWork.
+type revalidationKey struct {
+	region      *Region
+	first, last uint64
+}
+
 // confirm checks that the region still exists, unless the epochs of the range's nodes are unchanged since the last check. It returns OutOfRange if a restore
 // has made the region too short for the range.
 func (r *Region) confirm(ctx context.Context, from, length uint64) error {
 	if first, last := r.nodeSpan(from, length); length > 0 && !r.isCurrent(first, last) {
-		if err := r.revalidate(ctx, first, last); err != nil {
+		revalidate := func(ctx context.Context) error { return r.revalidate(ctx, first, last) }
+		if err := r.grid.shareWork(ctx, revalidationKey{r, first, last}, revalidate); err != nil {
 			return err
 		}
 	}
@@ -146,7 +153,12 @@ func (r *Region) droppedError(ctx context.Context) error {
 }
 
 // transfer reads or writes a range of the region, retrying the parts that were rejected for a stale epoch.
-func (r *Region) transfer(ctx context.Context, op string, item Item) error {
+func (r *Region) transfer(ctx context.Context, op string, item Item) (err error) {
+	ctx, admitted, err := r.grid.admitItems(ctx, op, []Item{item})
+	if err != nil {
+		return err
+	}
+	defer admitted.end(&err)
 	retry := r.grid.newRetrier(op)
 	defer retry.close()
 	for left := []Item{item}; len(left) > 0; {

@@ -27,15 +27,16 @@ type Grid struct {
 	stop      context.CancelFunc
 	locator   locator
 	lineLocks lineLocks
-	keyLocks  lineLocks       // serializes Update; its lines are hashes of keys
 	epochs    epochs          // as last told (epochs.go)
 	end       atomic.Int32    // endUnknown, endKnown or endOwn
 	memory    []atomic.Uint64 // the segment_id that each node had at first
 	hooks     atomic.Pointer[[]Hook]
 	near      nearCaches
 
-	layouts layoutTable
-	warned  sync.Map // the subjects of warnOnce
+	windows    windowTable
+	sharedWork workTable
+	layouts    layoutTable
+	warned     sync.Map // the subjects of warnOnce
 
 	strictNames atomic.Pointer[bool] // the setting in the last HelloResult, or nil until a node has been contacted
 
@@ -236,7 +237,12 @@ func (g *Grid) Multi(ctx context.Context, items ...Item) error {
 	return g.move(ctx, "multi", rangesMax, items...)
 }
 
-func (g *Grid) move(ctx context.Context, op string, ranges int, items ...Item) error {
+func (g *Grid) move(ctx context.Context, op string, ranges int, items ...Item) (err error) {
+	ctx, admitted, err := g.admitItems(ctx, op, items)
+	if err != nil {
+		return err
+	}
+	defer admitted.end(&err)
 	return g.moveWith(ctx, op, ranges, nil, items...)
 }
 
@@ -299,10 +305,20 @@ func (g *Grid) Status(ctx context.Context, node int) (*StatusResult, error) {
 }
 
 // askNode makes a call of a question to a node, which may be asked twice.
-func (g *Grid) askNode(ctx context.Context, op string, node int, query *pbRequest, accept func(*pbResponse) bool) (*pbResponse, error) {
+func (g *Grid) askNode(ctx context.Context, op string, node int, query *pbRequest, accept func(*pbResponse) bool) (_ *pbResponse, err error) {
 	if node < 0 || node >= g.listedNodes() {
 		return nil, failf(OutOfRange, "node %d does not exist; the last one is %d", node, g.listedNodes()-1).of(op, nil, nil)
 	}
+	ctx, admitted, err := g.admitOnNode(ctx, op, node)
+	if err != nil {
+		return nil, err
+	}
+	defer admitted.end(&err)
+	return g.askNodeNow(ctx, op, node, query, accept)
+}
+
+// askNodeNow is askNode for a call that has been admitted, or that waits at the node. The node must exist.
+func (g *Grid) askNodeNow(ctx context.Context, op string, node int, query *pbRequest, accept func(*pbResponse) bool) (*pbResponse, error) {
 	var response *pbResponse
 	ask := func(ctx context.Context) (err error) {
 		var fail *Error

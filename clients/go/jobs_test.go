@@ -487,8 +487,8 @@ func TestIdleWorkersDoNotBlockCalls(t *testing.T) {
 		c, fail := n.connect(ctx)
 		return fail != nil || c.pending() >= workers
 	})
-	if len(n.turns) > 0 {
-		t.Errorf("%d of %d lanes are taken", len(n.turns), lanesUsual)
+	if calls := g.windows.calls.Load(); calls > 0 || len(n.turns) > 0 {
+		t.Errorf("%d places in windows and %d lanes are taken", calls, len(n.turns))
 	}
 }
 

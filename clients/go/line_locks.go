@@ -42,14 +42,6 @@ type lineTicket struct {
 // acquire waits until the transaction holds all its lines. The caller must call release.
 func (t *lineLocks) acquire(ctx context.Context, shares []share) (*lineTicket, *Error) {
 	ticket := newLineTicket(shares)
-	if !t.await(ctx, ticket) {
-		return nil, failf(Aborted, "timed out waiting for earlier transactions of this client on the same bytes; nothing was changed")
-	}
-	return ticket, nil
-}
-
-// await queues the ticket, and returns true once it holds all its lines. If ctx is done first, it withdraws the ticket.
-func (t *lineLocks) await(ctx context.Context, ticket *lineTicket) bool {
 	t.mu.Lock()
 	if t.lines == nil {
 		t.lines = map[uint64][]lineClaim{}
@@ -70,10 +62,10 @@ func (t *lineLocks) await(ctx context.Context, ticket *lineTicket) bool {
 	select {
 	case <-ticket.ready:
 		ticket.late = time.AfterFunc(lineHoldMax, func() { t.release(ticket) })
-		return true
+		return ticket, nil
 	case <-ctx.Done():
 		t.release(ticket)
-		return false
+		return nil, failf(Aborted, "timed out waiting for earlier transactions of this client on the same bytes; nothing was changed")
 	}
 }
 

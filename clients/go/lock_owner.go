@@ -15,14 +15,19 @@ const (
 	defaultLease    = 10 * time.Second // assumed until the node reports the actual lease
 	renewals        = 3                // renewals per lease period
 	renewRetryDelay = 100 * time.Millisecond
+
+	lockBurstMin   = 128         // with this many locks and requests, a refusal may be due to their number
+	lockTicketsMax = 16384       // a node allows a client this many
+	releaseWaitMax = time.Second // a refused request fails once the client has acquired and released no lock for this long
 )
 
 // A lockOwner holds a client's locks on one node; see section Locks of docs/reference/protocol.md. It has a dedicated connection, so that other traffic cannot
 // delay lease renewals. After reconnecting, it reclaims all held locks before it sends anything else.
 type lockOwner struct {
-	node *node
-	id   [16]byte
-	wake chan struct{} // wakes run after a state change; capacity 1
+	node  *node
+	id    [16]byte
+	wake  chan struct{} // wakes run after a state change; capacity 1
+	freed chan struct{} // has a token for each recent release, which lets a refused request be repeated
 
 	mu          sync.Mutex
 	conn        *conn // connection on which the node knows this owner
@@ -36,6 +41,8 @@ type lockOwner struct {
 	leaseTicket uint64
 	expiry      time.Duration // lease expiry as far as we know, on the sinceBoot clock
 	renewal     time.Duration // time of the next renewal, on the sinceBoot clock
+	burstAt     time.Duration // when there last were lockBurstMin locks and requests, on the sinceBoot clock
+	turnover    uint64        // counts acquisitions and releases
 }
 
 var started = time.Now()
@@ -46,7 +53,7 @@ func (n *node) lockOwner() *lockOwner {
 	defer n.mu.Unlock()
 	if n.owner == nil {
 		n.owner = &lockOwner{node: &node{grid: n.grid, number: n.number, addresses: n.addresses, closed: n.closed}, wake: make(chan struct{}, 1),
-			locks: map[*Lock]bool{}, lease: defaultLease}
+			locks: map[*Lock]bool{}, lease: defaultLease, freed: make(chan struct{}, lockTicketsMax)}
 		rand.Read(n.owner.id[:])
 	}
 	return n.owner
@@ -118,9 +125,9 @@ func isTakeResponse(r *pbResponse) bool { return r.GetTake() != nil }
 
 func (k *lockOwner) acquire(ctx context.Context, take *pbTake) (*Lock, *Error) {
 	l := &Lock{owner: k, address: take.Address, shared: take.Shared, take: take, lost: make(chan struct{})}
+	sent, begun := false, sinceBoot()
 	k.beginWait(l, take.LeaseMs)
 	defer k.endWait()
-	sent, begun := false, sinceBoot()
 	for pauses := 0; ; {
 		c, fail := k.connect(ctx)
 		if fail != nil {
@@ -146,6 +153,7 @@ func (k *lockOwner) acquire(ctx context.Context, take *pbTake) (*Lock, *Error) {
 		case ctx.Err() != nil && sent: // the request was waiting for the lock
 			k.release(l)
 			return nil, k.heldByOthers(take)
+		case s.refused && s.fail.Status == FailedPrecondition && k.awaitRelease(ctx, begun):
 		case !s.again || ctx.Err() != nil:
 			if sent {
 				k.release(l)
@@ -154,6 +162,28 @@ func (k *lockOwner) acquire(ctx context.Context, take *pbTake) (*Lock, *Error) {
 		case s.refused:
 			pauses++
 			pause(ctx, pauses, backoffFirst, backoffLast)
+		}
+	}
+}
+
+// awaitRelease reports whether to repeat a Take that the node may have refused because a burst has too many locks or names. It first waits for a release.
+func (k *lockOwner) awaitRelease(ctx context.Context, begun time.Duration) bool {
+	for seen := ^uint64(0); ; {
+		k.mu.Lock()
+		isStuck := k.burstAt < begun || k.turnover == seen
+		seen = k.turnover
+		k.mu.Unlock()
+		if isStuck || ctx.Err() != nil {
+			return false
+		}
+		timer := time.NewTimer(releaseWaitMax)
+		select {
+		case <-k.freed:
+			timer.Stop()
+			return true
+		case <-ctx.Done():
+			timer.Stop()
+		case <-timer.C:
 		}
 	}
 }
@@ -186,7 +216,9 @@ func (k *lockOwner) beginWait(l *Lock, leaseMs uint32) {
 	} else if leaseMs != 0 {
 		k.deferredMs = leaseMs
 	}
-	k.waiters++
+	if k.waiters++; k.waiters+len(k.locks) >= lockBurstMin {
+		k.burstAt = sinceBoot()
+	}
 	if l.leaseMs = k.deferredMs; l.leaseMs == 0 {
 		l.leaseMs = k.leaseInUseMs()
 	}
@@ -263,6 +295,7 @@ func (k *lockOwner) applyTakeResult(l *Lock, s *timedRequest) bool {
 			l.address = result.Address
 		}
 		k.locks[l] = true
+		k.turnover++
 	}
 	return result.Taken
 }
@@ -324,6 +357,11 @@ func (k *lockOwner) release(l *Lock) {
 		c.begin(&s.request)
 	} else {
 		go s.onFailure()
+	}
+	k.turnover++
+	select {
+	case k.freed <- struct{}{}:
+	default:
 	}
 	k.applyDeferredLease()
 }

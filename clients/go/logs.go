@@ -124,7 +124,11 @@ func (l *Log) read(ctx context.Context, at logPosition, wait time.Duration) ([]*
 			part = 0
 		}
 		until := stepWait{until: time.Now().Add(part)} // the wait does not start over when the log moves
-		response, err := l.query(ctx, "log_read", partSelector{}, func(region *partRegion) *pbRequest {
+		query := l.query
+		if part > 0 {
+			query = l.queryNow
+		}
+		response, err := query(ctx, "log_read", partSelector{}, func(region *partRegion) *pbRequest {
 			read := &pbLogRead{Part: region.part, After: at.number, AfterTimeMs: at.timeMs, WaitMs: until.ms()}
 			return &pbRequest{Op: &pbRequest_LogRead{LogRead: read}}
 		}, func(r *pbResponse) bool { return r.GetLogRead() != nil })

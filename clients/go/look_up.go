@@ -78,10 +78,19 @@ func (g *Grid) decodeListed(slots uint32, listed []*pbListedRegion) *directory {
 
 // search returns at least the entries of a region and of its other parts, or all entries if the name is empty or invalid. That is not enough for changing the
 // directory. While its node does not respond, the fallback nodes may answer. The error is NotFound if there is no directory.
-func (g *Grid) search(ctx context.Context, name string, fallback ...int) (*directory, error) {
+func (g *Grid) search(ctx context.Context, name string, fallback ...int) (_ *directory, err error) {
 	if !isRegionName(name) {
 		name = ""
 	}
+	class := "region"
+	if len(fallback) > 0 { // these lookups must not wait for those that need the directory's node
+		class = "look_up"
+	}
+	ctx, admitted, err := g.admit(ctx, "region", nil, func() (windowKey, error) { return keyOfNode(len(g.nodes)-1, class), nil })
+	if err != nil {
+		return nil, err
+	}
+	defer admitted.end(&err)
 	ctx, cancel := g.withTimeout(ctx)
 	defer cancel()
 	_, result, err := g.sendLookUp(ctx, &pbLookUp{Name: encodeName(name)}, len(g.nodes)-1, fallback)

@@ -49,7 +49,7 @@ type node struct {
 	watchers []*watcher
 	owner    *lockOwner // nil before the first lock
 
-	turns chan struct{} // has room for as many as may have a lane without more ado
+	turns chan struct{} // has room for the lanes that count among lanesUsual
 }
 
 // An attempt to connect, which all calls that need the node wait for.
@@ -427,6 +427,13 @@ func (n *node) over(ctx context.Context, status Status, late, when string) *Erro
 	fail := n.failf(status, ctx.Err(), "%s", text)
 	fail.Cause = cause(ctx)
 	return fail
+}
+
+// isUnreachable reports whether the client has tried to connect, and has no connection.
+func (n *node) isUnreachable() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.attempt != nil && (n.attempt.conn == nil || n.attempt.over)
 }
 
 // unreachable says why there was no connection before ctx ended.

@@ -20,7 +20,7 @@ func (r *Region) Transact(ctx context.Context, items ...Item) error {
 	return r.transact(ctx, "transact", items)
 }
 
-func (r *Region) transact(ctx context.Context, op string, items []Item) error {
+func (r *Region) transact(ctx context.Context, op string, items []Item) (err error) {
 	placed := append([]Item(nil), items...)
 	regionItems := make([]*Item, 0, 4) // on the stack for most transactions
 	for i := range placed {
@@ -34,6 +34,13 @@ func (r *Region) transact(ctx context.Context, op string, items []Item) error {
 		}
 		item.address = address
 		regionItems = append(regionItems, item)
+	}
+	if waitOfItems(placed) == 0 {
+		var admitted admission
+		if ctx, admitted, err = r.grid.admitItems(ctx, op, placed); err != nil {
+			return err
+		}
+		defer admitted.end(&err)
 	}
 	retry := r.grid.newRetrier(op)
 	defer retry.close()

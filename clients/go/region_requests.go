@@ -38,7 +38,12 @@ func (g *Grid) askDirectoryNode(ctx context.Context, op, call string, request *p
 
 // requestChange is askDirectoryNode for a request that changes the directory, and for which the node checks or zeroes `bytes` of memory. If the request is
 // interrupted, the error reports that it may have taken effect.
-func (g *Grid) requestChange(ctx context.Context, op string, bytes uint64, request *pbRequest, accept func(*pbResponse) bool) (*pbResponse, error) {
+func (g *Grid) requestChange(ctx context.Context, op string, bytes uint64, request *pbRequest, accept func(*pbResponse) bool) (_ *pbResponse, err error) {
+	ctx, admitted, err := g.admitOnNode(ctx, op, len(g.nodes)-1)
+	if err != nil {
+		return nil, err
+	}
+	defer admitted.end(&err)
 	if bytes > g.TotalSize() {
 		bytes = g.TotalSize()
 	}
@@ -48,7 +53,7 @@ func (g *Grid) requestChange(ctx context.Context, op string, bytes uint64, reque
 		ctx, cancel = context.WithTimeout(ctx, factor*g.config.Timeout)
 		defer cancel()
 	}
-	response, err := g.askDirectoryNode(ctx, op, strings.ReplaceAll(op, " ", "_"), request, accept)
+	response, err := g.askDirectoryNode(exemptFromWindows(ctx), op, strings.ReplaceAll(op, " ", "_"), request, accept)
 	var fail *Error
 	if errors.As(err, &fail) {
 		switch fail.Status {

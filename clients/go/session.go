@@ -13,7 +13,7 @@ import (
 
 const (
 	lanesOfSession = 16
-	lanesUsual     = 512              // of a client at a node. More transactions wait for a free one,
+	lanesUsual     = 512              // of a client's multi-node transactions at a node. More of them wait for a free one,
 	lanesPatience  = time.Second      // but no longer than this: those of a dead node must not stop the others
 	sessionIdle    = 30 * time.Second // without contact, or
 	sessionLost    = 2 * time.Second  // on a connection that is lost: the node may soon forget the session, so it is opened again before it is used
@@ -47,10 +47,9 @@ func (id transactionId) message() *pbTransactionId {
 	return &pbTransactionId{Session: id.session, Lane: id.lane, Generation: id.generation, Sequence: id.sequence}
 }
 
-// takeLane waits for a lane, and tells the next transaction's id in it. c is the connection to the node. A transaction that waits at the node does not
-// count among lanesUsual: idle workers would hold up all other calls.
-func (n *node) takeLane(ctx context.Context, c *conn, waits bool) (*lane, transactionId, *Error) {
-	counted := !waits
+// takeLane waits for a lane, and tells the next transaction's id in it. c is the connection to the node. Set counted for a multi-node transaction: one
+// node is in the windows of many sets of nodes.
+func (n *node) takeLane(ctx context.Context, c *conn, counted bool) (*lane, transactionId, *Error) {
 	if counted && !n.tryTurn() {
 		timer := time.NewTimer(lanesPatience)
 		defer timer.Stop()

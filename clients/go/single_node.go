@@ -42,7 +42,7 @@ func (g *Grid) executeOnOneNode(ctx context.Context, t *transaction) (verdict, *
 	s := singleNodePool.Get().(*singleNodeTxn)
 	r, v := &s.request, &s.voter
 	v.share = t.shares[0]
-	if v.lane, v.id, fail = n.takeLane(ctx, c, t.waitMs > 0); fail != nil {
+	if v.lane, v.id, fail = n.takeLane(ctx, c, false); fail != nil {
 		s.free()
 		return verdict{}, fail
 	}

@@ -57,13 +57,20 @@ func (s *structure) step(ctx context.Context, op string, at partSelector, step *
 }
 
 // stepInRegion is like step, and also returns the region in which the step succeeded.
-func (s *structure) stepInRegion(ctx context.Context, op string, at partSelector, step *pbStep, w *stepWait) (*pbStepResult, *partRegion, error) {
+func (s *structure) stepInRegion(ctx context.Context, op string, at partSelector, step *pbStep, w *stepWait) (_ *pbStepResult, _ *partRegion, err error) {
 	if fail := s.grid.checkValueBytes(valueBytes(valueOfStep(step))); fail != nil {
 		return nil, nil, fail.of(op, nil, nil)
 	}
+	waitMs := w.ms()
+	if waitMs == 0 {
+		var admitted admission
+		if ctx, admitted, err = s.admit(ctx, op, 1, func(int) partSelector { return at }); err != nil {
+			return nil, nil, err
+		}
+		defer admitted.end(&err)
+	}
 	retry := s.grid.newRetrier(op)
 	defer retry.close()
-	waitMs := w.ms()
 	for {
 		region, err := s.partRegion(ctx, at)
 		if err != nil {
@@ -132,6 +139,17 @@ func withUpgradeAdvice(err error) error {
 
 // query sends a read-only request to the structure, reopening it if it has moved.
 func (s *structure) query(ctx context.Context, op string, at partSelector, query func(*partRegion) *pbRequest,
+	accept func(*pbResponse) bool) (_ *pbResponse, err error) {
+	ctx, admitted, err := s.admit(ctx, op, 1, func(int) partSelector { return at })
+	if err != nil {
+		return nil, err
+	}
+	defer admitted.end(&err)
+	return s.queryNow(ctx, op, at, query, accept)
+}
+
+// queryNow is query for a call that has been admitted, or that waits at the node.
+func (s *structure) queryNow(ctx context.Context, op string, at partSelector, query func(*partRegion) *pbRequest,
 	accept func(*pbResponse) bool) (*pbResponse, error) {
 	retry := s.grid.newRetrier(op)
 	defer retry.close()
@@ -142,7 +160,7 @@ func (s *structure) query(ctx context.Context, op string, at partSelector, query
 		}
 		request := query(region)
 		waitMs := request.GetLogRead().GetWaitMs() + request.GetJobWait().GetWaitMs()
-		response, err := s.grid.askNode(ctx, op, int(region.part.Address/s.grid.config.SegmentSize), request, accept)
+		response, err := s.grid.askNodeNow(ctx, op, int(region.part.Address/s.grid.config.SegmentSize), request, accept)
 		if !errors.Is(err, NotFound) {
 			if err != nil {
 				s.unshareLayout()

@@ -29,7 +29,6 @@ type partCache struct {
 	mu       sync.Mutex
 	parts    []*partRegion   // sorted by hash range, or nil if not looked up yet
 	suspects map[uint32]bool // first hashes of the parts on which a request has failed since they were last opened
-	opening  chan struct{}   // closed when the call that is looking up the parts has finished; nil if there is none
 }
 
 // A partRegion is the region that backs one part of a structure.
@@ -111,66 +110,60 @@ func (s *structure) partRegion(ctx context.Context, at partSelector) (*partRegio
 // partRegions returns the regions of all parts, opening the structure if it is not cached. Concurrent calls share one attempt, since they would
 // otherwise all compete to create the same regions.
 func (s *structure) partRegions(ctx context.Context) ([]*partRegion, error) {
-	var waiting context.Context
 	for {
 		s.cache.mu.Lock()
 		if s.cache.parts == nil && len(s.cache.suspects) == 0 {
 			s.cache.parts = s.sharedLayout()
 		}
-		all, opening := s.cache.parts, s.cache.opening
-		if all == nil && opening == nil {
-			s.cache.opening = make(chan struct{})
-		}
+		all := s.cache.parts
 		s.cache.mu.Unlock()
-		var err error
-		switch {
-		case all != nil:
+		if all != nil {
 			return all, nil
-		case opening == nil:
-			err = s.openForAll(ctx)
-		default:
-			if waiting == nil { // Config.Timeout limits the whole wait, however many attempts of other calls fail
-				var cancel context.CancelFunc
-				waiting, cancel = s.grid.withTimeout(ctx)
-				defer cancel()
-			}
-			select {
-			case <-opening:
-			case <-waiting.Done():
-				_, err = s.open(waiting, false) // fails at once, with the state of the node as the reason
-			}
 		}
+		err := s.grid.shareWork(ctx, s.spec(), func(ctx context.Context) error {
+			_, err := s.open(ctx, false)
+			return err
+		})
 		if err != nil {
 			return nil, err
 		}
+		s.adoptSharedLayout()
 	}
 }
 
-// openForAll opens the structure, and then wakes the calls that wait for it.
-func (s *structure) openForAll(ctx context.Context) error {
-	defer func() {
-		s.cache.mu.Lock()
-		defer s.cache.mu.Unlock()
-		close(s.cache.opening)
-		s.cache.opening = nil
-	}()
-	_, err := s.open(ctx, false)
-	return err
-}
-
-// invalidate clears the cached regions if they include old. It is called when a part was missing or full.
-func (s *structure) invalidate(old *partRegion) {
-	s.unshareLayout()
+// adoptSharedLayout caches the parts that any handle has found last, if they are known.
+func (s *structure) adoptSharedLayout() {
 	s.cache.mu.Lock()
 	defer s.cache.mu.Unlock()
+	if shared := s.sharedLayout(); shared != nil {
+		s.cache.parts = shared
+	}
+}
+
+// hasPart reports whether one of the parts has the location and id of `wanted`.
+func hasPart(parts []*partRegion, wanted *partRegion) bool {
+	for _, region := range parts {
+		if a, b := region.part, wanted.part; a.Address == b.Address && a.Length == b.Length && a.Id == b.Id {
+			return true
+		}
+	}
+	return false
+}
+
+// invalidate clears the cached regions if they include old, or replaces them with newer ones. It is called when a part was missing or full.
+func (s *structure) invalidate(old *partRegion) {
+	s.cache.mu.Lock()
+	defer s.cache.mu.Unlock()
+	if shared := s.sharedLayout(); shared != nil && !hasPart(shared, old) {
+		s.cache.parts = shared
+		return
+	}
+	s.unshareLayout()
 	if s.cache.suspects == nil {
 		s.cache.suspects = map[uint32]bool{}
 	}
 	s.cache.suspects[old.hashes.first] = true
-	for _, h := range s.cache.parts {
-		if h == old {
-			s.cache.parts = nil
-			return
-		}
+	if hasPart(s.cache.parts, old) {
+		s.cache.parts = nil
 	}
 }

@@ -158,8 +158,23 @@ func (s *structure) smallLength(expected uint64) uint64 {
 	return roundUpToBlocks(partHeaderBytes+slots*slotBytes) + partBytesMin
 }
 
-// grow extends the region of a full part by half, unless it has changed meanwhile.
+// A growthKey identifies a call of extend for shareWork.
+type growthKey struct{ address, length, id uint64 }
+
+// grow makes space in a full part, unless another call does so or has done so.
 func (s *structure) grow(ctx context.Context, full *partRegion) error {
+	s.cache.mu.Lock()
+	isCurrent := hasPart(s.cache.parts, full)
+	s.cache.mu.Unlock()
+	if !isCurrent {
+		return nil
+	}
+	key := growthKey{full.part.Address, full.part.Length, full.part.Id}
+	return s.grid.shareWork(ctx, key, func(ctx context.Context) error { return s.extend(ctx, full) })
+}
+
+// extend extends the region of a full part by half, unless it has changed meanwhile.
+func (s *structure) extend(ctx context.Context, full *partRegion) error {
 	e := full.entry
 	d, err := s.grid.search(ctx, e.Name)
 	if err == nil && d.has(e) {

@@ -91,7 +91,15 @@ type transaction struct {
 	wait     *stepWait
 }
 
-func (g *Grid) transact(ctx context.Context, op string, items []Item) error {
+func (g *Grid) transact(ctx context.Context, op string, items []Item) (err error) {
+	if waitOfItems(items) > 0 {
+		return g.transactWith(ctx, op, items, nil)
+	}
+	ctx, admitted, err := g.admitItems(ctx, op, items)
+	if err != nil {
+		return err
+	}
+	defer admitted.end(&err)
 	return g.transactWith(ctx, op, items, nil)
 }
 
@@ -313,6 +321,11 @@ func (g *Grid) swap(ctx context.Context, op string, swaps []Swap, found *uint64)
 		binary.LittleEndian.PutUint64(words[wordBytes:], s.Desired)
 		items = append(items, Compare(s.Address, words[:wordBytes]), Write(s.Address, words[wordBytes:]))
 	}
+	ctx, admitted, err := g.admitItems(ctx, op, items)
+	if err != nil {
+		return false, err
+	}
+	defer admitted.end(&err)
 	if g.hooks.Load() != nil {
 		return g.observeSwap(ctx, op, items, swaps, found)
 	}

@@ -375,7 +375,7 @@ func (q *Queue) awaitJob(ctx context.Context, err error) error {
 			}
 		}
 		var response *pbResponse
-		response, err = q.query(ctx, "job_wait", partSelector{}, func(region *partRegion) *pbRequest {
+		response, err = q.queryNow(ctx, "job_wait", partSelector{}, func(region *partRegion) *pbRequest {
 			return &pbRequest{Op: &pbRequest_JobWait{JobWait: &pbJobWait{Part: region.part, WaitMs: uint32(jobWait.Milliseconds())}}}
 		}, func(r *pbResponse) bool { return r.GetJobWait() != nil })
 		if response.GetJobWait().GetReady() || (err != nil && !errors.Is(err, ResourceExhausted) && !awaitRetry(ctx, err)) {

@@ -38,7 +38,7 @@ type selection struct {
 func (group *queueGroup) selectQueue(ctx context.Context, wait time.Duration) (selection, error) {
 	sentAt := time.Now()
 	request := &pbRequest{Op: &pbRequest_JobSelect{JobSelect: &pbJobSelect{Parts: group.parts, WaitMs: uint32(wait.Milliseconds())}}}
-	response, err := group.node.grid.askNode(ctx, "job_select", group.node.number, request, func(r *pbResponse) bool {
+	response, err := group.node.grid.askNodeNow(ctx, "job_select", group.node.number, request, func(r *pbResponse) bool {
 		return r.GetJobSelect() != nil && r.GetJobSelect().Index < uint32(len(group.parts))
 	})
 	if err != nil {
