@@ -252,6 +252,8 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_status(mcomp_t *grid, ui
  * A queue has connections of its own, one to each node used. It belongs to one thread at a time: the caller sees to that. Submitting
  * neither blocks nor calls back; requests leave with the next mcomp_queue_flush() or mcomp_queue_run(), those to one node in one send.
  *
+ * Any number of calls may be pending. While one with MCOMP_TIMEOUT_DEFAULT waits unsent behind others, its timeout restarts whenever one of those succeeds.
+ *
  * From an event loop: watch mcomp_queue_fd() for readability and call mcomp_queue_run(queue, 0) when it fires, and mcomp_queue_flush() after
  * submitting. Alone: call mcomp_queue_run(queue, -1) until mcomp_queue_pending() is 0. */
 struct mcomp_queue;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The engine of the client: structs only. Their functions are in these files, each of which calls only files below it. Only the three of transactions also
- *  call each other. scripts/tidy checks that no larger circle comes into being.
+/** The engine of the client: structs only. Their functions are in these files, each of which calls only files below it. Only the three of transactions, and
+ *  submit and window, also call each other; window extends the deadlines of runs. scripts/tidy checks that no larger circle comes into being.
  *
  *      call lock txn_call restore map …     calls of the user
  *      pool  queue  lock_session            queues, and what belongs to one
@@ -9,7 +9,7 @@
  *      txn_run txn_attempt txn_execute      transactions
  *      sessions txn_queueing                what they wait for
  *      failover_probe  receive              responses
- *      submit  plan multi query             how operations begin, and are split by node
+ *      submit window  plan multi query      how operations begin or wait for that, and are split by node
  *      op                                   how they end
  *      connect                              how connections begin and end
  *      hello send  conn  piece  socket …    requests and connections
@@ -127,6 +127,31 @@ struct slots {
     struct piece *free;
 };
 
+/* ---- windows; see window.h ---- */
+
+#define WINDOW_CALLS 1024u /* calls of one window that may be in progress */
+
+/** Calls of different classes never wait for each other. */
+enum call_class {
+    CALL_ORDINARY,
+    CALL_RENEWAL, /* extends a job's lease */
+    CALL_RELEASE, /* finishes or returns a job */
+    CALL_WAITING, /* may wait at its node; this window has no limit */
+    CALL_CLASSES
+};
+
+/** All zero is an empty window. */
+struct window {
+    uint32_t calls;          /* in progress or in the backlog */
+    uint32_t deferred_calls; /* in the backlog */
+    uint64_t progress_ns;    /* when one of the calls last succeeded */
+    uint64_t nodes_hash;     /* identifies the nodes of a multi-node window */
+    bool is_backlogged;      /* the window is in queue->backlogged_windows, and `backlog` is initialized */
+    TAILQ_HEAD(, deferred_call) backlog;
+    LIST_ENTRY(window) backlogged_link;
+    SLIST_ENTRY(window) multi_node_link;
+};
+
 /* ---- operations ---- */
 
 /** Kinds besides those of the protocol. To nodes they are READ and WRITE with a region_epoch. */
@@ -148,7 +173,10 @@ struct submission {
     };
     uint64_t operand, desired; /* FETCH_ADD: delta; COMPARE_AND_SWAP: expected and desired; RESTORE_DATA: its id, and zeros */
     uint32_t timeout_ms;       /* for messages */
+    bool has_default_timeout;  /* the deadline moves while the call waits behind others that succeed */
+    bool is_resumed;           /* the call has waited before, so it goes ahead of its window's backlog */
     uint64_t deadline_ns;      /* NEVER: none */
+    struct window *window;     /* set by window_submit(); NULL if the call counts in none */
     mcomp_callback callback;
     void *arg;
 };
@@ -192,6 +220,7 @@ struct op {
     uint8_t kind;        /* enum wire_op */
     uint8_t status;      /* enum mcomp_status of the first failure */
     bool used;
+    bool has_default_timeout; /* as in struct submission */
     struct span_range range;
     uint64_t value;          /* of the completion */
     struct failure *failure; /* owned, of op.c; NULL while all is well, or when memory was short */
@@ -206,7 +235,10 @@ struct op {
         uint64_t restore_id;
     };
     struct lane *lane;  /* role_step only */
-    uint64_t margin_ns; /* role_step only: the caller's deadline is this much later than deadline_ns */
+    union {
+        uint64_t margin_ns;   /* role_step only: the caller's deadline is this much later than deadline_ns */
+        uint64_t timer_index; /* other roles: see op_is_timer() */
+    };
 };
 
 /** What events mean for an operation: a plain call (op.c), a transaction (txn_execute.c), one attempt of it (txn_attempt.c), the opening of a session
@@ -236,6 +268,8 @@ struct operation {
     enum mcomp_status (*check)(const struct mcomp *grid, struct submission *wanted, struct mcomp_error *error);
     /** It is not accepted: set the error's spans, which say that nothing of it is done. NULL: those of its range. */
     void (*refuse)(const struct submission *wanted, struct mcomp_error *error);
+    /** Updates a call that has waited in a backlog to the current location of its structures. May be NULL. */
+    enum mcomp_status (*relocate)(struct submission *submission, struct mcomp_error *error);
     /** Make the pieces, or whatever else will lead to the end of the operation. false: no memory. */
     bool (*plan)(struct op *op, const struct submission *wanted);
     /* Reads and writes have none of the following three: send.c and receive.c do this in place. */
@@ -257,7 +291,7 @@ struct operation {
 
 extern const struct operation operations[OP_COUNT]; /* operations.c */
 
-extern const struct role role_plain, role_step, role_run, role_attempt, role_parked;
+extern const struct role role_plain, role_step, role_run, role_attempt, role_parked, role_backlog;
 
 /* ---- connections ---- */
 
@@ -357,6 +391,7 @@ struct conn {
     uint64_t timer_ns;   /* the next thing to do by the clock; NEVER: none */
     uint64_t resume_ns;  /* READY: send nothing before */
     uint64_t touched_ns; /* last answer, or when something was sent though nothing was under way */
+    uint64_t extended_ns; /* when the deadlines in the line were last extended, or a request last failed */
     uint32_t refusals;   /* "try again later" in a row */
     struct err refusal;    /* valid while refusals > 0 */
     struct err fault;      /* why the connection is of no use any more */
@@ -365,6 +400,8 @@ struct conn {
     struct sending sending;
     struct receiving receiving;
     struct sessions sessions;
+    struct window windows[CALL_CLASSES];
+    uint32_t waiting_runs; /* runs in queue->waiting that use this node */
     struct connecting connecting;
     struct probe probe;
     struct conn *main;  /* of a scout: whose */
@@ -382,6 +419,9 @@ struct mcomp_queue {
     struct op *free_ops;
     struct chunks op_chunks;
     uint64_t deadline_ns;   /* no operation has an earlier deadline; see run_deadlines() */
+    uint64_t scan_ns;       /* the same for those that are not in `timers`; never less than deadline_ns */
+    struct op **timers;     /* owned, or NULL; see op_set_timer() */
+    uint32_t timer_count;
     uint64_t conn_timer_ns; /* no connection has an earlier timer */
     struct lock_session *lock_session;  /* owned; NULL: it has never taken a lock */
     struct op *alarm;       /* the keeper's: due when a connection is lost */
@@ -401,6 +441,10 @@ struct mcomp_queue {
     struct parked_calls *parked;       /* owned; calls that wait for a structure's location (refresher.h), or NULL */
     bool follows_structures;           /* such calls are parked, instead of failing with ABORTED */
     bool running, closing;
+    struct op *backlog_timer; /* expires the calls in backlogs; NULL if there are none */
+    uint64_t pause_end_ns;    /* see windows_pause() */
+    LIST_HEAD(, window) backlogged_windows;
+    SLIST_HEAD(, window) multi_node_windows; /* owned */
 
     int epoll_fd, timer_fd; /* -1 in a pooled queue, which polls its sockets directly */
     int wake_fd;            /* -1: nothing has ever waited for another queue of the handle */
@@ -443,12 +487,27 @@ static inline uint64_t earlier(uint64_t a, uint64_t b)
     return a < b ? a : b;
 }
 
+/** Returns the default timeout. */
+static inline uint64_t queue_timeout_ns(const struct mcomp_queue *queue)
+{
+    return queue->grid->timeout_ms * UINT64_C(1000000);
+}
+
+/** Returns the later of `deadline_ns` and the end of a default timeout that starts at `progress_ns`. */
+static inline uint64_t queue_extended_ns(const struct mcomp_queue *queue, uint64_t deadline_ns, uint64_t progress_ns)
+{
+    uint64_t restarted_ns = progress_ns + queue_timeout_ns(queue);
+    return restarted_ns > deadline_ns ? restarted_ns : deadline_ns;
+}
+
 /** Set when the operation's role is to be told, at the latest. */
 static inline void op_set_deadline(struct op *op, uint64_t at_ns)
 {
     op->deadline_ns = at_ns;
-    if (at_ns < op->queue->deadline_ns)
-        op->queue->deadline_ns = at_ns;
+    if (at_ns < op->queue->scan_ns) {
+        op->queue->scan_ns = at_ns;
+        op->queue->deadline_ns = earlier(op->queue->deadline_ns, at_ns);
+    }
 }
 
 #endif

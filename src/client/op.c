@@ -10,6 +10,7 @@
 #include "client/trace.h"
 
 #define OPS_CHUNK 64u
+#define TIMERS_MAX 4096u /* a queue with fewer operations scans them all */
 
 /** The first failure of an operation, and what is known of its parts. */
 struct failure {
@@ -55,6 +56,23 @@ struct op *op_internal(struct mcomp_queue *queue, const struct role *role)
     op->deadline_ns = NEVER;
     queue->internal++;
     return op;
+}
+
+void op_set_timer(struct op *op, uint64_t at_ns)
+{
+    struct mcomp_queue *queue = op->queue;
+    if (!queue->timers && queue->op_chunks.count > TIMERS_MAX / OPS_CHUNK)
+        queue->timers = calloc(TIMERS_MAX, sizeof(struct op *));
+    if (!op_is_timer(op)) {
+        if (!queue->timers || queue->timer_count == TIMERS_MAX) {
+            op_set_deadline(op, at_ns);
+            return;
+        }
+        op->timer_index = queue->timer_count;
+        queue->timers[queue->timer_count++] = op;
+    }
+    op->deadline_ns = at_ns;
+    queue->deadline_ns = earlier(queue->deadline_ns, at_ns);
 }
 
 /* ---- the end ---- */

@@ -21,6 +21,7 @@ static inline struct op *op_alloc(struct mcomp_queue *queue, const struct role *
     op->kind = (uint8_t)kind;
     op->status = MCOMP_OK;
     op->used = true;
+    op->has_default_timeout = false;
     TAILQ_INIT(&op->pieces); /* `failure` and `multi` are already NULL, and the other fields are set before use */
     return op;
 }
@@ -61,6 +62,17 @@ void op_end_internal(struct op *op);
 /** Returns the i-th allocated operation, whether in use or free, or NULL if there is none. */
 struct op *op_at(const struct mcomp_queue *queue, size_t i);
 
+/** Like op_set_deadline(), for a short delay of an operation that is no step. After a burst has enlarged the queue, it
+ *  lists the operation in queue->timers, so that the deadline needs no scan of all operations. */
+void op_set_timer(struct op *op, uint64_t at_ns);
+
+/** Returns true if the operation is in queue->timers. That list may also have entries whose index is out of date. */
+static inline bool op_is_timer(const struct op *op)
+{
+    return op->role != &role_step && op->timer_index < op->queue->timer_count &&
+           op->queue->timers[op->timer_index] == op;
+}
+
 /** Detaches a piece from its operation. A queued piece is never sent; the response to a sent one is ignored. */
 void op_withdraw_piece(struct piece *piece);
 
@@ -82,7 +94,7 @@ static inline void op_finish(struct op *op, struct mcomp_error *error)
     TRACE(queue, "%s ends: %s", operations[op->kind].name, status_name(completion.status));
     op_free(op);
     if (--queue->pending == 0 && queue->internal == 0)
-        queue->deadline_ns = NEVER;
+        queue->deadline_ns = queue->scan_ns = NEVER;
     queue->called_back++;
     callback(arg, &completion);
 }

@@ -50,10 +50,14 @@ bool query_handle_response(struct piece *piece, const struct wire_response *resp
 
 /* dict_request.c */
 enum mcomp_status dict_check_step(const struct mcomp *grid, struct submission *submission, struct mcomp_error *error);
+enum mcomp_status dict_relocate(struct submission *submission, struct mcomp_error *error);
 bool dict_plan_get(struct op *op, const struct submission *submission);
 uint8_t *dict_encode_get(uint8_t *out, struct piece *piece, uint32_t timeout_ms);
 bool dict_handle_get_response(struct piece *piece, const struct wire_response *response);
 bool dict_handle_usual_get_result(struct piece *piece, const uint8_t *result, const uint8_t *end);
+
+/* txn_call.c */
+enum mcomp_status txn_relocate(struct submission *submission, struct mcomp_error *error);
 
 /* single_step_role.c */
 bool single_step_plan(struct op *op, const struct submission *submission);

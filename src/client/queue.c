@@ -12,6 +12,7 @@
 #include "client/conn/receive.h"
 #include "client/locks/lock_session.h"
 #include "client/op.h"
+#include "client/window.h"
 
 /* ---- making ---- */
 
@@ -62,7 +63,7 @@ enum mcomp_status queue_open(struct mcomp *grid, bool pooled, struct mcomp_queue
         return error_memory(error);
     made->grid = grid;
     made->epoll_fd = made->timer_fd = made->wake_fd = -1;
-    made->armed_ns = made->conn_timer_ns = made->deadline_ns = NEVER;
+    made->armed_ns = made->conn_timer_ns = made->deadline_ns = made->scan_ns = NEVER;
     transact_open(made);
     if (getrandom(&made->random, sizeof made->random, GRND_NONBLOCK) != (ssize_t)sizeof made->random)
         made->random = clock_mono_ns() ^ (uint64_t)(uintptr_t)made;
@@ -93,7 +94,7 @@ static void cancel_all(struct mcomp_queue *queue)
     queue->closing = queue->running = true;
     queue->now_ns = clock_mono_ns();
     for (size_t i = 0; (op = op_at(queue, i)); i++) {
-        if (op->used && (op->callback || op->role == &role_parked))
+        if (op->used && (op->callback || op->role == &role_parked || op->role == &role_backlog))
             op->role->on_time(op, true);
     }
 }
@@ -119,6 +120,7 @@ void mcomp_queue_close(struct mcomp_queue *queue)
     }
     lock_session_close(queue);
     transact_close(queue);
+    windows_close(queue);
     for (uint32_t i = 0; i < queue->used_count; i++)
         conn_close(queue->conns[queue->used_nodes[i]]);
     if (queue->timer_fd >= 0)
@@ -132,6 +134,7 @@ void mcomp_queue_close(struct mcomp_queue *queue)
     chunks_close(&queue->op_chunks);
     arena_close(&queue->receive_arena);
     arena_close(&queue->send_arena);
+    free(queue->timers);
     free(queue->conns);
     free(queue->used_nodes);
     free(queue->polls);

@@ -15,6 +15,7 @@
 #include "client/conn/send.h"
 #include "client/op.h"
 #include "client/trace.h"
+#include "client/window.h"
 
 #define EVENTS_MAX 64
 #define PROBE_AFTER_NS 1000000u /* a connection idle for this long is looked at before it is used: the node may have closed it */
@@ -82,6 +83,8 @@ static void flush(struct conn *conn)
         conn_schedule_connect(conn);
     } else if (conn->state == CONN_HELLO || conn->state == CONN_READY) {
         conn_send(conn);
+        if (!TAILQ_EMPTY(&conn->line))
+            window_extend_line(conn);
         failover_probe_arm(conn);
     }
 }
@@ -137,21 +140,49 @@ static void on_timer(struct conn *conn)
 
 /* ---- timers ---- */
 
-/* Deadlines are kept in no order: queue->deadline_ns is only a bound, and when it has passed, all operations are looked at. Nearly all end
+/* Deadlines are kept in no order: queue->scan_ns is only a bound, and when it has passed, all operations are looked at. Nearly all end
  * long before their deadline, and so the bound, once made anew, lies about a time-out ahead: a look at everything once in a time-out costs
  * less than keeping order for each operation. */
-static void run_deadlines(struct mcomp_queue *queue)
+static void scan_deadlines(struct mcomp_queue *queue)
 {
     struct op *op;
     uint64_t now_ns = queue->now_ns, first_ns = NEVER;
-    queue->deadline_ns = NEVER;
+    queue->scan_ns = NEVER;
     for (size_t i = 0; (op = op_at(queue, i)); i++) {
         if (op->used && op->deadline_ns <= now_ns)
             op->role->on_time(op, false);
-        else if (op->used)
+        else if (op->used && !op_is_timer(op))
             first_ns = earlier(first_ns, op->deadline_ns);
     }
-    queue->deadline_ns = earlier(queue->deadline_ns, first_ns); /* callbacks may have submitted more */
+    queue->scan_ns = earlier(queue->scan_ns, first_ns); /* callbacks may have submitted more */
+}
+
+/** Runs the listed timers that are due, and unlists the operations that have no deadline any more. */
+static void run_listed_timers(struct mcomp_queue *queue)
+{
+    for (uint32_t i = 0; i < queue->timer_count;) {
+        struct op *op = queue->timers[i];
+        if (!op->used || op->role == &role_step || op->timer_index != i || op->deadline_ns == NEVER) {
+            struct op *last = queue->timers[i] = queue->timers[--queue->timer_count];
+            if (last->timer_index == queue->timer_count && last->role != &role_step)
+                last->timer_index = i;
+            continue;
+        }
+        if (op->deadline_ns <= queue->now_ns)
+            op->role->on_time(op, false);
+        else
+            queue->deadline_ns = earlier(queue->deadline_ns, op->deadline_ns);
+        i++;
+    }
+}
+
+static void run_deadlines(struct mcomp_queue *queue)
+{
+    queue->deadline_ns = NEVER;
+    if (queue->scan_ns <= queue->now_ns)
+        scan_deadlines(queue);
+    run_listed_timers(queue);
+    queue->deadline_ns = earlier(queue->deadline_ns, queue->scan_ns);
 }
 
 static void run_conn_timers(struct mcomp_queue *queue)
@@ -174,6 +205,8 @@ static void run_timers(struct mcomp_queue *queue)
         run_deadlines(queue);
     if (queue->conn_timer_ns <= queue->now_ns)
         run_conn_timers(queue);
+    if (queue->backlog_timer)
+        windows_admit(queue);
 }
 
 /** Have the queue's descriptor become readable in time. The timer is left alone when it fires early enough: with equal time-outs the
@@ -302,6 +335,8 @@ size_t mcomp_queue_run(struct mcomp_queue *queue, int wait_ms)
     struct conn *conn = wait_ms == 0 ? only_answers(queue) : NULL;
     if (conn) { /* asking epoll first would cost as much as finding nothing */
         conn_receive_responses(conn);
+        if (queue->backlog_timer)
+            windows_admit(queue);
         flush_dirty(queue);
     } else {
         wait_and_turn(queue, wait_ms, before);

@@ -4,6 +4,7 @@
 #include "client/direct/direct_multi.h"
 #include "client/direct/direct_read.h"
 #include "client/op.h"
+#include "client/window.h"
 
 /* the coarse clock may lag one tick when the callbacks start, and advance another while they run */
 #define SHARED_TICKS 2u
@@ -29,6 +30,9 @@ enum mcomp_status submit_async(struct mcomp_queue *queue, struct submission *sub
     submission->arg = arg;
     submission->timeout_ms = submit_timeout_ms(queue->grid, timeout_ms);
     submission->deadline_ns = submit_deadline_ns(queue->grid, submission->timeout_ms);
+    submission->has_default_timeout |= timeout_ms == MCOMP_TIMEOUT_DEFAULT;
+    if (operations[submission->kind].role == &role_run)
+        return window_submit(queue, submission, error);
     return submit(queue, submission, error);
 }
 
@@ -112,6 +116,7 @@ static ALWAYS_INLINE enum mcomp_status submit_range_async(struct mcomp_queue *qu
     struct op *op = submit_range(queue, kind, address, data, length, callback, arg);
     if (__builtin_expect(!op, 0))
         return submit_range_slow_path(queue, address, data, length, timeout_ms, callback, arg, error, kind);
+    op->has_default_timeout = timeout_ms == MCOMP_TIMEOUT_DEFAULT;
     op->timeout_ms = submit_timeout_ms(queue->grid, timeout_ms);
     if (!submit_can_share_clock(queue, op->timeout_ms))
         return set_deadline(op);
@@ -129,6 +134,7 @@ enum mcomp_status submit(struct mcomp_queue *queue, const struct submission *sub
         op = submit_range(queue, submission->kind, submission->address, submission->data, submission->length,
                           submission->callback, submission->arg);
     if (op) {
+        op->has_default_timeout = submission->has_default_timeout;
         op->timeout_ms = submission->timeout_ms;
         op_set_deadline(op, submission->deadline_ns);
         return MCOMP_OK;
@@ -143,6 +149,7 @@ enum mcomp_status submit(struct mcomp_queue *queue, const struct submission *sub
     op->callback = submission->callback;
     op->arg = submission->arg;
     op->range = (struct span_range){submission->address, submission->length};
+    op->has_default_timeout = submission->has_default_timeout;
     op->timeout_ms = submission->timeout_ms;
     op_set_deadline(op, submission->deadline_ns);
     if (!operation->plan(op, submission)) {

@@ -30,13 +30,14 @@ void conn_append_decide(struct conn *conn, struct piece *piece)
 {
     struct piece *last = conn->decide; /* pieces keep their places, so it may be looked at whatever it is now */
     piece->state = PIECE_WAITING;
-    if (last && last != piece && last->state == PIECE_WAITING && last->kind == WIRE_OP_DECIDE && last->conn == conn)
+    if (last && last != piece && last->state == PIECE_WAITING && last->kind == WIRE_OP_DECIDE && last->conn == conn) {
         TAILQ_INSERT_AFTER(&conn->line, last, piece, line);
-    else
-        TAILQ_INSERT_TAIL(&conn->line, piece, line);
-    conn_mark_dirty(conn);
+        conn_mark_dirty(conn);
+        TRACE_PIECE(piece, "waits");
+    } else {
+        conn_append_urgent(conn, piece);
+    }
     conn->decide = piece;
-    TRACE_PIECE(piece, "waits");
 }
 
 void conn_prepend(struct conn *conn, struct piece *piece)

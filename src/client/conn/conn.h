@@ -37,6 +37,17 @@ static inline void conn_append(struct conn *conn, struct piece *piece)
 }
 void conn_prepend(struct conn *conn, struct piece *piece);
 
+/** Like conn_append(), for a request that must not wait for a burst: it goes to the front during one. */
+static inline void conn_append_urgent(struct conn *conn, struct piece *piece)
+{
+    if (conn->queue->pending > WINDOW_CALLS && conn->state == CONN_READY)
+        TAILQ_INSERT_HEAD(&conn->line, piece, line);
+    else
+        TAILQ_INSERT_TAIL(&conn->line, piece, line);
+    conn_mark_dirty(conn);
+    TRACE_PIECE(piece, "waits");
+}
+
 /** Queues a commit or abort request (DECIDE). If another one is queued, inserts it directly after that, so that both
  *  are sent in one request. */
 void conn_append_decide(struct conn *conn, struct piece *piece);

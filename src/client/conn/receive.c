@@ -124,6 +124,7 @@ static void take_failure(struct conn *conn, struct piece *piece, const struct wi
 {
     struct err why;
     leave(conn, piece);
+    conn->extended_ns = conn->queue->now_ns;
     TRACE_PIECE(piece, status_name(response->status));
     if (piece->state == PIECE_GHOST) {
         piece_free(&conn->queue->slots, piece);
@@ -347,7 +348,7 @@ static ALWAYS_INLINE void end_short(struct conn *conn, struct piece *piece)
     piece_recycle(&queue->slots, piece);
     op_recycle(queue, op);
     if (--queue->pending == 0 && queue->internal == 0)
-        queue->deadline_ns = NEVER;
+        queue->deadline_ns = queue->scan_ns = NEVER;
     queue->called_back++;
     callback(arg, &good);
 }

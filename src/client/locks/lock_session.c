@@ -20,6 +20,7 @@
 #define LEASE_MS_MAX 30000u
 #define RENEWALS 3u         /* renewals per lease period */
 #define RETRY_NS 100000000u /* delay before a failed background request is retried */
+#define BURST_RETRIES 3u
 
 enum lock_state { LOCK_REQUESTED, LOCK_HELD, LOCK_LOST, LOCK_RELEASING };
 
@@ -72,6 +73,7 @@ struct mcomp_lock {
     bool take_pending;                /* the caller's take operation is in flight */
     bool taken;                       /* the node granted the lock */
     bool is_stale;                    /* the grant's request is so old that the lease may have expired since */
+    uint8_t retries_left;             /* after a refusal because the client has too many locks and requests */
     uint32_t lease_ms;                /* the lease that the caller relies on */
     uint64_t deadline_ns;             /* end of the caller's wait */
     _Atomic uint8_t state;            /* enum lock_state; read by any thread */
@@ -126,7 +128,11 @@ static void send_background(struct background_request *background, enum wire_op 
     background->done = done;
     background->op = op;
     op->query = &background->query;
-    conn_append(conn, piece);
+    /* Nothing may overtake a Take of its own lock. */
+    if (background->lock ? background->lock->take_pending : background->node_state->epoch != conn->epoch)
+        conn_append(conn, piece);
+    else
+        conn_append_urgent(conn, piece);
 }
 
 /* ---- the lease ---- */
@@ -496,11 +502,15 @@ static void on_take_done(void *arg, const struct mcomp_completion *completion)
         set_alarm(node_state->lock_session, 0);
     if (completion->status == MCOMP_OK)
         extend_lease(node_state, lock->query.sent_ns);
-    if (completion->status != MCOMP_OK || !lock->taken || atomic_load(&lock->state) == LOCK_RELEASING) {
+    /* In a burst, the request may have overtaken the releases of earlier locks. */
+    bool is_early = completion->status == MCOMP_FAILED_PRECONDITION && lock->retries_left > 0;
+    lock->retries_left -= is_early;
+    if ((!is_early && (completion->status != MCOMP_OK || !lock->taken)) ||
+        atomic_load(&lock->state) == LOCK_RELEASING) {
         fail_take(lock, completion);
         return;
     }
-    if (lock->is_stale) { /* the node confirms the grant, or queues the ticket again */
+    if (is_early || lock->is_stale) { /* the node confirms a stale grant, or queues the ticket again */
         uint64_t left_ms = (lock->deadline_ns - earlier(lock->deadline_ns, clock_mono_ns())) / 1000000u + 1;
         struct mcomp_error error;
         if (submit_take(lock, (uint32_t)earlier(left_ms, MCOMP_NO_TIMEOUT), &error) != MCOMP_OK)
@@ -581,6 +591,7 @@ enum mcomp_status lock_queue_take(struct mcomp_queue *queue, const char *place, 
         return error_memory(error);
     *lock = (struct mcomp_lock){.node_state = node_state,
                                 .address = address,
+                                .retries_left = node_state->pending_takes > WINDOW_CALLS ? BURST_RETRIES : 0,
                                 .background = {.node_state = node_state, .lock = lock},
                                 .callback = callback,
                                 .arg = arg,

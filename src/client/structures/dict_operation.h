@@ -27,6 +27,8 @@ struct dict_request {
     bool has_version;   /* the step's condition is a version */
     bool out_of_memory; /* the request succeeded, but there was no memory for the value */
     bool is_job;        /* a job queue step, which uses `jobs` instead of `outputs` */
+    uint8_t call_class; /* enum call_class */
+    bool has_default_timeout;
     uint8_t size_class; /* in `cache` */
     struct wire_part part;
     struct dict_outputs outputs;
@@ -55,6 +57,7 @@ static ALWAYS_INLINE struct dict_request *dict_request_create(struct mcomp_queue
     request->wait_ms = 0;
     request->refusal = 0;
     request->is_get = request->found = request->has_version = request->out_of_memory = request->is_job = false;
+    request->call_class = CALL_ORDINARY;
     request->size_class = (uint8_t)size_class;
     request->outputs = (struct dict_outputs){0};
     return request;
@@ -69,6 +72,13 @@ static ALWAYS_INLINE struct conn *dict_request_find_conn(const struct mcomp_queu
     if (request->part.address >= grid->bytes || !queue->slots.free || queue->trace)
         return NULL;
     return queue->conns[split_node(&grid->segment, request->part.address)];
+}
+
+/** Returns true for a step that must overtake a burst in its connection's line, which only a run can do. */
+static inline bool dict_is_urgent(const struct mcomp_queue *queue, const struct dict_request *request)
+{
+    return (request->call_class == CALL_RENEWAL || request->call_class == CALL_RELEASE) &&
+           queue->pending > WINDOW_CALLS;
 }
 
 /** Encodes an Execute request with the step, following the contract of operation.encode. Never fails. */

@@ -227,10 +227,11 @@ static ALWAYS_INLINE bool try_submit(struct mcomp_queue *queue, struct dict_requ
 {
     struct conn *conn = dict_request_find_conn(queue, request);
     struct lane *lane = NULL;
-    if (!conn || !queue->free_ops || queue->closing)
+    if (!conn || !queue->free_ops || queue->closing || (!is_get && dict_is_urgent(queue, request)))
         return false;
     if (!is_get && !(lane = single_step_reserve(conn, request, queue->running ? queue->now_ns : clock_coarse_ns())))
         return false;
+    request->has_default_timeout = timeout_ms == MCOMP_TIMEOUT_DEFAULT;
     timeout_ms = submit_timeout_ms(queue->grid, timeout_ms);
     uint64_t deadline_ns = submit_can_share_clock(queue, timeout_ms) ? submit_shared_deadline_ns(queue, timeout_ms)
                                                                      : submit_deadline_ns(queue->grid, timeout_ms);
@@ -238,6 +239,7 @@ static ALWAYS_INLINE bool try_submit(struct mcomp_queue *queue, struct dict_requ
     op->callback = callback;
     op->arg = request;
     request->deadline_ns = deadline_ns;
+    op->has_default_timeout = request->has_default_timeout;
     op->timeout_ms = timeout_ms;
     op->range = (struct span_range){0};
     queue->pending++;
@@ -258,6 +260,7 @@ static enum mcomp_status submit_request(struct mcomp_queue *queue, struct dict_r
     if (try_submit(queue, request, request->is_get, timeout_ms, callback))
         return MCOMP_OK;
     struct submission submission = build_submission(queue->grid, request);
+    request->has_default_timeout = timeout_ms == MCOMP_TIMEOUT_DEFAULT;
     enum mcomp_status status = submit_async(queue, &submission, timeout_ms, callback, request, error);
     if (status == MCOMP_OK)
         request->deadline_ns = submission.deadline_ns;
@@ -378,20 +381,35 @@ static inline void complete_request(struct dict_request *request, const struct m
 
 static void on_request_done(void *arg, const struct mcomp_completion *completion);
 
-/** Sends a parked request to the part that now has its key. */
-static enum mcomp_status resubmit_request(void *arg, struct mcomp_error *error)
+/** Addresses a request to the part that now has its key. */
+static void update_part(struct dict_request *request)
 {
-    struct dict_request *request = arg;
     size_t key_bytes = 0;
     const uint8_t *key = request->location->kind == LOCATION_DICT
                              ? wire_find_key(request->message, request->bytes, request->is_get, &key_bytes)
                              : NULL;
     find_part(request->location, key, key_bytes, &request->part);
     request->bytes = wire_replace_part(request->message, request->bytes, &request->part);
+}
+
+enum mcomp_status dict_relocate(struct submission *submission, struct mcomp_error *error UNUSED)
+{
+    update_part(submission->dict);
+    submission->address = submission->dict->part.address;
+    submission->length = submission->dict->part.length;
+    return MCOMP_OK;
+}
+
+static enum mcomp_status resubmit_request(void *arg, struct mcomp_error *error)
+{
+    struct dict_request *request = arg;
+    update_part(request);
     request->refusal = 0;
     if (request->wait_ms)
         request->wait_ms = (uint32_t)earlier(request->wait_ms, long_wait_remaining_ms(request->wait_until_ns));
     struct submission submission = build_submission(request->queue->grid, request);
+    submission.has_default_timeout = request->has_default_timeout;
+    submission.is_resumed = true;
     return submit_async(request->queue, &submission, region_io_remaining_ms(request->deadline_ns), on_request_done,
                         request, error);
 }

@@ -117,6 +117,12 @@ static struct dict_request *build_request(struct mcomp_queue *queue, struct stru
     request->jobs = step->results;
     request->bytes = (size_t)(wire_job_step_put(request->message, &step->part, &converted) - request->message);
     request->wait_ms = step->wait_ms;
+    if (step->wait_ms)
+        request->call_class = CALL_WAITING;
+    else if (step->kind == JOBS_KEEP)
+        request->call_class = CALL_RENEWAL;
+    else if (step->kind == JOBS_DONE || step->kind == JOBS_RETRY)
+        request->call_class = CALL_RELEASE;
     if (queue && step->wait_ms)
         request->wait_until_ns = clock_coarse_ns() + queue->grid->tick_ns + (uint64_t)step->wait_ms * 1000000u;
     return request;

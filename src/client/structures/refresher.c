@@ -7,6 +7,7 @@
 #include "client/op.h"
 #include "client/regions/region_io.h"
 #include "client/structures/wait.h"
+#include "client/window.h"
 
 #define POLL_NS 2000000u
 #define REFRESH_MS_MAX 10000u /* limits how long closing a handle waits for its thread */
@@ -125,7 +126,7 @@ static void poll_calls(struct op *op, bool cancelled)
         poll_call(queue, parked, cancelled);
     }
     if (!TAILQ_EMPTY(queue->parked)) {
-        op_set_deadline(op, queue->now_ns + POLL_NS);
+        op_set_timer(op, queue->now_ns + POLL_NS);
         return;
     }
     free(queue->parked);
@@ -147,6 +148,7 @@ static bool start_polling(struct mcomp_queue *queue)
     TAILQ_INIT(calls);
     queue->parked = calls;
     op_set_deadline(op, 0);
+    windows_pause(queue); /* the calls in the backlogs would be refused, too */
     return true;
 }
 

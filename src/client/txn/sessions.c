@@ -47,7 +47,7 @@ static bool send_open_session(struct session *session)
     op->session = session;
     session->op = op;
     session->state = SESSION_OPENING;
-    conn_append(session->conn, piece);
+    conn_append_urgent(session->conn, piece);
     return true;
 }
 

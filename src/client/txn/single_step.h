@@ -25,7 +25,8 @@ static ALWAYS_INLINE struct lane *single_step_reserve(struct conn *conn, const s
                                                       uint64_t now_ns)
 {
     struct mcomp_queue *queue = conn->queue;
-    if (queue->spare_runs == 0 || conn->state != CONN_READY || request->bytes > conn->max_response)
+    if (queue->spare_runs == 0 || conn->state != CONN_READY || request->bytes > conn->max_response ||
+        conn->windows[request->call_class].calls >= WINDOW_CALLS)
         return NULL;
     struct lane *lane = lane_try_acquire(conn, now_ns);
     if (lane)
@@ -43,6 +44,7 @@ static ALWAYS_INLINE void single_step_start(struct op *op, struct conn *conn, st
     op->role = &role_step;
     op->dict = request;
     op->lane = lane;
+    conn->windows[request->call_class].calls++;
     op->margin_ns = deadline_ns == NEVER ? 0 : vote_margin_ns(left_ns);
     op_set_deadline(op, deadline_ns - op->margin_ns);
     conn_append(conn, piece);

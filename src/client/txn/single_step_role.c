@@ -9,7 +9,9 @@ bool single_step_plan(struct op *op, const struct submission *submission)
     struct conn *conn = dict_request_find_conn(queue, submission->dict);
     if (!queue->running)
         queue->now_ns = clock_mono_ns();
-    struct lane *lane = conn ? single_step_reserve(conn, submission->dict, queue->now_ns) : NULL;
+    struct lane *lane = conn && !dict_is_urgent(queue, submission->dict)
+                            ? single_step_reserve(conn, submission->dict, queue->now_ns)
+                            : NULL;
     if (!lane)
         return run_plan_step(op, submission);
     uint64_t deadline_ns = submission->deadline_ns;
@@ -32,6 +34,9 @@ bool single_step_handle_commit(struct piece *piece, const uint8_t *result, const
     lane_record_contact(op->lane);
     lane_release(op->lane, true);
     queue->spare_runs++;
+    struct window *window = &piece->conn->windows[op->dict->call_class];
+    window->calls--;
+    window->progress_ns = queue->now_ns;
     if (!TAILQ_EMPTY(&queue->waiting))
         transact_lane_free(piece->conn);
     return true;

@@ -5,6 +5,7 @@
 
 #include "base/le.h"
 #include "client/call.h"
+#include "client/operation_functions.h"
 #include "client/regions/region_io.h"
 #include "client/structures/refresher.h"
 #include "client/submit.h"
@@ -60,12 +61,16 @@ enum mcomp_status mcomp_txn_commit(struct mcomp_txn *txn, uint32_t timeout_ms, s
 
 /* ---- on a queue ---- */
 
-static enum mcomp_status submit_commit(struct mcomp_queue *queue, struct mcomp_txn *txn, uint32_t timeout_ms, mcomp_callback callback, void *arg,
+enum mcomp_status txn_relocate(struct submission *submission, struct mcomp_error *error)
+{
+    return submission->txn->steps ? txn_steps_locate(submission->txn, error) : MCOMP_OK;
+}
+
+static enum mcomp_status submit_commit(struct mcomp_queue *queue, struct submission *submission, uint32_t timeout_ms, mcomp_callback callback, void *arg,
                                        struct mcomp_error *error)
 {
-    struct submission wanted = {.kind = WIRE_OP_EXECUTE, .txn = txn};
-    enum mcomp_status status = txn->steps ? txn_steps_locate(txn, error) : MCOMP_OK;
-    return status != MCOMP_OK ? status : submit_async(queue, &wanted, timeout_ms, callback, arg, error);
+    enum mcomp_status status = txn_relocate(submission, error);
+    return status != MCOMP_OK ? status : submit_async(queue, submission, timeout_ms, callback, arg, error);
 }
 
 static void complete_commit(void *arg, const struct mcomp_completion *completion)
@@ -102,17 +107,20 @@ static enum mcomp_status resume_commit(void *arg, struct mcomp_error *error)
     for (; queued->next_step < txn->steps->count; queued->next_step++)
         if (location_is_stale(txn->steps->step[queued->next_step].location, NULL))
             return park_commit(txn) ? MCOMP_OK : error_memory(error);
-    return submit_commit(queued->queue, txn, region_io_remaining_ms(queued->deadline_ns), on_commit_done, txn, error);
+    struct submission submission = {.kind = WIRE_OP_EXECUTE, .txn = txn, .has_default_timeout = queued->has_default_timeout, .is_resumed = true};
+    return submit_commit(queued->queue, &submission, region_io_remaining_ms(queued->deadline_ns), on_commit_done, txn, error);
 }
 
 enum mcomp_status mcomp_queue_txn(struct mcomp_queue *queue, struct mcomp_txn *txn, uint32_t timeout_ms, mcomp_callback callback, void *arg,
                                   struct mcomp_error *error)
 {
     MC_ASSERT(!txn->under_way && txn->grid == queue->grid);
+    struct submission submission = {.kind = WIRE_OP_EXECUTE, .txn = txn};
     if (!txn->steps || txn->steps->count == 0 || !queue->follows_structures)
-        return submit_commit(queue, txn, timeout_ms, callback, arg, error);
-    txn->steps->queued = (struct queued_commit){queue, callback, arg, submit_deadline_ns(txn->grid, submit_timeout_ms(txn->grid, timeout_ms)), 0};
-    return submit_commit(queue, txn, timeout_ms, on_commit_done, txn, error);
+        return submit_commit(queue, &submission, timeout_ms, callback, arg, error);
+    txn->steps->queued = (struct queued_commit){queue, callback, arg, submit_deadline_ns(txn->grid, submit_timeout_ms(txn->grid, timeout_ms)), 0,
+                                                timeout_ms == MCOMP_TIMEOUT_DEFAULT};
+    return submit_commit(queue, &submission, timeout_ms, on_commit_done, txn, error);
 }
 
 /* ---- in one call ---- */

@@ -14,7 +14,10 @@ bool execute_start(struct txn_run *run)
     run->lane = lane_acquire(conn);
     run->state = RUN_FAST_PATH;
     op_set_deadline(op, run_vote_end_ns(run));
-    conn_append(conn, piece);
+    if (run->window == &conn->windows[CALL_RENEWAL] || run->window == &conn->windows[CALL_RELEASE])
+        conn_append_urgent(conn, piece);
+    else
+        conn_append(conn, piece);
     return true;
 }
 

@@ -61,7 +61,8 @@ struct txn_run {
         struct lane *lane;           /* in state RUN_FAST_PATH */
         struct txn_attempt *attempt; /* in state RUN_ATTEMPTING */
     };
-    uint64_t deadline_ns; /* the user's deadline */
+    struct window *window; /* where the run counts, or NULL */
+    uint64_t deadline_ns;  /* the user's deadline */
     /* end of the backoff; in RUN_QUEUED, when to stop waiting if the conflict queue has not advanced */
     uint64_t pause_ns;
     struct txn_turn *turn; /* owned; position in the conflict queue, or NULL if the run need not queue */
@@ -93,6 +94,12 @@ void transact_lane_free(struct conn *conn);
 /** Returns the deadline for a node's vote. A single-node transaction may wait for a lock on the node, so its vote may
  *  take until shortly before the user's deadline. */
 uint64_t run_vote_end_ns(const struct txn_run *run);
+
+/** Sets the deadline until which a queued transaction follows its structures. */
+void txn_set_deadline(struct mcomp_txn *txn, uint64_t deadline_ns);
+
+/** Restarts the run's timeout at `progress_ns`, if it is the default one. */
+void run_extend_deadline(struct txn_run *run, uint64_t progress_ns);
 
 /** Records why the run failed. `node` is the node at fault, or MCOMP_NO_NODE. */
 void run_record_error(struct txn_run *run, uint32_t node, const struct err *reason);

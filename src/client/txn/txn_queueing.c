@@ -6,7 +6,7 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
-#include "client/engine.h"
+#include "client/op.h"
 #include "client/txn/txn.h"
 #include "client/txn/txn_steps.h"
 
@@ -130,7 +130,7 @@ static void grant_turns(struct txn_queueing *turns, const struct mcomp_queue *qu
             !lines_overlap(&turn->changed, &all)) {
             atomic_store_explicit(&turn->granted, true, memory_order_release);
             if (turn->queue == queue)
-                op_set_deadline(turn->op, 0);
+                op_set_timer(turn->op, 0);
             else
                 wake_queue(turn->queue);
         }

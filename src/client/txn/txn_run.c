@@ -61,6 +61,44 @@ static bool uses(const struct txn_run *run, uint32_t node)
     return false;
 }
 
+/** Adds a run to queue->waiting. has_lanes() must have found or created all its connections. */
+static void list_waiting(struct mcomp_queue *queue, struct txn_run *run)
+{
+    TAILQ_INSERT_TAIL(&queue->waiting, run, waiting);
+    for (uint32_t i = 0; i < run->txn->share_count; i++)
+        queue->conns[run->txn->shares[i].node]->waiting_runs++;
+}
+
+static void unlist_waiting(struct mcomp_queue *queue, struct txn_run *run)
+{
+    TAILQ_REMOVE(&queue->waiting, run, waiting);
+    for (uint32_t i = 0; i < run->txn->share_count; i++)
+        queue->conns[run->txn->shares[i].node]->waiting_runs--;
+}
+
+void txn_set_deadline(struct mcomp_txn *txn, uint64_t deadline_ns)
+{
+    if (txn->step)
+        txn->step->deadline_ns = deadline_ns;
+    if (txn->steps)
+        txn->steps->queued.deadline_ns = deadline_ns;
+}
+
+void run_extend_deadline(struct txn_run *run, uint64_t progress_ns)
+{
+    if (!run->op->has_default_timeout || run->refused)
+        return;
+    run->deadline_ns = queue_extended_ns(run->op->queue, run->deadline_ns, progress_ns);
+    txn_set_deadline(run->txn, run->deadline_ns);
+}
+
+/** Restarts the default timeout of a run that waits for its first lane or for its turn, if another call has succeeded. */
+static void extend_deadline(struct txn_run *run)
+{
+    if (run->window && (run->attempts == 0 || run->state == RUN_QUEUED))
+        run_extend_deadline(run, run->window->progress_ns);
+}
+
 /** All nodes have a free lane for it. Otherwise sessions are being opened, at all nodes at once. */
 static inline bool has_lanes(struct mcomp_queue *queue, const struct txn_run *run)
 {
@@ -199,7 +237,7 @@ static bool may_go(struct txn_run *run)
     run->state = RUN_QUEUED;
     run->reason = LANE_BUSY; /* should its time be over first */
     TRACE(queue, "transaction: waits for earlier ones on the same bytes");
-    op_set_deadline(run->op, earlier(run->pause_ns, run->deadline_ns));
+    op_set_timer(run->op, earlier(run->pause_ns, run->deadline_ns));
     return false;
 }
 
@@ -217,10 +255,10 @@ static void try(struct txn_run *run)
         run->state = run->pause_ns == NEVER ? RUN_WAITING_FOR_LANES : RUN_BACKING_OFF;
         TRACE(queue, "transaction: waits for a session");
         if (run->state == RUN_WAITING_FOR_LANES)
-            TAILQ_INSERT_TAIL(&queue->waiting, run, waiting);
+            list_waiting(queue, run);
         else
             explain_pause(run);
-        op_set_deadline(run->op, earlier(run->pause_ns, run->deadline_ns));
+        op_set_timer(run->op, earlier(run->pause_ns, run->deadline_ns));
         return;
     }
     if (!fits_nodes(run))
@@ -240,15 +278,22 @@ static bool try_waiting(struct mcomp_queue *queue, struct txn_run *run)
     bool has_all = has_lanes(queue, run);
     if (!has_all && retry_ns(queue, run) == NEVER)
         return false;
-    TAILQ_REMOVE(&queue->waiting, run, waiting);
+    unlist_waiting(queue, run);
+    extend_deadline(run);
     try(run);
     return has_all;
 }
 
-static void lanes_came(struct mcomp_queue *queue)
+/** Tries the runs that wait for a node, until its lanes are taken and another session is being opened. */
+static void lanes_came(struct conn *conn)
 {
+    struct mcomp_queue *queue = conn->queue;
     for (struct txn_run *run = TAILQ_FIRST(&queue->waiting), *next; run; run = next) {
         next = TAILQ_NEXT(run, waiting);
+        if (!uses(run, conn->node) || run->refused)
+            continue;
+        if (!conn_has_free_lane(conn) && sessions_pending_request(conn))
+            return;
         (void)try_waiting(queue, run);
     }
 }
@@ -256,7 +301,7 @@ static void lanes_came(struct mcomp_queue *queue)
 void transact_lane_free(struct conn *conn)
 {
     struct mcomp_queue *queue = conn->queue;
-    for (struct txn_run *run = TAILQ_FIRST(&queue->waiting), *next; run; run = next) {
+    for (struct txn_run *run = TAILQ_FIRST(&queue->waiting), *next; run && conn->waiting_runs > 0; run = next) {
         next = TAILQ_NEXT(run, waiting);
         if (uses(run, conn->node) && try_waiting(queue, run))
             return;
@@ -269,7 +314,7 @@ static void pause_run(struct txn_run *run)
     run->state = RUN_BACKING_OFF;
     TRACE(queue, "transaction: pauses");
     run->pause_ns = queue->now_ns + coordinator_pause_ns(run->attempts ? run->attempts : 1, queue_random(queue));
-    op_set_deadline(run->op, earlier(run->pause_ns, run->deadline_ns));
+    op_set_timer(run->op, earlier(run->pause_ns, run->deadline_ns));
 }
 
 static void finish(struct txn_run *run, enum mcomp_txn_outcome outcome);
@@ -282,7 +327,7 @@ static void no_session(struct mcomp_queue *queue, struct conn *conn)
         next = TAILQ_NEXT(run, waiting);
         if (!uses(run, conn->node))
             continue;
-        TAILQ_REMOVE(&queue->waiting, run, waiting);
+        unlist_waiting(queue, run);
         run_record_error(run, conn->node, why);
         if (for_good) {
             finish(run, MCOMP_TXN_NOT_DONE); /* calls back, which may submit more, at the end of the list */
@@ -290,14 +335,14 @@ static void no_session(struct mcomp_queue *queue, struct conn *conn)
         }
         run->state = RUN_BACKING_OFF;
         run->pause_ns = sessions_retry_ns(conn);
-        op_set_deadline(run->op, earlier(run->pause_ns, run->deadline_ns));
+        op_set_timer(run->op, earlier(run->pause_ns, run->deadline_ns));
     }
 }
 
 static void on_session(struct conn *conn, bool opened)
 {
     if (opened)
-        lanes_came(conn->queue);
+        lanes_came(conn);
     else
         no_session(conn->queue, conn);
 }
@@ -331,8 +376,12 @@ static void init_run(struct txn_run *run, struct op *op, uint64_t deadline_ns)
 static struct txn_run *new_run(struct op *op, const struct submission *wanted)
 {
     struct txn_run *run = take_run(op->queue);
-    if (run)
-        init_run(run, op, wanted->deadline_ns);
+    if (!run)
+        return NULL;
+    init_run(run, op, wanted->deadline_ns);
+    run->window = wanted->window;
+    if (run->window)
+        run->window->calls++;
     return run;
 }
 
@@ -385,6 +434,7 @@ void run_promote_step(struct op *op)
     run->txn->under_way = true;
     run->attempts = 1;
     run->lane = op->lane;
+    run->window = &op->lane->session->conn->windows[request->call_class];
     run->state = RUN_FAST_PATH;
     TAILQ_FIRST(&op->pieces)->kind = WIRE_OP_EXECUTE;
 }
@@ -438,6 +488,11 @@ static void finish(struct txn_run *run, enum mcomp_txn_outcome outcome)
     struct mcomp_txn *txn = run->txn;
     if (run->turn)
         turn_end(&op->queue->grid->turns, run->turn, op->queue);
+    if (run->window) {
+        run->window->calls--;
+        if (outcome == MCOMP_TXN_COMMITTED || outcome == MCOMP_TXN_COMPARE_FAILED)
+            run->window->progress_ns = op->queue->now_ns;
+    }
     txn->result.outcome = outcome;
     txn->result.attempts = run->attempts;
     if (outcome != MCOMP_TXN_COMMITTED) {
@@ -620,7 +675,7 @@ static void cancel(struct txn_run *run)
     struct txn_attempt *attempt = run->state == RUN_ATTEMPTING ? run->attempt : NULL;
     bool unsent = !attempt || attempt_is_unsent(attempt);
     if (run->state == RUN_WAITING_FOR_LANES)
-        TAILQ_REMOVE(&run->op->queue->waiting, run, waiting);
+        unlist_waiting(run->op->queue, run);
     if (attempt)
         run_detach(run, attempt);
     run_set_error(run, MCOMP_NO_NODE, MCOMP_CANCELLED, "cancelled before the transaction was complete");
@@ -631,14 +686,10 @@ static void cancel(struct txn_run *run)
 static void stop_waiting(struct txn_run *run)
 {
     struct mcomp_queue *queue = run->op->queue;
-    TAILQ_REMOVE(&queue->waiting, run, waiting);
+    unlist_waiting(queue, run);
     for (uint32_t i = 0; i < run->txn->share_count; i++) {
         struct conn *conn = queue->conns[run->txn->shares[i].node];
-        bool wanted = false;
-        const struct txn_run *other;
-        TAILQ_FOREACH(other, &queue->waiting, waiting)
-            wanted = wanted || (conn && uses(other, conn->node));
-        if (conn && !wanted)
+        if (conn->waiting_runs == 0)
             sessions_cancel_opening(conn);
     }
 }
@@ -647,11 +698,14 @@ void run_on_deadline(struct op *op, bool cancelled)
 {
     struct txn_run *run = op->run;
     uint64_t now_ns = op->queue->now_ns;
+    extend_deadline(run);
     if (cancelled) {
         cancel(run);
     } else if (run->state == RUN_FAST_PATH) {
         if (execute_become_attempt(run, false))
             attempt_on_deadline(run->attempt->op, false);
+    } else if (run->state == RUN_WAITING_FOR_LANES && !run->refused && now_ns < run->deadline_ns) {
+        op_set_deadline(op, run->deadline_ns);
     } else if (run->state == RUN_WAITING_FOR_LANES) {
         if (!run->refused)
             explain_waiting(run);

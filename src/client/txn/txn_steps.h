@@ -35,6 +35,7 @@ struct queued_commit {
     void *arg;
     uint64_t deadline_ns;
     uint32_t next_step; /* the locations of earlier steps have been refreshed */
+    bool has_default_timeout;
 };
 
 struct txn_steps {

@@ -9,7 +9,7 @@ target_link_libraries(test_client_fixture PUBLIC mcomp_client PRIVATE mcomp_flag
 target_include_directories(test_client_fixture PUBLIC ${PROJECT_SOURCE_DIR}/test)
 target_link_options(test_client_fixture INTERFACE -Wl,--wrap=clock_gettime,--wrap=timerfd_settime)
 
-foreach(part arguments calls timeouts faults processes queue threads memory trace)
+foreach(part arguments calls timeouts faults processes queue threads memory trace window)
   mcomp_unit_test(client_${part} test_${part}.c LINK test_client_fixture)
 endforeach()
 mcomp_unit_test(client_connect conn/test_connect.c LINK test_client_fixture)
