@@ -207,6 +207,53 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_address(const struct m
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_fence(const struct mcomp_region *region,
                                                                 struct mcomp_txn *txn, struct mcomp_error *error);
 
+/* ---- arithmetic on arrays ----
+ * The nodes compute, so the stored elements are not transferred. The region must be an array of little-endian 32- or
+ * 64-bit integers or floating-point numbers. A row is what one index of its first dimension selects.
+ * Errors of both calls: INVALID_ARGUMENT for another type or operation; OUT_OF_RANGE if a row does not exist (nothing
+ * is sent); UNIMPLEMENTED from servers before 0.8; those of mcomp_region_read(). */
+
+enum mcomp_update {
+    MCOMP_UPDATE_ADD = 1, /* this and the next also for float16 and bfloat16 */
+    MCOMP_UPDATE_SUBTRACT,
+    MCOMP_UPDATE_MULTIPLY,
+    MCOMP_UPDATE_MINIMUM, /* NaN if either number is */
+    MCOMP_UPDATE_MAXIMUM
+};
+
+/** Replaces each element of the rows with these `count` indices by `element OPERATION operand`. `operands` has `count`
+ *  rows of the region's type. A repeated index is applied repeatedly, in the given order. Integers wrap around.
+ *  Atomic: each index takes effect exactly once, also if a server restarts, and atomically unless its row spans two
+ * nodes or exceeds half of max_message. Concurrent updates are never lost. It needs the rights to read and to write.
+ *  Errors: rows are updated in ascending order, so error->spans divides the region into up to three ranges: that in
+ * which the given rows were updated, that in which they may have been, and that in which they were not. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_update(struct mcomp_region *region,
+                                                                 enum mcomp_update operation, const uint64_t *rows,
+                                                                 size_t count, const void *operands,
+                                                                 uint32_t timeout_ms, struct mcomp_error *error);
+
+enum mcomp_reduction {
+    MCOMP_REDUCE_SUM = 1,  /* modulo 2^64 for integers */
+    MCOMP_REDUCE_REAL_SUM, /* computed in double, also for integers */
+    MCOMP_REDUCE_SQUARES,  /* the sum of the squares, computed in double */
+    MCOMP_REDUCE_MINIMUM,  /* NaN if any element is */
+    MCOMP_REDUCE_MAXIMUM,
+    MCOMP_REDUCE_NONZERO /* the number of elements that are not 0 */
+};
+
+/** The result of a reduction. */
+struct mcomp_number {
+    double real;      /* the result, rounded if it is a large integer */
+    uint64_t integer; /* the result if it is an integer, otherwise 0. Cast it to int64_t if the type is signed */
+};
+
+/** Reduces all elements of `count` rows, starting with row `first`, to one number. `count` must be at least 1.
+ *  Atomic: like mcomp_region_read(), only for each request to a node. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_reduce(struct mcomp_region *region,
+                                                                 enum mcomp_reduction operation, uint64_t first,
+                                                                 uint64_t count, struct mcomp_number *result,
+                                                                 uint32_t timeout_ms, struct mcomp_error *error);
+
 #ifdef __cplusplus
 }
 #endif

@@ -100,7 +100,7 @@ type OperationCount = pbOperationCount
 //	RestoreId                  uint64 // of the restore under way, or of the last that came to its end; 0 = none since the memory was made
 //	RestoreFile                uint64 // as RestoreBegin had it
 //	RestoreRound               uint32 // as RestoreBegin had it
-//	Transaction                *OperationCount // Execute, Prepare, Decide, Resolve; bytes: of items
+//	Transaction                *OperationCount // Execute, Prepare, Update, Decide, Resolve; bytes: of items
 //	Sessions                   uint32 // open now
 //	SessionsMax                uint32 // that this node has room for
 //	Prepared                   uint32 // transactions now: voted on, their ranges locked, not decided as far as this node knows

@@ -135,6 +135,7 @@ const struct operation operations[OP_COUNT] = {
     [WIRE_OP_STATUS] = QUERY("status", STATUS),
     [WIRE_OP_LIST_TRANSACTIONS] = QUERY("list_transactions", LIST_TRANSACTIONS),
     [WIRE_OP_MAP] = QUERY("map", MAP),
+    [WIRE_OP_REDUCE] = QUERY("reduce", REDUCE),
     [WIRE_OP_WATCH] = QUERY("watch", WATCH),
     [WIRE_OP_STATS] = QUERY("stats", STATS),
     [WIRE_OP_DIAGNOSE] = QUERY("diagnose", DIAGNOSE),

@@ -57,6 +57,9 @@ mcomp_client_test(many_queues node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/m
 mcomp_client_test(lock_leases node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/lock_leases.py)
 mcomp_client_test(scaling node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/scaling.py)
 mcomp_client_test(growth node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/growth.py)
+mcomp_client_test(array_sums python ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/array_sums.py Faults)
+mcomp_client_test(array_sums-long python ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/array_sums.py Upgrade Checkpoints)
+set_property(TEST clients-array_sums-long APPEND PROPERTY LABELS long)
 
 set(python_waits test_array test_interrupts test_pair test_snapshots) # for half of the time, mostly for time-outs: beside the others
 mcomp_client_test(python python ${MCOMP_PYTHON} tests --except test_django ${python_waits})

@@ -57,6 +57,25 @@ static inline void wire_same_items(const struct wire_txn *left, const struct wir
     }
 }
 
+static inline void wire_same_update(const struct wire_txn *left, const struct wire_txn *right)
+{
+    const struct wire_update *a = left->update, *b = right->update;
+    WIRE_SAME(a == NULL, b == NULL);
+    if (!a)
+        return;
+    WIRE_SAME(a->arithmetic.op, b->arithmetic.op);
+    WIRE_SAME(a->arithmetic.type, b->arithmetic.type);
+    WIRE_SAME(a->arithmetic.operand_type, b->arithmetic.operand_type);
+    wire_same_bytes(a->arithmetic.operands, a->arithmetic.operand_bytes, b->arithmetic.operands, b->arithmetic.operand_bytes);
+    WIRE_SAME(a->length, b->length);
+    WIRE_SAME(a->address_count, b->address_count);
+    WIRE_SAME(a->has_too_many, b->has_too_many);
+    for (uint32_t i = 0; i < left->item_count; i++) {
+        WIRE_SAME(left->items[i].address, right->items[i].address);
+        WIRE_SAME(left->items[i].repeats, right->items[i].repeats);
+    }
+}
+
 static inline void wire_same_txn(const struct wire_txn *left, const struct wire_txn *right)
 {
     WIRE_SAME(left == NULL, right == NULL);
@@ -72,6 +91,7 @@ static inline void wire_same_txn(const struct wire_txn *left, const struct wire_
     for (uint32_t i = 0; i < left->more_count; i++)
         wire_same_id(&left->more[i], &right->more[i]);
     wire_same_items(left, right);
+    wire_same_update(left, right);
     WIRE_SAME(left->participant_count, right->participant_count);
     for (uint32_t i = 0; i < left->participant_count; i++) {
         WIRE_SAME(left->participants[i].node, right->participants[i].node);

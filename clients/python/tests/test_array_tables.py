@@ -150,7 +150,7 @@ class Tables(unittest.TestCase):
         self.assertEqual([adder.returncode for adder in adders], [0] * 4)
         self.assertEqual(self.table[7].tolist(), [20 * count] * SHAPE[1])
 
-    def test_a_failed_add_reports_the_updated_rows(self) -> None:
+    def test_a_failed_update_reports_the_updated_rows(self) -> None:
         rows, execute = [0, 40_000, 79_999], atomic._Update._execute
         self.table[rows] = 0
         outcomes = iter((execute, mock.Mock(side_effect=mcomp.TimedOut("injected"))))
@@ -158,7 +158,7 @@ class Tables(unittest.TestCase):
             mock.patch.object(atomic._Update, "_execute", lambda *given: next(outcomes)(*given)),
             self.assertRaises(mcomp.TimedOut) as caught,
         ):
-            self.table.add_at(rows, 1)
+            np.fmax.at(self.table, rows, 1)  # which the client computes
         for ranges, value in (caught.exception.done, 1), (caught.exception.not_done, 0):
             self.assertCountEqual(
                 ranges, [(self.table[row].address, 512) for row in rows if self.table[row, 0] == value]

@@ -26,8 +26,8 @@ static double rate(uint64_t now, uint64_t before, double seconds)
  *  docs/grafana has the same list. */
 static bool is_call(const char *operation)
 {
-    static const char *const patterns[] = {"read", "write", "add", "cas", "multi", "execute", "prepare", "steps", "prepare-steps", "dict-*", "job-*",
-                                           "log-read", "take", "release", "holders", "look-up", "open-part", "*-region"};
+    static const char *const patterns[] = {"read", "write", "add", "cas", "multi", "update", "reduce", "execute", "prepare", "steps", "prepare-steps",
+                                           "dict-*", "job-*", "log-read", "take", "release", "holders", "look-up", "open-part", "*-region"};
     for (size_t i = 0; i < sizeof patterns / sizeof *patterns; i++)
         if (fnmatch(patterns[i], operation, 0) == 0)
             return true;

@@ -49,6 +49,7 @@ struct mcomp_txn {
     uint64_t region_bytes;             /* up to the last byte there that an item has */
     struct dict_request *step; /* what it consists of, instead of items; NULL: of items (dict_operation.h) */
     struct txn_steps *steps;   /* owned; beside items; NULL: there are none (txn_steps.h) */
+    struct Mcomp__V1__RowUpdate *update; /* borrowed; if not NULL, it is sent as an Update, and the only item just selects the node */
     bool under_way;
     bool judged; /* verdicts are those of the last attempt. Else all compares held, if it was committed, and nothing is known, if not */
     uint32_t verdict_capacity, before_capacity;

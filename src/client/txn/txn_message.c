@@ -75,6 +75,24 @@ static uint8_t *put_frame(uint8_t *out, struct piece *piece, uint32_t timeout_ms
     return out;
 }
 
+static __attribute__((noinline)) uint8_t *encode_update(uint8_t *out, struct piece *piece, uint32_t timeout_ms, const struct mcomp_txn *txn)
+{
+    Mcomp__V1__TransactionId id = MCOMP__V1__TRANSACTION_ID__INIT;
+    Mcomp__V1__Update update = MCOMP__V1__UPDATE__INIT;
+    Mcomp__V1__Request request = MCOMP__V1__REQUEST__INIT;
+    struct lane_id lane = id_of(piece);
+    id.session = lane.session;
+    id.lane = lane.lane;
+    id.generation = lane.generation;
+    id.sequence = lane.sequence;
+    update.id = &id;
+    update.rows = txn->update;
+    request.region_epoch = region_io_epoch_to_send(txn, txn->shares[0].node);
+    request.op_case = MCOMP__V1__REQUEST__OP_UPDATE;
+    request.update = &update;
+    return piece_put_request(out, piece, timeout_ms, &request);
+}
+
 uint8_t *txn_encode_vote(uint8_t *out, struct piece *piece, uint32_t timeout_ms)
 {
     const struct op *op = piece->op;
@@ -84,6 +102,8 @@ uint8_t *txn_encode_vote(uint8_t *out, struct piece *piece, uint32_t timeout_ms)
     struct lane_id id = id_of(piece);
     if (run->txn->step)
         return dict_encode_step(out, piece, timeout_ms, &id, run->txn->step);
+    if (run->txn->update)
+        return encode_update(out, piece, timeout_ms, run->txn);
     struct wire_txn request = {.has_id = true, .id = id, .items = share_items(share), .item_count = share->item_count,
                                .wait_ms = run->txn->wait_ms, .region_epoch = region_io_epoch_to_send(run->txn, share->node)};
     if (piece->kind == WIRE_OP_PREPARE && !fill_participants(&request, op->attempt, arena))

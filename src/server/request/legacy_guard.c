@@ -149,6 +149,7 @@ static bool is_denied(struct guard *guard, const struct wire_request *request)
         return false;
     switch (request->op) {
     case WIRE_OP_READ:
+    case WIRE_OP_REDUCE:
     case WIRE_OP_WRITE:
         return is_access_denied(guard, placeholder, request->address, request->length, request->op == WIRE_OP_WRITE);
     case WIRE_OP_FETCH_ADD:
@@ -164,6 +165,7 @@ static bool may_deny_request(const struct node *node, const struct wire_request 
     bool may_deny = false;
     switch (request->op) {
     case WIRE_OP_READ:
+    case WIRE_OP_REDUCE:
         return has_added_nodes(node);
     case WIRE_OP_WRITE:
         return legacy_guard_may_deny(node, request->address, request->length, true);
@@ -172,6 +174,7 @@ static bool may_deny_request(const struct node *node, const struct wire_request 
         return legacy_guard_may_deny(node, request->address, ATOMIC_WORD_BYTES, true);
     case WIRE_OP_MULTI:
     case WIRE_OP_EXECUTE:
+    case WIRE_OP_UPDATE:
     case WIRE_OP_PREPARE:
     case WIRE_OP_EXECUTE_STEPS:
     case WIRE_OP_PREPARE_STEPS:

@@ -82,7 +82,7 @@ static void put_own(uint8_t *frame, uint8_t *end, const uint8_t *data, uint64_t 
 
 static void put_own_request(const struct wire_request *r)
 {
-    if (r->txn && r->op != WIRE_OP_MULTI && !r->full) { /* clients leave Multi and several steps to generated code */
+    if (r->txn && r->op != WIRE_OP_MULTI && r->op != WIRE_OP_UPDATE && !r->full) { /* clients leave Multi, Update and several steps to generated code */
         struct wire_txn txn = *r->txn;
         txn.region_epoch = r->region_epoch;
         uint8_t *whole = allocate(wire_txn_bytes_most(&txn));

@@ -9,7 +9,7 @@ import unittest
 
 from lib import case
 from lib.names import NamesGrid
-from lib.txn import Session, add, compare, read, said, write
+from lib.txn import Session, add, compare, read, said, word, write
 
 KIB, MIB = 1 << 10, 1 << 20
 END = 2 * MIB  # of two nodes, whose directory has 64 KiB instead of the usual 256
@@ -111,6 +111,22 @@ class Reading(DirectoryCase):
         session = Session(shop)
         for _ in range(2):  # the second result is the recorded one
             self.assertEqual(session.execute(1, reads=reads[1:])["transaction"]["answer"], b"".join(wanted[1:]))
+
+    def test_arithmetic_reveals_and_changes_only_own_regions(self):
+        numbers = {"operation": 1, "type": 4, "length": 8}
+
+        def update(user, address):
+            rows = {**numbers, "operand_type": 4, "addresses": word(address), "operands": word(0)}
+            return self.connect(user).call("update", rows=rows)
+
+        shop = self.connect("shop")
+        self.assertEqual(shop.call("reduce", **numbers, address=MIB)["status"], "OK")
+        self.assertEqual(said(update("shop", MIB)), "COMMITTED")
+        for address in MIB + 4092, slot(PAYROLL) + 80, HEADER:
+            self.assert_denied(shop.call("reduce", **numbers, address=address))
+            self.assert_denied(update("shop", address))
+        for user in "ranger", "blind", "clerk":
+            self.assert_denied(update(user, slot(MINE) + 16))
 
     def test_a_range_over_the_directory_shows_all_of_it(self):
         self.assertEqual(self.fetch(self.connect("clerk")), image(range(len(ENTRIES))))

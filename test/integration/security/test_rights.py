@@ -46,6 +46,7 @@ RESTORERS, TAKERS, NODES = {"root", "node", "keeper"}, {"root", "node", "keeper"
 FAR = 512 * 1024  # an address outside all narrow grants
 WORD = {"address": FAR, "length": 8}
 DATA = {"address": FAR, "data": b"12345678"}
+NUMBERS = {"operation": 1, "type": 4, "length": 8}
 PART = {"address": FAR, "length": 1 << 18}
 NAME = {"session": 0, "lane": 0, "generation": 1 << 60, "sequence": 1}
 PARTICIPANTS = [{"node": 0, "id": NAME}]
@@ -58,6 +59,11 @@ SERVER: dict[str, tuple[dict[str, Any], set[str]]] = {
     "fetch_add": ({"address": FAR, "delta": 1}, WRITERS),
     "compare_and_swap": ({"address": FAR, "expected": 1, "desired": 1}, WRITERS),
     "multi": ({"reads": [WORD]}, READERS),
+    "update": (
+        {"rows": {**NUMBERS, "operand_type": 4, "addresses": FAR.to_bytes(8, "little"), "operands": bytes(8)}},
+        WRITERS,
+    ),
+    "reduce": ({**NUMBERS, "address": FAR}, READERS),
     "map": ({"address": FAR, "length": 4096, "cell_bytes": 4096}, READERS),
     "watch": ({"address": FAR, "length": 8}, READERS),
     "take": ({"address": FAR, "owner": b"0123456789abcdef", "ticket": 1}, WRITERS),
@@ -225,6 +231,12 @@ class Rights(unittest.TestCase):
         # the last restore is aborted when its connection closes
         with self.acting_as("root"), wire.Connection(self.grid.port(), tls=True) as node:
             wait_until(lambda: node.call("read", **WORD)["status"] == "OK")
+
+    def test_an_update_needs_the_rights_to_read_and_to_write_each_row(self) -> None:
+        for who, addresses, action in ("bo", [4096], "read"), ("bo", [0], "write"), ("ana", [0, 4092], "write"):
+            rows = SERVER["update"][0]["rows"] | {"addresses": b"".join(one.to_bytes(8, "little") for one in addresses)}
+            self.assert_denied(self.connect(who).call("update", rows=rows), f"may not {action}")
+        self.assert_denied(self.connect("bo").call("reduce", **NUMBERS, address=4092), "may not read")
 
     def test_operations_of_the_snapshot_process(self) -> None:
         for who in sorted(EVERYBODY):

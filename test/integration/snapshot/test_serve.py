@@ -141,8 +141,10 @@ class Serve(unittest.TestCase):
             self.assertEqual(answer["multi"]["data"], [self.image[K:K + 3], self.image[K + 7:K + 9]])
             self.assertEqual(connection.call("multi", **{"reads": [{"address": K, "length": 0}] * 1025})["status"], "INVALID_ARGUMENT")
             self.assertEqual(connection.call("list_transactions")["status"], "OK")
+            self.assertEqual(connection.call("reduce", operation=1, type=4, address=K, length=8)["status"], "UNIMPLEMENTED")
+            self.assertEqual(connection.call("update", rows={"addresses": K.to_bytes(8, "little")})["status"], "PERMISSION_DENIED")
         said = self.end(process, signal.SIGINT)
-        self.assertIn("(7 refused)", said)
+        self.assertIn("(9 refused)", said)
 
     def test_damage_is_told_and_the_rest_is_served(self):
         damaged = os.path.join(self.folder, "damaged.mcsnap")

@@ -39,6 +39,7 @@ def rows():
                                                            "nodePlusOne": 4294967295}}, PRECONDITION
     yield from data_rows()
     yield from multi_rows()
+    yield from numeric_rows()
     yield "status", {"id": 5, "status": {}}, OK
     yield from region_rows()
     yield from restore_rows()
@@ -88,6 +89,21 @@ def data_rows():
     yield "compare_and_swap_largest", {"id": 10, "compareAndSwap": {"address": 16384, "expected": MAX64, "desired": MAX64}}, OK
     yield "compare_and_swap_halves", {"id": 10, "compareAndSwap": {"address": 16384, "expected": BIG, "desired": BIG - 1}}, OK
     yield "compare_and_swap_out_of_range", {"id": 10, "compareAndSwap": {"address": MAX64 - 7}}, OUT
+
+
+def numeric_rows():
+    add = {"operation": "OPERATION_ADD", "type": "NUMBER_TYPE_INT32", "operandType": "NUMBER_TYPE_INT32", "length": 8,
+           "addresses": [12288, 12288, 12301], "operands": b(bytes(8))}
+    total = {"operation": "OPERATION_SUM", "type": "NUMBER_TYPE_FLOAT64", "address": 12288, "length": 16}
+    yield "update", {"id": 35, "update": {"rows": add}}, OK
+    yield "update_with_id", {"id": 35, "timeoutMs": 1000, "update": {"id": TXN, "rows": add}}, OK
+    yield "update_nothing", {"id": 35, "update": {}}, INVALID
+    yield "update_of_a_later_version", {"id": 35, "update": {"rows": {**add, "operation": 99}}}, INVALID
+    yield "update_length_2_63", {"id": 35, "update": {"rows": {**add, "length": BIG}}}, INVALID
+    yield "update_other_node", {"id": 35, "update": {"rows": {**add, "addresses": [65532]}}}, WRONG
+    yield "reduce", {"id": 35, "reduce": total}, OK
+    yield "reduce_nothing", {"id": 35, "reduce": {}}, INVALID
+    yield "reduce_address_max", {"id": 35, "reduce": {**total, "address": MAX64}}, OUT
 
 
 def multi_rows():

@@ -25,6 +25,8 @@ static const struct expected {
     {"fetch_add", "add", "fetch_add", true, false},
     {"compare_and_swap", "cas", "compare_and_swap", true, false},
     {"multi", "multi", "multi", true, false},
+    {"update", "update", "transaction", true, false},
+    {"reduce", "reduce", "read", true, true},
     {"status", "status", "other", false, true},
     {"restore_begin", "restore-begin", "other", true, true},
     {"restore_data", "restore-data", "other", true, true},

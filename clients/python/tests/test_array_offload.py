@@ -1,0 +1,366 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Arithmetic on the nodes: it gives NumPy's results, and is used exactly where the reference says."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import importlib
+import itertools
+import operator
+import os
+import unittest
+import warnings
+from unittest import mock
+
+import support
+from lib import case, wire
+from lib import grid as real
+from lib.relay import Relay
+from lib.waiting import PATIENCE_S
+
+import numpy as np
+
+import mcomp
+import mcomp.aio
+from mcomp._arrays import offload_ranges, reductions
+from mcomp._arrays.base import ArrayBase
+
+SEED = int(os.environ.get("MCOMP_TEST_SEED", "1"))
+SEGMENT_BYTES = 1 << 20
+FULL = [np.dtype(name) for name in ("f4", "f8", "i4", "i8", "u4", "u8")]
+HALVES = [np.dtype("f2")]
+with contextlib.suppress(ImportError):
+    HALVES.append(np.dtype(importlib.import_module("ml_dtypes").bfloat16))
+UFUNCS = np.add, np.subtract, np.multiply, np.minimum, np.maximum
+OFFLOADED = [*itertools.product(FULL, UFUNCS), *itertools.product(HALVES, UFUNCS[:2])]
+
+
+def random_values(rng, dtype, shape, special=True):
+    """Returns numbers of all sizes. With `special`, some overflow or are not finite."""
+    if dtype.kind in "iu":
+        limits = np.iinfo(dtype)
+        found = rng.integers(limits.min, limits.max, shape, dtype, endpoint=True)
+        return np.asarray(found >> rng.integers(0, limits.bits, shape).astype(dtype))
+    found = np.asarray(rng.standard_normal(shape) * 10.0 ** rng.integers(-8, 4, shape))
+    if special:
+        large = 3e38 if dtype.kind == "V" else float(np.finfo(dtype).max)
+        odd = rng.choice([np.nan, np.inf, -np.inf, large, -large, 0.0, -0.0], shape)
+        found = np.where(rng.random(shape) < 0.02, odd, found)
+    return found.astype(dtype)
+
+
+@contextlib.contextmanager
+def recorded_warnings():
+    """Yields a set that gets the kinds of floating-point warnings, such as "overflow"."""
+    kinds = set()
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always")
+        yield kinds
+    kinds.update(str(one.message).split()[0] for one in caught if one.category is RuntimeWarning)
+
+
+class Offload(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.real = cls.enterClassContext(real.Grid(nodes=3, segment_size="1MiB", server='max_message = "64KiB"'))
+        cls.grid = cls.enterClassContext(mcomp.Grid(cls.real.config, timeout=PATIENCE_S))
+        cls.nodes = [cls.enterClassContext(wire.Connection(cls.real.port(node))) for node in range(3)]
+
+    def setUp(self):
+        self.rng = np.random.default_rng(SEED)
+        self.enterContext(warnings.catch_warnings())
+        warnings.resetwarnings()
+        self.enterContext(mock.patch.object(reductions, "AT_ONCE_BYTES", 0))
+        self.enterContext(mock.patch("mcomp._arrays.base.BLOCK_BYTES", 1))
+
+    def count(self, operation):
+        lists = (node.call("stats")["stats"]["operations"] for node in self.nodes)
+        return sum(one["count"]["count"] for operations in lists for one in operations if one["operation"] == operation)
+
+    @contextlib.contextmanager
+    def sends(self, operation, expected=True):
+        before = self.count(operation)
+        yield
+        self.assertEqual(self.count(operation) > before, expected, f"whether {operation} was sent")
+
+    def place(self, local):
+        """Returns a copy in the grid, at any alignment, across the end of a node."""
+        address = SEGMENT_BYTES - int(self.rng.integers(1, local.nbytes))
+        if self.rng.random() < 0.5:
+            address -= address % local.itemsize
+        array = self.grid.array(address, local.shape, local.dtype, views=True)
+        array[...] = local
+        return array
+
+    def assert_same(self, found, expected, ufunc=None):
+        """Compares the bits, except those of a NaN, and the sign of 0 in an extreme, which NumPy leaves open."""
+        raw = f"u{expected.itemsize}"
+        differs = found.view(raw) != expected.view(raw)
+        if expected.dtype.kind not in "iu":
+            differs &= ~(np.isnan(found) & np.isnan(expected))
+            differs &= found != expected if ufunc in (np.minimum, np.maximum) else True
+        self.assertFalse(differs.any(), f"{found[differs][:5]} instead of {expected[differs][:5]}")
+
+    def check(self, local, ufunc, change, array=None):
+        """Applies change() to a local array and to its copy in the grid, and compares results, warnings and errors."""
+        array, outcomes = self.place(local) if array is None else array, []
+        for target in local, array:
+            with recorded_warnings() as kinds:
+                try:
+                    change(target)
+                except (TypeError, ValueError, OverflowError) as error:
+                    kinds.add(type(error))
+            outcomes.append(kinds)
+        self.assert_same(array.read(), local, ufunc)
+        return outcomes
+
+    def operands(self, dtype, shape):
+        """Yields operands that the nodes must accept: of the full shape, broadcast, strided, and scalar."""
+        wider = {"float32": "f8", "float16": "f4", "bfloat16": "f4"}.get(dtype.name, dtype)
+        for one in shape, shape[1:], (shape[0], *[1] * (len(shape) - 1)):
+            yield random_values(self.rng, dtype, one)
+        yield random_values(self.rng, np.dtype(wider), shape)
+        yield random_values(self.rng, dtype, shape[::-1]).T
+        yield random_values(self.rng, dtype, ())[()]
+
+    def test_at_equals_numpy(self):
+        for _, (dtype, ufunc) in itertools.product(range(case.scale(4)), OFFLOADED):
+            row = [(), (1,), (3,), (37,), (4, 16)][self.rng.integers(5)]
+            rows = self.rng.integers(-200, 200, 300) // self.rng.choice([1, 50], 300)
+            for value in self.operands(dtype, (len(rows), *row)):
+                with self.subTest(dtype=dtype, ufunc=ufunc, row=row, value=(value.dtype, value.shape)):
+                    local = random_values(self.rng, dtype, (200, *row))
+                    with self.sends("update"):
+                        self.check(local, ufunc, lambda array, u=ufunc, r=rows, v=value: u.at(array, r, v))
+
+    def test_in_place_arithmetic_equals_numpy(self):
+        for _, (dtype, ufunc) in itertools.product(range(case.scale(2)), OFFLOADED):
+            shape = (140_000 // dtype.itemsize // 37, 37)
+            for value in self.operands(dtype, shape):
+                with self.subTest(dtype=dtype, ufunc=ufunc, value=(value.dtype, value.shape, value.strides)):
+                    local = random_values(self.rng, dtype, shape)
+                    is_copied = np.ndim(value) == 2 and not (value.shape == shape and value.flags.c_contiguous)
+                    with self.sends("update", not is_copied):
+                        expected, found = self.check(local, ufunc, lambda a, u=ufunc, v=value: u(a, v, out=a))
+                    self.assertEqual(found, expected)
+
+    def test_operands_of_other_types(self):
+        scalars = [
+            True,
+            3,
+            -3,
+            0.5,
+            0.1,
+            70_000,
+            1 << 40,
+            1 << 70,
+            1e300,
+            float("nan"),
+            1j,
+            np.float32(0.1),
+            np.int8(-1),
+        ]
+        arrays = [np.arange(-2, 3).astype(name) for name in ("?", "i1", "u2", "i4", "i8", "u8", "f2", "f4", "f8")]
+        arrays += [np.arange(5) << 33, np.arange(5) / 3, np.arange(4)]
+        self.enterContext(mock.patch.object(offload_ranges, "UPDATE_BYTES_MIN", 0))
+        for dtype, value in itertools.product(FULL + HALVES, scalars + arrays):
+            ufunc = UFUNCS[self.rng.integers(len(UFUNCS))]
+            for change in lambda a, u=ufunc, v=value: u(a, v, out=a), lambda a, u=ufunc, v=value: u.at(a, [1, 2, 1], v):
+                with self.subTest(dtype=dtype, ufunc=ufunc, value=value):
+                    local = random_values(self.rng, dtype, (4, 5), special=False)
+                    expected, found = self.check(local, ufunc, change)
+                    self.assertEqual(found - {"overflow", "invalid"}, expected - {"overflow", "invalid"})
+
+    def test_all_16_bit_numbers(self):
+        for dtype in HALVES:
+            every = np.arange(1 << 16, dtype="u2").view(dtype)
+            with np.errstate(all="ignore"):
+                near_ties = every.astype("f4") * self.rng.choice(np.array([2**-8, 2**-11, 1.5 * 2**-11], "f4"), 1 << 16)
+                for value in self.rng.permutation(every), near_ties:
+                    with self.subTest(dtype=dtype, value=value.dtype), self.sends("update"):
+                        self.check(every.copy(), np.add, lambda array, v=value: np.add(array, v, out=array))
+
+    def test_keys_and_layouts(self):
+        mask = np.arange(40) % 3 == 0
+        offloaded = [5, (5, 2), slice(3, 9), mask, [[1, 2], [2, 1]], ([1, 1, 7], [0, 0, 3]), ([3, 3], 1, slice(2, 6))]
+        others = [(slice(None), [1, 1]), ([4, 4], slice(None, None, -1)), ([4, 4], ..., 0), []]
+        for key, is_offloaded in [*((key, True) for key in offloaded), *((key, False) for key in others)]:
+            local = random_values(self.rng, np.dtype("i8"), (40, 4, 8))
+            array = self.grid.array(0, local.shape, local.dtype, views=True)
+            array[...] = local
+            value = random_values(self.rng, local.dtype, local[key].shape)
+            with self.subTest(key=key), self.sends("update", is_offloaded):
+                self.check(local, np.add, lambda target, k=key, v=value: np.add.at(target, k, v), array)
+        views = [
+            (lambda a: a.T, True),
+            (lambda a: a[::-1], True),
+            (lambda a: a[10:], True),
+            (lambda a: a[:, 1:], False),
+        ]
+        for view, is_offloaded in views:
+            local = random_values(self.rng, np.dtype("f4"), (300, 100))
+            value = view(random_values(self.rng, local.dtype, local.shape))
+            with self.subTest(strides=view(local).strides), self.sends("update", is_offloaded):
+                self.check(local, np.add, lambda target, f=view, v=value: operator.iadd(f(target), v))
+
+    def test_a_row_with_more_operands_than_a_message_has(self):
+        rows = np.append(np.full(5000, 7), np.arange(3000))
+        self.check(np.zeros(3000, "i8"), np.add, lambda array: np.add.at(array, rows, np.arange(len(rows))))
+
+    def test_floating_point_errors(self):
+        for dtype, (start, value, kind) in itertools.product(
+            ("f2", "f4", "f8"), [(None, None, "overflow"), (np.inf, -np.inf, "invalid")]
+        ):
+            start, value = (np.array(one or np.finfo(dtype).max, dtype) for one in (start, value))
+            array = self.grid.array(0, 4, dtype)
+            array[...] = start
+            with np.errstate(all="raise"), self.assertRaisesRegex(FloatingPointError, kind):
+                array.add_at([1], value)
+            with warnings.catch_warnings(), self.assertRaisesRegex(RuntimeWarning, kind):
+                warnings.simplefilter("error")
+                array.add_at([1], value[None])
+            np.testing.assert_array_equal(array.read(), start)
+            with self.sends("update"), self.assertWarnsRegex(RuntimeWarning, kind):
+                array.add_at([1], value)
+            with self.sends("update"), recorded_warnings() as kinds:
+                array.add_at([2], np.zeros((), dtype))
+            self.assertEqual(kinds, set())
+
+    def test_reductions_equal_numpy(self):
+        functions = [np.sum, np.mean, np.min, np.max, np.count_nonzero, np.any, np.all, np.linalg.norm]
+        functions += [lambda a, u=ufunc: u.reduce(a, axis=None) for ufunc in (np.add, np.minimum, np.maximum)]
+        for _, dtype, kind in itertools.product(range(case.scale(4)), FULL, ("plain", "special", "zeros", "ones")):
+            shape = (int(self.rng.integers(2500, 3500)), 7)
+            local = random_values(self.rng, dtype, shape, special=kind == "special")
+            if kind in ("zeros", "ones"):
+                local[...] = kind == "ones"
+                local.flat[self.rng.integers(local.size, size=self.rng.integers(2))] = kind == "zeros"
+            array = self.place(local)
+            for function in functions:
+                with self.subTest(dtype=dtype, kind=kind, function=function), np.errstate(all="ignore"):
+                    with self.sends("reduce"):
+                        found, expected = function(array), function(local)
+                    self.assertEqual(np.asarray(found).dtype, np.asarray(expected).dtype)
+                    if np.asarray(expected).dtype.kind != "f":
+                        self.assertEqual(found, expected)
+                    else:
+                        precise = np.asarray(function(local.astype("f8"))).astype(expected.dtype)
+                        np.testing.assert_allclose(found, precise, rtol=2e-7 if dtype == "f4" else 1e-11)
+
+    def test_reductions_that_the_client_computes(self):
+        local = random_values(self.rng, np.dtype("f8"), (3000, 7), special=False)
+        array = self.place(local)
+        calls = [
+            lambda a: a.sum(0),
+            lambda a: a[:, 1:].sum(),
+            lambda a: a.max(initial=1e9),
+            lambda a: a.sum(dtype="f4"),
+        ]
+        with self.sends("reduce", False):
+            for call in calls:
+                np.testing.assert_allclose(call(array), call(local), rtol=1e-3)
+            with mock.patch.object(reductions, "AT_ONCE_BYTES", 32 << 20):
+                self.assertEqual(array.sum(), local.sum())
+        self.assertEqual(array.sum(keepdims=True).shape, (1, 1))
+        array[:2, 0] = np.finfo("f8").max
+        with self.assertWarnsRegex(RuntimeWarning, "overflow"):
+            self.assertEqual(array.sum(), np.inf)
+
+    def test_asyncio(self):
+        async def use():
+            async with mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S) as grid:
+                array, ones = grid.array(SEGMENT_BYTES - 80_004, (10_000, 4), "i4"), np.ones((10_000, 4), "i4")
+                await array.fill(0)
+                adds = [asyncio.ensure_future(array.add_at(np.arange(10_000), ones)) for _ in range(5)]
+                await asyncio.sleep(0)
+                ones[...] = 0  # another task may reuse the buffer
+                await asyncio.gather(*adds)
+                self.assertEqual((await array.min(), await array.sum()), (5, 200_000))
+
+        with self.sends("update"), self.sends("reduce"):
+            asyncio.run(use())
+
+    def test_a_failed_call_reports_the_updated_rows(self):
+        row = SEGMENT_BYTES // 64
+        array = self.grid.array(0, (2 * row, 8), "i8")
+        array[[0, row]] = 0
+        with mcomp.Grid(self.real.config, timeout=PATIENCE_S) as grid:
+            table = grid.array(0, array.shape, array.dtype)
+            table.add_at([0, row], 1)
+            with support.stopped(self.real.servers[1]), self.assertRaises(mcomp.Error) as caught:
+                with mock.patch.object(grid._options, "timeout", 0.3):
+                    table.add_at([0, row], 1)
+        error = caught.exception
+        self.assertIn((SEGMENT_BYTES, 64), error.unknown + error.not_done)
+        self.assertCountEqual(error.done + error.unknown + error.not_done, [(0, 64), (SEGMENT_BYTES, 64)])
+        for address, _ in error.done:
+            self.assertEqual(array[address // 64, 0], 2)
+
+
+class OlderServer(unittest.TestCase):
+    """Node 0 is behind a relay, which can make it refuse the requests as version 0.7 does."""
+
+    def setUp(self):
+        self.servers = self.enterContext(real.Grid(nodes=2, segment_size="1MiB"))
+        self.refused, self.is_old, self.failover = 0, True, None
+        self.relay = self.enterContext(Relay(self.servers, self.forward))
+        self.grid = self.enterContext(mcomp.Grid(self.servers.config, timeout=PATIENCE_S))
+        self.array = self.grid.array(SEGMENT_BYTES - 80_000, 20_000, "i8", views=True)
+
+    def forward(self, body):
+        request = wire.decode("Request", body)
+        if "update" in request and self.failover:
+            with wire.Connection(self.servers.port(0)) as node:
+                if self.failover == "executed":
+                    node.call("update", **request["update"])
+            self.failover, self.is_old = None, True
+            self.relay.cut()
+        if not self.is_old or not request.keys() & {"update", "reduce"}:
+            return body
+        self.refused += 1
+        return wire.encode("Request", {"id": request["id"]})
+
+    def test_the_client_computes_until_it_reconnects(self):
+        local, rows = np.zeros(len(self.array), "i8"), np.array([1, 1, 15_000, 9_999, 10_000])
+        self.array.add_at([0], 0)
+        for target in local, self.array:
+            np.add.at(target, rows, rows)
+            np.add(target, np.arange(len(local)), out=target)
+            np.multiply(target, 3, out=target)
+        np.testing.assert_array_equal(self.array.read(), local)
+        with mock.patch.object(reductions, "AT_ONCE_BYTES", 0), mock.patch.object(ArrayBase, "_block_size", 1000):
+            self.assertEqual(self.array.sum(), local.sum())
+        self.assertEqual(self.refused, 1)
+        self.relay.cut()
+        for _ in range(2):
+            self.array.add_at([0], 1)
+        self.assertEqual((self.refused, self.array[0]), (2, 2))
+
+    def test_an_update_counts_once_if_an_older_backup_takes_over(self):
+        for expected, failover in enumerate(("executed", "lost"), 1):
+            self.is_old, self.failover = False, failover
+            self.array.add_at([5], 1)
+            self.assertEqual((self.array[5], self.failover), (expected, None))
+            self.is_old = False
+            self.relay.cut()
+            self.grid.status(0)
+
+
+class Regions(unittest.TestCase):
+    def test_other_regions_change_and_the_region_is_dropped(self):
+        with (
+            real.Grid(nodes=2, segment_size="1MiB") as servers,
+            mcomp.Grid(servers.config, timeout=PATIENCE_S) as grid,
+            mcomp.Grid(servers.config, timeout=PATIENCE_S) as other,
+        ):
+            array = grid.create_region("table", shape=(150_000,), dtype="i8").array()
+            for number in range(1, 4):
+                with wire.Connection(servers.port(number % 2)) as node:
+                    node.call("new_region_epoch")
+                array.add_at(np.arange(len(array)), 1)
+                self.assertEqual(set(array.read()), {number})
+            other.drop_region("table")
+            for change in lambda: array.add_at([1], 1), lambda: np.add(array, 1, out=array):
+                self.assertRaises(mcomp.NotFound, change)
+            self.assertFalse(any(grid.read(array.address, array.nbytes)))
