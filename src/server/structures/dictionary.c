@@ -194,12 +194,13 @@ static enum step_result run_step(struct segment_step *step, const uint8_t *bytes
     step->refusal = change->refusal;
     if (status != DICT_DONE)
         return status == DICT_REFUSED ? STEP_REFUSED : STEP_NOTHING;
+    /* This must come first, because long_refs_record() points a long value to a copy outside the block. */
+    if (context->step->dict.kind == DICT_RENEW && answer.has_value)
+        dict_lookup_mark_read(&context->lookup, block, answer.value.data - context->lookup.key_bytes);
     if (__builtin_expect(context->lookup.dict.has_pieces, 0) &&
         !long_refs_record(&context->step->refs, context->lookup.executor->may_sleep, context->lookup.hash,
                           answer.has_value ? &answer.value : NULL, &answer.released))
         return STEP_NOTHING;
-    if (context->step->dict.kind == DICT_RENEW && answer.has_value)
-        dict_lookup_mark_read(&context->lookup, block, answer.value.data - context->lookup.key_bytes);
     for (uint32_t i = 0; i < change->store_count; i++)
         step->store[i] = (struct step_store){(uint64_t)(block - bytes) + change->store[i].at, change->store[i].bytes,
                                              change->store[i].data};
