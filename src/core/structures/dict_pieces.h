@@ -20,6 +20,11 @@ static inline struct dict_block_write dict_piece_data_write(const struct dict_st
     return (struct dict_block_write){entry->at + entry->bytes, step->value.bytes, step->value.data};
 }
 
+/** Copies the key of the piece of full length that was stored at offset `at`. Returns false if that piece is no longer
+ *  there. The block may change concurrently, in which case the key may be arbitrary. */
+MUST_CHECK bool dict_load_full_piece(const struct dict *dict, const uint8_t *block, uint32_t at,
+                                     struct dict_piece *piece);
+
 /** Returns the offset in the block at which a piece of this length would be stored, or 0. It is only good for
  *  prefetching, since the block may change concurrently. */
 uint32_t dict_predict_piece_offset(const uint8_t *block, uint32_t bytes);

@@ -5,8 +5,11 @@ after stray writes."""
 
 from __future__ import annotations
 
+import concurrent.futures
+import itertools
 import os
 import random
+import struct
 import threading
 from typing import Any
 
@@ -15,10 +18,11 @@ from lib.dictionaries import ABORTED, ABSENT, COMMITTED, FULL, KIB, MIB, PRESENT
 from lib.grid import Grid
 from lib.pairs import Pairs
 from lib.snapshots import directory, take
-from lib.waiting import wait_until
+from lib.waiting import PATIENCE_S, wait_until
 
 KEYS = [b"ana", b"bo", b"carl", b"dora", b"emil"]
 LONGEST = MIB
+STORED_LENGTH_AT = 4032
 
 
 def random_value(rng: random.Random, max_bytes: int = 200 * KIB) -> dict[str, bytes]:
@@ -336,6 +340,82 @@ class Capacity(LongValueTestCase):
         self.commit("dict_put", b"y", value=longest)
         self.assertEqual(self.commit("dict_remove", b"x", want_before=True)["entry"]["value"], longest)
         self.assertEqual(self.scan(), {b"y": longest})
+
+
+class QuickEvictions(LongValueTestCase):
+    """A full cache evicts most long values without searching their block. That must not change which ones it loses."""
+
+    LENGTH, CAPACITY = 8000, 120
+
+    def setUp(self) -> None:
+        self.open(cache=True, server="io_threads = 2")
+        self.numbers = itertools.count()
+        self.put(3 * self.CAPACITY)
+
+    def put(self, count: int, **fields: Any) -> list[bytes]:
+        keys = [b"%d" % number for number in itertools.islice(self.numbers, count)]
+        for key in keys:
+            self.commit("dict_put", key, value={"data": bytes(self.LENGTH)}, **fields)
+        return keys
+
+    def count_evictions(self) -> int:
+        evictions: int = self.open_part(True, count=True)["dict"]["dropped"]
+        return evictions
+
+    def wait_until_expired(self, key: bytes) -> None:
+        wait_until(lambda: not self.scan(key), PATIENCE_S, "the expiry")
+
+    def test_expired_values_go_first(self) -> None:
+        for _ in range(self.CAPACITY):
+            self.wait_until_expired(*self.put(1, expire_ms=1))
+        self.assertGreater(len(self.scan()), self.CAPACITY * 0.6)
+
+    def test_values_that_expire_by_renewal_are_found_by_the_next_search(self) -> None:
+        for _ in range(4 * self.CAPACITY):
+            (key,) = self.put(1)
+            self.commit("dict_renew", key, expire_ms=1)
+        self.wait_until_expired(key)
+        evictions = self.count_evictions()
+        self.put(self.CAPACITY // 2)
+        self.assertLess(self.count_evictions() - evictions, self.CAPACITY // 4)
+
+    def test_a_cleared_cache_evicts_nothing(self) -> None:
+        evictions = self.count_evictions()
+        self.clear()
+        keys = self.put(self.CAPACITY // 2)
+        self.assertEqual((set(self.scan()), self.count_evictions()), (set(keys), evictions))
+
+    def test_a_cache_that_has_grown_evicts_nothing(self) -> None:
+        address, evictions = self.part["address"], self.count_evictions()
+        self.connection.call("write", address=address + STORED_LENGTH_AT, data=struct.pack("<QQ", address, 2 * MIB))
+        steps = [
+            {"part": self.part, "dict_put": {"key": b"new%d" % number, "value": {"data": bytes(self.LENGTH)}}}
+            for number in range(self.CAPACITY // 2)
+        ]
+        statuses = {self.connection.call("execute_steps", items={"steps": [step]})["status"] for step in steps}
+        self.assertIn("NOT_FOUND", statuses)
+        self.assertEqual(self.count_evictions(), evictions)
+
+    def test_concurrent_evictions_leave_every_value_complete(self) -> None:
+        def value_of(key: bytes) -> dict[str, bytes]:
+            rng = random.Random(key)
+            return {"data": rng.randbytes(rng.choice([50, 4001, 8000, 8000, 11000, 70000]))}
+
+        def write_and_read(seed: int) -> None:
+            rng = random.Random(seed)
+            with wire.Connection(self.grid.port(0)) as connection:
+                for _ in range(case.scale(1000)):
+                    *keys, read_key = (b"key%d" % rng.randrange(200) for _ in range(4))
+                    steps = [{"part": self.part, "dict_put": {"key": key, "value": value_of(key)}} for key in keys]
+                    self.assertEqual(connection.call("execute_steps", items={"steps": steps})["status"], "OK")
+                    entry = connection.call("dict_get", part=self.part, key=read_key)["dict_get"].get("entry")
+                    self.assertTrue(not entry or entry["value"] == value_of(read_key), read_key)
+
+        with concurrent.futures.ThreadPoolExecutor(4) as pool:
+            list(pool.map(write_and_read, range(4)))
+        found = self.scan(b"key")
+        self.assertGreater(len(found), 10)
+        self.assertEqual([key for key, value in found.items() if value != value_of(key)], [])
 
 
 class Jobs(LongValueTestCase):

@@ -19,13 +19,15 @@ MUST_CHECK enum mcomp_status long_value_check_new(const struct node *node, uint3
 struct long_value {
     struct dict_long_ref ref; /* Reference that the entry stores instead of the value. Its id is 0 if there is none. */
     uint64_t owner;           /* Hash of the entry's key. */
+    uint64_t expire_ms;       /* Lifetime of the entry, or 0. A cache uses it as a hint for eviction. */
 };
 
 /** Stores the pieces of a value under a claimed id, whose upper half a cache replaces. Sets *is_full if they do not all
  *  fit. Sets *stored before the first piece, so that the caller can clean up. */
 MUST_CHECK enum segment_outcome long_value_store(const struct executor *executor, const struct structure_ref *structure,
                                                  uint64_t id, uint64_t owner, const struct dict_value *value,
-                                                 struct long_value *stored, bool *is_full, struct err *err);
+                                                 uint64_t expire_ms, struct long_value *stored, bool *is_full,
+                                                 struct err *err);
 
 /** Removes the pieces of an unreferenced value. If the node is frozen or a block stays busy, they remain until
  *  space is freed in their blocks. */

@@ -152,6 +152,8 @@ static inline enum dict_status region_execute(struct region *region, struct dict
         if (status == DICT_DONE && step->is_piece && region->reuses_holes && step->kind == DICT_PUT) {
             const struct dict_block_write write = dict_piece_data_write(step, &region->change);
             memcpy(block + write.at, write.data, write.bytes);
+            if (region->reads)
+                dict_reads_add_piece(&region->reads[number], step, &region->change, now_us);
         }
         if (status == DICT_NO_SPACE) {
             enum dict_status freed = region_free_space(region, number, step, now_us);
