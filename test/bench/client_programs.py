@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Builds the programs in clients/, which measure a language's mcomp client or its best Redis client. Each function
-installs the dependencies of its language, and returns the command and its environment.
+installs the dependencies of its language, and returns the command and its environment. `top` is the checkout with the
+sources of the program and of mcomp's client.
 
 A program's argument is mcomp or redis. It measures once for each line of standard input, which has the seconds and the
 fields of Work. It then prints a JSON object: calls, per_second, p50_ns, and processor_ns, its CPU time per call.
@@ -25,7 +26,8 @@ from typing import NamedTuple
 
 from measure import TOP, tool
 
-FOLDER = os.path.join(TOP, "test", "bench", "clients")
+SOURCES = "test/bench/clients"
+FOLDER = os.path.join(TOP, SOURCES)
 # By default, glibc may return a long value's memory after each call, or not, which changes a rate up to fourfold.
 STEADY_HEAP = {"MALLOC_TRIM_THRESHOLD_": str(128 << 20), "MALLOC_MMAP_THRESHOLD_": str(16 << 20)}
 
@@ -113,7 +115,7 @@ def build_folder() -> str:
     return os.path.abspath(os.path.join(os.path.dirname(tool("dict_bench")), "..", ".."))
 
 
-def c_client() -> tuple[list[str], dict[str, str]]:
+def c_client(top: str = TOP) -> tuple[list[str], dict[str, str]]:
     """Compile the C program as a user would, with libmcomp and hiredis."""
     library = os.path.join(build_folder(), "src", "client")
     run(
@@ -121,11 +123,11 @@ def c_client() -> tuple[list[str], dict[str, str]]:
             "cc",
             "-O2",
             "-I",
-            os.path.join(TOP, "include"),
+            os.path.join(top, "include"),
             "-I/usr/include/hiredis",
             "-o",
             tool("one"),
-            os.path.join(FOLDER, "one.c"),
+            os.path.join(top, SOURCES, "one.c"),
             "-L",
             library,
             "-lmcomp",
@@ -137,7 +139,7 @@ def c_client() -> tuple[list[str], dict[str, str]]:
     return [tool("one")], {}
 
 
-def python_client() -> tuple[list[str], dict[str, str]]:
+def python_client(top: str = TOP) -> tuple[list[str], dict[str, str]]:
     if not os.path.isdir(os.path.join(tool("redis-py"), "hiredis")):
         run(
             [
@@ -152,8 +154,8 @@ def python_client() -> tuple[list[str], dict[str, str]]:
                 "protobuf",
             ]
         )
-    return [sys.executable, os.path.join(FOLDER, "one.py")], {
-        "PYTHONPATH": f"{os.path.join(TOP, 'clients', 'python')}:{tool('redis-py')}"
+    return [sys.executable, os.path.join(top, SOURCES, "one.py")], {
+        "PYTHONPATH": f"{os.path.join(top, 'clients', 'python')}:{tool('redis-py')}"
     }
 
 
@@ -165,16 +167,16 @@ def django_client() -> tuple[list[str], dict[str, str]]:
     }
 
 
-def node_client() -> tuple[list[str], dict[str, str]]:
+def node_client(top: str = TOP) -> tuple[list[str], dict[str, str]]:
     build = build_folder()
-    run([os.path.join(TOP, "clients", "node", "test", "run"), "--build"], MCOMP_BUILD=build)
+    run([os.path.join(top, "clients", "node", "test", "run"), "--build"], MCOMP_BUILD=build)
     if not os.path.isdir(os.path.join(tool("ioredis"), "node_modules")):
         os.makedirs(tool("ioredis"), exist_ok=True)
         run(["npm", "install", "--silent", "--no-audit", "--no-fund", "--prefix", tool("ioredis"), "ioredis@5"])
     client = os.path.join(build, "clients", "node", "clients", "node", "dist", "src", "index.js")
-    return ["node", os.path.join(FOLDER, "one.mjs")], {"MODULES": tool("ioredis"), "MCOMP_CLIENT": client}
+    return ["node", os.path.join(top, SOURCES, "one.mjs")], {"MODULES": tool("ioredis"), "MCOMP_CLIENT": client}
 
 
-def go_client() -> tuple[list[str], dict[str, str]]:
-    run(["go", "build", "-o", tool("go-redis"), "."], folder=os.path.join(FOLDER, "go"))
+def go_client(top: str = TOP) -> tuple[list[str], dict[str, str]]:
+    run(["go", "build", "-o", tool("go-redis"), "."], folder=os.path.join(top, SOURCES, "go"))
     return [tool("go-redis")], {}

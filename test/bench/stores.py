@@ -7,6 +7,7 @@ from __future__ import annotations
 import abc
 import contextlib
 import functools
+import os
 import sys
 import tempfile
 import time
@@ -14,16 +15,16 @@ from collections.abc import Sequence
 
 import client_programs
 from client_programs import Client, Work, measure_together, run, start_client
-from measure import READY_S, Redis
+from measure import READY_S, TOP, Redis, build_of
 from workloads.servers import NEW_GRID_SETTINGS, ProductionGrid, Result, start_redis
 from lib.grid import Grid, Port
 from lib.waiting import wait_until
 
 PROGRAMS = {
-    "C": functools.cache(client_programs.c_client),
-    "Python": functools.cache(client_programs.python_client),
-    "JavaScript": functools.cache(client_programs.node_client),
-    "Go": functools.cache(client_programs.go_client),
+    "C": client_programs.c_client,
+    "Python": client_programs.python_client,
+    "JavaScript": client_programs.node_client,
+    "Go": client_programs.go_client,
 }
 DISK = "/var/tmp"  # for journals
 UNLOCK = "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) else return 0 end"
@@ -45,12 +46,25 @@ with mcomp.Grid(os.environ["MCOMP_CONFIG"], timeout=60) as grid:
 """
 
 
+def build_of_checkout(checkout: str | None) -> contextlib.AbstractContextManager[None]:
+    """Returns a context in which programs come from the checkout's release build. None means the build under test."""
+    return build_of(checkout and os.path.join(checkout, "build", "release"))
+
+
+@functools.cache
+def build_program(language: str, checkout: str | None) -> tuple[list[str], dict[str, str]]:
+    """Returns the command and the environment of a language's program, with the mcomp client of this checkout."""
+    with build_of_checkout(checkout):
+        return PROGRAMS[language](checkout or TOP)
+
+
 def count_keys(value_bytes: int) -> int:
     return min(100000, (16 << 20) // value_bytes)
 
 
 class Store(abc.ABC):
     driver: str  # the argument of the client programs
+    checkout: str | None = None  # of the client programs, if it is not this one
 
     def __init__(self, stack: contextlib.ExitStack, pids: list[int], environment: dict[str, str]) -> None:
         self.stack, self.pids, self.environment = stack, pids, environment
@@ -64,7 +78,7 @@ class Store(abc.ABC):
         """Returns a process for each item of `languages`, and starts those that are not running yet."""
         for index, language in enumerate(languages):
             if (index, language) not in self.clients:
-                program, environment = PROGRAMS[language]()
+                program, environment = build_program(language, self.checkout)
                 client = start_client(program, self.driver, **environment, **self.environment)
                 self.clients[index, language] = self.stack.enter_context(client)
         return [self.clients[key] for key in enumerate(languages)]
@@ -107,7 +121,7 @@ class GridStore(Store):
         grid.mcomp("region", "create", "numbers", "8000")
 
     def fill(self, count: int, value_bytes: int) -> None:
-        environment = {**PROGRAMS["Python"]()[1], **self.environment}
+        environment = {**build_program("Python", self.checkout)[1], **self.environment}
         run([sys.executable, "-c", FILL_GRID, str(count), str(value_bytes)], **environment)
 
 

@@ -10,14 +10,17 @@ import os
 import signal
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
+from typing import Any
 
 from client_programs import Work
 from network import enter_delayed_network, measure_round_trip_ns
-from stores import DISK, PROGRAMS, GridStore, Store, count_keys, start_cluster, start_peer
+from stores import DISK, PROGRAMS, GridStore, Store, build_of_checkout, count_keys, start_cluster, start_peer
 from tables import Rounds, Row
 from workloads.servers import NEW_GRID_SETTINGS, Result, Server, start_mcomp, start_redis
 
 OURS, NO_LEASE, CLUSTER = "mcomp", "mcomp without leases", "Valkey Cluster"
+OF_BASELINE = " of the baseline"  # follows the name of a side
+LOSS_MAX = 0.05  # against the baseline
 SIZES = {"100 B": 100, "8 KB": 8000}
 PROCESSES = 4
 ONE_WAY_US = 475  # forwarding takes the rest of half a millisecond
@@ -31,6 +34,7 @@ class Bench:
     peers: dict[str, str]  # the paths of Redis and Valkey
     rounds: int
     seconds: float
+    baseline: str | None = None  # a built checkout to compare with
     notes: list[str] = dataclasses.field(default_factory=list)  # sentences to print below the table
 
     def interleave(self, sides: Mapping[str, Side], warm_up: float = 0.15) -> dict[str, Rounds]:
@@ -57,20 +61,42 @@ class Bench:
         return self.interleave(sides, warm_up=3) if "JavaScript" in languages else self.interleave(sides)
 
     def create_rows(self, work: str, results: dict[str, Rounds], goal: float | None = None) -> Iterator[Row]:
-        """Yields a row for each grid in `results`. The goal does not apply without leases."""
+        """Yields the rows for each grid in `results`. The goal does not apply without leases."""
         peers = {name: rounds for name, rounds in results.items() if name in self.peers}
         yield Row(work, results[OURS], peers, goal)
+        yield from self.compare_with_baseline(work, results)
         if NO_LEASE in results:
             yield Row(f"{work}, without leases", results[NO_LEASE], peers)
+            yield from self.compare_with_baseline(f"{work}, without leases", results, NO_LEASE)
+
+    def compare_with_baseline(self, work: str, results: dict[str, Rounds], name: str = OURS) -> Iterator[Row]:
+        if self.baseline:
+            yield Row(work, results[name], {"baseline": results[name + OF_BASELINE]}, 1 - LOSS_MAX)
+
+    def list_checkouts(self, name: str) -> dict[str, str | None]:
+        """Returns the sides that stand for one side of mcomp, with their checkouts. None is this one."""
+        return {name: None, name + OF_BASELINE: self.baseline} if self.baseline else {name: None}
+
+    def start_grids(self, stack: contextlib.ExitStack, name: str, **options: Any) -> dict[str, Store]:
+        stores: dict[str, Store] = {}
+        for side, checkout in self.list_checkouts(name).items():
+            with build_of_checkout(checkout):
+                stores[side] = GridStore(stack, **options)
+            stores[side].checkout = checkout
+        return stores
 
     def start_production(self) -> dict[str, Store]:
         return {
-            OURS: GridStore(self.stack, is_production=True, read_lease=True),
+            **self.start_grids(self.stack, OURS, is_production=True),
             **{name: start_peer(self.stack, path, is_production=True) for name, path in self.peers.items()},
         }
 
+    def start_without_leases(self, stack: contextlib.ExitStack) -> dict[str, Store]:
+        return self.start_grids(stack, NO_LEASE, is_production=True, read_lease=False)
+
     def start_plain(self, is_spread: bool = False) -> dict[str, Store]:
-        return {OURS: GridStore(self.stack, is_spread=is_spread), "Redis": start_peer(self.stack, self.peers["Redis"])}
+        grids = self.start_grids(self.stack, OURS, is_spread=is_spread)
+        return {**grids, "Redis": start_peer(self.stack, self.peers["Redis"])}
 
 
 def fill_stores(stores: Mapping[str, Store], value_bytes: int) -> Work:
@@ -86,7 +112,7 @@ def measure_production(bench: Bench) -> Iterator[Row]:
         get = fill_stores(stores, size)
         for language in PROGRAMS:
             with contextlib.ExitStack() as stack:  # even an idle grid takes some CPU time from the other rows
-                extra = {NO_LEASE: GridStore(stack, is_production=True)} if (language, size) == ("C", 100) else {}
+                extra = bench.start_without_leases(stack) if (language, size) == ("C", 100) else {}
                 fill_stores(extra, size)
                 results = bench.compare_calls({**stores, **extra}, [language] * PROCESSES, get)
             yield from bench.create_rows(f"get {label}, {language}", results, 0.85)
@@ -99,44 +125,57 @@ def measure_network(bench: Bench) -> Iterator[Row]:
         results = bench.compare_calls(sides, list(PROGRAMS), work)
         for language in PROGRAMS:
             for row in bench.create_rows(f"{label}, {language}", results, goal):
-                if row.goal or language == "C":
-                    yield dataclasses.replace(row, field=f"{language}_p50_ns")
+                if (goal and row.work.endswith(language)) or language == "C":
+                    row_goal = 1 + LOSS_MAX if "baseline" in row.peers else row.goal
+                    yield dataclasses.replace(row, field=f"{language}_p50_ns", goal=row_goal)
 
     bench.stack.enter_context(enter_delayed_network(ONE_WAY_US))
     bench.notes.append(f"A bare TCP round trip takes {measure_round_trip_ns() / 1e3:,.0f} µs on this network.")
     stores = bench.start_production()
     with contextlib.ExitStack() as stack:
-        sides = {**stores, NO_LEASE: GridStore(stack, is_production=True)}
+        sides = {**stores, **bench.start_without_leases(stack)}
         get = fill_stores(sides, 100)
         yield from compare("get 100 B", sides, get, 1.15)
     yield from compare("put 100 B", stores, get._replace(kind="put"))
     yield from compare("get 8 KB", stores, fill_stores(stores, 8000), 1.15)
 
 
-def measure_pipelined(bench: Bench) -> Iterator[Row]:
-    def start_peers(stack: contextlib.ExitStack, disk: str | None, *settings: str) -> dict[str, Server]:
-        return {
-            name: stack.enter_context(start_redis(name, path, 1, disk, *settings)) for name, path in bench.peers.items()
-        }
+def compare_pipelined(
+    bench: Bench, fill: str, workload: str, shape: tuple[int, int], disk: str | None = None
+) -> dict[str, Rounds]:
+    """Runs a workload of load.c on new servers, so that the peers need not evict another row's keys. With `disk`, they
+    have the production setup."""
 
-    def compare(servers: dict[str, Server], fill: str, workload: str, shape: tuple[int, int]) -> dict[str, Rounds]:
-        for server in servers.values():
-            server.measure(fill, *shape, bench.seconds / 4)
-        return bench.interleave({name: partial(server.measure, workload, *shape) for name, server in servers.items()})
+    def measure(server: Server, checkout: str | None, kind: str, seconds: float) -> Result:
+        with build_of_checkout(checkout):
+            return server.measure(kind, *shape, seconds)
 
+    limit = () if disk else ("--maxmemory", "80mb", "--maxmemory-policy", "allkeys-lru")
     with contextlib.ExitStack() as stack:
-        servers = start_peers(stack, DISK)
-        for name in (OURS, NO_LEASE):
-            servers[name] = stack.enter_context(start_mcomp(1, DISK, read_lease=name == OURS, **NEW_GRID_SETTINGS))
-        yield from bench.create_rows("production cache, 8×64", compare(servers, "fill", "cache", (8, 64)), 3.5)
-    for work, fill, workload, shape in (
-        ("plain get 100 B, 8×64", "dict-fill", "dict-get", (8, 64)),
-        ("plain put 8 KB into a full cache, 4×16", "evictions:8000", "evictions:8000", (4, 16)),
-    ):
-        with contextlib.ExitStack() as stack:  # new servers, so that the peers need not evict another row's keys
-            servers = start_peers(stack, None, "--maxmemory", "80mb", "--maxmemory-policy", "allkeys-lru")
-            servers[OURS] = stack.enter_context(start_mcomp(1, None, "80MiB", **NEW_GRID_SETTINGS))
-            yield from bench.create_rows(work, compare(servers, fill, workload, shape))
+        servers: dict[str, tuple[Server, str | None]] = {
+            name: (stack.enter_context(start_redis(name, path, 1, disk, *limit)), None)
+            for name, path in bench.peers.items()
+        }
+        for name in (OURS, NO_LEASE) if disk else (OURS,):
+            for side, checkout in bench.list_checkouts(name).items():
+                with build_of_checkout(checkout):
+                    grid = start_mcomp(1, disk, "80MiB", read_lease=bool(disk) and name == OURS, **NEW_GRID_SETTINGS)
+                    servers[side] = stack.enter_context(grid), checkout
+        for server in servers.values():
+            measure(*server, fill, bench.seconds / 4)
+        return bench.interleave({name: partial(measure, *server, workload) for name, server in servers.items()})
+
+
+def measure_pipelined(bench: Bench) -> Iterator[Row]:
+    yield from bench.create_rows(
+        "production cache, 8×64", compare_pipelined(bench, "fill", "cache", (8, 64), DISK), 3.5
+    )
+    yield from bench.create_rows("plain get 100 B, 8×64", compare_pipelined(bench, "dict-fill", "dict-get", (8, 64)))
+
+
+def measure_full_cache(bench: Bench) -> Iterator[Row]:
+    results = compare_pipelined(bench, "evictions:8000", "evictions:8000", (4, 16))
+    yield from bench.create_rows("plain put 8 KB into a full cache, 4×16", results, 0.8)
 
 
 def measure_near_cache(bench: Bench) -> Iterator[Row]:
@@ -144,7 +183,7 @@ def measure_near_cache(bench: Bench) -> Iterator[Row]:
     for store in stores.values():
         store.fill(keys, 100)
     sides = {
-        OURS: (stores[OURS], "cached_gets"),
+        **{name: (stores[name], "cached_gets") for name in bench.list_checkouts(OURS)},
         "mcomp without the cache": (stores[OURS], "gets"),
         "redis-py's cache": (stores["Redis"], "cached_gets"),
     }
@@ -153,6 +192,7 @@ def measure_near_cache(bench: Bench) -> Iterator[Row]:
     )
     for peer, goal in {"mcomp without the cache": 30, "redis-py's cache": 1.5}.items():
         yield Row("cached get", results[OURS], {peer: results[peer]}, goal)
+    yield from bench.compare_with_baseline("cached get", results)
 
 
 def measure_three_nodes(bench: Bench) -> Iterator[Row]:
@@ -164,6 +204,7 @@ def measure_three_nodes(bench: Bench) -> Iterator[Row]:
         results = bench.compare_calls(sides, languages, get._replace(kind=kind, batch=20))
         for peer, goal in {"Redis": 0.8, CLUSTER: 1.2}.items():
             yield Row(f"{kind} 20 × 8 KB", results[OURS], {peer: results[peer]}, goal)
+        yield from bench.compare_with_baseline(f"{kind} 20 × 8 KB", results)
     # The cluster has no transactions across nodes.
     yield from bench.create_rows("hot transfer", bench.compare_calls(stores, languages, Work("hot_transfer", keys=7)))
 
@@ -184,6 +225,7 @@ GROUPS: dict[str, Callable[[Bench], Iterator[Row]]] = {
     "network": measure_network,
     "near-cache": measure_near_cache,
     "pipelined": measure_pipelined,
+    "full-cache": measure_full_cache,
     "three-nodes": measure_three_nodes,
     "plain": measure_plain,
 }
