@@ -63,6 +63,21 @@ class Files(InitCase):
         self.assertIn("\nread_lease   = true\n", self.init("--read-lease", *arguments).stdout)
         self.assertIn("needs two copies", self.mcomp("init", "--read-lease", "a").stderr)
 
+    def test_only_a_new_production_grid_gets_read_leases(self) -> None:
+        def init(directory: str, *arguments: str) -> tuple[bool, bool]:
+            """Returns whether init mentions leases, and whether a machine's file has them."""
+            printed = self.init("--production", directory, *arguments).stdout
+            with open(f"{self.directory}/{directory}/machines/a/mcomp.cfg", encoding="utf-8") as file:
+                return "rely on clocks that keep running" in printed, "\nread_lease   = true\n" in file.read()
+
+        self.assertEqual(init("new", *"abc"), (True, True))
+        self.assertEqual(init("single", "--durability", "snapshots", *"abc"), (False, False))
+        self.assertEqual(init("without", "--no-read-lease", *"abc"), (False, False))
+        self.assertEqual(init("without"), (False, False))
+        self.assertNotRegex(self.mcomp("-c", "without/mcomp.cfg", "config", "check").stdout, "read_lease +true")
+        self.assertIn("edit it", self.mcomp("init", "--production", "new", "--no-read-lease").stderr)
+        self.assertIn("omit one", self.mcomp("init", "--read-lease", "--no-read-lease", *"abc").stderr)
+
     def test_durability(self):
         for level, expected in {
             "snapshots": ("off", "ask", 1),

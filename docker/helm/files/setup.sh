@@ -56,6 +56,13 @@ choose_defaults() {
     fi
 }
 
+# Read leases rely on the machines' clocks, so an existing grid gets them only if the values say so.
+choose_read_lease() {
+    local lease=true
+    $is_new || lease=$(get_setting read_lease current.settings)
+    [[ ! ${lease,,} =~ ^(true|yes|on)$ ]] || add_line 'read_lease = true'
+}
+
 # Loads the records that access.sh describes, and writes the settings that are in effect to current.settings.
 load_records() {
     if [ "${versions[$active]-}" ]; then
@@ -109,6 +116,7 @@ check_claims
 load_records
 keep_revocations
 choose_defaults
+choose_read_lease
 mcomp config check >/dev/null ||
     die "The configuration is invalid with the earlier revocations. List those that still matter in config.security.revoked, and set undo=$(<undo)."
 

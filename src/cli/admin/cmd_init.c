@@ -28,7 +28,7 @@ struct init_settings {
     const char *name, *output, *production, *shared_snapshots;
     uint64_t size;
     unsigned durability;
-    bool read_lease, force;
+    bool read_lease, no_read_lease, force;
 };
 
 static const struct init_settings defaults = {
@@ -48,7 +48,11 @@ static const struct arg_spec options[] = {
     {.name = "read-lease",
      .kind = ARG_FLAG,
      .offset = offsetof(struct init_settings, read_lease),
-     .help = "with two copies: faster reads, which rely on\nclocks that keep running"},
+     .help = "with two copies: faster reads, which rely on\nclocks that keep running; default with --production"},
+    {.name = "no-read-lease",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct init_settings, no_read_lease),
+     .help = "with --production: leave read leases out"},
     {.name = "size",
      .kind = ARG_BYTES,
      .value = "SIZE",
@@ -212,9 +216,13 @@ static void print_word(const char *before, const char *word)
 static void print_summary(const struct init_plan *plan, const struct config *config)
 {
     char size[UNITS_TEXT_BYTES];
-    printf("Wrote %s: grid \"%s\", %u node%s of %s.\n%s\n\nThe grid needs:\n\n", config->path, config->grid,
-           config->nodes, config->nodes == 1 ? "" : "s", units_format_bytes(config->segment_size, size),
+    printf("Wrote %s: grid \"%s\", %u node%s of %s.\n%s\n", config->path, config->grid, config->nodes,
+           config->nodes == 1 ? "" : "s", units_format_bytes(config->segment_size, size),
            init_plan_describe_durability(plan));
+    if (plan->read_lease)
+        puts("Read leases rely on clocks that keep running: if a hypervisor may stop a\n"
+             "machine's clock, and no read may be stale, use --no-read-lease.");
+    puts("\nThe grid needs:\n");
     init_print_needs(config);
     puts("\nNext steps:\n");
 }
@@ -338,7 +346,10 @@ static enum cli_exit create_config(const struct cli *cli, const struct init_sett
     plan->durability = settings->durability != DURABILITY_NOT_GIVEN ? (enum init_durability)settings->durability
                        : plan->is_production                        ? INIT_TWO_COPIES_JOURNAL
                                                                     : INIT_SNAPSHOTS;
-    plan->read_lease = settings->read_lease;
+    if (settings->read_lease && settings->no_read_lease)
+        return cli_quit(cli, CLI_USAGE, "--read-lease and --no-read-lease contradict each other: omit one");
+    plan->read_lease =
+        settings->read_lease || (plan->is_production && init_plan_has_two_copies(plan) && !settings->no_read_lease);
     if (plan->read_lease && !init_plan_has_two_copies(plan))
         return cli_quit(cli, CLI_USAGE,
                         "--read-lease needs two copies: omit it, or use --durability two-copies-journal");
@@ -415,7 +426,7 @@ static enum cli_exit locate_production(const struct cli *cli, struct init_settin
         return cli_quit(cli, CLI_USAGE, "%s does not exist: name the hosts of a new grid", path);
     if (!settings->hosts.count && (settings->name != defaults.name || settings->size != defaults.size ||
                                    settings->durability != defaults.durability || settings->shared_snapshots ||
-                                   settings->read_lease || settings->force))
+                                   settings->read_lease || settings->no_read_lease || settings->force))
         return cli_quit(cli, CLI_USAGE, "without hosts, all settings come from %s: edit it, and omit the other options",
                         path);
     return CLI_DONE;

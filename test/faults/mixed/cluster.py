@@ -128,7 +128,7 @@ class Cluster:
         self.config.parent.mkdir()
         options = [f"--durability={setup.durability}", f"--size={setup.segment_bytes // MIB}MiB"]
         options += ["--production=lab" if setup.has_tls else f"--output={self.config}"]
-        options += ["--read-lease"] * setup.has_read_lease
+        options += ["--read-lease" if setup.has_read_lease else "--no-read-lease"]
         self._execute([f"{self.top}/new/mcomp", "init", "--name=mixed", *options, *self.hosts])
         self.edit_config(r"^server .*", "")
         self.edit_config(r"\Z", 'server { shrink_after = "1min"  io_threads = 1 }\n')

@@ -42,7 +42,7 @@ class Templates(ChartCase):
         for size in ("4GiB", "64MiB", "32GiB", "256GiB")[: case.scale(4, least=2)]:
             self.mcomp("", "init", "--production", size, "--name", "mcomp", "--size", size, *hosts)
             expected = self.mcomp((self.directory / size / "mcomp.cfg").read_text(), "config", "check")
-            objects = render(size=size, maxPods=3, config={"defaults": "0.8"})  # the hook adds this for a new grid
+            objects = render(size=size, maxPods=3, readLease=True, config={"defaults": "0.8"})  # as the hook adds them
             self.assertEqual(self.mcomp(get_config(objects), "config", "check"), expected)
 
     def test_pods_get_what_init_asks_for(self) -> None:
@@ -64,7 +64,8 @@ class Templates(ChartCase):
     def test_only_settings_restart_pods(self) -> None:
         before = render()["StatefulSet/mcomp"]["spec"]
         self.assertEqual(render(pods=7, **OPTIONS)["StatefulSet/mcomp"]["spec"], {**before, "replicas": 7})
-        self.assertNotEqual(render(readLease=True)["StatefulSet/mcomp"]["spec"], before)
+        for lease in (True, False):
+            self.assertNotEqual(render(readLease=lease)["StatefulSet/mcomp"]["spec"], before)
 
     def test_values_reach_the_configuration_as_written(self) -> None:
         text = 'a" } user "b" { write = all } #\\ {{ .x }} $(x)'
@@ -240,6 +241,18 @@ class Cluster(ChartCase):
         del self.api.objects["grid/configmaps/mcomp-active"]  # as with the chart of 0.6
         self.assertEqual(self.deploy_switches(objects), four)
         self.assertEqual(self.deploy_switches(render(config={"defaults": "0.8"})), "defaults=0.8")
+
+    def test_only_a_new_grid_gets_read_leases(self) -> None:
+        def deploy(objects: Objects) -> list[str]:
+            return re.findall(r"(?m)^read_lease = (\w+)", self.deploy(objects))
+
+        objects = render()
+        for _ in ("installation", "upgrade"):
+            self.assertEqual(deploy(objects), ["true"])
+        self.assertEqual(deploy(render(readLease=False)), ["false"])
+        for _ in ("after false", "without the line, as with the chart of 0.7"):
+            self.assertEqual(deploy(objects), [])
+        self.assertEqual(deploy(render(readLease=True)), ["true"])
 
     def test_old_values_undo_no_revocation(self) -> None:
         users = {"blog": {"names": "blog:*", "quota": "1MiB"}}
