@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Union
 
 from .._base.hooks import NULL_SCOPE, Hook, NullScope, HookScope, hooks, report_warning
 from .._base.portable import call_after_fork
-from .._base.units import Duration, to_seconds, warn_unless_flags
+from .._base.units import DefaultTimeout, Duration, to_seconds, warn_unless_flags
 from .._base.url import Files, find_url
 from .._conn.endpoints import NodeHello
 from .._conn.engine import Engine, Watcher
@@ -85,7 +85,7 @@ class Options:
         if not connect_timeout > 0:
             raise InvalidArgument(f"connect_timeout {connect_timeout} is not a number of seconds above 0")
         self.config = config if isinstance(config, Config) else Config.load(config)
-        self.timeout = self.resolve_timeout(TIMEOUT_S if timeout is None else timeout)
+        self.timeout: float = DefaultTimeout(self.resolve_timeout(TIMEOUT_S if timeout is None else timeout))
         self.connect_timeout = connect_timeout
         self.client_name, self.program = (
             truncate_name(client_name or f"python-mcomp/{VERSION}"),
@@ -135,6 +135,10 @@ class Options:
         if not timeout >= 0:
             raise InvalidArgument(f"timeout {timeout} is not a number of seconds from 0 on; math.inf means none")
         return timeout
+
+    def timeout_after(self, wait: float) -> float:
+        """Returns the timeout of a call that a node may delay for `wait` seconds."""
+        return wait + self.timeout if wait else self.timeout
 
     def lookup_timeout(self, timeout: Duration | None) -> float:
         """Returns the timeout for finding a lock by its name, in a call with this timeout."""

@@ -179,9 +179,14 @@ class Engine:
 
     def lanes_free(self) -> None:
         """Transactions that wait for a lane may have one now."""
+        lacking: list[list[Connection]] = []
         for run in list(self.waiting_runs):
-            if run in self.waiting_runs and run.has_lanes():
+            if run.conns in lacking or run not in self.waiting_runs:
+                continue
+            if run.has_lanes():
                 run.try_again()
+            else:
+                lacking.append(run.conns)
 
     def close(self, text: str = "the grid was closed before the operation was complete") -> None:
         """End what is under way, tell the nodes that the sessions are not needed any more, and close the connections."""

@@ -9,9 +9,12 @@ The locks are only an optimization, so one that is held for too long is ignored.
 
 from __future__ import annotations
 
+import math
 import threading
 import time
 from typing import TYPE_CHECKING
+
+from .._base.units import DefaultTimeout
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -28,13 +31,15 @@ class LineLockRequest:
     """The line locks that one transaction requests: exclusive on lines that it changes, shared on those that it only
     reads. `on_grant` is called, in any thread, when the request is granted after a wait."""
 
-    __slots__ = ("on_grant", "lines", "granted", "since", "over")
+    __slots__ = ("on_grant", "lines", "granted", "since", "over", "succeeded", "advanced_at")
 
     def __init__(self, plan: Plan, on_grant: Callable[[], object]) -> None:
         self.on_grant = on_grant
         self.lines: dict[int, bool] = {}  # maps a line to true if the lock is exclusive
         self.granted, self.since = False, 0.0
         self.over = False
+        self.succeeded = False  # set before leave() if the transaction got its answer
+        self.advanced_at = -math.inf  # when a request ahead last succeeded
         for address, length, exclusive in plan.ranges():
             first, last = address >> LINE_BITS, (address + length - 1) >> LINE_BITS
             lines = (
@@ -44,6 +49,10 @@ class LineLockRequest:
             )
             for line in lines:
                 self.lines[line] = exclusive or self.lines.get(line, False)
+
+    def extend(self, deadline: float, timeout: float) -> float:
+        """Returns the deadline of the call. The default timeout restarts whenever a request ahead succeeds."""
+        return max(deadline, self.advanced_at + timeout) if isinstance(timeout, DefaultTimeout) else deadline
 
 
 class LineLocks:
@@ -88,7 +97,10 @@ class LineLocks:
             for line in request.lines:
                 queue = [one for one in self._lines.get(line, ()) if not one.over]
                 if queue:
-                    self._lines[line] = queue
+                    self._lines[line], now = queue, time.monotonic()
+                    for other in queue if request.succeeded else ():
+                        if not other.granted:
+                            other.advanced_at = now
                 else:
                     self._lines.pop(line, None)
             for line in request.lines:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import operator
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Hashable, Iterable, Sequence
 from pickle import PickleBuffer
 from typing import TYPE_CHECKING, Any, Callable, Generic, NamedTuple, TypeVar, Union
 
@@ -38,6 +38,10 @@ class Call(Generic[T]):
     waits = False  # for others, perhaps long
     question: Question | None = None  # if it only asks a node something
     round: tuple[list[Any], list[Any]] | None = None  # the requests and results for run_round()
+    window: Hashable = None  # the key of its window, if window_key() cannot derive it
+    flight: Any = None  # the work of another call, if it only waits for that
+    is_follow_up = False  # an earlier request of the same call has passed a window
+    delay = 0.0  # seconds for which the default timeout did not run
 
     def __init__(self, changed: Iterable[tuple[int, int]], start: Callable[[Engine, float], Op], value: Callable[[Op], T],
                  move: tuple[bool, int, memoryview, Epochs] | None = None, plan: Plan | None = None) -> None:
@@ -52,9 +56,30 @@ class Call(Generic[T]):
         self.operation = operation
         return self
 
+    def window_key(self, config: Config) -> Hashable:
+        """Returns the key of its window: usually its node, or a tuple of nodes."""
+        if self.window is not None:
+            return self.window
+        if self.plan is not None:
+            shares = self.plan.shares
+            return shares[0].node if len(shares) == 1 else tuple(share.node for share in shares)
+        if self.question is not None:
+            return self.question.node
+        if self.move is not None:
+            address, size = self.move[1], config.segment_size
+            return address // size if address % size + len(self.move[2]) <= size else nodes_of(config, [(address, len(self.move[2]))])
+        if self.round is not None:
+            return tuple(question.node for question in self.round[0])
+        return nodes_of(config, self.changed) or self.operation
+
     def not_done(self) -> list[Span]:
         """For an error before anything was begun."""
         return [Span(address, length, Outcome.NOT_DONE) for address, length in self.changed]
+
+
+def nodes_of(config: Config, ranges: Iterable[tuple[int, int]]) -> tuple[int, ...]:
+    """Returns the nodes on which these ranges start or end."""
+    return tuple(sorted({(address + last) // config.segment_size for address, length in ranges for last in (0, length - 1)}))
 
 
 def result(op: Op) -> Any:
@@ -148,7 +173,9 @@ def multi(config: Config, reads: Sequence[tuple[int, memoryview]], writes: Seque
     overlap = find_overlap(changed)
     if overlap is not None:
         raise InvalidArgument(f"written ranges overlap at {overlap:#x}", spans=[Span(*one, Outcome.NOT_DONE) for one in changed])
-    return Call(changed, lambda engine, timeout: MultiOp(engine, timeout, ranges, epochs).begin(), result).named("multi")
+    call: Call[None] = Call(changed, lambda engine, timeout: MultiOp(engine, timeout, ranges, epochs).begin(), result)
+    call.window = frozenset([address // config.segment_size for _, address, _ in ranges])
+    return call.named("multi")
 
 
 def read_and_write(config: Config, reads: Iterable[tuple[int, int]], writes: Iterable[tuple[int, Data]]) -> Call[list[bytes]]:
@@ -162,7 +189,9 @@ def read_and_write(config: Config, reads: Iterable[tuple[int, int]], writes: Ite
     def value(op: Op) -> list[bytes]:
         result(op)
         return [bytes(buffer) for _, buffer in buffers]
-    return Call(inner.changed, inner.start, value).named("multi")
+    call = Call(inner.changed, inner.start, value)
+    call.window = inner.window
+    return call.named("multi")
 
 
 # ---- words ----
@@ -344,7 +373,9 @@ def _ask(config: Config, node: int, kind: int, value: Callable[[Any], T], wanted
          check: Callable[[Any], bool] = lambda _: True) -> Call[T]:
     if not 0 <= node < len(config._listed) or node % 1:
         raise OutOfRange(f"there is no node {node}; the last one is {len(config._listed) - 1}")
-    return Call((), lambda engine, timeout: NodeOp(engine, timeout, node, kind, wanted or {}, check).begin(), value).named(NAMES[kind])
+    call = Call((), lambda engine, timeout: NodeOp(engine, timeout, node, kind, wanted or {}, check).begin(), value)
+    call.window = "status", node
+    return call.named(NAMES[kind])
 
 
 def status(config: Config, node: int) -> Call[NodeStatus]:

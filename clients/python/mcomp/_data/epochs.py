@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Callable, Protocol, TypeVar
 from .._base.units import Duration
 from .._base.wire import WORD_BYTES
 from .._conn.ops import Epochs
+from .._structures.single_flight import run_shared
 from .._txn.plan import WAIT_MAX_S
 from ..errors import Aborted, CompareFailed, NotFound, Status, TimedOut, make_error
 from . import calls
@@ -62,9 +63,8 @@ def confirm(region: RegionBase, extents: Ranges) -> Steps[Epochs]:
     those epochs. Raises NotFound, or OutOfRange if a restored snapshot made the region shorter."""
     epochs = _cached_epochs(region, extents)
     if epochs is None:
-        epochs = yield from _reload_entry(
-            region, {node for extent in extents for node, _, _ in region.grid.config.by_node(*extent)}
-        )
+        nodes = {node for extent in extents for node, _, _ in region.grid.config.by_node(*extent)}
+        epochs = yield from run_shared(("confirm", id(region), *sorted(nodes)), _reload_entry(region, nodes))
         for address, length in extents:
             region.address(address - region.info.address, length)
     return epochs

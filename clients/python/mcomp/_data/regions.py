@@ -20,7 +20,7 @@ from typing import Any, Callable, NamedTuple, TypeVar
 
 from .._base import names
 from .._base.names import NAME, is_name, shown_name, stored_name
-from .._base.units import warn_unless_integer
+from .._base.units import DefaultTimeout, warn_unless_integer
 from ..config import NODES_MAX, Config
 from .calls import Call, Items, new_region_epoch, read, write_map
 from .growth import refresh_nodes
@@ -922,22 +922,32 @@ def list_regions(config: Config, name: str = "", fallback: Sequence[int] = ()) -
         return []
 
 
+def _continue_timeout(seconds: float, end: float, restarts: bool) -> tuple[float, float]:
+    """Returns the deadline and the timeout of the next request of a call whose timeout is `seconds`."""
+    now = time.monotonic()
+    if restarts:
+        return now + seconds, seconds
+    left = max(0.0, end - now)
+    return end, DefaultTimeout(left) if isinstance(seconds, DefaultTimeout) else left
+
+
 async def run_async(
     steps: Steps[T], execute: Callable[[Call[Any], float], Awaitable[Any]], seconds: float, for_all: bool
 ) -> T:
     """Like run(), for asyncio."""
-    end, left = time.monotonic() + seconds, seconds
+    end, left, is_admitted = time.monotonic() + seconds, seconds, False
     try:
         call = next(steps)
         while True:
+            done = call
             try:
                 found = await execute(call, left)
             except Exception as error:  # pylint: disable=broad-except
                 call, restarts = steps.throw(error), False
             else:
                 call, restarts = steps.send(found), not (for_all or call.waits)
-            now = time.monotonic()
-            end, left = (now + seconds, seconds) if restarts else (end, max(0.0, end - now))
+            call.is_follow_up = is_admitted = is_admitted or done.flight is None
+            end, left = _continue_timeout(seconds, end + done.delay, restarts)
     except StopIteration as stop:
         return stop.value  # type: ignore[no-any-return]
     except BaseException:
@@ -952,14 +962,14 @@ def run(steps: Steps[T], execute: Callable[[Call[Any], float], Any], seconds: fl
     try:
         call = next(steps)
         while True:
+            done = call
             try:
                 found = execute(call, left)
             except Exception as error:  # pylint: disable=broad-except
                 call, restarts = steps.throw(error), False
             else:
                 call, restarts = steps.send(found), not (for_all or call.waits)
-            now = time.monotonic()
-            end, left = (now + seconds, seconds) if restarts else (end, max(0.0, end - now))
+            end, left = _continue_timeout(seconds, end + done.delay, restarts)
     except StopIteration as stop:
         return stop.value  # type: ignore[no-any-return]
     except BaseException:

@@ -65,10 +65,17 @@ class AsyncDictionary:
         self, key: Any, function: Callable[[Any], Any], *, default: Any = None, expire: Duration | None = None
     ) -> Any:
         """Like :meth:`mcomp.Dictionary.modify`. The function may be a coroutine function."""
+        change, grid = Modification(self._entries, key, default, expire), self._grid
+        windows = grid._get_windows()
+        return await windows.run(
+            windows.get(change.identity), grid._options.timeout, lambda left: self._modify(change, function, left)
+        )
+
+    async def _modify(self, change: Modification, function: Callable[[Any], Any], timeout: float) -> Any:
         import asyncio  # imported lazily, since it is slow to load
 
-        change, granted = Modification(self._entries, key, default, expire), asyncio.get_running_loop().create_future()
-        with change.lock(lambda: granted.set_result(None)) as lock:
+        key, granted = change.key, asyncio.get_running_loop().create_future()
+        with change.lock(lambda: granted.set_result(None), timeout) as lock:
             while seconds := lock.wait_seconds():
                 await asyncio.wait([granted], timeout=seconds)
             while True:
@@ -157,18 +164,19 @@ class AsyncLimiter:
 
     def __init__(self, grid: Any, entries: DictOps, limit: int, per: Duration, strict: bool = False) -> None:
         self._grid, self._entries, self._limit, self._per, self._strict = grid, entries, limit, per, strict
+        self._order = entries.create_call_order()
 
     async def allow(self, key: Any, count: int = 1) -> Allowance:
         """Like :meth:`mcomp.Limiter.allow`."""
-        found: Allowance = await self._grid._steps_within(
-            self._entries.allow(key, count, self._limit, self._per, self._strict), None
+        found: Allowance = await self._order.admit(
+            self._entries.allow(key, count, self._limit, self._per, self._strict), key
         )
         return found
 
     async def peek(self, key: Any, count: int = 1) -> Allowance:
         """Like :meth:`mcomp.Limiter.peek`."""
-        found: Allowance = await self._grid._steps_within(
-            self._entries.peek(key, count, self._limit, self._per, self._strict), None
+        found: Allowance = await self._order.admit(
+            self._entries.peek(key, count, self._limit, self._per, self._strict), key
         )
         return found
 

@@ -6,6 +6,7 @@ from __future__ import annotations
 import asyncio
 import math
 import os
+import time
 from collections.abc import AsyncIterator, Iterable
 from typing import TYPE_CHECKING, Any
 
@@ -28,11 +29,12 @@ from .queue_ops import (
 )
 from .schedule import BaseSchedule
 from .values import Serializer
-from .waits import Wait
+from .waits import OUTAGE, Wait
 
 if TYPE_CHECKING:
     from ..aio import Grid
 
+WAITING_TAKES_MAX = 1024  # of one queue at its node. More wait in the library, so that puts get past them
 _schedule_tasks: set[asyncio.Task[None]] = set()  # an event loop refers to its tasks only weakly
 
 
@@ -198,6 +200,20 @@ class AsyncQueue:
         """Like :meth:`mcomp.Queue.take`. If the call is cancelled, a job that arrives for it is returned, and the
         attempt does not count."""
         waiting = Wait(max(to_seconds(wait), 0), self._steps.region)
+        if waiting.is_over():
+            return await self._take_within(waiting)
+        windows = self._grid._get_windows()
+        window = windows.get(("take", self._steps.region), WAITING_TAKES_MAX)
+        try:
+            await windows.enter(window, waiting.end - time.monotonic())
+        except OUTAGE:  # its wait is over, so it only looks for a job
+            return await self._take_within(waiting)
+        try:
+            return await self._take_within(waiting)
+        finally:
+            windows.leave(window)
+
+    async def _take_within(self, waiting: Wait) -> AsyncJob | None:
         while True:
             lease = Lease(self._steps, asyncio.get_running_loop())
             try:
@@ -210,7 +226,10 @@ class AsyncQueue:
     async def _take_once(self, lease: Lease, wait: float, timeout: float) -> AsyncJob | None:
         grid = self._grid
         found = await regions.run_async(
-            self._steps.take(wait), lambda call, left: grid._run(lease.track(call), left), wait + timeout, for_all=True
+            self._steps.take(wait),
+            lambda call, left: grid._run(lease.track(call), left),
+            wait + timeout if wait else timeout,
+            for_all=True,
         )
         if found is not None:
             return AsyncJob(grid, self._steps, found, lease)

@@ -9,10 +9,12 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Coroutine, Hashable, Iterable
 from typing import Any, Literal, NamedTuple, TypeVar
 
 from .._base import wire
+from .._base.units import DefaultTimeout
+from .._conn.window import Windows
 from .._data import regions
 from .._data.calls import Call
 from .._data.regions import Steps
@@ -73,6 +75,8 @@ class _Turn:
 class CallOrder:
     """The calls in progress of one handle."""
 
+    windows: Windows  # of `loop`
+
     def __init__(self, structure: Structure) -> None:
         self.structure, self.grid = structure, structure.grid
         self.loop: asyncio.AbstractEventLoop | None = None
@@ -91,6 +95,7 @@ class CallOrder:
         loop = asyncio.get_running_loop()
         if loop is not self.loop:
             self.loop, self.newest, self.batch_reads = loop, {}, {}
+            self.windows = self.grid._get_windows()
 
     def _enter(self, keys: Collection[Any], mode: Mode) -> _Turn:
         """Returns a new turn that follows the newest ones of these keys."""
@@ -124,7 +129,32 @@ class CallOrder:
 
     def _time_left(self, turn: _Turn, called_at: float) -> float:
         """Returns the timeout of a call that has waited. Only the time since the last success counts."""
-        return max(0.0, max(called_at, turn.answered_at) + float(self.grid._options.timeout) - time.monotonic())
+        left = max(called_at, turn.answered_at) + self.grid._options.timeout - time.monotonic()
+        return DefaultTimeout(max(0.0, left))
+
+    def _split(self, key: Any) -> Hashable:
+        """Returns the narrower window of a call on this key, or None if the structure is not open."""
+        structure: Any = self.structure
+        if key is ENTIRE or not isinstance(key, getattr(structure, "keys", ())):
+            return structure.region, None
+        try:
+            node = structure.cached_node(structure.key(key))
+        except (Error, ValueError):  # the call will report its invalid key
+            return structure.region, None
+        return None if node is None else (structure.region, node)
+
+    def admit(
+        self, steps: Steps[T], key: Any, timeout: float | None = None, for_all: bool = True, execute: Any = None
+    ) -> Coroutine[Any, Any, T]:
+        """Runs an operation in the structure's window, without any order."""
+        grid = self.grid
+        windows: Windows = grid._get_windows()
+        return windows.run(
+            windows.get(self.structure.region),
+            grid._options.timeout if timeout is None else timeout,
+            lambda left: regions.run_async(steps, execute or grid._run, left, for_all),
+            lambda: self._split(key),
+        )
 
     async def run(self, steps: Steps[T], key: Any = ENTIRE, mode: Mode = "write") -> T:
         """Runs an operation on one key."""
@@ -139,9 +169,27 @@ class CallOrder:
                 called_at = time.monotonic()
                 await turn.wait()
                 timeout = self._time_left(turn, called_at)
-            found = await regions.run_async(steps, self.grid._run, timeout, True)
+            windows = self.windows
+            window = windows.by_key.get(self.structure.region)
+            if window is None or window.free <= 0:
+                found = await self.admit(steps, key, timeout)
+            else:  # the same, but faster
+                window.free -= 1
+                try:
+                    found = await regions.run_async(steps, self.grid._run, timeout, True)
+                except BaseException as error:
+                    windows.leave(window, error)
+                    raise
+                if window.is_contended:
+                    windows.leave(window)
+                else:
+                    window.free += 1
             turn.answered_at = time.monotonic()
             return found
+        except Exception as error:
+            if not isinstance(error, OUTAGE):
+                turn.answered_at = time.monotonic()
+            raise
         finally:
             self._leave(turn)
 
@@ -163,7 +211,7 @@ class CallOrder:
                 await turn.wait(None if timeout is None else seconds)
                 left = max(0.0, called_at + seconds - time.monotonic())
                 seconds = self._time_left(turn, called_at) if timeout is None else left
-            found = await regions.run_async(steps, self.grid._run, seconds, for_all=timeout is not None)
+            found = await self.admit(steps, ENTIRE, seconds, for_all=timeout is not None)
             turn.answered_at = time.monotonic()
             return found
         finally:
@@ -210,7 +258,7 @@ class CallOrder:
         try:
             timeout = self._time_left(turn, appends[0].called_at)
             steps = self.structure.commit_steps([(item.kind, item.fields) for item in appends])
-            results = await regions.run_async(steps, self._run_unreported, timeout, for_all=True)
+            results = await self.admit(steps, next(iter(turn.keys)), timeout, execute=self._run_unreported)
         except Exception as error:
             if not isinstance(error, OUTAGE):
                 turn.answered_at = time.monotonic()

@@ -343,7 +343,7 @@ class Queue:
         found = regions.run(
             self._steps.take(wait),
             lambda call, timeout: grid._run(lease.track(call), timeout),
-            wait + grid._options.timeout,
+            grid._options.timeout_after(wait),
             for_all=True,
         )
         if found is not None:

@@ -25,8 +25,9 @@ class KeyLock:
 
     table = LineLocks()  # each key's hash stands for a line
 
-    def __init__(self, key: Hashable, deadline: float, on_grant: Callable[[], object]) -> None:
-        self.line, self.deadline, self.locks = hash(key), deadline, KeyLock.table
+    def __init__(self, key: Hashable, deadline: float, timeout: float, on_grant: Callable[[], object]) -> None:
+        self.line, self.locks = hash(key), KeyLock.table
+        self.timeout, self.deadline = timeout, deadline
         self.request = LineLockRequest(cast("Plan", self), on_grant)
 
     def ranges(self) -> list[tuple[int, int, bool]]:
@@ -37,13 +38,16 @@ class KeyLock:
         self.locks.enter(self.request)
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, kind: object, *_: object) -> None:
+        self.request.succeeded = kind is None
         if self.locks is KeyLock.table:  # after a fork, another thread may have left the old table locked
             self.locks.leave(self.request)
 
     def wait_seconds(self) -> float:
         """Returns how long to wait for `on_grant` before calling this again, or 0 if the caller may proceed."""
-        return 0 if self.locks.is_granted(self.request) else max(0.0, min(self.deadline - time.monotonic(), HOLD_MAX_S))
+        is_granted = self.locks.is_granted(self.request)
+        self.deadline = self.request.extend(self.deadline, self.timeout)
+        return 0 if is_granted else max(0.0, min(self.deadline - time.monotonic(), HOLD_MAX_S))
 
 
 def _reset_table() -> None:

@@ -38,6 +38,7 @@ SECONDS_MAX = (1 << 42) / 1000  # the nodes' limit for expiry times, periods and
 SIZE_MIN = 1000000  # "1MB" is accepted, and rounded up to LENGTH_MIN
 LAYOUTS_MAX = 4096  # how many layouts a Grid keeps for new handles
 STEPS_MAX = 100  # of a transaction on one node
+RELEASES = ("job_done", "job_retry")  # steps that do not queue behind other calls
 PRESENT, ABSENT, VERSION = 1, 2, 3  # enum Refusal
 FULL, NO_JOB, JOB_LOST, TYPE, RANGE = 4, 5, 6, 7, 8
 Step, StepResult = wire.MESSAGES["mcomp.v1.Step"], wire.MESSAGES["mcomp.v1.StepResult"]
@@ -197,6 +198,11 @@ class Structure:
 
         return CallOrder(self)
 
+    def cached_node(self, key: bytes) -> int | None:
+        """Returns the node that stores the key, or None if the structure is not open."""
+        layout = self.layout or self.grid._options.layouts.get(self.spec)
+        return None if layout is None else int(layout.part_for(key).address // self.grid.config.segment_size)
+
     def check_name(self) -> Steps[None]:
         """Raises InvalidArgument if strict_names refuses the name. Call it before each lookup of the region."""
         if self.alias:
@@ -298,6 +304,8 @@ class Structure:
             if wait:
                 plan.wait(max(0.0, end - time.monotonic()))
                 call.waits = True
+            elif kind in RELEASES:
+                call.window = "release", plan.share.node
             try:
                 yield call
                 return plan.share.found

@@ -131,7 +131,9 @@ def run_shared(key: Hashable, steps: Steps[T]) -> Steps[T]:
         flight = _flights.setdefault(key, own)
         if flight is own or not flight.is_running():
             return (yield from _lead(key, flight, steps))
-        if not (yield _wait_while(flight, flight.is_running, wakes_all=True)):
+        wait = _wait_while(flight, flight.is_running, wakes_all=True)
+        wait.flight = wait.window = flight
+        if not (yield wait):
             return (yield from steps)
         if flight.has_value:
             return flight.value  # type: ignore[no-any-return]
