@@ -55,6 +55,7 @@ import {type CertificateFiles, type ConnectionString, findUrl, isUrl, parseUrl} 
 import {Watch, Watches} from "./data/watch.js";
 import {warnOnce} from "./base/warnings.js";
 import {callOptions, Retries, withDeadline} from "./conn/retries.js";
+import {Windows} from "./conn/window.js";
 import {checkOptions, OPTIONS} from "./base/options.js";
 
 /** How to open a grid. */
@@ -178,6 +179,7 @@ export class Grid extends EventEmitter {
             identity: Identity.of(config, certificates, files),
             connectTimeoutMs: checkTimeout(connectTimeoutMs, "connectTimeoutMs"), firstMemory: sameMemory ? new Map() : undefined, retryWrites,
             segmentSize: config.segmentSize, initialSize: this.size, epochs: new Epochs(), calls: new TimedList(), attempts: new List(),
+            windows: new Windows((ms) => this.context.calls.all().forEach((call) => call.postpone(ms))),
             turns: new LineLocks(), nodes, strictValues, protectStructures: Boolean(protectStructures ?? true),
             strictNames: new StrictNames(Boolean(strictNames ?? true)),
             get size() {
@@ -188,7 +190,7 @@ export class Grid extends EventEmitter {
             conn: (node) => (this.conns[node] ??= new Connection(this.context, node)),
         };
         this.watches = new Watches(this.context);
-        this.locks = new Locks(this.context);
+        this.locks = new Locks(this.context, () => this.checkOpen());
     }
 
     /** Read the configuration and make a handle; connections are made when first needed, but with a connection string at once. A path, a connection string,
@@ -409,6 +411,7 @@ export class Grid extends EventEmitter {
             return value !== undefined;
         }, options.epochs);
         piece.conn = conn;
+        call.isBounded = !conn && !(op!.value as {waitMs?: number}).waitMs;
         call.add(node, piece);
         await call.run();
         return {value: value!, roundTripMs: end - piece.sentAt};

@@ -6,6 +6,7 @@ import type {Call} from "../conn/call.js";
 import type {TimedList} from "./clock.js";
 import type {Endpoint, GridConfig} from "./config.js";
 import type {Connection} from "../conn/connection.js";
+import type {Windows} from "../conn/window.js";
 import type {Epochs} from "./epochs.js";
 import type {Why} from "./errors.js";
 import type {List} from "./lists.js";
@@ -41,6 +42,7 @@ export interface Context extends Shape {
     readonly strictValues: boolean;
     /** Calls under way, which the end of the grid ends. */
     readonly calls: TimedList<Call<unknown>>;
+    readonly windows: Windows;
     /** Transactions whose decision not all nodes have acknowledged. */
     readonly attempts: List<Attempt>;
     /** Of transactions on the same words. */

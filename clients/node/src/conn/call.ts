@@ -8,6 +8,7 @@ import {withJSON} from "../base/json.js";
 import {append} from "../base/lists.js";
 import {MultiPiece, type Piece, type PieceOwner, ReadPiece} from "./piece.js";
 import {type CallRange, type Note, sumUp} from "../base/ranges.js";
+import type {Split, Waiter, Window} from "./window.js";
 
 /** Options of each call. */
 export interface CallOptions {
@@ -20,10 +21,21 @@ export interface CallOptions {
 /** The key under which the requests of one call share their deadline. No option of a user can collide with it. */
 export const DEADLINE = Symbol("deadline");
 
+/** What the requests of one call share. */
+export interface Deadline {
+    /** On the now() clock. */
+    at: number;
+    /** True if it comes from the grid's timeout, which restarts whenever a call ahead succeeds. */
+    readonly isDefault: boolean;
+    /** True once a request has passed a window. The later ones do not queue again. */
+    isAdmitted?: boolean;
+    /** Why the call last started over. */
+    retryReason?: string;
+}
+
 /** The options of a request that may be part of a larger call. */
 export interface TimedOptions extends CallOptions {
-    /** `at` is on the now() clock. `retryReason` is why the call last started over. */
-    readonly [DEADLINE]?: {readonly at: number; retryReason?: string} | undefined;
+    readonly [DEADLINE]?: Deadline | undefined;
 }
 
 /** Errors: RangeError. */
@@ -77,8 +89,14 @@ export abstract class Call<Result> implements Timed<Call<unknown>> {
     previous: Call<unknown> | undefined = undefined;
     readonly timeoutMs: number;
     /** On the clock of now(). */
-    readonly deadline: number;
+    deadline: number;
+    /** See Deadline. */
+    readonly isDefault: boolean;
     wakeAt = Infinity;
+    /** The window in which it has a place. */
+    protected window: Window | undefined = undefined;
+    private waiter: Waiter | undefined = undefined;
+    private readonly shared: Deadline | undefined;
     private readonly signal: AbortSignal | undefined;
     private readonly retryReason: string | undefined;
     private resolve!: (result: Result | Promise<never>) => void;
@@ -86,7 +104,8 @@ export abstract class Call<Result> implements Timed<Call<unknown>> {
     /** operation: its name for those who trace calls; undefined: it is a part of another. */
     constructor(protected readonly context: Context, options: TimedOptions, defaultMs: number, private readonly operation?: string) {
         this.timeoutMs = checkTimeout(options.timeoutMs ?? defaultMs);
-        const shared = options[DEADLINE];
+        const shared = this.shared = options[DEADLINE];
+        this.isDefault = shared?.isDefault ?? options.timeoutMs === undefined;
         this.deadline = shared?.at ?? now() + this.timeoutMs;
         this.retryReason = shared?.retryReason;
         this.signal = options.signal;
@@ -116,6 +135,8 @@ export abstract class Call<Result> implements Timed<Call<unknown>> {
     private make(): Promise<Result> {
         return new Promise((resolve) => {
             this.resolve = resolve;
+            if (this.context.calls.first)
+                this.context.windows.beginBurst();
             this.context.calls.add(this as Call<unknown>);
             hold();
             this.wakeBy(this.deadline);
@@ -125,8 +146,82 @@ export abstract class Call<Result> implements Timed<Call<unknown>> {
             }
             if (this.signal)
                 listen(this.signal, this);
-            this.begin();
+            this.start();
         });
+    }
+
+    /** Calls begin(), or enter() if it needs a place in a window. */
+    protected start(): void {
+        this.begin();
+    }
+
+    /** Calls begin() as soon as it has a place in this window. */
+    protected enter(window: Window, split?: Split): void {
+        if (this.shared?.isAdmitted) {
+            window.free--;
+        } else if (!window.tryEnter()) {
+            this.queue(window, split);
+            return;
+        }
+        this.beginIn(window);
+    }
+
+    private queue(window: Window, split: Split | undefined): void {
+        window.wait(this.waiter = {next: undefined, previous: undefined, window, split, admit: () => this.admit()});
+    }
+
+    private admit(): boolean {
+        const {window} = this.waiter!;
+        this.restartTimeout(window.succeededAt);
+        if (now() >= this.deadline) {
+            this.timeOutInQueue(window);
+            return false;
+        }
+        this.waiter = undefined;
+        this.wakeBy(this.deadline);
+        this.beginIn(window);
+        return true;
+    }
+
+    private beginIn(window: Window): void {
+        this.window = window;
+        this.begin();
+        if (this.shared && this.window)
+            this.shared.isAdmitted = true;
+    }
+
+    private timeOutInQueue({failure}: Window): void {
+        const text = `timed out after ${this.timeoutMs} ms waiting for this program's earlier calls; nothing was sent`;
+        this.cancel(failure && failure.status !== "ABORTED"
+            ? {status: failure.status, node: failure.node, text: `${text}. The last one failed: ${failure.text}`} : {status: "DEADLINE_EXCEEDED", text});
+    }
+
+    /** Makes the default timeout count from this time, at which a call ahead has succeeded. */
+    restartTimeout(at: number): void {
+        if (!this.isDefault || !(at + this.timeoutMs > this.deadline)) // NaN if there is no timeout
+            return;
+        this.deadline = at + this.timeoutMs;
+        if (this.shared && this.shared.at < this.deadline)
+            this.shared.at = this.deadline;
+    }
+
+    /** Extends the default timeout, because the program has spent so many milliseconds starting calls. */
+    postpone(ms: number): void {
+        const before = this.deadline;
+        this.restartTimeout(Math.min(now(), before - this.timeoutMs + ms));
+        if (this.wakeAt === before)
+            this.wakeBy(this.deadline);
+    }
+
+    /** Call it when the time is up while it waits for calls ahead, of which one last succeeded at this time. Returns true if it may go on waiting. While
+     *  any queue advances, those calls may be waiting in it. */
+    protected keepsWaiting(succeededAt: number): boolean {
+        this.restartTimeout(succeededAt);
+        const at = this.isDefault ? Math.max(this.deadline, this.context.windows.succeededAt + this.timeoutMs) : this.deadline;
+        if (at <= now())
+            return false;
+        this.wakeBy(at);
+        return true;
     }
 
     /** Its signal fires, or has fired. */
@@ -141,7 +236,13 @@ export abstract class Call<Result> implements Timed<Call<unknown>> {
     }
 
     wake(): void {
-        this.onTime();
+        const {waiter} = this;
+        if (waiter) {
+            if (!this.keepsWaiting(waiter.window.succeededAt))
+                this.timeOutInQueue(waiter.window);
+        } else {
+            this.onTime();
+        }
     }
 
     isUnderWay(): boolean {
@@ -155,18 +256,22 @@ export abstract class Call<Result> implements Timed<Call<unknown>> {
     }
 
     protected fail(failure: Failure): void {
-        this.end();
+        this.end(failure);
         if (this.retryReason && failure.status === "DEADLINE_EXCEEDED")
             failure = {...failure, text: `${failure.text}; an earlier attempt failed: ${this.retryReason}`};
         this.resolve(failing(failure));
     }
 
-    private end(): void {
+    private end(failure?: Failure): void {
         if (this.signal)
             stopListening(this.signal, this);
         if (this.isUnderWay())
             letGo();
         this.context.calls.remove(this as Call<unknown>);
+        const {window, waiter} = this;
+        this.window = this.waiter = undefined;
+        waiter?.window.stopWaiting(waiter);
+        window?.leave(failure);
     }
 
     protected abstract begin(): void;
@@ -178,6 +283,8 @@ export abstract class Call<Result> implements Timed<Call<unknown>> {
 
 /** A call that consists of pieces on one or more nodes. */
 export class PlainCall extends Call<void> implements PieceOwner {
+    /** False if it needs no place in a window, since the node may delay its response. */
+    isBounded = true;
     private pieces: Piece[] = []; // that have not ended. Usually there is one, for which a Set would take longer
     private readonly notes: Note[] = [];
     private failure: Why | undefined;
@@ -194,13 +301,28 @@ export class PlainCall extends Call<void> implements PieceOwner {
     /** Before run(): a part of it. */
     add(node: number, piece: Piece): void {
         piece.conn ??= this.context.conn(node);
-        piece.deadline = this.deadline;
         this.pieces = append(this.pieces, piece);
     }
 
-    protected begin(): void {
+    protected override start(): void {
+        const {pieces} = this, {windows} = this.context;
+        if (this.isBounded && pieces.length > 0)
+            this.enter(pieces.length === 1 ? windows.ofNode(pieces[0]!.conn!.node) : windows.get(pieces.map(({conn}) => conn!.node).join()));
+        else
+            this.begin();
+    }
+
+    override postpone(ms: number): void {
+        super.postpone(ms);
         for (const piece of this.pieces)
+            piece.deadline = this.deadline;
+    }
+
+    protected begin(): void {
+        for (const piece of this.pieces) {
+            piece.deadline = this.deadline;
             piece.conn!.append(piece);
+        }
         this.finishIfDone();
     }
 

@@ -437,6 +437,7 @@ export class Connection implements FrameSink, MonitoredConnection {
     // ---- sending ----
 
     private flush(): void {
+        this.context.windows.endBurst();
         const time = now();
         if (this.closed || (this.state === "down" && !this.waiting.first))
             return;

@@ -19,7 +19,10 @@ export function withDeadline<Options extends TimedOptions>(
     return {
         ...options,
         ...callOptions(options),
-        [DEADLINE]: {at: startedAt + checkTimeout(options.timeoutMs ?? defaultMs)},
+        [DEADLINE]: {
+            at: startedAt + checkTimeout(options.timeoutMs ?? defaultMs),
+            isDefault: options.timeoutMs === undefined,
+        },
     };
 }
 
@@ -77,6 +80,6 @@ export class Retries {
                 ranges: cause?.ranges,
                 cause,
             });
-        if (pauseMs > 0) await new Pause(this.context, {signal}, pauseMs).run();
+        if (pauseMs > 0) await new Pause(this.context, {timeoutMs: pauseMs, signal}, Infinity).run();
     }
 }

@@ -11,7 +11,6 @@ import {MessagePiece, type Piece, type PieceOwner} from "./piece.js";
 
 const LANES = 16;
 const SESSIONS_MAX = 32; // at a node, which has room for 126 or more of all clients; who needs more lanes waits for his turn
-const SESSIONS_PARKED = 64; // so many more at most for transactions that wait at the node, such as those of idle workers
 const CLIENT_BYTES = 16;
 const IDLE = 30000; // ms: the node may give a session back that was not used for so long
 const LOST = 2000;  // ms: the same, when its connection broke
@@ -136,7 +135,7 @@ export class SessionPool {
     hasLane(): boolean {
         if (this.findOpen())
             return true;
-        const most = SESSIONS_MAX + Math.min(SESSIONS_PARKED, Math.ceil(this.parked / LANES));
+        const most = SESSIONS_MAX + Math.ceil(this.parked / LANES);
         if (this.sessions.size < most && now() >= this.retryAt && !this.opening) {
             const session = new Session(this, this.conn);
             this.sessions.add(session);

@@ -11,9 +11,12 @@ import {encodeName, isValidName, shownName} from "../base/names.js";
 import {checkWord, type Integer, nodeOf, type Shape, toBigInt, WORD_BYTES} from "../base/split.js";
 import {parseOffset} from "../base/strict_names.js";
 import {warnOnce} from "../base/warnings.js";
+import {Admission} from "../conn/admission.js";
 import {Call, type CallOptions} from "../conn/call.js";
 import {Connection} from "../conn/connection.js";
 import {type Frame, MessagePiece, type PieceOwner} from "../conn/piece.js";
+import {withDeadline} from "../conn/retries.js";
+import {CALLS_MAX, STALL_MS, type Window} from "../conn/window.js";
 import type {HoldersResult, Response, TakeResult} from "../gen/mcomp_pb.js";
 import type {Op} from "../wire/frame.js";
 
@@ -22,6 +25,8 @@ const LEASE_DEFAULT_MS = 10000,
     LEASE_MAX_MS = 30000;
 const RENEWALS = 3; // lease renewals per lease period
 const RETRY_MS = 100; // delay before a failed renewal is retried
+const WAITERS_MAX = 4096; // calls that wait at the node for one lock. A node allows a client 16,384 locks and waiters
+const REQUESTS_MAX = 1024; // calls that have asked for a lock within the last STALL_MS, and wait
 const WAIT_FOREVER = 0xffffffff;
 const NAME_BYTES_MAX = 256;
 const EXCLUSIVE = 0xffffn;
@@ -540,10 +545,14 @@ class AcquireCall extends Call<Lock | undefined> {
         this.send(!this.lookupTimer && this.options.wait !== false);
     }
 
-    private watchNode(): void {
-        this.lookupTimer = callAt(now() + this.lookupMs, () =>
-            this.request!.state === "sent" ? this.watchNode() : this.timeOut(this.lookupMs),
-        );
+    private watchNode(since = now()): void {
+        this.lookupTimer = callAt(since + this.lookupMs, () => {
+            const {burstEndedAt} = this.context.windows;
+            if (!this.isUnderWay()) return;
+            if (this.request!.state === "sent") this.watchNode();
+            else if (burstEndedAt > since) this.watchNode(burstEndedAt);
+            else this.timeOut(this.lookupMs);
+        });
     }
 
     private send(wait: boolean): void {
@@ -604,9 +613,15 @@ export class Locks {
     private readonly owner = randomBytes(16);
     private readonly byNode = new Map<number, NodeLocks>();
     private lastTicket = 0n;
+    /** Number of acquire() calls in progress. */
+    private calls = 0;
     private defaultName: string | undefined;
 
-    constructor(private readonly context: Context) {}
+    /** `checkOpen` throws if the grid is closed. */
+    constructor(
+        private readonly context: Context,
+        private readonly checkOpen: () => void,
+    ) {}
 
     /** Acquires a lock by address or by name. Returns undefined if the node declines to resolve the name.
      *  Errors: McompError INVALID_ARGUMENT, and any error from the node. */
@@ -624,13 +639,46 @@ export class Locks {
             throw fail(`a lease of ${leaseMs} ms: it can have ${LEASE_MIN_MS} to ${LEASE_MAX_MS}`);
         const nodeLocks = this.byNode.get(node) ?? new NodeLocks(this.context, this.owner, node);
         this.byNode.set(node, nodeLocks);
-        return new AcquireCall(
-            this.context,
-            options,
-            nodeLocks,
-            new Lock(nodeLocks, ++this.lastTicket, address, place, shared, name),
-            lookupMs,
-        ).run();
+        const {context} = this,
+            lock = new Lock(nodeLocks, ++this.lastTicket, address, place, shared, name);
+        try {
+            return await (++this.calls > CALLS_MAX
+                ? this.acquireInBurst(nodeLocks, lock, options, lookupMs)
+                : new AcquireCall(context, options, nodeLocks, lock, lookupMs).run());
+        } finally {
+            this.calls--;
+        }
+    }
+
+    /** The windows keep a burst within the node's limit of locks and waiters. */
+    private async acquireInBurst(
+        nodeLocks: NodeLocks,
+        lock: Lock,
+        options: LockOptions,
+        lookupMs: number,
+    ): Promise<Lock | undefined> {
+        const {context} = this,
+            held: Window[] = [];
+        let timer: NodeJS.Timeout | undefined;
+        try {
+            for (const [key, size] of [
+                [`lock ${options.wait !== false} ${lock.address} ${lock.place}`, WAITERS_MAX],
+                [`locks ${nodeLocks.conn.node}`, REQUESTS_MAX],
+            ] as const) {
+                const window = context.windows.get(key, size);
+                if (!window.tryEnter()) {
+                    options = withDeadline(options, Infinity);
+                    await new Admission(context, options, Infinity, window).run();
+                }
+                held.push(window);
+                this.checkOpen();
+            }
+            timer = callAt(now() + STALL_MS, () => held.length > 1 && held.pop()!.leave()).unref();
+            return await new AcquireCall(context, options, nodeLocks, lock, lookupMs).run();
+        } finally {
+            clearTimeout(timer);
+            while (held.length > 0) held.pop()!.leave();
+        }
     }
 
     /** Releases all locks and closes their connections. */

@@ -10,6 +10,7 @@ import {warnOnce} from "../base/warnings.js";
 import {type CallOptions, checkTimeout, DEADLINE, type TimedOptions} from "../conn/call.js";
 import {ReadPiece, WritePiece} from "../conn/piece.js";
 import {Retries} from "../conn/retries.js";
+import {shareWork} from "../conn/shared_work.js";
 import {checkBytes, Transaction} from "../data/transaction.js";
 import type {Watch} from "../data/watch.js";
 import type {Grid, SwapResult} from "../grid.js";
@@ -42,6 +43,8 @@ function identityRanges({placeholder}: Entry): (readonly [number, number])[] {
 const WAIT_MAX_MS = 60000; // longest time that a node waits in one request
 const WAIT_MARGIN_MS = 400; // the wait ends up to this long before the deadline, to leave time for the response
 
+let lastNumber = 0;
+
 /** @internal A range of the grid. */
 export interface ByteRange {
     readonly address: bigint;
@@ -51,7 +54,8 @@ export interface ByteRange {
 /** Returns the options for the requests of a call, with one deadline for all. */
 function startCall(options: TimedOptions, defaultMs: number): TimedOptions {
     const timeoutMs = checkTimeout(options.timeoutMs ?? defaultMs);
-    return {timeoutMs, signal: options.signal, [DEADLINE]: options[DEADLINE] ?? {at: now() + timeoutMs}};
+    const deadline = options[DEADLINE] ?? {at: now() + timeoutMs, isDefault: options.timeoutMs === undefined};
+    return {timeoutMs, signal: options.signal, [DEADLINE]: deadline};
 }
 
 /** A named range of the grid. Access beyond its end fails with OUT_OF_RANGE. Once the region has been dropped, or
@@ -63,6 +67,8 @@ export class Region {
     readonly epochs = new Epochs();
     /** The region's node, if it is stored on only one. */
     private readonly onlyNode: readonly [number] | undefined;
+    /** Identifies this object, once it has been verified. */
+    private number = 0;
 
     /** @internal Use {@link Grid.region} or {@link Grid.createRegion}. */
     constructor(
@@ -272,9 +278,16 @@ export class Region {
     /** @internal Gets the epochs of the range's nodes, and then verifies that the region is still in the directory.
      *  Errors: NOT_FOUND. */
     async verify(address: bigint, length: number, options: CallOptions): Promise<void> {
+        const nodes = this.nodesOf(address, length),
+            key = `verify ${(this.number ||= ++lastNumber)} ${nodes.join()}`;
+        await shareWork(this.context, key, `look up region ${this.info.name}`, options, this.defaultMs, (timed) =>
+            this.verifyOn(nodes, timed),
+        );
+    }
+
+    private async verifyOn(nodes: readonly number[], options: CallOptions): Promise<void> {
         const {grid} = this,
-            {epochs} = this.context,
-            nodes = this.nodesOf(address, length);
+            {epochs} = this.context;
         // the handshake reports the node's epoch
         await Promise.all(
             nodes.filter((node) => epochs.get(node) === undefined).map((node) => grid.nodeStatus(node, options)),

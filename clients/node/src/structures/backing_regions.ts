@@ -2,22 +2,21 @@
 // Caches where the parts of a dictionary, queue or log are. Each structure has one region, except for a dictionary that
 // is split or spans several nodes.
 import {checkName} from "../base/arguments.js";
-import {type Context, now} from "../base/context.js";
+import type {Context} from "../base/context.js";
 import {crc32} from "../base/crc32.js";
 import {fail, McompError} from "../base/errors.js";
 import {type Integer, roundUp, toBigInt} from "../base/split.js";
 import {warnOnce} from "../base/warnings.js";
-import {type CallOptions, DEADLINE, type TimedOptions} from "../conn/call.js";
-import {Retries, withDeadline, withExplicitDeadline} from "../conn/retries.js";
+import type {CallOptions} from "../conn/call.js";
+import {Retries, withExplicitDeadline} from "../conn/retries.js";
+import {shareWork} from "../conn/shared_work.js";
 import type {OpenPartResult} from "../gen/mcomp_pb.js";
-import {hasEntry, shownName} from "../regions/directory.js";
+import {type Entry, hasEntry, shownName} from "../regions/directory.js";
 import type {GridAccess, StructureSpec} from "./access.js";
-import {isOutage, waitUntilSettled} from "./long_poll.js";
 import {type Opened, Opener, type PartLocation} from "./opener.js";
 import {findPart} from "./parts.js";
 import {BLOCK_BYTES, givenLength, growRegion, LENGTH_MIN} from "./placement.js";
 
-const SHARED_TIMEOUT_MS = 100; // calls whose deadlines are this close time out together while opening
 const LAYOUTS_MAX = 4096; // per grid
 
 /** For each grid, the parts of the structures that it has opened, the oldest first. New handles start with these; the
@@ -34,9 +33,6 @@ export abstract class BackingRegions {
     private locations: readonly PartLocation[];
     /** The first hashes of the parts on which a request has failed since they were last opened. */
     private readonly suspects = new Set<number>();
-    private opening:
-        | {readonly deadline: number; readonly signal: AbortSignal | undefined; readonly done: Promise<unknown>}
-        | undefined;
 
     /** `region` is the name of the first region. `size` (in bytes) and `options` apply only when the structure is
      *  created. `checkedOption` is the value, if the program gave one, that checkKind() compares. */
@@ -169,45 +165,43 @@ export abstract class BackingRegions {
         return this.locations;
     }
 
-    /** Opens the structure. Only one call at a time sends requests; the others wait for it, each subject to its own
-     *  deadline and signal. They share its error, unless it was cancelled, or timed out well before their deadline. */
-    private async openShared(given: TimedOptions): Promise<void> {
-        const {context, defaultMs} = this.access,
-            options = withDeadline(given, defaultMs),
-            deadline = options[DEADLINE]!.at,
-            marginMs = Math.min(SHARED_TIMEOUT_MS, (options.timeoutMs ?? defaultMs) / 2);
-        while (this.locations.length === 0) {
-            const {opening} = this;
-            if (!opening) {
-                this.opening = {
-                    deadline,
-                    signal: options.signal,
-                    done: this.openAll(options).finally(() => (this.opening = undefined)),
-                };
-                await this.opening.done;
-            } else {
-                const waitMs = opening.deadline <= deadline ? Infinity : Math.max(1, deadline - now());
-                await waitUntilSettled(context, opening.done, waitMs, options.signal, {
-                    status: "DEADLINE_EXCEEDED",
-                    text: `timed out waiting for another call to open ${this.name}; nothing was changed`,
-                });
-                await opening.done.catch((error: unknown) => {
-                    const hasMoreTime = isOutage(error) && deadline > opening.deadline + marginMs;
-                    if (!opening.signal?.aborted && !hasMoreTime) throw error;
-                });
-            }
-        }
+    /** Adopts the locations that another handle has found. */
+    refreshLayout(): void {
+        this.locations = layouts.get(this.access.context)?.get(this.layoutKey) ?? this.locations;
+    }
+
+    /** Opens the structure. Concurrent calls share that, also among equal handles. */
+    private async openShared(options: CallOptions): Promise<void> {
+        const {context, defaultMs} = this.access;
+        this.refreshLayout();
+        if (this.locations.length > 0) return;
+        const open = (timed: CallOptions) => this.openAll(timed).then(() => this.locations);
+        const locations = await shareWork(
+            context,
+            `open ${this.layoutKey}`,
+            `open ${this.name}`,
+            options,
+            defaultMs,
+            open,
+        );
+        if (this.locations.length === 0) this.locations = locations;
     }
 
     /** Drops the cached locations, because this one is stale or its part was full. */
     invalidate(location: PartLocation): void {
         this.suspects.add(location.first);
-        this.unshareLayout();
+        if (layouts.get(this.access.context)?.get(this.layoutKey)?.includes(location)) this.unshareLayout();
         if (this.locations.includes(location)) this.locations = [];
     }
 
-    /** Grows a full part by half, unless it has changed meanwhile. */
-    async grow({entry}: PartLocation, options: CallOptions): Promise<void> {
+    /** Grows a full part by half, unless it has changed meanwhile. Concurrent calls share that. */
+    grow({entry}: PartLocation, options: CallOptions): Promise<void> {
+        const {context, defaultMs} = this.access,
+            key = `grow ${entry.address} ${entry.length} ${entry.name}`;
+        return shareWork(context, key, `grow ${this.name}`, options, defaultMs, (timed) => this.growNow(entry, timed));
+    }
+
+    private async growNow(entry: Entry, options: CallOptions): Promise<void> {
         const isUnchanged = async () => hasEntry(await this.access.regions(options).entries(entry.name), entry),
             {name, length} = entry;
         try {

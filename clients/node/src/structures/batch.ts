@@ -135,9 +135,11 @@ export class Batch {
     run(options: CallOptions): Promise<void> {
         const timed = withExplicitDeadline(options);
         const isRead = this.kind === "dictGetMany";
-        return this.store.order.run(this.items, isRead, timed, () =>
-            isRead ? this.runLocked(timed) : this.changeLocked(timed),
-        );
+        return this.store.order.run(this.items, isRead, timed, async () => {
+            const own = this.store.window,
+                window = own.tryEnter() ? own : await this.store.awaitPlace(own, undefined, timed);
+            await window.leaveAfterward(isRead ? this.runLocked(timed) : this.changeLocked(timed));
+        });
     }
 
     private async changeLocked(options: CallOptions): Promise<void> {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Keeps a handle's calls on one key in order. A node may run requests in flight in any order, and does so when a
 // structure grows. So each call takes a FIFO reader-writer lock on its keys. A queue or log has the single key 0.
-import type {Context} from "../base/context.js";
+import {type Context, now} from "../base/context.js";
 import {crc32} from "../base/crc32.js";
 import type {Why} from "../base/errors.js";
 import {Call, type CallOptions} from "../conn/call.js";
@@ -18,6 +18,8 @@ class Claim {
     /** The next claim in the same bucket of a TailTable. */
     chain: Claim | undefined = undefined;
     isGranted = false;
+    /** When a call in this FIFO last succeeded. All its claims share the object, once there are two. */
+    progress: {at: number; isAwaited: boolean} | undefined = undefined;
 
     /** Appends the claim to the FIFO that ends with `previous`. */
     constructor(
@@ -28,21 +30,26 @@ class Claim {
         /** The ticket's claim on its next key. */
         readonly sibling?: Claim,
     ) {
-        if (previous) previous.next = this;
+        if (previous) {
+            previous.next = this;
+            this.progress = previous.progress ??= {at: -Infinity, isAwaited: false};
+        }
         ticket.pendingClaims++;
-        this.tryGrant();
+        if (!this.tryGrant()) this.progress!.isAwaited = true;
     }
 
     private tryGrant(): boolean {
         const {previous, ticket} = this;
         if (this.isGranted || (previous && !(this.isShared && previous.isShared && previous.isGranted))) return false;
         this.isGranted = true;
+        ticket.wait?.restartTimeout(this.progress!.at);
         if (--ticket.pendingClaims === 0) ticket.wait?.resume();
         return true;
     }
 
-    remove(): void {
+    remove(succeeded: boolean): void {
         const {previous, next} = this;
+        if (succeeded && next && this.progress!.isAwaited) this.progress!.at = now();
         if (previous) previous.next = next;
         if (next) next.previous = previous;
         this.previous = this.next = undefined;
@@ -104,6 +111,8 @@ export class Ticket {
     readonly structureClaim: Claim;
     keyClaim: Claim | undefined = undefined;
     wait: OrderWait | undefined = undefined;
+    /** True once a node has answered the call. */
+    succeeded = false;
     /** The call's step, while it may join a group. */
     step: StepOp | undefined = undefined;
     /** The key of a dictionary's get, while it may join a group. */
@@ -120,6 +129,14 @@ export class Ticket {
     ) {
         this.structureClaim = new Claim(this, keys !== "all", previous);
     }
+
+    /** Returns when a call that this one waits for last succeeded. */
+    advancedAt(): number {
+        let at = this.structureClaim.isGranted ? -Infinity : this.structureClaim.progress!.at;
+        for (let claim = this.keyClaim; claim; claim = claim.sibling)
+            if (!claim.isGranted) at = Math.max(at, claim.progress!.at);
+        return at;
+    }
 }
 
 /** Waits for earlier calls, subject to the timeout and signal. */
@@ -129,6 +146,7 @@ class OrderWait extends Call<void> {
         options: CallOptions,
         defaultMs: number,
         private readonly name: string,
+        private readonly ticket: Ticket,
     ) {
         super(context, options, defaultMs);
     }
@@ -140,6 +158,7 @@ class OrderWait extends Call<void> {
     }
 
     protected onTime(): void {
+        if (this.keepsWaiting(this.ticket.advancedAt())) return;
         this.fail({
             status: "DEADLINE_EXCEEDED",
             text: `timed out after ${this.timeoutMs} ms waiting for this program's earlier calls on ${this.name}; nothing was changed`,
@@ -195,22 +214,22 @@ export class CallOrder {
 
     /** Waits until the ticket has its locks, or has joined a group. Errors: DEADLINE_EXCEEDED, CANCELLED. */
     wait(ticket: Ticket, options: CallOptions): Promise<void> {
-        ticket.wait = new OrderWait(this.access.context, options, this.access.defaultMs, this.name);
+        ticket.wait = new OrderWait(this.access.context, options, this.access.defaultMs, this.name, ticket);
         return ticket.wait.run();
     }
 
     /** Releases the ticket's locks, or stops waiting for them. */
-    leave({isShared, keyClaim, structureClaim}: Ticket): void {
+    leave({isShared, keyClaim, structureClaim, succeeded}: Ticket): void {
         if (!isShared) this.writers--;
         for (let claim = keyClaim; claim; claim = claim.sibling) {
             if (!claim.next) {
                 this.tails.delete(claim);
                 if (claim.previous) this.tails.add(claim.previous);
             }
-            claim.remove();
+            claim.remove(succeeded);
         }
         if (this.tail === structureClaim) this.tail = structureClaim.previous;
-        structureClaim.remove();
+        structureClaim.remove(succeeded);
     }
 
     /** Returns true if a read of this key would not have to wait. */
@@ -224,7 +243,7 @@ export class CallOrder {
 
     /** Waits for the earlier changes of a queue or log, without making later ones wait for the caller. */
     awaitChanges(options: CallOptions): Promise<void> | undefined {
-        return this.writers > 0 ? this.run(0, true, options, async () => {}) : undefined;
+        return this.writers > 0 ? this.run(0, true, options, async () => {}, false) : undefined;
     }
 
     /** Runs `action` with the keys locked. */
@@ -233,11 +252,14 @@ export class CallOrder {
         isShared: boolean,
         options: CallOptions,
         action: () => Promise<Result>,
+        sendsRequests = true,
     ): Promise<Result> {
         const ticket = this.enter(keys, isShared);
         try {
             if (ticket.pendingClaims > 0) await this.wait(ticket, options);
-            return await action();
+            const result = await action();
+            ticket.succeeded = sendsRequests;
+            return result;
         } finally {
             this.leave(ticket);
         }

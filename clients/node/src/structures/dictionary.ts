@@ -9,7 +9,8 @@ import type {NearCacheStats, Reading} from "../base/near_cache.js";
 import {checkOptions, OPTIONS} from "../base/options.js";
 import {type Integer, toBigInt} from "../base/split.js";
 import {warnOnce} from "../base/warnings.js";
-import {type CallOptions, checkTimeout} from "../conn/call.js";
+import {type CallOptions, DEADLINE, type TimedOptions} from "../conn/call.js";
+import {withDeadline} from "../conn/retries.js";
 import {
     type Allowance as AllowanceMessage,
     type DictAllow,
@@ -379,37 +380,30 @@ export class Dictionary<Value = unknown, K extends Key = string> {
         options: ExpireOptions = {},
     ): Promise<Value> {
         checkOptions("update", options, OPTIONS.expire);
-        const {timeoutMs = this.store.access.defaultMs, signal, expireMs} = options,
-            deadline = now() + checkTimeout(timeoutMs);
-        return await queueUpdate(
-            this.store.access.context,
-            this.store.name,
-            encodeKey(this.store, key),
-            timeoutMs,
-            signal,
-            async () => {
-                for (let attempts = 1; ; attempts++) {
-                    const entry = await this.entry(key, {timeoutMs, signal}),
-                        value = await change(entry?.value);
-                    if (
-                        await this.set(key, value, {
-                            timeoutMs,
-                            signal,
-                            expireMs,
-                            ifVersion: entry?.version ?? 0n,
-                            keepExpiry: entry && expireMs === undefined,
-                        })
-                    )
-                        return value;
-                    if (now() >= deadline)
-                        throw fail(
-                            "ABORTED",
-                            `other clients kept changing ${String(key)} of ${this.store.name}; nothing was changed; attempts: ${attempts}`,
-                        );
-                    await pause(this.store.access, backoff(attempts, UPDATE_PAUSE_MS, UPDATE_PAUSE_MAX_MS), signal);
-                }
-            },
-        );
+        const {timeoutMs, signal, expireMs} = options,
+            timed = withDeadline<TimedOptions>({timeoutMs, signal}, this.store.access.defaultMs);
+        return await queueUpdate(this.store.access, this.store.name, encodeKey(this.store, key), timed, async () => {
+            for (let attempts = 1; ; attempts++) {
+                const entry = await this.entry(key, {timeoutMs, signal}),
+                    value = await change(entry?.value);
+                if (
+                    await this.set(key, value, {
+                        timeoutMs,
+                        signal,
+                        expireMs,
+                        ifVersion: entry?.version ?? 0n,
+                        keepExpiry: entry && expireMs === undefined,
+                    })
+                )
+                    return value;
+                if (now() >= timed[DEADLINE]!.at)
+                    throw fail(
+                        "ABORTED",
+                        `other clients kept changing ${String(key)} of ${this.store.name}; nothing was changed; attempts: ${attempts}`,
+                    );
+                await pause(this.store.access, backoff(attempts, UPDATE_PAUSE_MS, UPDATE_PAUSE_MAX_MS), signal);
+            }
+        });
     }
 
     /** Atomically removes a key and returns its value, or undefined if it did not exist. Only one client gets the

@@ -3,9 +3,11 @@
 import {types} from "node:util";
 import {now} from "../base/context.js";
 import {checkDuration} from "../base/arguments.js";
-import {fail, hasStatus} from "../base/errors.js";
+import {fail, hasStatus, ignoreStatus} from "../base/errors.js";
 import {checkOptions, OPTIONS} from "../base/options.js";
+import {Admission} from "../conn/admission.js";
 import {type CallOptions, checkTimeout} from "../conn/call.js";
+import type {Window} from "../conn/window.js";
 import {type Job as JobMessage, JobPhase} from "../gen/mcomp_pb.js";
 import {Lease} from "./leases.js";
 import {pauseForRetry, requestWaitMs} from "./long_poll.js";
@@ -13,6 +15,7 @@ import {doneStep, type JobKey, type QueueStore, type Retry, retryStep, UNUSED} f
 import type {StepItem} from "./step_transaction.js";
 import {decode, decodeText} from "./values.js";
 
+const WAITING_TAKES_MAX = 1024; // of one queue at its node. More wait in the library, so that puts get past them
 const SHUTDOWN_GRACE_MS = 10000; // time to finish or release a job after its worker's signal has fired
 
 /** How a {@link Worker} ends the grace period of its jobs. */
@@ -274,20 +277,38 @@ export class Job<Value = unknown> {
  *  with an error is released without spending an attempt. */
 export async function takeJob<Value>(
     store: QueueStore,
-    {waitMs = 0, timeoutMs = store.defaultMs, signal}: TakeOptions,
+    {waitMs = 0, timeoutMs, signal}: TakeOptions,
     worker?: Interruption,
 ): Promise<Job<Value> | undefined> {
     if (!(waitMs >= 0)) throw new RangeError(`waitMs = ${waitMs} is not a valid duration: use milliseconds from 0 on`);
-    checkTimeout(timeoutMs);
-    for (const deadline = now() + Number(waitMs); ; ) {
-        const pollMs = requestWaitMs(deadline),
-            lease = new Lease(store);
-        try {
-            const found = await store.take(lease, pollMs, {timeoutMs: pollMs + timeoutMs, signal});
-            if (found) return new Job<Value>(store, found, lease, worker?.signal ?? signal, worker?.releaseMs);
-            if (now() >= deadline) return undefined;
-        } catch (error) {
-            if (!lease.wasBlocked || hasStatus(error, "CANCELLED")) await pauseForRetry(error, deadline);
+    const answerMs = checkTimeout(timeoutMs === undefined ? store.defaultMs : timeoutMs);
+    const deadline = now() + Number(waitMs),
+        window = waitMs > 0 ? await enterTakes(store, Number(waitMs), signal) : undefined;
+    try {
+        for (;;) {
+            const pollMs = requestWaitMs(deadline),
+                lease = new Lease(store);
+            try {
+                const found = await store.take(lease, pollMs, {
+                    timeoutMs: pollMs > 0 ? pollMs + answerMs : timeoutMs,
+                    signal,
+                });
+                if (found) return new Job<Value>(store, found, lease, worker?.signal ?? signal, worker?.releaseMs);
+                if (now() >= deadline) return undefined;
+            } catch (error) {
+                if (!lease.wasBlocked || hasStatus(error, "CANCELLED")) await pauseForRetry(error, deadline);
+            }
         }
+    } finally {
+        window?.leave();
     }
+}
+
+/** Returns the window that a waiting take must leave, or undefined if its wait has ended before it got a place. */
+function enterTakes(store: QueueStore, timeoutMs: number, signal?: AbortSignal): Window | Promise<Window | undefined> {
+    const window = store.context.windows.get(`take ${store.region}`, WAITING_TAKES_MAX);
+    if (window.tryEnter()) return window;
+    return new Admission(store.context, {timeoutMs, signal}, Infinity, window)
+        .run()
+        .catch(ignoreStatus("DEADLINE_EXCEEDED"));
 }

@@ -182,14 +182,17 @@ export class Log<Value = unknown> {
         checkTimeout(timeoutMs);
         const {store} = this;
         // a read that waits will get the entry of an earlier append anyway
-        if (!waitMs) await store.order.awaitChanges({timeoutMs});
+        if (!waitMs) await store.order.awaitChanges({timeoutMs: options.timeoutMs});
         let last = store.position.number === after ? store.position : {number: after, timeMs: 0n};
         let needsTime = after > 0 && last.timeMs === 0n; // only a non-blocking read returns the timestamp
         for (let deadline = now() + Number(waitMs); !signal?.aborted; ) {
             const pollMs = needsTime ? 0 : requestWaitMs(deadline);
             let batch: LogReadResult;
             try {
-                batch = await store.next(last, pollMs, {timeoutMs: pollMs + timeoutMs, signal});
+                batch = await store.next(last, pollMs, {
+                    timeoutMs: pollMs > 0 ? pollMs + timeoutMs : options.timeoutMs,
+                    signal,
+                });
             } catch (error) {
                 if (signal?.aborted && hasStatus(error, "CANCELLED")) return;
                 await pauseForRetry(error, deadline);

@@ -2,16 +2,15 @@
 // Long polling for workers and log readers. One wait consists of many requests, and survives outages.
 import {setTimeout as sleep} from "node:timers/promises";
 import {backoff, type Context, now} from "../base/context.js";
-import {hasStatus, type Why} from "../base/errors.js";
+import {McompError, type Why} from "../base/errors.js";
 import {Call, type CallOptions} from "../conn/call.js";
 import {Pause} from "../conn/retries.js";
+import {isOutageStatus} from "../conn/window.js";
 import type {GridAccess} from "./access.js";
 
 /** Longest time that a node waits in one request. */
 export const REQUEST_WAIT_MS = 20000;
 const RETRY_DELAY_MS = 300; // longest delay before a request is retried during an outage
-// ABORTED: the data is locked by a transaction that is waiting for another node
-const OUTAGE_STATUSES = ["UNAVAILABLE", "DEADLINE_EXCEEDED", "ABORTED"] as const;
 
 /** Returns how long the node may wait in the next request. `deadline` is on the now() clock. */
 export function requestWaitMs(deadline: number): number {
@@ -20,7 +19,7 @@ export function requestWaitMs(deadline: number): number {
 
 /** Returns true if the error may pass when a node is available again. */
 export function isOutage(error: unknown): boolean {
-    return OUTAGE_STATUSES.some((status) => hasStatus(error, status));
+    return error instanceof McompError && isOutageStatus(error);
 }
 
 /** Sleeps before a retry. Rethrows the error unless it indicates an outage and the deadline has not passed. */
@@ -69,5 +68,5 @@ export function waitUntilSettled(
 /** Sleeps for any number of milliseconds. Errors: CANCELLED as soon as the signal fires or the grid is closed. */
 export function pause(access: GridAccess, ms: number, signal: AbortSignal | undefined): Promise<void> {
     access.checkOpen();
-    return new Pause(access.context, {signal}, Math.max(1, ms)).run();
+    return new Pause(access.context, {timeoutMs: Math.max(1, ms), signal}, Infinity).run();
 }

@@ -18,6 +18,7 @@ const STEP_BYTES = 96; // what a step stores besides its key and value
 const DICT_BYTES = 16 << 10; // the steps on one key share a block
 const QUEUE_BYTES = 512 << 10;
 const BATCH_BYTES = 128 << 10; // fits into the max_message of any node that has queues
+const ROUNDING_MS = 0.001;
 const DEADLINE_SPREAD = 0.1; // fraction of its timeout by which a member may time out early
 
 /** The kinds of steps that may join a group, and the maximum bytes of such a group. */
@@ -45,13 +46,15 @@ function isLong(step: StepOp): boolean {
 /** Returns the calls that can share a transaction, starting with `first`, which has waited for its lock and has it. */
 export function collectGroup(first: Ticket, maxMessage: number): Ticket[] {
     const members: Ticket[] = [];
-    const {deadline} = first.wait!;
+    const {deadline, isDefault} = first.wait!;
     const latest = deadline + first.wait!.timeoutMs * DEADLINE_SPREAD;
     let last = first.step!;
     for (let claim = first.keyClaim, bytes = 0; claim && members.length < STEPS_MAX; claim = claim.next) {
         const {step, getKey, wait, structureClaim} = claim.ticket;
         if (!wait || !structureClaim.isGranted || (claim.ticket !== first && !wait.isUnderWay())) break;
-        if (wait.deadline < deadline || wait.deadline > latest) break;
+        if (wait.isDefault !== isDefault) break;
+        wait.restartTimeout(first.wait!.getStartTime() ?? 0);
+        if (wait.deadline < deadline - ROUNDING_MS || wait.deadline > latest) break;
         if (step) {
             if (isLong(step) !== isLong(last)) break; // servers before 0.6 number long jobs first
             bytes += STEP_BYTES + ((step.value as PutFields).key?.length ?? 0) + valueBytes(step);

@@ -3,8 +3,11 @@
 import {type Context, now} from "../base/context.js";
 import {crc32} from "../base/crc32.js";
 import {hasStatus, McompError, type Outcome, type RangeOutcome} from "../base/errors.js";
+import {nodeOf} from "../base/split.js";
+import {Admission} from "../conn/admission.js";
 import {callOptions, Retries, withDeadline} from "../conn/retries.js";
 import {Refusal, type Step, type StepResult, type TransactionResult} from "../gen/mcomp_pb.js";
+import {HOLD_MAX_MS} from "../txn/line_locks.js";
 import {type Items, Plan, Share} from "../txn/plan.js";
 import {type CommitOptions, Run} from "../txn/run.js";
 import {parseStepResults} from "../wire/steps.js";
@@ -148,6 +151,34 @@ export async function commitWithSteps(
     options: CommitOptions,
     defaultMs: number,
 ): Promise<StepCommitResult> {
+    let window = context.windows.get("steps", undefined, HOLD_MAX_MS);
+    if (!window.tryEnter()) {
+        options = withDeadline(options, defaultMs);
+        window = await new Admission(context, options, defaultMs, window, () =>
+            narrowWindow(items, steps, context),
+        ).run();
+        for (const {structure} of steps) structure.refreshLayout();
+    }
+    return await window.leaveAfterward(commitAdmitted(items, steps, context, options, defaultMs));
+}
+
+/** Returns the key of the window to which a transaction moves if that of all transactions with steps stalls. */
+function narrowWindow(items: Items, steps: readonly StepItem[], context: Context): string {
+    const nodes = new Set(
+        steps.map(({structure, step}) => structure.cachedLocation(keyOf(step))?.node ?? structure.region),
+    );
+    for (const {address} of [...items.compares, ...items.reads, ...items.writes, ...items.adds])
+        nodes.add(nodeOf(context, address));
+    return `steps ${[...nodes].sort().join()}`;
+}
+
+async function commitAdmitted(
+    items: Items,
+    steps: readonly StepItem[],
+    context: Context,
+    options: CommitOptions,
+    defaultMs: number,
+): Promise<StepCommitResult> {
     // Most transactions need one request, so the options get their deadline only when there are more.
     const startedAt = now(),
         timed = () => callOptions((options = withDeadline(options, defaultMs, startedAt)));
@@ -179,8 +210,10 @@ export async function commitWithSteps(
                         `the server of node ${error.node} is of an earlier release, which does not know one of these changes, or allows them only in ` +
                         "transactions on one node: upgrade the servers first",
                 });
-            steps.forEach(({structure}) => structure.unshareLayout());
-            if (!hasStatus(error, "NOT_FOUND")) throw error;
+            if (!hasStatus(error, "NOT_FOUND")) {
+                steps.forEach(({structure}) => structure.unshareLayout());
+                throw error;
+            }
             // a part has moved, been split or been replaced since it was opened
             steps.forEach(({structure}, i) => structure.invalidate(locations[i]!));
             await (retries ??= new Retries(context, timed(), defaultMs)).pause(error);

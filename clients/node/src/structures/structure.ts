@@ -4,8 +4,10 @@ import {now} from "../base/context.js";
 import {fail, hasStatus, McompError, type Outcome, type RangeOutcome} from "../base/errors.js";
 import {operationName} from "../base/hooks.js";
 import type {NearCache} from "../base/near_cache.js";
+import {Admission} from "../conn/admission.js";
 import {type CallOptions, DEADLINE} from "../conn/call.js";
 import {callOptions, Retries, withDeadline, withExplicitDeadline} from "../conn/retries.js";
+import type {Window} from "../conn/window.js";
 import {
     type Items,
     type OpenPartResult,
@@ -131,15 +133,40 @@ export async function awaitAll<Result>(promises: readonly Promise<Result>[]): Pr
 
 export abstract class Structure extends BackingRegions {
     readonly order = new CallOrder(this.access, this.name);
+    private lastWindow: Window | undefined = undefined;
 
     /** Returns the near cache that a Grid has for this dictionary, if any. */
     nearCache(context = this.access.context): NearCache | undefined {
         return context.nearCaches?.get(this.spec.region);
     }
 
+    /** Returns the window for whole calls on this structure. The caller must enter it before anything else runs. */
+    get window(): Window {
+        if (!this.lastWindow || this.lastWindow.isRetired)
+            this.lastWindow = this.access.context.windows.get(this.region);
+        return this.lastWindow;
+    }
+
+    /** Waits for a place in the full window, and returns the window to leave. */
+    async awaitPlace(
+        window: Window,
+        keyOrHash: Uint8Array | number | undefined,
+        options: CallOptions,
+    ): Promise<Window> {
+        const {context, defaultMs} = this.access;
+        const entered = await new Admission(context, options, defaultMs, window, () => {
+            if (keyOrHash === undefined) return `batches ${this.region}`;
+            this.refreshLayout();
+            const location = this.cachedLocation(keyOrHash);
+            return location && `${location.node} ${this.region}`;
+        }).run();
+        this.refreshLayout();
+        return entered;
+    }
+
     /** Drops the cached location after NOT_FOUND, because the structure may have moved. Rethrows any other error. */
     invalidateIfMoved(location: PartLocation, error: unknown): void {
-        this.unshareLayout();
+        if (!hasStatus(error, "NOT_FOUND")) this.unshareLayout();
         if (hasStatus(error, "UNIMPLEMENTED"))
             throw new McompError({
                 status: "UNIMPLEMENTED",
@@ -162,6 +189,7 @@ export abstract class Structure extends BackingRegions {
     ): Promise<Result> {
         const {context, defaultMs} = this.access,
             startedAt = now();
+        let window: Window | undefined;
         const isLookup = kind === "dictGet" || kind === "dictPeek" || kind === "jobGet";
         const ticket = isLookup && isOrdered ? this.order.enter(keyOrHash as Uint8Array | 0, true) : undefined;
         try {
@@ -170,8 +198,14 @@ export abstract class Structure extends BackingRegions {
                 await this.order.wait(ticket, options);
                 const put = ticket.group && (await new GroupCall(context, options, ticket, kind).run());
                 if (put) return {entry: storedEntry(ticket, put)} as Result;
-                options = withDeadline(options, defaultMs, startedAt);
+                options = withDeadline(options, defaultMs, ticket.wait!.getStartTime());
                 if (ticket.pendingClaims > 0) await this.order.wait(ticket, options); // its group has failed
+            }
+            if (ticket) {
+                const own = this.window;
+                window = own.tryEnter()
+                    ? own
+                    : await this.awaitPlace(own, keyOrHash, (options = withDeadline(options, defaultMs, startedAt)));
             }
             for (let retries: Retries | undefined; ; ) {
                 let location = this.cachedLocation(keyOrHash);
@@ -180,14 +214,21 @@ export abstract class Structure extends BackingRegions {
                     location = await this.locate(keyOrHash, options);
                 }
                 try {
-                    return (await this.access.request(location.node, op(location), kind, options)) as Result;
+                    const result = (await this.access.request(location.node, op(location), kind, options)) as Result;
+                    if (ticket) ticket.succeeded = true;
+                    return result;
                 } catch (error) {
                     this.invalidateIfMoved(location, error);
                     options = withDeadline(options, defaultMs, startedAt);
                     await (retries ??= new Retries(context, options, defaultMs)).pause(error);
                 }
             }
+        } catch (error) {
+            window?.leaveAfter(error);
+            window = undefined;
+            throw error;
         } finally {
+            window?.leave();
             if (ticket) this.order.leave(ticket);
         }
     }
@@ -293,12 +334,23 @@ export abstract class Structure extends BackingRegions {
         // a limiter's requests need no order among themselves
         const isShared = step.case === "dictAllow" || step.case === "dictAllowStrict";
         const ticket = isOrdered ? this.order.enter(keyOf(step), isShared) : undefined;
+        let window: Window | undefined;
         try {
             if (ticket?.pendingClaims) {
                 const result = await this.awaitOrder(ticket, step, options);
-                if (result) return result;
+                if (result) {
+                    ticket.succeeded = true;
+                    return result;
+                }
                 options = withDeadline(options, defaultMs, ticket.wait!.getStartTime());
                 if (ticket.pendingClaims > 0) await this.order.wait(ticket, options); // its group has failed
+                this.access.checkOpen();
+            }
+            if (ticket) {
+                const own = this.window;
+                window = own.tryEnter()
+                    ? own
+                    : await this.awaitPlace(own, key, (options = withDeadline(options, defaultMs)));
                 this.access.checkOpen();
             }
             // Most calls need one request, so the options get their deadline only when there are more.
@@ -312,8 +364,11 @@ export abstract class Structure extends BackingRegions {
                 if (waitEnd && DEADLINE in options) options = {...options, waitMs: Math.max(0, waitEnd - now())};
                 const work = new StepWork(location, [step], options),
                     run = new Run(context, work, options, defaultMs, false, operation);
+                run.isRelease = !needsOrder(step) && step.case !== "jobTake";
                 try {
-                    if (await run.run()) return work.results[0]!;
+                    const isCommitted = await run.run();
+                    if (ticket) ticket.succeeded = true;
+                    if (isCommitted) return work.results[0]!;
                 } catch (error) {
                     this.invalidateIfMoved(location, error);
                     options = withDeadline(options, defaultMs, run.getStartTime());
@@ -333,7 +388,12 @@ export abstract class Structure extends BackingRegions {
                 this.invalidate(location);
                 await (retries ??= new Retries(context, options, defaultMs)).pause(`${this.name} is full`);
             }
+        } catch (error) {
+            window?.leaveAfter(error);
+            window = undefined;
+            throw error;
         } finally {
+            window?.leave();
             this.nearCache()?.invalidate(keyOf(step));
             if (ticket) this.order.leave(ticket);
         }

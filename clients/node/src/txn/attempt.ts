@@ -109,6 +109,14 @@ export class Attempt implements TxnOwner, Listed<Attempt> {
         }
     }
 
+    /** Gives it so many more milliseconds, because its user's deadline has been extended. */
+    postpone(ms: number): void {
+        this.coordinator.voteEnd += ms;
+        this.coordinator.deadline += ms;
+        for (const piece of this.pieces)
+            piece.deadline += ms;
+    }
+
     /** Node of the part of this index. */
     node(index: number): number {
         return this.parts[index]!.share.node;

@@ -47,7 +47,7 @@ export class Coordinator {
     reason = Reason.UNSPECIFIED;
 
     /** voteEnd: from when RESOLVE takes the place of PREPARE. deadline: when the user will have been told something. */
-    constructor(readonly parts: readonly CoordinatorPart[], public voteEnd: number, private readonly deadline: number) {
+    constructor(readonly parts: readonly CoordinatorPart[], public voteEnd: number, public deadline: number) {
         this.voteEnd = Math.min(voteEnd, deadline);
     }
 

@@ -18,7 +18,7 @@ export interface FastPathUser extends AttemptUser {
 
 export class FastPath implements TxnOwner {
     /** The time at which onTime() must be called, to query the node for the transaction's outcome. */
-    readonly deadline: number;
+    deadline: number;
     private readonly piece: TxnPiece;
 
     constructor(
@@ -31,6 +31,11 @@ export class FastPath implements TxnOwner {
         this.piece = new TxnPiece(this, 0, "EXECUTE", user.plan.shares[0]!.bytes);
         this.piece.deadline = this.deadline;
         conn.append(this.piece);
+    }
+
+    /** Adapts to the user's deadline, which has been extended. */
+    restart(time: number): void {
+        this.piece.deadline = this.deadline = executeEnd(time, this.user.deadline);
     }
 
     request(): Op {

@@ -9,7 +9,7 @@ import type {Share} from "./plan.js";
 const LINE_BYTES = 64n; // granularity, in bytes, at which nodes lock memory for a transaction
 const END_LINES = 32n; // for a long range, only this many lines at each end are locked
 // locks expire after this time, so that a dead node cannot block transactions that do not need it
-const HOLD_MAX_MS = 1000;
+export const HOLD_MAX_MS = 1000;
 
 /** A transaction's request to lock one line. */
 interface LineClaim extends Listed<LineClaim> {
@@ -25,6 +25,8 @@ export class LockRequest {
     /** Number of lines that have not been granted yet. */
     pendingLines = 0;
     isReleased = false;
+    /** When a request ahead last succeeded, on a line that has been granted. */
+    advancedAt = -Infinity;
     timer: NodeJS.Timeout | undefined;
 
     /** `onGranted` is called when all lines are locked. */
@@ -52,6 +54,8 @@ export class LockRequest {
 class LineLock {
     readonly holders = new List<LineClaim>();
     readonly waiters = new List<LineClaim>();
+    /** When a holder last succeeded. */
+    succeededAt = -Infinity;
 
     /** Grants the lock to as many waiters as possible, and yields their requests. */
     *grant(): Generator<LockRequest> {
@@ -63,6 +67,7 @@ class LineLock {
             this.waiters.remove(claim);
             this.holders.add(claim);
             claim.isGranted = true;
+            claim.request.advancedAt = Math.max(claim.request.advancedAt, this.succeededAt);
             yield claim.request;
         }
     }
@@ -110,13 +115,22 @@ export class LineLocks {
         this.isRunningReady = false;
     }
 
+    /** Returns when a request ahead of this waiting one last succeeded. */
+    advancedAt(request: LockRequest): number {
+        let at = request.advancedAt;
+        for (const [number, {isGranted}] of request.claims)
+            if (!isGranted) at = Math.max(at, this.lines.get(number)!.succeededAt);
+        return at;
+    }
+
     /** Releases the request's locks, or cancels it if it is still waiting. */
-    release(request: LockRequest): void {
+    release(request: LockRequest, succeeded = false): void {
         if (request.isReleased) return;
         request.isReleased = true;
         clearTimeout(request.timer);
         for (const [number, claim] of request.claims) {
             const line = this.lines.get(number)!;
+            if (succeeded) line.succeededAt = now();
             (claim.isGranted ? line.holders : line.waiters).remove(claim);
             this.grantWaiters(line);
             if (!line.holders.first) this.lines.delete(number);

@@ -9,8 +9,9 @@ import {TransactionResult_Reason as Reason} from "../gen/mcomp_pb.js";
 import {FastPath, type FastPathUser} from "./fastpath.js";
 import type {Work} from "./plan.js";
 import type {Lane, LaneWaiter, SessionPool} from "../conn/sessions.js";
-import {LockRequest} from "./line_locks.js";
+import {HOLD_MAX_MS, LockRequest} from "./line_locks.js";
 
+const RELEASE_KEYS: string[] = []; // by node
 const WAIT_MAX = 60000; // ms: at a node
 const PAUSE = 1, PAUSE_LAST = 100; // ms: between attempts
 const PAUSE_IN_TURN = 4; // ms: the longest for who is the only one of this grid handle there: others wait behind it
@@ -29,6 +30,8 @@ export interface CommitOptions extends CallOptions {
 
 /** Its result: true: it is committed; false: a compare failed. */
 export class Run extends Call<boolean> implements FastPathUser, LaneWaiter {
+    /** True if it renews or releases a job, and so must not queue behind other calls. */
+    isRelease = false;
     readonly waitMs: number;
     readonly epochs: Epochs | undefined;
     private readonly attemptsMax: number;
@@ -60,6 +63,32 @@ export class Run extends Call<boolean> implements FastPathUser, LaneWaiter {
 
     protected override touches(): ReturnType<Call<boolean>["touches"]> {
         return {ranges: this.plan.changes("notDone"), on: this.plan.shares.map((share) => share.node)};
+    }
+
+    protected override start(): void {
+        const {shares} = this.plan, {windows} = this.context;
+        if (shares.length === 0 || this.waitMs > 0)
+            this.begin();
+        else if (shares.length === 1)
+            this.enter(this.isRelease ? windows.get((RELEASE_KEYS[shares[0]!.node] ??= `release ${shares[0]!.node}`)) : windows.ofNode(shares[0]!.node));
+        else
+            this.enterShared();
+    }
+
+    /** Transactions on several nodes share a queue, which keeps those on the same bytes in order. */
+    private enterShared(): void {
+        this.enter(this.context.windows.get("transactions", undefined, HOLD_MAX_MS), () => `transactions ${this.plan.shares.map(({node}) => node).join()}`);
+    }
+
+    override postpone(ms: number): void {
+        const before = this.deadline;
+        super.postpone(ms);
+        if (this.deadline > before)
+            this.attempt?.postpone(this.deadline - before);
+        if (this.fast && this.isDefault) {
+            this.fast.restart(now());
+            this.wakeBy(this.fast.deadline);
+        }
     }
 
     protected begin(): void {
@@ -96,7 +125,7 @@ export class Run extends Call<boolean> implements FastPathUser, LaneWaiter {
             return;
         }
         if (this.plan.shares.length > 1 && !this.place) {
-            this.place = new LockRequest(this.plan.shares, () => this.isUnderWay() && this.try());
+            this.place = new LockRequest(this.plan.shares, () => this.isUnderWay() && this.onTurn());
             this.context.turns.acquire(this.place);
             return;
         }
@@ -104,6 +133,12 @@ export class Run extends Call<boolean> implements FastPathUser, LaneWaiter {
         this.plan.forget();
         this.attempt = new Attempt(this.context, this);
         this.attempt.pump();
+    }
+
+    private onTurn(): void {
+        this.restartTimeout(this.place!.advancedAt);
+        this.wakeBy(this.deadline);
+        this.try();
     }
 
     executed(): void {
@@ -176,6 +211,8 @@ export class Run extends Call<boolean> implements FastPathUser, LaneWaiter {
             this.blame(this.waitsAt.explainWaiting(this.timeoutMs), this.waitsAt.node, false);
             this.failWith("notDone");
         } else if (this.place && this.place.pendingLines > 0) {
+            if (this.keepsWaiting(this.context.turns.advancedAt(this.place)))
+                return;
             this.why = {status: "ABORTED", text: `timed out after ${this.timeoutMs} ms waiting for earlier transactions of this client on the same bytes; `
                 + "nothing was changed"};
             this.failWith("notDone");
@@ -197,14 +234,15 @@ export class Run extends Call<boolean> implements FastPathUser, LaneWaiter {
         this.leaveTurn();
     }
 
-    private leaveTurn(): void {
+    private leaveTurn(succeeded = false): void {
         const {place} = this;
         this.place = undefined;
         if (place)
-            this.context.turns.release(place);
+            this.context.turns.release(place, succeeded);
     }
 
     private conclude(committed: boolean): void {
+        this.leaveTurn(true);
         this.stop();
         this.succeed(committed);
     }
