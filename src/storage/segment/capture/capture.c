@@ -388,7 +388,9 @@ static enum mcomp_status refuse_dead(const struct capture *capture, uint32_t rou
     if (cap_word >> 1 != round)
         return err_set(err, MCOMP_ABORTED, "the capture of round %08" PRIx32 " is over: the segment was cut for round %08" PRIx64, round, cap_word >> 1);
     bool told = !(cap_word & 1u) && end >> 8 == round;
-    return err_set(err, MCOMP_ABORTED, "the capture of round %08" PRIx32 " is over: %s", round, end_text(told ? (end & 0xffu) : 0));
+    bool was_paced = told && (end & 0xffu) == LAYOUT_END_LIMIT && capture_paced_ns(capture, round) > 0;
+    return err_set(err, MCOMP_ABORTED, "the capture of round %08" PRIx32 " is over: %s%s", round, end_text(told ? (end & 0xffu) : 0),
+                   was_paced ? ", and could not be slowed any further: raise preserve_limit, or use a faster disk" : "");
 }
 
 /* Is the capture of the round live, after all that was read before? */
@@ -523,6 +525,14 @@ enum mcomp_status capture_window(struct capture *capture, uint32_t round, uint64
     return MCOMP_OK;
 }
 
+void capture_report_remainder(struct capture *capture, uint32_t round, uint64_t offset, uint64_t end)
+{
+    /* The release order puts all reads of the slots before their reuse. */
+    uint32_t below = (uint32_t)(offset / CAPTURE_WINDOW_BYTES), from = (uint32_t)((end + CAPTURE_WINDOW_BYTES - 1) / CAPTURE_WINDOW_BYTES);
+    atomic_store_explicit(&capture->header->captured_below, layout_tag_round(round, below), memory_order_release);
+    atomic_store_explicit(&capture->header->captured_from, layout_tag_round(round, from), memory_order_release);
+}
+
 enum mcomp_status capture_finish(struct capture *capture, uint32_t round, struct err *err)
 {
     return is_live_after_reading(capture, round) ? MCOMP_OK : refuse_dead(capture, round, err);
@@ -532,6 +542,16 @@ uint64_t capture_preserved(const struct capture *capture)
 {
     uint64_t preserved = atomic_load_explicit(&capture->header->slot_next, memory_order_relaxed);
     return preserved < capture->size / PAGE_BYTES ? preserved : capture->size / PAGE_BYTES;
+}
+
+uint64_t capture_slots_saved(const struct capture *capture, uint32_t round)
+{
+    return layout_value_of_round(atomic_load_explicit(&capture->header->slots_saved, memory_order_relaxed), round, 0);
+}
+
+uint64_t capture_paced_ns(const struct capture *capture, uint32_t round)
+{
+    return layout_value_of_round(atomic_load_explicit(&capture->header->paced_ms, memory_order_relaxed), round, 0) * UINT64_C(1000000);
 }
 
 uint64_t capture_server_ns(const struct capture *capture)

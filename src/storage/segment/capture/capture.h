@@ -93,11 +93,20 @@ uint64_t capture_find_changes(const struct capture *capture, uint32_t base_round
 /** Marks the window as captured without reading it, so that writers stop preserving its pages. */
 void capture_skip_window(struct capture *capture, uint32_t round, uint64_t offset);
 
+/** Reports that only the windows in [offset, end) remain to be captured. The server may then reuse the slots of all other pages. */
+void capture_report_remainder(struct capture *capture, uint32_t round, uint64_t offset, uint64_t end);
+
 /** After the last window: was the capture valid to its end? ABORTED if not; then nothing of it may be used. */
 MUST_CHECK enum mcomp_status capture_finish(struct capture *capture, uint32_t round, struct err *err);
 
-/** Pages preserved by writers since the cut. */
+/** Slots that writers have taken since the cut. */
 uint64_t capture_preserved(const struct capture *capture);
+
+/** Returns how many further pages writers have preserved in this round, in shared or reused slots. */
+uint64_t capture_slots_saved(const struct capture *capture, uint32_t round);
+
+/** Returns for how long the server has delayed writers in this round. */
+uint64_t capture_paced_ns(const struct capture *capture, uint32_t round);
 
 /** Processor time that the server had used when it last told, which it does some times a second while a capture is live. 0: it does not. */
 uint64_t capture_server_ns(const struct capture *capture);

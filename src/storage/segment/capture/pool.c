@@ -15,6 +15,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
@@ -288,6 +289,7 @@ enum mcomp_status pool_open(struct preserve *preserve, const struct segment_opti
     if (fresh || limit < PAGE_BYTES)
         shm_unlink(name);
     preserve->fd = -1;
+    preserve->budget = (struct budget){.lock = PTHREAD_MUTEX_INITIALIZER};
     preserve->keep_ns = (uint64_t)options->preserve_keep_s * 1000000000u;
     preserve->count = (uint32_t)(limit / PAGE_BYTES < INT32_MAX ? limit / PAGE_BYTES : INT32_MAX);
     atomic_store(&preserve->low_water, PRESERVE_NO_CALL);
@@ -326,6 +328,8 @@ void preserve_pool_close(struct preserve *preserve)
         munmap(preserve->slots, slot_bytes(preserve->count));
     if (preserve->fd >= 0)
         close(preserve->fd);
+    free(preserve->budget.free_slots);
+    preserve->budget.free_slots = NULL;
     preserve->slots = NULL;
     preserve->fd = -1;
 }
