@@ -12,7 +12,7 @@ list(TRANSFORM recovery_client PREPEND recovery/)
 mcomp_part(recovery ${recovery_client} LINK mcomp_restore mcomp_daemon)
 
 mcomp_part(server . conn council gateway gateway/http2 gateway/methods gateway/methods/jobs gateway/methods/locks join journal locks migration
-    migration/reclaim monitor names names/directory recovery replication request structures structures/long_value txn
+    migration/reclaim monitor names names/directory pacing recovery replication request structures structures/long_value txn
   EXCEPT main.c ${recovery_client}
   LINK mcomp_daemon mcomp_link mcomp_segment mcomp_journal mcomp_structures mcomp_txn mcomp_locks mcomp_snapshot mcomp_recovery mcomp_council
     mcomp_consensus mcomp_client mcomp_snapclient mcomp_services PkgConfig::MICROHTTPD PkgConfig::NGHTTP2)

@@ -210,6 +210,8 @@ static enum mcomp_status start_threads(struct server *server, struct err *err)
             return code;
     }
     code = workers_start(&server->workers, &server->node, config->server.workers, config->server.io_threads, err);
+    if (code == MCOMP_OK && config->snapshot.pace_writers)
+        code = pacing_start(&server->node, server->workers, err);
     if (code == MCOMP_OK)
         code = waiting_start(&server->waiting, server->node.segment, server->workers, config->server.max_buffers / WAITING_SHARE, err);
     if (code == MCOMP_OK) {
@@ -533,6 +535,7 @@ void server_stop(struct server *server)
     primary_free(server->node.primary);
     node_journal_close(&server->journal);
     feed_close(server->node.feed);
+    pacing_stop(server->node.pacing);
     segment_close(server->node.segment);
 }
 

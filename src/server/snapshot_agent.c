@@ -17,6 +17,7 @@
 #include "server/recovery/restore_gate.h"
 #include "server/request/feed.h"
 #include "server/request/node.h"
+#include "server/pacing/pacing.h"
 #include "server/request/waiting.h"
 #include "storage/segment/node_count.h"
 #include "storage/segment/segment.h"
@@ -67,8 +68,10 @@ static void apply_effects(struct snapshot_agent *agent, const struct freeze_effe
         segment_freeze(agent->node->segment);
     if (effects->end_capture)
         segment_capture_end(agent->node->segment, agent->freeze.cut_round);
-    if (effects->cut)
+    if (effects->cut) {
         segment_cut(agent->node->segment, agent->freeze.cut_round);
+        pacing_begin_round(agent->node->pacing);
+    }
     if (effects->open_gate) {
         segment_thaw(agent->node->segment);
         waiting_notify_thaw(agent->node->waiting);
@@ -289,6 +292,7 @@ static void *snapshot_agent_main(void *arg)
         segment_thaw(agent->node->segment);
         waiting_notify_thaw(agent->node->waiting);
     }
+    pacing_end_round(agent->node->pacing);
     return NULL;
 }
 

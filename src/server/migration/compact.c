@@ -175,6 +175,7 @@ bool compact_slice(struct migration_context *context, struct compactor *compacto
     if (!slice)
         return false;
     slice->compactor = compactor;
+    migration_wait_for_budget(context);
     /* A restore brings back keys in the finished blocks. */
     enum segment_outcome outcome = worker_call(context, compactor->restore_id, run_slice, slice);
     free(slice);

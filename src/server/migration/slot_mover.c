@@ -241,6 +241,7 @@ enum mcomp_status slot_mover_run_slice(struct migration_context *context, struct
             return migration_fail(context, MCOMP_ABORTED, "%s was dropped or changed", mover->entry.info.name);
         mover->epoch_stamp = stamp;
     }
+    migration_wait_for_budget(context);
     migration_exclude_readers(context->shared, mover->structure.offset);
     enum segment_outcome outcome = worker_call(context, mover->restore_id, run_slice, mover);
     if (migration_admit_readers(context->shared) || outcome != SEGMENT_DONE)

@@ -3,10 +3,16 @@
 
 #include <semaphore.h>
 
+#include "base/clock.h"
 #include "server/journal/writer.h"
+#include "server/migration/shared.h"
 #include "server/recovery/restore_gate.h"
 #include "server/request/feed.h"
+#include "server/pacing/pacing.h"
 #include "server/request/workers.h"
+
+#define BUDGET_WAIT_NS UINT64_C(500000000)
+#define BUDGET_POLL_NS UINT64_C(1000000)
 
 struct call {
     struct task task; /* First member, so that run_call() can cast it. */
@@ -47,6 +53,13 @@ enum segment_outcome worker_call(struct migration_context *context, uint64_t res
     }
     sem_destroy(&call.done);
     return call.outcome;
+}
+
+void migration_wait_for_budget(struct migration_context *context)
+{
+    uint64_t until_ns = clock_mono_ns() + BUDGET_WAIT_NS;
+    while (pacing_is_overdrawn(context->node) && clock_mono_ns() < until_ns && !migration_is_stopping(context->shared))
+        migration_pause(context->shared, BUDGET_POLL_NS);
 }
 
 enum segment_outcome worker_execute_step(const struct executor *executor, struct segment_step *step)

@@ -13,6 +13,10 @@ typedef enum segment_outcome worker_function(void *arg, const struct executor *e
 enum segment_outcome worker_call(struct migration_context *context, uint64_t restore_id, worker_function *function,
                                  void *arg);
 
+/** Waits briefly while writers have overdrawn a snapshot's budget. Call it before a function that changes many pages,
+ *  since only requests are paced. */
+void migration_wait_for_budget(struct migration_context *context);
+
 /** Executes a step as a transaction of its own. */
 enum segment_outcome worker_execute_step(const struct executor *executor, struct segment_step *step);
 

@@ -73,11 +73,15 @@ static void put_figures(FILE *out, const struct figure *figures, size_t count)
 
 static void put_node(FILE *out, const struct server *server, const Mcomp__V1__StatusResult *status)
 {
+    const struct pacing *pacing = server->node.pacing;
     const uint64_t uptime_s = status->uptime_ms / 1000;
     const struct figure figures[] = {
         {"mcomp_segment_bytes", "gauge", "Bytes that the node contributes.", server->node.size},
         {"mcomp_preserved_bytes", "gauge", "Memory for pages that change during a snapshot: in use, or kept for the next.",
          segment_preserved_bytes(server->node.segment)},
+        {"mcomp_paced_requests_total", "counter", "Writes that waited so that a snapshot could succeed. A higher preserve_limit avoids that.",
+         pacing ? atomic_load(&pacing->requests) : 0},
+        {"mcomp_paced_seconds_total", "counter", "Time during which such writes were waiting.", pacing ? atomic_load(&pacing->delay_ns) / 1e9L : 0},
         {"mcomp_uptime_seconds", "gauge", "Time since the server process started.", uptime_s},
         {"mcomp_segment_attaches", "gauge", "Server processes that have attached to the segment since its memory was made.", status->attach_count},
         {"mcomp_restore_state", "gauge", "0: the node serves its bytes; otherwise a restore is in progress or incomplete.", status->restore_state},

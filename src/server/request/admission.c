@@ -1,9 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/request/admission.h"
 
+#include "base/clock.h"
 #include "core/regions/format.h"
 #include "server/locks/cells.h"
 #include "server/names/name_check.h"
+#include "server/pacing/cost.h"
+#include "storage/segment/capture/budget.h"
+
+#define MIGRATION_WAIT_MAX_NS UINT64_C(3000000000) /* Pacing ends when a request has waited this long for space. */
 
 static bool deny(const struct wire_request *request, struct reply *reply, struct admission_verdict *verdict,
                  enum mcomp_status status, const char *text)
@@ -95,6 +100,58 @@ static bool check_structures(const struct wire_request *request, struct reply *r
     return true;
 }
 
+bool admission_has_slots(const struct node *node, uint64_t offset, uint64_t length)
+{
+    uint32_t round = pacing_round(node);
+    return !round || pacing_has_slots(node, budget_count_slots(node->segment, round, offset, length));
+}
+
+/** Returns true if a request has waited for a migration for a third of its timeout. The migration's writes are paced,
+ *  too, so pacing may be the cause. */
+static bool awaits_slow_migration(const struct retained_request *retained)
+{
+    uint64_t waited_ns = clock_mono_ns() - retained->received_ns;
+    return retained->waiter.wait.kind == WAIT_MIGRATION &&
+           (waited_ns >= MIGRATION_WAIT_MAX_NS ||
+            (retained->deadline_ns && retained->received_ns + 3 * waited_ns >= retained->deadline_ns));
+}
+
+/** Returns how long the client has asked the request to wait for a job or for a compare. */
+static uint32_t requested_wait_ms(const struct wire_request *request)
+{
+    if (request->txn)
+        return request->txn->wait_ms;
+    return request->op == WIRE_OP_EXECUTE_STEPS ? request->full->execute_steps->wait_ms : 0;
+}
+
+static bool check_pacing(const struct wire_request *request, struct reply *reply, struct admission_verdict *verdict)
+{
+    const struct node *node = verdict->executor.node;
+    struct retained_request *retained = reply->grow ? reply->retained : NULL;
+    uint32_t round = pacing_round(node);
+    if (!round || (retained && retained->paced.is_admitted))
+        return true;
+    if (retained && awaits_slow_migration(retained)) {
+        pacing_end_round(node->pacing);
+        return true;
+    }
+    /* Another write has woken this request, and that one was paced. Other requests may be in line behind it. */
+    if (retained && (retained->waiter.fifo || wait_kind_polls_pages(retained->waiter.wait.kind)))
+        return true;
+    uint32_t slots = pacing_count_slots(node, round, request);
+    if (pacing_has_slots(node, slots)) {
+        if (retained)
+            pacing_promise_slots(node->pacing, &retained->paced, slots);
+        return true;
+    }
+    if (requested_wait_ms(request) && !reply->wait.until_ns) /* The delay counts toward that wait. */
+        reply->wait.until_ns = clock_mono_ns() + requested_wait_ms(request) * UINT64_C(1000000);
+    reply->wait.kind = WAIT_SLOTS;
+    reply->wait.slots = slots;
+    verdict->result = EXECUTED_WAIT;
+    return false;
+}
+
 bool admission_check(const struct admission *admission, const struct wire_request *request, struct reply *reply,
                      struct admission_verdict *verdict)
 {
@@ -112,5 +169,7 @@ bool admission_check(const struct admission *admission, const struct wire_reques
     if (is_by_name)
         verdict->executor.filter =
             lock_rights_filter(&verdict->locks, reply->caller->held_rights, request, verdict->executor.filter);
-    return !(admission->rules & RULE_LEGACY) || check_legacy(request, reply, verdict);
+    if (admission->rules & RULE_LEGACY && !check_legacy(request, reply, verdict))
+        return false;
+    return !(admission->rules & RULE_PACING) || verdict->executor.refusal || check_pacing(request, reply, verdict);
 }

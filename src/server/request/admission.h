@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Decides whether a request may run: the restore gate, rights, and the guards of the region directory. The general
- *  path and all fast paths use only these functions. See "Admission" in docs/internals/server.md.
+/** Decides whether a request may run: the restore gate, rights, the guards of the region directory, and pacing. The
+ * general path and all fast paths use only these functions. See "Admission" in docs/internals/server.md.
  *
  *  To add a rule, select it in admission_init() and enforce it in admission_check(). The fast paths decline all
  *  requests to which it applies, until admission_allows() can tell that they pass. */
@@ -13,13 +13,15 @@
 #include "server/names/name_rights.h"
 #include "server/request/execute.h"
 #include "server/request/legacy_guard.h"
+#include "server/pacing/pacing.h"
 #include "server/request/structure_guard.h"
 
 enum admission_rule {
-    RULE_RIGHTS = 1 << 0,    /* Rights by range and by name. */
-    RULE_DIRECTORY = 1 << 1, /* See directory_guard.h. */
-    RULE_LEGACY = 1 << 2,    /* See legacy_guard.h. */
-    RULE_STRUCTURES = 1 << 3 /* See structure_guard.h. Selected for each request, by admission_add_rules(). */
+    RULE_RIGHTS = 1 << 0,     /* Rights by range and by name. */
+    RULE_DIRECTORY = 1 << 1,  /* See directory_guard.h. */
+    RULE_LEGACY = 1 << 2,     /* See legacy_guard.h. */
+    RULE_STRUCTURES = 1 << 3, /* See structure_guard.h. Selected for each request, by admission_add_rules(). */
+    RULE_PACING = 1 << 4      /* See pacing.h. */
 };
 
 /** The admission of one request, or of one batch on a fast path. */
@@ -42,6 +44,8 @@ static ALWAYS_INLINE void admission_init(struct admission *admission, const stru
         admission->rules |= RULE_DIRECTORY;
     if (legacy_guard_applies(executor->node, caller))
         admission->rules |= RULE_LEGACY;
+    if (__builtin_expect(pacing_round(executor->node), 0))
+        admission->rules |= RULE_PACING;
 }
 
 /** Enters the restore gate and selects the rules. Returns false during a restore; otherwise call admission_leave(). */
@@ -137,8 +141,11 @@ static ALWAYS_INLINE bool admission_has_right(struct admission *admission, bool 
     return rights_cover_range(caller->held_rights, write, from, to);
 }
 
+/** Returns true if pacing lets a write to this range of the segment run now. */
+bool admission_has_slots(const struct node *node, uint64_t offset, uint64_t length) __attribute__((cold));
+
 /** Returns true if the general path is certain to allow an access to this node's memory, without a filter. Otherwise
- *  the request must be left to execute(). */
+ *  the request must be left to execute(). With RULE_PACING, a change of a structure also needs pacing_has_slots(). */
 static ALWAYS_INLINE bool admission_allows(struct admission *admission, enum admission_access access, uint64_t address,
                                            uint64_t length)
 {
@@ -159,7 +166,8 @@ static ALWAYS_INLINE bool admission_allows(struct admission *admission, enum adm
     /* No name covers the directory, and a user who may read it by range sees it unfiltered. */
     if (pending & RULE_DIRECTORY && (access == ACCESS_READ_BYTES || !directory_guard_is_near(node, end)))
         pending ^= RULE_DIRECTORY;
-    return !pending;
+    return !pending || (pending == RULE_PACING &&
+                        (access != ACCESS_WRITE_BYTES || admission_has_slots(node, address - node->base, length)));
 }
 
 /** Returns true if a Write at this offset of the segment must be left to execute(), even if admission_allows() it. */

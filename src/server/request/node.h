@@ -14,6 +14,7 @@ struct directory_cache;
 struct job_block_cache;
 struct journal_writer;
 struct migration_shared;
+struct pacing;
 struct region_service;
 struct name_fetcher;
 struct structure_map;
@@ -46,6 +47,7 @@ struct node {
     uint64_t inline_max;  /* Largest payload in bytes that I/O threads handle themselves. */
     struct buffers *buffers;
     struct waiting *waiting;
+    struct pacing *pacing;                /* NULL without snapshot.pace_writers. */
     struct structure_table *structures;   /* NULL if structures are not tracked. */
     struct structure_map *structure_map;  /* NULL without protect_structures. */
     struct structure_map *directory_map;  /* Has only the directory. NULL unless that is here, and may be enlarged. */

@@ -248,6 +248,13 @@ static __attribute__((noinline)) enum segment_outcome retry_change(struct dict_b
     return outcome;
 }
 
+/** Returns true if a batch must stop, because it has used more slots than pacing has estimated. The client then sends
+ *  the remaining keys again. */
+static bool exceeds_budget(const struct node *node, const struct reply *reply)
+{
+    return pacing_round(node) && !(reply->grow && reply->retained->paced.is_overdue) && pacing_is_overdrawn(node);
+}
+
 enum execute_result run_dict_change_many(const struct executor *executor, const struct wire_request *request,
                                          struct reply *reply)
 {
@@ -261,6 +268,8 @@ enum execute_result run_dict_change_many(const struct executor *executor, const 
     enum segment_outcome outcome =
         begin_batch(&cursor, executor, request, put ? put->part : request->full->dict_remove_many->part, &err);
     while (outcome == SEGMENT_DONE && result.done < cursor.count) {
+        if (result.done % DICT_BATCH_WINDOW == 0 && result.done > 0 && exceeds_budget(executor->node, reply))
+            break;
         const struct dict_batch_key *key = next_key(&cursor, result.done);
         bool found;
         step.key = key->data;
