@@ -80,6 +80,7 @@ static Mcomp__Snapshot__V1__NodeRound part_message(const struct board_part *part
     message.round = part->round;
     message.pause_ns = part->pause_ns;
     message.pages_preserved = part->pages_preserved;
+    message.paced_ns = part->paced_ns;
     message.bytes_captured = part->bytes_captured;
     message.capture_ns = part->capture_ns;
     message.complete = part->complete;
@@ -142,6 +143,7 @@ struct outgoing *board_answer(struct board *board, uint64_t id, struct snapshot_
     status.last = state.has_last ? &state.last : NULL;
     status.last_bytes = state.last_bytes;
     status.last_commit_ns = state.last_commit_ns;
+    status.paced_ns = state.paced_ns;
     status.part = part.round ? &part : NULL;
     status.files_without_copy = files_without_copy;
     status.copy_problem = copy_problem;

@@ -18,7 +18,7 @@
 struct board_part {
     uint32_t round; /* 0: none yet */
     bool complete;
-    uint64_t pause_ns, pages_preserved, bytes_captured, capture_ns;
+    uint64_t pause_ns, pages_preserved, paced_ns, bytes_captured, capture_ns;
 };
 
 /** What can be known of rounds that this node leads. Times are monotonic. */
@@ -37,7 +37,7 @@ struct board_state {
     /* The fields of RoundStatus with the same names. */
     bool full_overdue, stamps_failed;
     uint32_t busy_percent;
-    uint64_t last_bytes, last_commit_ns;
+    uint64_t last_bytes, last_commit_ns, paced_ns;
     Mcomp__Snapshot__V1__Header last; /* strings in it are literals or live as long as the process */
 };
 

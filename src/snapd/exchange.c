@@ -213,6 +213,7 @@ enum { /* number << 3 | wire type */
     TAG_HEADER = 5 << 3 | 2,
     TAG_STAMP_TOKEN = 9 << 3 | 1,
     TAG_UNCHANGED = 10 << 3,
+    TAG_PACED = 13 << 3,
     TAG_CUT = 8 << 3
 };
 
@@ -275,6 +276,7 @@ void exchange_pull_end(struct outgoing *out, uint64_t id, const struct exchange_
         end += sizeof pull->stamp_token;
     }
     end = put_number(end, TAG_UNCHANGED, pull->unchanged_windows);
+    end = put_number(end, TAG_PACED, pull->paced_ns);
     outgoing_add(out, tail, (size_t)(end - tail));
 
     uint8_t offset[1 + VARINT_BYTES_MAX], fields[HEAD_BYTES], head[HEAD_BYTES];
@@ -331,7 +333,7 @@ bool exchange_pull_decode(struct exchange_pull *pull, const uint8_t *data, size_
 {
     struct varint_cursor in = {data, data + bytes};
     struct field field;
-    pull->next_offset = pull->pages_preserved = pull->stamp_token = 0;
+    pull->next_offset = pull->pages_preserved = pull->paced_ns = pull->stamp_token = 0;
     pull->complete = false;
     pull->chunks = pull->unchanged_windows = 0;
     while (in.at < in.end) {
@@ -350,6 +352,8 @@ bool exchange_pull_decode(struct exchange_pull *pull, const uint8_t *data, size_
             pull->stamp_token = field.value;
         } else if (is(&field, 10, TYPE_VARINT)) {
             pull->unchanged_windows = (uint32_t)field.value;
+        } else if (is(&field, 13, TYPE_VARINT)) {
+            pull->paced_ns = field.value;
         }
     }
     return true;

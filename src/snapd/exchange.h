@@ -81,7 +81,7 @@ uint8_t *exchange_pull_room(const struct outgoing *out);
 void exchange_pull_add(struct outgoing *out, const Mcomp__Snapshot__V1__Chunk *chunk);
 
 struct exchange_pull {
-    uint64_t next_offset, pages_preserved;
+    uint64_t next_offset, pages_preserved, paced_ns;
     uint64_t cut_utc_ns; /* time of rebuilt past data, or 0; it is encoded as a header, and not decoded */
     uint64_t stamp_token;
     uint32_t unchanged_windows;

@@ -88,6 +88,9 @@ static enum cli_exit print_status(const struct cli *cli, const struct config *co
                last->pages_stored == 1 ? "" : "s",
                last->pages_preserved);
     }
+    if (status->paced_ns)
+        printf("%s round slowed a node's writers for %s; to avoid that, raise preserve_limit\n", idle ? "the last" : "this",
+               units_format_duration(status->paced_ns, a));
     if (status->files_without_copy)
         printf("%" PRIu32 " snapshots are on too few nodes%s%s\n", status->files_without_copy, status->copy_problem[0] ? ": " : "",
                OUTPUT_ESCAPED(status->copy_problem));

@@ -118,7 +118,8 @@ struct snapshot_estimate snapshot_estimate_of(const Mcomp__Snapshot__V1__RoundSt
 /** The node's own part in the last round. */
 static json_t *part_json(const Mcomp__Snapshot__V1__NodeRound *part)
 {
-    return json_pack("{s:o, s:o, s:o, s:o, s:o, s:o, s:b}", "round", json_integer(part->round), "pause_ns", output_json_number(part->pause_ns),
+    return json_pack("{s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:b}", "round", json_integer(part->round), "pause_ns", output_json_number(part->pause_ns),
+                     "paced_ns", output_json_number(part->paced_ns),
                      "pages_preserved", output_json_number(part->pages_preserved), "bytes_preserved",
                      output_json_number(part->pages_preserved * SNAPSHOT_PAGE_BYTES), "bytes_captured", output_json_number(part->bytes_captured),
                      "capture_ns", output_json_number(part->capture_ns), "complete", (int)part->complete);
@@ -141,7 +142,7 @@ json_t *snapshot_status_json(const struct config *config, const Mcomp__Snapshot_
         {"bytes_per_s", estimate.rate},           {"left_ns", estimate.left_ns},          {"bytes_written", status->bytes_written},
         {"rounds_done", status->rounds_done},     {"rounds_failed", status->rounds_failed},
         {"last_bytes", status->last_bytes},       {"last_commit_ns", status->last_commit_ns},
-        {"files_without_copy", status->files_without_copy},
+        {"files_without_copy", status->files_without_copy}, {"paced_ns", status->paced_ns},
     };
     for (size_t i = 0; object && i < sizeof numbers / sizeof *numbers; i++)
         json_object_set_new(object, numbers[i].key, output_json_number(numbers[i].value));

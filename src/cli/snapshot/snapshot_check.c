@@ -71,6 +71,11 @@ void snapshot_check_schedule(struct findings *findings, const Mcomp__Snapshot__V
         findings_add(findings, MCOMP_NO_NODE, GRADE_HINT, CHECK,
                      "a full file is overdue, because the last attempt failed: 'mcomp snapshot now' tries again, and "
                      "says why");
+    if (leader->paced_ns)
+        findings_addf(findings, MCOMP_NO_NODE, GRADE_HINT, CHECK,
+                      "the latest one slowed a node's writers for %s: to avoid that, raise snapshot.preserve_limit, or "
+                      "give the snapshots and the state a faster disk",
+                      units_format_duration(leader->paced_ns, text));
     if (!leader->interval_ns || !leader->newest)
         return;
     double daily_bytes = (double)leader->newest_bytes * DAY_NS / (double)leader->interval_ns;

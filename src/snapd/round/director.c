@@ -77,6 +77,7 @@ static void post(void *arg)
     board->phase = phase_of(runner->round.phase);
     board->full_overdue = director->led && runner->differ.policy.is_overdue;
     board->stamps_failed = runner->differ.stamps_failed;
+    board->paced_ns = director->led ? runner->paced_ns : 0;
     if (runner_is_running(runner)) {
         bool collected = runner->round.phase == ROUND_COLLECTING || runner->round.phase == ROUND_COMMITTING;
         board->round = runner->round.number;

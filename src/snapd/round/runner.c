@@ -313,6 +313,8 @@ static void answered_pull(struct runner *runner, uint32_t node, const struct exc
         return;
     }
     runner->preserved[node] = pull->pages_preserved;
+    if (pull->paced_ns > runner->paced_ns)
+        runner->paced_ns = pull->paced_ns;
     if (is_differential(runner))
         collect_on_open_answer(&runner->collect, node, pull->next_offset);
     else
@@ -431,6 +433,7 @@ void runner_start(struct runner *runner, const char *user, uint64_t now_ns)
     uint32_t nodes = 0;
     round_see(&runner->round, member_max_round(runner->snapd->member));
     uint32_t number = round_number_after(runner->round.seen, runner->snapd->node);
+    runner->paced_ns = 0;
     memset(runner->preserved, 0, sizeof runner->preserved);
     runner->cut_utc_ns = runner->file_bytes = 0;
     if (number == 0) {
