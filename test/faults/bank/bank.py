@@ -4,7 +4,7 @@
 
 usage: bank.py --transactions [--rounds N] [--clients N] [--nodes N] [--segment-size BYTES] [--seed N]
        bank.py --copies 2 [--rounds N] [--clients N] [--seed N]
-       bank.py [--pages] [--kill N] [--stop N] [--rounds N] [--clients N] [--nodes N] [--segment-size BYTES] [--seed N]
+       bank.py [--pages] [--paced] [--kill N] [--stop N] [--rounds N] [--clients N] [--nodes N] [--segment-size BYTES] [--seed N]
 
 Prints one line with what was done. --kill N: in every N-th round a server or a snapshot process is killed and started again.
 --stop N: one is stopped and let go on. --transactions: see tellers.py; clients are killed, and servers, in every round.
@@ -29,6 +29,7 @@ from lib.wire import Closed, Connection
 MIB = 1 << 20
 ROUNDS_MORE = 20  # what there is to be seen in a round is up to the machine
 LEASE_S = 0.5
+PACED = {"preserve_limit": "256KiB", "snapshot": "pace_writers = true"}
 
 
 class Clients:
@@ -201,11 +202,11 @@ class Campaign:
 
 
 def run(kind="accounts", nodes=3, clients=16, segment_size=MIB + 3 * 4096, rounds=100, kill_every=0, stop_every=0, seed=1, least_between=0, snapshot="",
-        after=None, until=lambda campaign: True):
+        after=None, until=lambda campaign: True, preserve_limit="1GiB"):
     """A whole run. kill_every, stop_every: 0 never. least_between: operations from one round to the next. until(campaign): whether enough was seen, else it
     goes on for up to ROUNDS_MORE times as many rounds. after(campaign): further tests, before the clients stop; the first and the last file are there then.
     Prints one line."""
-    options = f"interval = 0 keep = 10000 preserve_limit = 1GiB {snapshot}"
+    options = f"interval = 0 keep = 10000 preserve_limit = {preserve_limit} {snapshot}"
     begin = time.monotonic()
     with Grid(nodes=nodes, segment_size=segment_size, snapd=True, snapshot=options) as grid, Clients(grid, kind, seed, clients) as load:
         campaign = Campaign(grid, load, seed)
@@ -240,6 +241,7 @@ def main():
     parser.add_argument("--pages", action="store_true", help="stamp whole pages, in place of transfers between accounts")
     parser.add_argument("--kill", type=int, default=0, metavar="N", help="kill a process in every N-th round; default 0: never")
     parser.add_argument("--stop", type=int, default=0, metavar="N", help="stop a process for a while in every N-th round; default 0: never")
+    parser.add_argument("--paced", action="store_true", help="the smallest preserve_limit, with pace_writers; needs a larger --segment-size")
     parser.add_argument("--rounds", type=int, default=100)
     parser.add_argument("--clients", type=int, help="default 16; 64 of --transactions")
     parser.add_argument("--nodes", type=int, default=3)
@@ -264,7 +266,8 @@ def main():
     if given.transactions:
         tellers.run(nodes=given.nodes, clients=given.clients or 64, segment_size=given.segment_size, rounds=given.rounds, seed=given.seed)
         return
-    run("pages" if given.pages else "accounts", given.nodes, given.clients or 16, given.segment_size, given.rounds, given.kill, given.stop, given.seed)
+    run("pages" if given.pages else "accounts", given.nodes, given.clients or 16, given.segment_size, given.rounds, given.kill, given.stop, given.seed,
+        **(PACED if given.paced else {}))
 
 
 if __name__ == "__main__":
