@@ -21,7 +21,7 @@ K = 16 * MIB
 SLOTS = 256
 DATA = 8 * MIB  # From here on, no page is zero.
 BUDGET = SLOTS // 4  # before the capture has advanced
-PREPARED = 2
+PREPARED, ADD, INT64 = 2, 1, 4
 
 
 class Pacing(JobQueueTestCase):
@@ -125,16 +125,18 @@ class Pacing(JobQueueTestCase):
 
         self.repeat(check)
 
-    def test_steps_wait(self):
+    def test_steps_and_updates_wait(self):
         self.start()
         self.put("first")
 
         def check():
             late = self.use_up_budget()
             put = self.connection.send("execute_steps", **self.request("job_put", value={"text": b"second"}))
+            rows = {"operation": ADD, "type": INT64, "operand_type": INT64, "length": 8, "operands": txn.word(1)}
+            update = self.connection.send("update", rows=rows | {"addresses": txn.word(K - 2 * MIB)})
             self.assert_passes("read", address=0, length=1)
             self.pull_all()
-            self.assertEqual({self.connection.receive()["id"] for _ in range(2)}, {late, put})
+            self.assertEqual({self.connection.receive()["id"] for _ in range(3)}, {late, put, update})
 
         self.repeat(check)
 
