@@ -4,6 +4,7 @@
 #include "journal_fixture.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/uio.h>
@@ -24,6 +25,7 @@ static struct {
     int reason;
     int read_errno; /* errno for pread(), or 0 to succeed */
     int allocate_errno;
+    unsigned cached_writes; /* counts the writes without O_DIRECT */
 } fault;
 
 static int setup(void **state)
@@ -56,6 +58,7 @@ ssize_t __wrap_pwritev(int fd, const struct iovec *parts, int count, off_t offse
 {
     if (inject_eintr() || inject_failure())
         return -1;
+    fault.cached_writes += !(fcntl(fd, F_GETFL) & O_DIRECT);
     if (!fault.seed)
         return __real_pwritev(fd, parts, count, offset);
     int some = 1 + (int)(fixture_random(&fault.seed) % (uint64_t)count);
@@ -214,6 +217,38 @@ static void free_space_is_checked_before_allocating(void **state)
                      MCOMP_RESOURCE_EXHAUSTED);
 }
 
+/* A long block is written in pieces. One of them may fail, or be the first for which direct I/O is refused. */
+static void long_blocks_bypass_the_page_cache(void **state)
+{
+    struct fixture *fixture = *state;
+    const size_t bytes = 5 * JOURNAL_BLOCK_BYTES / 2 + 8;
+    struct err err;
+    assert_ok(journal_resize(fixture->journal, 4 * bytes, JOURNAL_SPARSE, &err), err);
+    fixture_append(fixture, 0, 1, 8);
+    fault.cached_writes = 0;
+    fixture_append(fixture, 0, 2, 8);
+    fixture_sync(fixture);
+    if (fault.cached_writes > 0)
+        skip(); /* the file system has no direct I/O */
+    fault.calls_left = 1;
+    fault.reason = EIO;
+    assert_int_equal(journal_append(fixture->journal, 0, fixture_records(3, bytes), bytes, &err), MCOMP_INTERNAL);
+    fixture_append(fixture, 0, 4, bytes);
+    assert_int_equal(fault.cached_writes, 0);
+    fault.calls_left = 1;
+    fault.reason = EINVAL;
+    fixture_append(fixture, 0, 5, bytes);
+    assert_int_equal(fault.cached_writes, 2);
+    fixture_sync(fixture);
+    fixture_close(fixture);
+    fixture_open(fixture);
+    fixture_expect(fixture, 1, 8);
+    fixture_expect(fixture, 2, 8);
+    fixture_expect(fixture, 4, bytes);
+    fixture_expect(fixture, 5, bytes);
+    fixture_expect_end(fixture);
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, fixture_teardown)
@@ -221,6 +256,7 @@ int main(void)
         TEST(interrupted_calls_are_retried),         TEST(records_are_written_again_after_an_error),
         TEST(header_is_intact_after_write_error),    TEST(read_error_is_not_mistaken_for_the_end),
         TEST(disk_full_error_reports_required_size), TEST(free_space_is_checked_before_allocating),
+        TEST(long_blocks_bypass_the_page_cache),
     };
     return cmocka_run_group_tests_name("journal-faults", tests, NULL, NULL);
 }
