@@ -5,8 +5,8 @@
 #include <stdlib.h>
 
 #define CACHED_BYTES_MIN (128u << 10)
-#define CACHED_BYTES_MAX (2u << 20)
-#define ROUNDING_BYTES (16u << 10) /* So that a buffer also fits a slightly longer message. */
+#define CACHED_BYTES_MAX (5u << 20) /* Covers a frame of the default max_message. */
+#define ROUNDING_BYTES (16u << 10)  /* So that a buffer also fits a slightly longer message. */
 
 void *buffer_cache_alloc(struct buffer_cache *cache, size_t bytes)
 {
