@@ -224,6 +224,9 @@ static enum cli_exit save_grid(const struct cli *cli, struct mcomp *grid, const 
         placed = prepare_npy_header(cli, grid, saver);
     if (placed != CLI_DONE)
         return placed;
+    const char *suffix = strrchr(settings->file, '.');
+    if (!settings->npy && suffix && strcmp(suffix, ".npy") == 0 && saver->region && mcomp_region_info(saver->region)->type[0])
+        cli_message(cli, "warning: %s gets only raw bytes, which NumPy cannot load: add --npy to save the array's type and shape, too", saver->name);
     struct transfer_plan plan = {
         .direction = TRANSFER_FROM_GRID,
         .region = saver->region,

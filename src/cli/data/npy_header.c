@@ -7,8 +7,6 @@
 
 #include "core/regions/format.h"
 
-#define MAGIC "\x93NUMPY"
-#define MAGIC_BYTES 6u
 #define LENGTH_AT 8u /* offset of the header's length, which has 2 bytes in version 1 and 4 in later ones */
 #define ALIGNMENT 64u
 #define NESTING_MAX 32u
@@ -206,10 +204,10 @@ enum mcomp_status npy_header_parse(const uint8_t *file, size_t length, struct np
         return err_set(
             err, MCOMP_INVALID_ARGUMENT,
             "this is a .npz archive: load each array with 'unzip -p FILE KEY.npy | mcomp load --npy - NAME'");
-    if (length < LENGTH_AT + 4 || memcmp(file, MAGIC, MAGIC_BYTES) != 0)
+    if (length < LENGTH_AT + 4 || memcmp(file, NPY_MAGIC, NPY_MAGIC_BYTES) != 0)
         return err_set(err, MCOMP_INVALID_ARGUMENT,
                        "this is not a .npy file: write it with numpy.save(), or omit --npy to load its bytes");
-    const unsigned version = file[MAGIC_BYTES];
+    const unsigned version = file[NPY_MAGIC_BYTES];
     if (version < 1 || version > 3)
         return err_set(err, MCOMP_INVALID_ARGUMENT,
                        "the file has version %u of the .npy format: save it in version 1, 2 or 3", version);
@@ -243,7 +241,7 @@ size_t npy_header_format(const struct npy_array *array, uint8_t header[NPY_HEADE
     const char *quote = array->fields[0] ? "" : "'";
     char *text = (char *)header;
     size_t used = text_at;
-    snprintf(text, NPY_HEADER_BYTES_MAX, MAGIC "%c", (char)version); /* the NUL is the minor version */
+    snprintf(text, NPY_HEADER_BYTES_MAX, NPY_MAGIC "%c", (char)version); /* the NUL is the minor version */
     used += (size_t)snprintf(text + used, NPY_HEADER_BYTES_MAX - used,
                              "{'descr': %s%s%s, 'fortran_order': False, 'shape': (", quote,
                              array->fields[0] ? array->fields : array->type, quote);

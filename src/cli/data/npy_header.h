@@ -8,6 +8,8 @@
 #include "base/err.h"
 #include "mcomp_region.h"
 
+#define NPY_MAGIC "\x93NUMPY"
+#define NPY_MAGIC_BYTES 6u
 #define NPY_FIELDS_BYTES_MAX 65536u
 #define NPY_HEADER_BYTES_MAX (NPY_FIELDS_BYTES_MAX + 512u) /* of a header that npy_header_format() writes */
 #define NPY_RECORD_PREFIX ">V"                             /* starts the type of a region that holds records */

@@ -21,7 +21,10 @@ enum mcomp_status source_open_file(struct source *source, const char *path, stru
     *source = (struct source){.fd = -1};
     bool standard = strcmp(path, "-") == 0;
     snprintf(source->name, sizeof source->name, "%s", standard ? "standard input" : text_quote(path, quoted));
-    return input_file_open(path, &source->fd, &source->length, err);
+    enum mcomp_status status = input_file_open(path, &source->fd, &source->length, err);
+    if (status == MCOMP_OK && source->length != TRANSFER_UNTIL_END)
+        source->has_head = pread(source->fd, source->head, sizeof source->head, lseek(source->fd, 0, SEEK_CUR)) >= 0;
+    return status;
 }
 
 enum mcomp_status source_open_memory(struct source *source, const void *bytes, size_t length, struct err *err)
@@ -88,6 +91,9 @@ static enum mcomp_status give_bytes(void *self, uint8_t *bytes, size_t *length, 
     struct source *source = self;
     if (source->fd >= 0) {
         int reason = transfer_read_all(source->fd, bytes, length);
+        if (reason == 0 && !source->has_head && *length >= sizeof source->head)
+            memcpy(source->head, bytes, sizeof source->head);
+        source->has_head = true;
         if (reason == 0 && source->filter)
             return source->filter(source->filter_arg, bytes, length, err);
         return reason == 0 ? MCOMP_OK : err_sys(err, reason, "cannot read %s", source->name);
@@ -132,6 +138,12 @@ static enum cli_exit run_transfer(const struct cli *cli, struct mcomp *grid, con
     return result.end == TRANSFER_DONE ? transfer_done(cli, plan, &result, what) : transfer_fail(cli, plan, &result);
 }
 
+static void warn_if_npy(const struct cli *cli, const struct source *source)
+{
+    if (memcmp(source->head, NPY_MAGIC, NPY_MAGIC_BYTES) == 0)
+        cli_message(cli, "warning: %s is a .npy file, and its header counts as data: to load only its array, use 'mcomp load --npy'", source->name);
+}
+
 enum cli_exit source_to_grid(const struct cli *cli, struct mcomp *grid, struct source *source, struct arg_place at, uint64_t piece, const char *title)
 {
     struct interrupt interrupt;
@@ -140,7 +152,10 @@ enum cli_exit source_to_grid(const struct cli *cli, struct mcomp *grid, struct s
     if (source->length == TRANSFER_UNTIL_END && !at.region)
         grid_nodes_cover(cli, grid, UINT64_MAX);
     struct mcomp_region *region;
+    bool is_named = at.region != NULL;
     enum cli_exit placed = place_open(cli, grid, &at, &length, &region);
+    if (placed != CLI_DONE && is_named)
+        warn_if_npy(cli, source);
     if (placed != CLI_DONE)
         return placed;
     if (!overwrite_check_source(cli, region, at.address, source)) {
@@ -164,6 +179,8 @@ enum cli_exit source_to_grid(const struct cli *cli, struct mcomp *grid, struct s
         .self = source,
     };
     enum cli_exit code = run_transfer(cli, grid, &plan, source);
+    if (region && mcomp_region_info(region)->type[0])
+        warn_if_npy(cli, source);
     interrupt_close(&interrupt);
     mcomp_region_close(region);
     return code;

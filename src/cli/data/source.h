@@ -3,6 +3,7 @@
 #ifndef CLI_DATA_SOURCE_H
 #define CLI_DATA_SOURCE_H
 
+#include "cli/data/npy_header.h"
 #include "cli/data/transfer.h"
 
 /** A file, a pipe, or bytes in memory. */
@@ -13,6 +14,8 @@ struct source {
     uint8_t *memory;  /* owned */
     size_t taken;     /* of memory */
     uint64_t stored;  /* bytes that source_to_grid() has stored */
+    uint8_t head[NPY_MAGIC_BYTES]; /* the first bytes of a file, or zeros; a pipe's are known after its first piece */
+    bool has_head;
     /** Optional. Changes or shortens each piece of a file before it is stored. */
     enum mcomp_status (*filter)(void *arg, uint8_t *bytes, size_t *length, struct err *err);
     void *filter_arg;
