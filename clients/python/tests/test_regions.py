@@ -41,6 +41,22 @@ class Regions(unittest.TestCase):
         self.real = self.enterContext(real.Grid(nodes=2))
         self.grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S))
 
+    def test_readinto(self) -> None:
+        async def read_with_asyncio() -> None:
+            async with mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S) as grid:
+                await (await grid.region("r")).readinto(2, buffer)
+
+        region, data, buffer = self.grid.create_region("r", K + 100), np.random.bytes(K + 100), bytearray(K + 98)
+        region.write(0, data)
+        region.readinto(1, buffer)
+        self.assertEqual(buffer, data[1:-1])
+        asyncio.run(read_with_asyncio())
+        self.assertEqual(buffer, data[2:])
+        self.assertRaises(mcomp.OutOfRange, region.readinto, 3, buffer)
+        self.assertRaises(TypeError, region.readinto, 0, b"immutable")
+        self.grid.drop_region("r")
+        self.assertRaises(mcomp.NotFound, region.readinto, 0, buffer)
+
     def test_regions_are_shared_with_the_command_line(self) -> None:
         self.assertEqual(self.grid.regions(), [])
         jobs = self.grid.create_region("jobs", 1000, node=1)

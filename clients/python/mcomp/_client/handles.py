@@ -60,10 +60,16 @@ class Region(RegionBase):
         self.grid = grid
 
     def read(self, offset: int = 0, length: int | None = None, *, timeout: Duration | None = None) -> bytes:
-        """Read ``length`` bytes, by default up to the end of the region."""
+        """Read ``length`` bytes, by default up to the end of the region. That briefly takes twice as much memory,
+        which :meth:`readinto` avoids."""
         length = self._length_or_remainder(offset, length)
         data: bytes = self.grid._steps_within(epochs.fetch(self, self.address(offset, length), length), timeout)
         return data
+
+    def readinto(self, offset: int, buffer: Data, *, timeout: Duration | None = None) -> None:
+        """Like :meth:`mcomp.Grid.readinto`, at an offset in the region."""
+        view = view_of(buffer, True)
+        self.grid._steps_within(epochs.transfer(self, [(self.address(offset, len(view)), view)], False), timeout)
 
     def write(self, offset: int, data: Data, *, timeout: Duration | None = None) -> None:
         """Like :meth:`mcomp.Grid.write`, at an offset in the region."""
