@@ -68,6 +68,8 @@ WORKS = (
     Work("write 1 MiB", "write", rows=MIB_ROWS),
     Work("write 1 MiB, 4 clients", "write", 4, rows=MIB_ROWS),
     Work("write 64 MiB", "write", rows=64 * MIB_ROWS),
+    Work("write 64 MiB, 4 clients", "write", 4, rows=64 * MIB_ROWS),
+    Work("read from a checkpoint", "load", rows=ROWS),
 )
 
 # ---- client processes ----
@@ -96,7 +98,7 @@ def create_batches(is_zipf: bool) -> Array:
     return rng.permutation(ROWS)[weights.searchsorted(rng.random((BATCHES, BATCH_ROWS)) * weights[-1])]
 
 
-def list_arguments(work: Work) -> list[tuple[Any, ...]]:
+def list_arguments(work: Work, checkpoint: str) -> list[tuple[Any, ...]]:
     """Returns the arguments of all calls that a client chooses from."""
     if work.method == "gather":
         return [(work.table, rows) for rows in create_batches(work.is_zipf)]
@@ -106,14 +108,14 @@ def list_arguments(work: Work) -> list[tuple[Any, ...]]:
     if work.method in ("read", "write"):
         values = create_ones(work.table, work.rows)
         return [(first, values) for first in range(0, ROWS - work.rows, work.rows)]
-    return [(create_ones(work.table, 1),)] if work.method == "increment" else [()]
+    return [{"increment": (create_ones(work.table, 1),), "load": (checkpoint,), "sum": ()}[work.method]]
 
 
 prepared: list[tuple[Any, ...]] = []  # list_arguments() of the current work, in a client process
 
 
-def prepare(work: Work) -> None:
-    prepared[:] = list_arguments(work)
+def prepare(work: Work, checkpoint: str) -> None:
+    prepared[:] = list_arguments(work, checkpoint)
 
 
 def take_turn(store: str, address: str, method: str, end: float) -> Turn:
@@ -158,6 +160,7 @@ class Contender:
         others = find_descendants()
         self.name, self.address = name, STORES[name].serve(stack)
         self.server_pids = find_descendants() - others
+        self.checkpoint = os.path.join(stack.enter_context(tempfile.TemporaryDirectory()), "checkpoint")
         context = multiprocessing.get_context("spawn")
         self.clients = [stack.enter_context(ProcessPoolExecutor(1, context)) for _ in range(clients)]
         self.batch_counts = np.zeros(BATCHES, int)  # how often each batch of the current work has been added
@@ -188,7 +191,9 @@ class Contender:
         store, batches = connect(self.name, self.address), create_batches(work.is_zipf)
         before = store.gather(work.table, batches[0])
         self.batch_counts[:] = 0
-        for future in [client.submit(prepare, work) for client in self.clients[: work.clients]]:
+        if work.method == "load":
+            store.save(self.checkpoint)
+        for future in [client.submit(prepare, work, self.checkpoint) for client in self.clients[: work.clients]]:
             future.result()
         self.measure(work, 0)
         yield

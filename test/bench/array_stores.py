@@ -13,6 +13,7 @@ import socket
 import sys
 import tempfile
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import mcomp
@@ -45,7 +46,7 @@ def add_rows(table: Array, rows: Array, values: Array) -> None:
 
 
 class Store:
-    """The base of the clients. Slices, increments and sums use the wide table."""
+    """The base of the clients. Slices, increments, sums and loads from checkpoints use the wide table."""
 
     @classmethod
     def serve(cls, stack: contextlib.ExitStack) -> str:
@@ -55,6 +56,10 @@ class Store:
         raise NotImplementedError
 
     def gather(self, table: str, rows: Array) -> Any:
+        raise NotImplementedError
+
+    def save(self, path: str) -> None:
+        """Stores a checkpoint of all tables, which load() finds by this prefix of file names."""
         raise NotImplementedError
 
 
@@ -82,6 +87,9 @@ class LocalTables:
     def sum(self) -> Any:
         return self.tables["wide"].sum()
 
+    def save(self, path: str) -> None:
+        np.savez(path, **self.tables)
+
 
 class SharedMemory(LocalTables, Store):
     """Files in /dev/shm that all clients map. Adds take one lock."""
@@ -105,6 +113,9 @@ class SharedMemory(LocalTables, Store):
 
     def read(self, first: int, out: Array) -> None:
         out[:] = self.get_slice(first, len(out))
+
+    def load(self, path: str) -> Any:
+        return np.load(f"{path}.npz")["wide"]
 
 
 class Mcomp(Store):
@@ -153,6 +164,12 @@ class Mcomp(Store):
 
     def sum(self) -> Any:
         return self.tables["wide"].sum()
+
+    def save(self, path: str) -> None:
+        Path(path).write_text(self.grid.take_snapshot().name, encoding="utf-8")
+
+    def load(self, path: str) -> Any:
+        return self.grid.snapshot_array(Path(path).read_text(encoding="utf-8"), "wide").read()
 
 
 class McompOverTcp(Mcomp):
@@ -241,6 +258,13 @@ class Ray(Store):
 
     def sum(self) -> Any:
         return sum(self.ray.get([actor.sum.remote() for actor in self.actors]))
+
+    def save(self, path: str) -> None:
+        self.ray.get([actor.save.remote(f"{path}{shard}") for shard, actor in enumerate(self.actors)])
+
+    def load(self, path: str) -> Array:
+        """Reads the actors' files directly, as if they were on a shared disk."""
+        return np.concatenate([np.load(f"{path}{shard}.npz")["wide"] for shard in range(SHARDS)])
 
 
 class Redis(Store):

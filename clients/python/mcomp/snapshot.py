@@ -13,19 +13,20 @@ from google.protobuf.message import DecodeError
 
 from ._base import wire
 from ._base.portable import read_at
-from ._data import full_names, record_types
+from ._data import full_names
 from ._data.calls import Data, view_of
 from ._data.regions import RegionInfo, read_directory
+from ._snapshots import contents
 from .errors import DataLoss, NotFound, OutOfRange
 
 if TYPE_CHECKING:
     from ._arrays.variants import SnapshotArray
 
 Record = wire.MESSAGES["mcomp.snapshot.v1.Record"]
-PAGE_BYTES, WINDOW_BYTES = 4096, 262144
+PAGE_BYTES, WINDOW_BYTES = contents.PAGE_BYTES, contents.WINDOW_BYTES
 HEADER_BYTES, TRAILER_BYTES = 4096, 64
 BLOCK_CHUNKS_MAX = 1024
-COMPRESSION_NONE, COMPRESSION_ZSTD = 1, 2
+COMPRESSION_NONE, COMPRESSION_ZSTD = contents.COMPRESSION_NONE, contents.COMPRESSION_ZSTD
 TRAILER = struct.Struct("<8s2I2Q2I2Q2I")
 
 
@@ -226,33 +227,12 @@ class Snapshot:
 
     def _unpack(self, address: int, length: int, offset: int, crc: int) -> bytes:
         chunk = self._record(self._record_at(offset, WINDOW_BYTES + 128, "chunk"), "chunk", "chunk")
-        pages = [page for page in range(64) if chunk.pages >> page & 1]
         where = f"the chunk at byte {offset}, of address {address:#x}"
-        self._need((chunk.address, chunk.crc32c) == (address, crc) and pages and pages[-1] < length // PAGE_BYTES, "chunk",
-                   f"{where}, is not the one that the index lists")
-        data = chunk.data if chunk.compression == COMPRESSION_NONE else self._decompress(chunk, PAGE_BYTES * len(pages), where)
-        self._need(len(data) == PAGE_BYTES * len(pages) and self._crc32c(data, self._crc32c(struct.pack("<2Q", address, chunk.pages))) == crc, "chunk",
-                   f"{where}, is damaged")
-        if len(data) == length:
-            return bytes(data)
-        out = bytearray(length)
-        for number, page in enumerate(pages):
-            out[page * PAGE_BYTES:(page + 1) * PAGE_BYTES] = data[number * PAGE_BYTES:(number + 1) * PAGE_BYTES]
-        return bytes(out)
-
-    def _decompress(self, chunk: Any, length: int, where: str) -> bytes:
+        self._need((chunk.address, chunk.crc32c) == (address, crc), "chunk", f"{where}, is not the one that the index lists")
         try:
-            import zstandard
-        except ImportError as error:
-            raise ImportError("this snapshot is compressed, which needs the package zstandard: pip install crc32c zstandard, or apt-get install "
-                              "python3-zstandard") from error
-        self._need(chunk.compression == COMPRESSION_ZSTD and self._crc32c(chunk.data) == chunk.data_crc32c, "chunk", f"{where}, is damaged")
-        try:
-            if zstandard.frame_content_size(chunk.data) in (-1, length):  # -1: it does not say
-                return bytes(zstandard.ZstdDecompressor().decompress(chunk.data, max_output_size=length))
-        except zstandard.ZstdError:
-            pass
-        self._damaged("chunk", f"{where}, cannot be unpacked")
+            return contents.expand_chunk(chunk, length, self._crc32c)
+        except contents.DamagedChunk as error:
+            raise DataLoss(f"{self.path}: {where}, {error}", part="chunk") from None
 
     # ---- for the user ----
 
@@ -293,14 +273,13 @@ class Snapshot:
     def array(self, address: int | str, shape: int | Sequence[int] | None = None, dtype: Any = None) -> SnapshotArray:
         """The bytes from the address on as an array in C order, which cannot be written to; or, by its name, the array that a region held. What is read of it
         is read from the file. Needs numpy. Raises :class:`mcomp.OutOfRange`, :class:`mcomp.NotFound`."""
+        from ._arrays.base import run_blocking
         from ._arrays.variants import SnapshotArray
         if isinstance(address, str):
-            directory = read_directory(self._initial_size, self.header.segment_size, self.read)
-            info = directory.find(address).info
-            fields = record_types.find_fields(directory.regions(), info.name)
-            if fields is not None:
-                info = record_types.with_fields(info, self.read(fields.address, fields.length))
-            address, shape, dtype = info.address, shape or (info.shape if info.dtype else info.length), dtype or record_types.element_type(info)
+            async def read(at: int, length: int) -> bytes:
+                return self.read(at, length)
+            address, stored_shape, stored_dtype = run_blocking(contents.find_array(self.header, read, address))
+            shape, dtype = shape or stored_shape, dtype or stored_dtype
         if shape is None:
             raise TypeError("an array from an address needs a shape")
         return SnapshotArray(self, address, shape, dtype or "u1")

@@ -184,8 +184,8 @@ class _AsyncSlice(AsyncGridArray):
 
 
 class SnapshotArray(GridArray):
-    """A read-only C-order array in a snapshot. Created by :meth:`mcomp.Snapshot.array`. Slices are views, like those of
-    a :class:`GridArray` with ``views=True``."""
+    """A read-only C-order array in a snapshot. Created by :meth:`mcomp.Snapshot.array` and
+    :meth:`mcomp.Grid.snapshot_array`. Slices are views, like those of a :class:`GridArray` with ``views=True``."""
 
     _is_writable = False
 

@@ -179,9 +179,9 @@ class DaemonConnection:
             raise self._convert_error(error) from None
         self.last_id += 1
         request = Request(id=self.last_id, grid=self.options.config.grid)
-        getattr(request, kind).SetInParent()
-        for name, value in fields.items():
-            setattr(getattr(request, kind), name, value)
+        body = getattr(request, kind)
+        body.SetInParent()
+        body.MergeFrom(type(body)(**fields))
         try:
             assert self.writer is not None
             self.writer.write(wire.frame(request))

@@ -54,11 +54,11 @@ class SnapshotList(list[SnapshotFile]):
         self.past_since: datetime.datetime | None = None
 
 
-def _parse_header(message: Any) -> SnapshotHeader:
+def parse_header(message: Any) -> SnapshotHeader:
     return SnapshotHeader(**{field.name: getattr(message, field.name) for field in dataclasses.fields(SnapshotHeader)})
 
 
-def _asyncio_timeout(seconds: float) -> float | None:
+def asyncio_timeout(seconds: float) -> float | None:
     return None if seconds == math.inf else seconds
 
 
@@ -94,7 +94,7 @@ async def _find_leader(options: Options, seconds: float | None) -> int:
 async def take_snapshot(options: Options, timeout: float) -> SnapshotFile:
     """Has the leader take a snapshot, following redirects. While waiting, checks on a second connection that the leader
     is alive."""
-    seconds, node = _asyncio_timeout(timeout), None
+    seconds, node = asyncio_timeout(timeout), None
     for redirects in range(REDIRECTS_MAX + 1):
         if node is None:
             node = await _find_leader(options, seconds)
@@ -118,7 +118,7 @@ async def take_snapshot(options: Options, timeout: float) -> SnapshotFile:
             taken = leader_conn.unwrap_result(response, "take_snapshot")
             files = await leader_conn.call("list", "list", seconds)
             size = next((file.bytes for file in files.file if file.name == taken.file), 0)
-            return SnapshotFile(taken.file, size, (node,), _parse_header(taken.header))
+            return SnapshotFile(taken.file, size, (node,), parse_header(taken.header))
     raise Unavailable("the snapshot processes do not agree about who leads: try again")
 
 
@@ -140,7 +140,7 @@ def resolve_paths(file: SnapshotRef, path: str | os.PathLike[str], grid: str) ->
     return name, os.path.join(path, local_name) if os.path.isdir(path) else path
 
 
-async def _find_copies(options: Options, name: str, seconds: float | None) -> tuple[list[int], Any]:
+async def find_copies(options: Options, name: str, seconds: float | None) -> tuple[list[int], Any]:
     """Returns the nodes that can serve the file, and its header."""
 
     async def query(node: int) -> Any:
@@ -182,7 +182,7 @@ async def _pull(
 async def _fetch_file(options: Options, name: str, path: str, seconds: float | None) -> None:
     """Fetches a snapshot file. If a node fails, continues with the next one that has it, since one copy may be damaged
     or deleted."""
-    nodes, header = await _find_copies(options, name, seconds)
+    nodes, header = await find_copies(options, name, seconds)
     writer = SnapshotWriter(path, header)
     try:
         address, complete = 0, False
@@ -253,7 +253,7 @@ async def _fetch_past(options: Options, name: str, path: str, seconds: float | N
 
 async def fetch_snapshot(options: Options, name: str, path: str, timeout: float) -> None:
     """Fetches a snapshot file, or the state at a past time if `name` starts with "@"."""
-    await (_fetch_past if name.startswith("@") else _fetch_file)(options, name, path, _asyncio_timeout(timeout))
+    await (_fetch_past if name.startswith("@") else _fetch_file)(options, name, path, asyncio_timeout(timeout))
 
 
 async def _query_all(options: Options, query: Callable[[int], Coroutine[Any, Any, T]]) -> dict[int, T | Error]:
@@ -285,7 +285,7 @@ async def list_snapshots(options: Options, timeout: float) -> SnapshotList:
 
     async def query(node: int) -> Any:
         async with DaemonConnection(options, node) as conn:
-            return await conn.call("list", "list", _asyncio_timeout(timeout))
+            return await conn.call("list", "list", asyncio_timeout(timeout))
 
     found = SnapshotList()
     files: dict[tuple[str, bool], SnapshotFile] = {}
@@ -299,7 +299,7 @@ async def list_snapshots(options: Options, timeout: float) -> SnapshotList:
             is_valid = file.HasField("header")
             known = files.get((file.name, is_valid))
             header, nodes = (
-                _parse_header(file.header) if is_valid else None,
+                parse_header(file.header) if is_valid else None,
                 known.nodes + (node,) if known else (node,),
             )
             files[file.name, is_valid] = SnapshotFile(

@@ -1,0 +1,105 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Reads parts of a snapshot file that the nodes keep, without fetching the rest."""
+
+from __future__ import annotations
+
+import collections
+import datetime
+import itertools
+from collections.abc import Iterable
+from typing import Any
+
+from ..errors import DataLoss, Error, InvalidArgument, ProtocolError
+from ..snapshot import SnapshotHeader, checksums
+from .contents import WINDOW_BYTES, DamagedChunk, expand_chunk
+from .exchange import DaemonConnection
+from .files import SnapshotRef, asyncio_timeout, find_copies, parse_header, resolve_paths
+
+RANGES_MAX = 32  # of one PullFile request
+#: For each window's address, the buffers to fill from it, each with its offset in the window. Ordered by address.
+Targets = collections.OrderedDict[int, list[tuple[int, memoryview]]]
+
+
+class RemoteSnapshot:
+    """A snapshot file on the nodes. Each read has its own connection, so threads and processes can share this."""
+
+    def __init__(self, grid: Any, name: str, header: SnapshotHeader, nodes: list[int], timeout: float) -> None:
+        self.grid, self.name, self.header, self.timeout = grid, name, header, timeout
+        self.nodes = nodes  # those that have the file, in the order in which they are tried
+        self._address_limit = header.segment_size * header.nodes
+
+    @classmethod
+    async def open(cls, grid: Any, file: SnapshotRef, timeout: float) -> RemoteSnapshot:
+        """Finds the nodes that have the file. Raises NotFound."""
+        if isinstance(file, datetime.datetime):
+            raise InvalidArgument(
+                "a point in time has no file that could be read in parts: "
+                "call fetch_snapshot(), and open the result with mcomp.Snapshot"
+            )
+        name, _ = resolve_paths(file, "", grid.config.grid)
+        nodes, header = await find_copies(grid._options, name, asyncio_timeout(timeout))
+        return cls(grid, name, parse_header(header), nodes, timeout)
+
+    async def read(self, address: int, length: int) -> bytes:
+        buffer = bytearray(length)
+        await self.read_buffers([(address, memoryview(buffer))])
+        return bytes(buffer)
+
+    async def read_buffers(self, buffers: Iterable[tuple[int, memoryview]]) -> None:
+        """Fills each buffer from its address. If a node fails or its copy is damaged, continues with the next one."""
+        targets, nodes = self._split_by_window(buffers), self.nodes
+        for tried, node in enumerate(nodes, 1):
+            try:
+                async with DaemonConnection(self.grid._options, node) as conn:
+                    while targets:
+                        await self._pull(conn, targets)
+                return
+            except Error:
+                if tried == len(nodes):
+                    raise
+                self.nodes = nodes[tried:] + nodes[:tried]
+
+    def _split_by_window(self, buffers: Iterable[tuple[int, memoryview]]) -> Targets:
+        segment_size, found = self.header.segment_size, collections.defaultdict(list)
+        for address, view in buffers:
+            while view:
+                offset = address % segment_size % WINDOW_BYTES
+                length = min(len(view), self._get_window_bytes(address - offset) - offset)
+                found[address - offset].append((offset, view[:length]))
+                address, view = address + length, view[length:]
+        return collections.OrderedDict(sorted(found.items(), key=lambda item: item[0]))
+
+    def _get_window_bytes(self, window: int) -> int:
+        """A node's last window may be short."""
+        return min(WINDOW_BYTES, self.header.segment_size - window % self.header.segment_size)
+
+    async def _pull(self, conn: DaemonConnection, targets: Targets) -> None:
+        """Makes one request for the first windows, and removes those from `targets` whose buffers it has filled."""
+        windows = list(itertools.islice(targets, RANGES_MAX))
+        part = await conn.call(
+            "pull_file",
+            "pull",
+            asyncio_timeout(self.timeout),
+            name=self.name,
+            address=windows[0],
+            range_start=windows,
+            range_end=[window + 1 for window in windows],
+        )
+        if part.next_offset <= windows[0] and not part.complete:
+            raise ProtocolError(f"node {conn.node} sent other parts of {self.name} than were requested", node=conn.node)
+        chunks = {chunk.address: chunk for chunk in part.chunk}
+        for window in windows:
+            if window >= part.next_offset and not part.complete:
+                break
+            data = memoryview(self._expand(conn.node, window, chunks.get(window)))
+            for offset, view in targets.pop(window):
+                view[:] = data[offset : offset + len(view)]
+
+    def _expand(self, node: int, window: int, chunk: Any) -> bytes:
+        """Returns the bytes of a window. One without a chunk has only zeros."""
+        length = self._get_window_bytes(window)
+        try:
+            return bytes(length) if chunk is None else expand_chunk(chunk, length, checksums())
+        except DamagedChunk as error:
+            text = f"{self.name} on node {node}: the chunk of address {window:#x} {error}"
+            raise DataLoss(text, part="chunk", node=node) from None
