@@ -89,7 +89,9 @@ mcomp_client_test(go-install-long go ${go_test} -run "^Test(FromGit|OldPath|OwnM
 mcomp_client_test(node-install-long node ${CMAKE_SOURCE_DIR}/clients/node/test/run git_install)
 mcomp_client_test(python-install-long python ${MCOMP_PYTHON} tests test_package.Package test_package.OtherSystems)
 mcomp_client_test(packages node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/packages.py)
-set_property(TEST clients-go-install-long clients-node-install-long clients-python-install-long clients-packages APPEND PROPERTY LABELS long)
+mcomp_client_test(pytorch python ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/pytorch.py)
+set_property(TEST clients-go-install-long clients-node-install-long clients-python-install-long clients-packages clients-pytorch
+  APPEND PROPERTY LABELS long)
 
 # Stock gRPC clients.
 foreach(language Python Go Java Rust Grpcurl)

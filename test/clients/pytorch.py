@@ -1,0 +1,117 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Arrays with the real PyTorch, and the example that trains with it. Unless this Python has PyTorch, the test restarts
+in a cached virtual environment, which takes 6 GiB."""
+
+import importlib.util
+import io
+import os
+import pathlib
+import re
+import subprocess
+import sys
+import unittest
+import warnings
+from unittest import mock
+
+from lib import case
+from lib.grid import Grid
+from lib.waiting import PATIENCE_S
+
+VERSION = "2.16.0"
+PACKAGE = pathlib.Path(__file__).resolve().parents[2] / "clients" / "python"
+
+
+def restart_with_pytorch():
+    cache = os.environ.get("XDG_CACHE_HOME") or pathlib.Path.home() / ".cache"
+    python = pathlib.Path(cache, f"mcomp-pytorch-{VERSION}", "bin", "python")
+    subprocess.run([sys.executable, "-m", "venv", python.parents[1]], check=True)
+    packages = f"torch=={VERSION}", "numpy", "protobuf", "crc32c"
+    subprocess.run([python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", *packages], check=True)
+    os.execv(python, [python, *sys.argv])
+
+
+if not importlib.util.find_spec("torch"):
+    restart_with_pytorch()
+
+import numpy as np  # noqa: E402
+import torch  # noqa: E402
+
+from lib.python_client import mcomp  # noqa: E402
+
+
+class Rows(torch.utils.data.Dataset):
+    def __init__(self, array):
+        self.array = array
+
+    def __len__(self):
+        return len(self.array)
+
+    def __getitem__(self, index):
+        return {"row": self.array[index], "index": index}
+
+
+class PyTorch(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.real = cls.enterClassContext(Grid(nodes=2, snapd=True))
+        cls.grid = cls.enterClassContext(mcomp.Grid(cls.real.config, timeout=PATIENCE_S))
+        cls.expected = torch.arange(200.0).reshape(50, 4)
+        cls.array = cls.grid.create_region("a", shape=(50, 4), dtype="f4").array()
+        cls.array[:] = cls.expected
+
+    def test_a_conversion_reads_once(self):
+        for convert in (torch.as_tensor, torch.tensor, torch.asarray, torch.from_dlpack):
+            with mock.patch.object(self.grid, "_steps_within", wraps=self.grid._steps_within) as transfer:
+                torch.testing.assert_close(convert(self.array[::-2].T), self.expected.flip(0)[::2].T)
+            self.assertEqual(transfer.call_count, 1, convert)
+
+    def test_types_that_dlpack_lacks_are_still_converted(self):
+        swapped = self.grid.create_region("swapped", shape=3, dtype=">i4").array()
+        swapped[:] = 7
+        self.assertEqual(torch.as_tensor(swapped).tolist(), [7] * 3)
+
+    def test_only_a_write_that_seems_shared_warns(self):
+        with self.assertWarnsRegex(RuntimeWarning, "the grid was not"):
+            torch.as_tensor(self.array).zero_()
+        with warnings.catch_warnings(record=True) as shown:
+            torch.tensor(self.array).zero_()
+        self.assertEqual(shown, [])
+
+    def test_a_dataset_may_return_views(self):
+        for workers, context in ((0, None), (2, "fork"), (1, "spawn")):
+            loader = torch.utils.data.DataLoader(
+                Rows(self.array), batch_size=16, num_workers=workers, multiprocessing_context=context
+            )
+            torch.testing.assert_close(torch.cat([batch["row"] for batch in loader]), self.expected)
+
+    def test_a_saved_tensor_has_the_data(self):
+        torch.save({"a": torch.tensor(self.array)}, file := io.BytesIO())
+        torch.testing.assert_close(torch.load(io.BytesIO(file.getvalue()))["a"], self.expected)
+
+    def train(self, epochs):
+        """Runs the example, and returns its output."""
+        return subprocess.run(
+            [sys.executable, PACKAGE / "examples" / "train_embedding.py", str(epochs)],
+            env={**os.environ, "PYTHONPATH": str(PACKAGE), "MCOMP_CONFIG": self.real.config},
+            stdout=subprocess.PIPE,
+            text=True,
+            check=True,
+        ).stdout
+
+    def test_the_example_learns_and_resumes(self):
+        first = self.train(2)
+        table = self.grid.region("items").array()
+        checkpoint, other = table.read(), self.grid.create_region("other", 8)
+        table[::2] = np.nan  # as if an epoch had diverged
+        other.write(0, b"newer")
+        self.assertEqual(self.train(2), "resumed after epoch 2\n")
+        np.testing.assert_array_equal(table, checkpoint)
+        self.assertEqual(other.read(0, 5), b"newer")
+        losses = dict(re.findall(r"epoch (\d): loss (\S+)", first + self.train(5)))
+        self.assertEqual(list(losses), list("12345"))
+        self.assertLess(float(losses["5"]), 0.8 * float(losses["1"]), losses)
+
+
+if __name__ == "__main__":
+    case.main()
