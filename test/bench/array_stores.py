@@ -119,7 +119,7 @@ class SharedMemory(LocalTables, Store):
 
 
 class Mcomp(Store):
-    """A grid with the settings of `mcomp dev`, but without periodic snapshots. Clients use Unix sockets."""
+    """A grid with one copy, no journal and no periodic snapshots. Clients use Unix sockets."""
 
     GRID_OPTIONS = {
         "nodes": SHARDS,
