@@ -167,6 +167,7 @@ type OperationCount = pbOperationCount
 //	AccessHash                 uint32 // of the revocations and users' rights in effect; 0 without TLS, and before 0.7
 //	MaxRegions                 uint32 // the directory slots that this process's settings ask for; 0 before 0.6, or if `partial`
 //	DirectoryProblem           string // from the directory's node: why the directory has fewer slots, with the remedy; human-readable
+//	MemoryDeleted              bool // a file of this process was deleted from /dev/shm: snapshots fail, and a crash loses the memory
 //	ReadLease                  bool // this primary has the setting read_lease, and a backup in sync that grants leases
 //	LeasedReads                uint64 // reads answered under a lease, without a round trip to the backup
 type StatusResult = pbStatusResult

@@ -20,6 +20,7 @@
 #include "server/join/count_file.h"
 #include "server/join/joiner.h"
 #include "server/join/membership.h"
+#include "server/journal/comparison.h"
 #include "server/journal/salvage.h"
 #include "server/journal/startup.h"
 #include "server/monitor/machine_status.h"
@@ -103,6 +104,7 @@ static int serve_node(const struct config *config, uint32_t node, const struct d
         code = config->copies > 1 ? failover_run(&role, &err) : standalone_run(&single, &err);
     gateway_stop();
     joiner_stop();
+    comparison_stop();
     bool in_time = code != MCOMP_ABORTED || !signals_stop_pending();
     if (code != MCOMP_OK && in_time) {
         log_err(LOG_ERROR, "main", "start", "", &err);

@@ -754,6 +754,7 @@ void server_fill_status(struct server *server, Mcomp__V1__StatusResult *result)
     restore_gate_fill_status(server->node.gate, result);
     result->exposed = atomic_load(&server->exposed);
     process_status_fill(result);
+    result->memory_deleted = segment_has_deleted_file(server->node.segment);
     machine_status_fill(result);
     if (server->node.primary)
         fill_copies(server, result);

@@ -12,6 +12,8 @@
 #include "base/priority.h"
 #include "base/test_defects.h"
 #include "core/snapshot/freeze.h"
+#include "server/journal/evidence.h"
+#include "server/journal/replicated.h"
 #include "server/journal/writer.h"
 #include "server/names/name_fetcher.h"
 #include "server/recovery/restore_gate.h"
@@ -109,6 +111,7 @@ static void send_mark_answer(struct snapshot_agent *agent, const struct segment_
     if (result == SEGMENT_ANSWER_FROZEN) {
         reply.last_time_ns = journal_writer_newest_mark(agent->node->journal, &reply.last_shift_ns);
         reply.idle = journal_writer_is_at_mark(agent->node->journal);
+        reply.durable = evidence_issue(journal_writer_durable_point(agent->node->journal));
     }
     segment_mailbox_answer(agent->node->segment, command, &reply);
 }
@@ -156,6 +159,8 @@ static bool handle_mark_command(struct snapshot_agent *agent, const struct segme
         begin_hold(agent, command);
         return true;
     case SEGMENT_COMMAND_MARK:
+        if (held && hold->drained) /* first, so that it reaches the backup with the mark's ticket */
+            evidence_observe(command->seen);
         if (held && hold->drained &&
             journal_writer_add_mark(agent->node->journal, command->time_ns, command->shift_ns, command->measured,
                                     command->idle))

@@ -27,6 +27,7 @@ struct standalone {
     pthread_mutex_t lock;   /* Guards `server`, since refusals may be sent on another thread. */
     struct server *server;  /* owned; NULL while no server is running */
     bool exposed;           /* listeners_are_exposed() */
+    bool was_replayed;      /* The memory was rebuilt from the journal, and no server has used it yet. */
     ev_async restart;       /* Requests a restart of the server. */
     enum mcomp_status code; /* Exit status. */
     struct err *err;        /* borrowed */
@@ -68,7 +69,9 @@ static enum mcomp_status start_server(struct standalone *self, struct err *err)
     *server = (struct server){.config = *options->config,
                               .listen_at = options->listen_at,
                               .restore_path = options->restore_path,
-                              .exposed = self->exposed};
+                              .exposed = self->exposed,
+                              .journal.was_replayed = self->was_replayed};
+    self->was_replayed = false;
     server->node = (struct node){.number = options->node,
                                  .unix_socket = self->listeners.unix_socket,
                                  .unix_key = self->listeners.unix_key,
@@ -148,6 +151,16 @@ static void run_loop(struct standalone *self)
     listener_close(&self->listeners.listener);
 }
 
+/** Replays the journal if necessary, and then waits until it is known to fit those of the other nodes. */
+static enum mcomp_status load_journal(struct standalone *self, struct err *err)
+{
+    const struct standalone_options *options = &self->options;
+    const struct segment_options segment = server_segment_options(options->config, options->node, COUNCIL_HOME);
+    enum mcomp_status code = node_journal_preload(options->config, &segment, &self->lost.state, &self->lost.journal,
+                                                  !options->restore_path, &self->was_replayed, err);
+    return code == MCOMP_OK ? lobby_wait_for_comparison(&self->listeners, self->loop, err) : code;
+}
+
 static enum mcomp_status start_components(struct standalone *self, struct err *err)
 {
     const struct standalone_options *options = &self->options;
@@ -156,6 +169,8 @@ static enum mcomp_status start_components(struct standalone *self, struct err *e
     bool may_replay = options->config->journal.mode != CONFIG_JOURNAL_OFF;
     enum mcomp_status code =
         may_replay ? metrics_start(self->listeners.metrics, options->config, options->node, self->loop, err) : MCOMP_OK;
+    if (code == MCOMP_OK && may_replay)
+        code = load_journal(self, err);
     if (code == MCOMP_OK)
         code = start_server(self, err);
     if (code == MCOMP_OK && !may_replay)

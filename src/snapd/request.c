@@ -130,6 +130,20 @@ static enum mcomp_status authorize(const struct conn *conn, const Request *reque
     return conn->rights ? check_rights(conn->rights, request, err) : MCOMP_OK;
 }
 
+static void read_mark(const Mcomp__Snapshot__V1__Mark *mark, struct task *task)
+{
+    task->mark = mark->number;
+    task->step = mark->step;
+    task->lease_ms = mark->lease_ms;
+    task->node_count = mark->node_count;
+    task->time_ns = mark->time_ns;
+    task->shift_ns = mark->shift_ns;
+    task->measured = mark->measured;
+    task->idle = mark->idle;
+    if (mark->seen.len == sizeof task->seen)
+        memcpy(task->seen, mark->seen.data, sizeof task->seen);
+}
+
 /** Copy what the operation says to the task. Errors: what is wrong with it. */
 static enum mcomp_status take_operation(const struct conn *conn, struct task *task, const Request *request, struct err *err)
 {
@@ -186,14 +200,7 @@ static enum mcomp_status take_operation(const struct conn *conn, struct task *ta
         return check_pull_file(conn, request->pull_file, err);
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_MARK:
         task->op = TASK_MARK;
-        task->mark = request->mark->number;
-        task->step = request->mark->step;
-        task->lease_ms = request->mark->lease_ms;
-        task->node_count = request->mark->node_count;
-        task->time_ns = request->mark->time_ns;
-        task->shift_ns = request->mark->shift_ns;
-        task->measured = request->mark->measured;
-        task->idle = request->mark->idle;
+        read_mark(request->mark, task);
         return MCOMP_OK;
     default:
         return err_set(err, MCOMP_UNIMPLEMENTED, "the request has no operation known to this version");
@@ -243,7 +250,11 @@ static void send_away(struct conn *conn, uint64_t id)
     const struct config_node *node = config_addresses(snapd->config, snapd->node);
     const char *other = snapd->second ? node->snapshot_address.text : node->second_snapshot_address.text;
     char text[EXCHANGE_TEXT_BYTES_MAX];
-    int used = snprintf(text, sizeof text, "the server beside this snapshot process does not serve node %" PRIu32 " now; ", snapd->node);
+    struct segment_found found;
+    bool is_missing = segment_find(snapd->config->grid, snapd_memory(snapd), &found, NULL) == MCOMP_OK && !found.exists;
+    int used = snprintf(text, sizeof text,
+                        is_missing ? "this snapshot process finds no segment of node %" PRIu32 " (" SEGMENT_MISSING_TEXT "); "
+                                   : "the server beside this snapshot process does not serve node %" PRIu32 " now; ", snapd->node);
     snprintf(text + used, sizeof text - (size_t)used,
              other[0] ? "the one at %s may act for it" : "its other process does, and has no second_snapshot_address%s", other);
     conn_answer(conn, exchange_answer(id, MCOMP_UNAVAILABLE, text));

@@ -10,6 +10,7 @@
 #include <stdint.h>
 
 #include "base/err.h"
+#include "base/journal_point.h"
 #include "net/link/outgoing.h"
 #include "net/tls/identity.h"
 #include "snapshot.pb-c.h"
@@ -45,6 +46,7 @@ struct task {
     uint32_t step;          /* MARK: Mark.Step */
     uint64_t mark, time_ns, shift_ns; /* MARK */
     bool measured, idle;    /* MARK */
+    struct journal_point seen[JOURNAL_POINTS]; /* MARK */
     uint32_t bytes;         /* PULL: of addresses; a multiple of a chunk's, at most EXCHANGE_PULL_BYTES. PULL_FILE: that the answer may have */
     uint64_t offset;        /* PULL */
     uint32_t base_round;    /* PULL */

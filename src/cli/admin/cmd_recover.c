@@ -10,9 +10,11 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/journal_point.h"
 #include "base/limits.h"
 #include "base/units.h"
 #include "cli/admin/council.h"
+#include "cli/admin/journal_times.h"
 #include "cli/commands.h"
 #include "cli/file_patterns.h"
 #include "cli/output/output.h"
@@ -457,20 +459,10 @@ static enum mcomp_status wait_for_recovery(struct grid_state *state, uint32_t co
     return error->status;
 }
 
-/** Has each lost node replay its own journal. Nodes do not respond during the replay. */
-static enum cli_exit recover_from_journals(struct grid_state *state)
+/** Waits until `expected` nodes serve the data of their journals, and reports the result. */
+static enum cli_exit wait_until_serving(struct grid_state *state, uint32_t expected)
 {
-    struct mcomp_error error;
-    uint32_t timeout_ms = cli_other_timeout_ms(state->cli, CLI_TIMEOUT_DEFAULT_MS),
-             expected = state->serving + state->journals;
-    uint64_t end_ns = clock_mono_ns() + (uint64_t)timeout_ms * 1000000u;
-    if (!state->journals)
-        return cli_quit(state->cli, CLI_FAILED, "no node that lost its memory has a journal to come back from");
-    for (uint32_t i = 0; i < state->count; i++)
-        if (state->nodes[i].health == NODE_LOST && state->nodes[i].recovery.has_journal &&
-            (mcomp_node_recover(state->grid, i, MCOMP_RECOVER_JOURNAL, 0, timeout_ms, &error) != MCOMP_OK ||
-             (state->nodes[i].recovery.has_other_copy && wait_for_recovery(state, i, &error) != MCOMP_OK)))
-            return cli_fail(state->cli, &error, false);
+    uint64_t end_ns = clock_mono_ns() + cli_other_timeout_ms(state->cli, CLI_TIMEOUT_DEFAULT_MS) * UINT64_C(1000000);
     do {
         (void)poll(NULL, 0, POLL_INTERVAL_MS);
         query_nodes(state);
@@ -481,6 +473,22 @@ static enum cli_exit recover_from_journals(struct grid_state *state)
     printf("%s: %" PRIu32 " of %" PRIu32 " nodes serve\n",
            state->serving < expected ? "nodes are still reading their journals" : "done", state->serving, state->count);
     return code;
+}
+
+/** Has each lost node replay its own journal. Nodes do not respond during the replay. */
+static enum cli_exit recover_from_journals(struct grid_state *state)
+{
+    struct mcomp_error error;
+    uint32_t timeout_ms = cli_other_timeout_ms(state->cli, CLI_TIMEOUT_DEFAULT_MS),
+             expected = state->serving + state->journals;
+    if (!state->journals)
+        return cli_quit(state->cli, CLI_FAILED, "no node that lost its memory has a journal to come back from");
+    for (uint32_t i = 0; i < state->count; i++)
+        if (state->nodes[i].health == NODE_LOST && state->nodes[i].recovery.has_journal &&
+            (mcomp_node_recover(state->grid, i, MCOMP_RECOVER_JOURNAL, 0, timeout_ms, &error) != MCOMP_OK ||
+             (state->nodes[i].recovery.has_other_copy && wait_for_recovery(state, i, &error) != MCOMP_OK)))
+            return cli_fail(state->cli, &error, false);
+    return wait_until_serving(state, expected);
 }
 
 /** Has the coordinator restore its snapshot. If that proves to be damaged, and another process has a copy of the same
@@ -574,6 +582,7 @@ static enum cli_exit recover_council(struct grid_state *state, bool is_confirmed
         }
         return cli_quit(cli, CLI_FAILED, "nothing was changed: to continue, run 'mcomp recover --yes council'");
     }
+    journal_times_accept(cli, state->grid); /* the newest copies may lack what other nodes have seen */
     if (council_recover(state->grid, state->council.survivor, cli_timeout_ms(cli), &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
     uint32_t wait_ms = cli_timeout_ms(cli) > COUNCIL_WAIT_MS ? cli_timeout_ms(cli) : COUNCIL_WAIT_MS;
@@ -623,6 +632,27 @@ static enum cli_exit report_state(const struct grid_state *state, unsigned choic
     return code;
 }
 
+/** Makes the nodes serve journals of different times, if the user agrees. */
+static enum cli_exit accept_journals(struct grid_state *state, const char *refusal, bool is_confirmed, bool may_ask)
+{
+    const struct cli *cli = state->cli;
+    char again[ERR_TEXT_BYTES];
+    if (!cli->json)
+        printf("%s\n\n"
+               "  journal   each node continues with what its journal has. Transactions across nodes may be\n"
+               "            half applied. 'mcomp snapshot restore' can then return all nodes to one instant\n\n",
+               refusal);
+    fflush(stdout);
+    if (!is_confirmed && !(may_ask && confirm_choice(MCOMP_RECOVER_JOURNAL)))
+        return cli_quit(cli, CLI_FAILED,
+                        JOURNALS_DIFFER_TEXT
+                        ", and nothing was changed: to continue, run 'mcomp recover --yes journal'");
+    journal_times_accept(cli, state->grid);
+    if (journal_times_find_refusal(cli, state->grid, again))
+        return cli_quit(cli, CLI_FAILED, "not all processes were reached: run this command again");
+    return wait_until_serving(state, state->count);
+}
+
 static enum cli_exit choose_and_recover(struct grid_state *state, const struct recover_settings *settings,
                                         unsigned choice)
 {
@@ -641,6 +671,10 @@ static enum cli_exit choose_and_recover(struct grid_state *state, const struct r
     (void)!mcomp_refresh_nodes(state->grid, cli_timeout_ms(cli), NULL);
     state->count = mcomp_total_nodes(state->grid);
     query_nodes(state);
+    char refusal[ERR_TEXT_BYTES];
+    if (state->unreachable && journal_times_find_refusal(cli, state->grid, refusal))
+        return accept_journals(state, refusal, settings->yes && choice == MCOMP_RECOVER_JOURNAL,
+                               interactive && (!choice || choice == MCOMP_RECOVER_JOURNAL));
     if (state->lost == 0 || choice == CHOICE_COUNCIL)
         return report_state(state, choice);
     count_changes(state);
@@ -700,7 +734,8 @@ const struct command command_recover = {
                    "continuing either mixes data of two moments or loses recent writes, so these\n"
                    "nodes refuse requests until you choose:\n"
                    "  journal   these nodes get all that is in their journals (journal = \"1s\"),\n"
-                   "            or with two copies, in those of their other processes\n"
+                   "            or with two copies, in those of their other processes.\n"
+                   "            It also accepts journals that are of different times\n"
                    "  rewind    all nodes go back to the newest snapshot\n"
                    "  snapshot  only the nodes that lost their memory do; the others keep their data\n"
                    "  empty     these nodes start with zeros; the others keep their data\n"

@@ -80,6 +80,7 @@ static bool handle_status(const struct query *query, const Mcomp__V1__Response *
         .disk_free_bytes = status->disk_free_bytes,
         .has_probes = status->has_probes,
         .disk_hangs = status->disk_hangs,
+        .memory_deleted = status->memory_deleted,
         .slow_sync_ns = status->slow_sync_ns,
         .node_count = status->node_count,
         .restore_state = restore_state_from_wire(status->restore_state),

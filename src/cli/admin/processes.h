@@ -33,7 +33,7 @@ struct process_state {
     char role_text[ERR_TEXT_BYTES];       /* StatusResult.copy_text */
     char old_disk_marker[ERR_TEXT_BYTES]; /* This and the following fields are as in StatusResult. */
     char disk_directory[256], disk_problem[256];
-    bool has_probes, disk_hangs;
+    bool has_probes, disk_hangs, memory_deleted;
     uint64_t disk_bytes, disk_free_bytes, slow_sync_ns;
     uint32_t node_count;
     uint32_t addresses_hash;            /* 0 if unknown. */

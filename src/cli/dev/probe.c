@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/journal_point.h"
 #include "cli/run/health.h"
 #include "mcomp_recover.h"
 #include "snapclient/exchange.h"
@@ -45,7 +46,7 @@ static enum mcomp_status wait_for_nodes(struct mcomp *grid, const struct config 
         if (health_check_server(grid, config, node, CALL_TIMEOUT_MS, err) == MCOMP_OK &&
             check_snapd(config, node, err) == MCOMP_OK)
             node++;
-        else if (stop_for_recovery && awaits_user(grid, node))
+        else if (stop_for_recovery && (strstr(err->text, JOURNALS_DIFFER_TEXT) || awaits_user(grid, node)))
             return err_set(err, MCOMP_DATA_LOSS, "node %" PRIu32 " waits for 'mcomp recover'", node);
         else if (clock_mono_ns() < deadline_ns)
             (void)poll(NULL, 0, RETRY_MS);

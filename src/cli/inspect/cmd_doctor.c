@@ -826,9 +826,10 @@ static void check_snapshots(struct doctor *doctor, const struct patient *patient
             denial = denial ? denial : patients[i].snapshot_problem;
             continue;
         }
-        bool has_only_standbys = is_down(&patients[i]) && strstr(patients[i].snapshot_problem, "does not serve node");
+        bool has_only_standbys = is_down(&patients[i]) &&
+                                 (strstr(patients[i].snapshot_problem, "does not serve node") || strstr(patients[i].snapshot_problem, "finds no segment"));
         if (patients[i].snapshot_problem[0] && !has_only_standbys)
-            find_effect(doctor, CAUSED_BY_MACHINE, i, GRADE_BAD, "snapshots",
+            find_effect(doctor, CAUSED_BY_MACHINE | CAUSED_BY(CAUSE_MEMORY_DELETED), i, GRADE_BAD, "snapshots",
                         "%s" REMEDY ": %s; without it, every snapshot fails", patients[i].snapshot_problem,
                         advise(doctor, REMEDY_READ_LOG, &patients[i], "start mcomp-snapd there"));
         const Mcomp__Snapshot__V1__RoundStatus *status = patients[i].round ? patients[i].round->round_status : NULL;

@@ -8,6 +8,7 @@
 
 #include "base/clock.h"
 #include "base/disk_space.h"
+#include "base/journal_point.h"
 #include "base/units.h"
 #include "core/structures/dict_layout.h"
 
@@ -21,6 +22,7 @@ static const struct {
 } kinds[CAUSE_KINDS] = {
     [CAUSE_CERTIFICATE_EXPIRED] = {"certificate_expired", "certificate", "certificate expired", HEALTH_DEGRADED},
     [CAUSE_CERTIFICATE_REVOKED] = {"certificate_revoked", "certificate", "certificate revoked", HEALTH_DEGRADED},
+    [CAUSE_JOURNALS_DIFFER] = {"journals_differ", "journal", NULL, HEALTH_DOWN},
     [CAUSE_GRID_DOWN] = {"grid_down", "servers", NULL, HEALTH_DOWN},
     [CAUSE_CLIENT_ADDRESSES] = {"client_addresses", "addresses", NULL, HEALTH_WARNING},
     [CAUSE_MACHINE_DOWN] = {"machine_down", "machine", "not responding", HEALTH_DEGRADED},
@@ -32,6 +34,7 @@ static const struct {
     [CAUSE_DNS_FAILED] = {"dns_failed", "network", "DNS failing", HEALTH_DEGRADED},
     [CAUSE_LINK_DOWN] = {"link_down", "network", "link down", HEALTH_DEGRADED},
     [CAUSE_NODE_UNAVAILABLE] = {"node_unavailable", NULL, "node unavailable", HEALTH_DOWN},
+    [CAUSE_MEMORY_DELETED] = {"memory_deleted", "memory", "files deleted", HEALTH_DEGRADED},
     [CAUSE_GRID_FULL] = {"grid_full", "grid", NULL, HEALTH_DEGRADED},
     [CAUSE_DISK_SLOW] = {"disk_slow", "disk", "disk slow", HEALTH_WARNING},
     [CAUSE_COUNCIL] = {"council", NULL, NULL, HEALTH_DEGRADED},
@@ -71,7 +74,8 @@ static bool is_state_unknown(const struct grid_view *view, uint32_t process)
 static bool is_silent(const struct grid_view *view, uint32_t process)
 {
     enum mcomp_status status = get_error(view, process)->status;
-    return !is_state_unknown(view, process) && (status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED);
+    return !is_state_unknown(view, process) && !strstr(get_error(view, process)->text, JOURNALS_DIFFER_TEXT) &&
+           (status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED);
 }
 
 /** Returns the process that serves the node, or else its home process. */
@@ -310,6 +314,21 @@ static void check_disk(struct grid_view *view, uint32_t index)
                   units_format_duration(process->slow_sync_ns, amount));
 }
 
+static void check_files(struct grid_view *view, uint32_t index)
+{
+    const uint32_t machine = get_machine(view, index);
+    const char *refusal = strstr(get_process(view, index)->role_text, JOURNALS_DIFFER_TEXT);
+    refusal = refusal ? refusal : strstr(get_error(view, index)->text, JOURNALS_DIFFER_TEXT);
+    if (refusal)
+        add_cause(view, CAUSE_JOURNALS_DIFFER, NO_MACHINE, "put the right files back, or run 'mcomp recover'", "%.*s",
+                  (int)strcspn(refusal, "."), refusal);
+    if (get_process(view, index)->memory_deleted)
+        add_cause(view, CAUSE_MEMORY_DELETED, machine,
+                  "stop its servers cleanly, which keeps the data, and start them again; if a logout did this, set "
+                  "RemoveIPC=no in /etc/systemd/logind.conf",
+                  "the grid's files in /dev/shm were deleted on machine %s", view->machines.host[machine]);
+}
+
 /** Evaluates the link probes of a process. A peer that this client cannot reach either is no fault of the network. */
 static void check_peers(struct grid_view *view, uint32_t index)
 {
@@ -512,6 +531,7 @@ void health_assess(struct grid_view *view)
             continue;
         check_revocation(view, i);
         check_disk(view, i);
+        check_files(view, i);
         check_peers(view, i);
     }
     for (uint32_t i = 0; i < view->machines.count; i++) {
@@ -520,7 +540,8 @@ void health_assess(struct grid_view *view)
     }
     check_nodes(view);
     check_memory(view);
-    if (view->snapshot_error[0] && !causes_find(&view->causes, CAUSED_BY_OUTAGE, MCOMP_NO_NODE))
+    if (view->snapshot_error[0] &&
+        !causes_find(&view->causes, CAUSED_BY_OUTAGE | CAUSED_BY(CAUSE_MEMORY_DELETED), MCOMP_NO_NODE))
         add_cause(view, CAUSE_SNAPSHOTS, NO_MACHINE, SEE_DOCTOR, "%s",
                   view->snapshot_leader == MCOMP_NO_NODE ? "the snapshot processes do not respond" : "snapshots fail");
     conclude(view);

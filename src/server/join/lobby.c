@@ -16,6 +16,7 @@
 #include "server/join/joiner.h"
 #include "server/join/membership.h"
 #include "server/join/responder.h"
+#include "server/journal/comparison.h"
 #include "server/migration/shared.h"
 #include "server/server.h"
 
@@ -39,6 +40,7 @@ struct lobby {
     uint32_t count;
     ev_timer tick;
     bool has_notified;
+    bool compares; /* the process has joined, and waits for the comparison of the journals */
     uint64_t started_ns;
     uint64_t closing_ns; /* when the wait ended, or 0 */
 };
@@ -54,10 +56,17 @@ static struct outgoing *build_response(uint64_t id, enum mcomp_status code, cons
     return outgoing_message(&response.base);
 }
 
+/** Returns `text`, with the reason for a wait that may be long, or empty. */
+static const char *copy_reason(const struct lobby *lobby, char text[ERR_TEXT_BYTES])
+{
+    _Static_assert(JOIN_TEXT_BYTES <= ERR_TEXT_BYTES, "both reasons fit");
+    return lobby->compares ? comparison_copy_refusal(text) : membership_copy_wait_reason(text);
+}
+
 static struct outgoing *build_refusal(const struct lobby *lobby, uint64_t id)
 {
-    char text[JOIN_TEXT_BYTES];
-    if (!membership_copy_wait_reason(text)[0])
+    char text[ERR_TEXT_BYTES];
+    if (!copy_reason(lobby, text)[0])
         snprintf(text, sizeof text, "node %" PRIu32 " is starting: try again", lobby->self->node);
     return build_response(id, MCOMP_UNAVAILABLE, text, MCOMP__V1__RESPONSE__RESULT__NOT_SET, NULL);
 }
@@ -113,15 +122,21 @@ static struct outgoing *build_hello(const struct lobby *lobby, uint64_t id, cons
     return build_response(id, MCOMP_OK, "", MCOMP__V1__RESPONSE__RESULT_HELLO, &result);
 }
 
-static struct outgoing *handle_client(const struct lobby *lobby, const uint8_t *body, size_t bytes)
+static struct outgoing *handle_client(const struct lobby_conn *conn, const uint8_t *body, size_t bytes)
 {
+    const struct lobby *lobby = conn->lobby;
     Mcomp__V1__Request *request = mcomp__v1__request__unpack(NULL, bytes, body);
     if (!request)
         return NULL;
-    struct outgoing *out = request->op_case == MCOMP__V1__REQUEST__OP_STATUS ? build_status(lobby, request->id)
-                           : request->op_case == MCOMP__V1__REQUEST__OP_HELLO
-                               ? build_hello(lobby, request->id, request->hello)
-                               : build_refusal(lobby, request->id);
+    struct outgoing *out = NULL;
+    if (lobby->compares)
+        out = comparison_respond(request, channel_peer(&conn->stream.channel));
+    else if (request->op_case == MCOMP__V1__REQUEST__OP_STATUS)
+        out = build_status(lobby, request->id);
+    else if (request->op_case == MCOMP__V1__REQUEST__OP_HELLO)
+        out = build_hello(lobby, request->id, request->hello);
+    if (!out)
+        out = build_refusal(lobby, request->id);
     mcomp__v1__request__free_unpacked(request, NULL);
     return out;
 }
@@ -137,7 +152,7 @@ static void frame_cb(void *arg, const uint8_t *body, size_t bytes)
         join_responder_accept(&channel, body, bytes);
         return;
     }
-    struct outgoing *out = conn->stream.unsent < UNSENT_BYTES_MAX ? handle_client(conn->lobby, body, bytes) : NULL;
+    struct outgoing *out = conn->stream.unsent < UNSENT_BYTES_MAX ? handle_client(conn, body, bytes) : NULL;
     if (out)
         stream_send(&conn->stream, out);
     else
@@ -203,14 +218,14 @@ static void refuse_cb(void *arg, struct channel *channel, enum mcomp_status code
 
 /* ---- waiting ---- */
 
-/** Tells the service manager that the process is up, once an attempt to join has failed. The manager could otherwise
- *  kill the process, or delay the snapshot process that the join waits for. */
+/** Tells the service manager that the process is up, once an attempt to join has failed or the journals differ. The
+ *  manager could otherwise kill the process, or delay the snapshot process that the join waits for. */
 static void notify_manager(struct lobby *lobby)
 {
-    char reason[JOIN_TEXT_BYTES];
-    if (lobby->has_notified || !membership_copy_wait_reason(reason)[0])
+    char reason[ERR_TEXT_BYTES];
+    if (lobby->has_notified || !copy_reason(lobby, reason)[0])
         return;
-    gateway_set_joining(true);
+    gateway_set_joining(!lobby->compares);
     notify_ready();
     notify_long_work(true); /* until process_start() */
     lobby->has_notified = true;
@@ -220,7 +235,7 @@ static void tick_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
 {
     struct lobby *lobby = watcher->data;
     uint64_t now_ns = clock_mono_ns();
-    bool is_over = membership_is_settled() || signals_stop_pending();
+    bool is_over = (lobby->compares ? comparison_allows_serving() : membership_is_settled()) || signals_stop_pending();
     if (is_over && !lobby->closing_ns) {
         lobby->closing_ns = now_ns;
         listener_stop(lobby->listener);
@@ -240,25 +255,26 @@ static void tick_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
         ev_break(loop, EVBREAK_ALL);
 }
 
-enum mcomp_status lobby_wait(struct listeners *listeners, struct ev_loop *loop, struct err *err)
+static enum mcomp_status run_lobby(struct listeners *listeners, struct ev_loop *loop, bool compares, struct err *err)
 {
-    struct lobby lobby = {
-        .self = membership_self(), .loop = loop, .listener = &listeners->listener, .started_ns = clock_mono_ns()};
+    struct lobby lobby = {.self = membership_self(),
+                          .compares = compares,
+                          .loop = loop,
+                          .listener = &listeners->listener,
+                          .started_ns = clock_mono_ns()};
     const struct listener_calls calls = {
         .serve = serve_cb, .admit = rights_admit, .refuse = refuse_cb, .urgent = true, .arg = &lobby};
-    if (membership_is_settled())
-        return joiner_start(err);
     /* for /alive */
     enum mcomp_status code = metrics_start(listeners->metrics, lobby.self->config, lobby.self->node, loop, err);
     if (code == MCOMP_OK)
         code = listener_start(lobby.listener, &calls, loop, err);
-    if (code == MCOMP_OK)
+    if (code == MCOMP_OK && !compares)
         code = joiner_start(err);
     if (code != MCOMP_OK) {
         listener_stop(lobby.listener);
         return code;
     }
-    ev_timer_init(&lobby.tick, tick_cb, TICK_S, TICK_S);
+    ev_timer_init(&lobby.tick, tick_cb, compares ? 0. : TICK_S, TICK_S);
     lobby.tick.data = &lobby;
     ev_timer_start(loop, &lobby.tick);
     ev_run(loop, 0);
@@ -266,4 +282,16 @@ enum mcomp_status lobby_wait(struct listeners *listeners, struct ev_loop *loop, 
     gateway_set_joining(false);
     metrics_expect_long_work(listeners->metrics);
     return signals_stop_pending() ? err_set(err, MCOMP_ABORTED, "the process was asked to stop") : MCOMP_OK;
+}
+
+enum mcomp_status lobby_wait(struct listeners *listeners, struct ev_loop *loop, struct err *err)
+{
+    return membership_is_settled() ? joiner_start(err) : run_lobby(listeners, loop, false, err);
+}
+
+enum mcomp_status lobby_wait_for_comparison(struct listeners *listeners, struct ev_loop *loop, struct err *err)
+{
+    /* The comparison starts only once the port is open, so that of two nodes that start together, one sees the other.
+     */
+    return comparison_is_required() ? run_lobby(listeners, loop, true, err) : MCOMP_OK;
 }

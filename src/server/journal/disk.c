@@ -137,8 +137,10 @@ enum mcomp_status writer_sync(struct journal_writer *writer, struct err *err)
     /* the ring may have dropped the records while they were being written */
     if (code == MCOMP_OK && atomic_load(&writer->given_up))
         return err_set(err, MCOMP_UNAVAILABLE, "the disk of the journal has answered too late");
-    if (code == MCOMP_OK)
+    if (code == MCOMP_OK) {
         segment_journal_set_last(writer->options.segment, journal_synced_offset(writer->options.journal));
+        atomic_store(&writer->durable_position, journal_durable_position(writer->options.journal));
+    }
     if (code == MCOMP_OK && (writer->options.follows || writer->options.start.history))
         writer_publish_stamp(writer);
     return code;

@@ -90,6 +90,18 @@ uint64_t journal_writer_committed(const struct journal_writer *writer)
                                  feed_confirmed_position(writer->options.feed, atomic_load(&writer->receiver.stored)));
 }
 
+struct journal_point journal_writer_durable_point(struct journal_writer *writer)
+{
+    if (!writer->options.start.history)
+        return (struct journal_point){writer->journal_id, atomic_load(&writer->durable_position)};
+    /* A takeover may drop what only this process has stored. */
+    const struct journal_stamp stamp = journal_writer_get_stamp(writer);
+    if (stamp.history != writer->options.start.history)
+        return (struct journal_point){0};
+    uint64_t committed = journal_writer_committed(writer);
+    return (struct journal_point){stamp.history, committed < stamp.lsn ? committed : stamp.lsn};
+}
+
 /* ---- the fork ---- */
 
 struct journal_fork journal_writer_get_fork(const struct journal_writer *writer)

@@ -35,6 +35,9 @@ uint64_t journal_writer_lsn_at(const struct journal_writer *writer, uint64_t pos
 /** Returns the LSN up to which changes may have been acknowledged. Every in-sync journal has them. */
 uint64_t journal_writer_committed(const struct journal_writer *writer);
 
+/** Returns a point that the node's journal reaches after any crash or takeover, or an unknown one. Any thread. */
+struct journal_point journal_writer_durable_point(struct journal_writer *writer);
+
 /** Returns the header's fork as it was when this primary started. `supersedes` is false after
  *  journal_writer_clear_fork(). */
 struct journal_fork journal_writer_get_fork(const struct journal_writer *writer);

@@ -56,6 +56,13 @@ MUST_CHECK enum mcomp_status node_journal_prepare(struct node_journal *self, con
                                                   const struct segment_options *options, struct persistent_state *state,
                                                   struct journal_recovery *recovery, struct err *err);
 
+/** The first step of a process with one copy and a journal. Loads the evidence of evidence.h. If `may_replay` is set,
+ *  also rebuilds lost memory from a journal that should have all changes, and requires a comparison (comparison.h). It
+ *  appends nothing to the journal. Errors: as node_journal_prepare(). */
+MUST_CHECK enum mcomp_status node_journal_preload(const struct config *config, const struct segment_options *options,
+                                                  struct persistent_state *state, struct journal_recovery *recovery,
+                                                  bool may_replay, bool *was_replayed, struct err *err);
+
 /** The first step of a process in a grid with two copies. Sets *must_load if node_journal_load() must follow. Otherwise
  *  the process has no journal, and a leftover one is marked as outdated. Errors: FAILED_PRECONDITION or DATA_LOSS, the
  *  journal's directory is unfit, or the memory is gone and a journal that is switched off may have the node's data. */

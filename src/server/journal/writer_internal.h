@@ -44,6 +44,7 @@ struct journal_writer {
     struct receiver receiver;
     struct journal_writer_options options;
     struct journal_base *base; /* owned */
+    uint64_t journal_id;       /* constant for a primary */
     pthread_t thread;
     bool started;
     /* Used only by the writer thread. */
@@ -58,10 +59,12 @@ struct journal_writer {
     uint64_t awaited;
     /* when the file was last checked, and when its header last had the durable position; monotonic */
     uint64_t verified_ns, header_updated_ns;
-    uint64_t mark_written_ns; /* when a mark was last written, monotonic; 0 if never, or if a write has failed since */
+    uint64_t evidence_version; /* evidence_version() as of the last header that was written for it */
+    uint64_t mark_written_ns;  /* when a mark was last written, monotonic; 0 if never, or if a write has failed since */
     /* Shared between threads. */
     _Atomic bool ends_idle; /* the last block on disk may be an idle block, so replies must not run ahead of it */
-    _Atomic uint64_t header_position; /* copy of journal_recorded_position() */
+    _Atomic uint64_t header_position;  /* copy of journal_recorded_position() */
+    _Atomic uint64_t durable_position; /* copy of journal_durable_position() as of the last sync */
     /* arguments of a pending journal_writer_report_damage(); the offset is 0 if there is none */
     _Atomic uint64_t bad_offset, bad_base_position;
     _Atomic bool damaged; /* a replay from the newest base would fail */

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/text.h"
+#include "server/journal/comparison.h"
 #include "server/recovery/first_start.h"
 #include "server/recovery/other_process.h"
 #include "server/recovery/partial_restore.h"
@@ -128,6 +129,7 @@ enum mcomp_status lost_memory_handle_recover(struct lost_memory *lost, const Mco
     }
     recovery_get_status(lost->recovery, &buffers->status);
     fill_journal_fields(&lost->journal, result, buffers);
+    comparison_handle(request, result);
     result->has_journal |= buffers->source.can_use_other_copy;
     result->has_other_copy = buffers->source.has_other_copy;
     result->other_copy_ns = buffers->source.other_copy_ns;

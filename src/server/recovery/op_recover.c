@@ -14,7 +14,7 @@
 #define MARK_BYTES 40u /* maximum size of an encoded JournalMark */
 #define TEXTS_BYTES                                                                                    \
     (sizeof(struct recovery_status) + sizeof(struct recovery_source) - sizeof(struct local_snapshot) + \
-     3 * ERR_TEXT_BYTES + JOURNAL_LISTED_MARKS * MARK_BYTES)
+     4 * ERR_TEXT_BYTES + JOURNAL_LISTED_MARKS * MARK_BYTES + 2 * sizeof(struct journal_evidence))
 
 uint64_t recover_reply_size(const struct wire_request *request UNUSED)
 {

@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "base/test_defects.h"
 #include "server/journal/follower.h"
+#include "server/journal/evidence.h"
 #include "server/monitor/metrics.h"
 #include "server/request/feed.h"
 #include "storage/segment/changes/changes.h"
@@ -127,6 +128,11 @@ enum mcomp_status backup_journal_receive(struct backup_journal *self, const Mcom
         struct timeline timeline;
         memcpy(&timeline, records->mark_timeline.data, sizeof timeline);
         journal_follower_set_timeline(self->node.writer, &timeline);
+    }
+    if (records->evidence.len == sizeof(struct journal_evidence)) {
+        struct journal_evidence evidence;
+        memcpy(&evidence, records->evidence.data, sizeof evidence);
+        evidence_follow(&evidence);
     }
     if (records->anew)
         attach(self, JOURNAL_FOLLOWER_RESYNC, records->reign, records->first);

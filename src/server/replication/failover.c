@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/gateway/gateway.h"
+#include "server/journal/comparison.h"
 #include "server/replication/failover.h"
 
 #include <inttypes.h>
@@ -36,9 +37,11 @@
 #define REPORT_S .5          /* Interval at which a primary without a backup reports the end of its journal. */
 #define STOP_GRACE_S .5 /* Time between SIGTERM and leaving the pair, in which the partner may get the signal too. */
 #define STOP_POLL_S .02 /* Interval at which a backup checks whether its stopping primary has disconnected. */
-#define EXIT_DELAY_S .2 /* Delay before exit, so that others learn the new row even if we lead the council. */
+#define COMPARISON_POLL_S .02 /* Interval at which a process checks whether the journals have been compared. */
+#define EXIT_DELAY_S .2       /* Delay before exit, so that others learn the new row even if we lead the council. */
 
 #define SWITCHING_TEXT "the node's two processes are switching roles: try again"
+#define COMPARISON_TEXT "this process is comparing its journal with the others: try again"
 #define TAKEOVER_TEXT "this process takes over the node within half a second: try again"
 
 /** Owned by failover_run(), and used only on the main loop. */
@@ -243,6 +246,19 @@ static void cancel_restore(struct failover *failover)
     failover->options.restore_path = NULL;
 }
 
+/** Returns true if the process must not serve yet, because the grid's journals may be of different times. */
+static bool awaits_comparison(struct failover *failover)
+{
+    char refusal[ERR_TEXT_BYTES];
+    if (comparison_allows_serving())
+        return false;
+    if (failover->backup.segment)
+        backup_stop_following(&failover->backup);
+    backup_set_reason(&failover->backup, comparison_copy_refusal(refusal)[0] ? refusal : COMPARISON_TEXT);
+    start_timer(failover, &failover->retry, refusal[0] ? REPORT_S : COMPARISON_POLL_S);
+    return true;
+}
+
 /** Becomes primary or backup, as the council's table requires. No server may be running. */
 static enum mcomp_status apply_row(struct failover *failover, struct err *err)
 {
@@ -254,6 +270,8 @@ static enum mcomp_status apply_row(struct failover *failover, struct err *err)
             rejoin_council(failover);
             return MCOMP_OK;
         }
+        if (awaits_comparison(failover))
+            return MCOMP_OK;
         backup_stop_following(backup);
         uint64_t wait_ns = backup_lease_wait_ns(backup, row);
         if (wait_ns == 0)

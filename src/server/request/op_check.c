@@ -134,7 +134,7 @@ static enum mcomp_status check_recovery(const struct rights *rights, const struc
                                         struct err *err)
 {
     if (request->full->recover->choice != MCOMP__V1__RECOVER__CHOICE__CHOICE_UNSPECIFIED ||
-        request->full->recover->back_round)
+        request->full->recover->back_round || request->full->recover->accept_journals)
         return rights_check_privilege(rights, MAY_RESTORE, "decide about lost memory", err);
     return rights_check_privilege(rights, MAY_MONITOR, "see what became of lost memory", err);
 }

@@ -53,9 +53,14 @@ static void send_all(struct marker *marker, struct peer_call call)
     call.mark = marker->mark;
     call.lease_ms = LEASE_MS;
     call.node_count = marker->nodes;
-    for (uint32_t i = 0; i < marker->nodes; i++)
+    for (uint32_t i = 0; i < marker->nodes; i++) {
+        struct journal_point seen[JOURNAL_POINTS] = {0};
+        for (uint32_t j = 0; j < JOURNAL_POINTS && j + 1 < marker->nodes; j++)
+            seen[j] = marker->durable[(i + j + 1) % marker->nodes];
+        call.seen = call.step == NOTE ? seen : NULL;
         if (call.step != RELEASE || peers_are_connected(marker->peers, i))
             (void)peers_send(marker->peers, i, &call); /* a failed send shows up as a missing response */
+    }
 }
 
 /** Enters a phase of the mark protocol, and sends its request to all nodes. `call` holds the phase-specific fields. */
@@ -125,6 +130,7 @@ static void start_mark(struct marker *marker, uint64_t now_ns)
     }
     marker->mark = number > marker->mark ? number : marker->mark + 1;
     marker->longest_ns = 0;
+    memset(marker->durable, 0, sizeof marker->durable);
     enter_phase(marker, marker->failures ? MARKER_PROBING : MARKER_HOLDING, (struct peer_call){0}, now_ns);
 }
 
@@ -196,7 +202,7 @@ uint64_t marker_next_ns(const struct marker *marker, uint64_t now_ns)
 }
 
 /** Returns true if the node has carried out the step. */
-static bool process_result(struct marker *marker, const struct exchange_response *response)
+static bool process_result(struct marker *marker, uint32_t node, const struct exchange_response *response)
 {
     Mcomp__Snapshot__V1__MarkResult *result =
         response->status == MCOMP_OK && response->result == MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_MARK
@@ -205,6 +211,8 @@ static bool process_result(struct marker *marker, const struct exchange_response
     bool done = result && result->done;
     if (done && marker->phase == MARKER_HOLDING && !result->idle)
         marker->is_idle = false;
+    if (done && marker->phase == MARKER_HOLDING && result->durable.len == sizeof marker->durable[node])
+        memcpy(&marker->durable[node], result->durable.data, result->durable.len);
     if (done && result->pause_ns > marker->longest_ns)
         marker->longest_ns = result->pause_ns;
     if (done && result->last_time_ns > marker->newest_time_ns) {
@@ -221,7 +229,7 @@ void marker_on_response(struct marker *marker, uint32_t node, const struct peer_
     if (call->op != PEER_MARK || marker->phase == MARKER_IDLE || call->mark != marker->mark ||
         call->step != step_for_phase(marker->phase) || marker->answered[node])
         return;
-    if (!process_result(marker, response)) {
+    if (!process_result(marker, node, response)) {
         abort_mark(marker, node, "it is busy, has no journal, or runs an older version", now_ns);
         return;
     }

@@ -16,6 +16,7 @@
 #include <stdint.h>
 
 #include "base/err.h"
+#include "base/journal_point.h"
 #include "base/limits.h"
 #include "base/steady_clock.h"
 
@@ -43,6 +44,7 @@ struct marker {
     uint64_t own_time_ns;                     /* steady time of the last mark that this process created, or 0 */
     uint64_t newest_time_ns, newest_shift_ns; /* time and clock shift of the newest mark that any node reported */
     bool answered[GRID_NODES_MAX];
+    struct journal_point durable[GRID_NODES_MAX]; /* as each node reported it for the latest mark */
     bool is_idle; /* all nodes have recorded a mark of this process, and have reported no change since */
     bool failed;  /* a failure has been logged since the last success */
 };

@@ -135,6 +135,8 @@ static struct outgoing *make_request(const struct config *config, const struct p
         mark.shift_ns = call->shift_ns;
         mark.measured = call->measured;
         mark.idle = call->idle;
+        if (call->seen)
+            mark.seen = (ProtobufCBinaryData){JOURNAL_POINTS * sizeof *call->seen, (uint8_t *)call->seen};
         request.op_case = MCOMP__SNAPSHOT__V1__REQUEST__OP_MARK;
         request.mark = &mark;
         break;

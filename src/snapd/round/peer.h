@@ -12,6 +12,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "base/journal_point.h"
 #include "config/config.h"
 #include "net/link/dialler.h"
 #include "snapd/exchange.h"
@@ -28,6 +29,7 @@ struct peer_call {
     uint32_t step;     /* MARK: Mark.Step */
     uint64_t mark, time_ns, shift_ns; /* MARK */
     bool measured, idle; /* MARK */
+    struct journal_point *seen; /* MARK: JOURNAL_POINTS of them, or NULL; borrowed during peers_send() */
     uint64_t offset;   /* PULL */
     uint32_t bytes;    /* PULL */
     uint32_t base_round; /* PULL */

@@ -27,6 +27,7 @@ static enum mcomp_status inspect_header(int fd, const char *name, struct segment
     found->replaying = atomic_load(&header.needs) & LAYOUT_NEEDS_REPLAY;
     found->journal = atomic_load(&header.copy.log_id);
     found->journal_last = atomic_load(&header.copy.log_last);
+    found->is_fresh_replay = found->journal_last && found->journal_last == atomic_load(&header.replay_last);
     found->generation = found->exists ? atomic_load(&header.copy.generation) : 0;
     found->lost =
         found->exists && atomic_load(&header.restoring) != SEGMENT_RESTORE_NONE && atomic_load(&header.lost_s) != 0;

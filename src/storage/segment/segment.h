@@ -12,6 +12,7 @@
 #include <time.h>
 
 #include "base/err.h"
+#include "base/journal_point.h"
 
 struct segment; /* opaque; made by segment_open */
 
@@ -130,6 +131,7 @@ struct segment_found {
     bool replaying; /* it was to be made from a journal, and is not whole */
     uint64_t journal; /* id of the journal that has all changes; 0: there is none */
     uint64_t journal_last; /* offset in it of the last block that is on the disk; 0: none is */
+    bool is_fresh_replay; /* it was made from the journal, which has got no block since */
     bool lost;   /* it was made in place of lost memory, and not served since */
     bool resyncing; /* a resync into it was interrupted */
     bool whole;  /* its bytes are not lost, nor in part those of a snapshot or of another copy */
@@ -153,7 +155,13 @@ bool segment_is_served(const char *grid, uint32_t node);
 /** segment_close() will follow, and the process end: have less to do then, while requests are still served. Blocks for at most two seconds. */
 void segment_close_soon(struct segment *segment);
 
-/** Detach; the memory stays. No operation may be running. NULL is allowed. */
+/** Explains a missing segment to a process that cannot tell whether a server runs. */
+#define SEGMENT_MISSING_TEXT "its file in /dev/shm was deleted, or the server has not run yet; see 'mcomp status'"
+
+/** Returns true if a file of the segment was deleted from /dev/shm. The lock file does not count, since the segment has locks too. Any thread. */
+bool segment_has_deleted_file(struct segment *segment);
+
+/** Detach; the memory stays, and is copied into new files if they were deleted. No operation may be running. NULL is allowed. */
 void segment_close(struct segment *segment);
 
 /** Remove the node's segment and all its bytes; node: perhaps with SEGMENT_SECOND. OK also if there was none. Errors: FAILED_PRECONDITION if a process has it
@@ -310,6 +318,7 @@ struct segment_command {
     uint64_t shift_ns; /* MARK: the shift of that clock */
     bool measured;     /* MARK: the same clock has run since the previous mark */
     bool idle;         /* MARK: no node has changed since an earlier common mark */
+    struct journal_point seen[JOURNAL_POINTS]; /* MARK: what other nodes have answered to HOLD */
     uint32_t sequence; /* of the mailbox, for the answer */
 };
 
@@ -330,6 +339,7 @@ struct segment_answer {
     uint64_t pause_ns; /* CUT */
     uint64_t last_time_ns, last_shift_ns; /* FROZEN, to HOLD: of the node's newest mark, or 0 */
     bool idle;                            /* FROZEN, to HOLD: the node has not changed since its newest mark */
+    struct journal_point durable;         /* FROZEN, to HOLD: how far the node's journal is durable */
 };
 
 #define SEGMENT_NO_TIMEOUT UINT32_MAX

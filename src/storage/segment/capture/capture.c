@@ -112,7 +112,7 @@ static enum mcomp_status attach(struct capture *capture, const struct segment_op
     struct stat st;
     capture->fd = shm_open(capture->name, O_RDWR, 0600);
     if (capture->fd < 0 && errno == ENOENT)
-        return err_set(err, MCOMP_NOT_FOUND, "there is no segment %s: this node's server has not run yet", capture->name);
+        return err_set(err, MCOMP_NOT_FOUND, "there is no segment %s: " SEGMENT_MISSING_TEXT, capture->name);
     if (capture->fd < 0 || fstat(capture->fd, &st) != 0)
         return object_error(capture->name, errno, "open shared memory", err);
     capture->inode = (uint64_t)st.st_ino;
@@ -217,6 +217,12 @@ static uint32_t post(struct capture *capture, const struct segment_command *comm
     atomic_store_explicit(&mailbox->shift_ns, command->shift_ns, memory_order_release);
     atomic_store_explicit(&mailbox->measured, command->measured, memory_order_release);
     atomic_store_explicit(&mailbox->idle_command, command->idle ? sequence : 0, memory_order_release);
+    for (uint32_t i = 0; i < JOURNAL_POINTS; i++) {
+        _Atomic uint64_t *seen = capture->header->seen[i];
+        atomic_store_explicit(&seen[0], 0, memory_order_release); /* a kill must not pair a stream with another's position */
+        atomic_store_explicit(&seen[1], command->seen[i].position, memory_order_release);
+        atomic_store_explicit(&seen[0], command->seen[i].stream, memory_order_release);
+    }
     atomic_store_explicit(&mailbox->sequence, sequence, memory_order_release);
     futex_call(&mailbox->calls);
     return sequence;
@@ -233,6 +239,8 @@ static bool take_answer(struct capture *capture, uint32_t sequence, struct segme
     answer->last_time_ns = atomic_load_explicit(&mailbox->last_time_ns, memory_order_acquire);
     answer->last_shift_ns = atomic_load_explicit(&mailbox->last_shift_ns, memory_order_acquire);
     answer->idle = atomic_load_explicit(&mailbox->idle_answer, memory_order_acquire) == sequence;
+    answer->durable.stream = atomic_load_explicit(&mailbox->durable[0], memory_order_acquire);
+    answer->durable.position = atomic_load_explicit(&mailbox->durable[1], memory_order_acquire);
     return atomic_load_explicit(&mailbox->answered, memory_order_acquire) == sequence;
 }
 
@@ -381,12 +389,22 @@ static const char *end_text(uint64_t why)
     }
 }
 
+static bool is_pool_missing(const struct capture *capture)
+{
+    int fd = shm_open(capture->pool_name, O_RDONLY, 0);
+    if (fd >= 0)
+        close(fd);
+    return fd < 0 && errno == ENOENT;
+}
+
 static enum mcomp_status refuse_dead(const struct capture *capture, uint32_t round, struct err *err)
 {
     uint64_t cap_word = atomic_load_explicit(&capture->header->cap_word, memory_order_acquire);
     uint64_t end = atomic_load_explicit(&capture->header->capture_end, memory_order_acquire);
     if (cap_word >> 1 != round)
         return err_set(err, MCOMP_ABORTED, "the capture of round %08" PRIx32 " is over: the segment was cut for round %08" PRIx64, round, cap_word >> 1);
+    if (cap_word & 1u && !capture->pool && is_pool_missing(capture))
+        return err_set(err, MCOMP_ABORTED, "/dev/shm%s was deleted: restart this node's server", capture->pool_name);
     bool told = !(cap_word & 1u) && end >> 8 == round;
     bool was_paced = told && (end & 0xffu) == LAYOUT_END_LIMIT && capture_paced_ns(capture, round) > 0;
     return err_set(err, MCOMP_ABORTED, "the capture of round %08" PRIx32 " is over: %s%s", round, end_text(told ? (end & 0xffu) : 0),

@@ -164,6 +164,11 @@ static bool take_command(struct segment *segment, struct segment_command *comman
     command->shift_ns = atomic_load_explicit(&mailbox->shift_ns, memory_order_acquire);
     command->measured = atomic_load_explicit(&mailbox->measured, memory_order_acquire);
     command->idle = atomic_load_explicit(&mailbox->idle_command, memory_order_acquire) == sequence;
+    _Static_assert(sizeof segment->header->seen == sizeof command->seen, "format");
+    for (uint32_t i = 0; i < JOURNAL_POINTS; i++) {
+        command->seen[i].stream = atomic_load_explicit(&segment->header->seen[i][0], memory_order_acquire);
+        command->seen[i].position = atomic_load_explicit(&segment->header->seen[i][1], memory_order_acquire);
+    }
     command->sequence = sequence;
     if (atomic_load_explicit(&mailbox->sequence, memory_order_acquire) != sequence)
         return false; /* another is being written; its writer calls when it is there */
@@ -227,6 +232,9 @@ void segment_mailbox_answer(struct segment *segment, const struct segment_comman
     atomic_store_explicit(&mailbox->last_time_ns, answer->last_time_ns, memory_order_release);
     atomic_store_explicit(&mailbox->last_shift_ns, answer->last_shift_ns, memory_order_release);
     atomic_store_explicit(&mailbox->idle_answer, answer->idle ? command->sequence : 0, memory_order_release);
+    atomic_store_explicit(&mailbox->durable[0], 0, memory_order_release); /* a kill must not pair a stream with another's position */
+    atomic_store_explicit(&mailbox->durable[1], answer->durable.position, memory_order_release);
+    atomic_store_explicit(&mailbox->durable[0], answer->durable.stream, memory_order_release);
     atomic_store_explicit(&mailbox->answered, command->sequence, memory_order_release);
     futex_call(&mailbox->answers);
 }

@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/lock_guard.h"
+#include "storage/segment/rescue.h"
 #include "storage/segment/txn/overflow.h"
 
 #include <errno.h>
@@ -123,6 +125,12 @@ enum mcomp_status overflow_open(struct overflow_area *overflow, const char *grid
     if (!overflow->used)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the state of %s", overflow->name);
     return open_object(overflow, false, err);
+}
+
+bool overflow_is_deleted(struct overflow_area *overflow)
+{
+    LOCK_GUARD(&overflow->lock);
+    return rescue_is_needed(overflow->fd);
 }
 
 void overflow_close(struct overflow_area *overflow)

@@ -48,6 +48,8 @@ struct overflow_area {
  *  owns the object. */
 MUST_CHECK enum mcomp_status overflow_open(struct overflow_area *overflow, const char *grid, uint32_t node,
                                            uint64_t record_bytes, bool is_new, struct err *err);
+/** Returns true if the object is open, and its file was deleted. */
+bool overflow_is_deleted(struct overflow_area *overflow);
 /** Closes the area, and removes the object if it is empty. Accepts a zeroed struct. */
 void overflow_close(struct overflow_area *overflow);
 void overflow_remove(const char *grid, uint32_t node);

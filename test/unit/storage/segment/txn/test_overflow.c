@@ -156,6 +156,24 @@ static void missing_overflow_file_is_data_loss(void **state)
     fixture_open_fails(fixture, MCOMP_DATA_LOSS, "lane 0", "missing", NULL);
 }
 
+static void files_deleted_while_open_are_rescued(void **state)
+{
+    struct fixture *fixture = *state;
+    char path[128];
+    fill(1);
+    struct lane_id id = prepare_long(fixture, 1);
+    assert_false(segment_has_deleted_file(fixture->segment));
+    snprintf(path, sizeof path, "/dev/shm/mcomp.%s.1" OBJECT_RECORDS, fixture->grid);
+    assert_int_equal(unlink(path), 0);
+    assert_true(segment_has_deleted_file(fixture->segment));
+    assert_int_equal(unlink(fixture_path(fixture, 1, path)), 0);
+    fixture_close(fixture);
+    fixture_open(fixture);
+    assert_false(segment_has_deleted_file(fixture->segment));
+    txn_decide(fixture->segment, 0, &id, true);
+    assert_bytes(fixture, LONG_BYTES);
+}
+
 static void old_results_are_evicted_when_full(void **state)
 {
     struct fixture *fixture = *state;
@@ -224,6 +242,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(committed_lane_is_readable_by_old_servers, fixture_setup_open,
                                         fixture_teardown),
         cmocka_unit_test_setup_teardown(missing_overflow_file_is_data_loss, fixture_setup_open, fixture_teardown),
+        cmocka_unit_test_setup_teardown(files_deleted_while_open_are_rescued, fixture_setup_open, fixture_teardown),
         cmocka_unit_test_setup_teardown(old_results_are_evicted_when_full, fixture_setup_open, fixture_teardown),
         cmocka_unit_test_setup_teardown(long_record_of_an_earlier_server_is_recorded, fixture_setup, fixture_teardown),
     };

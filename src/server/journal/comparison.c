@@ -1,0 +1,316 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/journal/comparison.h"
+
+#include <inttypes.h>
+#include <poll.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/log.h"
+#include "net/link/dialler.h"
+#include "net/wire/wire.h"
+#include "server/journal/evidence.h"
+#include "server/txn/txn_peers.h"
+
+#define TIMEOUT_NS UINT64_C(2000000000) /* time that the other processes get to respond */
+#define REPEAT_NS UINT64_C(2000000000)  /* interval between the rounds of a process that refuses to serve */
+#define TICK_MS 20
+#define RETRIES 2u /* rounds that are repeated because a process was cut off */
+#define NO_NODE UINT32_MAX
+
+static struct {
+    const struct config *config; /* borrowed; this and the next two are set before `is_required` */
+    uint32_t node;
+    bool second;
+    _Atomic bool is_required, is_stopping;
+    _Atomic uint32_t old_node; /* the node whose journal is proven to be old, or NO_NODE */
+    pthread_t thread;          /* this and the next are used only on the main thread */
+    bool is_started;
+} self = {.old_node = NO_NODE};
+
+/* ---- asking the other processes ---- */
+
+struct report {
+    struct journal_point end;
+    struct journal_point seen[JOURNAL_POINTS]; /* from the first response, and so older than any later `end` */
+    bool has_responded;
+    bool is_pending; /* the current round waits for this process */
+};
+
+/** The home processes of all nodes, or their second processes. */
+struct side {
+    struct round *round;
+    struct dialler dialler;
+    struct report of[GRID_NODES_MAX];
+};
+
+struct round {
+    struct ev_loop *loop; /* owned */
+    struct side sides[2];
+    uint32_t pending;
+    bool was_cut_off; /* a process closed its connection without a response, as it does when it starts to serve */
+};
+
+static bool is_over(void)
+{
+    return !atomic_load(&self.is_required) || atomic_load(&self.is_stopping);
+}
+
+static struct outgoing *build_hello_cb(void *arg UNUSED, uint32_t node)
+{
+    return txn_peers_build_hello(self.config, node);
+}
+
+static struct outgoing *build_query(void)
+{
+    Mcomp__V1__Request request = MCOMP__V1__REQUEST__INIT;
+    Mcomp__V1__Recover recover = MCOMP__V1__RECOVER__INIT;
+    recover.compare_journals = true;
+    request.id = 1;
+    request.op_case = MCOMP__V1__REQUEST__OP_RECOVER;
+    request.recover = &recover;
+    return outgoing_message(&request.base);
+}
+
+static void finish_query(struct side *side, uint32_t node, bool was_cut_off)
+{
+    if (!side->of[node].is_pending)
+        return;
+    side->of[node].is_pending = false;
+    side->round->pending--;
+    side->round->was_cut_off |= was_cut_off;
+}
+
+static void lost_cb(void *arg, uint32_t node, const struct err *err UNUSED)
+{
+    struct side *side = arg;
+    finish_query(side, node, dialler_connect_ns(&side->dialler, node) != 0);
+}
+
+static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes)
+{
+    struct side *side = arg;
+    struct report *report = &side->of[node];
+    if (dialler_is_greeting(&side->dialler, node)) { /* a process that does not serve refuses only the Hello */
+        dialler_accept(&side->dialler, node);
+        return;
+    }
+    Mcomp__V1__Response *response = mcomp__v1__response__unpack(NULL, bytes, body);
+    if (response && response->result_case == MCOMP__V1__RESPONSE__RESULT_RECOVER &&
+        response->recover->journal_end.len == sizeof report->end &&
+        response->recover->journal_seen.len == sizeof report->seen) {
+        memcpy(&report->end, response->recover->journal_end.data, sizeof report->end);
+        if (!report->has_responded)
+            memcpy(report->seen, response->recover->journal_seen.data, sizeof report->seen);
+        report->has_responded = true;
+    }
+    finish_query(side, node, response && response->status == MCOMP__V1__STATUS__STATUS_UNAVAILABLE);
+    mcomp__v1__response__free_unpacked(response, NULL);
+}
+
+static void tick_cb(struct ev_loop *loop UNUSED, ev_timer *watcher UNUSED, int events UNUSED)
+{
+}
+
+/** Returns true if that node's journal has points of this one, or this one has points of it. */
+static bool is_neighbour(uint32_t node)
+{
+    uint32_t distance = node > self.node ? node - self.node : self.node - node;
+    return distance <= JOURNAL_POINTS || config_node_count(self.config) - distance <= JOURNAL_POINTS;
+}
+
+static void query_side(struct round *round, bool second)
+{
+    struct side *side = &round->sides[second];
+    const struct dialler_callbacks calls = {
+        .build_greeting = build_hello_cb, .frame = frame_cb, .lost = lost_cb, .arg = side};
+    struct err ignored; /* without responses there is no proof */
+    side->round = round;
+    dialler_close(&side->dialler);
+    bool is_open = dialler_open(&side->dialler, self.config, second ? LOOKUP_SECOND_PROCESSES : LOOKUP_HOME_PROCESSES,
+                                round->loop, FRAME_OVERHEAD_BYTES, &calls, &ignored) == MCOMP_OK;
+    for (uint32_t node = 0; node < config_node_count(self.config); node++) {
+        struct report *report = &side->of[node];
+        bool is_self = node == self.node && second == self.second;
+        if (atomic_load(&self.old_node) == NO_NODE) /* a proof needs current ends, but outlasts a stopped process */
+            report->end = (struct journal_point){0};
+        if (is_self && evidence_get_end(&report->end))
+            memcpy(report->seen, evidence_get().seen, sizeof report->seen);
+        struct outgoing *query = is_open && !is_self && is_neighbour(node) ? build_query() : NULL;
+        report->is_pending = query != NULL;
+        round->pending += report->is_pending;
+        if (query)
+            dialler_send(&side->dialler, node, query);
+    }
+}
+
+static void query_all(struct round *round, uint64_t deadline_ns)
+{
+    ev_timer tick;
+    round->pending = 0;
+    round->was_cut_off = false;
+    ev_now_update(round->loop);
+    for (uint32_t side = 0; side < self.config->copies; side++)
+        query_side(round, side);
+    ev_timer_init(&tick, tick_cb, TICK_MS / 1e3, TICK_MS / 1e3);
+    ev_timer_start(round->loop, &tick);
+    while (round->pending && !is_over() && clock_mono_ns() < deadline_ns)
+        ev_run(round->loop, EVRUN_ONCE);
+    ev_timer_stop(round->loop, &tick);
+}
+
+/* ---- the proof ---- */
+
+/** Returns true if any process has seen a later point than `end`. */
+static bool has_seen_beyond(const struct round *round, struct journal_point end)
+{
+    for (uint32_t i = 0; i < 2 * config_node_count(self.config); i++) {
+        const struct journal_point *seen = round->sides[i % 2].of[i / 2].seen;
+        for (uint32_t j = 0; j < JOURNAL_POINTS; j++)
+            if (seen[j].stream == end.stream && seen[j].position > end.position)
+                return true;
+    }
+    return false;
+}
+
+/** Returns a node whose journals all lack records that had been durable, or NO_NODE. */
+static uint32_t find_old_node(const struct round *round)
+{
+    for (uint32_t node = 0; node < config_node_count(self.config); node++) {
+        struct journal_point home = round->sides[0].of[node].end,
+                             other = round->sides[self.config->copies > 1].of[node].end;
+        if (home.stream && home.stream == other.stream &&
+            has_seen_beyond(round, home.position > other.position ? home : other))
+            return node;
+    }
+    return NO_NODE;
+}
+
+static void sleep_until(uint64_t until_ns)
+{
+    do
+        (void)poll(NULL, 0, TICK_MS);
+    while (!is_over() && clock_mono_ns() < until_ns);
+}
+
+/** Returns when there is no proof, or no longer one. */
+static void compare(struct round *round)
+{
+    char text[ERR_TEXT_BYTES];
+    uint64_t deadline_ns = clock_mono_ns() + TIMEOUT_NS;
+    for (uint32_t suspect = NO_NODE, retries = 0; !is_over();) {
+        query_all(round, deadline_ns);
+        uint32_t found = find_old_node(round);
+        if (found == NO_NODE && (!round->was_cut_off || retries++ == RETRIES || clock_mono_ns() >= deadline_ns))
+            return;
+        /* A point may have been issued after its node had responded, so the first round only gives a suspect. */
+        bool is_proven = found != NO_NODE && found == suspect;
+        if (is_proven && atomic_exchange(&self.old_node, found) != found)
+            log_line(LOG_ERROR, "journal", "compare", "", "%s", comparison_copy_refusal(text));
+        suspect = found;
+        sleep_until(is_proven ? clock_mono_ns() + REPEAT_NS : 0);
+        if (found != NO_NODE)
+            deadline_ns = clock_mono_ns() + TIMEOUT_NS;
+    }
+}
+
+static void *comparison_main(void *arg UNUSED)
+{
+    (void)pthread_setname_np(pthread_self(), "comparison");
+    struct round *round = calloc(1, sizeof *round);
+    if (round && (round->loop = ev_loop_new(EVFLAG_AUTO)))
+        compare(round);
+    if (!atomic_load(&self.is_stopping)) /* first, because closing may wait for a name server */
+        comparison_waive();
+    if (round && round->loop) {
+        dialler_close(&round->sides[0].dialler);
+        dialler_close(&round->sides[1].dialler);
+        ev_loop_destroy(round->loop);
+    }
+    free(round);
+    return NULL;
+}
+
+/* ---- public functions ---- */
+
+void comparison_require(const struct config *config, uint32_t node, bool second)
+{
+    self.config = config;
+    self.node = node;
+    self.second = second;
+    atomic_store(&self.is_required, config_node_count(config) > 1);
+}
+
+void comparison_waive(void)
+{
+    atomic_store(&self.is_required, false);
+}
+
+bool comparison_is_required(void)
+{
+    return atomic_load(&self.is_required);
+}
+
+bool comparison_allows_serving(void)
+{
+    if (atomic_load(&self.is_required) && !self.is_started) {
+        self.is_started = pthread_create(&self.thread, NULL, comparison_main, NULL) == 0;
+        if (!self.is_started)
+            comparison_waive();
+    }
+    return !atomic_load(&self.is_required);
+}
+
+const char *comparison_copy_refusal(char text[ERR_TEXT_BYTES])
+{
+    uint32_t node = atomic_load(&self.old_node);
+    text[0] = 0;
+    if (node != NO_NODE && atomic_load(&self.is_required))
+        snprintf(text, ERR_TEXT_BYTES,
+                 JOURNALS_DIFFER_TEXT ": node %" PRIu32 " lacks changes that it had stored. Put the right files back, "
+                                      "or accept the data with 'mcomp recover journal'",
+                 node);
+    return text;
+}
+
+void comparison_handle(const Mcomp__V1__Recover *request, Mcomp__V1__RecoverResult *result)
+{
+    static _Thread_local struct report report;
+    static _Thread_local char refusal[ERR_TEXT_BYTES];
+    bool is_loaded = evidence_get_end(&report.end);
+    if (request->accept_journals && is_loaded) {
+        if (comparison_copy_refusal(refusal)[0])
+            log_line(LOG_WARN, "recover", "done", "", "as chosen, the node continues with journals of different times");
+        evidence_void();
+        comparison_waive();
+    } else if (request->compare_journals && is_loaded) {
+        memcpy(report.seen, evidence_get().seen, sizeof report.seen);
+        result->journal_end = (ProtobufCBinaryData){sizeof report.end, (uint8_t *)&report.end};
+        result->journal_seen = (ProtobufCBinaryData){sizeof report.seen, (uint8_t *)report.seen};
+        result->journal_refusal = (char *)comparison_copy_refusal(refusal);
+    }
+}
+
+struct outgoing *comparison_respond(const Mcomp__V1__Request *request, const struct identity *caller)
+{
+    Mcomp__V1__RecoverResult result = MCOMP__V1__RECOVER_RESULT__INIT;
+    if (request->op_case != MCOMP__V1__REQUEST__OP_RECOVER ||
+        (!request->recover->compare_journals && !request->recover->accept_journals) ||
+        (caller && caller->role != IDENTITY_NODE && caller->role != IDENTITY_ADMIN))
+        return NULL;
+    comparison_handle(request->recover, &result);
+    Mcomp__V1__Response response = wire_response_ok(request->id, MCOMP__V1__RESPONSE__RESULT_RECOVER, &result);
+    return outgoing_message(&response.base);
+}
+
+void comparison_stop(void)
+{
+    atomic_store(&self.is_stopping, true);
+    if (self.is_started)
+        pthread_join(self.thread, NULL);
+    self.is_started = false;
+}

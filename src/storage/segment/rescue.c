@@ -1,0 +1,72 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "storage/segment/rescue.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <sys/sendfile.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/log.h"
+#include "storage/segment/internal.h"
+
+#define SHARED_MEMORY "/dev/shm"
+#define STEP_BYTES ((off_t)2 << 20) /* a huge page */
+
+bool rescue_is_needed(int fd)
+{
+    struct stat st;
+    return fd >= 0 && fstat(fd, &st) == 0 && st.st_nlink == 0;
+}
+
+/** Copies all but the holes, and frees the source's memory as it goes. Returns false and sets errno on failure. */
+static bool move_contents(int from, int to, off_t size)
+{
+    /* Idle readers and the snapshot process learn from the first page that they must open the file again. */
+    const off_t kept = PAGE_BYTES;
+    for (off_t at = 0; (at = lseek(from, at, SEEK_DATA)) >= 0;) {
+        off_t end = (at / STEP_BYTES + 1) * STEP_BYTES;
+        end = end < size ? end : size;
+        if (lseek(to, at, SEEK_SET) < 0)
+            return false;
+        while (at < end) {
+            errno = EIO;
+            if (sendfile(to, from, &at, (size_t)(end - at)) <= 0 && errno != EINTR)
+                return false;
+        }
+        (void)fallocate(from, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, kept, end - kept);
+    }
+    return errno == ENXIO;
+}
+
+/** Returns false and sets errno on failure. The new file gets its name last, so that it is never found incomplete. */
+static bool fill_and_link(int from, int to, const char *path)
+{
+    char self[32];
+    struct stat st;
+    snprintf(self, sizeof self, "/proc/self/fd/%d", to);
+    if (fstat(from, &st) != 0 || ftruncate(to, st.st_size) != 0)
+        return false;
+    if (fchown(to, (uid_t)-1, st.st_gid) == 0) /* an operator may have let a group read it */
+        (void)fchmod(to, st.st_mode & 0777);
+    return move_contents(from, to, st.st_size) && linkat(AT_FDCWD, self, AT_FDCWD, path, AT_SYMLINK_FOLLOW) == 0;
+}
+
+void rescue_file(int fd, const char *name)
+{
+    char path[sizeof SHARED_MEMORY + OBJECT_NAME_BYTES];
+    struct err err;
+    snprintf(path, sizeof path, SHARED_MEMORY "%s", name);
+    int copy = open(SHARED_MEMORY, O_TMPFILE | O_WRONLY | O_CLOEXEC, 0600);
+    if (copy >= 0 && fill_and_link(fd, copy, path)) {
+        log_line(LOG_WARN, "segment", "rescue", "",
+                 "%s had been deleted, and was created again with all its data: see RemoveIPC in docs/run/install.md",
+                 path);
+    } else {
+        err_sys(&err, errno, "%s had been deleted, and its data is lost because it cannot be created again", path);
+        log_err(LOG_ERROR, "segment", "rescue", "", &err);
+    }
+    if (copy >= 0)
+        close(copy);
+}

@@ -1,0 +1,172 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""A grid that starts from journals of different times refuses to serve until an operator accepts them."""
+
+from __future__ import annotations
+
+import json
+import signal
+import struct
+import subprocess
+import unittest
+
+from lib import case
+from lib.durable import DurableGrid
+from lib.journaled import Journaled
+from lib.replicated import HOME, SECOND
+from lib.waiting import wait_until
+
+K = 1 << 20
+REFUSAL = "the journals are of different times: node 0 lacks changes"
+SEEN_AT, POINTS = 168, 20  # journal_header.evidence.seen
+
+
+def contents(journal):
+    """Returns the part of a journal that these tests can reach."""
+    with open(journal, "rb") as file:
+        return file.read(16 << 20)
+
+
+def seen_points(journal):
+    """Returns the positions of other nodes that a journal's header has, by stream."""
+    with open(journal, "rb") as file:
+        return dict(struct.iter_unpack("<QQ", file.read(SEEN_AT + 16 * POINTS)[SEEN_AT:]))
+
+
+def change_until_seen(grid, nodes, *journals):
+    """Changes all nodes until the journals have seen a later point of each than before, twice over: the first may be
+    from before this call."""
+
+    def has_advanced(before):
+        for node in range(nodes):
+            grid.mcomp("add", node * K + 8, 1)
+        now = [seen_points(journal) for journal in journals]
+        return all(
+            sum(position > old.get(stream, 0) for stream, position in new.items()) == nodes - 1
+            for old, new in zip(before, now)
+        )
+
+    for _ in range(2):
+        before = [seen_points(journal) for journal in journals]
+        wait_until(lambda before=before: has_advanced(before))
+
+
+def values(grid, nodes):
+    return [int.from_bytes(grid.mcomp("read", "--raw", node * K, 8).stdout, "little") for node in range(nodes)]
+
+
+def causes(grid):
+    return [
+        cause["kind"]
+        for cause in json.loads(grid.mcomp("--json", "--timeout", "1s", "machine", "list", check=False).stdout)[
+            "health"
+        ]["causes"]
+    ]
+
+
+def save(*paths, suffix="old"):
+    for path in paths:
+        subprocess.run(["cp", "--sparse=always", path, f"{path}.{suffix}"], check=True)
+
+
+def put_back(*paths, suffix="old"):
+    for path in paths:
+        subprocess.run(["cp", "--sparse=always", f"{path}.{suffix}", path], check=True)
+
+
+def forget_positions(grid):
+    """Deletes the state files, which would show by themselves that a journal is old."""
+    subprocess.run(["find", grid.path(""), "-name", "*.memory", "-delete"], check=True)
+
+
+class OneCopy(unittest.TestCase):
+    def make_grid(self, root='journal = "always"'):
+        return Journaled(nodes=2, root=f"{root}\njournal_reserve = false", snapd=True)
+
+    def tear(self, grid):
+        """Leaves the grid off, with an old journal of node 0."""
+        grid.stop()
+        save(grid.journal(0))
+        grid.start()
+        for node in 0, 1:
+            grid.mcomp("add", node * K, 1)
+        change_until_seen(grid, 2, grid.journal(1))
+        for node in 0, 1:
+            grid.kill_snapd(node)  # new marks would replace the evidence
+        grid.stop()
+        grid.cut_power(0, 1)
+        save(grid.journal(0), suffix="right")
+        put_back(grid.journal(0))
+        forget_positions(grid)
+
+    def test_refusal_changes_no_file_and_recover_accepts_for_good(self):
+        with self.make_grid() as grid:
+            self.tear(grid)
+            before = contents(grid.journal(1))
+            grid.start(0)  # alone, it has no proof
+            self.assertEqual(values(grid, 1), [0])
+            for _ in range(2):  # a restart accepts nothing
+                grid.start(1)
+                self.assertIn(REFUSAL, grid.mcomp("--timeout", "1s", "read", K, 8, check=False).stderr.decode())
+                grid.kill(1)
+            grid.start(1)
+            self.assertEqual(causes(grid), ["journals_differ"])
+            for arguments in [], ["--yes", "empty"]:
+                refused = grid.mcomp("--timeout", "1s", "recover", *arguments, check=False)
+                self.assertIn("mcomp recover --yes journal", refused.stderr.decode())
+            self.assertTrue(contents(grid.journal(1)) == before)
+            grid.mcomp("--timeout", "1s", "recover", "--yes", "journal", check=False)
+            self.assertEqual(values(grid, 2), [0, 1])
+            grid.cut_power(0, 1)
+            grid.start()
+            self.assertEqual(values(grid, 2), [0, 1])
+
+    def test_right_file_can_be_put_back(self):
+        with self.make_grid('journal = "1s"\non_loss = "journal"') as grid:
+            self.tear(grid)
+            old = contents(grid.journal(0))
+            grid.start(1)
+            grid.start(0)
+            self.assertIn(REFUSAL, grid.servers[0].log())
+            self.assertEqual(grid.kill(0, signal.SIGTERM), 0)
+            self.assertTrue(contents(grid.journal(0)) == old)
+            put_back(grid.journal(0), suffix="right")
+            grid.start(0)
+            self.assertEqual(values(grid, 2), [1, 1])
+
+
+class TwoCopies(unittest.TestCase):
+    def test_only_two_old_journals_are_refused(self):
+        machines = 0, 1, 2
+        with DurableGrid(root='journal = "always"\njournal_reserve = false', snapd=True) as grid:
+            pair = [grid.journal(0, side) for side in (HOME, SECOND)]
+            witnesses = [grid.journal(1, side) for side in (HOME, SECOND)]
+
+            def start_from(*old):
+                grid.cut_power(*machines)
+                put_back(*old)
+                forget_positions(grid)
+                grid.start_processes(*grid.all_processes())
+
+            change_until_seen(grid, 3, *witnesses)
+            save(*pair)
+            for node in machines:
+                grid.mcomp("add", node * K, 1)
+            change_until_seen(grid, 3, *witnesses)
+            start_from(pair[0])
+            self.assertEqual(values(grid, 3), [1, 1, 1])
+            grid.wait_for_two_copies()
+
+            start_from(*pair)
+            wait_until(lambda: any(REFUSAL in grid.processes[0, side].log() for side in (HOME, SECOND)))
+            self.assertIn(REFUSAL, grid.mcomp("--timeout", "1s", "read", 0, 8, check=False).stderr.decode())
+            wait_until(lambda: "journals_differ" in causes(grid))
+            grid.mcomp("--timeout", "1s", "recover", "--yes", "journal", check=False)
+            self.assertEqual(values(grid, 3), [0, 1, 1])
+            grid.wait_for_two_copies()
+            start_from()
+            self.assertEqual(values(grid, 3), [0, 1, 1])
+
+
+if __name__ == "__main__":
+    case.main()
