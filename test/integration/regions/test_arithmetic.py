@@ -15,6 +15,7 @@ from lib.c_client import INVALID_ARGUMENT, LONG_TIMEOUT_MS, OK, OUT_OF_RANGE, Cl
 from lib.grid import Grid
 from lib.old_release import OldReleaseRelay
 from lib.python_client import mcomp
+from lib.relay import Relay
 from lib.waiting import PATIENCE_S
 
 NOT_FOUND, UNIMPLEMENTED = 5, 12
@@ -160,6 +161,24 @@ class Arithmetic(unittest.TestCase):
         self.assertIn(b"upgrade the servers", self.error.text)
         spans = [(span.address, span.length, span.outcome) for span in self.error.spans[: self.error.span_count]]
         self.assertEqual(spans, [(0, 24, DONE), (24, region.info.length - 24, NOT_DONE)])
+
+    def test_an_update_counts_once_if_an_older_backup_takes_over(self):
+        executed = []
+
+        def fail_over(body):
+            request = wire.decode("Request", body)
+            if "update" not in request:
+                return body
+            if not executed:  # the response is lost
+                with wire.Connection(self.servers.port(0)) as node:
+                    executed.append(node.call("update", **request["update"]))
+                relay.cut()
+            return wire.encode("Request", {"id": request["id"]})
+
+        relay = self.enterContext(Relay(self.servers, fail_over))
+        region = self.create(SEGMENT_BYTES // 8 + 8, "i8")
+        self.assertEqual(self.update(1, [0], struct.pack("<q", 1)), OK, self.error.text)
+        self.assertEqual(region.read(0, 8), struct.pack("<q", 1))
 
 
 if __name__ == "__main__":
