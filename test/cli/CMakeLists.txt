@@ -17,7 +17,7 @@ if(NOT MCOMP_SANITIZE STREQUAL thread) # ThreadSanitizer defers signals, whose o
   list(APPEND names jobs_work)
 endif()
 if(NOT MCOMP_SANITIZE) # man pages and shell completion use commands that the tests above already run
-  list(APPEND names manuals completion examples exit_status setup container_hosts machine_change)
+  list(APPEND names manuals completion examples exit_status setup rebuild container_hosts machine_change)
 endif()
 foreach(name ${names})
   mcomp_cli_test(${name} 1800)

@@ -201,7 +201,7 @@ static enum mcomp_status issue_and_write(struct cert_context *context, const str
         code = node_keys_list_serials(&context->config, &old, &serials, err);
     if (code == MCOMP_OK)
         code = issue_certificate(context->issuer, &spec, &cert, &key, err);
-    if (code == MCOMP_OK && has_old && old.identity.role == IDENTITY_NODE)
+    if (code == MCOMP_OK && has_old && old.identity.role != IDENTITY_NONE)
         code = node_keys_record(&context->config, &old, true, err);
     if (code == MCOMP_OK)
         code = cert_files_write(&paths, &cert, &key, context->settings->replace, owner, err);

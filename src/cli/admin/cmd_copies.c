@@ -251,6 +251,18 @@ static enum mcomp_status check_redundancy(const struct process_report *processes
     return code;
 }
 
+/** Returns true if every process refuses this client for good, as for its certificate. */
+static bool is_refused_by_all(const struct process_report *processes, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        enum mcomp_status status = processes[i].status;
+        if (status == MCOMP_OK || status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED ||
+            status == MCOMP_RESOURCE_EXHAUSTED)
+            return false;
+    }
+    return true;
+}
+
 /** Sleeps until the next poll. Returns false instead if `wait_ns` have passed since `start_ns`. */
 static bool pause_for_poll(uint64_t start_ns, uint64_t wait_ns)
 {
@@ -268,6 +280,8 @@ static enum cli_exit poll_and_show(const struct cli *cli, struct process_report 
     bool is_done;
     do {
         run_parallel(query_process, processes, sizeof *processes, count);
+        if (wait_ns && is_refused_by_all(processes, count))
+            return cli_fail(cli, &processes[0].error, false);
         is_done = wait_ns == 0 || check_redundancy(processes, count, &err) == MCOMP_OK;
     } while (!is_done && pause_for_poll(start_ns, wait_ns));
     enum cli_exit code = print_processes(cli, processes, count);

@@ -13,22 +13,27 @@
 #include "base/units.h"
 #include "cli/admin/init_export.h"
 #include "cli/admin/init_plan.h"
+#include "cli/admin/init_rebuild.h"
+#include "cli/admin/node_keys.h"
 #include "cli/commands.h"
 #include "cli/data/local_file.h"
 #include "cli/output/output.h"
 #include "cli/output/shell_word.h"
+#include "config/addresses.h"
+#include "config/file_status.h"
 
 #define CONFIG_MODE 0644
 #define PACKAGE_GRID "main" /* the one-node grid that the Debian package starts */
 #define MIB (UINT64_C(1) << 20)
 #define DURABILITY_NOT_GIVEN UINT_MAX
+#define COPY_SETTINGS_ADVICE ": copy the settings that you still need from it, such as security and user sections"
 
 struct init_settings {
     struct arg_list hosts;
     const char *name, *output, *production, *shared_snapshots;
     uint64_t size;
     unsigned durability;
-    bool read_lease, no_read_lease, force;
+    bool read_lease, no_read_lease, force, rebuild;
 };
 
 static const struct init_settings defaults = {
@@ -40,6 +45,10 @@ static const struct arg_spec options[] = {
      .value = "DIR",
      .offset = offsetof(struct init_settings, production),
      .help = "prepare a grid with two copies, a journal and TLS\nin DIR; without hosts, update DIR after an edit"},
+    {.name = "rebuild",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct init_settings, rebuild),
+     .help = "prepare DIR, from the backup of a lost grid, for\nnew hosts; keeps users, rights and revocations"},
     {.name = "durability",
      .kind = ARG_CHOICE,
      .value = INIT_DURABILITY_NAMES,
@@ -174,9 +183,9 @@ static int create_backup_file(const char *path, mode_t mode, char backup[PATH_MA
     }
 }
 
-/** Copies the file that --force is about to replace, and reports the copy's name. Does nothing unless `path` is a
- *  regular file with content. */
-static enum mcomp_status back_up_file(const struct cli *cli, const char *path, struct err *err)
+/** Copies the file that is about to be replaced, and reports the copy's name, followed by `advice`. Does nothing
+ *  unless `path` is a regular file with content. */
+static enum mcomp_status back_up_file(const struct cli *cli, const char *path, const char *advice, struct err *err)
 {
     char backup[PATH_MAX];
     struct stat st;
@@ -195,10 +204,7 @@ static enum mcomp_status back_up_file(const struct cli *cli, const char *path, s
     if (to >= 0)
         close(to);
     if (status == MCOMP_OK)
-        cli_message(
-            cli,
-            "kept the old file as %s: copy the settings that you still need from it, such as security and user sections",
-            backup);
+        cli_message(cli, "kept the old file as %s%s", backup, advice);
     else if (to >= 0)
         unlink(backup);
     return status;
@@ -243,8 +249,19 @@ static void print_next_steps(const struct config *config, const char *url)
     printf(" doctor\n\n3. Give clients the file, or this connection string:\n\n     export MCOMP_URL='%s'\n", url);
 }
 
-static void print_production_steps(const struct config *config, const char *directory, const char *url,
-                                   bool has_own_certificate)
+/** Prints the start of a command that the administrator runs. */
+static void print_admin_command(const struct config *config, const char *directory, bool has_own_certificate)
+{
+    fputs("     ", stdout);
+    if (config->security.on && !has_own_certificate) {
+        print_word("MCOMP_CERT=", directory);
+        print_word("/tls/admin-" INIT_ADMIN ".crt MCOMP_KEY=", directory);
+        fputs("/tls/admin-" INIT_ADMIN ".key ", stdout);
+    }
+    print_word("mcomp --config ", config->path);
+}
+
+static void print_install_steps(const struct config *config, const char *directory, bool has_own_certificate)
 {
     const char *host;
     puts("1. Install mcomp on each machine, open its ports, and run:\n");
@@ -258,18 +275,21 @@ static void print_production_steps(const struct config *config, const char *dire
         print_word(" sudo mcomp-setup ", host);
         putchar('\n');
     }
-    fputs("\n2. Wait for the grid:\n\n     ", stdout);
-    if (!has_own_certificate) {
-        print_word("MCOMP_CERT=", directory);
-        print_word("/tls/admin-" INIT_ADMIN ".crt MCOMP_KEY=", directory);
-        fputs("/tls/admin-" INIT_ADMIN ".key ", stdout);
-    }
-    print_word("mcomp --config ", config->path);
-    printf(" %s\n\n3. Give your application %s/users/app, and from that directory:\n\n"
+    puts("\n2. Wait for the grid:\n");
+    print_admin_command(config, directory, has_own_certificate);
+    puts(config->copies > 1 ? " copies --wait 1h" : " status --timeout 1h");
+}
+
+static void print_production_steps(const struct config *config, const char *directory, const char *url,
+                                   bool has_own_certificate)
+{
+    print_install_steps(config, directory, has_own_certificate);
+    printf("\n3. Give your application %s/users/app, and from that directory:\n\n"
            "     export MCOMP_CA=$PWD/ca.crt MCOMP_CERT=$PWD/user.crt MCOMP_KEY=$PWD/user.key\n"
            "     export MCOMP_URL='%s'\n\n"
-           "Keep %s/tls secret, and back it up: it has the key that signs certificates.\n",
-           config->copies > 1 ? "copies --wait 1h" : "status --timeout 1h", directory, url, directory);
+           "Keep %s secret, and back all of it up after each change: tls has the key that\n"
+           "signs certificates, and mcomp.cfg has the users, rights and revocations.\n",
+           directory, url, directory);
     if (has_own_certificate)
         puts("Your own certificate, an administrator's, is in ~/.config/mcomp.");
 }
@@ -303,7 +323,7 @@ static enum cli_exit save_config(const struct cli *cli, const struct init_settin
         return cli_fail_err(cli, &err);
     if (settings->production && mkdir(settings->production, 0700) != 0 && errno != EEXIST)
         return cli_quit(cli, CLI_FAILED, "cannot create %s: %s", settings->production, strerror(errno));
-    if (!to_stdout && settings->force && back_up_file(cli, settings->output, &err) != MCOMP_OK)
+    if (!to_stdout && settings->force && back_up_file(cli, settings->output, COPY_SETTINGS_ADVICE, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
     if (!to_stdout &&
         (settings->force ? output_file_write_text : create_file)(settings->output, text, CONFIG_MODE, &err) != MCOMP_OK)
@@ -312,7 +332,7 @@ static enum cli_exit save_config(const struct cli *cli, const struct init_settin
         return cli_fail_err(cli, &err);
     if (settings->production)
         init_warn_outdated(cli, settings->production, config);
-    bool has_own_certificate = settings->production && init_export_own_certificate(settings->production, config);
+    bool has_own_certificate = settings->production && init_export_own_certificate(cli, settings->production, config);
     for (size_t i = 0; config_advice(config, i, advice); i++)
         cli_message(cli, "warning: %s", advice);
     if (strcmp(config->grid, PACKAGE_GRID) == 0)
@@ -333,6 +353,27 @@ static enum cli_exit save_config(const struct cli *cli, const struct init_settin
     else
         print_next_steps(config, url);
     return CLI_DONE;
+}
+
+/** A new file for an existing CA admits all its certificates. So this revokes the keys that were replaced, as far as
+ * they are recorded, and warns of the rest. `config` was parsed from `*text`, and is parsed again. */
+static enum mcomp_status revoke_replaced_keys(const struct cli *cli, const char *path, struct config *config,
+                                              char **text, struct err *err)
+{
+    uint32_t count;
+    if (!config->security.on || access(config->security.ca, F_OK) != 0)
+        return MCOMP_OK;
+    if (node_keys_revoke(config, true, text, &count, err) != MCOMP_OK) {
+        cli_message(cli, "warning: %s", err->text);
+        count = 0;
+    }
+    cli_message(cli,
+                "warning: %s is from an earlier grid, whose users, rights and revocations the new file lacks. It "
+                "revokes %" PRIu32 " replaced certificates, and all others are valid again. If you have that grid's "
+                "mcomp.cfg, put it back and use --rebuild",
+                config->security.ca, count);
+    config_free(config);
+    return config_parse(config, path, *text, strlen(*text), NULL, err);
 }
 
 static enum cli_exit create_config(const struct cli *cli, const struct init_settings *settings, struct init_plan *plan)
@@ -360,7 +401,8 @@ static enum cli_exit create_config(const struct cli *cli, const struct init_sett
     if (!text)
         return cli_quit(cli, CLI_FAILED, "out of memory");
     enum cli_exit code;
-    if (config_parse(&config, settings->output, text, strlen(text), NULL, &err) == MCOMP_OK)
+    if (config_parse(&config, settings->output, text, strlen(text), NULL, &err) == MCOMP_OK &&
+        revoke_replaced_keys(cli, settings->output, &config, &text, &err) == MCOMP_OK)
         code = save_config(cli, settings, plan, &config, text);
     else
         code = cli_quit(cli, CLI_USAGE, "nothing was written, because the file would be invalid: %s", err.text);
@@ -393,6 +435,98 @@ static enum cli_exit update_directory(const struct cli *cli, const struct init_s
     return code;
 }
 
+/* ---- rebuilding ---- */
+
+struct rebuild {
+    struct config old, moved;
+    char *text; /* owned */
+};
+
+static enum mcomp_status parse_rebuilt(struct rebuild *self, struct err *err)
+{
+    config_free(&self->moved);
+    return config_parse(&self->moved, self->old.path, self->text, strlen(self->text), NULL, err) == MCOMP_OK
+               ? MCOMP_OK
+               : err_wrap(err, err->code, "nothing was written, because the file would be invalid");
+}
+
+/** Reads mcomp.cfg, and changes its hosts in memory. */
+static enum mcomp_status plan_rebuild(struct rebuild *self, const struct init_settings *settings, struct err *err)
+{
+    size_t bytes;
+    FILE *copy = open_memstream(&self->text, &bytes);
+    if (!copy)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+    enum mcomp_status code = config_load_from(&self->old, settings->output, settings->output, copy, err);
+    if (fclose(copy) != 0)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+    if (code == MCOMP_OK && strlen(self->text) != bytes)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s has a NUL byte in a comment: remove it", settings->output);
+    if (code == MCOMP_OK)
+        code = init_rebuild_move_machines(&self->old, settings->hosts.items, settings->hosts.count, &self->text, err);
+    if (code == MCOMP_OK)
+        code = parse_rebuilt(self, err);
+    return code == MCOMP_OK ? init_check_layout(settings->production, &self->moved, err) : code;
+}
+
+static enum mcomp_status write_rebuilt(const struct cli *cli, struct rebuild *self, const char *directory,
+                                       struct err *err)
+{
+    const char *host;
+    if (init_rebuild_replace_keys(&self->old, &self->moved, &self->text, err) != MCOMP_OK ||
+        parse_rebuilt(self, err) != MCOMP_OK || back_up_file(cli, self->old.path, "", err) != MCOMP_OK ||
+        output_file_write_text(self->old.path, self->text, CONFIG_MODE, err) != MCOMP_OK)
+        return err->code;
+    for (uint32_t cursor = 0; (host = init_next_host(&self->old, &cursor));)
+        init_remove_export(directory, host);
+    return init_export(directory, &self->moved, err);
+}
+
+static enum cli_exit report_rebuilt(const struct cli *cli, const struct config *config, const char *directory)
+{
+    char url[INIT_URL_BYTES];
+    bool has_own_certificate = init_export_own_certificate(cli, directory, config);
+    init_warn_outdated(cli, directory, config);
+    if (config_outside_addresses(config, 0))
+        cli_message(cli, "warning: the outside addresses are unchanged: correct them, or route them to the new hosts");
+    if (config->snapshot.shared)
+        cli_message(cli, "warning: if the old grid still runs, this one must not share its %s",
+                    config->snapshot.directory);
+    init_format_url(config, url);
+    if (cli->json)
+        return cli_json_done(cli, output_json(json_pack("{s:s, s:s}", "file", config->path, "url", url)));
+    printf("Wrote %s with the new hosts.%s\n\nThe grid needs:\n\n", config->path,
+           config->security.on ? " The old machines' keys are revoked." : "");
+    init_print_needs(config);
+    puts("\nNext steps:\n");
+    print_install_steps(config, directory, has_own_certificate);
+    puts("\n3. Restore your newest snapshot, here FILE:\n");
+    print_admin_command(config, directory, has_own_certificate);
+    puts(" snapshot restore FILE");
+    print_admin_command(config, directory, has_own_certificate);
+    printf(" snapshot now\n\n4. Back up %s again, and give your applications this connection string:\n\n"
+           "     export MCOMP_URL='%s'\n",
+           directory, url);
+    return CLI_DONE;
+}
+
+static enum cli_exit rebuild_directory(const struct cli *cli, const struct init_settings *settings)
+{
+    struct rebuild self = {0};
+    struct err err;
+    enum mcomp_status status = plan_rebuild(&self, settings, &err);
+    enum cli_exit code = status == MCOMP_INVALID_ARGUMENT ? cli_quit(cli, CLI_USAGE, "%s", err.text)
+                         : status != MCOMP_OK || write_rebuilt(cli, &self, settings->production, &err) != MCOMP_OK
+                             ? cli_fail_err(cli, &err)
+                             : report_rebuilt(cli, &self.moved, settings->production);
+    config_free(&self.old);
+    config_free(&self.moved);
+    free(self.text);
+    return code;
+}
+
+/* ---- arguments ---- */
+
 /** Returns true for an IP address, with or without a port. */
 static bool is_ip_address(const char *text)
 {
@@ -419,16 +553,22 @@ static enum cli_exit locate_production(const struct cli *cli, struct init_settin
                         settings->production);
     settings->output = path;
     bool exists = access(path, F_OK) == 0 || errno == EACCES;
-    if (settings->hosts.count && exists && !settings->force)
-        return cli_quit(cli, CLI_FAILED, "%s already exists: omit the hosts to use it, or replace it with --force",
+    bool uses_file = !settings->hosts.count || settings->rebuild;
+    if (!uses_file && exists && !settings->force)
+        return cli_quit(cli, CLI_FAILED,
+                        "%s already exists: omit the hosts to use it, or replace it with --force. If its grid is "
+                        "lost, use --rebuild",
+                        path);
+    if (settings->rebuild && !exists)
+        return cli_quit(cli, CLI_USAGE, "%s does not exist: copy it from the backup, or omit --rebuild for a new grid",
                         path);
     if (!settings->hosts.count && !exists)
         return cli_quit(cli, CLI_USAGE, "%s does not exist: name the hosts of a new grid", path);
-    if (!settings->hosts.count && (settings->name != defaults.name || settings->size != defaults.size ||
-                                   settings->durability != defaults.durability || settings->shared_snapshots ||
-                                   settings->read_lease || settings->no_read_lease || settings->force))
-        return cli_quit(cli, CLI_USAGE, "without hosts, all settings come from %s: edit it, and omit the other options",
-                        path);
+    if (uses_file && (settings->name != defaults.name || settings->size != defaults.size ||
+                      settings->durability != defaults.durability || settings->shared_snapshots ||
+                      settings->read_lease || settings->no_read_lease || settings->force))
+        return cli_quit(cli, CLI_USAGE, "%s, all settings come from %s: edit it, and omit the other options",
+                        settings->rebuild ? "with --rebuild" : "without hosts", path);
     return CLI_DONE;
 }
 
@@ -438,9 +578,13 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     char path[PATH_MAX];
     if (cli->config_path && !cli->connect)
         return cli_quit(cli, CLI_USAGE, "--config names a file to read: name the file to write with --output");
+    if (settings.rebuild && !settings.production)
+        return cli_quit(cli, CLI_USAGE, "--rebuild needs the grid's directory: add --production DIR");
     enum cli_exit code = settings.production ? locate_production(cli, &settings, path) : CLI_DONE;
     if (code != CLI_DONE)
         return code;
+    if (settings.rebuild)
+        return rebuild_directory(cli, &settings);
     if (!settings.hosts.count)
         return settings.production ? update_directory(cli, &settings)
                                    : cli_quit(cli, CLI_USAGE, "HOST... is missing: name a host for each node");

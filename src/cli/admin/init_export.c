@@ -305,7 +305,7 @@ static enum mcomp_status export_user(const char *directory, const char *name, st
     return code == MCOMP_OK ? copy_pair(&from, &to, !is_missing(from.key), err) : code;
 }
 
-enum mcomp_status init_check_export(const char *directory, const struct config *config, struct err *err)
+enum mcomp_status init_check_layout(const char *directory, const struct config *config, struct err *err)
 {
     const char *host;
     if (strlen(directory) + NAME_BYTES + sizeof "/.crt" > CONFIG_PATH_BYTES)
@@ -314,11 +314,15 @@ enum mcomp_status init_check_export(const char *directory, const struct config *
         if (strchr(host, '/'))
             return err_set(err, MCOMP_INVALID_ARGUMENT, "%s cannot name a directory: use a host name or an IP address",
                            host);
-    if (!config->security.on)
-        return MCOMP_OK;
-    enum mcomp_status code = check_paths(config, err);
-    if (code == MCOMP_OK)
-        code = cert_files_check_lost_ca(config, err);
+    return config->security.on ? check_paths(config, err) : MCOMP_OK;
+}
+
+enum mcomp_status init_check_export(const char *directory, const struct config *config, struct err *err)
+{
+    enum mcomp_status code = init_check_layout(directory, config, err);
+    if (code != MCOMP_OK || !config->security.on)
+        return code;
+    code = cert_files_check_lost_ca(config, err);
     return code == MCOMP_OK ? visit_identities(directory, config, check_identity, err) : code;
 }
 
@@ -335,17 +339,23 @@ enum mcomp_status init_export(const char *directory, const struct config *config
     return code;
 }
 
-bool init_export_own_certificate(const char *directory, const struct config *config)
+bool init_export_own_certificate(const struct cli *cli, const char *directory, const struct config *config)
 {
     struct cert_paths admin = locate_pair(directory, "tls/admin-" INIT_ADMIN), own;
     struct certificate_info info;
     struct err ignored; /* the caller can name the original instead */
-    if (cert_files_default_paths(config->grid, &own, &ignored) != MCOMP_OK)
+    if (!config->security.on || cert_files_default_paths(config->grid, &own, &ignored) != MCOMP_OK ||
+        (is_missing(own.cert) && is_missing(own.key) && copy_pair(&admin, &own, true, &ignored) != MCOMP_OK))
         return false;
-    if (is_missing(own.cert) && is_missing(own.key))
-        return copy_pair(&admin, &own, true, &ignored) == MCOMP_OK;
-    return certificate_inspect(own.cert, config->security.ca, config->grid, &info, &ignored) == MCOMP_OK &&
-           !info.problem[0];
+    if (cert_files_inspect(config, own.cert, &info, &ignored) == MCOMP_OK && !info.problem[0])
+        return true;
+    cli_message(cli,
+                "warning: this grid will refuse your own certificate, %s. Unless an earlier grid of this name still "
+                "needs it, run 'mcomp --config %s cert admin " INIT_ADMIN
+                " --mine --replace'. Otherwise set MCOMP_CERT "
+                "and MCOMP_KEY for each command",
+                own.cert, config->path);
+    return false;
 }
 
 /* ---- outdated files ---- */

@@ -13,6 +13,9 @@
 #define INIT_ADMIN "root"
 #define INIT_URL_BYTES 4096u
 
+/** Checks that the hosts and certificate paths of `config` fit the layout above. Errors: INVALID_ARGUMENT. */
+MUST_CHECK enum mcomp_status init_check_layout(const char *directory, const struct config *config, struct err *err);
+
 /** Checks that init_export() accepts `config` with the certificates in `directory`. Changes nothing. */
 MUST_CHECK enum mcomp_status init_check_export(const char *directory, const struct config *config, struct err *err);
 
@@ -31,8 +34,8 @@ void init_format_url(const struct config *config, char url[INIT_URL_BYTES]);
 void init_warn_outdated(const struct cli *cli, const char *directory, const struct config *config);
 
 /** Copies the administrator's certificate to where the current user's programs look for one, unless one is there.
- *  Returns true if the grid accepts the one that is there afterwards. */
-bool init_export_own_certificate(const char *directory, const struct config *config);
+ *  Returns true if the grid accepts the one that is there afterwards, and warns if it refuses it. */
+bool init_export_own_certificate(const struct cli *cli, const char *directory, const struct config *config);
 
 /** Returns the grid's distinct hosts one by one, and then NULL. *cursor must start at 0. */
 const char *init_next_host(const struct config *config, uint32_t *cursor);

@@ -11,6 +11,7 @@
 #include "base/units.h"
 #include "cli/admin/cert_files.h"
 #include "config/addresses.h"
+#include "config/edit.h"
 
 #define RECORD_PATH_BYTES (CONFIG_PATH_BYTES + sizeof NODE_KEYS_FILE)
 #define HOSTS_BYTES (2 * ISSUE_NAMES_BYTES + CONFIG_HOST_BYTES)
@@ -19,7 +20,7 @@
 #define CLOCK_MARGIN_S (UINT64_C(30) * 86400)
 
 struct record {
-    bool replaces_key;
+    bool replaces_key, retires_key;
     uint64_t node, expiry_s; /* `node` is NO_NODE for a user or administrator */
     char owner[OWNER_BYTES], serial[CONFIG_SERIAL_BYTES];
 };
@@ -47,9 +48,10 @@ enum mcomp_status node_keys_record(const struct config *config, const struct cer
     FILE *file = open_records(config, "ae", path);
     if (!file)
         return err_sys(err, errno, "cannot open %s", path);
+    const char *kind = !replaces_key ? "renewed" : old->identity.role == IDENTITY_NODE ? "replaced" : "retired";
     /* The first line break ends a line that a crash has cut short. */
-    fprintf(file, "\n%s %s %s %" PRId64 "\n", replaces_key ? "replaced" : "renewed", format_owner(old, owner),
-            old->identity.serial, old->identity.not_after_s);
+    fprintf(file, "\n%s %s %s %" PRId64 "\n", kind, format_owner(old, owner), old->identity.serial,
+            old->identity.not_after_s);
     enum mcomp_status code =
         fflush(file) == 0 && fsync(fileno(file)) == 0 ? MCOMP_OK : err_sys(err, errno, "cannot write %s", path);
     fclose(file);
@@ -66,6 +68,7 @@ static bool read_record(FILE *file, struct record *record)
             if (units_parse_integer(record->owner, &record->node, NULL) != MCOMP_OK || record->node > NO_NODE)
                 record->node = NO_NODE;
             record->replaces_key = strcmp(kind, "replaced") == 0;
+            record->retires_key = strcmp(kind, "retired") == 0;
             return true;
         }
     }
@@ -168,8 +171,23 @@ bool node_keys_is_shut_out(const struct config *config, const char *serial)
     return is_shut_out;
 }
 
-enum mcomp_status node_keys_list_revoked(const struct config *config, char revoked[CONFIG_REVOKED_BYTES],
-                                         uint32_t *added, struct err *err)
+/** Returns true if any record retires the key of a user or administrator. */
+static bool is_retired(const struct config *config, const char *owner)
+{
+    char path[RECORD_PATH_BYTES];
+    struct record record;
+    bool is_found = false;
+    FILE *file = open_records(config, "re", path);
+    while (file && !is_found && read_record(file, &record))
+        is_found = record.retires_key && strcmp(record.owner, owner) == 0;
+    if (file)
+        fclose(file);
+    return is_found;
+}
+
+/** Computes the new value of security.revoked for node_keys_revoke(), in the form that struct config has. */
+static enum mcomp_status list_revoked(const struct config *config, bool includes_users,
+                                      char revoked[CONFIG_REVOKED_BYTES], uint32_t *added, struct err *err)
 {
     char path[RECORD_PATH_BYTES];
     uint32_t last_replaced[GRID_NODES_MAX] = {0}; /* a record's number, from 1 */
@@ -190,7 +208,9 @@ enum mcomp_status node_keys_list_revoked(const struct config *config, char revok
         char *listed = find_item(revoked, record.serial);
         if (listed && has_expired)
             memmove(listed, listed + bytes, strlen(listed + bytes) + 1);
-        if (listed || has_expired || record.node == NO_NODE || i > last_replaced[record.node])
+        if (listed || has_expired ||
+            !(record.node == NO_NODE ? includes_users && is_retired(config, record.owner)
+                                     : i <= last_replaced[record.node]))
             continue;
         ++*added;
         if ((size_t)snprintf(revoked + used, CONFIG_REVOKED_BYTES - used, "%s ", record.serial) >=
@@ -202,4 +222,18 @@ enum mcomp_status node_keys_list_revoked(const struct config *config, char revok
     }
     fclose(file);
     return code;
+}
+
+enum mcomp_status node_keys_revoke(const struct config *config, bool includes_users, char **text, uint32_t *added,
+                                   struct err *err)
+{
+    char list[CONFIG_REVOKED_BYTES];
+    enum mcomp_status code = list_revoked(config, includes_users, list, added, err);
+    if (code != MCOMP_OK || !*added)
+        return code;
+    for (char *space; (space = strchr(list, ' '));)
+        *space = space[1] ? ',' : '\0';
+    return config_edit_set(text, "security", 0, "revoked", list)
+               ? MCOMP_OK
+               : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
 }

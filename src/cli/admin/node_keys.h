@@ -3,7 +3,8 @@
  *
  *  The file `old-serials`, next to the CA, has a line "renewed|replaced NODE SERIAL EXPIRY" for each certificate that
  *  was overwritten. A renewal keeps the key, so replacing a key also retires the node's earlier lines. Users and
- *  administrators can have several keys, so their lines have "key-ID" in place of NODE. */
+ *  administrators can have several keys, so their lines have "key-ID" in place of NODE, and "retired" in place of
+ *  "replaced", which applies to all lines of that key. */
 #ifndef CLI_ADMIN_NODE_KEYS_H
 #define CLI_ADMIN_NODE_KEYS_H
 
@@ -32,9 +33,10 @@ MUST_CHECK enum mcomp_status node_keys_retire(const struct config *config, uint3
 /** Returns true if the certificate is in security.revoked, or is recorded to have expired. */
 bool node_keys_is_shut_out(const struct config *config, const char *serial);
 
-/** Computes a new value for security.revoked, in the form that struct config has: with the certificates of replaced
- * keys, and without recorded ones that expired long ago. Stores the number of additions in *added. */
-MUST_CHECK enum mcomp_status node_keys_list_revoked(const struct config *config, char revoked[CONFIG_REVOKED_BYTES],
-                                                    uint32_t *added, struct err *err);
+/** Edits security.revoked in the allocated text of `config`: adds the certificates of the nodes' replaced keys, and
+ * with `includes_users` those of users and administrators. Stores the number of additions in *added. If there are any,
+ * it also removes recorded certificates that expired long ago. */
+MUST_CHECK enum mcomp_status node_keys_revoke(const struct config *config, bool includes_users, char **text,
+                                              uint32_t *added, struct err *err);
 
 #endif

@@ -20,7 +20,6 @@
 #include "cli/machine/steps.h"
 #include "cli/output/output.h"
 #include "config/addresses.h"
-#include "config/edit.h"
 #include "config/file_status.h"
 #include "config/first_nodes.h"
 #include "config/metrics_port.h"
@@ -81,15 +80,8 @@ static enum mcomp_status load_file(struct change *self, struct err *err)
 
 static enum mcomp_status edit_revoked(struct change *self, struct err *err)
 {
-    char list[CONFIG_REVOKED_BYTES];
-    if (!self->before.security.on)
-        return MCOMP_OK;
-    enum mcomp_status code = node_keys_list_revoked(&self->before, list, &self->revoked, err);
-    if (code != MCOMP_OK || !self->revoked)
-        return code;
-    for (char *space; (space = strchr(list, ' '));)
-        *space = space[1] ? ',' : '\0';
-    return config_edit_set(&self->text, "security", 0, "revoked", list) ? MCOMP_OK : out_of_memory(err);
+    return self->before.security.on ? node_keys_revoke(&self->before, false, &self->text, &self->revoked, err)
+                                    : MCOMP_OK;
 }
 
 static enum mcomp_status edit_text(struct change *self, struct err *err)

@@ -177,7 +177,7 @@ void certificate_describe_error(const struct peer_policy *policy, const X509 *pe
             err_set(
                 err, MCOMP_UNAUTHENTICATED,
                 "the certificate%s was not issued by the authority of grid \"%s\": check that both sides have the same "
-                "ca.crt; if so, make a new certificate with '%s' on the machine that has the authority's key",
+                "ca.crt; if so, run '%s --replace' where the authority's key is, with --mine for ~/.config/mcomp",
                 whose, policy->self.grid, format_reissue_command(&identity, command));
         break;
     case X509_V_ERR_INVALID_PURPOSE:
