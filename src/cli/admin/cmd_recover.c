@@ -560,6 +560,23 @@ static bool has_settled(struct grid_state *state)
     return true;
 }
 
+/** Queries the council. Its members need a few seconds to find that they have lost their majority, and that they can
+ *  recover. So this waits while their state is uncertain, and with `expects_loss` until they work or can recover. */
+static void query_council(struct grid_state *state, bool expects_loss)
+{
+    const struct council_report *council = &state->council;
+    uint32_t timeout_ms = cli_timeout_ms(state->cli);
+    uint64_t end_ns =
+        clock_mono_ns() + (timeout_ms > MISSING_WAIT_MS ? timeout_ms : MISSING_WAIT_MS) * UINT64_C(1000000);
+    for (;;) {
+        council_query(state->grid, timeout_ms, &state->council);
+        if (council->is_working || council->can_recover || !(expects_loss || council->is_uncertain) ||
+            clock_mono_ns() >= end_ns)
+            return;
+        (void)poll(NULL, 0, POLL_INTERVAL_MS);
+    }
+}
+
 /** Recovers a council that has lost its majority, if the user agrees. Until then, the nodes cannot tell what they have
  *  lost. */
 static enum cli_exit recover_council(struct grid_state *state, bool is_confirmed, bool interactive)
@@ -658,15 +675,16 @@ static enum cli_exit choose_and_recover(struct grid_state *state, const struct r
 {
     const struct cli *cli = state->cli;
     bool interactive = isatty(STDIN_FILENO) && cli->err_terminal && !cli->json;
-    council_query(state->grid, cli_timeout_ms(cli), &state->council);
+    query_council(state, choice == CHOICE_COUNCIL);
     enum cli_exit code = state->council.can_recover ? recover_council(state, settings->yes, interactive) : CLI_DONE;
     if (code != CLI_DONE)
         return code;
-    if (choice == CHOICE_COUNCIL && state->council.problem[0])
+    if (choice == CHOICE_COUNCIL && !state->council.is_working)
         return cli_quit(
             cli, CLI_FAILED,
             "the council can be recovered only while all its members run this version, and most have lost their directories: %s",
-            state->council.problem);
+            state->council.problem[0] ? state->council.problem
+                                      : "none responds, or this is no administrator's certificate");
     /* If no node responds, query_nodes() reports each of them. */
     (void)!mcomp_refresh_nodes(state->grid, cli_timeout_ms(cli), NULL);
     state->count = mcomp_total_nodes(state->grid);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/admin/council.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -13,6 +14,7 @@
 #include "net/link/resolver.h"
 
 #define MEMBERS_MAX 5u
+#define MEMBERS_MIN 3u
 #define RESPONSE_BYTES_MAX 4096u
 
 typedef Mcomp__Copies__V1__Response Response;
@@ -87,25 +89,34 @@ static void query_missing(const struct mcomp *grid, uint32_t leader, uint32_t ti
 void council_query(const struct mcomp *grid, uint32_t timeout_ms, struct council_report *report)
 {
     const struct config *config = &grid->config;
-    bool is_done = config->node[0].second_address.port == 0;
-    uint32_t leader_plus_one = 0;
-    *report = (struct council_report){0};
-    for (uint32_t node = 0; !is_done && node < config->nodes && node < MEMBERS_MAX; node++) {
+    uint32_t members = config->nodes < MEMBERS_MIN   ? config->nodes
+                       : config->nodes < MEMBERS_MAX ? MEMBERS_MIN
+                                                     : MEMBERS_MAX;
+    uint32_t votes[MEMBERS_MAX] = {0}, leader_plus_one = 0;
+    *report = (struct council_report){.is_working = config->node[0].second_address.port == 0};
+    for (uint32_t node = 0; !report->is_working && !report->can_recover && node < members; node++) {
         struct err ignored; /* the other members name those that are missing */
         Response *response =
             send_command(grid, node, MCOMP__COPIES__V1__ASK__COMMAND__COMMAND_QUERY, timeout_ms, &ignored);
         if (!response)
             continue;
         const Mcomp__Copies__V1__AskResult *result = response->ask;
-        is_done = result->leader || result->can_recover;
-        leader_plus_one = result->leader;
-        if (is_done || !report->problem[0])
+        if (result->leader && result->leader <= members) {
+            leader_plus_one = result->leader;
+            report->is_working = ++votes[result->leader - 1] > members / 2;
+        }
+        if (result->can_recover || !report->problem[0])
             text_show(report->problem, sizeof report->problem, result->waits, strlen(result->waits));
         report->can_recover = result->can_recover;
         report->survivor = node;
         mcomp__copies__v1__response__free_unpacked(response, NULL);
     }
-    if (leader_plus_one && leader_plus_one <= config->nodes)
+    if (!leader_plus_one || report->can_recover)
+        return;
+    report->is_uncertain = !report->is_working;
+    snprintf(report->problem, sizeof report->problem, "%s",
+             report->is_working ? "" : "most of its members do not respond, or know of none");
+    if (report->is_working)
         query_missing(grid, leader_plus_one - 1, timeout_ms, report->missing);
 }
 

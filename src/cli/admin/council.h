@@ -14,6 +14,8 @@
     "if its own is gone"
 
 struct council_report {
+    bool is_working;   /* A majority of the members name the same leader, or the grid has no council. */
+    bool is_uncertain; /* Only a minority names a leader, as it does for a while after the others were lost. */
     bool can_recover;  /* A majority of the members have lost their directories, and all members are running. */
     uint32_t survivor; /* With `can_recover`: the node of the member with the newest log. */
     char problem[ERR_TEXT_BYTES]; /* Why there is no leader. Empty if there is one, or if no member has answered. */

@@ -15,6 +15,7 @@ import signal
 import subprocess
 import threading
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 
 from lib import case, releases, txn
 from lib.durable import DurableGrid
@@ -185,6 +186,23 @@ class CouncilFaults(unittest.TestCase):
             self.assertEqual(glob.glob(grid.path("**/*.council"), recursive=True), [])
             grid.start_machines(*MACHINES)
             self.assertEqual(grid.mcomp("read", 0, 4, "--raw").stdout, bytes(4))
+
+    def test_recovery_just_after_the_loss_of_the_majority(self) -> None:
+        """The survivor still names a leader, and the new members have not started yet."""
+        with DurableGrid() as grid, ThreadPoolExecutor() as pool:
+            grid.cut_power(1, 2)
+            recovery = pool.submit(grid.mcomp, "recover", "--yes", "council")
+            for machine in (1, 2):
+                grid.lose_disk(machine)
+            grid.start_machines(1, 2)
+            self.assertIn(b"the council works again", recovery.result().stdout)
+
+    @case.only_in_full_runs
+    def test_recovery_of_a_stopped_council_fails(self) -> None:
+        with DurableGrid() as grid:
+            grid.cut_power(*MACHINES)
+            done = grid.mcomp("recover", "--yes", "council", "--timeout", "1s", check=False)
+            self.assertEqual(done.returncode, 1, done.stdout)
 
     @case.only_in_full_runs
     def test_recovered_council_names_a_missing_process(self) -> None:
