@@ -15,9 +15,9 @@
 #include "core/structures/dict.h"
 
 #define FORCE_REMEDY ", or --force to overwrite it on purpose"
-#define IMAGE_REMEDY                                                                                      \
-    "the file is incomplete, is of another structure, or was saved before this one was split or shrunk. " \
-    "Use 'mcomp snapshot restore' with its name" FORCE_REMEDY
+#define IMAGE_REMEDY                                                                                       \
+    "the file is incomplete, is of another structure, or no longer fits this one. Use 'mcomp load' for a " \
+    "whole dictionary, or 'mcomp snapshot restore' with its name" FORCE_REMEDY
 
 /** Returns the terminal on which the user can answer, or NULL. The caller closes it. */
 static FILE *open_terminal(const struct cli *cli)

@@ -9,6 +9,7 @@
 #include "cli/grid_nodes.h"
 #include "cli/place.h"
 #include "cli/protection.h"
+#include "cli/snapshot/dict_image.h"
 #include "client/regions/directory_access.h"
 
 struct load_settings {
@@ -85,7 +86,7 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
             code = CLI_FAILED;
         else if (!settings->at.region && settings->at.address == 0)
             code = load_grid(cli, grid, &source, settings->at);
-        else
+        else if (!settings->at.region || settings->force || !dict_image_load(cli, grid, &source, settings->at.region, &code))
             code = source_to_grid(cli, grid, &source, settings->at, transfer_piece_bulk(grid), "load");
         mcomp_close(grid);
     }

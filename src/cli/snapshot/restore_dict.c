@@ -48,7 +48,9 @@ struct old_region {
 
 struct dict_restore {
     const struct cli *cli;
-    const struct restore_part *part;
+    const struct restore_part *part; /* Has no reader if the source is a saved dictionary. */
+    restore_read_fn *read;
+    void *source;
     const char *name, *region_name;
     struct old_region *old_regions; /* Owned. */
     uint32_t old_count;
@@ -185,7 +187,7 @@ static bool convert_entry(struct dict_restore *restore, const struct dict_entry 
                           struct mcomp_dict_entry *entry)
 {
     const struct snapshot_view view = {
-        .read = snapshot_view_read, .source = restore->part->reader, .arena = &restore->arena, .err = &restore->err};
+        .read = restore->read, .source = restore->source, .arena = &restore->arena, .err = &restore->err};
     struct dict_value value;
     arena_reset(&restore->arena);
     if (restore->err.code != MCOMP_OK ||
@@ -215,12 +217,11 @@ static enum cli_exit visit_slice(const struct cli *cli, struct dict_restore *res
     for (uint32_t i = (uint32_t)(slice * dict->used / SLICES);
          i < (slice + 1) * dict->used / SLICES && code == CLI_DONE; i++) {
         uint64_t address = restore->current_region->info.address + dict_block_offset(dict, i);
-        if (snapshot_reader_read(restore->part->reader, address, DICT_BLOCK_BYTES, block, &err) != MCOMP_OK)
+        if (restore->read(restore->source, address, DICT_BLOCK_BYTES, block, &err) != MCOMP_OK)
             code = cli_fail_err(cli, &err);
         else if (dict_for_each(dict, block, region_now_ms(restore->current_region), visit, restore) != DICT_DONE)
-            code = cli_quit(cli, CLI_FAILED,
-                            "dictionary %s is damaged in the snapshot, at 0x%" PRIx64 ": take an earlier time",
-                            restore->name, address);
+            code = cli_quit(cli, CLI_FAILED, "dictionary %s is damaged in %s, at 0x%" PRIx64 ": use an earlier one",
+                            restore->name, restore->part->reader ? "the snapshot" : "the file", address);
         else if (restore->err.code != MCOMP_OK)
             code = cli_fail_err(cli, &restore->err);
     }
@@ -660,7 +661,7 @@ static enum cli_exit run(const struct cli *cli, struct dict_restore *restore)
         code = restore->live.dict.cache ? update_cache(cli, restore) : apply_updates(cli, restore);
     if (code == CLI_DONE && restore->staging && snapshot_dict_options(restore).bytes)
         restore_floors(cli, restore);
-    return code == CLI_DONE ? report(cli, restore) : code;
+    return code == CLI_DONE && restore->part->reader ? report(cli, restore) : code;
 }
 
 static enum mcomp_status add_old_region(struct dict_restore *restore, const struct mcomp_region_info *region,
@@ -668,7 +669,7 @@ static enum mcomp_status add_old_region(struct dict_restore *restore, const stru
 {
     struct old_region *old = &restore->old_regions[restore->old_count];
     uint8_t header[SHRINK_RECORD_END];
-    enum mcomp_status status = snapshot_reader_read(restore->part->reader, region->address, sizeof header, header, err);
+    enum mcomp_status status = restore->read(restore->source, region->address, sizeof header, header, err);
     if (status == MCOMP_OK && dict_exceeds_region(header, region->bytes))
         return err_set(err, MCOMP_DATA_LOSS, OVERRUN_IN_SNAPSHOT_FORMAT, region->name);
     if (status == MCOMP_OK)
@@ -710,26 +711,45 @@ static enum mcomp_status find_old_regions(struct dict_restore *restore, const st
     return status;
 }
 
+/** Finds the old regions, restores their entries, and frees what that has allocated. */
+static enum cli_exit restore_regions(struct dict_restore *restore, const struct mcomp_region_info *region)
+{
+    struct err err;
+    enum mcomp_status status;
+    restore->name = NAME_SHOWN(region->name) + sizeof REGION_DICT_PREFIX - 1;
+    restore->region_name = region->name;
+    arena_init(&restore->arena);
+    if (restore->part->reader)
+        status = find_old_regions(restore, region, &err);
+    else if ((restore->old_regions = calloc(1, sizeof *restore->old_regions)))
+        status = add_old_region(restore, region, &err);
+    else
+        status = err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+    enum cli_exit code = status == MCOMP_OK ? run(restore->cli, restore) : cli_fail_err(restore->cli, &err);
+    arena_close(&restore->arena);
+    entry_sender_close(restore->sender);
+    mcomp_dict_close(restore->dict);
+    mcomp_dict_close(restore->staging);
+    free(restore->old_regions);
+    free(restore->old_entries.item);
+    free(restore->live_entries.item);
+    return code;
+}
+
 enum cli_exit restore_dict(const struct cli *cli, const struct restore_part *part,
                            const struct mcomp_region_info *region)
 {
-    struct dict_restore restore = {.cli = cli,
-                                   .part = part,
-                                   .name = NAME_SHOWN(region->name) + sizeof REGION_DICT_PREFIX - 1,
-                                   .region_name = region->name};
-    struct err err;
+    struct dict_restore restore = {.cli = cli, .part = part, .read = snapshot_view_read, .source = part->reader};
     if (part->location.address || part->length != ARG_ALL)
         return cli_quit(cli, CLI_USAGE,
                         "a dictionary can only be restored as a whole: leave out the offset and the length");
-    arena_init(&restore.arena);
-    enum cli_exit code =
-        find_old_regions(&restore, region, &err) == MCOMP_OK ? run(cli, &restore) : cli_fail_err(cli, &err);
-    arena_close(&restore.arena);
-    entry_sender_close(restore.sender);
-    mcomp_dict_close(restore.dict);
-    mcomp_dict_close(restore.staging);
-    free(restore.old_regions);
-    free(restore.old_entries.item);
-    free(restore.live_entries.item);
-    return code;
+    return restore_regions(&restore, region);
+}
+
+enum cli_exit restore_dict_image(const struct cli *cli, struct mcomp *grid, const struct mcomp_region_info *image,
+                                 restore_read_fn *read, void *source)
+{
+    const struct restore_part part = {.grid = grid, .yes = true};
+    struct dict_restore restore = {.cli = cli, .part = &part, .read = read, .source = source};
+    return restore_regions(&restore, image);
 }

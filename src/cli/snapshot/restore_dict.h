@@ -13,4 +13,12 @@
 enum cli_exit restore_dict(const struct cli *cli, const struct restore_part *part,
                            const struct mcomp_region_info *region);
 
+typedef enum mcomp_status restore_read_fn(void *source, uint64_t address, uint64_t length, void *bytes,
+                                          struct err *err);
+
+/** Like restore_dict(), from the bytes of a dictionary that had one part. Asks nothing, and prints only problems.
+ *  `image` has the name of its region, and the address and length of those bytes in the source. */
+enum cli_exit restore_dict_image(const struct cli *cli, struct mcomp *grid, const struct mcomp_region_info *image,
+                                 restore_read_fn *read, void *source);
+
 #endif

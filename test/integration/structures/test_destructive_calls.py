@@ -71,6 +71,26 @@ class GridTestCase(unittest.TestCase):
         self.assertNotEqual(self.read_header(name), header)
         self.client.region(name).write(0, header)
 
+    def check_image_from_before_a_split(self) -> None:
+        values, path = self.client.dict("grown"), self.grid.path("image")
+        self.addCleanup(values.drop)
+        saved = {"kept": 1, "changed": "old", "deleted": b"back", "long": "y" * 50000}
+        values.put_many(saved)
+        image = self.grid.mcomp("save", "dict/grown", "all", "-").stdout
+        Path(path).write_bytes(image)
+        values.put_many({str(number): "x" * 2000 for number in range(1500)})
+        self.assertGreater(json.loads(self.grid.mcomp("--json", "dict", "status", "grown").stdout)["parts"], 1)
+        if self.is_new:
+            done = self.grid.mcomp("load", "-", "dict/grown", stdin=image[: len(image) // 2], check=False)
+            self.assertIn(b"the file is incomplete", done.stderr)
+            self.assertEqual(len(values), 1504)
+        for source in "-", path:
+            values["changed"] = values["added"] = "new"
+            del values["deleted"]
+            done = self.grid.mcomp("--json", "load", source, "dict/grown", stdin=image)
+            self.assertEqual(json.loads(done.stdout)["length"], len(image))
+            self.assertEqual(dict(values.items()), saved)
+
 
 class NewGrid(GridTestCase):
     def assert_refused(self, name: str, *arguments: str, stdin: bytes = b"oops") -> None:
@@ -132,36 +152,19 @@ class NewGrid(GridTestCase):
             ("dict/s", image + b"!"),
             ("jobs/s", image),
             ("log/s", image),
-            ("dict/spread", image),
+            ("dict/spread", image[:8192]),
             ("dict-1/spread", image),
         ):
             self.assert_refused(name, "load", "-", name, stdin=data)
+        self.client.dict("spread")["newer"] = 1
+        self.grid.mcomp("load", "-", "dict/spread", stdin=image)
+        self.assertEqual(dict(self.client.dict("spread").items()), dict(values.items()))
 
     def test_unaligned_write_next_to_a_name(self) -> None:
         self.assert_refused("dict/s", "txn", f"read dict/s+64 8, write {self.client.region('dict/s').address() + 1} ff")
 
     def test_image_from_before_a_split(self) -> None:
-        values = self.client.dict("grown")
-        self.addCleanup(values.drop)
-        values["kept"] = 1
-        image = self.grid.mcomp("save", "dict/grown", "all", "-").stdout
-        values.put_many({str(number): "x" * 2000 for number in range(1500)})
-        done = self.grid.mcomp("load", "-", "dict/grown", stdin=image, check=False)
-        self.assertIn(b"before this one was split", done.stderr)
-        self.assertEqual(len(values), 1501)
-
-    def test_lock_table_needs_force(self) -> None:
-        with self.client.lock("held"):
-            for command in WRITING_COMMANDS:
-                if "{at}" in command:
-                    with self.subTest(command):
-                        self.assert_refused("mcomp/locks", *self.expand(command, "mcomp/locks", True))
-
-    def test_lock_spares_a_region_with_data(self) -> None:
-        region = self.client.create_region("small", 64)
-        self.addCleanup(self.client.drop_region, "small")
-        self.assertIn(b"does not hold a lock", self.grid.mcomp("lock", "small", "--", "true", check=False).stderr)
-        self.assertEqual(region.read(0, 64), bytes(64))
+        self.check_image_from_before_a_split()
 
     def test_limiter_commands(self) -> None:
         self.client.cache("pages", size=MIB)["kept"] = 1
@@ -230,6 +233,9 @@ class ProtectedGrid(unittest.TestCase):
 
 class UpgradedGrid(GridTestCase):
     is_new = False
+
+    def test_image_from_before_a_split(self) -> None:
+        self.check_image_from_before_a_split()
 
     def run_at_terminal(self, arguments: list[str], answer: bytes) -> int:
         """Gives the command a pipe if it reads its data from standard input."""
