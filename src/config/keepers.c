@@ -31,3 +31,12 @@ bool config_keeps_snapshots(const struct config *config, const char *host)
     /* If too few machines have home processes, the others are needed as well. */
     return left > 0 || strcmp(config_addresses(config, 0)->second_address.host, host) == 0;
 }
+
+uint32_t config_snapshot_deputy(const struct config *config)
+{
+    const struct config_node *leader = config_addresses(config, 0);
+    for (uint32_t node = 1; !config->snapshot.shared && node < config_node_count(config); node++)
+        if (!is_home(config, node, leader->address.host) && !is_home(config, node, leader->second_address.host))
+            return node;
+    return 0;
+}

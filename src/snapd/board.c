@@ -173,7 +173,7 @@ struct outgoing *board_answer(struct board *board, uint64_t id, struct snapshot_
     }
     char problem[ERR_TEXT_BYTES];
     status.directory_free_bytes = look_at_directory(board->config->snapshot.directory, problem);
-    status.directory_problem = problem;
+    status.directory_problem = problem[0] ? problem : state.write_error;
     Mcomp__Snapshot__V1__Response response = MCOMP__SNAPSHOT__V1__RESPONSE__INIT;
     response.result_case = MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_ROUND_STATUS;
     response.round_status = &status;

@@ -172,6 +172,8 @@ bool exchange_round_decode(struct exchange_round *round, const struct exchange_r
             round->node = (uint32_t)field.value;
         else if (is(&field, 2, TYPE_VARINT))
             round->leader = (uint32_t)field.value;
+        else if (is(&field, 17, TYPE_BYTES))
+            round->has_directory_problem = field.bytes > 0;
     }
     return true;
 }

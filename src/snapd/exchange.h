@@ -62,6 +62,7 @@ bool exchange_response_decode(struct exchange_response *response, const uint8_t 
 /** Of a RoundStatus, what snapshot processes ask each other for. */
 struct exchange_round {
     uint32_t node, leader;
+    bool has_directory_problem;
 };
 
 /** false: the answer is no RoundStatus. */

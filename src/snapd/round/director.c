@@ -10,6 +10,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/units.h"
+#include "config/keepers.h"
 #include "core/snapshot/leader.h"
 #include "core/snapshot/schedule.h"
 #include "snapd/exchange.h"
@@ -36,6 +37,8 @@ struct director {
     ev_timer due;                /* the next thing that time brings */
     struct leader leader;
     bool led;                    /* as far as it was logged */
+    bool is_deputy_needed;       /* node 0 has reported that it cannot write snapshots */
+    bool is_deputising;          /* this process takes the snapshots for that reason, without leading */
     struct schedule schedule;
     struct peers peers;
     struct runner runner;
@@ -53,6 +56,18 @@ struct director {
 static bool leads(const struct director *director)
 {
     return director->leader.leads && snapd_acts(director->snapd);
+}
+
+/** Returns true if this process would take the snapshots that node 0 cannot write. */
+static bool is_deputy(const struct director *director)
+{
+    uint32_t node = director->snapd->node;
+    return node != 0 && node == config_snapshot_deputy(director->config) && snapd_acts(director->snapd);
+}
+
+static bool takes_snapshots(const struct director *director)
+{
+    return director->led || director->is_deputising;
 }
 
 /* ---- the board ---- */
@@ -156,7 +171,9 @@ static bool keep_unless_served(struct director *director, struct task *task, con
     const struct err *err = why;
     if (!task->started)
         return true;
-    if (err)
+    if (err && director->board.write_error[0])
+        answer_elsewhere(task, config_snapshot_deputy(director->config));
+    else if (err)
         task_answer(task, err->code, err->text);
     else
         answer_taken(task, &director->runner);
@@ -173,7 +190,9 @@ static bool keep_patient(struct director *director, struct task *task, const voi
 
 static void take_request(struct director *director, struct task *task)
 {
-    if (director->stopping || !leads(director)) {
+    /* Node 0 may just have failed, and sent the client here. The request waits for its answer. */
+    bool asks_leader = !director->stopping && is_deputy(director) && peers_send(&director->peers, 0, &(struct peer_call){.op = PEER_PING});
+    if (director->stopping || !(leads(director) || asks_leader)) {
         keep_none(director, task, director->stopping ? "the snapshot process is shutting down" : NULL);
         snapd_return(director->snapd, task);
         return;
@@ -246,15 +265,18 @@ static void round_ended(void *arg, const struct err *why, bool again)
         director->schedule.owed |= runner->needs_full_round;
         measure_busy_time(director, now_ns);
         board->rounds_done++;
-        board->last_error[0] = '\0';
+        board->last_error[0] = board->write_error[0] = '\0';
         snprintf(board->last_file, sizeof board->last_file, "%s", runner->file);
         board->last = runner->header;
         board->has_last = true;
-        files_rescan(director->snapd->files, director->led);
+        files_rescan(director->snapd->files, takes_snapshots(director));
     } else {
         log_failed(director, why, schedule_on_failed(&director->schedule, random_u64(), now_ns));
         board->rounds_failed++;
         snprintf(board->last_error, sizeof board->last_error, "%s", why->text);
+        if (runner->has_write_failed && director->snapd->node == 0 && config_snapshot_deputy(director->config))
+            snprintf(board->write_error, sizeof board->write_error, "%.*s; node %" PRIu32 " takes the snapshots meanwhile", (int)ERR_TEXT_BYTES - 64,
+                     why->text, config_snapshot_deputy(director->config));
     }
     post(director);
     again |= why && why->code == MCOMP_UNAVAILABLE && director->config->copies > 1;
@@ -311,7 +333,7 @@ static void note_leadership(struct director *director)
     if (now == director->led)
         return;
     director->led = now;
-    files_rescan(director->snapd->files, director->led);
+    files_rescan(director->snapd->files, takes_snapshots(director));
     if (!director->led && director->leader.leads)
         log_line(LOG_INFO, "leader", "yield", "", "the node's other process serves it: the snapshot process beside that one leads");
     else if (!director->led)
@@ -320,11 +342,30 @@ static void note_leadership(struct director *director)
         log_line(LOG_WARN, "leader", "takeover", "", "all nodes before this one are silent: this node leads from now on");
 }
 
+static void update_deputy(struct director *director)
+{
+    bool is_deputising = director->is_deputy_needed && is_deputy(director);
+    if (is_deputising == director->is_deputising)
+        return;
+    director->is_deputising = is_deputising;
+    files_rescan(director->snapd->files, takes_snapshots(director));
+    if (is_deputising)
+        log_line(LOG_WARN, "leader", "deputy", "", "node 0 cannot write snapshots: this node takes them meanwhile");
+    else
+        log_line(LOG_INFO, "leader", "deputy", "", "this node no longer takes the snapshots for node 0");
+}
+
 /* ---- the loop ---- */
 
 static uint64_t earliest(uint64_t a, uint64_t b)
 {
     return a < b ? a : b;
+}
+
+/** Returns true if a request waits until node 0 has reported whether it needs its deputy. */
+static bool awaits_leader(const struct director *director)
+{
+    return director->waiting.first && !takes_snapshots(director) && is_deputy(director) && peers_await(&director->peers, 0, PEER_PING, 0);
 }
 
 static void arm(struct director *director, uint64_t now_ns)
@@ -335,7 +376,7 @@ static void arm(struct director *director, uint64_t now_ns)
     else
         next_ns = earliest(next_ns, leader_next_ns(&director->leader));
     if (!director->stopping && !marker_is_busy(&director->marker))
-        next_ns = earliest(next_ns, schedule_next_ns(&director->schedule, director->waiting.first));
+        next_ns = earliest(next_ns, schedule_next_ns(&director->schedule, director->waiting.first && !awaits_leader(director)));
     if (director->config->copies > 1)
         next_ns = earliest(next_ns, now_ns + LOOK_NS);
     next_ns = earliest(next_ns, marker_next_ns(&director->marker, now_ns));
@@ -372,9 +413,10 @@ static void due_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UN
         if (leader_on_time(&director->leader, now_ns))
             ping(director);
         note_leadership(director);
-        if (!marker_is_busy(&director->marker) && schedule_due(&director->schedule, director->led, director->waiting.first, now_ns))
+        update_deputy(director);
+        if (!marker_is_busy(&director->marker) && schedule_due(&director->schedule, takes_snapshots(director), director->waiting.first, now_ns))
             start_round(director, now_ns);
-        if (!director->led && director->waiting.first && !runner_is_running(&director->runner))
+        if (!takes_snapshots(director) && director->waiting.first && !runner_is_running(&director->runner) && !awaits_leader(director))
             visit_waiting(director, keep_none, NULL);
     }
     marker_on_timer(&director->marker, director->led && !director->stopping && !holds_writers(director), now_ns);
@@ -430,10 +472,13 @@ static void answer_cb(void *arg, uint32_t node, const struct peer_call *call, co
 {
     struct director *director = arg;
     struct exchange_round round;
-    if (call->op == PEER_PING && exchange_round_decode(&round, response))
+    bool has_status = call->op == PEER_PING && exchange_round_decode(&round, response);
+    if (has_status)
         leader_on_told(&director->leader, node, round.leader);
     else
         leader_on_heard(&director->leader, node);
+    if (has_status && node == 0)
+        director->is_deputy_needed = round.has_directory_problem;
     runner_on_answer(&director->runner, node, call, response, clock_mono_ns());
     marker_on_response(&director->marker, node, call, response, clock_mono_ns());
     settle_soon(director);
@@ -442,6 +487,7 @@ static void answer_cb(void *arg, uint32_t node, const struct peer_call *call, co
 static void lost_cb(void *arg, uint32_t node, const struct err *err)
 {
     struct director *director = arg;
+    director->is_deputy_needed &= node != 0;
     runner_on_lost(&director->runner, node, err, clock_mono_ns());
     marker_on_disconnect(&director->marker, node, err, clock_mono_ns());
     settle_soon(director);

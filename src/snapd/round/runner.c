@@ -114,6 +114,7 @@ static void commit(struct runner *runner, uint64_t now_ns)
     fill_header(runner);
     uint64_t file_pages = snapshot_writer_pages(runner->writer);
     if (snapshot_writer_commit(runner->writer, &runner->header, &runner->file_bytes, &err) != MCOMP_OK) {
+        runner->has_write_failed = true;
         fail(runner, UINT32_MAX, &err, now_ns);
         return;
     }
@@ -288,7 +289,8 @@ static enum mcomp_status put_chunks(struct runner *runner, uint32_t node, const 
     *fault = node;
     for (uint32_t i = 0; i < pull->chunks && code == MCOMP_OK; i++) {
         code = snapshot_writer_put(runner->writer, &pull->chunk[i], err);
-        if (code != MCOMP_OK && code != MCOMP_DATA_LOSS && code != MCOMP_INVALID_ARGUMENT)
+        runner->has_write_failed = code != MCOMP_OK && code != MCOMP_DATA_LOSS && code != MCOMP_INVALID_ARGUMENT;
+        if (runner->has_write_failed)
             *fault = UINT32_MAX;
     }
     runner->file_bytes = snapshot_writer_bytes(runner->writer);
@@ -436,11 +438,13 @@ void runner_start(struct runner *runner, const char *user, uint64_t now_ns)
     runner->paced_ns = 0;
     memset(runner->preserved, 0, sizeof runner->preserved);
     runner->cut_utc_ns = runner->file_bytes = 0;
+    runner->has_write_failed = false;
     if (number == 0) {
         code = err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "no round numbers are left: restore the last snapshot into a new grid");
     } else if ((code = snapd_follow_node_count(runner->snapd, &nodes, &err)) == MCOMP_OK && (code = check_memory(runner, nodes, &err)) == MCOMP_OK) {
         snapshot_name(runner->file, config->grid, number, clock_utc_ns());
         code = snapshot_writer_open(&runner->writer, config->snapshot.directory, runner->file, config->segment_size, nodes, &err);
+        runner->has_write_failed = code != MCOMP_OK;
     }
     if (code != MCOMP_OK) {
         report(runner, &err, false);

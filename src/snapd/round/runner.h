@@ -38,6 +38,7 @@ struct runner {
     bool is_requested;              /* a client waits for the round, so it writes a full file; the director sets it before the cut */
     bool needs_full_round;          /* the completed round was a differential, and a full one must follow at once */
     uint64_t paced_ns;                  /* longest time for which a node has delayed its writers */
+    bool has_write_failed;          /* the last round failed because its file could not be written */
     uint64_t preserved[GRID_NODES_MAX]; /* pages, as each node said last */
     struct loss_list losses;        /* that the nodes tell of */
     uint64_t cut_utc_ns;

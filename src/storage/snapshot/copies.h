@@ -3,7 +3,7 @@
  *
  *  Performs no I/O, like freeze.h; times are monotonic. The newest file goes first, to the leader's successor. If that
  *  node is full, down or too old, the file goes to the next node, and so on. Only one copy is in progress at a time.
- *  A follower offers its files only to node 0, which leads all successful rounds, in case that has lost its disk. */
+ *  A follower offers its files only to node 0, which is normally the leader, in case that has lost its disk. */
 #ifndef STORAGE_SNAPSHOT_COPIES_H
 #define STORAGE_SNAPSHOT_COPIES_H
 
