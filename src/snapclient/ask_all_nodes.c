@@ -76,6 +76,19 @@ bool node_query_pin_other(struct node_query *asked, struct node_query *other, co
     return true;
 }
 
+void query_other_processes(const struct node_query *asked, struct node_query *other, const struct config *config,
+                           const struct exchange_proxy *proxy, const exchange_request *request,
+                           Mcomp__Snapshot__V1__Response__ResultCase result, uint64_t timeout_ns)
+{
+    const exchange_request *requests[GRID_NODES_MAX] = {0};
+    for (uint32_t i = 0; i < config_node_count(config); i++) {
+        struct node_query used = asked[i];
+        if (node_query_pin_other(&used, &other[i], config_addresses(config, i)))
+            requests[i] = request;
+    }
+    query_each_node(other, config, proxy, requests, result, timeout_ns);
+}
+
 static uint64_t history_start(const struct node_query *listed)
 {
     return listed->response && listed->response->list->past_since_ns ? listed->response->list->past_since_ns

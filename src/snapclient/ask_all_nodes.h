@@ -29,6 +29,12 @@ void query_each_node(struct node_query *node, const struct config *config, const
  *  only one. */
 bool node_query_pin_other(struct node_query *asked, struct node_query *other, const struct config_node *node);
 
+/** Sends the request to the snapshot process of each node that `asked` did not use, if the node has two. That process
+ *  has another machine's files. `other` must be zeroed. Leaves `asked` free to change its process. */
+void query_other_processes(const struct node_query *asked, struct node_query *other, const struct config *config,
+                           const struct exchange_proxy *proxy, const exchange_request *request,
+                           Mcomp__Snapshot__V1__Response__ResultCase result, uint64_t timeout_ns);
+
 /** Returns the earliest time that the journals of all nodes have, in nanoseconds since 1970, or 0. `listed`
  *  has each node's response to List. With two copies, either journal may reach back further, so this
  *  also asks the other snapshot processes. */

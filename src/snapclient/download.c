@@ -147,6 +147,42 @@ static bool matches_name(const struct download *download, const Mcomp__Snapshot_
            strcmp(header->grid, download->config->grid) == 0;
 }
 
+/** With two copies, asks each node's home or second snapshot process for the file, whether or not it acts for the node.
+ *  Its disk keeps the file through a change of roles, and such a connection stays open. Connects download->node to the
+ *  processes that have the file, and returns true if there is one. Headers that were received earlier stay valid. */
+static bool find_copies_of_side(struct download *download, bool second, uint64_t timeout_ns)
+{
+    const exchange_request *requests[GRID_NODES_MAX] = {0};
+    uint32_t nodes = config_node_count(download->config);
+    struct node_query *found = calloc(nodes, sizeof *found);
+    bool has_copy = false;
+    if (!found)
+        return false;
+    for (uint32_t i = 0; i < nodes; i++) {
+        found[i] = (struct node_query){.is_pinned = true, .second = second};
+        if (download->config->node[i].second_snapshot_address.host[0])
+            requests[i] = download_prepare_request(download, i, true);
+    }
+    query_each_node(found, download->config, download->proxy, requests, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL,
+                    timeout_ns);
+    for (uint32_t i = 0; i < nodes; i++) {
+        struct node_query *node = &download->node[i], old = *node;
+        if (!found[i].response || !found[i].response->pull->header ||
+            !matches_name(download, found[i].response->pull->header))
+            continue;
+        node->exchange = found[i].exchange;
+        found[i].exchange = old.exchange;
+        if (!node->response) {
+            node->response = found[i].response;
+            found[i].response = NULL;
+        }
+        has_copy = true;
+    }
+    node_query_close(found, nodes);
+    free(found);
+    return has_copy;
+}
+
 /** A replaced machine does not know about earlier restores, and only the leader knows about failed rounds, so any
  *  node's report counts. */
 static void merge_warnings(struct download *download)
@@ -184,6 +220,8 @@ enum mcomp_status download_find_copies(struct download *download, struct err *er
         request_headers(download, PROBE_TIMEOUT_NS);
     if (count_responses(download) == 0)
         request_headers(download, timeout_ns);
+    for (int second = 0; second < 2 && count_responses(download) == 0; second++)
+        (void)find_copies_of_side(download, second, download_probe_timeout_ns(download));
     for (uint32_t i = 0; i < config_node_count(download->config); i++) {
         struct node_query *node = &download->node[i];
         const Mcomp__Snapshot__V1__Header *header = download_node_header(download, i);
@@ -207,22 +245,45 @@ enum mcomp_status download_find_copies(struct download *download, struct err *er
     return MCOMP_OK;
 }
 
-/** Fails if a node has an unreadable snapshot that is newer than `best`, which may be NULL. */
-static enum mcomp_status check_no_newer_unreadable(const struct download *download,
-                                                   const Mcomp__Snapshot__V1__RoundStatus *best, struct err *err)
+/** Fails if a node has an unreadable snapshot that is newer than download->name, which may be empty. */
+static enum mcomp_status check_no_newer_unreadable(const struct download *download, struct err *err)
 {
     for (uint32_t i = 0; i < config_node_count(download->config); i++) {
         const Mcomp__Snapshot__V1__RoundStatus *status =
             download->node[i].response ? download->node[i].response->round_status : NULL;
         if (status && snapshot_is_name(status->damaged_file, download->config->grid) &&
-            (!best || strcmp(status->damaged_file, best->newest_file) > 0))
+            strcmp(status->damaged_file, download->name) > 0)
             return err_set(err, MCOMP_DATA_LOSS,
                            "the newest snapshot, %s on node %" PRIu32
                            ", is damaged or unreadable ('mcomp snapshot list' says why): %s%s",
-                           status->damaged_file, i, best ? "to use the one before it, name " : "there is no other",
-                           best ? best->newest_file : "");
+                           status->damaged_file, i,
+                           download->name[0] ? "to use the one before it, name " : "there is no other", download->name);
     }
     return MCOMP_OK;
+}
+
+/** Sets download->name to any newer snapshot that a process has which does not act for its node. After a change of
+ *  roles, a machine may have only such processes. Names sort by age. */
+static void find_newer_on_standbys(struct download *download)
+{
+    Mcomp__Snapshot__V1__List list = MCOMP__SNAPSHOT__V1__LIST__INIT;
+    const exchange_request request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_LIST, &list);
+    uint32_t nodes = config_node_count(download->config);
+    struct node_query *other = calloc(nodes, sizeof *other);
+    if (!other)
+        return;
+    query_other_processes(download->node, other, download->config, download->proxy, &request,
+                          MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, download_probe_timeout_ns(download));
+    for (uint32_t i = 0; i < nodes; i++) {
+        for (size_t j = 0; other[i].response && j < other[i].response->list->n_file; j++) {
+            const Mcomp__Snapshot__V1__ListResult__File *file = other[i].response->list->file[j];
+            if (file->header && snapshot_is_name(file->name, download->config->grid) &&
+                strcmp(file->name, download->name) > 0)
+                snprintf(download->name, sizeof download->name, "%s", file->name);
+        }
+    }
+    node_query_close(other, nodes);
+    free(other);
 }
 
 enum mcomp_status download_find_newest(struct download *download, struct err *err)
@@ -243,17 +304,18 @@ enum mcomp_status download_find_newest(struct download *download, struct err *er
                  (!best || status->newest->round > best->newest->round))
             best = status;
     }
-    enum mcomp_status status = check_no_newer_unreadable(download, best, err);
-    if (status == MCOMP_OK && !best)
+    snprintf(download->name, sizeof download->name, "%s", best ? best->newest_file : "");
+    find_newer_on_standbys(download);
+    enum mcomp_status status = check_no_newer_unreadable(download, err);
+    if (status == MCOMP_OK && !download->name[0])
         status = unreachable
                      ? err_set(err, unreachable->code, "no node that answers has a snapshot: %s", unreachable->text)
                      : err_set(err, MCOMP_NOT_FOUND, "no node has a snapshot: take one with 'mcomp snapshot now'");
-    if (status == MCOMP_OK && best) {
-        snprintf(download->name, sizeof download->name, "%s", best->newest_file);
-        if (unreachable)
-            warn(download, "%s is the newest snapshot of the nodes that answer; others may have a newer one: %s",
-                 download->name, unreachable->text);
-    }
+    if (status == MCOMP_OK && unreachable)
+        warn(download, "%s is the newest snapshot of the nodes that answer; others may have a newer one: %s",
+             download->name, unreachable->text);
+    if (status != MCOMP_OK)
+        download->name[0] = 0;
     node_query_reset(download->node, config_node_count(download->config));
     return status;
 }
@@ -304,7 +366,7 @@ enum mcomp_status download_from_node(struct download *download, uint32_t number,
     return status;
 }
 
-enum mcomp_status download_from_any_copy(struct download *download, bool *complete, struct err *err)
+static enum mcomp_status try_each_copy(struct download *download, bool *complete, struct err *err)
 {
     uint32_t nodes = config_node_count(download->config);
     for (uint32_t untried = count_responses(download);; download->source = (download->source + 1) % nodes) {
@@ -317,4 +379,13 @@ enum mcomp_status download_from_any_copy(struct download *download, bool *comple
         if (err->code == MCOMP_DATA_LOSS)
             warn(download, "warning: one copy is damaged, so another one is tried: %s", err->text);
     }
+}
+
+enum mcomp_status download_from_any_copy(struct download *download, bool *complete, struct err *err)
+{
+    enum mcomp_status status = try_each_copy(download, complete, err);
+    for (int second = 0; second < 2 && status != MCOMP_OK && status != MCOMP_DATA_LOSS && !download->failed; second++)
+        if (find_copies_of_side(download, second, download_probe_timeout_ns(download)))
+            status = try_each_copy(download, complete, err);
+    return status;
 }

@@ -78,8 +78,8 @@ bool download_skip_to_range(struct download *download, uint64_t end);
 MUST_CHECK enum mcomp_status download_from_node(struct download *download, uint32_t node, bool *complete,
                                                 struct err *err);
 
-/** Like download_from_node(), but tries each node that has the file, whose copy may be intact. Returns the error of the
- *  last. At least one must have it. */
+/** Like download_from_node(), but tries each node that has the file, whose copy may be intact, and then looks for
+ *  copies that a change of roles has hidden. Returns the error of the last. At least one must have it. */
 MUST_CHECK enum mcomp_status download_from_any_copy(struct download *download, bool *complete, struct err *err);
 
 #endif

@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "config/addresses.h"
+
 /** Names start with the round's number at a fixed width, so they sort by age. */
 static int newest_first(const void *left, const void *right)
 {
@@ -30,6 +32,51 @@ struct file_copy *listing_merge(const struct node_query *listed, uint32_t nodes,
             copies[(*count)++] = (struct file_copy){.file = listed[i].response->list->file[j], .node = i};
     qsort(copies, total, sizeof *copies, newest_first);
     return copies;
+}
+
+static const char *get_home_host(const struct config *config, uint32_t node)
+{
+    return config_addresses(config, node)->snapshot_address.host;
+}
+
+/** Returns the first node whose home is the machine of this node's second process, or else the node itself. */
+static uint32_t find_host_node(const struct config *config, uint32_t node)
+{
+    const char *host = config_addresses(config, node)->second_snapshot_address.host;
+    for (uint32_t i = 0; i < config_node_count(config) && strcmp(get_home_host(config, node), host) != 0; i++)
+        if (strcmp(get_home_host(config, i), host) == 0)
+            return i;
+    return node;
+}
+
+struct file_copy *listing_merge_processes(const struct node_query *listed, const struct config *config, size_t *count)
+{
+    uint32_t nodes = config_node_count(config);
+    size_t total;
+    struct file_copy *copies = listing_merge(listed, 2 * nodes, &total);
+    *count = 0;
+    if (!copies)
+        return NULL;
+    for (struct file_copy *copy = copies; copy < copies + total; copy++)
+        copy->node =
+            listed[copy->node].exchange.second ? find_host_node(config, copy->node % nodes) : copy->node % nodes;
+    qsort(copies, total, sizeof *copies, newest_first);
+    for (size_t i = 0; i < total; i++)
+        if (*count == 0 || newest_first(&copies[*count - 1], &copies[i]) != 0)
+            copies[(*count)++] = copies[i];
+    return copies;
+}
+
+uint32_t listing_count_machines(const struct config *config, const uint32_t *nodes, size_t count)
+{
+    uint32_t machines = 0;
+    for (size_t i = 0; i < count; i++) {
+        size_t first = 0;
+        while (strcmp(get_home_host(config, nodes[first]), get_home_host(config, nodes[i])) != 0)
+            first++;
+        machines += first == i;
+    }
+    return config->snapshot.shared ? 1 : machines;
 }
 
 uint64_t listing_file_bytes(struct exchange *exchange, const char *name, uint64_t timeout_ns)

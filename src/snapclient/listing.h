@@ -17,6 +17,13 @@ struct file_copy {
  *  and then by node. The caller frees the array. Returns NULL if there is no memory. */
 struct file_copy *listing_merge(const struct node_query *listed, uint32_t nodes, size_t *count);
 
+/** Like listing_merge(), for the responses of each node's two processes. Those from query_other_processes() follow the
+ *  others. A second process's files count for the node that is at home on its machine, since they share a disk. */
+struct file_copy *listing_merge_processes(const struct node_query *listed, const struct config *config, size_t *count);
+
+/** Returns the number of machines among these nodes' homes, or 1 if all share a directory. */
+uint32_t listing_count_machines(const struct config *config, const uint32_t *nodes, size_t count);
+
 /** Asks a process for the size of one of its files. Returns 0 if that fails. Blocks. */
 uint64_t listing_file_bytes(struct exchange *exchange, const char *name, uint64_t timeout_ns);
 

@@ -856,8 +856,8 @@ static void check_snapshots(struct doctor *doctor, const struct patient *patient
     if (leader->files_without_copy && leader->copy_problem[0])
         find_effect(doctor, CAUSED_BY_OUTAGE, MCOMP_NO_NODE, GRADE_HINT, "snapshots",
                     "%" PRIu32 " are on too few nodes: %s", leader->files_without_copy, leader->copy_problem);
-    else if (!leader->files_without_copy && !doctor->cli->connect) /* only the file has the retention */
-        backup_count_check(&doctor->findings, &doctor->view->machines, cli_timeout_ms(doctor->cli));
+    else if (newest && !leader->files_without_copy && !doctor->cli->connect) /* only the file has the retention */
+        backup_count_check(&doctor->findings, &doctor->view->machines, newest->round, cli_timeout_ms(doctor->cli));
 }
 
 /* ---- names, dictionaries and queues ---- */

@@ -9,6 +9,12 @@
 #include "snapclient/listing.h"
 #include "storage/snapshot/retention.h"
 
+/** The snapshots that are on too few machines. */
+struct shortage {
+    bool has_newest;
+    uint32_t older;
+};
+
 static struct snapshot_entry make_entry(const ListedFile *file)
 {
     struct snapshot_entry entry = {.sound = true, .round = file->header->round, .cut_utc_ns = file->header->cut_utc_ns};
@@ -19,13 +25,14 @@ static struct snapshot_entry make_entry(const ListedFile *file)
 
 /** Applies the retention policy to the files of all machines together, since a former leader may have outdated ones.
  *  Damaged copies count, because they are reported as such. */
-static uint32_t count_files(const struct config *config, const struct machines *machines,
-                            const struct file_copy *copies, size_t count, uint32_t target)
+static struct shortage count_files(const struct config *config, const struct machines *machines,
+                                   const struct file_copy *copies, size_t count, uint32_t target, uint32_t newest_round)
 {
     const struct retention retention = {
         .keep = config->snapshot.keep, .hourly = config->snapshot.keep_hourly, .daily = config->snapshot.keep_daily};
     struct snapshot_entry *entries = calloc(count, sizeof *entries);
-    uint32_t *holders = calloc(count, sizeof *holders), files = 0, found = 0;
+    uint32_t *holders = calloc(count, sizeof *holders), files = 0;
+    struct shortage found = {0};
     uint8_t *reasons = malloc(count);
     for (size_t first = 0, end = 0; entries && holders && reasons && first < count; first = end) {
         bool has_file[MACHINES_MAX] = {false};
@@ -39,24 +46,28 @@ static uint32_t count_files(const struct config *config, const struct machines *
             entries[files++] = make_entry(copies[first].file);
     }
     retention_choose(&retention, entries, files, reasons);
-    for (uint32_t i = 1; i < files; i++)
-        found += reasons[i] && holders[i] < target;
+    for (uint32_t i = 0; i < files; i++) {
+        found.has_newest |= entries[i].round == newest_round && holders[i] < target;
+        found.older += entries[i].round < newest_round && reasons[i] && holders[i] < target;
+    }
     free(entries);
     free(holders);
     free(reasons);
     return found;
 }
 
-static uint32_t count_underreplicated(const struct config *config, const struct machines *machines, uint64_t timeout_ns)
+static struct shortage count_underreplicated(const struct config *config, const struct machines *machines,
+                                             uint32_t newest_round, uint64_t timeout_ns)
 {
     Mcomp__Snapshot__V1__List list = MCOMP__SNAPSHOT__V1__LIST__INIT;
     const exchange_request request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_LIST, &list);
     const uint32_t nodes = config_node_count(config);
+    struct shortage found = {0};
     if (config->snapshot.shared || config->snapshot.copies < 2 || machines->count < 2 || machines->nodes < nodes)
-        return 0;
+        return found;
     struct node_query *homes = calloc(nodes, sizeof *homes);
     if (!homes)
-        return 0;
+        return found;
     for (uint32_t node = 0; node < nodes; node++)
         homes[node].is_pinned = true;
     query_all_nodes(homes, config, NULL, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, timeout_ns);
@@ -72,20 +83,26 @@ static uint32_t count_underreplicated(const struct config *config, const struct 
     }
     size_t count = 0;
     struct file_copy *copies = is_complete ? listing_merge(homes, nodes, &count) : NULL;
-    const uint32_t found = copies && count ? count_files(config, machines, copies, count, target) : 0;
+    if (copies && count)
+        found = count_files(config, machines, copies, count, target, newest_round);
     free(copies);
     node_query_close(homes, nodes);
     free(homes);
     return found;
 }
 
-void backup_count_check(struct findings *findings, const struct machines *machines, uint32_t timeout_ms)
+void backup_count_check(struct findings *findings, const struct machines *machines, uint32_t newest_round,
+                        uint32_t timeout_ms)
 {
     if (causes_find(findings->causes, CAUSED_BY_OUTAGE, MCOMP_NO_NODE))
         return;
-    const uint32_t files = count_underreplicated(findings->config, machines, timeout_ms * UINT64_C(1000000));
-    if (files)
+    const struct shortage found =
+        count_underreplicated(findings->config, machines, newest_round, timeout_ms * UINT64_C(1000000));
+    if (found.has_newest)
+        findings_add(findings, MCOMP_NO_NODE, GRADE_HINT, "snapshots",
+                     "the newest one is on fewer machines than snapshot.copies asks for: run 'mcomp machine check'");
+    if (found.older)
         findings_addf(findings, MCOMP_NO_NODE, GRADE_HINT, "snapshots",
                       "%" PRIu32 " older %s on fewer machines than snapshot.copies asks for: run 'mcomp machine check'",
-                      files, files == 1 ? "one is" : "ones are");
+                      found.older, found.older == 1 ? "one is" : "ones are");
 }

@@ -6,8 +6,10 @@
 #include "cli/inspect/findings.h"
 #include "cli/machine/machines.h"
 
-/** Reports the snapshots within retention that fewer than snapshot.copies machines have. Omits the newest, which the
- *  leader copies. Reports none unless all machines that keep snapshots have listed theirs. Blocks. */
-void backup_count_check(struct findings *findings, const struct machines *machines, uint32_t timeout_ms);
+/** Reports the snapshots within retention that fewer than snapshot.copies machines have. Omits those after
+ *  `newest_round`, which the leader may still be copying. Reports none unless all machines that keep snapshots have
+ * listed theirs. Blocks. */
+void backup_count_check(struct findings *findings, const struct machines *machines, uint32_t newest_round,
+                        uint32_t timeout_ms);
 
 #endif

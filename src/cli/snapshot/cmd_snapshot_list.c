@@ -41,6 +41,7 @@ struct listed {
     json_t *header; /* owned; NULL: damaged, or not asked for */
     const uint32_t *node; /* of those that have it, ascending; NULL: it is from a folder */
     size_t nodes;
+    uint32_t machines; /* fewer than `nodes` if some are on one machine */
 };
 
 /* ---- what is printed ---- */
@@ -52,7 +53,7 @@ static const struct table_column columns[COLUMNS] = {
     [COLUMN_PAUSE] = {"PAUSE", true, 2}, [COLUMN_NODES] = {"NODES", false, 0}, [COLUMN_FILE] = {"FILE", false, 0}, [COLUMN_PROBLEM] = {"PROBLEM", false, 0},
 };
 
-/** "0-2, 7" */
+/** "0-2, 7", or "0, 3 (1 machine)" */
 static void print_nodes(char text[TABLE_CELL_BYTES], const struct listed *file)
 {
     size_t used = 0;
@@ -66,6 +67,8 @@ static void print_nodes(char text[TABLE_CELL_BYTES], const struct listed *file)
         end = end - i > 2 ? end : i + 1;
         used += (size_t)n;
     }
+    if (file->machines < file->nodes && used < TABLE_CELL_BYTES)
+        snprintf(text + used, TABLE_CELL_BYTES - used, " (%" PRIu32 " %s)", file->machines, file->machines == 1 ? "machine" : "machines");
 }
 
 static bool fill_row(struct table *table, const struct listed *file)
@@ -147,8 +150,10 @@ static enum cli_exit print_json(const struct cli *cli, struct listed *files, siz
         json_t *nodes = files[i].node ? json_array() : NULL;
         for (size_t j = 0; nodes && j < files[i].nodes; j++)
             json_array_append_new(nodes, json_integer(files[i].node[j]));
-        if (nodes)
+        if (nodes) {
             json_object_set_new(file, "nodes", nodes);
+            json_object_set_new(file, "machines", json_integer(files[i].machines));
+        }
         json_array_append_new(array, file);
     }
     return cli_json_done(cli, output_json(array));
@@ -265,7 +270,7 @@ static enum cli_exit print_answers(const struct cli *cli, struct node_query *ask
 {
     uint32_t nodes = config_node_count(config);
     size_t total = 0, count = 0;
-    struct file_copy *found = listing_merge(asked, nodes, &total);
+    struct file_copy *found = listing_merge_processes(asked, config, &total);
     struct listed *files = calloc(total + 1, sizeof *files);
     uint32_t *node = calloc(total + 1, sizeof *node);
     enum cli_exit code = CLI_FAILED;
@@ -280,6 +285,8 @@ static enum cli_exit print_answers(const struct cli *cli, struct node_query *ask
             files[count - 1].nodes++;
             files[count - 1].is_abandoned |= file->abandoned;
         }
+        for (size_t i = 0; i < count; i++)
+            files[i].machines = listing_count_machines(config, files[i].node, files[i].nodes);
         code = print_files(cli, files, count);
     } else {
         cli_message(cli, "out of memory");
@@ -309,7 +316,8 @@ static enum cli_exit ask_grid(const struct cli *cli, const struct config *config
     if (status != MCOMP_OK)
         return cli_fail_err(cli, &err);
     mcomp__snapshot__v1__response__free_unpacked(response, NULL);
-    struct node_query *asked = calloc(config_node_count(config), sizeof *asked);
+    uint32_t nodes = config_node_count(config);
+    struct node_query *asked = calloc((size_t)2 * nodes, sizeof *asked);
     if (!asked) {
         exchange_close(&exchange);
         return cli_quit(cli, CLI_FAILED, "out of memory");
@@ -317,11 +325,13 @@ static enum cli_exit ask_grid(const struct cli *cli, const struct config *config
     struct node_query *leader = &asked[exchange.node];
     leader->exchange = exchange;
     status = exchange_ask(&leader->exchange, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, exchange_deadline(timeout_ns), &leader->response, &err);
-    if (status == MCOMP_OK)
-        query_all_nodes(asked, config, NULL, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST,
-                        timeout_ns > 0 && timeout_ns < OTHERS_NS ? timeout_ns : OTHERS_NS);
+    if (status == MCOMP_OK) {
+        uint64_t others_ns = timeout_ns > 0 && timeout_ns < OTHERS_NS ? timeout_ns : OTHERS_NS;
+        query_all_nodes(asked, config, NULL, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, others_ns);
+        query_other_processes(asked, asked + nodes, config, NULL, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, others_ns);
+    }
     enum cli_exit code = status == MCOMP_OK ? print_answers(cli, asked, config) : cli_fail_err(cli, &err);
-    node_query_close(asked, config_node_count(config));
+    node_query_close(asked, 2 * nodes);
     free(asked);
     return code;
 }

@@ -81,7 +81,7 @@ class Copies(unittest.TestCase):
             wait_until(lambda: status(grid)["files_without_copy"] == 0, what="the leader to know")
             [listed] = json.loads(grid.mcomp("--json", "snapshot", "list").stdout)
             self.assertEqual((listed["file"], listed["nodes"]), (name, [0, 1]))
-            self.assertRegex(grid.mcomp("snapshot", "list").stdout.decode(), rf" 0, 1 +{name}\n")
+            self.assertRegex(grid.mcomp("snapshot", "list").stdout.decode(), rf" 0, 1 \(1 machine\) +{name}\n")
             # Lose the disk that the snapshot was written to, and restore from the copy.
             shutil.rmtree(grid.snapshot_directory(0))
             [listed] = json.loads(grid.mcomp("--json", "snapshot", "list").stdout)

@@ -2,7 +2,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """Only the first machines keep snapshots, or all machines share one directory."""
 
+import json
 import os
+import select
 import shutil
 import signal
 import subprocess
@@ -12,9 +14,10 @@ from pathlib import Path
 
 from lib import case
 from lib.differentials import SETTINGS, next_snapshot
-from lib.replicated import HOME, SECOND, ReplicatedGrid
+from lib.grid import program
+from lib.replicated import HOME, PRIMARY, SECOND, ReplicatedGrid
 from lib.snapshots import files, status
-from lib.waiting import wait_until
+from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 
 MIB = 1 << 20
 
@@ -101,8 +104,16 @@ class Keepers(unittest.TestCase):
             return name
 
         with Hosts(3, "interval = 0 keep = 2") as grid:
-            older = take_copied()
-            take_copied()
+            older, newest = take_copied(), take_copied()
+
+            def delete_newest_copies() -> bool:
+                if json.loads(grid.mcomp("--json", "snapshot", "status").stdout)["files_without_copy"]:
+                    return False  # the leader would repeat a copy that it has not seen complete
+                for machine in sorted(grid.find_holders(newest))[1:]:
+                    os.unlink(grid.disk(machine, f"snapshots/{newest}"))
+                return b"the newest one is on fewer machines" in grid.mcomp("doctor", check=False).stdout
+
+            wait_until(delete_newest_copies, what="the hint about the newest")
             paths = [Path(grid.disk(machine, "snapshots"), older) for machine in sorted(grid.find_holders(older))]
             content = paths[0].read_bytes()
 
@@ -118,6 +129,66 @@ class Keepers(unittest.TestCase):
             wait_until(lambda: len(grid.find_holders(older)) < 2, what="retention")
             paths[0].write_bytes(content)
             self.assertFalse(has_hint())
+
+    def start_stopped_fetch(self, grid: Hosts, name: str) -> subprocess.Popen[bytes]:
+        """Starts a fetch, and stops it as soon as it has found the file. On a busy machine, it may get further."""
+        temporary = self.enterContext(tempfile.TemporaryDirectory(prefix="mcomp-test-"))
+        command = [program("mcomp"), "-c", grid.config, "--timeout", PATIENCE, "snapshot", "fetch", name, "-"]
+        fetch = subprocess.Popen(command, stdout=subprocess.PIPE, env={**os.environ, "TMPDIR": temporary})
+        self.enterContext(fetch)
+        self.addCleanup(fetch.kill)
+        while not os.listdir(temporary) and not select.select([fetch.stdout], [], [], 0.0002)[0]:
+            pass
+        fetch.send_signal(signal.SIGSTOP)
+        return fetch
+
+    def test_files_are_listed_and_fetched_whichever_process_acts(self) -> None:
+        """With copies = 1, only the leader's machine has a file."""
+
+        def list_holders() -> dict[str, tuple[list[int], int]]:
+            listed = json.loads(grid.mcomp("--json", "snapshot", "list").stdout)
+            return {file["file"]: (file["nodes"], file["machines"]) for file in listed}
+
+        def assert_has_data(file: bytes) -> None:
+            self.assertEqual(grid.mcomp("snapshot", "read", "-", 0, len(data), stdin=file).stdout, data)
+
+        def take_on(machine: int) -> str:
+            return wait_until(lambda: grid.find_holders(name := grid.take()) == {machine} and name, what="its leader")
+
+        with Hosts(3, "interval = 0 copies = 1 keep = 1000") as grid:
+            data = os.urandom(3 * MIB)
+            grid.mcomp("write", 0, stdin=data)
+            name = take_on(0)
+            fetch = self.start_stopped_fetch(grid, name)
+            grid.kill_process(0, HOME)  # no process on machine 0 acts from now on
+            wait_until(lambda: grid.status(0, SECOND).get("copy_role") == PRIMARY, what="the failover")
+            for argument in name, "newest":
+                assert_has_data(grid.mcomp("snapshot", "fetch", argument, "-").stdout)
+            later = take_on(1)
+            self.assertLessEqual({name: ([0], 1), later: ([1], 1)}.items(), list_holders().items())
+            fetch.send_signal(signal.SIGCONT)
+            assert_has_data(fetch.communicate(timeout=PATIENCE_S)[0])
+
+    def test_another_node_takes_the_snapshots_while_the_leader_cannot_write(self) -> None:
+        def read_newest() -> bytes:
+            return grid.mcomp("snapshot", "read", "newest", 0, 5, check=False).stdout
+
+        with Hosts(3, 'interval = "500ms" takeover = "4s"') as grid:
+            blocker = Path(grid.disk(0, "snapshots"))
+            wait_until(blocker.exists, what="the first snapshot")
+            for process in grid.processes_of(0):
+                grid.kill_snapshot_process(*process)
+            shutil.rmtree(blocker)
+            blocker.touch()
+            grid.start_snapshot_processes(*grid.processes_of(0))
+            grid.mcomp("write", 0, "--text", "saved")
+            wait_until(lambda: read_newest() == b"saved", what="a periodic snapshot")
+            grid.wait_for_holders(1, 2)
+            wait_until(lambda: b"cannot write to its folder" in grid.mcomp("doctor", check=False).stdout, what="doctor")
+            blocker.unlink()
+            grid.wait_for_holders(0)
+            log = grid.snapshot_processes[2, HOME].log
+            wait_until(lambda: log().rfind("no longer takes") > log().rfind("takes them meanwhile"), what="the deputy")
 
     @case.only_in_full_runs
     def test_four_copies_with_a_full_keeper(self) -> None:
