@@ -53,7 +53,7 @@ func newPullRequest(name string, address uint64, header bool) *snapRequest {
 }
 
 func (g *Grid) fetch(ctx context.Context, name, path string) *Error {
-	responses, fails := g.callAllSnapd(ctx, func() *snapRequest { return newPullRequest(name, 0, true) },
+	responses, _, fails := g.callAllSnapd(ctx, func() *snapRequest { return newPullRequest(name, 0, true) },
 		func(r *snapResponse) bool { return r.GetPull().GetHeader() != nil })
 	var holders []int
 	fail := failf(NotFound, "no node has a snapshot %q: Snapshots lists all", name)

@@ -27,7 +27,7 @@ var snapdPollInterval = time.Second // interval between liveness checks of a bus
 type SnapshotFile struct {
 	Name    string
 	Bytes   uint64 // file size, or 0 if unknown
-	Nodes   []int  // nodes that have the file
+	Nodes   []int  // nodes on whose home machines the file is
 	Header  *SnapshotHeader
 	Problem string // why the file is unusable; if set, Header is nil
 }
@@ -176,7 +176,7 @@ func (g *Grid) Snapshots(ctx context.Context) (files []SnapshotFile, silent []er
 }
 
 func (g *Grid) listSnapshots(ctx context.Context) (files []SnapshotFile, silent []error, err error) {
-	responses, fails := g.callAllSnapd(ctx, func() *snapRequest { return &snapRequest{Op: &snapRequest_List{List: &snapList{}}} },
+	responses, hosts, fails := g.callAllSnapd(ctx, func() *snapRequest { return &snapRequest{Op: &snapRequest_List{List: &snapList{}}} },
 		func(r *snapResponse) bool { return r.GetList() != nil })
 	type key struct {
 		name  string
@@ -198,7 +198,11 @@ func (g *Grid) listSnapshots(ctx context.Context) (files []SnapshotFile, silent 
 					files[at].Problem = "damaged"
 				}
 			}
-			files[at].Nodes = append(files[at].Nodes, number)
+			holder := findHostNode(hosts, number)
+			if i := sort.SearchInts(files[at].Nodes, holder); i == len(files[at].Nodes) || files[at].Nodes[i] != holder {
+				files[at].Nodes = append(files[at].Nodes, holder)
+				sort.Ints(files[at].Nodes)
+			}
 		}
 	}
 	if len(silent) == len(responses) {
@@ -209,6 +213,20 @@ func (g *Grid) listSnapshots(ctx context.Context) (files []SnapshotFile, silent 
 		return a.Name > b.Name || (a.Name == b.Name && a.Header != nil && b.Header == nil)
 	})
 	return files, silent, nil
+}
+
+// snapdHosts are the hosts of a node's home snapshot process, and of the one that has responded.
+type snapdHosts struct{ home, used string }
+
+// findHostNode returns the node that is at home on the machine that has responded for a node, or else that node. A second process shares that node's disk,
+// so its files are no further copies.
+func findHostNode(hosts []snapdHosts, number int) int {
+	for i := 0; i < len(hosts) && hosts[number].home != hosts[number].used; i++ {
+		if hosts[i].home == hosts[number].used {
+			return i
+		}
+	}
+	return number
 }
 
 // PastSince returns the earliest time that the journals of all nodes cover, and that FetchPast can therefore fetch. It fails with NotFound if there is none.
@@ -234,16 +252,17 @@ func (g *Grid) PastSince(ctx context.Context) (since time.Time, err error) {
 }
 
 // callAllSnapd sends a request to all snapshot processes concurrently. Once one has responded, the others get only a short time to do so.
-func (g *Grid) callAllSnapd(ctx context.Context, request func() *snapRequest, accept func(*snapResponse) bool) ([]*snapResponse, []*Error) {
+func (g *Grid) callAllSnapd(ctx context.Context, request func() *snapRequest, accept func(*snapResponse) bool) ([]*snapResponse, []snapdHosts, []*Error) {
 	g.tryRefreshNodes(ctx)
 	inner, cancel := context.WithCancel(ctx)
 	defer cancel()
 	nodes := g.joinedNodes()
 	responses, fails := make([]*snapResponse, len(nodes)), make([]*Error, len(nodes))
+	hosts := make([]snapdHosts, len(nodes))
 	came := make(chan int)
 	for i := range nodes {
 		go func(i int) {
-			responses[i], fails[i] = g.callSnapd(inner, i, request(), accept)
+			responses[i], fails[i] = g.callSnapdAt(inner, i, request(), accept, &hosts[i])
 			came <- i
 		}(i)
 	}
@@ -265,11 +284,16 @@ func (g *Grid) callAllSnapd(ctx context.Context, request func() *snapRequest, ac
 			cancel()
 		}
 	}
-	return responses, fails
+	return responses, hosts, fails
 }
 
 // callSnapd sends one request to a node's snapshot process.
 func (g *Grid) callSnapd(ctx context.Context, number int, request *snapRequest, accept func(*snapResponse) bool) (*snapResponse, *Error) {
+	return g.callSnapdAt(ctx, number, request, accept, &snapdHosts{})
+}
+
+// callSnapdAt is like callSnapd, and fills in hosts once it has connected.
+func (g *Grid) callSnapdAt(ctx context.Context, number int, request *snapRequest, accept func(*snapResponse) bool, hosts *snapdHosts) (*snapResponse, *Error) {
 	timeout := failoverTimeout
 	if request.GetList() != nil || request.GetPullFile() != nil {
 		timeout = 0 // either process of a node can handle these requests
@@ -279,6 +303,8 @@ func (g *Grid) callSnapd(ctx context.Context, number int, request *snapRequest, 
 		return nil, fail
 	}
 	defer x.close()
+	hosts.used, _, _ = net.SplitHostPort(x.node.address())
+	hosts.home, _, _ = net.SplitHostPort(x.home)
 	response, fail := x.call(ctx, request)
 	if fail == nil {
 		fail = x.checkResponse(response, accept(response))
@@ -293,6 +319,7 @@ func (g *Grid) callSnapd(ctx context.Context, number int, request *snapRequest, 
 type snapdConn struct {
 	*conn
 	last uint64 // id of the last request
+	home string // address of the node's home snapshot process
 }
 
 // discoverSnapd fills in the addresses of a node's snapshot processes from the first server that responds. Servers before 0.4 report none.
@@ -336,14 +363,19 @@ func (g *Grid) openSnapd(ctx context.Context, number int, timeout time.Duration)
 		return nil, failf(FailedPrecondition, "node %d has no snapshot_address: give each node one in mcomp.cfg, as in node %d { address = \"HOST:PORT\" "+
 			"snapshot_address = \"HOST:PORT\" }, or in Config.SnapshotAddresses", number, number)
 	}
+	var x *snapdConn
+	var fail *Error
+	address := config.SnapshotAddress
 	if config.SecondSnapshotAddress != "" {
-		x, fallback := g.findActive(ctx, number, addresses, timeout)
-		if x != nil {
-			return x, nil
-		}
-		addresses[0] = fallback
+		x, address = g.findActive(ctx, number, addresses, timeout)
 	}
-	return g.connectSnapd(ctx, number, addresses[0])
+	if x == nil {
+		if x, fail = g.connectSnapd(ctx, number, address); fail != nil {
+			return nil, fail
+		}
+	}
+	x.home = config.SnapshotAddress
+	return x, nil
 }
 
 // findActive connects to the snapshot process that runs next to the node's serving process. If neither is active, it returns only the address to use.

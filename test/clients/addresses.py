@@ -5,7 +5,7 @@ private network in which only the servers can resolve the host name "inside".
 
 Each program in addresses/ reads lines of the form "COMMAND TIMEOUT_MS ARGUMENT", and prints "ok" or an error. The
 commands are `open` with a file or connection string, `add` with a node whose first word it increments, and `close`.
-All but C also have `snapshot`, which takes one.
+All but C also have `snapshot`, which takes one, and `holders`, which prints the nodes of the newest in place of "ok".
 """
 
 from __future__ import annotations
@@ -33,12 +33,13 @@ from languages import environment, programs
 from lib import case, network
 from lib.forwarder import Forwarder
 from lib.grid import Daemon, Grid, program
-from lib.replicated import HOME, SECOND, ReplicatedGrid
+from lib.replicated import HOME, SECOND, LoopbackHosts, ReplicatedGrid
 from lib.snapshots import late
 from lib.stalls import repeat_if_stalled, timing
 from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 
 OFFSET = 1000  # outside_port_offset
+NOT_IN_C = "snapshot", "holders"
 FIXED_PORTS = itertools.count(7000)
 
 
@@ -137,7 +138,7 @@ class Scenario(unittest.TestCase):
         return str(path)
 
     def send(self, command: str, argument: object, timeout_s: float = PATIENCE_S) -> dict[str, str]:
-        clients = {name: client for name, client in self.clients.items() if (name, command) != ("c", "snapshot")}
+        clients = {name: client for name, client in self.clients.items() if name != "c" or command not in NOT_IN_C}
         for client in clients.values():
             print(command, int(timeout_s * 1000), argument, file=client.stdin, flush=True)
         return {name: client.stdout.readline().strip() for name, client in clients.items()}
@@ -459,6 +460,13 @@ class TwoCopies(Scenario):
         (self.directory / "clients" / "hosts").write_text("127.0.0.3 moving\n")
         self.add()
         self.close()
+
+    def test_two_nodes_on_one_disk_list_one_copy(self) -> None:
+        grid = self.start(LoopbackHosts, own_disks=True, snapd=True, snapshot="interval = 0 copies = 1")
+        self.succeed("open", grid.config)
+        self.fail_over(0)
+        wait_until(lambda: grid.mcomp("snapshot", "now", check=False).returncode == 0, what="a snapshot")
+        self.assertEqual(set(self.send("holders", "-").values()), {"1"})
 
     @case.only_in_full_runs
     def test_unknown_second_process(self) -> None:

@@ -232,3 +232,18 @@ class ReplicatedGrid(Grid):
         for port in self.second_ports + self.second_snapshot_ports:
             port.close()
         return faults
+
+
+class LoopbackHosts(ReplicatedGrid):
+    """Each machine has its own loopback address."""
+
+    def snapshot_host(self, node: int = 0) -> str:
+        return f"127.0.9.{node + 1}"
+
+    def address(self, node: int, side: int) -> tuple[str, int]:
+        return self.snapshot_host(self.machine_of(node, side)), super().address(node, side)[1]
+
+    def config_files(self, text: str) -> dict[str, str]:
+        for node in range(self.nodes):
+            text = text.replace(f'"127.0.0.1:{self.port(node)}"', f'"{self.snapshot_host(node)}:{self.port(node)}"')
+        return super().config_files(text)

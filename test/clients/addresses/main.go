@@ -5,8 +5,10 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	mcomp "mcomp.internal/mcomp.git/clients/go"
@@ -26,6 +28,12 @@ func run(command string, timeout time.Duration, argument string) (err error) {
 	case "snapshot":
 		_, err = grid.TakeSnapshot(ctx)
 		return err
+	case "holders":
+		files, _, err := grid.Snapshots(ctx)
+		if err != nil {
+			return err
+		}
+		return errors.New(strings.ReplaceAll(strings.Trim(fmt.Sprint(files[0].Nodes), "[]"), " ", ","))
 	case "close":
 		return grid.Close()
 	}

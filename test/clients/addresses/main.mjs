@@ -16,6 +16,9 @@ for await (const line of createInterface({input: process.stdin})) {
             await grid.close();
         } else if (command === "snapshot") {
             await grid.takeSnapshot({timeoutMs});
+        } else if (command === "holders") {
+            console.log((await grid.snapshots({timeoutMs})).files[0].nodes.join());
+            continue;
         } else {
             if (Number(argument) >= grid.totalNodes) await grid.refreshNodes();
             await grid.fetchAdd(Number(argument) * SEGMENT_BYTES, 1, {timeoutMs});

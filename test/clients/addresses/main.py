@@ -29,6 +29,9 @@ def main() -> None:
                 wait(grid.close())
             elif command == "snapshot":
                 wait(grid.take_snapshot(timeout=timeout))
+            elif command == "holders":
+                print(",".join(map(str, wait(grid.snapshots(timeout=timeout))[0].nodes)), flush=True)
+                continue
             else:
                 if int(argument) >= grid.config.total_nodes:
                     wait(grid.refresh_nodes())

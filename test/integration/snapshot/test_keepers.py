@@ -15,29 +15,22 @@ from pathlib import Path
 from lib import case
 from lib.differentials import SETTINGS, next_snapshot
 from lib.grid import program
-from lib.replicated import HOME, PRIMARY, SECOND, ReplicatedGrid
+from lib.replicated import HOME, PRIMARY, SECOND, LoopbackHosts
 from lib.snapshots import files, status
 from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 
 MIB = 1 << 20
 
 
-class Hosts(ReplicatedGrid):
+class Hosts(LoopbackHosts):
     """Each machine has its own loopback address and disk. With `mounts`, its snapshots are in MOUNTS/MACHINE."""
 
     def __init__(self, nodes: int, snapshot: str = "interval = 0", mounts: Path | None = None) -> None:
         super().__init__(nodes, own_disks=True, snapd=True, snapshot=snapshot)
         self.mounts = mounts
 
-    def snapshot_host(self, node: int = 0) -> str:
-        return f"127.0.9.{node + 1}"
-
-    def address(self, node: int, side: int) -> tuple[str, int]:
-        return self.snapshot_host(self.machine_of(node, side)), super().address(node, side)[1]
-
     def config_files(self, text: str) -> dict[str, str]:
         for node in range(self.nodes):
-            text = text.replace(f'"127.0.0.1:{self.port(node)}"', f'"{self.snapshot_host(node)}:{self.port(node)}"')
             if self.mounts and not os.path.exists(self.disk(node, "")):
                 os.mkdir(self.disk(node, ""))
                 os.symlink(self.mounts / str(node), self.disk(node, "snapshots"))

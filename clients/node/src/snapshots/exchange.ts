@@ -72,6 +72,14 @@ export class SnapdConnection implements FrameSink {
         this.endpoint = context.nodes.listed[node]?.config.snapshotAddress;
     }
 
+    /** The node that is at home on the connected process's machine, or else the process's own node. A second process
+     *  shares that node's disk, so its files are no further copies. */
+    get hostNode(): number {
+        const {listed, count} = this.context.nodes;
+        const isHome = (node: number) => listed[node]?.config.snapshotAddress?.host === this.endpoint?.host;
+        return [this.node, ...Array(count).keys()].find(isHome) ?? this.node;
+    }
+
     /** Closes the connection and cancels the request in flight. */
     close(): void {
         this.isClosed = true;

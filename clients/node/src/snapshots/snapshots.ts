@@ -22,7 +22,7 @@ export interface SnapshotInfo {
     readonly name: string;
     /** File size in bytes, or 0n if unknown. */
     readonly bytes: bigint;
-    /** The nodes that have the file. */
+    /** The nodes on whose home machines the file is. */
     readonly nodes: readonly number[];
     /** The file's header, or undefined if the file is damaged. */
     readonly header: SnapshotHeader | undefined;
@@ -174,14 +174,19 @@ export class Snapshots {
     // ---- listing ----
 
     async list(): Promise<SnapshotList> {
-        const responses = await this.queryAll((conn) => conn.request({case: "list", value: {}}, "list")),
+        const holders: number[] = [];
+        const responses = await this.queryAll(async (conn) => {
+                const response = await conn.request({case: "list", value: {}}, "list");
+                holders[conn.node] = conn.hostNode;
+                return response;
+            }),
             files = new Map<string, SnapshotInfo>();
         const failures = responses.filter((item): item is McompError => item instanceof McompError);
         if (failures.length === responses.length) throw failures[0]!;
         responses.forEach((response, node) => {
             for (const {name, bytes, header, problem} of response instanceof McompError ? [] : response.file) {
                 const key = `${name} ${header ? "" : "damaged"}`,
-                    nodes = [...(files.get(key)?.nodes ?? []), node];
+                    nodes = [...new Set(files.get(key)?.nodes).add(holders[node]!)].sort((a, b) => a - b);
                 files.set(
                     key,
                     withJSON({

@@ -34,7 +34,7 @@ class SnapshotFile:
 
     name: str
     bytes: int  #: file size, or 0 if unknown
-    nodes: tuple[int, ...]  #: the nodes that have the file
+    nodes: tuple[int, ...]  #: the nodes on whose home machines the file is
     header: SnapshotHeader | None  #: None if the file is damaged
     problem: str = ""  #: describes the damage
 
@@ -280,12 +280,27 @@ async def _query_all(options: Options, query: Callable[[int], Coroutine[Any, Any
             task.cancel()
 
 
+def _find_host_node(conn: DaemonConnection) -> int:
+    """Returns the node that is at home on the connected daemon's machine, or else the daemon's own node. A second
+    process shares that node's disk, so its files are no further copies."""
+    config = conn.options.config
+    for node in conn.node, *range(config.total_nodes):
+        home = config._listed[node].snapshot_address
+        if home and conn.address and home.host == conn.address.host:
+            return node
+    return conn.node
+
+
 async def list_snapshots(options: Options, timeout: float) -> SnapshotList:
     """Lists the files of all nodes that respond. Raises an error if none does."""
 
+    holders: dict[int, int] = {}
+
     async def query(node: int) -> Any:
         async with DaemonConnection(options, node) as conn:
-            return await conn.call("list", "list", asyncio_timeout(timeout))
+            answer = await conn.call("list", "list", asyncio_timeout(timeout))
+            holders[node] = _find_host_node(conn)
+            return answer
 
     found = SnapshotList()
     files: dict[tuple[str, bool], SnapshotFile] = {}
@@ -300,7 +315,7 @@ async def list_snapshots(options: Options, timeout: float) -> SnapshotList:
             known = files.get((file.name, is_valid))
             header, nodes = (
                 parse_header(file.header) if is_valid else None,
-                known.nodes + (node,) if known else (node,),
+                tuple(sorted({holders[node], *(known.nodes if known else ())})),
             )
             files[file.name, is_valid] = SnapshotFile(
                 file.name, file.bytes, nodes, header, "" if is_valid else file.problem or "damaged"
