@@ -57,7 +57,10 @@ class ChangeCase(unittest.TestCase):
         )
 
     def read_files(self) -> dict[pathlib.Path, bytes]:
-        return {path: path.read_bytes() for path in self.config.parent.rglob("*") if path.is_file()}
+        """Omits the directories that a running grid writes."""
+        top = self.config.parent
+        paths = (path for path in top.rglob("*") if path.relative_to(top).parts[0] not in ("state", "snapshots"))
+        return {path: path.read_bytes() for path in paths if path.is_file()}
 
     def assert_refused(self, text: str, *arguments: str, status: int = 1) -> None:
         before = self.read_files()
