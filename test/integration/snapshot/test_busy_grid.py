@@ -9,6 +9,8 @@ import threading
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
+import numpy as np
+
 from lib import case
 from lib.durable import DurableGrid
 from lib.grid import Grid
@@ -90,6 +92,17 @@ class OneCopy(unittest.TestCase):
     def test_scattered_writes(self):
         self.fill()
         self.assert_snapshots_succeed(lambda: self.bench("write"))
+
+    def test_updates_of_an_array(self):
+        self.fill()
+        table = self.client.array(0, (DATA_BYTES // 512, 64), "i8")
+        rng = np.random.default_rng()
+
+        def update():
+            table.add_at(rng.integers(len(table), size=1 << 16), 1)
+            np.add(table, 1, out=table)
+
+        self.assert_snapshots_succeed(update)
 
     @case.only_in_full_runs
     def test_bulk_load(self):
