@@ -286,6 +286,7 @@ def compare(options: argparse.Namespace) -> None:
     measured = []
     with contextlib.ExitStack() as stack:
         contenders = [Contender(stack, store, max(work.clients for work in works)) for store in stores]
+        stack.callback(connect.cache_clear)  # closes the connections before their servers stop
         for work in works:
             results = measure_work(work, contenders, options)
             measured.append((work, results))
