@@ -14,12 +14,9 @@ import unittest
 import warnings
 from unittest import mock
 
-from lib import case
-from lib.grid import Grid
-from lib.waiting import PATIENCE_S
-
 VERSION = "2.16.0"
-PACKAGE = pathlib.Path(__file__).resolve().parents[2] / "clients" / "python"
+TOP = pathlib.Path(__file__).resolve().parents[2]
+PACKAGE = TOP / "clients" / "python"
 
 
 def restart_with_pytorch():
@@ -37,7 +34,11 @@ if not importlib.util.find_spec("torch"):
 import numpy as np  # noqa: E402
 import torch  # noqa: E402
 
+sys.path.insert(0, str(TOP / "test"))
+from lib import case  # noqa: E402
+from lib.grid import Grid  # noqa: E402
 from lib.python_client import mcomp  # noqa: E402
+from lib.waiting import PATIENCE_S  # noqa: E402
 
 
 class Rows(torch.utils.data.Dataset):
