@@ -245,6 +245,21 @@ uint64_t capture_preserved(const struct capture *capture)
     return 42;
 }
 
+uint64_t capture_slots_saved(const struct capture *capture UNUSED, uint32_t round UNUSED)
+{
+    return 0;
+}
+
+uint64_t capture_paced_ns(const struct capture *capture UNUSED, uint32_t round UNUSED)
+{
+    return 0;
+}
+
+void capture_report_remainder(struct capture *capture UNUSED, uint32_t round UNUSED, uint64_t offset, uint64_t end)
+{
+    MC_ASSERT(offset <= end);
+}
+
 uint64_t capture_server_ns(const struct capture *capture)
 {
     (void)capture;
