@@ -112,9 +112,20 @@ func (l *Log) advance(entry *LogEntry) logPosition {
 	return at
 }
 
+// enterReaders returns the window that a waiting reader must leave, or nil if ctx or its wait ends first. Readers at one position wait for the same entry, so
+// only a few need to wait at the node, which has limited memory for them.
+func (l *Log) enterReaders(ctx context.Context, at logPosition, limit waitLimit) *callWindow {
+	key := windowKey{structure: l.name, class: fmt.Sprint("read ", at.number, at.timeMs)}
+	return l.grid.windows.enter(ctx, key, windowCalls, &limit, nil)
+}
+
 func (l *Log) read(ctx context.Context, at logPosition, wait time.Duration) ([]*LogEntry, error) {
 	needsTime := at.number > 0 && at.timeMs == 0 // only a non-blocking request returns the time
 	for begin := time.Now(); ; {
+		var window *callWindow
+		if !needsTime && time.Since(begin) < wait {
+			window = l.enterReaders(ctx, at, waitLimit{begin, wait})
+		}
 		left := wait - time.Since(begin)
 		part := left
 		if part > logWait {
@@ -132,6 +143,7 @@ func (l *Log) read(ctx context.Context, at logPosition, wait time.Duration) ([]*
 			read := &pbLogRead{Part: region.part, After: at.number, AfterTimeMs: at.timeMs, WaitMs: until.ms()}
 			return &pbRequest{Op: &pbRequest_LogRead{LogRead: read}}
 		}, func(r *pbResponse) bool { return r.GetLogRead() != nil })
+		l.grid.windows.leave(window, false)
 		if errors.Is(err, OutOfRange) { // after this error, the caller may read the new log from any position
 			l.last.Store(&logPosition{number: at.number, isLost: true})
 		}

@@ -11,7 +11,7 @@ import (
 )
 
 // Admission control for bursts. While a Grid has few calls, it only counts them. Further ones enter a window before they do any work, and wait in FIFO order
-// while it is full. Calls that wait at a node use no window.
+// while it is full. Calls that wait at a node use none of these windows.
 
 const (
 	windowCalls     = 512             // calls in progress in one window, and outside all windows

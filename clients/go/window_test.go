@@ -227,3 +227,23 @@ func TestDefaultTimeoutRestartsWithProgress(t *testing.T) {
 		t.Error("a success has not restarted the timeout")
 	}
 }
+
+func TestMostReadersOfALogWaitInTheLibrary(t *testing.T) {
+	const waiting = 100
+	_, g := serve(t, 1, "8MiB")
+	ctx, news := patient(t), g.Log("news")
+	check(t, errorOf(news.Read(ctx, 0, 0)))
+	results := startBurst(windowCalls+waiting, func(int) error {
+		entries, err := news.Read(ctx, 0, time.Hour)
+		if err == nil && len(entries) != 1 {
+			return errors.New("a reader has missed the entry")
+		}
+		return err
+	})
+	until(func() bool { return countWaiters(g) == waiting })
+	check(t, errorOf(news.Read(ctx, 0, time.Millisecond)))
+	check(t, errorOf(news.Append(ctx, 1)))
+	for i := 0; i < windowCalls+waiting; i++ {
+		check(t, <-results)
+	}
+}
