@@ -121,6 +121,30 @@ test("bursts", (context) =>
             found.forEach((result, i) => assert.equal(result.committed && result.befores[1], BigInt(i)));
         });
 
+        await run("transactions without steps do not overtake those with steps", async (grid) => {
+            const entries = grid.dict("mixed");
+            await entries.set("count", 0);
+            const found = await burst((i) => {
+                const one = i % 2 ? grid.transaction().add(entries, "count") : grid.transaction();
+                return one
+                    .add(WORDS - 128, 1)
+                    .add(NODE_BYTES + WORDS - 128, 1)
+                    .commit();
+            });
+            found.forEach((result, i) => assert.equal(result.committed && result.befores[0], BigInt(i)));
+        });
+
+        await run("most readers of a log wait in the library", async (grid) => {
+            const log = grid.log("readers", {size: 1 << 20});
+            await log.state();
+            const counts = countRequests(grid),
+                readers = burst(() => log.read().next());
+            assert.ok((await log.read({waitMs: 10}).next()).done);
+            await log.append("news");
+            for (const {value} of await readers) assert.equal(value?.data, "news");
+            assert.ok(counts.most < 2 * CALLS_MAX, `${counts.most} requests at once`);
+        });
+
         await run("waiting takes leave lanes for other calls", async (grid) => {
             const queues = [grid.jobs("waiting0"), grid.jobs("waiting1"), grid.jobs("waiting2")],
                 pools = [0, 1].map((node) => grid["context"].conn(node).sessions);

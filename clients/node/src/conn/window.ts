@@ -150,6 +150,8 @@ export class Windows {
     succeededAt = -Infinity;
     /** When the program last finished starting calls, if that took long. */
     burstEndedAt = -Infinity;
+    /** The number of transactions with bytes that wait in the window for steps. */
+    queuedCommits = 0;
     private readonly byNode: Window[] = [];
     private readonly byKey = new Map<string, Window>();
     private sweepSize = IDLE_WINDOWS_MIN;

@@ -14,7 +14,7 @@ import {type CompareResult, type Items, Plan} from "../txn/plan.js";
 import type {ByteRange, Region} from "../regions/region.js";
 import {type CommitOptions, Run} from "../txn/run.js";
 import {checkRange, checkWord, type Integer, toBigInt, toLength, toWord, WORD_BYTES} from "../base/split.js";
-import {commitWithSteps, type RefusedStep, type StepCommitResult, type StepItem} from "../structures/step_transaction.js";
+import {commitInOrder, commitWithSteps, type RefusedStep, type StepCommitResult, type StepItem} from "../structures/step_transaction.js";
 import {checkOptions, OPTIONS} from "../base/options.js";
 
 /** What became of a transaction. */
@@ -247,10 +247,16 @@ export class Transaction {
             if (lock && lock.state !== "held") // its bytes may not show that: the release may be in flight, or others may share it
                 throw new McompError({...why, ranges: new Plan(items, this.context).changes("notDone")});
         }
-        if (this.steps.length > 0)
-            return this.resultOf(await commitWithSteps(items, [...this.steps], this.context, options, this.defaultMs));
-        const plan = new Plan(items, this.context);
-        return this.resultOf({plan, committed: await new Run(this.context, plan, options, this.defaultMs).run()});
+        const {context, defaultMs} = this;
+        if (this.steps.length > 0) {
+            const steps = [...this.steps];
+            return this.resultOf(await commitInOrder(items, steps, context, options, defaultMs,
+                (timed) => commitWithSteps(items, steps, context, timed, defaultMs)));
+        }
+        const plan = new Plan(items, context);
+        return this.resultOf({plan, committed: await (context.windows.queuedCommits > 0 && !options.waitMs
+            ? commitInOrder(items, [], context, options, defaultMs, async (timed) => await new Run(context, plan, timed, defaultMs).run())
+            : new Run(context, plan, options, defaultMs).run())});
     }
 
     /** Errors: that of a fence which has not held. */

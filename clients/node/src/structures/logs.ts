@@ -2,11 +2,13 @@
 // Event logs. See docs/use/logs.md.
 import {create} from "@bufbuild/protobuf";
 import {now} from "../base/context.js";
-import {fail, hasStatus} from "../base/errors.js";
+import {fail, hasStatus, ignoreStatus} from "../base/errors.js";
 import {checkOptions, OPTIONS} from "../base/options.js";
 import type {Integer} from "../base/split.js";
 import {warnOnce} from "../base/warnings.js";
+import {Admission} from "../conn/admission.js";
 import {type CallOptions, checkTimeout} from "../conn/call.js";
+import type {Window} from "../conn/window.js";
 import {
     LogAppendSchema,
     type LogReadResult,
@@ -104,6 +106,18 @@ export class LogStore extends Structure {
         };
     }
 
+    /** Returns the window that a waiting reader must leave, or undefined if its wait has ended before it got a place.
+     *  Readers at one position wait for the same entry, so only a few need to wait at the node, which has limited
+     *  memory for them. */
+    enterReaders(at: Position, timeoutMs: number, signal?: AbortSignal): Window | Promise<Window | undefined> {
+        const {context} = this.access,
+            window = context.windows.get(`read ${at.number} ${at.timeMs} ${this.region}`);
+        if (window.tryEnter()) return window;
+        return new Admission(context, {timeoutMs, signal}, Infinity, window)
+            .run()
+            .catch(ignoreStatus("DEADLINE_EXCEEDED"));
+    }
+
     /** Reads as many of the next entries as fit into one response. Returns none if `waitMs` elapses first. */
     async next({number, timeMs}: Position, waitMs: number, options: CallOptions): Promise<LogReadResult> {
         this.access.checkOpen();
@@ -186,9 +200,14 @@ export class Log<Value = unknown> {
         let last = store.position.number === after ? store.position : {number: after, timeMs: 0n};
         let needsTime = after > 0 && last.timeMs === 0n; // only a non-blocking read returns the timestamp
         for (let deadline = now() + Number(waitMs); !signal?.aborted; ) {
-            const pollMs = needsTime ? 0 : requestWaitMs(deadline);
-            let batch: LogReadResult;
+            let batch: LogReadResult, window: Window | undefined;
             try {
+                const leftMs = needsTime ? 0 : deadline - now();
+                if (leftMs > 0) {
+                    const place = store.enterReaders(last, leftMs, signal);
+                    window = place instanceof Promise ? await place : place;
+                }
+                const pollMs = window ? requestWaitMs(deadline) : 0;
                 batch = await store.next(last, pollMs, {
                     timeoutMs: pollMs > 0 ? pollMs + timeoutMs : options.timeoutMs,
                     signal,
@@ -197,6 +216,8 @@ export class Log<Value = unknown> {
                 if (signal?.aborted && hasStatus(error, "CANCELLED")) return;
                 await pauseForRetry(error, deadline);
                 continue;
+            } finally {
+                window?.leave();
             }
             if (needsTime && batch.entries.length === 0)
                 store.position = last = {number: after, timeMs: batch.afterTimeMs};

@@ -143,23 +143,33 @@ export interface StepCommitResult {
     readonly refused?: RefusedStep;
 }
 
-/** Commits a transaction that has steps. Opens or creates their regions first, and grows full ones if possible. */
-export async function commitWithSteps(
+/** Runs `commit` in the window of transactions with steps. While one with bytes waits there, those without steps must
+ *  pass it too, or they would overtake it. */
+export async function commitInOrder<Result>(
     items: Items,
     steps: readonly StepItem[],
     context: Context,
     options: CommitOptions,
     defaultMs: number,
-): Promise<StepCommitResult> {
-    let window = context.windows.get("steps", undefined, HOLD_MAX_MS);
-    if (!window.tryEnter()) {
+    commit: (options: CommitOptions) => Promise<Result>,
+): Promise<Result> {
+    const {windows} = context,
+        hasBytes = items.compares.length + items.reads.length + items.writes.length + items.adds.length > 0;
+    let window = windows.get("steps", undefined, HOLD_MAX_MS);
+    // a place may be free while admitted calls have yet to resume
+    if ((hasBytes && windows.queuedCommits > 0) || !window.tryEnter()) {
         options = withDeadline(options, defaultMs);
-        window = await new Admission(context, options, defaultMs, window, () =>
-            narrowWindow(items, steps, context),
-        ).run();
+        if (hasBytes) windows.queuedCommits++;
+        try {
+            window = await new Admission(context, options, defaultMs, window, () =>
+                narrowWindow(items, steps, context),
+            ).run();
+        } finally {
+            if (hasBytes) windows.queuedCommits--;
+        }
         for (const {structure} of steps) structure.refreshLayout();
     }
-    return await window.leaveAfterward(commitAdmitted(items, steps, context, options, defaultMs));
+    return await window.leaveAfterward(commit(options));
 }
 
 /** Returns the key of the window to which a transaction moves if that of all transactions with steps stalls. */
@@ -172,7 +182,8 @@ function narrowWindow(items: Items, steps: readonly StepItem[], context: Context
     return `steps ${[...nodes].sort().join()}`;
 }
 
-async function commitAdmitted(
+/** Commits a transaction that has steps. Opens or creates their regions first, and grows full ones if possible. */
+export async function commitWithSteps(
     items: Items,
     steps: readonly StepItem[],
     context: Context,
