@@ -14,7 +14,7 @@ from unittest import mock
 
 import support
 from lib import grid as real
-from lib.waiting import PATIENCE_S
+from lib.waiting import PATIENCE_S, wait_until
 
 import mcomp
 from mcomp._conn import window
@@ -112,7 +112,9 @@ class Bursts(unittest.IsolatedAsyncioTestCase):
                     most[:] = max(most[0], 0 if kind == "worker" else len(self.waiting)), most[1] + (not call.flight)
                     return await driver(self, call, timeout)
 
-                with mock.patch.object(mcomp.aio._Driver, "run", run):
+                # on a slow machine, a window would count as stalled, and its waiters would move to others
+                unsplit = mock.patch.object(window.Windows, "_move", lambda *_: False)
+                with mock.patch.object(mcomp.aio._Driver, "run", run), unsplit:
                     await asyncio.gather(*(call(target, i) for i in range(COUNT)))
                 self.assertLess(requests.lookups, window.CALLS_MAX / 2)
                 self.assertLess(most[0], 2.5 * window.CALLS_MAX, "calls in progress")
@@ -143,10 +145,35 @@ class Bursts(unittest.IsolatedAsyncioTestCase):
             await jobs.put_many(range(3))
             self.assertEqual([await job.done() for job in await takes], [True] * 3)
 
+    async def test_most_readers_of_a_log_wait_in_the_library(self):
+        grid = await self.open()
+        log = grid.log("readers", "1MiB")
+        await log.state()
+        readers = asyncio.gather(*(log.read().__anext__() for _ in range(COUNT)))
+        await asyncio.sleep(0)
+        self.assertEqual(len(grid._driver.waiting), window.CALLS_MAX)
+        self.assertEqual([entry async for entry in log.read(wait=0.01)], [])
+        await log.append("news")
+        self.assertEqual([entry.data for entry in await readers], ["news"] * COUNT)
+
     async def test_transactions_on_the_same_words_keep_their_order(self):
         grid = await self.open()
         found = await asyncio.gather(*(transfer(grid, -64) for _ in range(COUNT)))
         self.assertEqual([one.adds[1] for one in found], list(range(COUNT)))
+
+    async def test_transactions_without_steps_do_not_overtake_those_with_steps(self):
+        grid = await self.open()
+        entries = grid.dict("mixed")
+        await entries.put("count", 0)
+        own = NODE_BYTES * entries._entries.cached_node(b"count")
+        for words in [own + WORDS - 128], [WORDS - 192, NODE_BYTES + WORDS - 192]:
+            commits = []
+            for i in range(COUNT):
+                one = grid.transaction().add(entries, "count") if i % 2 else grid.transaction()
+                for word in words:
+                    one.add(word, 1)
+                commits.append(one.commit())
+            self.assertEqual([one.adds[0] for one in await asyncio.gather(*commits)], list(range(COUNT)))
 
     async def test_default_timeout_does_not_run_while_calls_ahead_succeed(self):
         """Each response advances the clock, so that a burst takes twice the timeout."""
@@ -177,6 +204,16 @@ class Bursts(unittest.IsolatedAsyncioTestCase):
             stuck = asyncio.gather(*map(entries.get, keys[1]), *(transfer(grid, 64 * i) for i in range(COUNT)))
             await asyncio.wait_for(asyncio.gather(*map(entries.get, keys[0]), grid.read(WORDS - 4096, 8)), PATIENCE_S)
         await stuck
+
+    def test_threads_on_a_node_that_is_down_delay_no_others(self):
+        with mcomp.Grid(self.real.config, timeout=math.inf, max_sessions=2) as grid, ThreadPoolExecutor(4) as pool:
+            with support.stopped(self.real.servers[1]):
+                stuck = [pool.submit(grid.read, NODE_BYTES + WORDS, 8) for _ in range(4)]
+                wait_until(lambda: len(grid._waiting) == 2)
+                self.assertEqual(grid.fetch_add(WORDS - 256, 1, timeout=PATIENCE_S), 0)
+                self.assertEqual(grid.read(WORDS - 256, 1, timeout=PATIENCE_S), b"\1")
+            for one in stuck:
+                one.result()
 
     async def test_outage_fails_all_calls_and_tells_which_were_sent(self):
         grid, patient, start = await self.open(timeout=0.2), await self.open(), WORDS - (16 << 20)

@@ -7,7 +7,7 @@ from __future__ import annotations
 import math
 import socket
 import time
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from .._base.portable import POLLIN, POLLOUT, new_poll
 from .._base.threads import socket_pair
@@ -32,6 +32,7 @@ class _Session(Watcher):
     """An engine that the calling thread drives."""
 
     is_native = False  # see new_poll()
+    running: tuple[Call[Any], float] | None = None  # the call of a grid that holds it, and since when
 
     def __init__(self, options: Options, turns: LineLocks) -> None:
         self.options = options

@@ -36,6 +36,7 @@ class Window:
         self.queue: OrderedDict[_Waiter, None] = OrderedDict()
         self.succeeded_at = 0.0  # or when the queue formed
         self.failure: Error | None = None  # of the last call, if that met an outage
+        self.resuming = 0  # calls that have a place, and whose tasks are about to continue
 
 
 class _Waiter:
@@ -57,6 +58,7 @@ class Windows:
         self.by_key: dict[Hashable, Window] = {}
         self.sweep_size = IDLE_WINDOWS_MIN
         self.lock_calls = 0  # in progress
+        self.queued_commits = 0  # transactions with bytes that have yet to start in the window for steps
         self.queued: set[Window] = set()  # includes all that have waiters
         self.succeeded_at = 0.0  # in any of those
         self.stops_at = math.inf  # the clock stops at this time if the tick is late
@@ -106,7 +108,19 @@ class Windows:
     async def wait(
         self, window: Window, seconds: float, split: Split | None = None, not_done: Callable[[], list[Span]] = list
     ) -> tuple[Window, float]:
-        """Waits for a place in a full window. Returns the window to leave, and what is left of the timeout."""
+        """Waits for a place, and for earlier calls to start. Returns the window to leave, and what is left of the
+        timeout."""
+        if window.free > 0:
+            window.free -= 1
+            window.resuming += 1
+            try:
+                await asyncio.sleep(0)
+            except BaseException as error:
+                self.leave(window, error)
+                raise
+            finally:
+                window.resuming -= 1
+            return window, seconds
         waiter = _Waiter(window, seconds, self.clock(), split, self.loop.create_future())
         timer, end = None, time.monotonic() + seconds
         if not isinstance(seconds, DefaultTimeout) and seconds < math.inf:
@@ -119,12 +133,14 @@ class Windows:
             if not waiter.future.done() or waiter.future.cancelled():
                 waiter.window.queue.pop(waiter, None)
             elif waiter.future.result() is not None:
+                waiter.window.resuming -= 1
                 self.leave(waiter.window, error)
             raise
         finally:
             if timer is not None:
                 timer.cancel()
         if left is not None:
+            waiter.window.resuming -= 1
             return waiter.window, left if timer is None else max(0.0, end - time.monotonic())
         text = f"timed out after {seconds:.6g} s waiting for earlier calls of this grid object; nothing was sent"
         cause, spans = waiter.window.failure, not_done()
@@ -155,6 +171,7 @@ class Windows:
         if not waiter.future.done():
             left = self._seconds_left(waiter)
             waiter.window.free -= left > 0
+            waiter.window.resuming += left > 0
             waiter.future.set_result(left if left > 0 else None)
 
     def _reject(self, waiter: _Waiter) -> None:
