@@ -94,6 +94,9 @@ static enum cli_exit print_status(const struct cli *cli, const struct config *co
     if (status->files_without_copy)
         printf("%" PRIu32 " snapshots are on too few nodes%s%s\n", status->files_without_copy, status->copy_problem[0] ? ": " : "",
                OUTPUT_ESCAPED(status->copy_problem));
+    if (status->directory_problem[0])
+        printf("node %" PRIu32 " cannot write to its folder: %s\n  'mcomp snapshot list' shows whether another node has a newer snapshot\n", status->node,
+               OUTPUT_ESCAPED(status->directory_problem));
     if (status->last_error[0])
         printf("%slast error: %s%s\n", cli->out_colour ? COLOUR_RED : "", OUTPUT_ESCAPED(status->last_error), cli->out_colour ? COLOUR_OFF : "");
     return CLI_DONE;

@@ -178,6 +178,7 @@ class Keepers(unittest.TestCase):
             wait_until(lambda: read_newest() == b"saved", what="a periodic snapshot")
             grid.wait_for_holders(1, 2)
             wait_until(lambda: b"cannot write to its folder" in grid.mcomp("doctor", check=False).stdout, what="doctor")
+            self.assertIn(b"whether another node has a newer snapshot", grid.mcomp("snapshot", "status").stdout)
             blocker.unlink()
             grid.wait_for_holders(0)
             log = grid.snapshot_processes[2, HOME].log
