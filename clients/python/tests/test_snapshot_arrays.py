@@ -144,6 +144,19 @@ class OneCopy(unittest.TestCase):
             self.assertRaises(mcomp.DataLoss, saved.read)
             np.testing.assert_array_equal(saved[2000:], expected[2000:])
 
+    def test_a_deleted_file_is_read_until_the_node_closes_it(self):
+        with (
+            real.Grid(nodes=1, segment_size=K, snapd=True) as servers,
+            mcomp.Grid(servers.config, timeout=PATIENCE_S) as grid,
+        ):
+            grid.create_region("table", shape=3, dtype="i8").array()[:] = 7
+            first, second = retry_if_late(grid.take_snapshot), retry_if_late(grid.take_snapshot)
+            saved = grid.snapshot_array(first, "table")
+            pathlib.Path(servers.path("snapshots"), first.name).unlink()
+            self.assertEqual(saved.tolist(), [7, 7, 7])
+            grid.snapshot_array(second, "table")  # the node closes the files that it is not transferring
+            self.assertRaises(mcomp.NotFound, saved.read)
+
     def test_a_differential_with_changed_zeroed_and_unchanged_rows(self):
         with (
             real.Grid(nodes=2, segment_size=K, snapd=True, snapshot=SETTINGS) as servers,
