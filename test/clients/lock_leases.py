@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Pauses a program of each language while it holds or awaits a lock. The programs read lines "take NAME short|long",
-which ask for a lease of 1 or 30 seconds, and print "taken NUMBER". With "short,swap", they also release the previous lock."""
+which ask for a lease of 1 or 30 seconds, and print "taken NUMBER". With "short,swap", they also release the previous lock.
+"default,swap" does so without asking for a lease."""
 
 import functools
 import os
@@ -15,6 +16,7 @@ from languages import environment, programs
 from lib import case
 from lib.grid import Grid, program
 from lib.python_client import mcomp
+from lib.stalls import Late, repeat_if_stalled
 from lib.waiting import PATIENCE_S, wait_until
 
 
@@ -89,6 +91,19 @@ class LockLeases(unittest.TestCase):
                     self.request(name, length)
                     self.read_number()
                 wait_until(functools.partial(self.is_lost_in_a_pause, f"{language}:second"))
+
+    def test_lock_without_a_lease_does_not_inherit_a_short_one(self) -> None:
+        def attempt(language: str, scale: int) -> None:
+            self.start(language)
+            for name, length in ("brief", "short"), ("plain", "default,swap"):
+                self.request(f"{language}:{name}:{scale}", length)
+                self.read_number()
+            if self.is_lost_in_a_pause(f"{language}:plain:{scale}"):
+                raise Late("the lock was lost in a pause of 1.5 s")
+
+        for language in "python", "javascript":
+            with self.subTest(language):
+                repeat_if_stalled(self, 4, functools.partial(attempt, language))
 
 
 if __name__ == "__main__":

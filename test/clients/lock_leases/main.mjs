@@ -8,8 +8,8 @@ const grid = await Grid.open({timeoutMs: 300000});
 let previous;
 for await (const line of createInterface({input: process.stdin})) {
     const [, name, length] = line.split(" ");
-    const lock = await grid.lock(name, {leaseMs: length === "long" ? 30000 : 1000});
-    if (length === "short,swap") previous.release();
+    const lock = await grid.lock(name, length === "default,swap" ? {} : {leaseMs: length === "long" ? 30000 : 1000});
+    if (length.endsWith(",swap")) previous.release();
     previous = lock;
     console.log(`taken ${lock.number}`);
 }

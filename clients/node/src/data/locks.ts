@@ -41,8 +41,8 @@ export interface LockOptions extends CallOptions {
     /** The holder's name as shown to other clients, at most 256 bytes. Default: "HOST PID". */
     readonly name?: string | undefined;
     /** The lease in milliseconds, 1000 to 30000. A node that receives nothing from this Grid for that long releases all
-     *  its locks. A shorter lease starts once no lock is awaited, or held with a longer one. Default: the previous value, initially
-     *  10000. */
+     *  its locks. A shorter lease starts once no lock is awaited, or held with a longer one. Default: the previous value, but at
+     *  least 10000. */
     readonly leaseMs?: number | undefined;
 }
 
@@ -428,6 +428,7 @@ class NodeLocks {
         onResponse: (outcome: TakeOutcome) => void,
         onFailure: (reason: Why) => void,
     ): LockPiece {
+        if (!leaseMs && this.requestedLeaseMs && this.requestedLeaseMs < LEASE_DEFAULT_MS) leaseMs = LEASE_DEFAULT_MS;
         const isLeaseInUse = this.locks.size > 0 || this.waiterCount > 1;
         if (leaseMs && (!isLeaseInUse || leaseMs >= (this.requestedLeaseMs || LEASE_DEFAULT_MS))) {
             this.leaseTicket = lock.ticket;
@@ -436,7 +437,7 @@ class NodeLocks {
             // a longer lease applies only once the node has confirmed it
             this.leaseMs = Math.min(this.leaseMs, leaseMs);
         } else if (leaseMs) this.deferredLeaseMs = leaseMs;
-        lock.leaseMs ||= this.deferredLeaseMs || this.requestedLeaseMs || LEASE_DEFAULT_MS;
+        lock.leaseMs ||= leaseMs || Math.max(this.deferredLeaseMs || this.requestedLeaseMs, LEASE_DEFAULT_MS);
         const value = new TakeFields(lock, this.owner, wait ? WAIT_FOREVER : 0, this);
         const request = this.send(
             {case: "take", value},

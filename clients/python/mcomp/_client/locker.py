@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from .._conn.engine import Engine
     from .options import Options
 
-LEASE_S = 10.0  # assumed until the node reports the actual lease
+LEASE_S = 10.0  # the least that a lock without a lease gets; assumed until the node reports the actual lease
 RENEWALS = 3  # renewals per lease period
 RETRY_S = 0.1  # pause before a retry
 REQUESTS = {
@@ -125,10 +125,12 @@ class NodeLockState:
             self.end, self.renew = request.sent_at + self.lease, request.sent_at + self.lease / RENEWALS
 
     def request_lease(self, ticket: Ticket) -> None:
-        """Adopts a new ticket's lease, or defers it. A ticket without one gets the latest."""
+        """Adopts a new ticket's lease, or defers it. A ticket without one gets the latest, but at least LEASE_S."""
         current = self.requested_lease or LEASE_S
+        if not ticket.lease and current < LEASE_S:
+            ticket.lease = LEASE_S
         if not ticket.lease:
-            ticket.lease = self.deferred_lease or current
+            ticket.lease = max(self.deferred_lease or current, LEASE_S)
         elif ticket.lease < current and (self.held or self.pending_count):
             self.deferred_lease = ticket.lease
         else:
