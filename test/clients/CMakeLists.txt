@@ -90,8 +90,9 @@ mcomp_client_test(node-install-long node ${CMAKE_SOURCE_DIR}/clients/node/test/r
 mcomp_client_test(python-install-long python ${MCOMP_PYTHON} tests test_package.Package test_package.OtherSystems)
 mcomp_client_test(packages node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/packages.py)
 mcomp_client_test(pytorch python ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/pytorch.py)
+mcomp_client_test(python-free-threaded python ${CMAKE_CURRENT_SOURCE_DIR}/free_threaded)
 set_property(TEST clients-go-install-long clients-node-install-long clients-python-install-long clients-packages clients-pytorch
-  APPEND PROPERTY LABELS long)
+  clients-python-free-threaded APPEND PROPERTY LABELS long)
 
 # Stock gRPC clients.
 foreach(language Python Go Java Rust Grpcurl)
