@@ -23,6 +23,7 @@
 #define RECLAIM_RETRY_NS UINT64_C(500000000)
 #define RECLAIM_RETRIES_MAX 60u
 #define VACATE_ATTEMPTS_MAX 3u
+#define VACATE_REPEATS_MAX 8u /* further attempts, after other regions have entered the span */
 #define DROP_ROUNDS_MAX 16u
 
 /** What a change that failed with RESOURCE_EXHAUSTED lacks. */
@@ -44,8 +45,10 @@ struct change {
     bool has_whole_log;                   /* the last attempt gave a log its capacity, although it could start small */
     bool overflows;                       /* other users' ranges are no longer avoided */
     bool may_overflow;                    /* the last admission excluded such ranges, and the region could use them */
-    struct region_entry old;              /* the region before it grows */
-    bool is_probed[GRID_NODES_MAX];       /* the node was asked for its version */
+    bool avoids_reserved;           /* an admission of this attempt excluded memory that another change has reserved */
+    bool ignores_reserved;          /* the region fits nowhere else */
+    struct region_entry old;        /* the region before it grows */
+    bool is_probed[GRID_NODES_MAX]; /* the node was asked for its version */
 };
 
 static enum mcomp_status fail(struct change *change, const struct err *err)
@@ -163,6 +166,14 @@ static void list_excluded(struct change *change, const struct region_directory *
         change->excluded.count > required && (!change->grant.is_private || change->grant.basis == REGION_BY_RANGE);
 }
 
+/** Adds the memory that is being vacated for other changes to change->excluded. */
+static void exclude_reserved(struct change *change)
+{
+    size_t count = change->excluded.count;
+    change->runner->list_reserved(change->runner->arg, &change->excluded);
+    change->avoids_reserved |= change->excluded.count > count;
+}
+
 static enum mcomp_status admit(void *arg, const struct region_directory *directory, const struct region_entry *old,
                                const struct region_entry *changed, struct region_limits *limits, struct err *err)
 {
@@ -181,6 +192,8 @@ static enum mcomp_status admit(void *arg, const struct region_directory *directo
     } else if (changed) {
         list_excluded(change, directory, old);
         change->may_overflow = change->may_overflow && !(old && could_migrate(change, directory, changed->info.bytes));
+        if (!old && !changed->info.in_place && !change->ignores_reserved)
+            exclude_reserved(change);
         limits->whole_pages = change->grant.is_private;
     }
     if (old && !changed && !config_has_patterns(change->config) &&
@@ -411,8 +424,13 @@ static enum mcomp_status try_change(struct change *change)
     const struct region_request *request = change->request;
     change->shortage = LACKS_MEMORY;
     change->quota_user = NULL;
-    return request->op == WIRE_OP_CREATE_REGION ? create(change)
-                                                : region_grow_for_user(&change->call, &request->key, request->length);
+    if (request->op != WIRE_OP_CREATE_REGION)
+        return region_grow_for_user(&change->call, &request->key, request->length);
+    change->avoids_reserved = change->ignores_reserved = false;
+    enum mcomp_status status = create(change);
+    change->ignores_reserved =
+        lacks_room(change, status) && change->shortage == LACKS_MEMORY && change->avoids_reserved;
+    return change->ignores_reserved ? create(change) : status;
 }
 
 /** Lets nodes reclaim memory, and tries again. While they are at work, it tries every so often. */
@@ -495,28 +513,53 @@ static enum mcomp_status retry_in_span(struct change *change, struct reclaim *re
     return status;
 }
 
+/** Returns a region that overlaps the span, and did so in the earlier directory too, or NULL. */
+static const struct region_entry *find_stuck(const struct region_directory *earlier,
+                                             const struct region_directory *directory, struct region_span span)
+{
+    for (const struct region_entry *entry = directory->entries; entry < directory->entries + directory->count;
+         entry++) {
+        const struct mcomp_region_info *info = &entry->info;
+        if (info->address >= span.to || info->address + info->bytes <= span.from)
+            continue;
+        for (size_t i = 0; i < earlier->count; i++) {
+            const struct mcomp_region_info *old = &earlier->entries[i].info;
+            if (old->id == info->id && old->address < span.to && span.from < old->address + old->bytes)
+                return entry;
+        }
+    }
+    return NULL;
+}
+
 /** Moves structures out of the way of a plain region that may span nodes. Call it after the change has lacked room. */
 static enum mcomp_status displace_structures(struct change *change, struct reclaim *reclaim)
 {
     enum mcomp_status status = MCOMP_RESOURCE_EXHAUSTED;
     struct region_spans excluded = {0};
     struct region_span span = {0};
-    struct region_directory directory;
+    struct region_directory earlier = {0}, directory;
     if (change->request->is_structure || change->request->node_plus_one)
         return status;
     for (size_t i = 0; i < change->excluded.count; i++)
         region_rules_add_span(&excluded, change->excluded.item[i].from, change->excluded.item[i].to);
-    for (uint32_t i = 0;
-         i < VACATE_ATTEMPTS_MAX && lacks_room(change, status) && load_directory(change, reclaim, &directory); i++) {
-        const struct region_entry *stuck = region_find_overlap(&directory, span.from, span.to, NULL);
+    for (uint32_t attempts = 0, repeats = 0;
+         lacks_room(change, status) && load_directory(change, reclaim, &directory);) {
+        const struct region_entry *stuck = find_stuck(&earlier, &directory, span);
+        bool has_newcomer = !stuck && region_find_overlap(&directory, span.from, span.to, NULL);
         if (stuck)
             region_rules_add_span(&excluded, stuck->info.address, stuck->info.address + stuck->info.bytes);
-        bool has_span = choose_span(change, &directory, &excluded, &span);
-        region_directory_free(&directory);
-        if (!has_span)
+        region_directory_free(&earlier);
+        earlier = directory;
+        if (has_newcomer ? ++repeats > VACATE_REPEATS_MAX : ++attempts > VACATE_ATTEMPTS_MAX)
             break;
+        if (!(has_newcomer && displace_can_vacate(&directory, &excluded, span)) &&
+            !choose_span(change, &directory, &excluded, &span))
+            break;
+        change->runner->reserve(change->runner->arg, span);
         status = retry_in_span(change, reclaim, span);
     }
+    change->runner->reserve(change->runner->arg, (struct region_span){0});
+    region_directory_free(&earlier);
     free(excluded.item);
     return status;
 }

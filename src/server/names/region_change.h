@@ -41,6 +41,11 @@ struct region_runner {
     enum mcomp_status (*check_progress)(void *arg, uint64_t address, uint64_t bytes, struct err *err);
     /** Reports that the work starts over, because the directory has changed. */
     void (*report_conflict)(void *arg);
+    /** Reserves the memory that is being vacated for this change, instead of any earlier span. An empty span reserves
+     * none. */
+    void (*reserve)(void *arg, struct region_span span);
+    /** Adds the spans that other changes have reserved. */
+    void (*list_reserved)(void *arg, struct region_spans *spans);
     void *arg;
     struct region_cache cache;
 };

@@ -47,6 +47,7 @@ struct job {
     uint64_t deadline_ns; /* 0 if there is none */
     pthread_t thread;
     uint64_t head_start_ns, alone_until_ns; /* guarded by the lock, like is_done */
+    struct region_span reserved;            /* the memory that is being vacated for it; guarded by the lock */
     bool is_done, is_for_lock_table;
 };
 
@@ -161,6 +162,23 @@ static void report_conflict(void *arg)
     job->alone_until_ns = clock_mono_ns() + job->head_start_ns;
 }
 
+static void reserve(void *arg, struct region_span span)
+{
+    struct job *job = arg;
+    LOCK_GUARD(&job->service->lock);
+    job->reserved = span;
+}
+
+static void list_reserved(void *arg, struct region_spans *spans)
+{
+    const struct job *job = arg, *other;
+    LOCK_GUARD(&job->service->lock);
+    TAILQ_FOREACH (other, &job->service->running, link) {
+        if (other != job && other->reserved.from < other->reserved.to)
+            region_rules_add_span(spans, other->reserved.from, other->reserved.to);
+    }
+}
+
 /** Leaves time for the reply, so that the client learns which node does not answer. */
 static uint32_t choose_timeout_ms(const struct job *job)
 {
@@ -214,6 +232,8 @@ static void *job_main(void *arg)
                                          choose_timeout_ms(job),
                                          check_progress,
                                          report_conflict,
+                                         reserve,
+                                         list_reserved,
                                          job,
                                          {directory_cache_copy, service->node}};
     struct region_result result = {0};

@@ -440,14 +440,26 @@ class Gaps(ShrinkTestCase):
         log, jobs = self.client.log("events"), self.client.jobs("mail")
         cache["key"] = 1
         jobs.put("job")
-
-        def write():
-            self.assertEqual(values.add("count"), log.append("event"))
-
-        write()  # creates both, which could otherwise take the range that is being vacated
-        with self.repeating(write):
+        with self.repeating(lambda: self.assertEqual(values.add("count"), log.append("event"))):
             wide = self.client.create_region("wide", 36 * MIB)
         self.assertEqual((cache["key"], jobs.take(wait=0).data), (1, "job"))
+        self.assertFalse(wide.read(0, 36 * MIB).strip(b"\0"))
+
+    def test_new_regions_keep_out_of_the_range_that_is_being_vacated(self):
+        self.start(nodes=3)
+        values = self.client.dict("values", size=9 * MIB, nodes="all")
+        keys = fill(values, 4)
+        other, numbers = self.connect(), iter(range(200))
+        places = {(info.name, info.address) for info in other.regions()}
+
+        def create_once_a_part_moves():
+            if places != {(info.name, info.address) for info in other.regions()}:
+                if (number := next(numbers, None)) is not None:
+                    other.create_region(f"small{number}", 4 * KIB)
+
+        with self.repeating(create_once_a_part_moves):
+            wide = self.client.create_region("wide", 36 * MIB)
+        self.assertCountEqual(list(values), keys)
         self.assertFalse(wide.read(0, 36 * MIB).strip(b"\0"))
 
     def test_parts_that_must_stay_on_their_nodes_slide_out_of_the_way(self):
