@@ -398,7 +398,7 @@ static void revoke_locks_cb(void *arg, uint64_t from, uint64_t to)
 static enum mcomp_status open_names(struct server *server, struct err *err)
 {
     const struct name_fetcher_options options = {.node = &server->node, .is_second = server->side == COUNCIL_SECOND, .listen_at = server->listen_at,
-                                                 .on_finished = names_fetched_cb, .revoke_locks = revoke_locks_cb, .arg = server};
+                                                 .on_finished = names_fetched_cb, .revoke_locks = revoke_locks_cb, .arg = server, .workers = &server->workers};
     if (!(server->node.names = name_fetcher_open(&options)))
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the name table");
     return MCOMP_OK;

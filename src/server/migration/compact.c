@@ -177,7 +177,7 @@ bool compact_slice(struct migration_context *context, struct compactor *compacto
     slice->compactor = compactor;
     migration_wait_for_budget(context);
     /* A restore brings back keys in the finished blocks. */
-    enum segment_outcome outcome = worker_call(context, compactor->restore_id, run_slice, slice);
+    enum segment_outcome outcome = worker_call(context->workers, compactor->restore_id, run_slice, slice);
     free(slice);
     if (outcome == SEGMENT_UNDONE) /* The part has changed or is damaged. */
         compactor->part.id = 0;

@@ -39,7 +39,7 @@ struct drop_record {
 struct migration_shared {
     const struct node *node;
     _Atomic uint64_t excluded_part; /* 1 + the offset of the part whose readers must wait, or 0 */
-    _Atomic bool has_waiting_reader;
+    _Atomic bool has_waiting_reader, has_fenced_parts;
     _Atomic uint64_t held_id;
     pthread_mutex_t lock; /* guards the fields below */
     pthread_cond_t changed;
@@ -404,6 +404,16 @@ void migration_report_missed_part(struct migration_shared *shared, uint64_t id)
         if (shared->drop[i].id == id)
             shared->drop[i].write_expected_until_ns = clock_mono_ns() + WRITE_EXPECTED_NS;
     pthread_mutex_unlock(&shared->lock);
+}
+
+void migration_report_fenced_part(struct migration_shared *shared)
+{
+    atomic_store(&shared->has_fenced_parts, true);
+}
+
+bool migration_take_fenced_parts(struct migration_shared *shared)
+{
+    return atomic_exchange(&shared->has_fenced_parts, false);
 }
 
 bool migration_expects_write(struct migration_shared *shared, const char *region)

@@ -137,6 +137,12 @@ void migration_report_missed_part(struct migration_shared *shared, uint64_t id);
  *  If that were dropped too, a transaction on more dictionaries than fit would recreate them in turn for ever. */
 bool migration_expects_write(struct migration_shared *shared, const char *region);
 
+/** Reports that a part has got the tombstone of a drop that this node missed, and is still to be zeroed. */
+void migration_report_fenced_part(struct migration_shared *shared);
+
+/** Returns true if such a part was reported since the last call. */
+bool migration_take_fenced_parts(struct migration_shared *shared);
+
 /* ---- moving entries within a part ---- */
 
 /** Keeps out the requests that read many blocks of a part without locks, and so could miss an entry that moves. Waits

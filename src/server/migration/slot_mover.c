@@ -243,7 +243,7 @@ enum mcomp_status slot_mover_run_slice(struct migration_context *context, struct
     }
     migration_wait_for_budget(context);
     migration_exclude_readers(context->shared, mover->structure.offset);
-    enum segment_outcome outcome = worker_call(context, mover->restore_id, run_slice, mover);
+    enum segment_outcome outcome = worker_call(context->workers, mover->restore_id, run_slice, mover);
     if (migration_admit_readers(context->shared) || outcome != SEGMENT_DONE)
         migration_pause(context->shared, YIELD_NS);
     mover->blocked_slices += outcome != SEGMENT_DONE;

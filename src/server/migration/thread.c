@@ -17,6 +17,7 @@
 #include "server/migration/reclaim/shortage.h"
 #include "server/migration/redistribute.h"
 #include "server/migration/update.h"
+#include "server/names/name_fetcher.h"
 #include "server/recovery/restore_gate.h"
 #include "server/recovery/survey.h"
 
@@ -180,7 +181,7 @@ static void clear_outdated_problem(struct migration_thread *thread)
     }
 }
 
-/** Zeroes this node's parts whose drop was interrupted. Until then, they accept writes through old handles. */
+/** Zeroes this node's parts whose drop was interrupted. */
 static enum mcomp_status finish_drops(struct migration_context *context)
 {
     const struct region_directory *directory = &context->directory;
@@ -205,11 +206,13 @@ static void clean_up_if_needed(struct migration_thread *thread)
     if (!(context->needs_clean_up || thread->has_unchecked_parts) || clock_mono_ns() < thread->clean_up_ns ||
         restore_gate_is_closed(context->node->gate) || migration_is_stopping(context->shared))
         return;
+    bool migrates = context->node->config->migration != CONFIG_MIGRATION_OFF;
     enum mcomp_status status = begin_work(context);
     if (status == MCOMP_OK && thread->has_unchecked_parts)
         status = finish_drops(context);
     if (thread->has_unchecked_parts)
-        thread->has_unchecked_parts = status == MCOMP_OK ? !policy_grow_small_logs(context) : status != MCOMP_NOT_FOUND;
+        thread->has_unchecked_parts =
+            status == MCOMP_OK ? migrates && !policy_grow_small_logs(context) : status != MCOMP_NOT_FOUND;
     if (status != MCOMP_OK)
         log_line(LOG_DEBUG, "migration", "clean-up", "", "%s", thread->error.text);
     if (context->needs_clean_up || thread->has_unchecked_parts)
@@ -282,15 +285,16 @@ static void *migration_main(void *arg)
 {
     struct migration_thread *thread = arg;
     struct migration_context *context = &thread->context;
-    bool migrates = context->node->config->migration != CONFIG_MIGRATION_OFF; /* otherwise it only verifies lengths */
+    bool migrates = context->node->config->migration != CONFIG_MIGRATION_OFF;
     (void)pthread_setname_np(pthread_self(), "migration");
     for (bool is_busy = false; !migration_is_stopping(context->shared);) {
         struct space_demand demand;
         bool was_busy = is_busy;
         bool has_demand =
             migration_take_demand(context->shared, clock_mono_ns() + (is_busy ? BUSY_PAUSE_NS : TICK_NS), &demand);
-        if (migrates)
+        if (migrates || !name_fetcher_may_poll(context->node))
             notice_new_memory(thread);
+        thread->has_unchecked_parts |= migration_take_fenced_parts(context->shared);
         if (has_demand && demand.need == SPACE_CLAIMED)
             serve_claim(context, &demand);
         else if (has_demand && demand.need == SPACE_UNEVEN)

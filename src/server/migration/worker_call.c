@@ -42,13 +42,12 @@ static void run_call(struct task *task, const struct executor *executor)
     sem_post(&call->done);
 }
 
-enum segment_outcome worker_call(struct migration_context *context, uint64_t restore_id, worker_function *function,
-                                 void *arg)
+enum segment_outcome worker_call(struct workers *workers, uint64_t restore_id, worker_function *function, void *arg)
 {
     struct call call = {
         .task.run = run_call, .restore_id = restore_id, .function = function, .arg = arg, .outcome = SEGMENT_UNDONE};
     sem_init(&call.done, 0, 0);
-    workers_submit(context->workers, &call.task);
+    workers_submit(workers, &call.task);
     while (sem_wait(&call.done) != 0) { /* interrupted by a signal */
     }
     sem_destroy(&call.done);

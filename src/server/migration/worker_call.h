@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Lets the migration thread run steps on the segment, which need a worker's executor. */
+/** Lets background threads run steps on the segment, which need a worker's executor. */
 #ifndef SERVER_MIGRATION_WORKER_CALL_H
 #define SERVER_MIGRATION_WORKER_CALL_H
 
@@ -10,8 +10,7 @@ typedef enum segment_outcome worker_function(void *arg, const struct executor *e
 
 /** Runs the function on a worker, inside the restore gate, and waits for its result. Returns UNDONE without running it
  *  if the node takes no changes, or if migration_restore_id() is no longer `restore_id`. */
-enum segment_outcome worker_call(struct migration_context *context, uint64_t restore_id, worker_function *function,
-                                 void *arg);
+enum segment_outcome worker_call(struct workers *workers, uint64_t restore_id, worker_function *function, void *arg);
 
 /** Waits briefly while writers have overdrawn a snapshot's budget. Call it before a function that changes many pages,
  *  since only requests are paced. */

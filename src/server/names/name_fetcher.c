@@ -11,6 +11,8 @@
 #include "base/log.h"
 #include "base/random.h"
 #include "net/daemon/rights.h"
+#include "server/migration/engine.h"
+#include "server/names/drop_fence.h"
 #include "server/names/local_directory.h"
 #include "server/recovery/restore_gate.h"
 #include "server/recovery/survey.h"
@@ -18,7 +20,8 @@
 #include "server/structures/structure_table.h"
 
 #define POLL_NS UINT64_C(1000000000)
-#define TIMEOUT_MS 2000u /* of a fetch's first attempt. The second gets twice as long */
+#define OVERDUE_NS (2 * POLL_NS) /* changes of structures wait for a fetch if the last one started this long ago */
+#define TIMEOUT_MS 2000u         /* of a fetch's first attempt. The second gets twice as long */
 #define CONNECT_TIMEOUT_MS 5000u
 /* average interval between fetches that find no change, when requests keep asking for more */
 #define PACE_NS UINT64_C(10000000)
@@ -32,6 +35,9 @@ struct name_fetcher {
     /* `table`, or NULL while that must grant nothing; stored under the lock */
     _Atomic(const struct name_table *) published;
     _Atomic uint64_t finished; /* number of the last finished fetch; stored under the lock */
+    /* Monotonic time from which changes of structures wait for a fetch. UINT64_MAX on the directory's node, which
+     * misses no drop, and while that node is down. Stored under the lock. */
+    _Atomic uint64_t overdue_ns;
     _Atomic bool stopping;
     struct name_fetcher_options options;
     pthread_t thread;
@@ -54,6 +60,7 @@ struct name_fetcher {
     uint64_t table_epoch;     /* the region epoch at the start of the last successful fetch */
     uint64_t unanswered_ns;   /* monotonic start of the first fetch since the last successful one, or 0 */
     bool is_unreachable;      /* the last fetch found the directory's node unavailable */
+    uint64_t hold_until_ns;   /* when changes stop waiting for the overdue fetch; 0 if none has waited */
     uint64_t memory_id;
     uint64_t started, requested, requested_for_reuse; /* numbers of fetches */
     uint64_t succeeded;                               /* the last fetch that got the current entries */
@@ -241,15 +248,37 @@ static void record_result_locked(struct name_fetcher *fetcher, enum mcomp_status
              status == MCOMP_OK ? "" : error->text);
 }
 
+bool name_fetcher_may_poll(const struct node *node)
+{
+    return config_node_count(node->config) - 1 <= node->config->server.max_connections / CONNECTIONS_DIVISOR;
+}
+
 /** Returns true if the node needs a table. One that was fetched for patterns is freed as soon as they are gone, which
  *  must not depend on the directory's node. */
 static bool needs_table_locked(const struct name_fetcher *fetcher, const struct fetch_start *start)
 {
-    const struct config *config = fetcher->options.node->config;
-    bool has_connections = config_node_count(config) - 1 <= config->server.max_connections / CONNECTIONS_DIVISOR;
-    return start->has_patterns ||
-           (!fetcher->is_active && has_connections && !node_holds_directory(fetcher->options.node) &&
-            (fetcher->may_have_old_regions || start->region_epoch != fetcher->first_epoch));
+    return start->has_patterns || (!fetcher->is_active && name_fetcher_may_poll(fetcher->options.node) &&
+                                   !node_holds_directory(fetcher->options.node) &&
+                                   (fetcher->may_have_old_regions || start->region_epoch != fetcher->first_epoch));
+}
+
+/** Fences the dropped parts in a table that has just been fetched, which may be NULL. Returns false if any are left. */
+static bool fence_drops(struct name_fetcher *fetcher, const struct name_table *table, const struct fetch_start *start)
+{
+    const struct node *node = fetcher->options.node;
+    if (!table || node_holds_directory(node))
+        return true;
+    uint64_t restore_id = migration_restore_id(node);
+    /* In this order, these checks show that no restore has begun between the start of the fetch and `restore_id`. */
+    return !restore_gate_is_closed(node->gate) && name_fetcher_get_memory_id(fetcher) == start->memory_id &&
+           drop_fence_parts(node, *fetcher->options.workers, &table->listing, start->region_epoch, restore_id);
+}
+
+static void set_overdue_locked(struct name_fetcher *fetcher, uint64_t overdue_ns)
+{
+    atomic_store(&fetcher->overdue_ns, node_holds_directory(fetcher->options.node) ? UINT64_MAX : overdue_ns);
+    if (overdue_ns > clock_mono_ns())
+        fetcher->hold_until_ns = 0;
 }
 
 /** Runs one fetch, or frees the table if it is not needed. Called with the lock held, which it releases meanwhile. */
@@ -257,20 +286,21 @@ static void run_fetch(struct name_fetcher *fetcher)
 {
     const struct fetch_start start = {fetcher->memory_id, segment_region_epoch(fetcher->options.node->segment),
                                       rights_use_patterns()};
-    uint64_t number = ++fetcher->started;
+    uint64_t number = ++fetcher->started, start_ns = clock_mono_ns();
     bool is_needed = needs_table_locked(fetcher, &start), is_discarded = fetcher->is_discarded,
          is_for_reuse = fetcher->requested_for_reuse > fetcher->finished;
     struct name_table *table = NULL;
     struct mcomp_error error;
     fetcher->is_active |= start.has_patterns;
     if (!fetcher->unanswered_ns)
-        fetcher->unanswered_ns = clock_mono_ns();
+        fetcher->unanswered_ns = start_ns;
     pthread_mutex_unlock(&fetcher->lock);
 
     if (!is_needed)
         disconnect(fetcher);
     enum mcomp_status status = is_needed ? fetch_table(fetcher, is_discarded, &table, &error) : MCOMP_OK;
     bool is_fruitless = status != MCOMP_OK || table == fetcher->table;
+    bool has_fenced = status == MCOMP_OK && fence_drops(fetcher, table, &start);
     bool is_outdated = status == MCOMP_OK && !publish(fetcher, table, &start);
     /* A recovery renews epochs while it restores the directory. No entries can be fetched then, so the old ones must
      * stop counting. */
@@ -285,6 +315,11 @@ static void run_fetch(struct name_fetcher *fetcher)
     pthread_mutex_lock(&fetcher->lock);
     if (is_outdated)
         return;
+    bool has_held_changes = fetcher->hold_until_ns != 0;
+    if (start.memory_id == fetcher->memory_id && (has_fenced || status != MCOMP_OK))
+        set_overdue_locked(fetcher, has_fenced ? start_ns + OVERDUE_NS : UINT64_MAX);
+    if (has_held_changes)
+        waiting_notify_migration(fetcher->options.node->waiting);
     if (fetcher->is_active)
         record_result_locked(fetcher, status, &error);
     fetcher->is_active = start.has_patterns;
@@ -400,6 +435,28 @@ uint64_t name_fetcher_request(struct name_fetcher *fetcher, enum name_fetch_purp
     return fetcher->requested;
 }
 
+bool name_fetcher_is_overdue(const struct name_fetcher *fetcher, uint64_t now_ns)
+{
+    return now_ns >= atomic_load(&fetcher->overdue_ns);
+}
+
+uint64_t name_fetcher_hold_changes(struct name_fetcher *fetcher)
+{
+    LOCK_GUARD(&fetcher->lock);
+    uint64_t now_ns = clock_mono_ns();
+    if (!name_fetcher_is_overdue(fetcher, now_ns) || atomic_load(&fetcher->stopping))
+        return 0;
+    if (!fetcher->hold_until_ns)
+        fetcher->hold_until_ns = now_ns + OUTAGE_NS;
+    if (now_ns >= fetcher->hold_until_ns) {
+        set_overdue_locked(fetcher, UINT64_MAX);
+        return 0;
+    }
+    fetcher->requested = fetcher->started + 1;
+    pthread_cond_signal(&fetcher->changed);
+    return fetcher->hold_until_ns;
+}
+
 bool name_fetcher_has_finished(const struct name_fetcher *fetcher, uint64_t fetch)
 {
     return atomic_load(&fetcher->finished) >= fetch;
@@ -439,6 +496,7 @@ void name_fetcher_discard(struct name_fetcher *fetcher)
     fetcher->is_discarded = true;
     fetcher->is_unreachable = false;
     fetcher->memory_id++;
+    set_overdue_locked(fetcher, 0);
     fetcher->requested = fetcher->started + 1;
     pthread_cond_signal(&fetcher->changed);
 }
@@ -459,6 +517,7 @@ struct name_fetcher *name_fetcher_open(const struct name_fetcher_options *option
     fetcher->options = *options;
     const struct node *node = options->node;
     const struct segment_info segment = segment_info(node->segment);
+    set_overdue_locked(fetcher, 0);
     fetcher->first_epoch = segment_region_epoch(node->segment);
     fetcher->may_have_old_regions = !segment.created || segment.restoring || node->journal || node->config->copies > 1;
     random_fill(&fetcher->memory_id, sizeof fetcher->memory_id);

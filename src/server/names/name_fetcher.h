@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** The thread that keeps a node's name table current. It polls the directory's node once a second, and fetches at once
- *  when a request waits for that. While no user has patterns, the table serves only lookups, and exists only on the
- *  other nodes, once they may have regions. See "The name table" in docs/internals/names.md.
+ *  when a request waits for that. While no user has patterns, the table serves only lookups and drop_fence.h, and
+ * exists only on the other nodes, once they may have regions. See "The name table" in docs/internals/names.md.
  *
  *  Requests use the table only inside the restore gate. A fetch counts as finished when the new table is published and
  *  all requests that saw the old one have left the gate. Fetches are numbered from 1, and never overlap. All functions
@@ -12,8 +12,11 @@
 #include "server/names/name_table.h"
 #include "server/request/node.h"
 
+struct workers;
+
 struct name_fetcher_options {
     const struct node *node;                 /* borrowed */
+    struct workers *const *workers;          /* borrowed; set by the time the thread starts */
     bool is_second;                          /* this is the node's second process */
     const struct config_endpoint *listen_at; /* borrowed */
     void (*on_finished)(void *arg);          /* called, on any thread, when a fetch that was requested has finished */
@@ -64,6 +67,16 @@ bool name_fetcher_is_directory_down(struct name_fetcher *fetcher);
 /** Returns false if no table grants rights, and any later one will come from a fetch that has not started yet. Accepts
  *  NULL. */
 bool name_fetcher_is_needed(struct name_fetcher *fetcher);
+
+/** Returns true if the directory's node has enough connections for all nodes to poll it, even without patterns. */
+bool name_fetcher_may_poll(const struct node *node);
+
+/** Returns true if the node may have missed a drop, as after a start or a freeze. Lock-free. */
+bool name_fetcher_is_overdue(const struct name_fetcher *fetcher, uint64_t now_ns);
+
+/** Returns the monotonic time until which changes of structures must wait for an overdue fetch, and requests one.
+ *  Returns 0 if they may run. Waiters of the kind WAIT_MIGRATION are woken when the fetch ends. */
+uint64_t name_fetcher_hold_changes(struct name_fetcher *fetcher);
 
 /** Requests a fetch that starts after this call, and returns its number. */
 uint64_t name_fetcher_request(struct name_fetcher *fetcher, enum name_fetch_purpose purpose);

@@ -5,6 +5,7 @@
 #include "core/regions/format.h"
 #include "server/locks/cells.h"
 #include "server/names/name_check.h"
+#include "server/names/name_fetcher.h"
 #include "server/pacing/cost.h"
 #include "storage/segment/capture/budget.h"
 
@@ -152,6 +153,35 @@ static bool check_pacing(const struct wire_request *request, struct reply *reply
     return false;
 }
 
+/** Lets a change of a structure wait until the node has learned of the drops that it missed, but for at most half of
+ *  its timeout. */
+static bool check_drops(const struct wire_request *request, struct reply *reply, struct admission_verdict *verdict)
+{
+    const struct node *node = verdict->executor.node;
+    const struct operation *operation = &server_operations[request->op];
+    if (operation->right != RIGHT_TO_REGION || !(operation->flags & OP_CHANGES) || request->op == WIRE_OP_OPEN_PART)
+        return true;
+    if (!reply->grow) { /* Only a retained request has a deadline. */
+        verdict->result = EXECUTED_WORKER;
+        return !name_fetcher_is_overdue(node->names, clock_mono_ns());
+    }
+    const struct retained_request *retained = reply->retained;
+    if (retained->waiter.fifo) /* Other requests may be in line behind it. */
+        return true;
+    uint64_t notifications = waiting_migration_notifications(node->waiting);
+    uint64_t due_ns = name_fetcher_hold_changes(node->names);
+    uint64_t halfway_ns = retained->received_ns / 2 + retained->deadline_ns / 2;
+    if (retained->deadline_ns && halfway_ns < due_ns)
+        due_ns = halfway_ns;
+    if (due_ns <= clock_mono_ns())
+        return true;
+    reply->wait.kind = WAIT_MIGRATION;
+    reply->wait.page_writes = notifications;
+    reply->wait.due_ns = due_ns;
+    verdict->result = EXECUTED_WAIT;
+    return false;
+}
+
 bool admission_check(const struct admission *admission, const struct wire_request *request, struct reply *reply,
                      struct admission_verdict *verdict)
 {
@@ -170,6 +200,8 @@ bool admission_check(const struct admission *admission, const struct wire_reques
         verdict->executor.filter =
             lock_rights_filter(&verdict->locks, reply->caller->held_rights, request, verdict->executor.filter);
     if (admission->rules & RULE_LEGACY && !check_legacy(request, reply, verdict))
+        return false;
+    if (admission->rules & RULE_DROPS && !verdict->executor.refusal && !check_drops(request, reply, verdict))
         return false;
     return !(admission->rules & RULE_PACING) || verdict->executor.refusal || check_pacing(request, reply, verdict);
 }

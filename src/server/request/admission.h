@@ -21,7 +21,8 @@ enum admission_rule {
     RULE_DIRECTORY = 1 << 1,  /* See directory_guard.h. */
     RULE_LEGACY = 1 << 2,     /* See legacy_guard.h. */
     RULE_STRUCTURES = 1 << 3, /* See structure_guard.h. Selected for each request, by admission_add_rules(). */
-    RULE_PACING = 1 << 4      /* See pacing.h. */
+    RULE_PACING = 1 << 4,     /* See pacing.h. */
+    RULE_DROPS = 1 << 5       /* The node may have missed a drop. See name_fetcher_hold_changes(). */
 };
 
 /** The admission of one request, or of one batch on a fast path. */
@@ -37,7 +38,7 @@ struct admission {
 static ALWAYS_INLINE void admission_init(struct admission *admission, const struct executor *executor,
                                          const struct caller *caller)
 {
-    *admission = (struct admission){.executor = executor, .caller = caller};
+    *admission = (struct admission){.executor = executor, .caller = caller, .rules = caller->rules};
     if (caller->held_rights)
         admission->rules |= RULE_RIGHTS;
     if (directory_guard_applies(executor->node, caller))

@@ -2,6 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """A drop that has freed the name, but not yet zeroed the memory."""
 
+import signal
+import time
 import unittest
 import zlib
 
@@ -13,6 +15,7 @@ from lib.waiting import PATIENCE_S, wait_until
 SEGMENT_BYTES = 8 << 20
 FIRST_ENTRY_STATE = 2 * SEGMENT_BYTES - 4096 - 256 + 8  # see docs/internals/regions.md
 DROPPED = b"\2"
+OVERDUE_S, OUTAGE_S = 2, 0.4  # see src/server/names/name_fetcher.c
 
 
 class InterruptedDrop(unittest.TestCase):
@@ -61,6 +64,64 @@ class DropWithoutOneNode(unittest.TestCase):
         old_handle[key] = "new"
         with mcomp.Grid(grid.config, timeout=PATIENCE_S) as other:
             self.assertEqual(other.dict("carts").copy(), {key: "new"})
+
+
+class MissedDrop(unittest.TestCase):
+    """Node 0 has the dictionary, and is frozen while node 1 drops it."""
+
+    def start(self, migration: str) -> None:
+        self.grid = self.enterContext(Grid(nodes=2, segment_size=SEGMENT_BYTES, migration=migration))
+        self.client = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S))
+        self.name = next(name for name in "abcd" if zlib.crc32(name.encode()) % 2 == 0)
+        self.old_handle = self.client.dict(self.name)
+        self.old_handle["old"] = 1
+        self.assertLess(self.client.region(f"dict/{self.name}").address(), SEGMENT_BYTES)
+
+    def freeze(self, node: int) -> float:
+        """Returns the time from which a fetch of the name table is overdue."""
+        self.grid.servers[node].kill(signal.SIGSTOP)
+        self.addCleanup(lambda: self.grid.servers[node].kill(signal.SIGCONT))
+        return time.monotonic() + OVERDUE_S
+
+    def miss_drop(self) -> None:
+        overdue = self.freeze(0)
+
+        def has_lost_its_name() -> bool:
+            self.grid.mcomp("region", "drop", "--timeout", "2s", f"dict/{self.name}", check=False)
+            return f"dict/{self.name}" not in [region.name for region in self.client.regions()]
+
+        wait_until(has_lost_its_name)
+        wait_until(lambda: time.monotonic() > overdue)
+
+    def check_old_handle(self) -> None:
+        started = time.monotonic()
+        self.old_handle["first"] = 1
+        has_given_up = time.monotonic() - started >= OUTAGE_S  # On a busy machine, the directory may seem to be down.
+        with mcomp.Grid(self.grid.config, timeout=PATIENCE_S) as other:
+            new_handle = other.dict(self.name)
+            self.assertTrue("first" in new_handle or has_given_up, "an acknowledged write is lost")
+            wait_until(lambda: self.old_handle.add("count") == new_handle.get("count"), what="the tombstone")
+            self.assertNotIn("old", self.old_handle)
+        wait_until(lambda: self.client.read(FIRST_ENTRY_STATE, 1) != DROPPED, what="the end of the drop")
+
+    def test_after_a_freeze(self) -> None:
+        self.start("full")
+        self.miss_drop()
+        self.grid.servers[0].kill(signal.SIGCONT)
+        self.check_old_handle()
+
+    def test_after_a_restart_without_migration(self) -> None:
+        self.start("off")
+        self.miss_drop()
+        self.grid.kill(0)
+        self.grid.restart(0)
+        self.check_old_handle()
+
+    def test_writes_go_on_while_the_directory_node_hangs(self) -> None:
+        self.start("off")
+        overdue = self.freeze(1)
+        wait_until(lambda: time.monotonic() > overdue)
+        self.assertEqual([self.old_handle.add("count") for _ in range(3)], [1, 2, 3])
 
 
 if __name__ == "__main__":

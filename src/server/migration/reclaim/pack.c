@@ -118,8 +118,8 @@ uint32_t pack_estimate_blocks(struct migration_context *context, const struct mi
 {
     struct estimate estimate = {.pack = pack_open(context, part, (struct pack_options){.fill_percent = fill_percent}),
                                 .max_blocks = max_blocks};
-    bool is_known = estimate.pack &&
-                    worker_call(context, estimate.pack->mover.restore_id, sample_blocks, &estimate) == SEGMENT_DONE;
+    bool is_known = estimate.pack && worker_call(context->workers, estimate.pack->mover.restore_id, sample_blocks,
+                                                 &estimate) == SEGMENT_DONE;
     pack_close(estimate.pack);
     return is_known ? estimate.blocks : UINT32_MAX;
 }
