@@ -13,6 +13,7 @@
 #include "client/regions/reclaim.h"
 #include "core/structures/dict_layout.h"
 #include "core/structures/log_capacity.h"
+#include "server/migration/engine.h"
 #include "server/names/displace.h"
 #include "server/names/log_budget.h"
 #include "server/names/quota.h"
@@ -23,7 +24,7 @@
 #define RECLAIM_RETRY_NS UINT64_C(500000000)
 #define RECLAIM_RETRIES_MAX 60u
 #define VACATE_ATTEMPTS_MAX 3u
-#define VACATE_REPEATS_MAX 8u /* further attempts, after other regions have entered the span */
+#define VACATE_REPEATS_MAX 8u /* further attempts, after other regions have interfered */
 #define DROP_ROUNDS_MAX 16u
 
 /** What a change that failed with RESOURCE_EXHAUSTED lacks. */
@@ -531,6 +532,17 @@ static const struct region_entry *find_stuck(const struct region_directory *earl
     return NULL;
 }
 
+/** Returns true if a region was created since the earlier directory. That aborts a move that is in progress. */
+static bool has_new_region(const struct region_directory *earlier, const struct region_directory *directory)
+{
+    for (size_t i = 0; i < directory->count; i++) {
+        const struct region_entry *entry = &directory->entries[i];
+        if (entry->info.id >= earlier->header.next_id && !migration_is_target(entry))
+            return true;
+    }
+    return false;
+}
+
 /** Moves structures out of the way of a plain region that may span nodes. Call it after the change has lacked room. */
 static enum mcomp_status displace_structures(struct change *change, struct reclaim *reclaim)
 {
@@ -545,14 +557,16 @@ static enum mcomp_status displace_structures(struct change *change, struct recla
     for (uint32_t attempts = 0, repeats = 0;
          lacks_room(change, status) && load_directory(change, reclaim, &directory);) {
         const struct region_entry *stuck = find_stuck(&earlier, &directory, span);
-        bool has_newcomer = !stuck && region_find_overlap(&directory, span.from, span.to, NULL);
-        if (stuck)
+        bool is_repeat = repeats < VACATE_REPEATS_MAX && region_find_overlap(&directory, span.from, span.to, NULL) &&
+                         (!stuck || has_new_region(&earlier, &directory));
+        if (stuck && !is_repeat)
             region_rules_add_span(&excluded, stuck->info.address, stuck->info.address + stuck->info.bytes);
         region_directory_free(&earlier);
         earlier = directory;
-        if (has_newcomer ? ++repeats > VACATE_REPEATS_MAX : ++attempts > VACATE_ATTEMPTS_MAX)
+        repeats += is_repeat;
+        if (!is_repeat && ++attempts > VACATE_ATTEMPTS_MAX)
             break;
-        if (!(has_newcomer && displace_can_vacate(&directory, &excluded, span)) &&
+        if (!(is_repeat && displace_can_vacate(&directory, &excluded, span)) &&
             !choose_span(change, &directory, &excluded, &span))
             break;
         change->runner->reserve(change->runner->arg, span);

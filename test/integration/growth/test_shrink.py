@@ -15,7 +15,7 @@ import sys
 import threading
 import unittest
 
-from lib import case, releases
+from lib import case, releases, txn
 from lib.grid import Grid
 from lib.memory_loss import lose_memory
 from lib.names import NamesGrid
@@ -446,21 +446,22 @@ class Gaps(ShrinkTestCase):
         self.assertFalse(wide.read(0, 36 * MIB).strip(b"\0"))
 
     def test_new_regions_keep_out_of_the_range_that_is_being_vacated(self):
-        self.start(nodes=3)
-        values = self.client.dict("values", size=9 * MIB, nodes="all")
-        keys = fill(values, 4)
-        other, numbers = self.connect(), iter(range(200))
-        places = {(info.name, info.address) for info in other.regions()}
-
-        def create_once_a_part_moves():
-            if places != {(info.name, info.address) for info in other.regions()}:
-                if (number := next(numbers, None)) is not None:
-                    other.create_region(f"small{number}", 4 * KIB)
-
-        with self.repeating(create_once_a_part_moves):
-            wide = self.client.create_region("wide", 36 * MIB)
-        self.assertCountEqual(list(values), keys)
-        self.assertFalse(wide.read(0, 36 * MIB).strip(b"\0"))
+        self.start()
+        low = self.client.create_region("low", MIB)
+        values = self.client.dict("values", size=2 * MIB)
+        values["key"] = 1
+        # The dictionary cannot be sealed, and so cannot move, while a transaction has read its header.
+        session = Session(self.enterContext(Connection(self.grid.port())))
+        header = txn.read(self.client.region("dict/values").address(), 64)
+        self.assertEqual(said(session.prepare(1, reads=[header])), "PREPARED")
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            growth = pool.submit(self.connect().grow_region, "low", 6 * MIB)
+            wait_until(lambda: growth.done() or self.held("0"), what="the region migration/0")
+            newcomer = self.client.create_region("newcomer", 4 * KIB)
+            session.decide(1, True)
+            growth.result()
+        self.assertGreaterEqual(newcomer.address(), low.address() + 6 * MIB)
+        self.assertEqual(values["key"], 1)
 
     def test_parts_that_must_stay_on_their_nodes_slide_out_of_the_way(self):
         self.start(nodes=2, migration="compatible")
