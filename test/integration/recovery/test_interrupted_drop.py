@@ -67,31 +67,23 @@ class DropWithoutOneNode(unittest.TestCase):
 
 
 class MissedDrop(unittest.TestCase):
-    """Node 0 has the dictionary, and is frozen while node 1 drops it."""
+    """Node 1 has the dictionary, and is away while its entry on node 2 is marked as dropped."""
+
+    STATE = SEGMENT_BYTES + FIRST_ENTRY_STATE
 
     def start(self, migration: str) -> None:
-        self.grid = self.enterContext(Grid(nodes=2, segment_size=SEGMENT_BYTES, migration=migration))
+        self.grid = self.enterContext(Grid(nodes=3, segment_size=SEGMENT_BYTES, migration=migration))
         self.client = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S))
-        self.name = next(name for name in "abcd" if zlib.crc32(name.encode()) % 2 == 0)
+        self.name = next(name for name in map(str, range(100)) if zlib.crc32(name.encode()) % 3 == 1)
         self.old_handle = self.client.dict(self.name)
         self.old_handle["old"] = 1
-        self.assertLess(self.client.region(f"dict/{self.name}").address(), SEGMENT_BYTES)
+        self.assertEqual(self.client.region(f"dict/{self.name}").address() // SEGMENT_BYTES, 1)
 
     def freeze(self, node: int) -> float:
         """Returns the time from which a fetch of the name table is overdue."""
         self.grid.servers[node].kill(signal.SIGSTOP)
         self.addCleanup(lambda: self.grid.servers[node].kill(signal.SIGCONT))
         return time.monotonic() + OVERDUE_S
-
-    def miss_drop(self) -> None:
-        overdue = self.freeze(0)
-
-        def has_lost_its_name() -> bool:
-            self.grid.mcomp("region", "drop", "--timeout", "2s", f"dict/{self.name}", check=False)
-            return f"dict/{self.name}" not in [region.name for region in self.client.regions()]
-
-        wait_until(has_lost_its_name)
-        wait_until(lambda: time.monotonic() > overdue)
 
     def check_old_handle(self) -> None:
         started = time.monotonic()
@@ -102,24 +94,26 @@ class MissedDrop(unittest.TestCase):
             self.assertTrue("first" in new_handle or has_given_up, "an acknowledged write is lost")
             wait_until(lambda: self.old_handle.add("count") == new_handle.get("count"), what="the tombstone")
             self.assertNotIn("old", self.old_handle)
-        wait_until(lambda: self.client.read(FIRST_ENTRY_STATE, 1) != DROPPED, what="the end of the drop")
+        wait_until(lambda: self.client.read(self.STATE, 1) != DROPPED, what="the end of the drop")
 
     def test_after_a_freeze(self) -> None:
         self.start("full")
-        self.miss_drop()
-        self.grid.servers[0].kill(signal.SIGCONT)
+        overdue = self.freeze(1)
+        self.client.write(self.STATE, DROPPED)
+        wait_until(lambda: time.monotonic() > overdue)
+        self.grid.servers[1].kill(signal.SIGCONT)
         self.check_old_handle()
 
     def test_after_a_restart_without_migration(self) -> None:
         self.start("off")
-        self.miss_drop()
-        self.grid.kill(0)
-        self.grid.restart(0)
+        self.grid.kill(1)
+        self.client.write(self.STATE, DROPPED)
+        self.grid.restart(1)
         self.check_old_handle()
 
     def test_writes_go_on_while_the_directory_node_hangs(self) -> None:
         self.start("off")
-        overdue = self.freeze(1)
+        overdue = self.freeze(2)
         wait_until(lambda: time.monotonic() > overdue)
         self.assertEqual([self.old_handle.add("count") for _ in range(3)], [1, 2, 3])
 
