@@ -29,6 +29,7 @@ NOT_COVERED |= {
 SMALL = {
     "node",
     "nodes",
+    "machines",
     "leader",
     "errno",
     "round",
