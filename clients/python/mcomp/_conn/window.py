@@ -22,7 +22,7 @@ T = TypeVar("T")
 Split = Callable[[], Optional[Hashable]]  # returns the key of a narrower window, or None if that is not known yet
 CALLS_MAX = 256
 TICK_S = 0.1  # how often the queues are checked
-IDLE_WINDOWS_MIN = 64  # so many are kept for reuse
+IDLE_WINDOWS_MIN = 64  # idle windows retained for reuse
 
 
 class Window:
@@ -30,7 +30,7 @@ class Window:
 
     def __init__(self, size: int, stall: float) -> None:
         self.size, self.free = size, size
-        self.stall = stall  # after so many seconds without a success, waiters move to narrower windows
+        self.stall = stall  # after this many seconds without a success, waiters move to narrower windows
         self.is_stalled = False
         self.is_contended = False  # until it is set, a call that succeeds may leave by incrementing `free`
         self.queue: OrderedDict[_Waiter, None] = OrderedDict()
