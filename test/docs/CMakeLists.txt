@@ -5,9 +5,9 @@ foreach(example hello transfer lock share_array job_queue leader sessions)
   target_link_libraries(docs_${example} PRIVATE mcomp_shared mcomp_flags)
 endforeach()
 
-# mcomp_docs_test(NAME SCRIPT): run by ctest as docs-NAME.
+# mcomp_docs_test(NAME SCRIPT [ARGUMENT...]): run by ctest as docs-NAME.
 function(mcomp_docs_test name script)
-  mcomp_add_test(docs-${name} ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/${script})
+  mcomp_add_test(docs-${name} ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/${script} ${ARGN})
   set_tests_properties(docs-${name} PROPERTIES TIMEOUT 1800 LABELS docs SKIP_RETURN_CODE 77
     ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_SANITIZE=${MCOMP_SANITIZE};MCOMP_TEST_TIMEOUT=1770;${python_environment}")
 endfunction()
@@ -16,6 +16,7 @@ mcomp_docs_test(alerts test_alerts.py)
 mcomp_docs_test(links check_links.py)
 mcomp_docs_test(claims check_claims.py)
 mcomp_docs_test(checks-themselves test_checks.py)
+mcomp_docs_test(chart ../bench/goals/chart --check)
 mcomp_docs_test(commands test_commands.py)
 mcomp_docs_test(exchange test_exchange.py)
 mcomp_docs_test(hello test_hello.py)
