@@ -37,6 +37,8 @@ STEP = "\036"  # ends the output of each
 PATIENT = f'mcomp() {{ case " $* " in *" --timeout "*) command mcomp "$@";; *) command mcomp --timeout {PATIENCE} "$@";; esac; }}'
 STARTED = "mcomp status >/dev/null 2>&1"
 needs_protobuf = unittest.skipUnless(importlib.util.find_spec("google"), "needs the Python library of protobuf")
+needs_python_extras = unittest.skipUnless(all(map(importlib.util.find_spec, ("google", "numpy", "crc32c", "zstandard"))),
+                                          "needs the Python client with its extras")
 
 
 def blocks(page, *headings):
@@ -121,17 +123,20 @@ class Readme(unittest.TestCase):
         with dev_grid() as url:
             self.run_session(steps, url)
 
-    @needs_protobuf
+    @needs_python_extras
     def test_readme(self):
-        write, note_time, *undo = session("README.md", "Try it")
+        with open(self.path("share.py"), "w", encoding="utf-8") as file:
+            file.write(next(text for language, text in blocks("README.md", "Try it") if language == "python"))
+        # A snapshot fails if the machine stalls, and the next attempt needs a new array.
+        share = f"for _ in {{1..5}}; do {shlex.quote(sys.executable)} share.py 2>>python.log && break; mcomp region drop table >>python.log; done"
+        write, note_time, *undo = session("README.md", "Dictionaries, queues and locks")
         # The README says "a few seconds later": the current second must already show the program's last write.
-        in_past = 'mcomp snapshot read --raw "@$(date -Is)" dict/sessions 2>>past.log | grep -qa cart'
-        wait = f"until {in_past} || ((SECONDS > {PATIENCE_S:.0f})); do sleep 0.2; done"
-        undo.insert(1, ("mcomp dict list sessions | grep -c ana", "0\n"))
+        in_past = 'mcomp snapshot read --raw "@$(date -Is)" dict/runs 2>>past.log | grep -qa epoch'
+        wait = f"SECONDS=0; until {in_past} || ((SECONDS > {PATIENCE_S:.0f})); do sleep 0.2; done"
+        undo.insert(1, ("mcomp dict list runs | grep -c best", "0\n"))
         on_disk = self.enterContext(tempfile.TemporaryDirectory(dir="/var/tmp"))
         with dev_grid("--data", on_disk) as url:
-            self.run_session([write, (wait, ""), note_time, *undo, ("mcomp read 64MiB 3 | cat", "llo\n")], url)
-        self.assertEqual(self.read("python.log"), "b'hello'\n")
+            self.run_session([(share, "4.0 81920.0\n"), write, (wait, ""), note_time, *undo, ("mcomp jobs take reviews", "best\n")], url)
 
     @needs_protobuf
     def test_guide(self):
@@ -163,7 +168,7 @@ class Readme(unittest.TestCase):
     def test_regions(self):
         self.check_on_dev_grid([*session("docs/use/regions.md"), ("mcomp add accounts 0", "60\n")], 6)
 
-    @unittest.skipUnless(all(map(importlib.util.find_spec, ("google", "numpy", "crc32c", "zstandard"))), "needs the Python client with its extras")
+    @needs_python_extras
     def test_arrays(self):
         with open(self.path("train.py"), "w", encoding="utf-8") as file:
             file.write(blocks("docs/use/arrays.md")[0][1])

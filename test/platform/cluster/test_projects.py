@@ -13,6 +13,7 @@ import cluster as containers
 from cluster import GIB, MIB, TOP, docker, inspect
 from engine import run
 from lib import browser, releases
+from lib.first_program import FIRST_PROGRAM
 from lib.waiting import PATIENCE, wait_until
 from project import Project
 
@@ -50,14 +51,13 @@ class Shipped(ProjectCase):
             self.assertEqual(project.mcomp("read", "--raw", 64 * MIB - 2, 4), "kept")
 
     def check_first_steps(self, project: Project) -> None:
-        """Runs the README's program in both places, and finds its dictionary on the page."""
+        """Runs a first program in both places, and finds its dictionary on the page."""
         if not browser.path() or not built.can_run_there():
             self.skipTest("needs Chromium, and a Python that runs in the base image")
         project.up()
         self.assertEqual(len(project.running()), 4)
-        (program,) = re.findall(r"```python\n(.*?)```", pathlib.Path(TOP, "README.md").read_text(), re.S)
         for in_container in (False, True):
-            self.assertEqual(run(*project.python_command(program, in_container)).stdout, "b'hello'\n")
+            self.assertEqual(run(*project.python_command(FIRST_PROGRAM, in_container)).stdout, "b'hello'\n")
         with browser.Browser() as page:
             page.open(self.find_page(project))
             page.wait(

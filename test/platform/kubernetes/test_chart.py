@@ -12,12 +12,12 @@ from counters import COMMANDS, Counters
 from images import CURRENT_IMAGE, TOP
 from lib import releases
 from lib.case import scale
+from lib.first_program import FIRST_PROGRAM
 from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 from namespace import CommandFailed, Namespace, run
 
 CHART = TOP / "docker/helm"
 VALUES = "trial=true,size=64MiB,image.repository={},image.tag={}".format(*CURRENT_IMAGE.split(":"))
-(README_PROGRAM,) = re.findall(r"```python\n(.*?)```", (TOP / "README.md").read_text(), re.S)
 MOUNTED_CONFIG = "/etc/mcomp/mcomp.cfg/mcomp.cfg"
 ACCESS_PROGRAM = """
 import contextlib, mcomp
@@ -55,7 +55,7 @@ def certificate_expiry_times(grid: Namespace) -> list[int]:
 
 
 class Installation(unittest.TestCase):
-    def check_readme_data(self, application: Application) -> None:
+    def check_first_data(self, application: Application) -> None:
         program = (
             "import mcomp; g = mcomp.Grid(); print(g.region('table').read(2**26 - 2, 5), g.dict('sessions')['ana'])"
         )
@@ -63,7 +63,7 @@ class Installation(unittest.TestCase):
 
     def test_first_steps(self) -> None:
         with installation("web.enabled=true") as (grid, application):
-            self.assertEqual(application.python(README_PROGRAM), "b'hello'\n")
+            self.assertEqual(application.python(FIRST_PROGRAM), "b'hello'\n")
             self.assertEqual({(node["disks"], node["secure"]) for node in grid.status()}, {(2, True)})
             self.assertRegex(grid.mcomp("doctor"), "user app uses 8[0-9]")
 
@@ -84,19 +84,19 @@ class Installation(unittest.TestCase):
 
     def test_backup_is_restored_in_another_namespace(self) -> None:
         with installation("backup.enabled=true") as (source, application):
-            application.python(README_PROGRAM)
+            application.python(FIRST_PROGRAM)
             run_cron_job(source, "backup")
             source.kubectl("delete", "statefulset/mcomp")
             with installation() as (target, reader):
                 script = """kubectl --namespace $0 exec deployment/mcomp-backup -- cat /backup/latest |
                     kubectl --namespace $1 exec --stdin mcomp-0 -- mcomp snapshot restore --yes -"""
                 run("sh", "-c", script, source.name, target.name)
-                self.check_readme_data(reader)
+                self.check_first_data(reader)
                 target.wait_for_grid()
 
     def test_refused_upgrades_and_reinstallation_keep_data_and_ca(self) -> None:
         with installation() as (grid, application):
-            application.python(README_PROGRAM)
+            application.python(FIRST_PROGRAM)
             containers, ca = grid.container_ids(), grid.get("secret/mcomp-ca")["data"]
             for values, remedy in {
                 "size=128MiB": "restore a backup",
@@ -114,7 +114,7 @@ class Installation(unittest.TestCase):
             install(grid)
             self.assertFalse(grid.container_ids() & containers)
             self.assertEqual(grid.get("secret/mcomp-ca")["data"], ca)
-            self.check_readme_data(application)
+            self.check_first_data(application)
 
     def test_forgotten_trial_and_wrong_image_tag_are_repaired(self) -> None:
         with Namespace("grid") as grid:

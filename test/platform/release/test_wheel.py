@@ -26,7 +26,9 @@ class Wheel(unittest.TestCase):
         cls.bin = cls.top / "venv/bin"
         venv.create(cls.top / "venv", with_pip=True)
         wheels = Path(os.environ["MCOMP_TEST_DIST"]).glob("*.whl")
-        subprocess.run([cls.bin / "pip", "install", "--quiet", *wheels, "pytest"], check=True)
+        subprocess.run(
+            [cls.bin / "pip", "install", "--quiet", *wheels, "pytest", "numpy", "crc32c", "zstandard"], check=True
+        )
 
     def python(self, *arguments: str, **variables: str) -> str:
         environment = {"PATH": str(self.top), **variables}
@@ -37,7 +39,8 @@ class Wheel(unittest.TestCase):
         grid = self.enterContext(subprocess.Popen(command, stdout=subprocess.PIPE, env={}))
         self.addCleanup(grid.terminate)
         url = f"{json.loads(grid.stdout.readline())['url']}?timeout={PATIENCE}"
-        self.assertEqual(self.python("-c", find_program("README.md"), MCOMP_URL=url), "b'hello'\n")
+        (self.top / "share.py").write_text(find_program("README.md"))
+        self.assertEqual(self.python("share.py", MCOMP_URL=url), "4.0 81920.0\n")
         self.assertIn(f"{self.top}/venv/libexec/mcomp/libcrypto", Path(f"/proc/{grid.pid}/maps").read_text())
 
     def test_pytest_fixture(self) -> None:
