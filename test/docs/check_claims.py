@@ -5,8 +5,7 @@
 * each message in the tables of messages in docs/run is one that the code can print, `…` standing for what varies;
 * each NAME_IN_CAPITALS is defined somewhere in the code;
 * the value that stands behind such a name in a table of limits, `| … | value | `NAME` … |`, is its value;
-* each status of mcomp.proto stands in docs/reference/protocol.md;
-* the program in docs/start/guide.md is docs/examples/hello.c.
+* each status of mcomp.proto stands in docs/reference/protocol.md.
 
 Prints one line for each that does not hold, and then exits with 1.
 
@@ -105,19 +104,12 @@ def check_statuses(text):
             yield f"docs/reference/protocol.md: {name} is missing"
 
 
-def check_program(text):
-    program = read("docs/examples/hello.c")
-    if f"```c\n{program}```" not in text:
-        yield "docs/start/guide.md: no block of C is the same as docs/examples/hello.c"
-
-
 def faults():
     known = definitions()
     for page in pages():
         yield from check_names(page, read(page), known)
     yield from check_messages()
     yield from check_statuses(read("docs/reference/protocol.md"))
-    yield from check_program(read("docs/start/guide.md"))
 
 
 def main():

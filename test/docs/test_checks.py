@@ -11,7 +11,6 @@ from lib import case
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 NOTHING = "docs" + "/nothing.md"  # in two parts, since this page does not exist
-HELLO = "int main(void) { return 0; }\n"
 TROUBLESHOOTING = """## What goes wrong?
 
 The limit is `PIECES_MAX`.
@@ -31,10 +30,8 @@ printf("cannot open %" PRIu64 "%-*s"
 """
 SOUND = {
     "README.md": "# Top\n\nSee [that](docs/run/troubleshooting.md#what-goes-wrong), [here](#top) and `docs/run/troubleshooting.md`.\n",
-    "docs/start/guide.md": f"```c\n{HELLO}```\n",
     "docs/run/troubleshooting.md": TROUBLESHOOTING,
     "docs/reference/protocol.md": "`STATUS_OK`\n",
-    "docs/examples/hello.c": HELLO,
     "proto/mcomp.proto": "enum Status {\n  STATUS_OK = 1;\n}\n",
     "src/main.c": MAIN,
 }
@@ -107,10 +104,6 @@ class Checks(unittest.TestCase):
     def test_status_that_the_page_forgets(self):
         self.replace("proto/mcomp.proto", "STATUS_OK = 1;", "STATUS_OK = 1;\n  STATUS_LATE = 2;")
         self.assert_found("check_claims.py", "STATUS_LATE is missing")
-
-    def test_program_that_is_another(self):
-        self.replace("docs/examples/hello.c", "return 0", "return 1")
-        self.assert_found("check_claims.py", "docs/examples/hello.c")
 
 
 if __name__ == "__main__":

@@ -58,7 +58,7 @@ class Clients(unittest.TestCase):
         for name in NAMED:
             with open(os.path.join(TOP, "test", "compat", "vectors", name + ".json"), encoding="utf-8") as file:
                 known |= {one["name"] for one in json.load(file)["cases"]}
-        text = PAGE[PAGE.index("## Frames"):PAGE.index("## Existing clients")]
+        text = PAGE[PAGE.index("## Frames"):]
         cells = re.findall(r"\| ([^|]*) \|$|\(((?:`[a-z0-9_*]+`(?:, )?)+)\)", text, re.M)  # the last of each row, and lists in parentheses
         named = {name for cell in cells for name in re.findall(r"`([a-z0-9_*]+)`", "".join(cell))}
         self.assertGreater(len(named), 40)

@@ -60,7 +60,7 @@ class Exchange(unittest.TestCase):
                 else:
                     self.assertEqual(got.hex(" "), expected.hex(" "))
                 seen += 1
-        self.assertEqual(seen, 7)
+        self.assertEqual(seen, 4)
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Runs the code of docs/use/local-grid.md with pytest, go test and node --test."""
+"""Runs the code of the sections "In your tests" with pytest, go test and node --test."""
 
 import importlib.util
 import os
@@ -18,7 +18,7 @@ from lib.grid import program
 from lib.waiting import PATIENCE_S
 
 TOP = pathlib.Path(__file__).resolve().parents[2]
-PAGE = (TOP / "docs" / "use" / "local-grid.md").read_text(encoding="utf-8")
+PAGES = {"python": "docs/use/local-grid.md", "go": "clients/go/README.md", "js": "clients/node/README.md"}
 MORE_PYTHON = """
 import mcomp, mcomp.testing, os, pytest, shutil
 
@@ -65,7 +65,8 @@ test("grid", async (t) => {
 
 
 def find_block(language):
-    return re.search(rf"^```{language}\n(.*?)^```$", PAGE, re.S | re.M).group(1)
+    section = (TOP / PAGES[language]).read_text(encoding="utf-8").partition("## In your tests")[2]
+    return re.search(rf"^```{language}\n(.*?)^```$", section, re.S | re.M).group(1)
 
 
 class Snippets(unittest.TestCase):

@@ -29,7 +29,7 @@ describe("the package for npm", () => {
     test("runs the examples of the README as they stand", () => TestGrid.with({nodes: 3, snapd: true, segment_size: "4MiB"}, async ({config}) => {
         mkdirSync(join(user.folder, "snapshots"));
         cpSync(join(SOURCE, "test", "compat", "golden", "snapshot-v1.mcsnap"), join(user.folder, "snapshots", "demo-00000100-20260203T101112Z.mcsnap"));
-        const all = examples(join(HERE, "README.md"));
+        const all = examples(join(HERE, "README.md")).filter((program) => !program.includes("startGrid")); // test/docs runs that one
         assert.equal(all.length, 12);
         for (const program of all) {
             user.write({"example.mjs": program});
