@@ -224,6 +224,22 @@ void piece_cursor_prefetch_victim(const struct piece_cursor *cursor, uint32_t pi
         __builtin_prefetch(cursor->mapping.bytes + piece_offset + at);
 }
 
+void piece_cursor_prefetch_owner(const struct piece_cursor *cursor)
+{
+    struct stripe_stamp ignored;
+    uint64_t offset = cursor->has_header ? find_block(cursor, cursor->piece.owner, &ignored) : 0;
+    if (!offset)
+        return;
+    const uint8_t *block = cursor->mapping.bytes + offset;
+    optimistic_loads_begin();
+    (void)dict_prefetch_entry(block, cursor->piece.owner);
+    uint32_t at = dict_predict_piece_offset(block, sizeof(struct dict_long_ref)); /* A key takes about as much space. */
+    optimistic_loads_end();
+    __builtin_prefetch(block + at);
+    __builtin_prefetch(block + at + LINE_BYTES - 1);
+    __builtin_prefetch(&cursor->mapping.writes[(offset + at) / PAGE_BYTES], 1);
+}
+
 bool piece_cursor_drop_owner(struct piece_cursor *cursor, const struct dict_piece *piece, uint64_t now_ms,
                              struct dict_long_ref *released)
 {

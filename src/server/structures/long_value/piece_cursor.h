@@ -52,6 +52,9 @@ bool piece_cursor_change(struct piece_cursor *cursor, struct dict_step *step, ui
  *  its value's key and first pieces. Reads the piece without a lock. `full_offset` must not be 0. */
 void piece_cursor_prefetch_victim(const struct piece_cursor *cursor, uint32_t piece_at);
 
+/** Prefetches what the put of the value's key reads and writes. */
+void piece_cursor_prefetch_owner(const struct piece_cursor *cursor);
+
 /** Removes the entry that refers to the value of `piece`, and sets *released to its reference. `full_offset` must not
  *  be 0. */
 bool piece_cursor_drop_owner(struct piece_cursor *cursor, const struct dict_piece *piece, uint64_t now_ms,
