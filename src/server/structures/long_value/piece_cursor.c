@@ -210,20 +210,6 @@ bool piece_cursor_change(struct piece_cursor *cursor, struct dict_step *step, ui
     return status == DICT_DONE;
 }
 
-void piece_cursor_prefetch_victim(const struct piece_cursor *cursor, uint32_t piece_at)
-{
-    uint64_t piece_offset = cursor->full_offset + piece_at;
-    struct dict_piece piece;
-    memcpy(&piece, cursor->mapping.bytes + piece_offset + DICT_ENTRY_HEADER_BYTES, sizeof piece);
-    prefetch_slot(cursor, piece.owner);
-    for (struct dict_piece first = {.id = piece.id}; first.number < FIRST_PIECES; first.number++)
-        prefetch_slot(cursor, dict_piece_hash(&cursor->dict, &first));
-    __builtin_prefetch(&cursor->mapping.writes[piece_offset / PAGE_BYTES], 1);
-    __builtin_prefetch(&cursor->mapping.writes[piece_offset / PAGE_BYTES + 1], 1);
-    for (uint32_t at = 0; at < PREFETCHED_BYTES; at += LINE_BYTES)
-        __builtin_prefetch(cursor->mapping.bytes + piece_offset + at);
-}
-
 void piece_cursor_prefetch_owner(const struct piece_cursor *cursor)
 {
     struct stripe_stamp ignored;
@@ -294,6 +280,22 @@ static bool prefetch_listed(const struct piece_cursor *cursor, struct prefetch_l
     }
     optimistic_loads_end();
     return true;
+}
+
+void piece_cursor_prefetch_victim(const struct piece_cursor *cursor, uint32_t piece_at)
+{
+    uint64_t piece_offset = cursor->full_offset + piece_at;
+    struct prefetch_list list;
+    struct dict_piece piece;
+    memcpy(&piece, cursor->mapping.bytes + piece_offset + DICT_ENTRY_HEADER_BYTES, sizeof piece);
+    list.count = 0;
+    add_hash(cursor, &list, piece.owner);
+    add_first_pieces(cursor, &list, piece.id, DICT_LONG_BYTES_MAX);
+    __builtin_prefetch(&cursor->mapping.writes[piece_offset / PAGE_BYTES], 1);
+    __builtin_prefetch(&cursor->mapping.writes[piece_offset / PAGE_BYTES + 1], 1);
+    for (uint32_t at = 0; at < PREFETCHED_BYTES; at += LINE_BYTES)
+        __builtin_prefetch(cursor->mapping.bytes + piece_offset + at);
+    (void)prefetch_listed(cursor, &list, list.count);
 }
 
 void piece_prefetch_puts(const struct executor *executor, const struct structure_ref *structure,
