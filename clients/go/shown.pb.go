@@ -2,6 +2,27 @@
 
 package mcomp
 
+// A ReasonCode .
+type ReasonCode = pbReasonCode
+
+const (
+	ReasonCodeUnspecified    ReasonCode = 0  // the sender gives no code; servers before 0.8 never do
+	ReasonCodeOther          ReasonCode = 1  // none of the following
+	ReasonCodeDiskFull       ReasonCode = 2  // a write failed for lack of disk space or disk quota
+	ReasonCodeJournalsDiffer ReasonCode = 3  // the nodes' journals are of different times
+	ReasonCodeNeedsSalvage   ReasonCode = 4  // the journal is damaged, outdated or missing
+	ReasonCodeNeedsRecover   ReasonCode = 5  // an operator has to run `mcomp recover`
+	ReasonCodeCopiesOff      ReasonCode = 6  // EndCopies has switched off the second copy
+	ReasonCodePartnerAbsent  ReasonCode = 7  // the primary has no connection to the node's other process
+	ReasonCodePartnerRefuses ReasonCode = 8  // the node's other process cannot become the backup
+	ReasonCodeStandby        ReasonCode = 9  // this process does not act for the node
+	ReasonCodePrimaryDown    ReasonCode = 10 // like STANDBY; the primary sends nothing, and this process is not in sync
+	ReasonCodeStaleCopy      ReasonCode = 11 // like PRIMARY_DOWN, from a process with a journal, whose older data an operator may choose
+	ReasonCodeGridFull       ReasonCode = 12 // a structure cannot grow, because the grid lacks free memory
+	ReasonCodeOtherRights    ReasonCode = 13 // a structure cannot grow, because users have other rights to the free memory
+	ReasonCodeQuota          ReasonCode = 14 // a structure cannot grow, because its user's `quota` or `max_names` is used up
+)
+
 // A MigrationMode .
 type MigrationMode = pbMigrationMode
 
@@ -168,6 +189,10 @@ type OperationCount = pbOperationCount
 //	MaxRegions                 uint32 // the directory slots that this process's settings ask for; 0 before 0.6, or if `partial`
 //	DirectoryProblem           string // from the directory's node: why the directory has fewer slots, with the remedy; human-readable
 //	MemoryDeleted              bool // a file of this process was deleted from /dev/shm: snapshots fail, and a crash loses the memory
+//	CopyReason                 ReasonCode
+//	CouncilReason              ReasonCode
+//	JournalReason              ReasonCode
+//	DiskReason                 ReasonCode
 //	ReadLease                  bool // this primary has the setting read_lease, and a backup in sync that grants leases
 //	LeasedReads                uint64 // reads answered under a lease, without a round trip to the backup
 type StatusResult = pbStatusResult
@@ -185,6 +210,7 @@ type StatusResult = pbStatusResult
 //	SealedNsMax    uint64 // the longest time for which a seal blocked the writers of a part
 //	Problem        string // why the last part that needed space got none, with the remedy; empty again once one has grown
 //	ReclaimedBytes uint64 // memory that dictionaries and queues have returned to the grid
+//	Reason         ReasonCode // for `problem`
 //	GrowsLogs      bool // a log on this node may start small. False before 0.5, and if the node does not migrate
 type MigrationStatus = pbMigrationStatus
 

@@ -48,6 +48,18 @@ static enum mcomp_status code_of_errno(int sys_errno)
     }
 }
 
+enum reason reason_of_errno(int sys_errno)
+{
+    return sys_errno == ENOSPC || sys_errno == EDQUOT ? REASON_DISK_FULL : REASON_NONE;
+}
+
+enum mcomp_status err_with_reason(struct err *err, enum reason reason, enum mcomp_status code)
+{
+    if (err)
+        err->reason = reason;
+    return code;
+}
+
 void err_append(struct err *err, const char *text)
 {
     if (!err)
@@ -97,6 +109,7 @@ enum mcomp_status err_set(struct err *err, enum mcomp_status code, const char *f
         va_start(args, format);
         err->code = code;
         err->sys_errno = 0;
+        err->reason = REASON_NONE;
         print(err, format, args);
         va_end(args);
     }
@@ -111,6 +124,7 @@ enum mcomp_status err_sys(struct err *err, int sys_errno, const char *format, ..
         va_start(args, format);
         err->code = code;
         err->sys_errno = sys_errno;
+        err->reason = reason_of_errno(sys_errno);
         print(err, format, args);
         va_end(args);
         err_append(err, ": ");

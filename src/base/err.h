@@ -5,6 +5,7 @@
 
 #include <stdarg.h>
 
+#include "base/reason.h"
 #include "mcomp_status.h"
 
 #define MUST_CHECK __attribute__((warn_unused_result))
@@ -19,6 +20,7 @@ struct err {
     enum mcomp_status code;
     int sys_errno;             /* 0 when no system call is to blame */
     char text[ERR_TEXT_BYTES]; /* one line without newline, outermost context first */
+    enum reason reason;        /* REASON_NONE unless it is set by err_with_reason(), or by err_sys() for a full disk */
 };
 
 /** Set *err and return code, so that a caller can write `return err_set(err, CODE, …)`. err may be NULL. */
@@ -30,6 +32,12 @@ enum mcomp_status err_sys(struct err *err, int sys_errno, const char *format, ..
 
 /** The same for pthread_create() and what it returned. */
 enum mcomp_status err_thread(struct err *err, int sys_errno, const char *format, ...) PRINTF_LIKE(3, 4);
+
+/** Sets the reason of an error that has just been set, and returns `code`. err may be NULL. */
+enum mcomp_status err_with_reason(struct err *err, enum reason reason, enum mcomp_status code);
+
+/** Returns REASON_DISK_FULL if that is what the errno means, and otherwise REASON_NONE. */
+enum reason reason_of_errno(int sys_errno);
 
 /** Add to the text of *err, as much as there is room for. err may be NULL. */
 void err_append(struct err *err, const char *text);

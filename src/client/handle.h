@@ -46,8 +46,10 @@ struct mcomp {
     bool unix_sockets;                     /* use Unix sockets for nodes on this machine */
     _Atomic bool by_unix[GRID_NODES_MAX];  /* the last connection to each node used a Unix socket */
     _Atomic bool migrates[GRID_NODES_MAX]; /* per node: its last HelloResult reported that it migrates structures */
-    _Atomic bool strict_names;             /* from the last HelloResult; false until a node has been contacted */
-    _Atomic bool knows_strict_names;       /* a node has been contacted */
+    _Atomic uint32_t
+        connect_reasons[GRID_NODES_MAX]; /* per node: enum reason of the last failed attempt or lost connection */
+    _Atomic bool strict_names;           /* from the last HelloResult; false until a node has been contacted */
+    _Atomic bool knows_strict_names;     /* a node has been contacted */
     struct tls_context *security; /* NULL if the grid does not use TLS; owned, unless the handle has an impersonation */
     struct impersonation *impersonation; /* owned; NULL unless opened by grid_open_as() */
     uint64_t tick_ns;                    /* maximum lag of the coarse clock */

@@ -694,8 +694,13 @@ static void fill_copies(const struct server *server, Mcomp__V1__StatusResult *re
     result->second_process = server->side == COUNCIL_SECOND;
     result->copies = mode == PARTNER_PAIRED ? 2 : 1;
     result->copy_text = primary_replication_is_disabled(server->node.primary) ? (char *)"two copies are switched off" : (char *)why[mode];
-    if (primary_is_behind_partner(server->node.primary))
+    enum reason reason = primary_replication_is_disabled(server->node.primary) ? REASON_COPIES_OFF :
+                         mode == PARTNER_ALONE ? REASON_PARTNER_ABSENT : REASON_NONE;
+    if (primary_is_behind_partner(server->node.primary)) {
         result->copy_text = (char *)PRIMARY_BEHIND_TEXT;
+        reason = REASON_PARTNER_REFUSES;
+    }
+    result->copy_reason = reason_to_wire(reason);
     result->read_lease = primary_gets_leases(server->node.primary);
     result->copy_filled = primary_resynced_bytes(server->node.primary);
 }
@@ -721,6 +726,7 @@ void server_fill_journal(const struct config *config, const struct node_journal 
         snprintf(text, sizeof text, "its disk has not taken the changes of the last second");
     result->journal_state = states[status.state];
     result->journal_text = text;
+    result->journal_reason = reason_to_wire(status.state == JOURNAL_STATE_FAILS ? status.reason : REASON_NONE);
     result->journal_used = status.used;
     result->journal_syncs = status.syncs;
     result->journal_sync_ns = status.sync_ns;

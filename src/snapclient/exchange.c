@@ -239,7 +239,7 @@ enum mcomp_status exchange_judge(const struct exchange *exchange, const exchange
     if (status == MCOMP_OK)
         (void)err_set(err, MCOMP_UNIMPLEMENTED, "unexpected response: both sides must run the same version");
     else
-        (void)err_set(err, status, "%s", response->message[0] ? response->message : status_text(status));
+        (void)err_with_reason(err, (enum reason)response->reason, err_set(err, status, "%s", response->message[0] ? response->message : status_text(status)));
     return wrap(exchange, err);
 }
 

@@ -139,6 +139,7 @@ struct outgoing *board_answer(struct board *board, uint64_t id, struct snapshot_
     status.rounds_done = state.rounds_done;
     status.rounds_failed = state.rounds_failed;
     status.last_error = state.last_error;
+    status.last_error_reason = reason_to_wire(state.last_error[0] ? state.last_error_reason : REASON_NONE);
     status.last_file = state.last_file;
     status.last = state.has_last ? &state.last : NULL;
     status.last_bytes = state.last_bytes;

@@ -32,6 +32,7 @@ struct board_state {
     uint64_t bytes_written;
     uint64_t rounds_done, rounds_failed;
     char last_error[ERR_TEXT_BYTES];
+    enum reason last_error_reason;
     char write_error[ERR_TEXT_BYTES]; /* why the deputy must take the snapshots; empty if it need not */
     char last_file[SNAPSHOT_NAME_BYTES];
     bool has_last;

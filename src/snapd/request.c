@@ -257,7 +257,12 @@ static void send_away(struct conn *conn, uint64_t id)
                                    : "the server beside this snapshot process does not serve node %" PRIu32 " now; ", snapd->node);
     snprintf(text + used, sizeof text - (size_t)used,
              other[0] ? "the one at %s may act for it" : "its other process does, and has no second_snapshot_address%s", other);
-    conn_answer(conn, exchange_answer(id, MCOMP_UNAVAILABLE, text));
+    Mcomp__Snapshot__V1__Response response = MCOMP__SNAPSHOT__V1__RESPONSE__INIT;
+    response.id = id;
+    response.status = exchange_status_put(MCOMP_UNAVAILABLE);
+    response.message = text;
+    response.reason = REASON_STANDBY;
+    conn_answer(conn, outgoing_message(&response.base));
     conn_finish(conn);
 }
 

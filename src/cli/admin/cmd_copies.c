@@ -15,6 +15,8 @@
 #include "cli/inspect/copies.h"
 #include "cli/inspect/journal_state.h"
 #include "cli/output/output.h"
+#include "cli/reasons.h"
+#include "client/admin/copies.h"
 #include "client/handle.h"
 #include "mcomp_look.h"
 
@@ -57,6 +59,7 @@ struct process_report {
     uint32_t timeout_ms;
     enum mcomp_status status;
     struct mcomp_copy_state state;
+    enum reason reason;           /* The code for state.text. */
     struct mcomp_journal journal; /* Zero if it has none. */
     struct mcomp_disks disks;
     bool is_lost; /* It is the primary, has no backup, and lost its memory. */
@@ -66,8 +69,10 @@ struct process_report {
 static void *query_process(void *arg)
 {
     struct process_report *process = arg;
+    uint32_t code;
     process->status =
-        mcomp_node_copy(process->grid, process->node, &process->state, process->timeout_ms, &process->error);
+        copy_query(process->grid, process->node, &process->state, &code, process->timeout_ms, &process->error);
+    process->reason = process->status == MCOMP_OK ? reason_resolve(code, process->state.text) : REASON_NONE;
     struct mcomp_error ignored;
     if (process->status != MCOMP_OK ||
         mcomp_node_journal(process->grid, process->node, &process->journal, process->timeout_ms, &ignored) != MCOMP_OK)
@@ -110,7 +115,7 @@ static const char *problem_text(const struct process_report *process, const stru
         return "it keeps its older copy until the node is recovered";
     /* A process that gets no records cannot tell that its primary is running, and would advise replacing it. */
     if (partner->status == MCOMP_OK && process->state.role == MCOMP_COPY_ROLE_WAITING &&
-        strstr(process->state.text, "replace its machine"))
+        (process->reason == REASON_PRIMARY_DOWN || process->reason == REASON_STALE_COPY))
         return "it is not in sync, and is waiting for the node's other process to connect";
     if (process->state.role != MCOMP_COPY_ROLE_BACKUP)
         return process->state.text;
@@ -208,7 +213,7 @@ static enum cli_exit print_processes(const struct cli *cli, struct process_repor
         if (problem[0])
             cli_message(cli, "node %" PRIu32 ", %s process: %s", processes[i].node, i % 2 ? "second" : "home", problem);
         const struct process_report *partner = &processes[i ^ 1u];
-        if (strstr(problem, "--salvage") && partner->status == MCOMP_OK &&
+        if (processes[i].reason == REASON_NEEDS_SALVAGE && partner->status == MCOMP_OK &&
             partner->state.role == MCOMP_COPY_ROLE_PRIMARY && !partner->is_lost)
             cli_message(cli,
                         "node %" PRIu32

@@ -11,6 +11,7 @@
 #include "cli/admin/council.h"
 #include "cli/inspect/copies.h"
 #include "cli/output/output.h"
+#include "cli/reasons.h"
 #include "client/call.h"
 #include "client/conn/route.h"
 #include "client/handle.h"
@@ -73,7 +74,12 @@ static bool handle_status(const struct query *query, const Mcomp__V1__Response *
         .council_members = status->council_members,
         .is_redacted = status->partial,
         .has_backup = status->copies > 1,
-        .has_refused_growth = status->migration && strstr(status->migration->problem, GRID_FULL_TEXT),
+        .has_refused_growth = status->migration &&
+                              reason_resolve(status->migration->reason, status->migration->problem) == REASON_GRID_FULL,
+        .role_reason = reason_resolve(status->copy_reason, status->copy_text),
+        .council_reason = reason_resolve(status->council_reason, status->council_problem),
+        .journal_reason = reason_resolve(status->journal_reason, status->journal_text),
+        .disk_reason = reason_resolve(status->disk_reason, status->disk_problem),
         .uses_added_nodes =
             status->migration && status->migration->mode == MCOMP__V1__MIGRATION_MODE__MIGRATION_MODE_FULL,
         .disk_bytes = status->disk_bytes,
@@ -116,7 +122,8 @@ static void *query_process(void *arg)
     request.locate_plus_one = query->node + 1;
     if (query->grid &&
         node_status_query(query->grid, query->node, handle_status, query, query->timeout_ms, &error) != MCOMP_OK)
-        query->state = (struct process_state){.error = error};
+        query->state =
+            (struct process_state){.error = error, .error_reason = reason_of_error(query->grid, query->node, &error)};
     else if (query->grid) /* the first query checks who responds, but gets no addresses */
         (void)!call_node(query->grid, WIRE_OP_STATUS, query->node, &request, handle_status, query, query->timeout_ms,
                          &error);
@@ -222,6 +229,8 @@ void process_survey_run(struct process_survey *survey, uint32_t nodes, const str
         }
     }
     run_parallel(query_node, tasks, sizeof *tasks, nodes);
+    for (uint32_t i = 0; i < nodes; i++)
+        survey->outage_reason[i] = reason_of_error(survey->grid, i, &survey->outage[i]);
     for (uint32_t i = 0; i < 2 * nodes; i++)
         if (survey->state[i / 2][i % 2].runner != RUNNER_UNKNOWN)
             survey->runner = survey->state[i / 2][i % 2].runner;
@@ -307,7 +316,7 @@ void process_survey_check_council(const struct process_survey *survey, struct fi
         first = first ? first : state;
         has_leader |= !state->council_problem[0];
     }
-    if (first && !has_leader && strstr(first->council_problem, "mcomp recover"))
+    if (first && !has_leader && first->council_reason == REASON_NEEDS_RECOVER)
         findings_addf(findings, MCOMP_NO_NODE, GRADE_BAD, "council",
                       "no process can take over until the council has a leader: %s", first->council_problem);
     else if (first && !has_leader)

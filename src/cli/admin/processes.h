@@ -19,6 +19,7 @@ enum link_state { LINK_WORKS, LINK_UNREACHABLE, LINK_UNRESOLVED };
 struct process_state {
     bool has_responded;
     struct mcomp_error error; /* Set if it was queried and has not responded. */
+    enum reason error_reason, role_reason, council_reason, journal_reason, disk_reason; /* The codes for the texts. */
     bool is_serving, is_state_unsafe;
     bool is_redacted;        /* The user lacks the right to monitor. */
     bool has_backup;         /* The process believes that its node has two copies. */
@@ -44,12 +45,13 @@ struct process_state {
 };
 
 struct process_survey {
-    const struct config *config;           /* Borrowed. */
-    struct mcomp *grid;                    /* Borrowed. */
-    struct mcomp *handle[2];               /* Owned. For the home and the second processes; NULL with one copy. */
-    struct process_state (*state)[2];      /* Owned. By node: its home and its second process. */
-    struct mcomp_error *outage;            /* Owned. By node: why no process serves it, or zero. */
-    struct config_endpoint (*reported)[2]; /* Owned. By node: the addresses that it last reported. */
+    const struct config *config;               /* Borrowed. */
+    struct mcomp *grid;                        /* Borrowed. */
+    struct mcomp *handle[2];                   /* Owned. For the home and the second processes; NULL with one copy. */
+    struct process_state (*state)[2];          /* Owned. By node: its home and its second process. */
+    struct mcomp_error *outage;                /* Owned. By node: why no process serves it, or zero. */
+    enum reason outage_reason[GRID_NODES_MAX]; /* The codes for `outage`. */
+    struct config_endpoint (*reported)[2];     /* Owned. By node: the addresses that it last reported. */
     uint32_t nodes;
     enum runner runner; /* As last reported by any process. */
 };

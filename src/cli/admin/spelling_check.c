@@ -9,14 +9,6 @@
 
 #define LISTED_MAX 5u
 
-typedef bool name_filter(const struct region_directory *directory, const struct mcomp_region_info *info);
-
-/** The directory does not record whether a program wrote ".-" or a colon. */
-static bool has_stored_colon(const struct region_directory *directory UNUSED, const struct mcomp_region_info *info)
-{
-    return strchr(info->name, ':') != NULL;
-}
-
 /** Returns true for a program's own region or lock that is named like a structure, or like the fields of an array. */
 static bool has_reserved_name(const struct region_directory *directory, const struct mcomp_region_info *info)
 {
@@ -30,19 +22,35 @@ static bool has_reserved_name(const struct region_directory *directory, const st
     return !array || !strchr(array->info.type, 'V');
 }
 
-static void list_names(struct findings *findings, const struct region_directory *directory, name_filter *matches,
-                       const char *problem)
+/** Reports all regions with reserved names, LISTED_MAX in each finding. */
+static void list_reserved_names(struct findings *findings, const struct region_directory *directory)
 {
-    char names[LISTED_MAX * (MCOMP_REGION_NAME_BYTES + 2)], *end = names, text[ERR_TEXT_BYTES];
-    char stored[MCOMP_REGION_NAME_BYTES];
+    char names[LISTED_MAX * (MCOMP_REGION_NAME_BYTES + 2)], stored[MCOMP_REGION_NAME_BYTES];
+    for (size_t i = 0; i < directory->count;) {
+        char *end = names;
+        for (size_t count = 0; i < directory->count && count < LISTED_MAX; i++) {
+            const struct region_entry *entry = &directory->entries[i];
+            if (entry->state == REGION_IN_USE && has_reserved_name(directory, &entry->info))
+                end = stpcpy(stpcpy(end, count++ ? ", " : ""), region_stored_name(entry->info.name, stored));
+        }
+        if (end != names)
+            findings_addf(findings, MCOMP_NO_NODE, GRADE_HINT, "spellings",
+                          "strict_names would refuse to create these regions, also with exist_ok, so rename them: %s",
+                          names);
+    }
+}
+
+/** Counts the names with a colon. The directory does not record whether a program wrote the colon or ".-". */
+static void count_colons(struct findings *findings, const struct region_directory *directory)
+{
     size_t count = 0;
-    for (const struct region_entry *entry = directory->entries; entry < directory->entries + directory->count; entry++)
-        if (entry->state == REGION_IN_USE && matches(directory, &entry->info) && ++count <= LISTED_MAX)
-            end = stpcpy(stpcpy(end, count > 1 ? ", " : ""), region_stored_name(entry->info.name, stored));
-    if (count == 0)
-        return;
-    (void)snprintf(text, sizeof text, "strict_names would refuse %s (%zu in all): %s", problem, count, names);
-    findings_add(findings, MCOMP_NO_NODE, GRADE_HINT, "spellings", text);
+    for (size_t i = 0; i < directory->count; i++)
+        count += directory->entries[i].state == REGION_IN_USE && strchr(directory->entries[i].info.name, ':');
+    if (count > 0)
+        findings_addf(findings, MCOMP_NO_NODE, GRADE_HINT, "spellings",
+                      "names with a colon (%zu in all) keep working with strict_names, unless a program writes "
+                      "\".-\" for it, as in a.-1 for a:1; 'mcomp region list | grep :' lists them",
+                      count);
 }
 
 void spelling_check(struct findings *findings, struct mcomp *grid, const struct node_growth *nodes, uint32_t count,
@@ -74,7 +82,7 @@ void spelling_check(struct findings *findings, struct mcomp *grid, const struct 
         example);
     if (has_structures || example[0])
         findings_add(findings, MCOMP_NO_NODE, GRADE_HINT, "spellings", text);
-    list_names(findings, &directory, has_stored_colon, "these names, unless programs write a colon for \".-\"");
-    list_names(findings, &directory, has_reserved_name, "to create these regions, also with exist_ok, so rename them");
+    count_colons(findings, &directory);
+    list_reserved_names(findings, &directory);
     region_directory_free(&directory);
 }

@@ -3,12 +3,11 @@
 
 #include <inttypes.h>
 #include <poll.h>
-#include <string.h>
 
 #include "base/clock.h"
-#include "base/journal_point.h"
+#include "cli/reasons.h"
 #include "cli/run/health.h"
-#include "mcomp_recover.h"
+#include "client/call.h"
 #include "snapclient/exchange.h"
 
 #define READY_WAIT_NS UINT64_C(600000000000) /* allows time to replay large journals */
@@ -28,14 +27,22 @@ static enum mcomp_status check_snapd(const struct config *config, uint32_t node,
     return code;
 }
 
-/** Returns true if the node has lost its data, and cannot recover by itself. It reports that only as a text. */
+static bool handle_recovery(const struct query *query, const Mcomp__V1__Response *response)
+{
+    const Mcomp__V1__RecoverResult *result = response->recover;
+    *(bool *)query->arg = result->lost_ns && reason_resolve(result->reason, result->doing) == REASON_NEEDS_RECOVER;
+    return true;
+}
+
+/** Returns true if the node cannot serve until the user runs `mcomp recover`. */
 static bool awaits_user(struct mcomp *grid, uint32_t node)
 {
-    struct mcomp_error ignored;
-    struct mcomp_recovery recovery;
-    /* that one waits for a node that is starting */
-    return mcomp_node_recovery(grid, node, 0, &recovery, CALL_TIMEOUT_MS, &ignored) == MCOMP_OK && recovery.lost_ns &&
-           strstr(recovery.doing, "run 'mcomp recover'") && !strstr(recovery.doing, "will not come back");
+    Mcomp__V1__Recover request = MCOMP__V1__RECOVER__INIT;
+    struct mcomp_error error;
+    bool awaits = false;
+    if (call_node(grid, WIRE_OP_RECOVER, node, &request, handle_recovery, &awaits, CALL_TIMEOUT_MS, &error) != MCOMP_OK)
+        return reason_of_error(grid, node, &error) == REASON_JOURNALS_DIFFER;
+    return awaits;
 }
 
 static enum mcomp_status wait_for_nodes(struct mcomp *grid, const struct config *config, bool stop_for_recovery,
@@ -46,7 +53,7 @@ static enum mcomp_status wait_for_nodes(struct mcomp *grid, const struct config 
         if (health_check_server(grid, config, node, CALL_TIMEOUT_MS, err) == MCOMP_OK &&
             check_snapd(config, node, err) == MCOMP_OK)
             node++;
-        else if (stop_for_recovery && (strstr(err->text, JOURNALS_DIFFER_TEXT) || awaits_user(grid, node)))
+        else if (stop_for_recovery && awaits_user(grid, node))
             return err_set(err, MCOMP_DATA_LOSS, "node %" PRIu32 " waits for 'mcomp recover'", node);
         else if (clock_mono_ns() < deadline_ns)
             (void)poll(NULL, 0, RETRY_MS);

@@ -10,6 +10,7 @@
 #include "base/text.h"
 #include "base/units.h"
 #include "cli/output/output.h"
+#include "cli/reasons.h"
 #include "client/call.h"
 #include "core/regions/format.h"
 
@@ -37,6 +38,7 @@ static void copy_migration(struct node_growth *growth, const Mcomp__V1__Migratio
     growth->failed = migration->failed;
     text_show(growth->region, sizeof growth->region, migration->region, strlen(migration->region));
     text_show(growth->problem, sizeof growth->problem, migration->problem, strlen(migration->problem));
+    growth->reason = reason_resolve(migration->reason, migration->problem);
 }
 
 static bool handle_status(const struct query *query, const Mcomp__V1__Response *response)

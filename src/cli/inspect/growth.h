@@ -28,6 +28,7 @@ struct node_growth {
     enum runner runner;
     uint64_t completed, failed;      /* migrations since the server started */
     char problem[GROWTH_TEXT_BYTES]; /* why the last part that needed space got none, or empty */
+    enum reason reason;              /* the code for `problem` */
 };
 
 /** Asks a node for its report. Leaves *growth zero if that fails. */

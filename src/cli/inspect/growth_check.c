@@ -44,9 +44,10 @@ static void check_migrations(struct findings *findings, const struct node_growth
             findings_add(findings, MCOMP_NO_NODE, GRADE_OK, "migration", text);
         if (!nodes[i].problem[0])
             continue;
-        const char *problem = nodes[i].problem, *full = strstr(problem, GRID_FULL_TEXT);
-        const char *remedy = full ? strchrnul(full, ':') : strchr(problem, 0);
-        findings_add_effect(findings, full ? CAUSED_BY_MEMORY : 0, i, GRADE_HINT, "migration",
+        const char *problem = nodes[i].problem;
+        const bool is_full = nodes[i].reason == REASON_GRID_FULL;
+        const char *remedy = is_full && strchr(problem, ':') ? strrchr(problem, ':') : strchr(problem, 0);
+        findings_add_effect(findings, is_full ? CAUSED_BY_MEMORY : 0, i, GRADE_HINT, "migration",
                             "node %" PRIu32 ", at its last attempt: %.*s" REMEDY "%s", i, (int)(remedy - problem),
                             problem, remedy);
     }

@@ -47,9 +47,6 @@ enum cause_kind {
      CAUSED_BY(CAUSE_MACHINE_DOWN) | CAUSED_BY(CAUSE_CERTIFICATE_REVOKED) | CAUSED_BY(CAUSE_JOURNALS_DIFFER))
 #define CAUSED_BY_OUTAGE (CAUSED_BY_MACHINE | CAUSED_BY_DISK | CAUSED_BY_NETWORK | CAUSED_BY(CAUSE_PROCESS_DOWN))
 
-/** Part of MigrationStatus.problem if memory is the obstacle, rather than a quota or rights. */
-#define GRID_FULL_TEXT "the grid has no space for more than"
-
 #define CAUSES_MAX 64u
 
 struct cause {

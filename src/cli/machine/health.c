@@ -1,14 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/machine/health.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <stdarg.h>
 #include <string.h>
 
 #include "base/clock.h"
 #include "base/disk_space.h"
-#include "base/journal_point.h"
 #include "base/units.h"
 #include "core/structures/dict_layout.h"
 
@@ -62,6 +60,12 @@ static const struct mcomp_error *get_error(const struct grid_view *view, uint32_
                                                    : &view->survey.outage[process / 2];
 }
 
+static enum reason get_error_reason(const struct grid_view *view, uint32_t process)
+{
+    return view->config->copies > 1 || process % 2 ? get_process(view, process)->error_reason
+                                                   : view->survey.outage_reason[process / 2];
+}
+
 /** Returns true if a process was queried at the wrong host, unless its partner shows that it does not serve. */
 static bool is_state_unknown(const struct grid_view *view, uint32_t process)
 {
@@ -74,7 +78,7 @@ static bool is_state_unknown(const struct grid_view *view, uint32_t process)
 static bool is_silent(const struct grid_view *view, uint32_t process)
 {
     enum mcomp_status status = get_error(view, process)->status;
-    return !is_state_unknown(view, process) && !strstr(get_error(view, process)->text, JOURNALS_DIFFER_TEXT) &&
+    return !is_state_unknown(view, process) && get_error_reason(view, process) != REASON_JOURNALS_DIFFER &&
            (status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED);
 }
 
@@ -160,16 +164,14 @@ static struct cause *PRINTF_LIKE(5, 6) add_cause(struct grid_view *view, enum ca
 #define REMEDY_AT(view, remedy, machine) \
     runner_format_remedy((view)->survey.runner, remedy, (view)->machines.host[machine], (char[ERR_TEXT_BYTES]){0})
 
-/** Reports a handshake that failed because the certificate of the CA or of this client has expired. */
-static void check_other_certificate(struct grid_view *view, const char *error)
+/** Reports a handshake that failed because the certificate of this client has expired. */
+static void check_other_certificate(struct grid_view *view, enum reason reason)
 {
-    const char *start = strstr(error, "the certificate of ");
-    if (start && strstr(start, " expired at "))
+    if (reason == REASON_CLIENT_EXPIRED)
         add_cause(view, CAUSE_CERTIFICATE_EXPIRED, NO_MACHINE,
-                  strstr(start, "of an authority") ? RENEW_CA_TEXT
-                                                   : "run 'mcomp cert renew', and give this client its new certificate",
-                  "%.*s", (int)strcspn(start, ","), start);
-    else if (strstr(error, "our certificate has expired"))
+                  "run 'mcomp cert renew', and give this client its new certificate",
+                  "the certificate of this client has expired");
+    else if (reason == REASON_PEER_REPORTS_EXPIRY)
         add_cause(view, CAUSE_CERTIFICATE_EXPIRED, NO_MACHINE, "run 'mcomp cert renew', or set the clock that is wrong",
                   "the servers find that the certificate of this client has expired");
 }
@@ -185,15 +187,13 @@ static void check_certificates(struct grid_view *view)
     char nodes[NODE_SET_TEXT_BYTES], when[CLOCK_TEXT_BYTES];
     for (uint32_t i = 0; i < 2 * view->survey.nodes; i++) {
         const uint64_t end_s = get_process(view, i)->certificate_end_s, ca_end_s = get_process(view, i)->ca_end_s;
-        const char *error = get_error(view, i)->text;
+        const enum reason reason = get_error_reason(view, i);
         first_end_s = end_s && end_s < first_end_s ? end_s : first_end_s;
         first_end_s = ca_end_s && ca_end_s < first_end_s ? ca_end_s : first_end_s;
-        if (ca_end_s && ca_end_s < now_s) {
+        if ((ca_end_s && ca_end_s < now_s) || reason == REASON_CA_EXPIRED) {
             add_cause(view, CAUSE_CERTIFICATE_EXPIRED, NO_MACHINE, RENEW_CA_TEXT,
                       "the certificate of the CA has expired");
-        } else if (get_machine(view, i) != NO_MACHINE &&
-                   ((end_s && end_s < now_s) ||
-                    (strstr(error, "certificate of node") && strstr(error, " expired at ")))) {
+        } else if (get_machine(view, i) != NO_MACHINE && ((end_s && end_s < now_s) || reason == REASON_NODE_EXPIRED)) {
             machine = get_machine(view, i);
             if (!view->machine[machine].problem) {
                 err_append(&hosts, hosts.text[0] ? ", " : "");
@@ -202,7 +202,7 @@ static void check_certificates(struct grid_view *view)
             view->machine[machine].problem = kinds[CAUSE_CERTIFICATE_EXPIRED].problem;
             expired.has[i / 2] = true;
         } else {
-            check_other_certificate(view, error);
+            check_other_certificate(view, reason);
         }
     }
     if (machine != NO_MACHINE) {
@@ -224,9 +224,7 @@ static void check_certificates(struct grid_view *view)
 static void check_revocation(struct grid_view *view, uint32_t index)
 {
     const uint32_t machine = get_machine(view, index);
-    char pattern[48];
-    snprintf(pattern, sizeof pattern, " of node %" PRIu32 " was revoked", index / 2);
-    if (strstr(get_error(view, index)->text, pattern))
+    if (get_error_reason(view, index) == REASON_REVOKED)
         add_cause(view, CAUSE_CERTIFICATE_REVOKED, machine, REMEDY_AT(view, REMEDY_INSTALL_CERTIFICATE, machine),
                   "machine %s uses a revoked certificate of node %" PRIu32, view->machines.host[machine], index / 2);
 }
@@ -267,18 +265,13 @@ static void check_machines(struct grid_view *view)
                       view->machines.host[i], is_in_contact[i] ? ", or cannot be reached from here" : "");
 }
 
-bool health_is_disk_full(const char *error)
-{
-    return (strstr(error, strerror(ENOSPC)) || strstr(error, strerror(EDQUOT))) && !strstr(error, "/dev/shm");
-}
-
-/** Returns why a process is no backup, in its own words or else in those of its primary. */
-static const char *get_refusal(const struct grid_view *view, uint32_t index)
+/** Returns why a process is no backup, as it reports that itself, or else as its primary does. */
+static enum reason get_refusal(const struct grid_view *view, uint32_t index)
 {
     const struct process_state *process = get_process(view, index), *partner = get_process(view, index ^ 1);
     if (process->has_responded)
-        return process->role == MCOMP_COPY_ROLE_PRIMARY ? "" : process->role_text;
-    return partner->role == MCOMP_COPY_ROLE_PRIMARY ? partner->role_text : "";
+        return process->role == MCOMP_COPY_ROLE_PRIMARY ? REASON_NONE : process->role_reason;
+    return partner->role == MCOMP_COPY_ROLE_PRIMARY ? partner->role_reason : REASON_NONE;
 }
 
 static void check_disk(struct grid_view *view, uint32_t index)
@@ -291,13 +284,13 @@ static void check_disk(struct grid_view *view, uint32_t index)
     if (disk_space_is_exhausted(process->disk_bytes, process->disk_free_bytes))
         add_cause(view, CAUSE_DISK_FULL, machine, make_space, "the disk of machine %s is full (%s free in %s)", host,
                   units_format_bytes(process->disk_free_bytes, amount), process->disk_directory);
-    else if (health_is_disk_full(process->journal_error) || health_is_disk_full(get_refusal(view, index)))
+    else if (process->journal_reason == REASON_DISK_FULL || get_refusal(view, index) == REASON_DISK_FULL)
         add_cause(view, CAUSE_DISK_FULL, machine, make_space,
                   "the disk of machine %s is full (no space for the journal)", host);
-    else if (view->snapshot_leader == index / 2 && process->is_serving && health_is_disk_full(view->snapshot_error))
+    else if (view->snapshot_leader == index / 2 && process->is_serving && view->snapshot_reason == REASON_DISK_FULL)
         add_cause(view, CAUSE_DISK_FULL, machine, make_space,
                   "the disk of machine %s is full (no space for a snapshot)", host);
-    else if (health_is_disk_full(process->disk_problem))
+    else if (process->disk_reason == REASON_DISK_FULL)
         add_cause(view, CAUSE_DISK_FULL, machine, make_space, "the disk of machine %s is full (%s)", host,
                   process->disk_problem);
     else if (process->disk_hangs)
@@ -317,12 +310,12 @@ static void check_disk(struct grid_view *view, uint32_t index)
 static void check_files(struct grid_view *view, uint32_t index)
 {
     const uint32_t machine = get_machine(view, index);
-    const char *refusal = strstr(get_process(view, index)->role_text, JOURNALS_DIFFER_TEXT);
-    refusal = refusal ? refusal : strstr(get_error(view, index)->text, JOURNALS_DIFFER_TEXT);
-    if (refusal)
+    const struct process_state *process = get_process(view, index);
+    const char *refusal = process->has_responded ? process->role_text : get_error(view, index)->text;
+    if (process->role_reason == REASON_JOURNALS_DIFFER || get_error_reason(view, index) == REASON_JOURNALS_DIFFER)
         add_cause(view, CAUSE_JOURNALS_DIFFER, NO_MACHINE, "put the right files back, or run 'mcomp recover'", "%.*s",
                   (int)strcspn(refusal, "."), refusal);
-    if (get_process(view, index)->memory_deleted)
+    if (process->memory_deleted)
         add_cause(view, CAUSE_MEMORY_DELETED, machine,
                   "stop its servers cleanly, which keeps the data, and start them again; if a logout did this, set "
                   "RemoveIPC=no in /etc/systemd/logind.conf",

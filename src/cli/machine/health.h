@@ -38,6 +38,7 @@ struct grid_view {
     bool has_memory;
     uint64_t free_bytes[GRID_NODES_MAX];
     char snapshot_error[ERR_TEXT_BYTES]; /* Why snapshots fail, or empty. */
+    enum reason snapshot_reason;         /* The code for snapshot_error. */
     uint32_t snapshot_leader;            /* MCOMP_NO_NODE if unknown. */
 
     /* Set by health_assess(): */
@@ -52,8 +53,5 @@ struct grid_view {
 
 /** Derives the machines' states, the causes and the health. No I/O. */
 void health_assess(struct grid_view *view);
-
-/** Returns true if an error message reports a full disk. */
-bool health_is_disk_full(const char *error);
 
 #endif

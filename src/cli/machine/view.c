@@ -11,6 +11,7 @@
 #include "cli/machine/health.h"
 #include "cli/machine/preflight.h"
 #include "cli/output/output.h"
+#include "cli/reasons.h"
 #include "client/call.h"
 #include "client/handle.h"
 #include "config/addresses.h"
@@ -143,6 +144,7 @@ static void query_snapshots(struct grid_view *view, uint32_t timeout_ms)
         exchange_deadline(UINT64_C(1000000) * (timeout_ms < SNAPD_TIMEOUT_MS ? timeout_ms : SNAPD_TIMEOUT_MS));
     view->snapshot_leader = MCOMP_NO_NODE;
     view->snapshot_error[0] = 0;
+    view->snapshot_reason = REASON_NONE;
     for (uint32_t i = 0, node = 0; i < SNAPD_ATTEMPTS && node < view->survey.nodes; i++) {
         struct exchange exchange = {0};
         exchange_response *response = NULL;
@@ -151,13 +153,14 @@ static void query_snapshots(struct grid_view *view, uint32_t timeout_ms)
             return;
         if (exchange_open(&exchange, view->config, NULL, node, deadline_ns, &err) != MCOMP_OK ||
             exchange_ask_round(&exchange, false, deadline_ns, &response, &err) != MCOMP_OK) {
-            if (strstr(err.text, strerror(ECONNREFUSED)))
+            if (err.sys_errno == ECONNREFUSED)
                 snprintf(view->snapshot_error, sizeof view->snapshot_error, "%s", err.text);
             node++;
         } else if (response->round_status->leader != node) {
             node = response->round_status->leader;
         } else {
             snprintf(view->snapshot_error, sizeof view->snapshot_error, "%s", response->round_status->last_error);
+            view->snapshot_reason = reason_resolve(response->round_status->last_error_reason, view->snapshot_error);
             view->snapshot_leader = node;
             node = MCOMP_NO_NODE;
         }

@@ -92,8 +92,8 @@ static enum cli_exit print_status(const struct cli *cli, const struct config *co
         printf("%s round slowed a node's writers for %s; to avoid that, raise preserve_limit\n", idle ? "the last" : "this",
                units_format_duration(status->paced_ns, a));
     if (status->files_without_copy)
-        printf("%" PRIu32 " snapshots are on too few nodes%s%s\n", status->files_without_copy, status->copy_problem[0] ? ": " : "",
-               OUTPUT_ESCAPED(status->copy_problem));
+        printf("%" PRIu32 " %s on too few nodes%s%s\n", status->files_without_copy, status->files_without_copy == 1 ? "snapshot is" : "snapshots are",
+               status->copy_problem[0] ? ": " : "", OUTPUT_ESCAPED(status->copy_problem));
     if (status->directory_problem[0])
         printf("node %" PRIu32 " cannot write to its folder: %s\n  'mcomp snapshot list' shows whether another node has a newer snapshot\n", status->node,
                OUTPUT_ESCAPED(status->directory_problem));

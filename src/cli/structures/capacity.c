@@ -7,6 +7,7 @@
 
 #include "base/clock.h"
 #include "base/units.h"
+#include "cli/inspect/findings.h"
 #include "core/regions/place.h"
 #include "core/regions/reserve.h"
 #include "core/structures/dict_layout.h"
@@ -143,13 +144,14 @@ static void report_free_memory(const struct capacity *capacity, structure_report
     uint64_t free_bytes = sum_free_bytes(capacity),
              total_bytes = count_usable_nodes(capacity) * capacity->directory->segment_bytes;
     bool is_short = capacity_is_short(capacity);
-    snprintf(
-        text, sizeof text, "%s%s of %s is free for dictionaries and queues to grow into%s", is_short ? "only " : "",
-        units_format_bytes(free_bytes, free_text), units_format_bytes(total_bytes, total_text),
-        !is_short ? ""
-        : capacity->mode == CONFIG_MIGRATION_FULL
-            ? ": add a node with 'mcomp machine add --new-node HOST', or drop regions"
-            : ": add a node with 'mcomp machine add --new-node HOST' and set migration = \"full\", or drop regions");
+    snprintf(text, sizeof text, "%s%s of %s is free for dictionaries and queues to grow into%s",
+             is_short ? "only " : "", units_format_bytes(free_bytes, free_text),
+             units_format_bytes(total_bytes, total_text),
+             !is_short                                 ? ""
+             : capacity->mode == CONFIG_MIGRATION_FULL ? REMEDY
+                 ": add a node with 'mcomp machine add --new-node HOST', or drop regions"
+                                                       : REMEDY
+                 ": add a node with 'mcomp machine add --new-node HOST' and set migration = \"full\", or drop regions");
     report(arg, is_short ? STRUCTURE_GRADE_HINT : STRUCTURE_GRADE_OK, "capacity", text);
 }
 

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/units.h"
+#include "cli/inspect/findings.h"
 #include "cli/structures/capacity.h"
 #include "cli/structures/overrun.h"
 #include "cli/structures/structure.h"
@@ -52,7 +53,7 @@ struct checker {
     structure_report_fn *report;
     void *arg;
     struct capacity capacity;
-    const char *const *refusals; /* By node; see structure_check(). */
+    const struct node_growth *nodes;
     struct shortage *shortage;   /* Owned. By the directory index of a structure's first region. */
     struct footprint *footprint; /* Owned. Indexed like `shortage`. */
     bool sees_all_regions;       /* Otherwise gaps in the directory may belong to hidden regions. */
@@ -84,12 +85,11 @@ static size_t find_first_region(const struct region_directory *directory, const 
     return (size_t)((first ? first : entry) - directory->entries);
 }
 
-/** Returns true if `refusal`, a node's last message that it refused to grow a structure, names this region. `refusal`
- *  may be NULL. */
+/** Returns true if `refusal`, a node's last message that it refused to grow a structure, names this region. */
 static bool is_refusal_of(const char *refusal, const char *region)
 {
     size_t length = strlen(region);
-    return refusal && strncmp(refusal, region, length) == 0 && refusal[length] == ':' && refusal[length + 1] == ' ';
+    return strncmp(refusal, region, length) == 0 && refusal[length] == ':' && refusal[length + 1] == ' ';
 }
 
 /** Returns true if the part is known to be pinned, so that migration = "full" does not apply to it. */
@@ -116,7 +116,8 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
     /* A log that is below its capacity has overwritten entries, and has not grown since. */
     if (structure->is_small_log && structure->dropped > 0)
         report(checker, STRUCTURE_GRADE_HINT, STRUCTURE_LOG,
-               "%s could not grow to its capacity, and has overwritten entries early: add a node, drop a region, or "
+               "%s could not grow to its capacity, and has overwritten entries early" REMEDY
+               ": add a node, drop a region, or "
                "raise its user's quota",
                entry->info.name);
     if (structure->kind == STRUCTURE_CACHE || structure->kind == STRUCTURE_LOG || percent < TIGHT_PERCENT ||
@@ -125,12 +126,12 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
     enum mcomp_status status = region_find_limit(&call, directory, entry, next_bytes, &max_bytes);
     bool is_pinned = mode == CONFIG_MIGRATION_FULL && read_pin(checker, entry);
     bool can_split = mode == CONFIG_MIGRATION_FULL && !is_pinned && structure->kind == STRUCTURE_DICTIONARY;
-    const char *refusal = checker->refusals[entry->info.address / directory->segment_bytes];
-    bool has_refused = refusal != NULL, is_named = is_refusal_of(refusal, entry->info.name);
+    const struct node_growth *node = &checker->nodes[entry->info.address / directory->segment_bytes];
+    bool has_refused = node->problem[0] != 0, is_named = is_refusal_of(node->problem, entry->info.name);
     /* Only the servers know the rights, and whether the last gaps are of use to a split dictionary. Other refusals may
      * be out of date. */
-    bool lacks_rights = is_named && strstr(refusal, REGION_OTHER_RIGHTS_TEXT);
-    bool lacks_quota = is_named && strstr(refusal, " its quota of ");
+    bool lacks_rights = is_named && node->reason == REASON_OTHER_RIGHTS;
+    bool lacks_quota = is_named && node->reason == REASON_QUOTA;
     bool is_stuck = lacks_rights || lacks_quota || (is_named && is_pinned) ||
                     (is_named && hash_range_is_set(entry->range) && capacity_is_short(&checker->capacity));
     /* A small part may migrate next to raw data. This test only bounds dict_default_reach() from above, so a server's
@@ -161,10 +162,10 @@ static void report_shortages(struct checker *checker, const struct region_direct
     const enum config_migration mode = checker->capacity.mode;
     const char *remedy =
         mode == CONFIG_MIGRATION_OFF
-            ? "set migration = \"compatible\" or \"full\" in mcomp.cfg, with servers of version 0.4 or later"
-        : mode == CONFIG_MIGRATION_FULL
-            ? "add a node, or drop regions"
-            : "set migration = \"full\" in mcomp.cfg and add a node if necessary, or drop regions";
+            ? ": set migration = \"compatible\" or \"full\" in mcomp.cfg, with servers of version 0.4 or later"
+        : mode == CONFIG_MIGRATION_FULL ? REMEDY ": add a node, or drop regions"
+                                        : REMEDY
+            ": set migration = \"full\" in mcomp.cfg and add a node if necessary, or drop regions";
     for (size_t i = 0; i < directory->count; i++) {
         const struct shortage *shortage = &checker->shortage[i];
         if (shortage->percent == 0)
@@ -173,16 +174,16 @@ static void report_shortages(struct checker *checker, const struct region_direct
             checker,
             shortage->has_refused || shortage->percent >= FULL_PERCENT ? STRUCTURE_GRADE_BAD : STRUCTURE_GRADE_HINT,
             shortage->is_queue ? STRUCTURE_QUEUE : STRUCTURE_DICTIONARY,
-            "%s %s %u %% full, and cannot grow where it is%s, so new %s are refused%s: %s",
+            "%s %s %u %% full, and cannot grow where it is%s, so new %s are refused%s%s",
             directory->entries[i].info.name, shortage->is_part ? "has a part that is" : "is", shortage->percent,
             mode == CONFIG_MIGRATION_OFF ? "" : " or move elsewhere", shortage->is_queue ? "jobs" : "keys",
             shortage->has_refused ? "" : " soon",
             shortage->lacks_quota
-                ? "at its last attempt, the server found a quota used up; raise the user's quota or max_names in mcomp.cfg"
-            : shortage->lacks_rights ? "at its last attempt, the server found " REGION_OTHER_RIGHTS_TEXT
+                ? ": at its last attempt, the server found a quota used up; raise the user's quota or max_names in mcomp.cfg"
+            : shortage->lacks_rights ? ": at its last attempt, the server found " REGION_OTHER_RIGHTS_TEXT
                                        "; give its users more addresses in mcomp.cfg, "
                                        "or names in place of ranges"
-            : shortage->is_pinned ? DICT_PINNED_TEXT
+            : shortage->is_pinned ? ": " DICT_PINNED_TEXT
                                   : remedy);
     }
 }
@@ -360,14 +361,14 @@ static void report_healthy(struct checker *checker)
     }
 }
 
-void structure_check(struct mcomp *grid, enum config_migration mode, const char *const *refusals, bool sees_all_regions,
-                     uint32_t timeout_ms, structure_report_fn *report_finding, void *arg)
+void structure_check(struct mcomp *grid, enum config_migration mode, const struct node_growth *nodes,
+                     bool sees_all_regions, uint32_t timeout_ms, structure_report_fn *report_finding, void *arg)
 {
     struct checker checker = {.grid = grid,
                               .timeout_ms = timeout_ms,
                               .report = report_finding,
                               .arg = arg,
-                              .refusals = refusals,
+                              .nodes = nodes,
                               .sees_all_regions = sees_all_regions};
     struct region_directory directory;
     struct mcomp_error error;
@@ -409,7 +410,7 @@ void structure_check(struct mcomp *grid, enum config_migration mode, const char 
     report_shortages(&checker, &directory);
     bool has_any_refused = false;
     for (uint32_t node = 0; node < GRID_NODES_MAX; node++)
-        has_any_refused |= refusals[node] != NULL;
+        has_any_refused |= nodes[node].problem[0] != 0;
     if (!is_unreachable && sees_all_regions && checker.has_growing_structures)
         capacity_check(&checker.capacity, has_any_refused, report_finding, arg);
     if (!is_unreachable && sees_all_regions && mode != CONFIG_MIGRATION_OFF)

@@ -7,19 +7,21 @@
 #include <stdint.h>
 
 #include "base/err.h"
+#include "cli/inspect/growth.h"
 #include "config/config.h"
 #include "mcomp.h"
 
 enum structure_grade { STRUCTURE_GRADE_OK, STRUCTURE_GRADE_HINT, STRUCTURE_GRADE_BAD };
 
-/** Receives one finding. `check` is "dictionaries", "queues", "logs" or "capacity". */
+/** Receives one finding. `check` is "dictionaries", "queues", "logs" or "capacity". If the cause is a lack of free
+ * memory, and only then, `text` has the marker REMEDY (findings.h). */
 typedef void structure_report_fn(void *arg, enum structure_grade grade, const char *check, const char *text);
 
 /** Reports each problem, and one summary line for each kind of structure that has no problems. Reports nothing if there
- *  are no structures or the grid is unreachable. `mode` is the servers' setting. `refusals` has GRID_NODES_MAX
- *  elements: the reason why a node's last attempt to find space for a structure failed, or NULL. Free memory is checked
+ *  are no structures or the grid is unreachable. `mode` is the servers' setting. `nodes` has GRID_NODES_MAX
+ *  elements. Free memory is checked
  *  only if the user `sees_all_regions`. */
-void structure_check(struct mcomp *grid, enum config_migration mode, const char *const *refusals, bool sees_all_regions,
-                     uint32_t timeout_ms, structure_report_fn *report, void *arg);
+void structure_check(struct mcomp *grid, enum config_migration mode, const struct node_growth *nodes,
+                     bool sees_all_regions, uint32_t timeout_ms, structure_report_fn *report, void *arg);
 
 #endif

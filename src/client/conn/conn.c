@@ -82,6 +82,7 @@ void conn_response_error(const struct wire_response *response, struct err *why)
         err_set(why, response->status, "%s (the server says they belong to node %" PRIu32 ", %s)", text, full->wrong_node->node,
                 text_quote(full->wrong_node->address, address));
     }
+    why->reason = full ? (enum reason)full->reason : REASON_NONE;
 }
 
 /* ---- ends ---- */

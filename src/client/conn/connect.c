@@ -192,12 +192,18 @@ void conn_schedule_connect(struct conn *conn)
     conn_start(conn, false);
 }
 
+static void set_last_error(struct conn *conn, const struct err *err)
+{
+    conn->connecting.last_error = *err;
+    conn->queue->grid->connect_reasons[conn->node] = err->reason;
+}
+
 void conn_attempt_failed(struct conn *conn, const struct err *why)
 {
     struct err copy = *why;
     bool moving = conn->connecting.moving;
     conn_disconnect(conn);
-    conn->connecting.last_error = copy;
+    set_last_error(conn, &copy);
     conn->connecting.route.at += !moving; /* it was good over TCP */
     try_addresses(conn);
 }
@@ -341,6 +347,7 @@ void conn_connected(struct conn *conn)
 void conn_ready(struct conn *conn)
 {
     conn->state = CONN_READY;
+    conn->queue->grid->connect_reasons[conn->node] = REASON_NONE;
     conn->touched_ns = conn->queue->now_ns;
     conn->timer_ns = NEVER;
     conn_end_probe(conn);
@@ -481,7 +488,7 @@ void conn_lost(struct conn *conn, const struct err *why, bool faulty)
     const struct piece *partly = conn_partly_sent(conn); /* no node executes half a frame */
     bool farewell = conn->farewell;
     conn_disconnect(conn);
-    conn->connecting.last_error = copy;
+    set_last_error(conn, &copy);
     conn->connecting.expects_switch = farewell && queue->grid->security && queue->grid->address_cache;
     if (conn->connecting.expects_switch)
         route_record_success(queue->grid, conn->node, (enum process)!conn->connecting.process);
@@ -540,7 +547,7 @@ void conn_refused(struct conn *conn, const struct err *why)
     if (conn->connecting.impersonating && conn->connecting.attempts > REFUSED_USER_ATTEMPTS)
         conn->connecting.attempts = REFUSED_USER_ATTEMPTS;
     conn_disconnect(conn);
-    conn->connecting.last_error = copy;
+    set_last_error(conn, &copy);
     plan_retry(conn);
     struct piece *piece;
     uint32_t left = 0; /* not what the callbacks add */

@@ -134,8 +134,9 @@ enum mcomp_status certificate_check_dates(const struct peer_policy *policy, cons
     int64_t now_s = (int64_t)(now_ns / 1000000000u);
     if (now_s >= from_s && now_s <= to_s)
         return MCOMP_OK;
-    if (certificate_identity(&identity, cert, NULL) != MCOMP_OK)
-        snprintf(text, sizeof text, "an authority"); /* only CA certificates lack an identity */
+    bool is_ca = certificate_identity(&identity, cert, NULL) != MCOMP_OK; /* only CA certificates lack an identity */
+    if (is_ca)
+        snprintf(text, sizeof text, "an authority");
     else
         identity_text(&identity, text);
     clock_format_utc(now_ns, now);
@@ -148,12 +149,16 @@ enum mcomp_status certificate_check_dates(const struct peer_policy *policy, cons
             err, MCOMP_UNAUTHENTICATED,
             "the certificate of %s is not valid before %s, and the clock of %s says %s: set the clock that is wrong",
             text, clock_format_utc((uint64_t)from_s * 1000000000u, begin), here, now);
-    return err_set(err, MCOMP_UNAUTHENTICATED,
-                   "the certificate of %s expired at %s, and the clock of %s says %s: make a new one with '%s', unless "
-                   "the clock is "
-                   "wrong",
-                   text, clock_format_utc(to_s > 0 ? (uint64_t)to_s * 1000000000u : 0, end), here, now,
-                   format_reissue_command(&identity, command));
+    err_set(err, MCOMP_UNAUTHENTICATED,
+            "the certificate of %s expired at %s, and the clock of %s says %s: make a new one with '%s', unless "
+            "the clock is "
+            "wrong",
+            text, clock_format_utc(to_s > 0 ? (uint64_t)to_s * 1000000000u : 0, end), here, now,
+            format_reissue_command(&identity, command));
+    enum reason reason = is_ca                            ? REASON_CA_EXPIRED
+                         : identity.role == IDENTITY_NODE ? REASON_NODE_EXPIRED
+                                                          : REASON_CLIENT_EXPIRED;
+    return err_with_reason(err, reason, MCOMP_UNAUTHENTICATED);
 }
 
 void certificate_describe_error(const struct peer_policy *policy, const X509 *peer_cert, const X509 *cert,

@@ -356,20 +356,27 @@ static const char *describe_ssl_reason(int reason)
     }
 }
 
+/** Sets tls->failure for an OpenSSL reason code that describe_ssl_reason() knows. */
+static void set_known_failure(struct channel_tls *tls, int ssl_reason)
+{
+    err_set(&tls->failure, MCOMP_UNAUTHENTICATED, "%s", describe_ssl_reason(ssl_reason));
+    if (ssl_reason == SSL_R_SSLV3_ALERT_CERTIFICATE_EXPIRED)
+        tls->failure.reason = REASON_PEER_REPORTS_EXPIRY;
+}
+
 /** Stores the reason for a failure in tls->failure, unless one is already set. `kind` is the result of
  *  SSL_get_error(). */
 static void explain_failure(struct channel_tls *tls, int kind, int error)
 {
     unsigned long first = ERR_peek_error();
-    const char *known = describe_ssl_reason(ERR_GET_REASON(first));
     if (tls->failure.code != MCOMP_OK)
         return;
     if (tls->not_tls)
         err_set(
             &tls->failure, MCOMP_UNAUTHENTICATED,
             "it answers without TLS: either its mcomp.cfg has no section security, or another program has this port");
-    else if (kind == SSL_ERROR_SSL && known)
-        err_set(&tls->failure, MCOMP_UNAUTHENTICATED, "%s", known);
+    else if (kind == SSL_ERROR_SSL && describe_ssl_reason(ERR_GET_REASON(first)))
+        set_known_failure(tls, ERR_GET_REASON(first));
     else if (kind == SSL_ERROR_SSL && first)
         err_set(&tls->failure, MCOMP_UNAUTHENTICATED, "TLS failed: %s",
                 ERR_reason_error_string(first) ? ERR_reason_error_string(first) : "no reason given");
@@ -440,11 +447,10 @@ static void queue_alert(struct channel_tls *tls, uint8_t alert)
 static void fail_record_layer(struct channel_tls *tls)
 {
     const struct record_layer *records = tls->records;
-    const char *known = records->alerted ? describe_ssl_reason(SSL_AD_REASON_OFFSET + records->alert) : NULL;
     tls->eof = true;
     tls->error = EPROTO;
-    if (known)
-        err_set(&tls->failure, MCOMP_UNAUTHENTICATED, "%s", known);
+    if (records->alerted && describe_ssl_reason(SSL_AD_REASON_OFFSET + records->alert))
+        set_known_failure(tls, SSL_AD_REASON_OFFSET + records->alert);
     else
         err_set(&tls->failure, MCOMP_UNAUTHENTICATED, "TLS failed: %s%s",
                 records->alerted ? "the other side reports: " : "", SSL_alert_desc_string_long(records->alert));

@@ -124,10 +124,12 @@ enum mcomp_status identity_check_revoked(const struct identity *identity, const 
     size_t bytes = strlen(identity->serial);
     char text[IDENTITY_TEXT_BYTES];
     for (const char *at = revoked; *at; at = strchr(at, ' ') + 1)
-        if (strncmp(at, identity->serial, bytes) == 0 && at[bytes] == ' ')
-            return err_set(
+        if (strncmp(at, identity->serial, bytes) == 0 && at[bytes] == ' ') {
+            err_set(
                 err, MCOMP_UNAUTHENTICATED,
                 "the certificate %s of %s was revoked (security.revoked in mcomp.cfg): make a new one with 'mcomp cert'",
                 identity->serial, identity_text(identity, text));
+            return err_with_reason(err, REASON_REVOKED, MCOMP_UNAUTHENTICATED);
+        }
     return MCOMP_OK;
 }

@@ -119,8 +119,8 @@ uint32_t council_voter_update_leader(struct council_voter *voter);
 
 struct council_row council_voter_row(struct council_voter *voter, uint32_t node);
 
-/** Writes the reason why there is no leader to `text`. */
-void council_voter_explain_no_leader(struct council_voter *voter, char text[ERR_TEXT_BYTES]);
+/** Writes the reason why there is no leader to `text`, and returns its code. */
+enum reason council_voter_explain_no_leader(struct council_voter *voter, char text[ERR_TEXT_BYTES]);
 
 /** Returns consensus_can_recover(). If that is true and `start` is set, also starts the recovery. Accepts NULL. */
 bool council_voter_recover(struct council_voter *voter, bool start);

@@ -331,8 +331,9 @@ static void update_status(struct council_member *member)
 {
     char reason[ERR_TEXT_BYTES], waits[ERR_TEXT_BYTES];
     bool has_leader = member->service.leader != UINT32_MAX;
+    enum reason code = REASON_NONE;
     if (member->voter && !has_leader)
-        council_voter_explain_no_leader(member->voter, reason);
+        code = council_voter_explain_no_leader(member->voter, reason);
     else
         memcpy(reason, member->poll.wait_reason, sizeof reason);
     if (has_leader)
@@ -356,7 +357,10 @@ static void update_status(struct council_member *member)
                  member->service.leader);
     member->leaderless_ticks = has_leader ? 0 : member->leaderless_ticks + 1;
     if (has_leader || member->leaderless_ticks >= NO_LEADER_WARN_TICKS) /* an election is not a problem */
-        process_status_set_council(member->poll.voters, has_leader ? "" : reason[0] ? reason : "it has no leader");
+        process_status_set_council(member->poll.voters, code,
+                                   has_leader  ? ""
+                                   : reason[0] ? reason
+                                               : "it has no leader");
     if (member->leaderless_ticks == NO_LEADER_WARN_TICKS)
         log_line(LOG_WARN, "copies", "council", "", "no process can take over until the council has a leader: %s",
                  reason);
@@ -537,7 +541,7 @@ enum mcomp_status council_member_open(struct council_member **out, const struct 
     pthread_mutex_init(&member->lock, NULL);
     snprintf(member->wait_reason, sizeof member->wait_reason,
              "the council has not been asked yet which process serves this node");
-    process_status_set_council(consensus_voters(options->config), "it has not answered yet");
+    process_status_set_council(consensus_voters(options->config), REASON_NONE, "it has not answered yet");
     enum mcomp_status code = start_member(member, err);
     if (code == MCOMP_OK)
         *out = member;

@@ -208,13 +208,15 @@ struct council_row council_voter_row(struct council_voter *voter, uint32_t node)
     return voter->table.row[node];
 }
 
-void council_voter_explain_no_leader(struct council_voter *voter, char text[ERR_TEXT_BYTES])
+enum reason council_voter_explain_no_leader(struct council_voter *voter, char text[ERR_TEXT_BYTES])
 {
+    enum reason code = REASON_NONE;
     if (is_hung(voter))
         snprintf(text, ERR_TEXT_BYTES, "its member on node %u hangs: check the disk with its state directory",
                  voter->node);
-    else if (!voter->consensus || consensus_is_formed(voter->consensus, text))
+    else if (!voter->consensus || consensus_is_formed(voter->consensus, text, &code))
         snprintf(text, ERR_TEXT_BYTES, "its members are choosing a leader");
+    return code;
 }
 
 bool council_voter_recover(struct council_voter *voter, bool start)

@@ -66,9 +66,14 @@ static const char *copy_reason(const struct lobby *lobby, char text[ERR_TEXT_BYT
 static struct outgoing *build_refusal(const struct lobby *lobby, uint64_t id)
 {
     char text[ERR_TEXT_BYTES];
+    Mcomp__V1__Response response = wire_response_ok(id, MCOMP__V1__RESPONSE__RESULT__NOT_SET, NULL);
     if (!copy_reason(lobby, text)[0])
         snprintf(text, sizeof text, "node %" PRIu32 " is starting: try again", lobby->self->node);
-    return build_response(id, MCOMP_UNAVAILABLE, text, MCOMP__V1__RESPONSE__RESULT__NOT_SET, NULL);
+    else if (lobby->compares)
+        response.reason = MCOMP__V1__REASON_CODE__REASON_CODE_JOURNALS_DIFFER;
+    response.status = wire_status_put(MCOMP_UNAVAILABLE);
+    response.message = text;
+    return outgoing_message(&response.base);
 }
 
 static struct outgoing *build_status(const struct lobby *lobby, uint64_t id)

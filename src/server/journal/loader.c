@@ -61,22 +61,22 @@ enum mcomp_status journal_loader_start(struct journal_loader *loader, struct err
     return rc == 0 ? MCOMP_OK : err_thread(err, rc, "start the thread that loads the journal");
 }
 
-bool journal_loader_is_done(struct journal_loader *loader, bool *has_failed, char text[ERR_TEXT_BYTES])
+bool journal_loader_is_done(struct journal_loader *loader, bool *has_failed, struct err *status)
 {
     LOCK_GUARD(&loader->lock);
     *has_failed = loader->problem.code != MCOMP_OK;
     /* with the cause, clients would cut off the remedy */
     if (loader->problem.code == MCOMP_DATA_LOSS && loader->config->copies > 1)
-        snprintf(
-            text, ERR_TEXT_BYTES,
+        err_set(
+            status, MCOMP_DATA_LOSS,
             "its journal is damaged or old (see its log). If the other process serves the node within a minute, stop this one and "
             "run 'mcompd --node %" PRIu32 "%s --reset'. Otherwise see docs/run/recovery.md",
             loader->options.node, loader->options.second ? " --second" : "");
     else if (*has_failed)
-        snprintf(text, ERR_TEXT_BYTES, "%s", loader->problem.text);
+        *status = loader->problem;
     else
-        snprintf(text, ERR_TEXT_BYTES, "this process of node %" PRIu32 " is reading its journal: try again",
-                 loader->options.node);
+        err_set(status, MCOMP_UNAVAILABLE, "this process of node %" PRIu32 " is reading its journal: try again",
+                loader->options.node);
     return loader->is_done;
 }
 

@@ -31,8 +31,8 @@ struct journal_loader {
 MUST_CHECK enum mcomp_status journal_loader_start(struct journal_loader *loader, struct err *err);
 
 /** Returns true once the memory is as complete as the journal, and the disk has synced a write. Otherwise writes the
- *  reason to `text`. After an error, the thread tries again every few seconds, unless the journal is damaged. */
-bool journal_loader_is_done(struct journal_loader *loader, bool *has_failed, char text[ERR_TEXT_BYTES]);
+ *  reason to `status`. After an error, the thread tries again every few seconds, unless the journal is damaged. */
+bool journal_loader_is_done(struct journal_loader *loader, bool *has_failed, struct err *status);
 
 /** Cancels an unfinished replay, and joins the thread. Does nothing if it is not running. */
 void journal_loader_stop(struct journal_loader *loader);

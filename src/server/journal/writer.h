@@ -124,6 +124,7 @@ struct journal_writer_status {
     uint64_t last_change_ns; /* wall-clock time of the last change on disk, up to a second too early; 0 if unknown */
     bool late;               /* in asynchronous mode, replies wait because the disk is over a second behind */
     char problem[ERR_TEXT_BYTES]; /* the error, in state JOURNAL_STATE_FAILS */
+    enum reason reason;           /* the code for `problem` */
 };
 #define JOURNAL_SLOW_NS UINT64_C(100000000)
 

@@ -42,6 +42,7 @@ struct migration_context {
         uint64_t created_ns, address;
         uint64_t restore_id; /* migration_restore_id() at that time */
     } vacated;
+    enum reason reason;    /* why the current demand could not be met for lack of space, or REASON_NONE */
     bool ignores_quotas;   /* the current demand is an administrator's request */
     bool needs_clean_up;   /* the region "migration/I" may exist */
     bool has_raw_data;     /* set when a node was rejected as a target because of data outside regions */

@@ -346,11 +346,13 @@ static enum mcomp_status report_no_space(struct growth *growth, uint64_t request
     const char *setting =
         context->node->config->migration == CONFIG_MIGRATION_FULL ? "" : "set migration = \"full\" and ";
     (void)units_format_bytes(info->bytes, size);
-    if (growth->part->dict.is_log && !context->has_other_rights)
+    if (growth->part->dict.is_log && !context->has_other_rights) {
+        context->reason = REASON_GRID_FULL;
         return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED,
                               "the grid has no space for more than its %s, beyond which it overwrites its oldest "
                               "entries: add a node, or drop a region",
                               size);
+    }
     if (may_split(growth) && split_has_long_name(&context->directory, growth->part))
         return migration_fail(
             context, MCOMP_RESOURCE_EXHAUSTED,
@@ -363,11 +365,13 @@ static enum mcomp_status report_no_space(struct growth *growth, uint64_t request
                               "it needs another part beyond its %s, but the region directory is full: it has %" PRIu32
                               " entries; %s. Nothing stored is lost",
                               size, slots, region_full_remedy(slots));
-    if (context->has_other_rights)
+    if (context->has_other_rights) {
+        context->reason = REASON_OTHER_RIGHTS;
         return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED,
                               REGION_OTHER_RIGHTS_TEXT " is larger than its %s: give its users more "
                                                        "addresses in mcomp.cfg, or remove entries",
                               size);
+    }
     if (growth->part->is_pinned && context->node->config->migration == CONFIG_MIGRATION_FULL)
         return migration_fail(
             context, MCOMP_RESOURCE_EXHAUSTED,
@@ -379,6 +383,7 @@ static enum mcomp_status report_no_space(struct growth *growth, uint64_t request
             "this part cannot grow from %s to %s: try a smaller size. If the grid has no space for more, "
             "%sadd a node, or drop a region",
             size, units_format_bytes(requested_bytes, requested), setting);
+    context->reason = REASON_GRID_FULL;
     return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED,
                           "the grid has no space for more than its %s%s: %sadd a node, %s. "
                           "Nothing stored is lost. 'mcomp doctor' names structures that could shrink",
@@ -500,7 +505,9 @@ enum mcomp_status policy_meet_demand(struct migration_context *context, const st
         status = migration_fail(context, MCOMP_CANCELLED, LAST_MEMORY_TEXT);
     if (status == MCOMP_RESOURCE_EXHAUSTED)
         describe_lack(&growth, demand, lack);
-    if (status == MCOMP_RESOURCE_EXHAUSTED && !report_quota(&growth, demand))
+    bool lacks_quota = status == MCOMP_RESOURCE_EXHAUSTED && report_quota(&growth, demand);
+    context->reason = lacks_quota ? REASON_QUOTA : REASON_NONE;
+    if (status == MCOMP_RESOURCE_EXHAUSTED && !lacks_quota)
         status = demand->need == SPACE_REQUESTED && part.dict.cache && demand->min_bytes > context->node->size
                      ? migration_fail(context, status,
                                       "a part cannot be larger than its node: recreate the cache on more nodes")

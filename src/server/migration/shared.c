@@ -251,8 +251,8 @@ bool migration_take_demand(struct migration_shared *shared, uint64_t until_ns, s
     return record != NULL;
 }
 
-bool migration_answer_demand(struct migration_shared *shared, enum space_verdict verdict, const char *reason,
-                             bool sets_status)
+bool migration_answer_demand(struct migration_shared *shared, enum space_verdict verdict, enum reason code,
+                             const char *reason, bool sets_status)
 {
     char *current = shared->status.problem;
     pthread_mutex_lock(&shared->lock);
@@ -263,8 +263,10 @@ bool migration_answer_demand(struct migration_shared *shared, enum space_verdict
     record->answered_ns = clock_mono_ns();
     text_show(record->problem, sizeof record->problem, reason, strlen(reason));
     bool is_new = sets_status && reason[0] && strcmp(current, record->problem) != 0;
-    if (sets_status)
+    if (sets_status) {
         memcpy(current, record->problem, sizeof record->problem);
+        shared->status.reason = code;
+    }
     pthread_mutex_unlock(&shared->lock);
     waiting_notify_migration(shared->node->waiting);
     return is_new;
@@ -282,7 +284,7 @@ void migration_answer_claims(struct migration_shared *shared,
         record->taken_ns = clock_mono_ns();
         shared->taken = record;
         pthread_mutex_unlock(&shared->lock);
-        (void)migration_answer_demand(shared, verify(arg, &record->demand), "", false);
+        (void)migration_answer_demand(shared, verify(arg, &record->demand), REASON_NONE, "", false);
         pthread_mutex_lock(&shared->lock);
     }
     shared->taken = interrupted;
@@ -595,5 +597,6 @@ Mcomp__V1__MigrationStatus *migration_get_status(struct migration_shared *shared
     status->message.grows_logs = config->migration != CONFIG_MIGRATION_OFF;
     status->message.region = status->region;
     status->message.problem = status->problem;
+    status->message.reason = reason_to_wire(status->problem[0] ? status->reason : REASON_NONE);
     return &status->message;
 }

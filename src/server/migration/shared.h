@@ -80,8 +80,8 @@ bool migration_take_demand(struct migration_shared *shared, uint64_t until_ns, s
 /** Answers the demand that was taken last. With PENDING, it is taken again after a pause if clients repeat it. `reason`
  *  is for clients, and with `sets_status` also becomes the problem in the status, which an empty one clears. Returns
  *  true if it is a new problem. */
-bool migration_answer_demand(struct migration_shared *shared, enum space_verdict verdict, const char *reason,
-                             bool sets_status);
+bool migration_answer_demand(struct migration_shared *shared, enum space_verdict verdict, enum reason code,
+                             const char *reason, bool sets_status);
 
 /** Answers the SPACE_CLAIMED demands that are due, while the thread is working on another. */
 void migration_answer_claims(struct migration_shared *shared,
@@ -195,6 +195,7 @@ void migration_report_end(struct migration_shared *shared, bool completed);
 struct migration_status {
     Mcomp__V1__MigrationStatus message;
     char region[MCOMP_REGION_NAME_BYTES], problem[MIGRATION_PROBLEM_BYTES];
+    enum reason reason; /* The code for `problem`. */
 };
 
 /** Fills in *status and returns its message. If `shared` is NULL, the message has only the mode. */

@@ -122,7 +122,7 @@ static void serve_claim(struct migration_context *context, const struct space_de
         ensure_connected(context) == MCOMP_OK ? bounds_verify_claim(context, demand) : SPACE_PENDING;
     if (verdict == SPACE_PENDING)
         log_line(LOG_DEBUG, "migration", "verify", "", "%s", context->call.error->text);
-    (void)migration_answer_demand(context->shared, verdict, "", false);
+    (void)migration_answer_demand(context->shared, verdict, REASON_NONE, "", false);
 }
 
 /** Starts on the cache, unless another is in progress. Its writers repeat the demand for as long as it is uneven. */
@@ -132,13 +132,14 @@ static void serve_uneven_cache(struct migration_thread *thread, const struct spa
     if (!thread->redistribution && (begin_work(context) != MCOMP_OK ||
                                     redistribution_start(context, demand->offset, &thread->redistribution) != MCOMP_OK))
         log_line(LOG_DEBUG, "migration", "redistribute", "", "%s", thread->error.text);
-    (void)migration_answer_demand(context->shared, SPACE_REFUSED, "", false);
+    (void)migration_answer_demand(context->shared, SPACE_REFUSED, REASON_NONE, "", false);
 }
 
 static void serve_demand(struct migration_thread *thread, const struct space_demand *demand)
 {
     struct migration_context *context = &thread->context;
     context->has_grown = false;
+    context->reason = REASON_NONE;
     context->ignores_quotas = demand->ignores_quotas;
     enum mcomp_status status = ensure_connected(context);
     if (status == MCOMP_OK)
@@ -154,8 +155,9 @@ static void serve_demand(struct migration_thread *thread, const struct space_dem
         thread->has_problem = is_problem;
         thread->problem_demand = *demand;
     }
-    if (migration_answer_demand(context->shared, verdict, status == MCOMP_OK ? "" : thread->error.text,
-                                is_problem || context->has_grown))
+    if (migration_answer_demand(context->shared, verdict,
+                                status == MCOMP_RESOURCE_EXHAUSTED ? context->reason : REASON_NONE,
+                                status == MCOMP_OK ? "" : thread->error.text, is_problem || context->has_grown))
         log_line(LOG_WARN, "migration", "grow", "", "%s", thread->error.text);
     else if (is_transient)
         log_line(LOG_DEBUG, "migration", "grow", "", "%s", thread->error.text);

@@ -134,4 +134,5 @@ void disk_probe_fill(Mcomp__V1__StatusResult *status)
     snprintf(problem, sizeof problem, "%s directory %s: %s", names[directory], path,
              status->disk_hangs ? "a write does not return" : strerror(probe.error));
     status->disk_problem = problem;
+    status->disk_reason = reason_to_wire(reason_of_errno(status->disk_hangs ? 0 : probe.error));
 }

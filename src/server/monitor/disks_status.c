@@ -19,6 +19,7 @@ void disks_status_fill(struct primary *primary, Mcomp__V1__StatusResult *status)
         snprintf(full, sizeof full, "the node's other process refuses to follow: %s", partner.refusal);
         text_show(refusal, sizeof refusal, full, strlen(full));
         status->copy_text = refusal;
+        status->copy_reason = reason_to_wire(partner.reason > REASON_OTHER ? partner.reason : REASON_PARTNER_REFUSES);
     }
     bool has_own = status->journal_state == MCOMP__V1__JOURNAL_STATE__JOURNAL_STATE_WHOLE,
          has_other = status->copies == 2 && partner.has_journal;

@@ -12,6 +12,7 @@
 static struct {
     pthread_mutex_t lock; /* Guards the fields below. */
     uint32_t members;
+    enum reason reason;
     char problem[ERR_TEXT_BYTES], old_disk_marker[ERR_TEXT_BYTES];
 } council = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
@@ -22,10 +23,11 @@ void process_status_set_state_unsafe(bool is_unsafe)
     atomic_store(&is_state_unsafe, is_unsafe);
 }
 
-void process_status_set_council(uint32_t members, const char *problem)
+void process_status_set_council(uint32_t members, enum reason reason, const char *problem)
 {
     LOCK_GUARD(&council.lock);
     council.members = members;
+    council.reason = reason;
     text_show(council.problem, sizeof council.problem, problem, strlen(problem));
 }
 
@@ -50,5 +52,6 @@ void process_status_fill(Mcomp__V1__StatusResult *status)
     LOCK_GUARD(&council.lock);
     status->old_disk_marker = memcpy(marker, council.old_disk_marker, sizeof marker);
     status->council_members = council.members;
+    status->council_reason = reason_to_wire(council.reason);
     status->council_problem = memcpy(problem, council.problem, sizeof problem);
 }

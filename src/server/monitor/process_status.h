@@ -6,10 +6,11 @@
 
 #include <stdbool.h>
 
+#include "base/reason.h"
 #include "mcomp.pb-c.h"
 
 /** Publishes the council's size, and why this process knows no leader. `problem` is empty if it knows one. */
-void process_status_set_council(uint32_t members, const char *problem);
+void process_status_set_council(uint32_t members, enum reason reason, const char *problem);
 
 /** Publishes the path of the file which records that this process has started with an old disk, or an empty string. */
 void process_status_set_old_disk_marker(const char *path);

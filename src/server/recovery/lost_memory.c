@@ -138,6 +138,7 @@ enum mcomp_status lost_memory_handle_recover(struct lost_memory *lost, const Mco
     result->working = buffers->status.working;
     result->failure = buffers->status.failure;
     result->doing = buffers->status.activity;
+    result->reason = reason_to_wire(buffers->status.reason);
     result->state_problem = (char *)node_state_problem(&lost->state, buffers->state_problem);
     result->saved_round = snapshot->round;
     result->saved_cut_ns = snapshot->cut_ns;

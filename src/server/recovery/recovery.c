@@ -56,6 +56,7 @@ struct recovery {
     struct bad_snapshots bad;
     char failure[RECOVERY_TEXT_BYTES]; /* why the last order failed */
     char activity[RECOVERY_TEXT_BYTES];
+    enum reason reason; /* the code for `activity` */
     /* The fields below are private to the thread. */
     uint64_t recheck_ns; /* delay until the next call of options.recheck_empty_start, or 0 for none */
     char last_logged[RECOVERY_TEXT_BYTES];
@@ -94,6 +95,7 @@ static void publish_status(struct recovery *recovery, const char *text)
 {
     pthread_mutex_lock(&recovery->lock);
     snprintf(recovery->activity, sizeof recovery->activity, "%s", text);
+    recovery->reason = REASON_NONE;
     pthread_mutex_unlock(&recovery->lock);
     pthread_mutex_lock(&recovery->server_lock);
     if (recovery->server.set_status)
@@ -116,6 +118,14 @@ static void log_status(struct recovery *recovery, const char *format, ...)
     publish_status(recovery, text);
     if (text[0])
         log_line(LOG_INFO, "recover", "look", "", "%s", text);
+}
+
+/** Marks the published status as one that needs `mcomp recover`. */
+static void require_operator(struct recovery *recovery)
+{
+    pthread_mutex_lock(&recovery->lock);
+    recovery->reason = REASON_NEEDS_RECOVER;
+    pthread_mutex_unlock(&recovery->lock);
 }
 
 /* ---- finding snapshots ---- */
@@ -385,6 +395,7 @@ static void apply_decision(struct recovery *recovery, struct mcomp *grid, const 
         break;
     case DECIDE_ASK_OPERATOR:
         log_status(recovery, "node %" PRIu32 " has its data, so you must decide: run 'mcomp recover'", decision.node);
+        require_operator(recovery);
         break;
     case DECIDE_MANUAL:
         log_status(recovery, "the restore that was interrupted has to be run again");
@@ -394,12 +405,14 @@ static void apply_decision(struct recovery *recovery, struct mcomp *grid, const 
                    "all nodes lost their memory, and no snapshot of node %" PRIu32
                    " can be used (%s): repair them, or run 'mcomp recover'",
                    decision.node, survey->problem);
+        require_operator(recovery);
         break;
     case DECIDE_DIVERGED:
         log_status(
             recovery,
             "all nodes lost their memory, and their journals have no moment of the last seconds in common, as when a node was down "
             "before or lost its journal. You must decide: run 'mcomp recover'");
+        require_operator(recovery);
         break;
     case DECIDE_ROLL_BACK:
         roll_back_to_mark(recovery, grid, survey, decision.time_ns);
@@ -534,13 +547,14 @@ static bool try_auto_restore(struct recovery *recovery, struct mcomp *grid, stru
         unchanged && mcomp_node_recover(grid, holder, MCOMP_RECOVER_UNCHANGED, survey->snapshot_ids[holder],
                                         STEP_TIMEOUT_MS, &error) == MCOMP_OK;
     recovery->check_ns = clock_mono_ns() + CHECK_PAUSE_NS;
-    if (recovery->unchanged && report.failure[0])
+    if (recovery->unchanged && report.failure[0]) {
         log_status(
             recovery,
             "node %" PRIu32
             " tries again to restore its part of the newest snapshot; solve the problem or run 'mcomp recover': %s",
             holder, report.failure);
-    else if (recovery->unchanged)
+        require_operator(recovery);
+    } else if (recovery->unchanged)
         log_status(recovery,
                    "no other node has changed since the newest snapshot, so node %" PRIu32
                    " brings this node's part of it; what was written "
@@ -562,10 +576,12 @@ static bool awaits_other_copy(struct recovery *recovery, struct mcomp *grid, str
         return false;
     if (!survey->nodes[node].answered)
         apply_decision(recovery, grid, survey, (struct decision){DECIDE_WAIT, node, 0});
-    else
+    else {
         log_status(recovery,
                    "the other process of node %" PRIu32 " %s an older copy, so you must decide: run 'mcomp recover'",
                    node, survey->nodes[node].has_journal ? "has" : "may have");
+        require_operator(recovery);
+    }
     return true;
 }
 
@@ -946,6 +962,7 @@ void recovery_get_status(struct recovery *recovery, struct recovery_status *stat
 {
     pthread_mutex_lock(&recovery->lock);
     status->working = recovery->order.choice != 0;
+    status->reason = recovery->reason;
     memcpy(status->activity, recovery->activity, sizeof recovery->activity);
     memcpy(status->failure, recovery->failure, sizeof recovery->failure);
     pthread_mutex_unlock(&recovery->lock);

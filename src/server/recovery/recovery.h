@@ -86,6 +86,7 @@ MUST_CHECK enum mcomp_status recovery_submit(struct recovery *recovery, enum mco
 struct recovery_status {
     bool working;                       /* a recovery choice is being executed */
     char activity[RECOVERY_TEXT_BYTES]; /* human-readable status of the thread */
+    enum reason reason;                 /* the code for `activity` */
     char failure[RECOVERY_TEXT_BYTES];  /* why the last choice failed, or empty */
 };
 void recovery_get_status(struct recovery *recovery, struct recovery_status *status);

@@ -49,6 +49,7 @@ struct backup {
     struct segment *segment;          /* owned; NULL while not following a primary */
     struct council_row row;           /* This node's row of the council's table. Valid while following a primary. */
     char wait_reason[ERR_TEXT_BYTES]; /* Human-readable reason why no primary is being followed, or empty. */
+    enum reason wait_code;            /* The code for wait_reason. backup_set_reason() clears it. */
     LIST_HEAD(, backup_conn) callers; /* owned */
     uint32_t count;                   /* Number of connections. */
     struct backup_conn *partner;      /* The primary's connection, or NULL. */

@@ -255,6 +255,7 @@ static bool awaits_comparison(struct failover *failover)
     if (failover->backup.segment)
         backup_stop_following(&failover->backup);
     backup_set_reason(&failover->backup, comparison_copy_refusal(refusal)[0] ? refusal : COMPARISON_TEXT);
+    failover->backup.wait_code = refusal[0] ? REASON_JOURNALS_DIFFER : REASON_NONE;
     start_timer(failover, &failover->retry, refusal[0] ? REPORT_S : COMPARISON_POLL_S);
     return true;
 }
@@ -309,6 +310,7 @@ static void continue_without_copy(struct failover *failover)
         log_err(LOG_ERROR, "copies", "follow", "", failover->err);
     failover->logged_error = true;
     backup_set_reason(&failover->backup, failover->err->text);
+    failover->backup.wait_code = failover->err->reason;
     if (failover->options.config->journal.mode != CONFIG_JOURNAL_OFF && failover->err->sys_errno != 0) {
         disk_probation_report_failure(&failover->backup.journal.probation, clock_mono_ns());
         metrics_set_standby_journal(failover->listeners.metrics, NULL, true);
@@ -608,15 +610,16 @@ static void loader_changed_cb(struct ev_loop *loop, ev_async *watcher, int event
     struct failover *failover = watcher->data;
     const struct node_journal *result = &failover->loader.result;
     struct segment_found found;
-    char reason[ERR_TEXT_BYTES];
+    struct err status;
     sigset_t before;
     if (!failover->loader.started)
         return;
-    bool has_failed, is_done = journal_loader_is_done(&failover->loader, &has_failed, reason);
+    bool has_failed, is_done = journal_loader_is_done(&failover->loader, &has_failed, &status);
     failover->backup.replay = is_done || has_failed ? NULL : &failover->loader.progress;
     metrics_set_standby_journal(failover->listeners.metrics, NULL, has_failed);
     if (!is_done) {
-        backup_set_reason(&failover->backup, reason);
+        backup_set_reason(&failover->backup, status.text);
+        failover->backup.wait_code = status.reason;
         return;
     }
     journal_loader_stop(&failover->loader);

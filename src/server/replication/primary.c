@@ -83,6 +83,7 @@ struct primary {
     pthread_mutex_t lock;                        /* Guards the next five fields, and changes of `mode`. */
     uint64_t resync_ns[PRIMARY_RESYNCS_COUNTED]; /* When the last resyncs started, newest first; monotonic. */
     char refusal[ERR_TEXT_BYTES];
+    enum reason refusal_reason;
     bool partner_has_journal;
     struct council_row row; /* Newest row of the council's table. */
     bool proposed;          /* HOLDING: BACKUP has been proposed to the council. */
@@ -179,6 +180,7 @@ void primary_get_partner_status(struct primary *primary, struct primary_partner_
     LOCK_GUARD(&primary->lock);
     uint64_t now_ns = clock_mono_ns();
     *status = (struct primary_partner_status){.has_journal = primary->partner_has_journal};
+    status->reason = primary->refusal_reason;
     memcpy(status->refusal, primary->refusal, sizeof status->refusal);
     for (uint32_t i = 0; i < PRIMARY_RESYNCS_COUNTED; i++)
         status->recent_resyncs += primary->resync_ns[i] && now_ns - primary->resync_ns[i] < RECENT_NS;
@@ -565,6 +567,7 @@ static void connection_lost_cb(void *arg, const struct err *err)
     atomic_store(&primary->receiver.lease_until_ns, 0);
     atomic_store(&primary->partner_grants_lease, false);
     pthread_mutex_lock(&primary->lock);
+    primary->refusal_reason = err->reason;
     snprintf(primary->refusal, sizeof primary->refusal, "%s", err->code == MCOMP_FAILED_PRECONDITION ? err->text : "");
     pthread_mutex_unlock(&primary->lock);
     if (drop_partner(primary) || atomic_load(&primary->mode) == PARTNER_ALONE)

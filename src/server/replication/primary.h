@@ -91,6 +91,7 @@ struct primary_partner_status {
     bool has_journal;             /* The partner has a journal that can be replayed. */
     uint32_t recent_resyncs;      /* Resyncs started in the last hour, up to PRIMARY_RESYNCS_COUNTED. */
     char refusal[ERR_TEXT_BYTES]; /* Why the partner has refused the last connection, or empty. */
+    enum reason reason;           /* The code for `refusal`. */
 };
 #define PRIMARY_RESYNCS_COUNTED 16u
 

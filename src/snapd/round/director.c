@@ -273,6 +273,7 @@ static void round_ended(void *arg, const struct err *why, bool again)
     } else {
         log_failed(director, why, schedule_on_failed(&director->schedule, random_u64(), now_ns));
         board->rounds_failed++;
+        board->last_error_reason = why->reason;
         snprintf(board->last_error, sizeof board->last_error, "%s", why->text);
         if (runner->has_write_failed && director->snapd->node == 0 && config_snapshot_deputy(director->config))
             snprintf(board->write_error, sizeof board->write_error, "%.*s; node %" PRIu32 " takes the snapshots meanwhile", (int)ERR_TEXT_BYTES - 64,

@@ -222,7 +222,7 @@ static void run_command(char *line)
         print_line(can_recover ? "recovering" : "refused");
     } else if (strcmp(line, "disk") == 0) {
         print_line(consensus_was_rolled_back(voter.consensus) ? "old" : "current");
-    } else if (consensus_is_formed(voter.consensus, text)) {
+    } else if (consensus_is_formed(voter.consensus, text, NULL)) {
         print_line("formed");
     } else {
         snprintf(answer, sizeof answer, "waits %s", text);

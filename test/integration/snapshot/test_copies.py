@@ -138,7 +138,7 @@ class Copies(unittest.TestCase):
             self.assertIn(grid.snapshot_directory(1), status(grid)["copy_problem"])
             for command in (("snapshot", "status"), ("doctor",)):
                 self.assertIn(
-                    "1 snapshots are on too few nodes" if command[0] == "snapshot" else "1 are on too few nodes",
+                    "1 snapshot is on too few nodes",
                     grid.mcomp(*command, check=False).stdout.decode(),
                 )
             self.assertEqual(

@@ -67,7 +67,7 @@ const written = create(WriteResultSchema);
 export function decodeResponse(body: Uint8Array): Response {
     const {value: id, end} = getVarint(body, 1, body.length), isExact = id >= 0 && id <= Number.MAX_SAFE_INTEGER;
     if (body[0] === ID << 3 && isExact && body.length === end + WRITTEN.length && WRITTEN.every((byte, i) => body[end + i] === byte))
-        return {$typeName: "mcomp.v1.Response", id: BigInt(id), status: Status.OK, message: "", result: {case: "write", value: written}};
+        return {$typeName: "mcomp.v1.Response", id: BigInt(id), status: Status.OK, message: "", reason: 0, result: {case: "write", value: written}};
     return decodeDictResponse(body) ?? fromBinary(ResponseSchema, Buffer.from(body));
 }
 

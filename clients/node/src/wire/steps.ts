@@ -325,7 +325,9 @@ export function decodeDictResponse(body: Uint8Array): Response | undefined {
         if (!reader.next() || !reader.is(2) || reader.number() !== (Status.OK as number) || !reader.next())
             return undefined;
         const result = decodeResult(reader);
-        return reader.next() ? undefined : {$typeName: "mcomp.v1.Response", id, status: Status.OK, message: "", result};
+        return reader.next()
+            ? undefined
+            : {$typeName: "mcomp.v1.Response", id, status: Status.OK, message: "", reason: 0, result};
     } catch (error) {
         if (error instanceof UnsupportedEncoding) return undefined;
         throw error;

@@ -27,7 +27,7 @@ void consensus_accept(struct consensus *consensus UNUSED, struct channel *channe
     channel_close(channel);
 }
 
-bool consensus_is_formed(struct consensus *consensus UNUSED, char text[ERR_TEXT_BYTES])
+bool consensus_is_formed(struct consensus *consensus UNUSED, char text[ERR_TEXT_BYTES], enum reason *code UNUSED)
 {
     text[0] = '\0';
     return false;

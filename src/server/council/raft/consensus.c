@@ -48,6 +48,7 @@ struct consensus {
     struct work_item *first, *last;
     bool formed;
     char reason[ERR_TEXT_BYTES];
+    enum reason reason_code;
 };
 
 bool consensus_is_built(void)
@@ -101,7 +102,7 @@ static const char *format_servers(uint32_t count, const char *nodes, char text[E
 }
 
 /** Explains why a voter with an empty log has no leader. */
-static void explain_empty_log(const struct consensus *consensus, char text[ERR_TEXT_BYTES])
+static enum reason explain_empty_log(const struct consensus *consensus, char text[ERR_TEXT_BYTES])
 {
     char nodes[ERR_TEXT_BYTES] = "", servers[ERR_TEXT_BYTES];
     uint32_t missing = list_voters(consensus, MISSING, nodes);
@@ -110,27 +111,29 @@ static void explain_empty_log(const struct consensus *consensus, char text[ERR_T
                  format_servers(missing, nodes, servers));
     else if (list_voters(consensus, WIPED, nodes) + 1 == consensus->transport.voters)
         snprintf(text, ERR_TEXT_BYTES, "a council is about to begin");
-    else
+    else {
         snprintf(
             text, ERR_TEXT_BYTES,
             "%.300s was empty, and a majority of the others must let this voter in. If there is none, run 'mcomp recover'",
             consensus->options.directory);
+        return REASON_NEEDS_RECOVER;
+    }
+    return REASON_NONE;
 }
 
-static void explain_no_leader(const struct consensus *consensus, char text[ERR_TEXT_BYTES])
+static enum reason explain_no_leader(const struct consensus *consensus, char text[ERR_TEXT_BYTES])
 {
     const struct engine *engine = &consensus->engine;
     char missing[ERR_TEXT_BYTES] = "", wiped[ERR_TEXT_BYTES] = "", servers[ERR_TEXT_BYTES];
     if (!engine->running) {
         memcpy(text, engine->err.text, ERR_TEXT_BYTES);
-        return;
+        return engine->err.reason;
     }
-    if (engine_is_new(engine)) {
-        explain_empty_log(consensus, text);
-        return;
-    }
+    if (engine_is_new(engine))
+        return explain_empty_log(consensus, text);
     uint32_t absent = list_voters(consensus, MISSING, missing), lost = list_voters(consensus, WIPED, wiped);
-    if (absent + lost <= (consensus->transport.voters - 1) / 2)
+    bool has_majority = absent + lost <= (consensus->transport.voters - 1) / 2;
+    if (has_majority)
         snprintf(text, ERR_TEXT_BYTES, "the council is about to elect its leader");
     else if (lost == 0)
         snprintf(text, ERR_TEXT_BYTES, "the council has no majority; missing: %.150s",
@@ -141,6 +144,7 @@ static void explain_no_leader(const struct consensus *consensus, char text[ERR_T
                  lost == 1 ? "has lost its directory" : "have lost their directories",
                  absent ? ", and these are missing: " : "", missing,
                  absent ? "Start or replace those, and run 'mcomp recover'" : "Run 'mcomp recover'");
+    return !has_majority && lost > 0 ? REASON_NEEDS_RECOVER : REASON_NONE;
 }
 
 /** Publishes the current leader, or the reason why there is none, to other threads. */
@@ -148,9 +152,9 @@ static void publish_leader(struct consensus *consensus)
 {
     uint32_t leader = is_formed(consensus) ? engine_leader(&consensus->engine) : UINT32_MAX;
     char text[ERR_TEXT_BYTES] = "";
-    if (leader == UINT32_MAX)
-        explain_no_leader(consensus, text);
+    enum reason code = leader == UINT32_MAX ? explain_no_leader(consensus, text) : REASON_NONE;
     pthread_mutex_lock(&consensus->lock);
+    consensus->reason_code = code;
     consensus->formed = leader != UINT32_MAX;
     if (!consensus->formed)
         memcpy(consensus->reason, text, sizeof text);
@@ -448,10 +452,12 @@ void consensus_accept(struct consensus *consensus, struct channel *channel, cons
         channel_close(channel);
 }
 
-bool consensus_is_formed(struct consensus *consensus, char text[ERR_TEXT_BYTES])
+bool consensus_is_formed(struct consensus *consensus, char text[ERR_TEXT_BYTES], enum reason *code)
 {
     pthread_mutex_lock(&consensus->lock);
     bool formed = consensus->formed;
+    if (code)
+        *code = consensus->reason_code;
     memcpy(text, consensus->reason, ERR_TEXT_BYTES);
     pthread_mutex_unlock(&consensus->lock);
     return formed;

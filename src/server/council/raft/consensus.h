@@ -55,8 +55,9 @@ bool consensus_propose(struct consensus *consensus, const void *bytes, size_t co
  *  Thread-safe. */
 void consensus_accept(struct consensus *consensus, struct channel *channel, const uint8_t *join, size_t count);
 
-/** Returns true if the council has a leader. Otherwise writes the reason to `text`. */
-bool consensus_is_formed(struct consensus *consensus, char text[ERR_TEXT_BYTES]);
+/** Returns true if the council has a leader. Otherwise writes the reason to `text`, and its code to *code unless that
+ * is NULL. */
+bool consensus_is_formed(struct consensus *consensus, char text[ERR_TEXT_BYTES], enum reason *code);
 
 /** Returns true if a majority of the voters have lost their directories, all voters are connected, and this one has the
  *  newest log. Thread-safe. */

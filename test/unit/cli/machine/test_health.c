@@ -70,7 +70,8 @@ static void a_disk_is_full_by_its_space_or_by_an_error(void **state UNUSED)
     expect(HEALTH_HEALTHY, "healthy");
     processes[1][1].disk_free_bytes = MIB;
     expect(HEALTH_DEGRADED, "the disk of machine c is full");
-    snprintf(view.snapshot_error, sizeof view.snapshot_error, "cannot write x: No space left on device");
+    snprintf(view.snapshot_error, sizeof view.snapshot_error, "cannot write x");
+    view.snapshot_reason = REASON_DISK_FULL;
     expect(HEALTH_DEGRADED, "the disk of machine a is full (no space for a snapshot), and 1 more problem;");
 }
 
@@ -98,9 +99,10 @@ static void other_addresses_are_no_dead_machine(void **state UNUSED)
 static void a_failed_test_write_degrades_the_grid(void **state UNUSED)
 {
     struct process_state *process = &processes[2][0];
-    snprintf(process->disk_problem, sizeof process->disk_problem, "x: Disk quota exceeded");
-    expect(HEALTH_DEGRADED, "the disk of machine c is full (x: ");
-    process->disk_problem[1] = 0;
+    snprintf(process->disk_problem, sizeof process->disk_problem, "x");
+    process->disk_reason = REASON_DISK_FULL;
+    expect(HEALTH_DEGRADED, "the disk of machine c is full (x)");
+    process->disk_reason = REASON_OTHER;
     expect(HEALTH_DEGRADED, "machine c cannot write to its disk (x); it cannot afford");
     process->disk_hangs = true;
     expect(HEALTH_DEGRADED, "the disk of machine c hangs (x); it cannot afford");

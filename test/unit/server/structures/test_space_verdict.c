@@ -39,7 +39,7 @@ static void a_verdict_expires_only_for_later_requests(void **state UNUSED)
     struct space_demand demand;
     assert_int_equal(dict_lookup_report_full(&waiter, &structure, &dict), SEGMENT_MIGRATING);
     assert_true(migration_take_demand(node.migration, 0, &demand));
-    (void)migration_answer_demand(node.migration, SPACE_REFUSED, "", false);
+    (void)migration_answer_demand(node.migration, SPACE_REFUSED, REASON_NONE, "", false);
     assert_int_equal(dict_lookup_report_full(&newcomer, &structure, &dict), SEGMENT_DONE);
 
     now_s += 60;

@@ -7,7 +7,6 @@
 #include <sys/stat.h>
 
 #include "base/clock.h"
-#include "base/parallel.h"
 #include "base/units.h"
 #include "cli/admin/cert_files.h"
 #include "cli/admin/disks_check.h"
@@ -15,22 +14,18 @@
 #include "cli/admin/processes.h"
 #include "cli/admin/spelling_check.h"
 #include "cli/commands.h"
-#include "cli/grid_nodes.h"
-#include "cli/inspect/findings.h"
+#include "cli/doctor/doctor.h"
 #include "cli/inspect/growth_check.h"
 #include "cli/machine/backup_count.h"
 #include "cli/machine/health.h"
 #include "cli/machine/view.h"
+#include "cli/reasons.h"
 #include "cli/snapshot/snapshot.h"
 #include "cli/snapshot/snapshot_check.h"
 #include "cli/structures/structure_check.h"
-#include "client/admin/diagnose.h"
-#include "client/admin/quotas.h"
 #include "client/conn/discover_snapd.h"
 #include "config/first_nodes.h"
 #include "config/patterns.h"
-#include "mcomp_look.h"
-#include "mcomp_recover.h"
 #include "storage/snapshot/file.h"
 
 #define SESSIONS 256u
@@ -41,8 +36,6 @@
 #define RETURNED_NS (UINT64_C(86400) * NS_OF_S) /* so long, it is told that a node came back without its last writes */
 #define OTHER_FILES 64u                   /* that a server needs besides connections */
 #define RELOAD_TEXT "send the servers SIGHUP if only users have changed, or else restart them"
-#define ALL_LINKS_NODES 16u /* up to this many nodes, each probes all others */
-#define SAMPLED_PEERS 8u    /* in a larger grid, each probes this many */
 
 struct doctor_settings {
     bool all_links;
@@ -53,54 +46,13 @@ static const struct arg_spec options[] = {
      .help = "test all pairs of nodes, even with more than 16 nodes"},
 };
 
-struct doctor {
-    const struct cli *cli;
-    const struct config *config;
-    struct mcomp *grid;
-    bool all_links;                 /* each node probes all others, however many there are */
-    bool has_structures;            /* there is a finding about a dictionary, queue or log */
-    struct findings findings;
-    char advice[ERR_TEXT_BYTES];    /* the result of advise() */
-    struct patient *patients;       /* owned; one for each node, followed by one for each standby that responds */
-    struct grid_view *view;         /* owned */
-    struct node_growth *growth;     /* owned; GRID_NODES_MAX elements */
-    struct disks_report *disks;     /* owned; one for each node */
-    struct mcomp_error snapd_error; /* set if the nodes were asked for their snapshot processes, and did not report them */
-};
-
-/** One node or standby process, and the thread that asks it. */
-struct patient {
-    const struct doctor *doctor;
-    uint32_t node;
-    char name[PROCESS_NAME_BYTES];
-    enum mcomp_status status;
-    struct mcomp_error error;
-    struct mcomp_diagnosis diagnosis;
-    bool has_recovery;              /* servers of the first release do not tell */
-    struct mcomp_recovery recovery;
-    struct mcomp_error recovery_error; /* set unless has_recovery */
-    struct mcomp_security security;
-    struct mcomp_copy_state copy;   /* zero: one copy is all that the node is to have, or it has not told */
-    struct mcomp_journal journal;   /* zero: it has none, or has not told */
-    char journal_warning[256];      /* about the journal's file system, or empty */
-    char server[64];                /* its program and version; empty if unknown */
-    uint64_t oplog_dropped;         /* lines of its operation log */
-    uint64_t delay_ns;              /* for which its server did not get the processor */
-    enum mcomp_restore_state restore_state;
-    bool lacks_names;               /* its server is too old for rights by name */
-    uint64_t asked_ns, answered_ns; /* by our clock, since 1970 */
-    exchange_response *round;       /* owned; what its snapshot process says; NULL: nothing */
-    char snapshot_problem[ERR_TEXT_BYTES];
-    bool is_snapshot_denied;        /* snapshot_problem is about the user's rights */
-};
-
 /* Report a finding about the whole grid, about one node, or one that may be the consequence of a cause. */
 #define find(doctor, ...) findings_addf(&(doctor)->findings, MCOMP_NO_NODE, __VA_ARGS__)
 #define find_at(doctor, ...) findings_addf(&(doctor)->findings, __VA_ARGS__)
 #define find_effect(doctor, ...) findings_add_effect(&(doctor)->findings, __VA_ARGS__)
 
 /** Returns the remedy for the machine of a process, or `by_hand` if it is unknown what runs the grid. Valid until the next call. */
-static const char *advise(struct doctor *doctor, enum remedy remedy, const struct patient *patient, const char *by_hand)
+static const char *advise(struct doctor *doctor, enum remedy remedy, const struct checked_process *patient, const char *by_hand)
 {
     const struct grid_view *view = doctor->view;
     uint32_t machine = view->machines.of[patient->node][patient->copy.second != 0];
@@ -109,188 +61,10 @@ static const char *advise(struct doctor *doctor, enum remedy remedy, const struc
     return runner_format_remedy(view->survey.runner, remedy, view->machines.host[machine], doctor->advice);
 }
 
-/* ---- asking ---- */
-
-static bool is_down(const struct patient *patient)
-{
-    return patient->status == MCOMP_UNAVAILABLE || patient->status == MCOMP_DEADLINE_EXCEEDED;
-}
-
-static bool is_denied(const struct patient *patient)
-{
-    return patient->status == MCOMP_PERMISSION_DENIED;
-}
-
-/** Chooses the nodes that `node` probes, and returns their number, or 0 for all. They are evenly spaced, and include the next node, so every partition
- *  of the network cuts at least one of these links. */
-static uint32_t choose_peers(const struct doctor *doctor, uint32_t node, uint32_t peers[SAMPLED_PEERS])
-{
-    uint32_t nodes = config_node_count(doctor->config);
-    if (doctor->all_links || nodes <= ALL_LINKS_NODES)
-        return 0;
-    for (uint32_t i = 0; i < SAMPLED_PEERS; i++)
-        peers[i] = (node + 1 + i * (nodes - 1) / SAMPLED_PEERS) % nodes;
-    return SAMPLED_PEERS;
-}
-
-static void ask_diagnosis(struct patient *patient, struct mcomp *grid, uint32_t timeout_ms)
-{
-    uint32_t peers[SAMPLED_PEERS], count = choose_peers(patient->doctor, patient->node, peers);
-    patient->asked_ns = clock_utc_ns();
-    patient->status = diagnose_with_peers(grid, patient->node, peers, count, &patient->diagnosis, timeout_ms, &patient->error);
-    patient->answered_ns = clock_utc_ns();
-}
-
-static void ask_delay_and_journal(struct patient *patient, struct mcomp *grid, uint32_t timeout_ms)
-{
-    struct mcomp_error ignored;
-    if (mcomp_node_delay(grid, patient->node, &patient->delay_ns, timeout_ms, &ignored) != MCOMP_OK)
-        patient->delay_ns = 0;
-    if (mcomp_node_journal(grid, patient->node, &patient->journal, timeout_ms, &ignored) != MCOMP_OK)
-        patient->journal = (struct mcomp_journal){0};
-    if (patient->journal.state == MCOMP_JOURNAL_STATE_NONE ||
-        mcomp_node_journal_warning(grid, patient->node, patient->journal_warning, timeout_ms, &ignored) != MCOMP_OK)
-        patient->journal_warning[0] = 0;
-}
-
-static void ask_server(struct patient *patient, uint32_t timeout_ms)
-{
-    const struct doctor *doctor = patient->doctor;
-    ask_diagnosis(patient, doctor->grid, timeout_ms);
-    if (is_down(patient))
-        return; /* each further question would wait as long */
-    struct mcomp_error ignored;
-    patient->has_recovery = mcomp_node_recovery(doctor->grid, patient->node, 0, &patient->recovery, timeout_ms, &patient->recovery_error) == MCOMP_OK;
-    if (mcomp_node_security(doctor->grid, patient->node, &patient->security, timeout_ms, &ignored) != MCOMP_OK)
-        patient->security = (struct mcomp_security){0};
-    struct mcomp_node_status status;
-    if (mcomp_node_status(doctor->grid, patient->node, &status, timeout_ms, &ignored) == MCOMP_OK) {
-        snprintf(patient->server, sizeof patient->server, "%s", status.server);
-        patient->oplog_dropped = status.oplog_dropped;
-        patient->restore_state = status.restore_state;
-    }
-    patient->lacks_names = patient->security.secure && !is_denied(patient) && quota_is_unimplemented(doctor->grid, patient->node, timeout_ms);
-    growth_query(doctor->grid, patient->node, &doctor->growth[patient->node], timeout_ms);
-    ask_delay_and_journal(patient, doctor->grid, timeout_ms);
-    if (doctor->config->copies < 2 || mcomp_node_copy(doctor->grid, patient->node, &patient->copy, timeout_ms, &ignored) != MCOMP_OK)
-        patient->copy = (struct mcomp_copy_state){0};
-    struct disks_report *report = &doctor->disks[patient->node];
-    if (patient->copy.role && mcomp_node_disks(doctor->grid, patient->node, &report->disks, timeout_ms, &ignored) == MCOMP_OK)
-        report->copy = patient->copy;
-}
-
-static void ask(void *arg, uint32_t node)
-{
-    const struct doctor *doctor = arg;
-    struct patient *patient = &doctor->patients[node];
-    struct exchange exchange = {0};
-    struct err err;
-    uint32_t timeout_ms = cli_timeout_ms(doctor->cli);
-    patient->doctor = doctor;
-    patient->node = node;
-    ask_server(patient, timeout_ms);
-    process_format_name(node, patient->copy.second, true, patient->name);
-    if (!doctor->config->node[patient->node].snapshot_address.host[0])
-        return;
-    uint64_t deadline_ns = exchange_deadline((uint64_t)timeout_ms * 1000000u);
-    if (exchange_open(&exchange, doctor->config, NULL, patient->node, deadline_ns, &err) != MCOMP_OK ||
-        exchange_ask_round(&exchange, true, deadline_ns, &patient->round, &err) != MCOMP_OK) {
-        snprintf(patient->snapshot_problem, sizeof patient->snapshot_problem, "%s", err.text);
-        patient->is_snapshot_denied = err.code == MCOMP_PERMISSION_DENIED;
-    }
-    exchange_close(&exchange);
-}
-
-static void *ask_for_all_links(void *arg)
-{
-    struct patient *patient = arg;
-    const struct doctor *doctor = patient->doctor;
-    if (patient->status == MCOMP_OK && patient->diagnosis.peer_count + 1 < config_node_count(doctor->config))
-        ask_diagnosis(patient, doctor->grid, cli_timeout_ms(doctor->cli));
-    return NULL;
-}
-
-/** Returns true if a probe has failed although the peer's server is up. */
-static bool is_broken_link(const struct mcomp_peer_state *peer, const struct patient *patients, uint32_t count)
-{
-    return !peer->round_trip_ns && peer->node < count && !is_down(&patients[peer->node]);
-}
-
-/** If a sample of the links has a broken one, probes all links, so that the finding names all nodes involved. */
-static void widen_sample(struct doctor *doctor, struct patient *patients, uint32_t count)
-{
-    for (uint32_t i = 0; i < count; i++)
-        for (uint32_t at = 0; patients[i].status == MCOMP_OK && at < patients[i].diagnosis.peer_count; at++)
-            doctor->all_links |= is_broken_link(&patients[i].diagnosis.peers[at], patients, count);
-    if (doctor->all_links)
-        run_parallel(ask_for_all_links, patients, sizeof *patients, count);
-}
-
-/** Checks that the snapshot process next to a standby responds. It refuses the request, since it does not act for the node. */
-static void ask_standby_snapd(struct patient *patient, uint32_t timeout_ms)
-{
-    const struct config *config = patient->doctor->config;
-    Mcomp__Snapshot__V1__RoundQuery query = MCOMP__SNAPSHOT__V1__ROUND_QUERY__INIT;
-    exchange_request request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_ROUND_QUERY, &query);
-    exchange_response *response = NULL;
-    struct exchange exchange = {0};
-    struct err err;
-    uint64_t deadline_ns = exchange_deadline((uint64_t)timeout_ms * 1000000u);
-    if (exchange_open_process(&exchange, config, NULL, patient->node, patient->copy.second, deadline_ns, &err) != MCOMP_OK ||
-        exchange_send(&exchange, &request, deadline_ns, &err) != MCOMP_OK || exchange_receive(&exchange, deadline_ns, &response, &err) != MCOMP_OK)
-        snprintf(patient->snapshot_problem, sizeof patient->snapshot_problem, "%s", err.text);
-    mcomp__snapshot__v1__response__free_unpacked(response, NULL);
-    exchange_close(&exchange);
-}
-
-static void *ask_standby(void *arg)
-{
-    struct patient *patient = arg;
-    const struct doctor *doctor = patient->doctor;
-    const struct process_state *state = &doctor->view->survey.state[patient->node][patient->copy.second];
-    struct mcomp *grid = doctor->view->survey.handle[patient->copy.second];
-    uint32_t timeout_ms = cli_timeout_ms(doctor->cli);
-    struct mcomp_node_status status;
-    process_format_name(patient->node, patient->copy.second, false, patient->name);
-    patient->security.secure = state->certificate_end_s != 0;
-    patient->status = mcomp_node_status(grid, patient->node, &status, timeout_ms, &patient->error);
-    if (patient->status != MCOMP_OK)
-        return NULL;
-    snprintf(patient->server, sizeof patient->server, "%s", status.server);
-    ask_delay_and_journal(patient, grid, timeout_ms);
-    if (state->council_members && state->role != MCOMP_COPY_ROLE_PRIMARY)
-        ask_diagnosis(patient, grid, timeout_ms);
-    else
-        patient->status = MCOMP_UNIMPLEMENTED;
-    if (doctor->config->node[patient->node].second_snapshot_address.host[0])
-        ask_standby_snapd(patient, timeout_ms);
-    return NULL;
-}
-
-/** Appends the processes that respond but do not serve to the `count` patients. Returns the new total. */
-static uint32_t ask_standbys(struct doctor *doctor, uint32_t count)
-{
-    const struct mcomp_error *outages[GRID_NODES_MAX] = {NULL};
-    uint32_t total = count;
-    for (uint32_t i = 0; i < count; i++)
-        outages[i] = is_down(&doctor->patients[i]) ? &doctor->patients[i].error : NULL;
-    grid_view_refresh_nodes(doctor->view, count, outages, cli_timeout_ms(doctor->cli));
-    doctor->findings.causes = &doctor->view->causes;
-    doctor->findings.runner = doctor->view->survey.runner;
-    for (uint32_t i = 0; i < 2 * doctor->view->survey.nodes; i++) {
-        const struct process_state *state = &doctor->view->survey.state[i / 2][i % 2];
-        if (state->has_responded && !state->is_serving)
-            doctor->patients[total++] = (struct patient){.doctor = doctor, .node = i / 2, .copy.second = i % 2 != 0};
-    }
-    if (total > count)
-        run_parallel(ask_standby, doctor->patients + count, sizeof *doctor->patients, total - count);
-    return total;
-}
-
 /* ---- checks; each has one finding if all is well ---- */
 
 /** Returns how many nodes have sent a diagnosis. A node that denies it to this user is not at fault. */
-static uint32_t check_answers(struct doctor *doctor, const struct patient *patients, uint32_t count)
+static uint32_t check_answers(struct doctor *doctor, const struct checked_process *patients, uint32_t count)
 {
     uint32_t well = 0, denied = 0;
     const char *denial = NULL;
@@ -299,7 +73,7 @@ static uint32_t check_answers(struct doctor *doctor, const struct patient *patie
         denied += is_denied(&patients[i]);
         if (is_denied(&patients[i]))
             denial = denial ? denial : patients[i].error.text;
-        else if (patients[i].status != MCOMP_OK && strstr(patients[i].error.text, "is served by its")) /* only the backup answers */
+        else if (patients[i].error_reason == REASON_STANDBY || patients[i].error_reason == REASON_PRIMARY_DOWN) /* only the backup answers */
             find_effect(doctor, CAUSED_BY_MACHINE | CAUSED_BY_DISK, i, GRADE_BAD, "servers",
                         "%s" REMEDY ". The other process has not taken over: check both machines for disks that hang, and run "
                     "'mcomp copies', which shows failed journals", patients[i].error.text);
@@ -317,20 +91,20 @@ static uint32_t check_answers(struct doctor *doctor, const struct patient *patie
     return well;
 }
 
-static bool has_file(const struct patient *patient, const struct config *file)
+static bool has_file(const struct checked_process *patient, const struct config *file)
 {
     uint32_t theirs = patient->diagnosis.config_hash;
     return theirs == file->hash || theirs == file->hash_0_1;
 }
 
 /** Compares the nodes' settings with each other, for want of a file. Different versions may compute different hashes of the same settings. */
-static void check_same_rights(struct doctor *doctor, const struct patient *patients, uint32_t count)
+static void check_same_rights(struct doctor *doctor, const struct checked_process *patients, uint32_t count)
 {
-    const struct patient *first = NULL;
+    const struct checked_process *first = NULL;
     bool is_joining = false;
     for (uint32_t i = 0; i < config_node_count(doctor->config); i++)
         is_joining |= doctor->growth[i].join_text[0] != 0;
-    for (const struct patient *patient = patients; patient < patients + count; patient++) {
+    for (const struct checked_process *patient = patients; patient < patients + count; patient++) {
         if (patient->status != MCOMP_OK || !patient->security.secure)
             continue;
         first = first ? first : patient;
@@ -342,7 +116,7 @@ static void check_same_rights(struct doctor *doctor, const struct patient *patie
 }
 
 /** A server reads an added_node section when that node joins. Until then, it counts as having `file` even without the section. */
-static void ignore_pending_nodes(const struct doctor *doctor, const struct config *file, struct patient *patients, uint32_t count)
+static void ignore_pending_nodes(const struct doctor *doctor, const struct config *file, struct checked_process *patients, uint32_t count)
 {
     for (uint32_t nodes = config_node_count(doctor->config); nodes < config_listed_nodes(file); nodes++) {
         struct config earlier;
@@ -356,11 +130,11 @@ static void ignore_pending_nodes(const struct doctor *doctor, const struct confi
 }
 
 /** A client's file may be another one than the nodes', with the addresses that the client sees: outside of containers, or behind port forwarding. */
-static void check_configuration(struct doctor *doctor, struct patient *patients, uint32_t count)
+static void check_configuration(struct doctor *doctor, struct checked_process *patients, uint32_t count)
 {
     struct config ours;
     struct err err;
-    const struct patient *first = NULL;
+    const struct checked_process *first = NULL;
     uint32_t other = 0;
     bool alike = true;
     if (doctor->cli->connect) {
@@ -399,9 +173,9 @@ static void check_configuration(struct doctor *doctor, struct patient *patients,
     config_free(&ours);
 }
 
-static void check_versions(struct doctor *doctor, const struct patient *patients, uint32_t count)
+static void check_versions(struct doctor *doctor, const struct checked_process *patients, uint32_t count)
 {
-    const struct patient *first = NULL;
+    const struct checked_process *first = NULL;
     for (uint32_t i = 0; i < count; i++) {
         if (!patients[i].server[0])
             continue;
@@ -415,15 +189,15 @@ static void check_versions(struct doctor *doctor, const struct patient *patients
 }
 
 /** The node looked at its clock somewhere between our question and its answer. */
-static void check_clocks(struct doctor *doctor, const struct patient *patients, uint32_t count)
+static void check_clocks(struct doctor *doctor, const struct checked_process *patients, uint32_t count)
 {
     char by[UNITS_TEXT_BYTES];
     uint32_t wrong = 0;
     for (uint32_t i = 0; i < count; i++) {
-        const struct patient *patient = &patients[i];
+        const struct checked_process *patient = &patients[i];
         uint64_t time_ns = patient->diagnosis.time_ns;
-        bool early = time_ns < patient->asked_ns;
-        uint64_t difference = early ? patient->asked_ns - time_ns : time_ns > patient->answered_ns ? time_ns - patient->answered_ns : 0;
+        bool early = time_ns < patient->request_ns;
+        uint64_t difference = early ? patient->request_ns - time_ns : time_ns > patient->response_ns ? time_ns - patient->response_ns : 0;
         if (patient->status != MCOMP_OK || difference < CLOCK_NS)
             continue;
         wrong++;
@@ -434,7 +208,7 @@ static void check_clocks(struct doctor *doctor, const struct patient *patients, 
         find(doctor, GRADE_OK, "clocks", "synchronized");
 }
 
-static void check_machine(struct doctor *doctor, const struct patient *patient)
+static void check_machine(struct doctor *doctor, const struct checked_process *patient)
 {
     const struct config *config = doctor->config;
     const struct mcomp_diagnosis *diagnosis = &patient->diagnosis;
@@ -468,7 +242,7 @@ static bool has_returned(const struct mcomp_recovery *recovery)
 }
 
 /** Memory that is gone, and folders that cannot keep that it was there. */
-static void check_memory(struct doctor *doctor, const struct patient *patients, uint32_t count)
+static void check_memory(struct doctor *doctor, const struct checked_process *patients, uint32_t count)
 {
     char when[CLOCK_TEXT_BYTES];
     uint32_t known = 0, troubled = 0;
@@ -507,7 +281,7 @@ static void check_memory(struct doctor *doctor, const struct patient *patients, 
 }
 
 /** Nodes that refuse requests because of a restore. */
-static void check_restore(struct doctor *doctor, const struct patient *patients, uint32_t count)
+static void check_restore(struct doctor *doctor, const struct checked_process *patients, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
         enum mcomp_restore_state state = patients[i].restore_state;
@@ -533,25 +307,25 @@ static uint32_t find_pair(const struct machines *machines, uint32_t count)
     return i;
 }
 
-/** Reports a node with one copy. The server tells the reason only as a text, which is the same in all releases. */
-static void report_single_copy(struct doctor *doctor, const struct patient *patient)
+/** Reports a node with one copy. */
+static void report_single_copy(struct doctor *doctor, const struct checked_process *patient)
 {
     const struct mcomp_copy_state *copy = &patient->copy;
     const struct config_node *node = &doctor->config->node[patient->node];
     char remedy[ERR_TEXT_BYTES] = "'mcomp copies --wait 1h' returns when it has two";
     if (patient->restore_state == MCOMP_RESTORE_STATE_LOST)
         snprintf(remedy, sizeof remedy, "recover the node first");
-    else if (strstr(copy->text, "does not follow"))
+    else if (patient->copy_reason == REASON_PARTNER_ABSENT)
         snprintf(remedy, sizeof remedy, "check that 'mcompd --node %" PRIu32 "%s' runs at %s", patient->node, copy->second ? "" : " --second",
                  copy->second ? node->address.text : node->second_address.text);
-    else if (strstr(copy->text, "refuses to follow") || strstr(copy->text, "--reset")) /* the text has the cause, and waiting may not help */
+    else if (patient->copy_reason > REASON_OTHER) /* the text has the cause, and waiting may not help */
         snprintf(remedy, sizeof remedy, "see 'Two copies' in docs/run/troubleshooting.md");
     find_effect(doctor, CAUSED_BY_OUTAGE, patient->node, GRADE_BAD, "copies", "node %" PRIu32 " has %s" REMEDY ": %s: %s", patient->node,
             patient->journal.state == MCOMP_JOURNAL_STATE_WHOLE ? "its data on one disk only" : "only one copy of its data", copy->text, remedy);
 }
 
 /** Nodes that the next failure would take away. */
-static void check_copies(struct doctor *doctor, const struct patient *patients, uint32_t count)
+static void check_copies(struct doctor *doctor, const struct checked_process *patients, uint32_t count)
 {
     struct node_set switched_off = {0};
     char nodes[NODE_SET_TEXT_BYTES];
@@ -560,7 +334,7 @@ static void check_copies(struct doctor *doctor, const struct patient *patients, 
         const struct mcomp_copy_state *copy = &patients[i].copy;
         known += copy->copies > 0;
         well += copy->copies > 1;
-        switched_off.has[i] = copy->copies == 1 && strstr(copy->text, "switched off");
+        switched_off.has[i] = copy->copies == 1 && patients[i].copy_reason == REASON_COPIES_OFF;
         off += switched_off.has[i];
         if (copy->copies == 1 && !switched_off.has[i])
             report_single_copy(doctor, &patients[i]);
@@ -583,7 +357,7 @@ static void check_copies(struct doctor *doctor, const struct patient *patients, 
 #define UNMARKED_MS 10000u /* marks are made about once a second */
 
 /** After a power cut of all nodes, they go back to the last mark. */
-static void check_marks(struct doctor *doctor, const struct patient *patients, uint32_t count)
+static void check_marks(struct doctor *doctor, const struct checked_process *patients, uint32_t count)
 {
     char age[UNITS_TEXT_BYTES];
     uint64_t longest_ms = 0;
@@ -596,7 +370,7 @@ static void check_marks(struct doctor *doctor, const struct patient *patients, u
 }
 
 /** Nodes that a power cut would cost data, or that take no changes. */
-static void check_journals(struct doctor *doctor, const struct patient *patients, uint32_t count)
+static void check_journals(struct doctor *doctor, const struct checked_process *patients, uint32_t count)
 {
     uint32_t whole = 0, known = 0;
     bool lax = doctor->config->journal.mode == CONFIG_JOURNAL_1S;
@@ -634,7 +408,7 @@ static void check_standby_access(struct doctor *doctor)
     char name[PROCESS_NAME_BYTES];
     for (uint32_t i = 0; i < 2 * doctor->view->survey.nodes; i++) {
         const struct mcomp_error *error = &doctor->view->survey.state[i / 2][i % 2].error;
-        const struct patient *primary = &doctor->patients[i / 2];
+        const struct checked_process *primary = &doctor->processes[i / 2];
         bool is_unreachable = error->status == MCOMP_UNAVAILABLE || error->status == MCOMP_DEADLINE_EXCEEDED;
         if (error->status != MCOMP_OK && primary->status == MCOMP_OK && (!is_unreachable || primary->copy.copies == 2))
             find_effect(doctor, CAUSED_BY_OUTAGE, i / 2, GRADE_BAD, "standby",
@@ -644,7 +418,7 @@ static void check_standby_access(struct doctor *doctor)
 }
 
 /** Checks what a standby will need at a takeover, besides the checks that it shares with serving processes. */
-static void check_standby(struct doctor *doctor, const struct patient *patient)
+static void check_standby(struct doctor *doctor, const struct checked_process *patient)
 {
     const uint32_t node = patient->node;
     if (patient->status != MCOMP_OK && !is_denied(patient))
@@ -695,7 +469,7 @@ static bool check_own(struct doctor *doctor)
     return check_key(doctor, given ? getenv("MCOMP_KEY") : own.key) || found;
 }
 
-static void check_security(struct doctor *doctor, const struct patient *patients, uint32_t count)
+static void check_security(struct doctor *doctor, const struct checked_process *patients, uint32_t count)
 {
     uint32_t secure = 0, found = process_survey_check_certificates(&doctor->view->survey, &doctor->findings);
     for (uint32_t i = 0; i < count; i++) {
@@ -712,7 +486,7 @@ static void check_security(struct doctor *doctor, const struct patient *patients
         find(doctor, GRADE_OK, "security", "every connection has TLS, and no certificate expires within 30 days");
 }
 
-static void check_oplog(struct doctor *doctor, const struct patient *patient)
+static void check_oplog(struct doctor *doctor, const struct checked_process *patient)
 {
     if (patient->has_recovery && patient->recovery.oplog_problem[0])
         find_at(doctor, patient->node, GRADE_BAD, "operation log", "node %" PRIu32 ": %s: make room on that disk, or name another file by oplog in mcomp.cfg",
@@ -752,7 +526,7 @@ static void report_broken_links(struct doctor *doctor, struct broken_links *link
 }
 
 /** Checks the connections between the nodes. A server that is down is not a fault of the network: check_answers() has reported it. */
-static void check_network(struct doctor *doctor, const struct patient *patients, uint32_t count)
+static void check_network(struct doctor *doctor, const struct checked_process *patients, uint32_t count)
 {
     struct broken_links links[GRID_NODES_MAX] = {0};
     uint64_t slowest_ns = 0, broken = 0;
@@ -790,7 +564,8 @@ static void check_last_snapshot(struct doctor *doctor, const Mcomp__Snapshot__V1
     char age[UNITS_TEXT_BYTES];
     uint64_t now_ns = clock_utc_ns();
     if (status->last_error[0]) {
-        find_effect(doctor, health_is_disk_full(status->last_error) ? CAUSED_BY(CAUSE_DISK_FULL) : CAUSED_BY_OUTAGE, MCOMP_NO_NODE, GRADE_BAD, "snapshots",
+        bool is_full = reason_resolve(status->last_error_reason, status->last_error) == REASON_DISK_FULL;
+        find_effect(doctor, is_full ? CAUSED_BY(CAUSE_DISK_FULL) : CAUSED_BY_OUTAGE, MCOMP_NO_NODE, GRADE_BAD, "snapshots",
                     "the last one failed: %s", status->last_error);
         return;
     }
@@ -812,7 +587,7 @@ static void check_last_snapshot(struct doctor *doctor, const Mcomp__Snapshot__V1
          units_format_duration(age_ns, age), old ? ", more than three times the interval" : "");
 }
 
-static void check_snapshots(struct doctor *doctor, const struct patient *patients, uint32_t count)
+static void check_snapshots(struct doctor *doctor, const struct checked_process *patients, uint32_t count)
 {
     uint64_t need = config_total_bytes(doctor->config);
     char have[UNITS_TEXT_BYTES], want[UNITS_TEXT_BYTES];
@@ -826,8 +601,7 @@ static void check_snapshots(struct doctor *doctor, const struct patient *patient
             denial = denial ? denial : patients[i].snapshot_problem;
             continue;
         }
-        bool has_only_standbys = is_down(&patients[i]) &&
-                                 (strstr(patients[i].snapshot_problem, "does not serve node") || strstr(patients[i].snapshot_problem, "finds no segment"));
+        bool has_only_standbys = is_down(&patients[i]) && patients[i].snapshot_reason == REASON_STANDBY;
         if (patients[i].snapshot_problem[0] && !has_only_standbys)
             find_effect(doctor, CAUSED_BY_MACHINE | CAUSED_BY(CAUSE_MEMORY_DELETED), i, GRADE_BAD, "snapshots",
                         "%s" REMEDY ": %s; without it, every snapshot fails", patients[i].snapshot_problem,
@@ -855,20 +629,21 @@ static void check_snapshots(struct doctor *doctor, const struct patient *patient
     snapshot_check_schedule(&doctor->findings, leader);
     if (leader->files_without_copy && leader->copy_problem[0])
         find_effect(doctor, CAUSED_BY_OUTAGE, MCOMP_NO_NODE, GRADE_HINT, "snapshots",
-                    "%" PRIu32 " are on too few nodes: %s", leader->files_without_copy, leader->copy_problem);
+                    "%" PRIu32 " %s on too few nodes: %s", leader->files_without_copy, leader->files_without_copy == 1 ? "snapshot is" : "snapshots are",
+                    leader->copy_problem);
     else if (newest && !leader->files_without_copy && !doctor->cli->connect) /* only the file has the retention */
         backup_count_check(&doctor->findings, &doctor->view->machines, newest->round, cli_timeout_ms(doctor->cli));
 }
 
 /* ---- names, dictionaries and queues ---- */
 
-static bool is_serving(const struct patient *patient)
+static bool is_serving(const struct checked_process *patient)
 {
     return (patient->status == MCOMP_OK || is_denied(patient)) && patient->restore_state == MCOMP_RESTORE_STATE_NONE;
 }
 
 /** Returns false if some regions may be hidden from this user. */
-static bool check_names(struct doctor *doctor, const struct patient *patients, uint32_t count)
+static bool check_names(struct doctor *doctor, const struct checked_process *patients, uint32_t count)
 {
     struct names_survey survey = {.is_directory_up = is_serving(&patients[doctor->config->nodes - 1])};
     struct config file;
@@ -887,15 +662,11 @@ static void take_structure(void *arg, enum structure_grade grade, const char *ch
     static const enum grade grades[] = {[STRUCTURE_GRADE_OK] = GRADE_OK, [STRUCTURE_GRADE_HINT] = GRADE_HINT, [STRUCTURE_GRADE_BAD] = GRADE_BAD};
     struct doctor *doctor = arg;
     doctor->has_structures = true;
-    const char *remedy = strrchr(text, ':');
-    if (remedy && (strstr(remedy, "drop regions") || strstr(remedy, "drop a region"))) /* it lacks memory */
-        find_effect(doctor, CAUSED_BY_MEMORY, MCOMP_NO_NODE, grades[grade], check, "%.*s" REMEDY "%s", (int)(remedy - text), text, remedy);
-    else
-        find(doctor, grades[grade], check, "%s", text);
+    find_effect(doctor, strchr(text, REMEDY[0]) ? CAUSED_BY_MEMORY : 0, MCOMP_NO_NODE, grades[grade], check, "%s", text);
 }
 
 /** Only if all nodes serve their bytes: each question to another one would take until its time-out. */
-static void check_structures(struct doctor *doctor, const struct patient *patients, uint32_t count, bool sees_all_regions)
+static void check_structures(struct doctor *doctor, const struct checked_process *patients, uint32_t count, bool sees_all_regions)
 {
     uint32_t serving = 0;
     for (uint32_t i = 0; i < count; i++)
@@ -905,10 +676,8 @@ static void check_structures(struct doctor *doctor, const struct patient *patien
                     "capacity, dictionaries, queues and logs are not checked until all nodes serve their data");
     if (serving < count)
         return;
-    const char *refusals[GRID_NODES_MAX] = {NULL};
-    for (uint32_t i = 0; i < count; i++)
-        refusals[i] = doctor->growth[i].problem[0] ? doctor->growth[i].problem : NULL;
-    structure_check(doctor->grid, growth_common_mode(doctor->growth, count), refusals, sees_all_regions, cli_timeout_ms(doctor->cli), take_structure, doctor);
+    structure_check(doctor->grid, growth_common_mode(doctor->growth, count), doctor->growth, sees_all_regions, cli_timeout_ms(doctor->cli),
+                    take_structure, doctor);
     if (doctor->has_structures)
         growth_check_protection(&doctor->findings, doctor->growth, count);
     spelling_check(&doctor->findings, doctor->grid, doctor->growth, count, cli_timeout_ms(doctor->cli));
@@ -918,10 +687,8 @@ static void check_structures(struct doctor *doctor, const struct patient *patien
 
 static enum cli_exit examine(struct doctor *doctor)
 {
-    struct patient *patients = doctor->patients;
-    uint32_t count = grid_nodes_query_all(doctor->grid, doctor->config, cli_timeout_ms(doctor->cli), ask, doctor);
-    widen_sample(doctor, patients, count);
-    uint32_t total = ask_standbys(doctor, count);
+    struct checked_process *patients = doctor->processes;
+    uint32_t count = doctor_query_nodes(doctor), total = doctor_query_standbys(doctor, count);
     if (check_answers(doctor, patients, count) > 0) { /* who is silent agrees with nobody */
         check_configuration(doctor, patients, total);
         check_versions(doctor, patients, total);
@@ -961,13 +728,13 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     }
     if (cli->connect && discover_snapd_addresses(grid, &config, &doctor.snapd_error) == MCOMP_OK)
         doctor.snapd_error.status = MCOMP_OK; /* a node may have failed before another one responded */
-    doctor.patients = calloc((size_t)3 * GRID_NODES_MAX, sizeof *doctor.patients);
+    doctor.processes = calloc((size_t)3 * GRID_NODES_MAX, sizeof *doctor.processes);
     doctor.growth = calloc(GRID_NODES_MAX, sizeof *doctor.growth);
     doctor.disks = calloc(GRID_NODES_MAX, sizeof *doctor.disks);
     doctor.view = grid_view_open(cli, grid, &config);
-    enum cli_exit code = doctor.view && doctor.patients && doctor.growth && doctor.disks ? examine(&doctor) : cli_quit(cli, CLI_FAILED, "out of memory");
+    enum cli_exit code = doctor.view && doctor.processes && doctor.growth && doctor.disks ? examine(&doctor) : cli_quit(cli, CLI_FAILED, "out of memory");
     grid_view_close(doctor.view);
-    free(doctor.patients);
+    free(doctor.processes);
     free(doctor.disks);
     free(doctor.growth);
     config_free(&config);

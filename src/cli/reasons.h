@@ -1,0 +1,15 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Determines why a server reports a problem. Diagnoses must use these codes, so that messages can be reworded. */
+#ifndef CLI_REASONS_H
+#define CLI_REASONS_H
+
+#include "base/reason.h"
+#include "mcomp.h"
+
+/** Returns `code`, which came with `text`. Servers before 0.8 send 0, and then the code is derived from the text. */
+enum reason reason_resolve(uint32_t code, const char *text);
+
+/** Returns the reason for `error`, with which a call to `node` has just failed, if no connection could be opened. */
+enum reason reason_of_error(const struct mcomp *grid, uint32_t node, const struct mcomp_error *error);
+
+#endif
