@@ -201,6 +201,15 @@ static enum mcomp_status refuse(struct err *err, enum mcomp_status code, const s
     return err_set(err, code, "segment %s %s; " REMEDY_FORMAT, object_name, what, options->node, LAYOUT_RESET_SECOND(options->second));
 }
 
+/* Refuses a segment of a later release. Its data is intact, so the remedy is never a reset. */
+static enum mcomp_status refuse_later(struct err *err, const struct segment_options *options, const char *object_name, const char *what)
+{
+    if (options->captures)
+        return refuse(err, MCOMP_FAILED_PRECONDITION, options, object_name, "%s", what);
+    return err_set(err, MCOMP_FAILED_PRECONDITION, "segment %s %s: start the later release that used it last; see \"Going back\" in docs/run/upgrade.md",
+                   object_name, what);
+}
+
 static enum mcomp_status check_identity(const struct layout_fixed *fixed, const struct segment_options *options, const char *object_name,
                                         struct err *err)
 {
@@ -241,15 +250,18 @@ enum mcomp_status layout_check_fixed(const struct layout_header *header, const s
                                      const char *object_name, struct err *err)
 {
     const struct layout_fixed *fixed = &header->fixed;
+    char what[96];
     if (object_bytes < LAYOUT_HEADER_BYTES)
         return refuse(err, MCOMP_DATA_LOSS, options, object_name, "is truncated: it has %" PRIu64 " bytes, its header alone takes %u", object_bytes,
                       LAYOUT_HEADER_BYTES);
     if (fixed->magic != LAYOUT_MAGIC)
         return refuse(err, MCOMP_DATA_LOSS, options, object_name, "does not begin like a segment: it has 0x%016" PRIx64 " in place of 0x%016" PRIx64,
                       fixed->magic, (uint64_t)LAYOUT_MAGIC);
-    if (fixed->version != LAYOUT_VERSION && fixed->version != LAYOUT_VERSION_OLD)
-        return refuse(err, MCOMP_FAILED_PRECONDITION, options, object_name, "has format version %" PRIu32 ", this program uses version %u%s", fixed->version,
-                      LAYOUT_VERSION, fixed->version > LAYOUT_VERSION ? ": start the later release that made it" : "");
+    if (fixed->version != LAYOUT_VERSION && fixed->version != LAYOUT_VERSION_OLD) {
+        snprintf(what, sizeof what, "has format version %" PRIu32 ", this program uses version %u", fixed->version, LAYOUT_VERSION);
+        return fixed->version > LAYOUT_VERSION ? refuse_later(err, options, object_name, what)
+                                               : refuse(err, MCOMP_FAILED_PRECONDITION, options, object_name, "%s", what);
+    }
     uint32_t checksum = crc32c(0, fixed, offsetof(struct layout_fixed, checksum));
     if (fixed->checksum != checksum && !is_between_versions(fixed))
         return refuse(err, MCOMP_DATA_LOSS, options, object_name, "has a damaged header: its checksum is 0x%08" PRIx32 ", its bytes give 0x%08" PRIx32,
@@ -266,9 +278,10 @@ enum mcomp_status layout_check_fixed(const struct layout_header *header, const s
                       "has %" PRIu32 " sections in places where this program, which makes %" PRIu32 ", would not put them", fixed->section_count,
                       plan.fixed.section_count);
     uint64_t needs = atomic_load(&header->needs), unknown = needs & ~LAYOUT_NEEDS_KNOWN;
-    if (unknown)
-        return refuse(err, MCOMP_FAILED_PRECONDITION, options, object_name,
-                      "is used in a way that this program does not know (0x%" PRIx64 "): start the later release that used it last", unknown);
+    if (unknown) {
+        snprintf(what, sizeof what, "is used in a way that this program does not know (0x%" PRIx64 ")", unknown);
+        return refuse_later(err, options, object_name, what);
+    }
     if (needs & LAYOUT_NEEDS_REPLAY && !options->replay)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "segment %s was being made from the node's journal, and is not whole: start the server again",
                        object_name);

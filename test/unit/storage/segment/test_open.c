@@ -132,6 +132,14 @@ static void assert_precious(struct fixture *fixture)
 
 #define REMEDY "mcompd --reset --config FILE --node 1"
 
+static void assert_no_advice_to_reset(struct fixture *fixture)
+{
+    struct segment *segment;
+    struct err err;
+    assert_int_not_equal(segment_open(&segment, &fixture->options, &err), MCOMP_OK);
+    assert_null(strstr(err.text, "--reset"));
+}
+
 static void other_size_is_refused(void **state)
 {
     struct fixture *fixture = *state;
@@ -199,7 +207,8 @@ static void other_format_version_is_refused(void **state)
     struct layout_header *header = fixture_map(fixture);
     header->fixed.version = 77;
     layout_seal(&header->fixed);
-    fixture_open_fails(fixture, MCOMP_FAILED_PRECONDITION, "version 77", "version 2", "later release", REMEDY, NULL);
+    fixture_open_fails(fixture, MCOMP_FAILED_PRECONDITION, "version 77", "version 2", "later release", NULL);
+    assert_no_advice_to_reset(fixture);
     atomic_store(&header->ready, 0); /* nor is it taken for one that was never finished */
     atomic_store(&header->attach_count, 0);
     fixture_open_fails(fixture, MCOMP_FAILED_PRECONDITION, "version 77", NULL);
@@ -216,7 +225,8 @@ static void use_of_a_later_release_is_refused(void **state)
     make_precious(fixture);
     struct layout_header *header = fixture_map(fixture);
     atomic_store(&header->needs, UINT64_C(1) << 40 | LAYOUT_NEEDS_COPY);
-    fixture_open_fails(fixture, MCOMP_FAILED_PRECONDITION, "0x10000000000", "later release", REMEDY, NULL);
+    fixture_open_fails(fixture, MCOMP_FAILED_PRECONDITION, "0x10000000000", "later release", NULL);
+    assert_no_advice_to_reset(fixture);
     atomic_store(&header->needs, 0);
     assert_precious(fixture);
 }
