@@ -9,6 +9,7 @@
 #include "base/clock.h"
 #include "base/durable_file.h"
 #include "base/units.h"
+#include "config/patterns.h"
 #include "server/recovery/node_state.h"
 #include "storage/journal/salvage.h"
 #include "storage/segment/segment.h"
@@ -187,12 +188,30 @@ static void report_result(const struct salvage *salvage)
                 salvage->old_file_path);
 }
 
+/** With two copies, a node serves its salvaged journal without `mcomp recover`, whose check of users' data is
+ *  therefore needed here. */
+static enum mcomp_status check_users(const struct salvage *salvage, struct err *err)
+{
+    const struct config *config = salvage->config;
+    bool keeps_old_data =
+        salvage->scan.damage.code != MCOMP_OK && !salvage->has_memory && salvage->scan.start.base.offset;
+    if (!keeps_old_data || config->copies == 1 || !config->security.on || !config_has_patterns(config))
+        return MCOMP_OK;
+    return err_set(err, MCOMP_FAILED_PRECONDITION,
+                   "the salvaged journal may have one user's data where another user has a region now, so nothing was "
+                   "changed. If the node's other process has the data, reset this one instead. Otherwise remove all "
+                   "names and read_names from mcomp.cfg on all machines, and reload, until you have salvaged and "
+                   "checked the regions");
+}
+
 enum mcomp_status journal_salvage(const struct config *config, uint32_t node, FILE *report, struct err *err)
 {
     struct salvage salvage = {.config = config, .node = node & ~JOURNAL_SECOND, .process = node, .report = report};
     snprintf(salvage.path, sizeof salvage.path, "%s/%s", config->journal.directory,
              journal_name(salvage.name, config->grid, node));
     enum mcomp_status code = diagnose(&salvage, err);
+    if (code == MCOMP_OK)
+        code = check_users(&salvage, err);
     if (code == MCOMP_OK && salvage.scan.damage.code == MCOMP_OK) {
         fprintf(report,
                 salvage.has_file ? "%s is intact: nothing was changed\n"

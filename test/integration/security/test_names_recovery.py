@@ -5,12 +5,16 @@ marker may reach the other user. test/unit/restore checks the same rules in many
 
 import json
 import os
+import subprocess
 import unittest
 
 from lib import case
+from lib.durable import DurableGrid
+from lib.grid import program
 from lib.journaled import Journaled
 from lib.memory_loss import lose_memory
 from lib.names import NamesGrid
+from lib.replicated import HOME
 from lib.snapshots import take
 from lib.waiting import wait_until
 
@@ -34,6 +38,10 @@ class EmptyOnLoss(NamesGrid):
 
 
 class NamesJournaled(NamesGrid, Journaled):
+    pass
+
+
+class NamesDurable(NamesGrid, DurableGrid):
     pass
 
 
@@ -146,6 +154,24 @@ class DataNode(RecoveryTestCase):
         )
         self.recover("empty")
         self.assertEqual(self.read("shop:new"), bytes(4 * KIB))
+
+
+class TwoCopies(unittest.TestCase):
+    def test_salvage_is_refused_until_the_patterns_are_removed(self):
+        with NamesDurable(USERS, nodes=3, segment_size="1MiB") as grid:
+            grid.mcomp("write", 0, "--text", "FIRST LOST CHANGE")
+            grid.mcomp("write", 0, "--text", "later change")
+            grid.cut_power(0, 1, 2)
+            with open(grid.journal(0, HOME), "rb") as file:
+                length = file.read(16 << 20).index(b"FIRST LOST")
+            os.truncate(file.name, length)
+            salvage = [program("mcompd"), "--config", grid.config_of(0, HOME), "--node", "0", "--salvage-journal"]
+            done = subprocess.run(salvage, capture_output=True, text=True, check=False)
+            self.assertEqual(done.returncode, 1, done.stdout)
+            self.assertIn("may have one user's data where another user has a region now", done.stderr)
+            self.assertEqual(os.path.getsize(file.name), length)
+            grid.set_users({})
+            self.assertIn("kept:", subprocess.run(salvage, capture_output=True, text=True, check=True).stdout)
 
 
 class DirectoryNode(RecoveryTestCase):
