@@ -29,7 +29,7 @@ SETUP = ("scripts/install-deps", "build/release/bin/mcomp dev", "export PATH=", 
 # Lines that vary between runs: the log of a reset, the shell's job messages, reports with a speed, a time or a snapshot's name,
 # and the warning that journal marks were late.
 NOTICE = re.compile(r" op=reset |^(?:bash|environment): line \d+: +\d+ Killed |^\[\d+\][-+ ]"
-                    r"|^[\d.]+ \w+ (?:written at|from \w+ saved to) |^restored | fetched to |^dictionary \w+ is as of "
+                    r"|^[\d.]+ \w+ (?:written at|from \w+ saved to) |^restored |^saved the restored data | fetched to |^dictionary \w+ is as of "
                     r"| older than the requested time: ")
 PROGRESS = re.compile(r"(?:\r?[^\r\n]*\033\[K\r?)+")  # is shown where the machine is slow, and deleted
 STEP = "\036"  # ends the output of each

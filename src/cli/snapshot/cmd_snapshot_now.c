@@ -118,13 +118,19 @@ static enum cli_exit print_result(struct taking *taking, const Mcomp__Snapshot__
     return CLI_DONE;
 }
 
+static enum mcomp_status wait_with_progress(struct taking *taking, struct err *err)
+{
+    taking->title[0] = 0;
+    progress_begin(&taking->progress, taking->title, config_total_bytes(taking->config), taking->cli->err_terminal, clock_mono_ns());
+    enum mcomp_status status = wait_for_snapshot(taking, err);
+    progress_end(&taking->progress);
+    return status;
+}
+
 static enum cli_exit run_taking(struct taking *taking)
 {
     struct err err;
-    taking->title[0] = 0;
-    progress_begin(&taking->progress, taking->title, config_total_bytes(taking->config), taking->cli->err_terminal, clock_mono_ns());
-    enum mcomp_status status = wait_for_snapshot(taking, &err);
-    progress_end(&taking->progress);
+    enum mcomp_status status = wait_with_progress(taking, &err);
     enum cli_exit code = status == MCOMP_OK ? print_result(taking, taking->take.result->take_snapshot) : cli_fail_err(taking->cli, &err);
     if (taking->interrupt.taken)
         code = CLI_INTERRUPTED;
@@ -148,6 +154,43 @@ static enum cli_exit run(const struct cli *cli, const void *opaque UNUSED)
     }
     config_free(&config);
     return code;
+}
+
+/** Returns true if the leader responds, and takes snapshots by itself. */
+static bool has_periodic_snapshots(const struct config *config, uint64_t timeout_ns)
+{
+    struct exchange exchange = {0};
+    exchange_response *round;
+    struct err ignored;
+    if (exchange_open_leader(&exchange, config, NULL, timeout_ns, &round, &ignored) != MCOMP_OK)
+        return false;
+    bool is_periodic = round->round_status->interval_ns > 0;
+    mcomp__snapshot__v1__response__free_unpacked(round, NULL);
+    exchange_close(&exchange);
+    return is_periodic;
+}
+
+bool snapshot_take_after_restore(const struct cli *cli)
+{
+    struct cli without_json = *cli; /* a failure must not add a second document to the caller's output */
+    struct config config;
+    struct err err;
+    without_json.json = false;
+    if (snapshot_configure_snapd(&without_json, &config) != CLI_DONE)
+        return false;
+    struct taking taking = {.cli = cli, .config = &config, .take = {.config = &config, .timeout_ns = snapshot_timeout_ns(cli)}};
+    bool is_taken = false;
+    if (has_periodic_snapshots(&config, taking.take.timeout_ns) && interrupt_open(&taking.interrupt, &err) == MCOMP_OK) {
+        is_taken = wait_with_progress(&taking, &err) == MCOMP_OK;
+        if (!is_taken)
+            cli_message(cli, "the data is restored, but the snapshot of it has not completed: %s", err.text);
+        else if (!cli->json)
+            printf("saved the restored data as the snapshot %s\n", OUTPUT_ESCAPED(taking.take.result->take_snapshot->file));
+        take_close(&taking.take);
+        interrupt_close(&taking.interrupt);
+    }
+    config_free(&config);
+    return is_taken;
 }
 
 const struct command command_snapshot_now = {

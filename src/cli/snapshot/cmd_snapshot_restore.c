@@ -232,11 +232,12 @@ static enum cli_exit restore(const struct cli *cli, struct restore_plan *plan, c
     run_watched(cli, plan, &interrupt, standing, id, &result);
     interrupt_close(&interrupt);
     enum cli_exit code = report(cli, plan, argument->name, standing, &result, verify_ns);
-    if (code == CLI_DONE && !cli->json && argument->fd < 0) { /* a local file, which the nodes may not have */
-        fflush(stdout);
+    if (code != CLI_DONE || argument->fd >= 0) /* only a local file may be missing on the nodes */
+        return code;
+    fflush(stdout);
+    if (!snapshot_take_after_restore(cli) && !cli->json)
         cli_message(cli, "run 'mcomp snapshot now': %s until the next snapshot",
                     has_journals(plan) ? "this data is only in memory and in the journals" : "without a journal, this data is only in memory");
-    }
     return code;
 }
 

@@ -17,6 +17,10 @@ MUST_CHECK enum mcomp_status snapshot_configure(const struct cli *cli, struct co
  *  Reports failures. On CLI_DONE, the caller calls config_free(). */
 MUST_CHECK enum cli_exit snapshot_configure_snapd(const struct cli *cli, struct config *config);
 
+/** Takes a snapshot of data that was just restored, and reports its name or the failure. Takes none unless the grid takes periodic ones, since scripts may
+ *  then rely on which files exist. Returns true if the snapshot is on disk. Blocks. */
+bool snapshot_take_after_restore(const struct cli *cli);
+
 /** The node that --node names: its number, or "self" for the one that config_self() finds. Tells what is wrong: CLI_USAGE no such node, CLI_FAILED
  *  "self" cannot be told. */
 MUST_CHECK enum cli_exit snapshot_pick_node(const struct cli *cli, const struct config *config, const char *text, uint32_t *node);

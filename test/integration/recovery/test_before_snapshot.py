@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import unittest
 
@@ -34,6 +35,29 @@ def fill(grid: Grid, text: bytes) -> bytes:
 
 
 class BeforeNextSnapshot(unittest.TestCase):
+    def test_restore_of_a_backup_takes_a_snapshot_if_the_grid_takes_periodic_ones(self) -> None:
+        with (
+            Grid(nodes=2, segment_size=K, snapd=True) as source,
+            Grid(nodes=2, segment_size=K, snapd=True, snapshot='interval = "24h"') as grid,
+        ):
+            for text, options in (b"first", ()), (b"second", ("--json",)):
+                expected = fill(source, text)
+                command = (*options, "snapshot", "restore", "--yes", snapshot(source))
+                for _ in range(10):  # a snapshot fails if the machine stalls
+                    done = grid.mcomp(*command)
+                    if b"has not completed" not in done.stderr:
+                        break
+                self.assertEqual(done.stderr, b"")
+                if options:
+                    self.assertEqual(json.loads(done.stdout)["nodes"], 2)
+                else:
+                    self.assertIn(b"saved the restored data as the snapshot", done.stdout)
+                lose_memory(grid, 0, 1)
+                grid.start()
+                wait_until(lambda: grid.mcomp("status", check=False).returncode == 0, what="the automatic recovery")
+                self.assertEqual(read_image(grid), expected)
+                grid.start_snapd()
+
     def test_grid_restored_from_a_backup_does_not_start_empty(self) -> None:
         with Grid(nodes=2, segment_size=K, snapd=True) as source, Grid(nodes=2, segment_size=K, snapd=True) as grid:
             expected = fill(source, b"backup")
