@@ -5,6 +5,7 @@ import assert from "node:assert/strict";
 import {spawn} from "node:child_process";
 import {once} from "node:events";
 import {readFileSync} from "node:fs";
+import {type IncomingMessage, ServerResponse} from "node:http";
 import {createRequire} from "node:module";
 import {join} from "node:path";
 import {createInterface} from "node:readline";
@@ -204,6 +205,27 @@ describe("plug-ins", () => {
     );
 
     test(
+        "Keyv 6 without a namespace leaves other namespaces alone",
+        shared(async (grid) => {
+            const {Keyv: Keyv6} = load("keyv6") as {Keyv: ReturnType<typeof loadKeyv>},
+                pages = grid.dict("pages");
+            const plain = new Keyv6({store: newKeyvStore(pages)}),
+                others = [Keyv6, loadKeyv()].map(
+                    (Version) => new Version({store: newKeyvStore(pages), namespace: "a"}),
+                ),
+                keys = ["::1", "b", "user::1"],
+                listed: unknown[] = [];
+            await Promise.all([...others.map((other) => other.set("b", 1)), ...keys.map((key) => plain.set(key, 2))]);
+            for await (const entry of plain.iterator()) listed.push((entry as unknown[])[0]);
+            await plain.clear();
+            assert.deepEqual(
+                [await Promise.all(others.map((other) => other.get("b"))), await pages.count(), listed.sort()],
+                [[1, 1], 2, keys],
+            );
+        }),
+    );
+
+    test(
         "an ignored outage is a miss, and leaves no outdated value",
         shared(async (grid, servers) => {
             const pages = grid.cache("pages"),
@@ -331,6 +353,57 @@ describe("plug-ins", () => {
             assert.equal(await call("length"), 0);
             await grid.close();
             await assert.rejects(call("get", "b"), {status: "CANCELLED"});
+        }),
+    );
+
+    test(
+        "a slow request does not undo a logout, but saves a session that has only expired",
+        shared(async (grid) => {
+            type Session = {user?: string; save(callback: () => void): void};
+            type Request = {session: Session};
+            type Middleware = (request: object, response: object, next: (error?: unknown) => void) => void;
+            const {McompStore: Store} = load("mcomp/express-session") as {McompStore: typeof McompStore};
+            const sessions = grid.dict("sessions"),
+                [store, otherStore] = [new Store(sessions), new Store(sessions)];
+            const {Session} = load("express-session") as {Session: new (request: object, data: object) => Session};
+            const save = (session: Session) => promisify(session.save.bind(session))();
+            const logIn = async (id: string) => {
+                const session = new Session({sessionID: id, sessionStore: store}, {cookie: {}, user: "ana"});
+                await save(session);
+                return session;
+            };
+            const middleware = (load("express-session") as (options: object) => Middleware)({
+                store,
+                secret: "s",
+                resave: false,
+                saveUninitialized: false,
+            });
+            const startRequest = async (id: string) => {
+                const signed = (load("cookie-signature") as {sign(id: string, secret: string): string}).sign(id, "s"),
+                    request = {url: "/", headers: {cookie: `connect.sid=s:${encodeURIComponent(signed)}`}};
+                await promisify(middleware)(request, new ServerResponse(request as IncomingMessage));
+                return (request as unknown as Request).session;
+            };
+
+            const first = await logIn("a"),
+                slow = await startRequest("a");
+            slow.user = "bo";
+            await save(slow);
+            assert.equal((await startRequest("a")).user, "bo");
+            await promisify(otherStore.destroy.bind(otherStore))("a");
+            for (const session of [first, slow, slow]) await save(session);
+            assert.equal(await sessions.has("a"), false);
+
+            let late: Session | undefined;
+            await until(async () => {
+                await logIn("b");
+                await sessions.renew("b", 200);
+                late = await startRequest("b");
+                return late.user !== undefined;
+            });
+            await until(async () => !(await sessions.has("b")));
+            await save(late!);
+            assert.equal(await sessions.has("b"), true);
         }),
     );
 

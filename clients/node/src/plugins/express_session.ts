@@ -19,9 +19,13 @@ export interface McompStoreOptions {
     readonly expireMs?: number | undefined;
 }
 
+/** For each object that was read from an entry or saved to one: when that entry expires, by performance.now(). */
+const expiries = new WeakMap<SessionData, number>();
+
 /** Reads a session. touch() extends only the entry, so the cookie's expiry is derived from that. */
 async function load(sessions: Dictionary, id: string): Promise<SessionData | null> {
-    const requestedAt = Date.now();
+    const requestedAt = Date.now(),
+        startedAt = performance.now();
     const entry = await sessions.entry(id);
     if (!entry) return null;
     const session = JSON.parse(entry.value as string) as SessionData;
@@ -31,7 +35,25 @@ async function load(sessions: Dictionary, id: string): Promise<SessionData | nul
         if (expires - new Date(session.cookie.expires).getTime() > Math.min(LATENCY_MS, entry.ttlMs / 10))
             session.cookie.expires = new Date(expires).toISOString();
     }
+    if (typeof session === "object") expiries.set(session, startedAt + entry.ttlMs);
     return session;
+}
+
+/** Writes a session. If the entry of a request's session has disappeared before its expiry, the session was destroyed,
+ *  and is not written again. */
+async function save(sessions: Dictionary, id: string, session: SessionData, expireMs: number): Promise<void> {
+    const text = JSON.stringify(session),
+        startedAt = performance.now(),
+        isOfRequest = session.req !== undefined && session.id === id,
+        expiry = isOfRequest ? expiries.get(session) : undefined;
+    if (expiry === undefined || !(await sessions.set(id, text, {expireMs, ifPresent: true}))) {
+        if (expiry !== undefined && performance.now() < expiry) {
+            expiries.set(session, Infinity);
+            return;
+        }
+        await sessions.set(id, text, {expireMs});
+    }
+    if (isOfRequest) expiries.set(session, startedAt + expireMs);
 }
 
 /** Keeps sessions in a dictionary, which must hold nothing else: `session({store: new
@@ -78,10 +100,22 @@ export class McompStore extends Store {
         this.run(callback, (sessions) => load(sessions, id));
     }
 
+    /** Called by express-session to turn the result of get() into a request's session. */
+    // eslint-disable-next-line @typescript-eslint/no-explicit-any -- the build lacks express-session's type Session
+    override createSession(request: unknown, data: SessionData): any {
+        const session = super.createSession(request, data);
+        expiries.set(session, expiries.get(data) ?? Infinity);
+        return session;
+    }
+
     set(id: string, session: SessionData, callback?: Callback): void {
         this.run(callback, async (sessions) => {
             const expireMs = this.ttlMs(session);
-            await (expireMs <= 0 ? sessions.delete(id) : sessions.set(id, JSON.stringify(session), {expireMs}));
+            if (expireMs <= 0) {
+                if (await sessions.delete(id)) expiries.delete(session);
+            } else {
+                await save(sessions, id, session, expireMs);
+            }
         });
     }
 

@@ -3,6 +3,11 @@
 // package: users have @types/express-session, against which test/plugins.test.ts checks the store.
 export interface SessionData {
     cookie?: {expires?: Date | string | null};
+    /** A request's session has these two, which are not enumerable. */
+    id?: string;
+    req?: unknown;
 }
 
-export class Store {}
+export class Store {
+    createSession(request: unknown, data: SessionData): SessionData;
+}

@@ -3,12 +3,14 @@
 import {EventEmitter} from "node:events";
 import {checkDuration, checkName} from "../base/arguments.js";
 import {checkOptions} from "../base/options.js";
+import {warnOnce} from "../base/warnings.js";
 import {checkTimeout} from "../conn/call.js";
 import type {Dictionary} from "../index.js";
 import {Breaker, type Operation} from "./breaker.js";
 import {type DictionarySource, openSource} from "./source.js";
 
 const CLEAR_KEYS = 1000; // keys that clear() removes in one call
+const OWN_PREFIXES_MAX = 1000;
 const OUTAGE_TIMEOUT_MS = 250;
 const CENTURY_MS = 100 * 365 * 86400000; // nodes refuse a much longer expiry
 
@@ -21,6 +23,11 @@ function toExpireMs(ttl: number | undefined): number | undefined {
 /** Escapes colons, so that no namespace's prefix is the start of another's. */
 function prefixOf(namespace: string | undefined): string {
     return namespace ? `${namespace.replace(/[%:]/g, encodeURIComponent)}::` : "";
+}
+
+/** Returns the start of a stored key if prefixOf() could have produced it. */
+function findPrefix(key: string): string | undefined {
+    return /^[^:]+::/.exec(key)?.[0];
 }
 
 /** Options of {@link KeyvMcomp}. */
@@ -40,6 +47,8 @@ export class KeyvMcomp extends EventEmitter {
     private readonly open: () => Promise<Dictionary>;
     private readonly breaker: Breaker | undefined;
     private readonly timeoutMs: number | undefined;
+    /** Prefixes that look like a namespace's, but start keys that were set here without a namespace. */
+    private readonly ownPrefixes = new Set<string>();
     private isKeyv6 = false;
 
     constructor(dictionary: DictionarySource, options: KeyvMcompOptions = {}) {
@@ -78,6 +87,26 @@ export class KeyvMcomp extends EventEmitter {
         return prefixOf(this.namespace) + key;
     }
 
+    /** Like toKey(), for a key that is about to be set. */
+    private claimKey(key: string): string {
+        const stored = this.toKey(key),
+            prefix = this.isKeyv6 && !this.namespace && findPrefix(stored);
+        if (prefix && this.ownPrefixes.size < OWN_PREFIXES_MAX) {
+            this.ownPrefixes.add(prefix);
+            warnOnce(
+                'a key with "::" looks like one of another namespace, so clear() and iterator() may skip it in other ' +
+                    "processes: give Keyv a namespace",
+            );
+        }
+        return stored;
+    }
+
+    /** Returns true if a Keyv 6 without a namespace must leave this stored key to another namespace. */
+    private isForeign(stored: string): boolean {
+        const prefix = this.isKeyv6 && findPrefix(stored);
+        return !!prefix && !this.ownPrefixes.has(prefix) && this.ownPrefixes.size < OWN_PREFIXES_MAX;
+    }
+
     async get<Value>(key: string): Promise<Value | undefined> {
         const stored = this.toKey(key);
         return (await this.run([stored], undefined, (cache, options) => cache.get(stored, options))) as
@@ -103,7 +132,7 @@ export class KeyvMcomp extends EventEmitter {
     }
 
     async set(key: string, value: unknown, ttl?: number): Promise<boolean> {
-        const stored = this.toKey(key);
+        const stored = this.claimKey(key);
         return await this.write([stored], (cache, options) =>
             cache.set(stored, value, {...options, expireMs: toExpireMs(ttl)}),
         );
@@ -111,7 +140,7 @@ export class KeyvMcomp extends EventEmitter {
 
     // eslint-disable-next-line @typescript-eslint/no-explicit-any -- Keyv declares the result as void, but returns it to its caller as boolean[]
     async setMany(entries: {key: string; value: unknown; ttl?: number | undefined}[]): Promise<any> {
-        const stored = entries.map(({key}) => this.toKey(key)),
+        const stored = entries.map(({key}) => this.claimKey(key)),
             byTtl = new Map<number | undefined, Map<string, unknown>>();
         // the last entry of a key wins
         for (const {key, value, ttl} of new Map(entries.map((entry) => [entry.key, entry])).values())
@@ -141,13 +170,15 @@ export class KeyvMcomp extends EventEmitter {
         );
     }
 
-    /** Removes the entries of the namespace. Without a namespace, clears the whole dictionary. */
+    /** Removes the entries of the namespace. Before Keyv 6, a namespace is the default, and turning it off selects
+     *  the whole dictionary. */
     async clear(): Promise<void> {
         const dictionary = await this.open(),
             prefix = prefixOf(this.namespace),
             keys: string[] = [];
-        if (!prefix) return await dictionary.clear();
+        if (!prefix && !this.isKeyv6) return await dictionary.clear();
         for await (const key of dictionary.keys({prefix})) {
+            if (!prefix && this.isForeign(key)) continue;
             if (keys.push(key) === CLEAR_KEYS) await dictionary.deleteMany(keys.splice(0));
         }
         await dictionary.deleteMany(keys);
@@ -156,6 +187,6 @@ export class KeyvMcomp extends EventEmitter {
     async *iterator<Value>(namespace = this.namespace): AsyncGenerator<[string, Awaited<Value>], void> {
         const prefix = prefixOf(namespace);
         for await (const [key, value] of (await this.open()).entries({prefix}))
-            yield [key.slice(prefix.length), value as Awaited<Value>];
+            if (prefix || !this.isForeign(key)) yield [key.slice(prefix.length), value as Awaited<Value>];
     }
 }
