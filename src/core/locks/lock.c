@@ -264,6 +264,8 @@ static uint32_t count_grantable(const struct lockmgr *manager, struct lockmgr_lo
 {
     if (manager->stopping || (manager->pause.heap_index && (manager->pauses_all || lock->was_held)))
         return 0;
+    if (lock->exclusive && holder_count(lock))
+        return 0; /* sort once for each grant, not for each waiter that polls again */
     if (lock->unsorted)
         sort_queue(&lock->queue);
     lock->unsorted = false;

@@ -78,6 +78,8 @@ static struct lockmgr_ticket *ticket_create(struct lockmgr *manager, struct lock
                                       .timer.kind = TIMER_TICKET,
                                       .bytes = (uint32_t)bytes};
     ticket->requested_ns = now_ns - (manager->grace.heap_index && request->waited_ns < now_ns ? request->waited_ns : 0);
+    uint64_t earlier_ns = ms_to_ns(request->earlier_wait_ms);
+    ticket->requested_ns -= earlier_ns < ticket->requested_ns ? earlier_ns : ticket->requested_ns;
     owner->ticket_count++;
     manager->ticket_counts[ticket->user]++;
     if (request->name)

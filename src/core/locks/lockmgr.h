@@ -32,7 +32,7 @@
 #define LOCKMGR_LEASE_MS 10000u
 #define LOCKMGR_LEASE_MS_MIN 1000u
 #define LOCKMGR_LEASE_MS_MAX 30000u
-#define LOCKMGR_DETACHED_LEASE_MS 5000u           /* Default and maximum lease of a detached owner. */
+#define LOCKMGR_DETACHED_LEASE_MS 5000u           /* Default lease of a detached owner. */
 #define LOCKMGR_DETACHED_MAX 65536u               /* Maximum detached owners of one user. */
 #define LOCKMGR_RECONNECT_NS UINT64_C(1000000000) /* Time that an owner has to reconnect. */
 #define LOCKMGR_NAME_BYTES_MAX 256u
@@ -131,7 +131,8 @@ struct lockmgr_request {
     uint64_t ticket, address;
     uint64_t value, memory_id; /* Lock value and memory ID of a lock that the client already holds, or 0. */
     /* The remaining fields are used only to acquire. */
-    uint64_t waited_ns; /* How long the client has already waited, possibly on an earlier server. */
+    uint64_t waited_ns;       /* How long the client has already waited, possibly on an earlier server. */
+    uint32_t earlier_wait_ms; /* How long the client waited with earlier tickets. Counts towards its place. */
     bool shared;
     bool detached; /* The owner belongs to no connection. */
     uint32_t wait_ms, lease_ms;

@@ -27,7 +27,7 @@
  * harm. */
 #define GRACE_NS UINT64_C(5000000000)
 _Static_assert(GRACE_NS >= LOCKMGR_DETACHED_LEASE_MS * UINT64_C(1000000),
-               "a restart must not shorten the lease of a detached owner");
+               "a restart must not shorten the default lease of a detached owner");
 #define TICKET_BYTES 10u          /* Maximum length of a ticket as a varint. */
 #define RESTORE_POLL_NS 50000000u /* Interval for checking whether a restore has finished. */
 
@@ -79,10 +79,9 @@ enum mcomp_status check_take(const struct node *node, const struct wire_request 
     enum mcomp_status code = check_ticket(node, take->address, &take->owner, take->ticket, err);
     if (code != MCOMP_OK)
         return code;
-    uint32_t lease_ms_max = take->detached ? LOCKMGR_DETACHED_LEASE_MS : LOCKMGR_LEASE_MS_MAX;
-    if (take->lease_ms && (take->lease_ms < LOCKMGR_LEASE_MS_MIN || take->lease_ms > lease_ms_max))
+    if (take->lease_ms && (take->lease_ms < LOCKMGR_LEASE_MS_MIN || take->lease_ms > LOCKMGR_LEASE_MS_MAX))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "lease_ms %" PRIu32 " is not between %u and %u", take->lease_ms,
-                       LOCKMGR_LEASE_MS_MIN, lease_ms_max);
+                       LOCKMGR_LEASE_MS_MIN, LOCKMGR_LEASE_MS_MAX);
     size_t name_bytes = strlen(take->name);
     if (name_bytes > LOCKMGR_NAME_BYTES_MAX)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the name of the holder has %zu bytes; the maximum is %u",
@@ -349,6 +348,7 @@ enum execute_result run_take(const struct executor *executor, const struct wire_
                                    .wait_ms = params->wait_ms,
                                    .lease_ms = params->lease_ms,
                                    .waited_ns = params->waited_us < UINT64_MAX / 1000u ? 1000u * params->waited_us : 0,
+                                   .earlier_wait_ms = params->earlier_wait_ms,
                                    .name = params->name,
                                    .user = caller->client.who,
                                    .detached = params->detached};

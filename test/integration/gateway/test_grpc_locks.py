@@ -160,6 +160,37 @@ class Methods(GatewayCase):
             numbers = [first.fencing_token, second.result().fencing_token, third, fourth.result().fencing_token]
             self.assertEqual(numbers, sorted(set(numbers)))
 
+    @within(2 * GRACE_S)
+    def test_polls_keep_their_place(self, lock):
+        holder = self.acquire(lock)
+        started = time.monotonic()
+        self.assertFalse(self.a.AcquireLock(lock=lock, wait_ms=int(1000 * GRACE_S)).acquired)
+        later = self.a.start("AcquireLock", lock=lock, wait_ms=LONG_MS)
+        wait_for_waiters(self.a, lock, 1)
+        again = self.b.start(
+            "AcquireLock", lock=lock, wait_ms=LONG_MS, waited_ms=int(1000 * (time.monotonic() - started))
+        )
+        wait_for_waiters(self.a, lock, 2)
+        oldest = self.a.start("AcquireLock", lock=lock, wait_ms=LONG_MS, waited_ms=2**63 - 1)
+        wait_for_waiters(self.a, lock, 3)
+        for call in (oldest, again, later):
+            self.a.ReleaseLock(lock_token=holder.lock_token)
+            previous, holder = holder, call.result()
+            self.assertGreater(holder.fencing_token, previous.fencing_token)
+
+    @within(LEASE_S)
+    def test_renewal_extends_the_lease(self, lock):
+        token = self.acquire(lock).lock_token
+        renewal = self.b.RenewLock(lock_token=token, lease_ms=LONG_MS)
+        self.assertGreaterEqual(renewal.valid_ms, LONG_MS)
+        self.assertLess(renewal.renew_after_ms, 1000 * LEASE_S // 2)
+        self.assertFalse(self.b.AcquireLock(lock=lock, wait_ms=1000 * LEASE_S + 500).acquired)
+        self.a.ReleaseLock(lock_token=token)
+        for lease_ms in (1000 * LEASE_S - 1, LONG_MS + 1):
+            self.assert_refused(
+                Status.INVALID_ARGUMENT, "lease_ms", self.a.RenewLock, lock_token=token, lease_ms=lease_ms
+            )
+
     @within(GRACE_S)
     def test_waiter_keeps_its_place_until_an_abandoned_lock_expires(self, lock):
         """The first waiter waits for longer than its own lease."""

@@ -48,7 +48,8 @@ static void respond(struct acquisition *acquisition, bool acquired)
     Mcomp__Api__V1__AcquireLockResponse response = MCOMP__API__V1__ACQUIRE_LOCK_RESPONSE__INIT;
     char text[TOKEN_TEXT_BYTES];
     if (acquired) {
-        struct lock_lease lease = lock_describe_lease(acquisition->started_ns, acquisition->renewed_ns);
+        struct lock_lease lease =
+            lock_describe_lease(LOCKMGR_DETACHED_LEASE_MS, acquisition->started_ns, acquisition->renewed_ns);
         response.acquired = true;
         response.lock_token = lock_token_format(&acquisition->token, text);
         response.fencing_token = (int64_t)(acquisition->token.value >> LOCKMGR_HOLDERS_BITS);
@@ -179,6 +180,8 @@ static void send_take(void *arg)
     acquisition->take = lock_take_message(&acquisition->token);
     acquisition->take.lock = acquisition->lookup.text;
     acquisition->take.shared = acquisition->request->shared;
+    int64_t waited_ms = acquisition->request->waited_ms;
+    acquisition->take.earlier_wait_ms = waited_ms < UINT32_MAX ? (uint32_t)waited_ms : UINT32_MAX;
     acquisition->take.wait_ms = rpc_is_interrupted(rpc) ? 0 : wait_left_ms(acquisition, clock_mono_ns());
     acquisition->take_query = query_create(WIRE_OP_TAKE, &acquisition->take, read_take_result, acquisition);
     acquisition->take_query.begun_ns = acquisition->lookup.started_ns;

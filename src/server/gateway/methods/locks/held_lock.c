@@ -9,6 +9,7 @@
 struct held_lock {
     struct rpc *rpc;
     uint64_t started_ns;
+    uint32_t lease_ms;
     struct lock_token token;
     struct range word;
     struct query query;
@@ -20,7 +21,7 @@ struct held_lock {
 };
 
 /** Creates the state for a call, and passes it to `ready`, or fails the call. */
-static void start_call(struct rpc *rpc, ProtobufCBinaryData token, void (*ready)(void *lock))
+static void start_call(struct rpc *rpc, ProtobufCBinaryData token, uint32_t lease_ms, void (*ready)(void *lock))
 {
     struct mcomp_error error;
     struct held_lock *lock = rpc_alloc(rpc, sizeof *lock);
@@ -33,6 +34,7 @@ static void start_call(struct rpc *rpc, ProtobufCBinaryData token, void (*ready)
         return;
     }
     lock->rpc = rpc;
+    lock->lease_ms = lease_ms;
     lock->started_ns = clock_mono_ns();
     lock->word = lock_token_range(&lock->token);
     range_resolve(rpc, &lock->word, ready, lock);
@@ -55,6 +57,7 @@ static bool read_claim_result(const struct query *query, const Mcomp__V1__Respon
 static void send_claim(struct held_lock *lock, mcomp_callback done)
 {
     lock->take = lock_take_message(&lock->token);
+    lock->take.lease_ms = lock->lease_ms;
     lock->query = query_create(WIRE_OP_TAKE, &lock->take, read_claim_result, lock);
     lock_send(lock->rpc, lock->token.address, WIRE_OP_TAKE, &lock->query, rpc_time_left_ms(lock->rpc), done);
 }
@@ -71,7 +74,7 @@ static void on_renewed(void *arg, const struct mcomp_completion *completion)
         return;
     }
     if (lock->held) {
-        struct lock_lease lease = lock_describe_lease(lock->started_ns, lock->query.sent_ns);
+        struct lock_lease lease = lock_describe_lease(lock->lease_ms, lock->started_ns, lock->query.sent_ns);
         response.renewed = true;
         response.valid_ms = lease.valid_ms;
         response.renew_after_ms = lease.renew_after_ms;
@@ -86,7 +89,13 @@ static void send_renewal(void *lock)
 
 void handle_renew_lock(struct rpc *rpc, const ProtobufCMessage *message)
 {
-    start_call(rpc, ((const Mcomp__Api__V1__RenewLockRequest *)message)->lock_token, send_renewal);
+    const Mcomp__Api__V1__RenewLockRequest *request = (const Mcomp__Api__V1__RenewLockRequest *)message;
+    uint32_t lease_ms = request->lease_ms ? (uint32_t)request->lease_ms : LOCKMGR_DETACHED_LEASE_MS;
+    if (lease_ms < LOCKMGR_DETACHED_LEASE_MS || lease_ms > LOCKMGR_LEASE_MS_MAX)
+        rpc_fail(rpc, MCOMP_INVALID_ARGUMENT, "lease_ms is %u: use %u to %u, or 0 for the default", lease_ms,
+                 LOCKMGR_DETACHED_LEASE_MS, LOCKMGR_LEASE_MS_MAX);
+    else
+        start_call(rpc, request->lock_token, lease_ms, send_renewal);
 }
 
 /* ---- ReleaseLock ---- */
@@ -143,5 +152,6 @@ static void send_release(void *arg)
 
 void handle_release_lock(struct rpc *rpc, const ProtobufCMessage *message)
 {
-    start_call(rpc, ((const Mcomp__Api__V1__ReleaseLockRequest *)message)->lock_token, send_release);
+    start_call(rpc, ((const Mcomp__Api__V1__ReleaseLockRequest *)message)->lock_token, LOCKMGR_DETACHED_LEASE_MS,
+               send_release);
 }

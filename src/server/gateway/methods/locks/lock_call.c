@@ -130,10 +130,11 @@ Mcomp__V1__Release lock_release_message(struct lock_token *token)
     return release;
 }
 
-struct lock_lease lock_describe_lease(uint64_t started_ns, uint64_t renewed_ns)
+struct lock_lease lock_describe_lease(uint32_t lease_ms, uint64_t started_ns, uint64_t renewed_ns)
 {
+    /* A longer lease is renewed just as often, since a restarted node waits only for the default one. */
     uint64_t now_ns = clock_mono_ns(),
              renew_ns = renewed_ns + LOCKMGR_DETACHED_LEASE_MS * NS_PER_MS / RENEWALS_PER_LEASE;
-    return (struct lock_lease){.valid_ms = (int32_t)((renewed_ns - started_ns) / NS_PER_MS + LOCKMGR_DETACHED_LEASE_MS),
+    return (struct lock_lease){.valid_ms = (int32_t)((renewed_ns - started_ns) / NS_PER_MS + lease_ms),
                                .renew_after_ms = renew_ns > now_ns ? (int32_t)((renew_ns - now_ns) / NS_PER_MS) : 0};
 }

@@ -59,6 +59,6 @@ struct lock_lease {
 
 /** Describes the lease of a call that arrived at `started_ns`. The node last renewed the lease with a request that was
  *  sent at `renewed_ns`. */
-struct lock_lease lock_describe_lease(uint64_t started_ns, uint64_t renewed_ns);
+struct lock_lease lock_describe_lease(uint32_t lease_ms, uint64_t started_ns, uint64_t renewed_ns);
 
 #endif
