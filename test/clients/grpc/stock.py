@@ -22,6 +22,7 @@ import unittest
 import failover
 import toolchains
 from lib import case
+from lib.certificates import Authority
 from lib.gateway import SERVICE, Status, api
 from lib.grid import Grid, program
 from lib.snapshots import late
@@ -282,6 +283,22 @@ class Java(EveryMethod, unittest.TestCase):
     def test_failover(self) -> None:
         failover.check_counter(self, self.build()["counter"], has_locks=True)
 
+    def test_full_grid(self) -> None:
+        failover.check_full_grid(self, self.build()["drain"])
+
+    @case.only_in_full_runs
+    def test_slow_takeover(self) -> None:
+        failover.check_slow_takeover(self, self.build()["counter"])
+
+    def test_certificate_must_be_of_the_grid(self) -> None:
+        with Grid(nodes=1, tls=True) as grid, tempfile.TemporaryDirectory() as directory:
+            files = grid.authorities[grid.name].certificate("admin-test")
+            other_ca = Authority(directory, grid.name).ca
+            for name, ca, cause in (("other", files.ca, "is not for other.mcomp"), (grid.name, other_ca, "PKIX")):
+                command = [*self.build()["probe"], f"127.0.0.1:{grid.port(0)}", name, ca, files.cert, files.key]
+                done = subprocess.run(command, stderr=subprocess.PIPE, text=True, timeout=PATIENCE_S, check=False)
+                self.assertIn(cause, done.stderr)
+
 
 class Rust(EveryMethod, unittest.TestCase):
     build = staticmethod(toolchains.build_rust)
@@ -296,6 +313,13 @@ class Rust(EveryMethod, unittest.TestCase):
 
     def test_failover(self) -> None:
         failover.check_counter(self, self.build()["counter"], has_locks=False)
+
+    def test_full_grid(self) -> None:
+        failover.check_full_grid(self, self.build()["drain"])
+
+    @case.only_in_full_runs
+    def test_stalled_handshake(self) -> None:
+        failover.check_stalled_handshake(self.build()["counter"])
 
 
 class Grpcurl(unittest.TestCase):

@@ -67,7 +67,7 @@ def compile_java() -> str:
 @functools.cache
 def build_java():
     java = ["java", QUICK_JVM, "-cp", compile_java()]
-    return {"driver": [*java, "Driver"], "example": [*java, "Example"], "counter": [*java, "Counter"]}
+    return {name: [*java, name.title()] for name in ("driver", "example", "counter", "drain", "probe")}
 
 
 @functools.cache
@@ -78,7 +78,7 @@ def build_rust():
         ["cargo", "build", "-q"], cwd=directory, env={**os.environ, "CARGO_PROFILE_DEV_DEBUG": "false"}, check=True
     )
     debug = directory / "target/debug"
-    return {"driver": [debug / "driver"], "example": [debug / "mcomp-example"], "counter": [debug / "counter"]}
+    return {"example": [debug / "mcomp-example"], **{name: [debug / name] for name in ("driver", "counter", "drain")}}
 
 
 def find_grpcurl():

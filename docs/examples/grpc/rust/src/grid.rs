@@ -2,8 +2,9 @@
 //! Calls to an mcomp grid that survive the failure of a machine. Copy this file into your project,
 //! and share one `Grid` between all tasks.
 use api::{grid_service_client::GridServiceClient, operation::Kind, *};
+use hyper_util::client::legacy::connect::HttpConnector;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::{error::Error, fs, future::Future, io, time::Duration};
+use std::{error::Error, fs, future::Future, io, mem, sync::Mutex, time::Duration};
 use tokio::time::{sleep, timeout, Instant};
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Identity};
 use tonic::{Code, Request, Response, Status};
@@ -18,6 +19,7 @@ pub const POLL_MS: i32 = 5_000;
 const ATTEMPT: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_secs(60); // must be much less than OUTCOME_TTL_MS
 const OUTCOME_TTL_MS: i64 = 600_000;
+const OUTCOMES_PER_DELETE: usize = 32;
 const OUTCOME_DICTIONARY: &str = "requests"; // the user needs the right to write it
 
 pub type Client = GridServiceClient<Channel>;
@@ -25,6 +27,7 @@ pub type Client = GridServiceClient<Channel>;
 pub struct Grid {
     clients: Vec<Client>,
     current: AtomicUsize, // index of the client in use, modulo their number
+    outcome_deletes: Mutex<Vec<Operation>>,
 }
 
 /// Reads the PEM files for the grid of this name.
@@ -51,6 +54,10 @@ impl Grid {
         tls: Option<ClientTlsConfig>,
     ) -> Result<Self, Box<dyn Error + Send + Sync>> {
         let scheme = if tls.is_some() { "https://" } else { "http://" };
+        // Only with an explicit connector does `connect_timeout` cover the TLS handshake.
+        let mut connector = HttpConnector::new();
+        connector.enforce_http(false);
+        connector.set_nodelay(true);
         let mut clients = Vec::new();
         for url in urls.split(',') {
             if !url.starts_with(scheme) {
@@ -62,10 +69,14 @@ impl Grid {
             if let Some(tls) = &tls {
                 endpoint = endpoint.tls_config(tls.clone())?;
             }
-            clients.push(Client::new(endpoint.connect_lazy()));
+            let channel = endpoint.connect_with_connector_lazy(connector.clone());
+            clients.push(Client::new(channel));
         }
-        let current = AtomicUsize::new(0);
-        Ok(Self { clients, current })
+        Ok(Self {
+            clients,
+            current: AtomicUsize::new(0),
+            outcome_deletes: Mutex::default(),
+        })
     }
 
     /// Makes a call without retrying it: a write that no transaction can hold, or a slow call.
@@ -118,16 +129,46 @@ impl Grid {
     pub async fn transact(&self, kinds: Vec<Kind>) -> Result<TransactResponse, Status> {
         let mut random = [0; 16];
         getrandom::getrandom(&mut random).map_err(|error| Status::internal(error.to_string()))?;
+        let key = format!("{:032x}", u128::from_le_bytes(random));
         let operations = kinds.into_iter().map(|kind| Operation { kind: Some(kind) });
         let message = TransactRequest {
             operations: operations.collect(),
             idempotency_key: Some(IdempotencyKey {
                 dictionary: OUTCOME_DICTIONARY.into(),
-                key: format!("{:032x}", u128::from_le_bytes(random)),
+                key: key.clone(),
                 ttl_ms: OUTCOME_TTL_MS,
             }),
         };
-        let call = |mut client: Client, request| async move { client.transact(request).await };
-        self.retry(0, message, call).await
+        let attempts = AtomicUsize::new(0);
+        let call = |mut client: Client, request| {
+            attempts.fetch_add(1, Relaxed);
+            async move { client.transact(request).await }
+        };
+        let response = self.retry(0, message, call).await?;
+        if attempts.load(Relaxed) == 1 {
+            self.delete_outcome(key).await; // otherwise an earlier attempt may still arrive
+        }
+        Ok(response)
+    }
+
+    /// Deletes an outcome that no attempt needs any more, in batches. Their dictionary then need not
+    /// grow, which it cannot on a full grid.
+    async fn delete_outcome(&self, key: String) {
+        let kind = Some(Kind::Delete(DeleteRequest {
+            dictionary: OUTCOME_DICTIONARY.into(),
+            key,
+            ..Default::default()
+        }));
+        let operations = {
+            let mut deletes = self.outcome_deletes.lock().unwrap();
+            deletes.push(Operation { kind });
+            if deletes.len() < OUTCOMES_PER_DELETE {
+                return;
+            }
+            mem::take(&mut *deletes)
+        };
+        let call = |mut client: Client, request| async move { client.batch(request).await };
+        let batch = BatchRequest { operations };
+        let _ = self.attempt(ATTEMPT, batch, call).await; // after an error, the outcomes expire instead
     }
 }

@@ -1,35 +1,45 @@
 // SPDX-License-Identifier: Apache-2.0
+import static java.util.concurrent.TimeUnit.DAYS;
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 import static java.util.concurrent.TimeUnit.SECONDS;
 
 import io.grpc.*;
 import io.grpc.Status.Code;
 import io.grpc.stub.StreamObserver;
+import io.grpc.util.AdvancedTlsX509TrustManager;
 import java.io.File;
 import java.io.IOException;
+import java.net.Socket;
+import java.security.GeneralSecurityException;
+import java.security.cert.CertificateException;
+import java.security.cert.X509Certificate;
 import java.time.Duration;
 import java.util.*;
 import java.util.concurrent.*;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.Function;
+import javax.net.ssl.SSLEngine;
 import mcomp.api.v1.*;
 import mcomp.api.v1.GridServiceGrpc.GridServiceBlockingStub;
 
-/** Calls to an mcomp grid that survive the failure of a machine. Copy this file into your project, and share one Grid between all threads. */
+/** Calls to an mcomp grid that survive the failure of a machine. Copy this file into your project, and share one Grid between all threads.
+ *  Its locks need servers of version 0.8 or later. */
 public final class Grid implements AutoCloseable {
     /** The wait_ms for long polls. A machine that hangs delays a poll by this time, plus ATTEMPT_MS. */
     public static final int POLL_MS = 5_000;
 
-    private static final int MAX_POLL_MS = 30_000;
+    private static final int LEASE_MS = 15_000; // outlasts a slow failover; if the process crashes, its locks stay held this long
     private static final long ATTEMPT_MS = 1_000;
     private static final long RETRY_MS = 60_000; // must be much less than OUTCOME_TTL_MS
     private static final long RENEWAL_RETRY_MS = 300;
-    private static final long RELEASE_MS = 5_000; // by then, the lease has expired anyway
+    private static final long RELEASE_MS = 5_000;
     private static final long OUTCOME_TTL_MS = 600_000;
+    private static final int OUTCOMES_PER_DELETE = 32;
     private static final String OUTCOME_DICTIONARY = "requests"; // the user needs the right to write it
     private static final Set<Code> TRANSIENT = EnumSet.of(Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED, Code.UNKNOWN, Code.ABORTED, Code.CANCELLED, Code.INTERNAL);
 
     private final List<ManagedChannel> channels = new ArrayList<>();
+    private final List<Operation> outcomeDeletes = new ArrayList<>();
     private final AtomicLong current = new AtomicLong(); // index of the channel in use, modulo their number
     private final ScheduledThreadPoolExecutor timer = new ScheduledThreadPoolExecutor(1, task -> {
         var thread = new Thread(task, "mcomp-locks");
@@ -44,14 +54,41 @@ public final class Grid implements AutoCloseable {
 
     /** Connects with TLS to the grid of this name. */
     public static Grid withTls(List<String> addresses, String name, File ca, File cert, File key) throws IOException {
-        var credentials = TlsChannelCredentials.newBuilder().trustManager(ca).keyManager(cert, key).build();
-        return new Grid(addresses, address -> Grpc.newChannelBuilder(address, credentials).overrideAuthority(name + ".mcomp"));
+        var host = name + ".mcomp";
+        var credentials = TlsChannelCredentials.newBuilder().trustManager(createTrustManager(ca, host)).keyManager(cert, key).build();
+        return new Grid(addresses, address -> Grpc.newChannelBuilder(address, credentials).overrideAuthority(host));
+    }
+
+    /** Verifies the chain as usual, but compares the host name itself. Java refuses one with an underscore, which a grid's name may have. */
+    private static AdvancedTlsX509TrustManager createTrustManager(File ca, String host) throws IOException {
+        var verifier = new AdvancedTlsX509TrustManager.SslSocketAndEnginePeerVerifier() {
+            @Override public void verifyPeerCertificate(X509Certificate[] chain, String type, Socket socket) throws CertificateException { verify(chain); }
+            @Override public void verifyPeerCertificate(X509Certificate[] chain, String type, SSLEngine engine) throws CertificateException { verify(chain); }
+
+            private void verify(X509Certificate[] chain) throws CertificateException {
+                final int dnsName = 2;
+                var names = chain[0].getSubjectAlternativeNames();
+                if (names == null || names.stream().noneMatch(name -> name.get(0).equals(dnsName) && host.equalsIgnoreCase((String) name.get(1))))
+                    throw new CertificateException("the server's certificate is not for " + host + ": check the grid's name and addresses");
+            }
+        };
+        try {
+            var manager = AdvancedTlsX509TrustManager.newBuilder()
+                .setVerification(AdvancedTlsX509TrustManager.Verification.CERTIFICATE_ONLY_VERIFICATION)
+                .setSslSocketAndEnginePeerVerifier(verifier)
+                .build();
+            manager.updateTrustCredentials(ca);
+            return manager;
+        } catch (GeneralSecurityException error) {
+            throw new IOException("cannot load the CA certificate " + ca, error);
+        }
     }
 
     private Grid(List<String> addresses, Function<String, ManagedChannelBuilder<?>> builder) {
         if (addresses.isEmpty()) throw new IllegalArgumentException("the list of addresses is empty: give one for each machine");
-        for (var address : addresses) channels.add(builder.apply(address).keepAliveTime(10, SECONDS).build());
-        channels.forEach(channel -> channel.getState(true)); // connect now, so that a failover needs no handshake
+        // Connect now and stay connected, so that a failover needs no handshake. An idle timeout of 30 days or more means none.
+        for (var address : addresses) channels.add(builder.apply(address).keepAliveTime(10, SECONDS).idleTimeout(30, DAYS).build());
+        channels.forEach(channel -> channel.getState(true));
         timer.setRemoveOnCancelPolicy(true);
     }
 
@@ -74,17 +111,24 @@ public final class Grid implements AutoCloseable {
     public TransactResponse transact(Operation... operations) throws InterruptedException {
         var key = IdempotencyKey.newBuilder().setDictionary(OUTCOME_DICTIONARY).setKey(UUID.randomUUID().toString()).setTtlMs(OUTCOME_TTL_MS);
         var request = TransactRequest.newBuilder().addAllOperations(List.of(operations)).setIdempotencyKey(key).build();
-        return retry(stub -> stub.transact(request));
+        var attempts = new AtomicLong();
+        var response = retry(stub -> {
+            attempts.incrementAndGet();
+            return stub.transact(request);
+        });
+        if (attempts.get() == 1) deleteOutcome(key.getKey()); // otherwise an earlier attempt may still arrive
+        return response;
     }
 
     /** Waits for an exclusive lock, which is not reentrant. To stop waiting, interrupt the thread. Fails like retry() if the grid is down. */
     public Lock lock(String name) throws InterruptedException {
-        // Each poll joins the end of the line, so later ones wait as long as they may.
-        for (int waitMs = POLL_MS; ; waitMs = MAX_POLL_MS) {
-            var request = AcquireLockRequest.newBuilder().setLock(name).setWaitMs(waitMs).build();
-            Lock lock = retry(waitMs, RETRY_MS + waitMs, stub -> {
+        var started = Deadline.after(0, SECONDS);
+        var request = AcquireLockRequest.newBuilder().setLock(name).setWaitMs(POLL_MS);
+        while (true) {
+            Lock lock = poll(stub -> {
                 var sent = Deadline.after(0, SECONDS);
-                var grant = stub.acquireLock(request);
+                // The time waited keeps the place in line. It is never 0, so that an older server refuses the call instead of the renewals.
+                var grant = stub.acquireLock(request.setWaitedMs(1 - started.timeRemaining(MILLISECONDS)).build());
                 return grant.getAcquired() ? new Lock(grant, sent) : null;
             });
             if (lock != null) return lock;
@@ -97,6 +141,22 @@ public final class Grid implements AutoCloseable {
         channels.forEach(ManagedChannel::shutdownNow);
         timer.setKeepAliveTime(1, SECONDS);
         timer.allowCoreThreadTimeOut(true); // the thread exits once it has reported those locks as lost
+    }
+
+    /** Deletes an outcome that no attempt needs any more, in batches. Their dictionary then need not grow, which it cannot on a full grid. */
+    private void deleteOutcome(String key) {
+        BatchRequest batch;
+        synchronized (outcomeDeletes) {
+            outcomeDeletes.add(Operation.newBuilder().setDelete(DeleteRequest.newBuilder().setDictionary(OUTCOME_DICTIONARY).setKey(key)).build());
+            if (outcomeDeletes.size() < OUTCOMES_PER_DELETE) return;
+            batch = BatchRequest.newBuilder().addAllOperations(outcomeDeletes).build();
+            outcomeDeletes.clear();
+        }
+        try {
+            attempt(Duration.ofMillis(ATTEMPT_MS), stub -> stub.batch(batch));
+        } catch (StatusRuntimeException ignored) {
+            // The outcomes expire instead.
+        }
     }
 
     private ManagedChannel getChannel(long index) {
@@ -146,7 +206,7 @@ public final class Grid implements AutoCloseable {
         private Lock(AcquireLockResponse grant, Deadline sent) {
             this.grant = grant;
             expiry = sent.offset(grant.getValidMs(), MILLISECONDS);
-            scheduleRenewal(current.get(), grant.getRenewAfterMs());
+            scheduleRenewal(current.get(), 0); // only a renewal can extend the lease to LEASE_MS
         }
 
         /** Returns the condition that the lock is still held. Put it into each transaction, since a thread can be paused just after isHeld(). */
@@ -197,7 +257,7 @@ public final class Grid implements AutoCloseable {
             nextRenewal = timer.schedule(() -> renew(index), Math.min(delayMs, expiry.timeRemaining(MILLISECONDS) + 1), MILLISECONDS);
         }
 
-        /** Sends a renewal. The lease is too short to let attempts time out in turn, so the next machine is asked while this one is pending. */
+        /** Sends a renewal. After a failover, the node waits for it only briefly, so the next machine is asked while this one is pending. */
         private synchronized void renew(long index) {
             if (!isHeld()) {
                 if (!closed) lost.completeAsync(() -> null, task -> new Thread(task).start()); // callbacks must not delay other locks
@@ -205,7 +265,7 @@ public final class Grid implements AutoCloseable {
             }
             scheduleRenewal(index + 1, RENEWAL_RETRY_MS);
             var sent = Deadline.after(0, SECONDS);
-            var request = RenewLockRequest.newBuilder().setLockToken(grant.getLockToken()).build();
+            var request = RenewLockRequest.newBuilder().setLockToken(grant.getLockToken()).setLeaseMs(LEASE_MS).build();
             GridServiceGrpc.newStub(getChannel(index)).withDeadline(expiry).renewLock(request, new StreamObserver<>() {
                 @Override public void onNext(RenewLockResponse response) { updateLease(index, sent, response); }
                 @Override public void onError(Throwable error) { /* the next attempt is already scheduled */ }
