@@ -47,7 +47,8 @@ PROGRAMS = {"mcompd": "src/server/mcompd", "mcomp-snapd": "src/snapd/mcomp-snapd
             "migrating_user": "test/integration/migrating_user", "shutdown": "test/clients/shutdown_worker",
             "council_steps": "test/integration/council_steps", "addresses_runner": "test/clients/addresses_runner", "any_name": "test/clients/any_name_runner",
             "distinct_names": "test/clients/distinct_names_runner", "burst_user": "test/integration/burst_user",
-            "calls": "test/compat/vectors/calls", "parts": "test/compat/vectors/parts", "voter": "test/faults/consensus/voter"}
+            "calls": "test/compat/vectors/calls", "parts": "test/compat/vectors/parts", "voter": "test/faults/consensus/voter",
+            "weak_disk": "test/integration/libweak_disk.so"}
 
 
 def program(name):

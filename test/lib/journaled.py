@@ -13,10 +13,9 @@ import tempfile
 from typing import Any, Sequence
 
 from lib.clock import SteppingClocks, WallClock
-from lib.grid import PROGRAMS, SHARED_MEMORY, Daemon, Grid, program
+from lib.grid import SHARED_MEMORY, Daemon, Grid, program
 from lib.waiting import idle
 
-PROGRAMS["weak_disk"] = "test/integration/libweak_disk.so"
 PAGE = 4096
 
 

@@ -9,7 +9,7 @@
  *   full     writes fail with ENOSPC, as on a copy-on-write file system
  *   fatal    the process exits instead of writing a block; it can still write the header
  *   stuck    syncs block
- *   slow     syncs take SLOW_MS longer
+ *   slow     syncs take longer, by the milliseconds in the file or else by SLOW_MS
  *   shared   these faults also hit the syncs of all other files, such as the council's log and the state file
  *   spared   they do not hit the syncs of journals */
 #include <errno.h>
@@ -118,6 +118,16 @@ static void wait_while_stuck(void)
         close(fd);
 }
 
+static int read_slow_ms(void)
+{
+    char text[16] = "";
+    int fd = openat(controls, "slow", O_RDONLY | O_CLOEXEC);
+    ssize_t bytes = fd < 0 ? 0 : read(fd, text, sizeof text - 1);
+    if (fd >= 0)
+        close(fd);
+    return bytes > 0 ? (int)strtol(text, NULL, 10) : SLOW_MS;
+}
+
 static int sync_file(long call, int fd)
 {
     int journal = is_journal(fd), affected = journal ? !has_fault("spared") : has_fault("shared");
@@ -128,7 +138,7 @@ static int sync_file(long call, int fd)
     if (affected && has_fault("stuck"))
         wait_while_stuck();
     if (affected && has_fault("slow"))
-        (void)poll(NULL, 0, SLOW_MS);
+        (void)poll(NULL, 0, read_slow_ms());
     if (journal && delay_ms > 0)
         (void)poll(NULL, 0, delay_ms);
     int rc = (int)syscall(call, fd);

@@ -7,6 +7,7 @@ import collections
 import contextlib
 import itertools
 import os
+import pathlib
 import random
 import shutil
 import signal
@@ -319,6 +320,32 @@ class Bootstrap(unittest.TestCase):
             with self.subTest(seed=seed), Council(3 if seed % 4 else 5, start=False) as council:
                 inject_faults(council, random.Random(seed))
                 council.check_converged(*council.add(1))
+
+
+class SlowDisks(unittest.TestCase):
+    def check_election(self, slow: tuple[int, ...]) -> None:
+        """The first leader dies. Each write of a `slow` voter, counted from the leader, outlasts the usual timeouts."""
+        sanitizer = f"ASAN_OPTIONS={os.environ.get('ASAN_OPTIONS', '')}:verify_asan_link_order=0"
+        with Council(3, start=False) as council:
+            for node in range(3):
+                os.mkdir(disk := council.path(f"disk-{node}"))
+                launcher = ("env", f"LD_PRELOAD={program('weak_disk')}", f"MCOMP_TEST_DISK={disk}", sanitizer)
+                council.voters[node] = Voter(council, node, launcher)
+            appended = council.add(1)
+            leader = council.leader()
+            council.check_converged(*appended)
+            for offset in slow:
+                disk = pathlib.Path(council.path(f"disk-{(leader + offset) % 3}"))
+                (disk / "shared").touch()
+                (disk / "slow").write_text("800")
+            council.kill(leader)
+            council.check_converged(*appended, *council.add(1))
+
+    def test_one_survivor_is_slow(self) -> None:
+        self.check_election((1,))
+
+    def test_all_survivors_are_slow(self) -> None:
+        self.check_election((1, 2))
 
 
 class Failures(unittest.TestCase):

@@ -400,6 +400,7 @@ static bool receive(void *arg, uint32_t node, uint64_t id, const uint8_t *body, 
     if (in.is_blank)
         peer->is_blank = true;
     witness_record_version(&consensus->transport.witness, node, in.version);
+    engine_record_sync(&consensus->engine, node, in.sync_ms);
     if (in.is_empty && in.has_progress) {
         peer->has_progress = true;
         peer->progress = in.progress;

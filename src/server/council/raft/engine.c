@@ -14,6 +14,9 @@
 
 #define HEARTBEAT_MS 100u
 #define ELECTION_MS 500u      /* Randomized up to twice this value. */
+#define SLOW_SYNC_MS 200u     /* Shorter syncs fit into ELECTION_MS. */
+#define SYNC_MAX_MS 2800u     /* Limits the election timeout, so that a partitioned leader steps down within 5 s. */
+#define SYNC_LIFETIME 10u     /* A slow sync counts for this many times its duration. */
 #define INSTALL_MS 2000u      /* Timeout for installing a snapshot, which is small. */
 #define SNAPSHOT_ENTRIES 512u /* Entries between log compactions. */
 #define TICK_MIN_MS 10u
@@ -49,6 +52,45 @@ static void fail_with_raft_error(struct engine *engine, int error)
     fail_engine(engine, &err);
 }
 
+/* ---- timeouts ---- */
+
+static uint64_t raft_clock_ms(const struct engine *engine)
+{
+    return (clock_mono_ns() - engine->synced_ns) / 1000000;
+}
+
+void engine_record_sync(struct engine *engine, uint32_t node, uint64_t ms)
+{
+    ms = ms < SLOW_SYNC_MS ? 0 : ms < SYNC_MAX_MS ? ms : SYNC_MAX_MS;
+    engine->slow_sync[node] = (struct slow_sync){(uint32_t)ms, clock_mono_ns() + SYNC_LIFETIME * ms * 1000000};
+}
+
+uint32_t engine_sync_ms(const struct engine *engine, uint32_t node)
+{
+    return clock_mono_ns() < engine->slow_sync[node].expires_ns ? engine->slow_sync[node].ms : 0;
+}
+
+/** Extends the election timeout by the time for which other voters block on their disks. A follower allows for no more
+ *  than its own disk needs, so that a voter with a fast disk replaces a leader with a slow one. */
+static void adapt_election_timeout(struct engine *engine)
+{
+    const uint32_t self = engine->options->self, own_ms = engine_sync_ms(engine, self);
+    uint32_t sync_ms = 0;
+    for (uint32_t node = 0; node < ENGINE_NODES_MAX; node++)
+        if (node != self && engine_sync_ms(engine, node) > sync_ms)
+            sync_ms = engine_sync_ms(engine, node);
+    if (engine->raft.state == RAFT_FOLLOWER && own_ms < sync_ms)
+        sync_ms = own_ms;
+    /* A majority has answered the pre-vote. If no other voter wants to lead, they are still storing their votes, and a
+     * new term would only make them start over. */
+    if (engine->raft.state == RAFT_CANDIDATE && !engine->raft.candidate_state.in_pre_vote &&
+        engine->contested_term < engine->store.term)
+        sync_ms = SYNC_MAX_MS;
+    const unsigned timeout_ms = ELECTION_MS + sync_ms + sync_ms / 2;
+    if (timeout_ms != engine->raft.election_timeout) /* each call draws a new random timeout */
+        raft_set_election_timeout(&engine->raft, timeout_ms);
+}
+
 /* ---- disk ---- */
 
 void engine_halt_if_abandoned(const struct engine *engine)
@@ -59,8 +101,14 @@ void engine_halt_if_abandoned(const struct engine *engine)
 
 static enum mcomp_status sync_store(struct engine *engine, struct err *err)
 {
+    const uint64_t start_ns = clock_mono_ns(), version = engine->store.version;
     enum mcomp_status code = store_sync(&engine->store, err);
     engine_halt_if_abandoned(engine);
+    if (engine->store.version != version) {
+        const uint64_t took_ns = clock_mono_ns() - start_ns;
+        engine->synced_ns += took_ns;
+        engine_record_sync(engine, engine->options->self, took_ns / 1000000);
+    }
     return code;
 }
 
@@ -130,7 +178,8 @@ static void send_messages(struct engine *engine, const struct raft_event *event,
         struct raft_message *message = &update->messages.batch[i];
         if (message->type == RAFT_APPEND_ENTRIES_RESULT && is_from_deposed_leader(engine, event))
             message->append_entries_result.last_log_index = 0; /* libraft 0.22.1 leaves it uninitialized */
-        struct outgoing *out = raft_message_encode(message, &engine->store);
+        struct outgoing *out =
+            raft_message_encode(message, &engine->store, engine_sync_ms(engine, engine->options->self));
         if (out)
             engine->send(engine->arg, (uint32_t)strtoul(message->server_address, NULL, 10), out);
     }
@@ -172,6 +221,7 @@ static void apply_committed(struct engine *engine)
         if (!entry)
             break;
         engine->applied++;
+        engine->progress_ms = raft_clock_ms(engine);
         if (entry->type == RAFT_COMMAND)
             options->entry(options->arg, entry->bytes.data, entry->bytes.count);
         else if (entry->type == RAFT_CHANGE)
@@ -183,7 +233,7 @@ static void apply_committed(struct engine *engine)
 static int run_step(struct engine *engine, struct raft_event *event)
 {
     struct raft_update update;
-    event->time = clock_mono_ns() / 1000000;
+    event->time = raft_clock_ms(engine);
     int rc = raft_step(&engine->raft, event, &update);
     if (rc != 0)
         return rc;
@@ -264,7 +314,10 @@ uint32_t engine_leader(const struct engine *engine)
 
 void engine_propose(struct engine *engine, const void *bytes, size_t count)
 {
-    if (engine_is_ready_leader(engine))
+    if (engine->applied == store_last_index(&engine->store))
+        engine->progress_ms = raft_clock_ms(engine);
+    /* Proposals are repeated until they take effect, and each repetition would delay slow disks further. */
+    if (engine_is_ready_leader(engine) && raft_clock_ms(engine) < engine->progress_ms + ELECTION_MS)
         (void)submit_entry(engine, RAFT_COMMAND, bytes, count);
 }
 
@@ -375,6 +428,8 @@ static void run_maintenance(struct engine *engine)
 {
     submit_barrier(engine);
     compact_log(engine);
+    if (engine->running)
+        adapt_election_timeout(engine);
 }
 
 /** Returns how many entries libraft can accept at once. Version 0.22.1 mistakes the first entry of a batch for a
@@ -430,6 +485,8 @@ static void receive_entries(struct engine *engine, const struct raft_message *me
 static void receive_vote_request(struct engine *engine, struct raft_event *event)
 {
     struct raft_configuration *voters = &engine->raft.configuration, saved = *voters;
+    if (event->receive.message->request_vote.term >= engine->store.term)
+        engine->contested_term = engine->store.term;
     if (!engine->running || engine_voter_id(engine, engine->options->self) == engine->store.id) {
         handle_event(engine, event);
         return;
@@ -481,13 +538,15 @@ void engine_receive(struct engine *engine, uint32_t node, uint64_t id, struct me
 void engine_tick(struct engine *engine)
 {
     struct raft_event event = {.type = RAFT_TIMEOUT};
+    if (engine->running) /* heartbeats may have reported slow disks */
+        adapt_election_timeout(engine);
     handle_event(engine, &event);
     run_maintenance(engine);
 }
 
 uint64_t engine_timeout_ms(const struct engine *engine)
 {
-    uint64_t now = clock_mono_ns() / 1000000, at = engine->running ? raft_timeout(&engine->raft) : now + TICK_MAX_MS;
+    uint64_t now = raft_clock_ms(engine), at = engine->running ? raft_timeout(&engine->raft) : now + TICK_MAX_MS;
     return at < now + TICK_MIN_MS ? TICK_MIN_MS : at > now + TICK_MAX_MS ? TICK_MAX_MS : at - now;
 }
 

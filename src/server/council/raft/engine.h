@@ -15,6 +15,12 @@
 
 #define ENGINE_NODES_MAX CONSENSUS_VOTERS_MAX
 
+/** A slow write to a voter's log, during which that voter sent nothing. */
+struct slow_sync {
+    uint32_t ms;
+    uint64_t expires_ns; /* monotonic */
+};
+
 /** State of a Raft voter. Not thread-safe. */
 struct engine {
     const struct consensus_options *options; /* borrowed */
@@ -27,6 +33,11 @@ struct engine {
     uint64_t applied;                 /* Index of the last entry passed to the `entry` or `load` callback. */
     struct store_bytes initial_state; /* The state machine before any entry. Set and freed by the engine's owner. */
     struct err err;                   /* Why the engine stopped. */
+    struct slow_sync slow_sync[ENGINE_NODES_MAX]; /* Indexed by node, including our own. */
+    uint64_t
+        synced_ns; /* Total time spent in syncs. Raft's clock omits it, since no message could be read meanwhile. */
+    uint64_t progress_ms;    /* Raft's time at which an entry was last applied, or none was pending. */
+    uint64_t contested_term; /* Our last term in which another voter has requested a vote. */
     /** Set by a thread that has given up waiting for a hung disk. If the disk call ever returns, the engine's thread
      *  halts immediately, since the data that it uses may have been freed. */
     _Atomic bool abandoned;
@@ -58,6 +69,11 @@ struct log_progress engine_progress(const struct engine *engine);
  *  that out, unless a voter has forgotten what it had stored. */
 bool engine_has_diverged(const struct engine *engine, const struct log_progress *leader);
 
+/** Records how long the voter of `node` took for its last write. Raft's timeouts grow with it for a while. */
+void engine_record_sync(struct engine *engine, uint32_t node, uint64_t ms);
+/** Returns the recorded time in milliseconds, or 0 if it was short or has expired. */
+uint32_t engine_sync_ms(const struct engine *engine, uint32_t node);
+
 /** Processes a message from another voter, and frees it. */
 void engine_receive(struct engine *engine, uint32_t node, uint64_t id, struct message_in *in);
 /** Processes Raft's timeouts. */
@@ -73,7 +89,7 @@ uint32_t engine_leader(const struct engine *engine);
 bool engine_is_leader(const struct engine *engine);
 /** Transfers leadership to a node's voter. Returns false if that voter lacks entries, or if we are not the leader. */
 bool engine_transfer_leadership(struct engine *engine, uint32_t node);
-/** Proposes an entry. Does nothing unless this voter is the leader. */
+/** Proposes an entry. Does nothing unless this voter is the leader, or while earlier entries are overdue. */
 void engine_propose(struct engine *engine, const void *bytes, size_t count);
 
 /** Return the ID of a node's voter (0 if it has none), and the number of voters. */

@@ -113,11 +113,12 @@ static struct outgoing *encode_timeout_now(Message *message, const struct raft_t
     return outgoing_message(&message->base);
 }
 
-struct outgoing *raft_message_encode(const struct raft_message *message, const struct store *store)
+struct outgoing *raft_message_encode(const struct raft_message *message, const struct store *store, uint32_t sync_ms)
 {
     Message to = MCOMP__COUNCIL__V1__MESSAGE__INIT;
     to.to = message->server_id;
     to.version = store->version;
+    to.sync_ms = sync_ms;
     switch (message->type) {
     case RAFT_APPEND_ENTRIES:
         return encode_append(&to, &message->append_entries, store);
@@ -135,12 +136,14 @@ struct outgoing *raft_message_encode(const struct raft_message *message, const s
     return NULL;
 }
 
-struct outgoing *raft_message_encode_heartbeat(uint64_t to, uint64_t version, const struct log_progress *progress)
+struct outgoing *raft_message_encode_heartbeat(uint64_t to, uint64_t version, uint32_t sync_ms,
+                                               const struct log_progress *progress)
 {
     Message message = MCOMP__COUNCIL__V1__MESSAGE__INIT;
     Mcomp__Council__V1__Progress fields = MCOMP__COUNCIL__V1__PROGRESS__INIT;
     message.to = to;
     message.version = version;
+    message.sync_ms = sync_ms;
     if (progress) {
         fields.last_index = progress->last_index;
         fields.last_term = progress->last_term;
@@ -275,6 +278,7 @@ bool raft_message_decode(struct message_in *in, uint64_t self, const uint8_t *bo
         return false;
     in->unpacked = message;
     in->version = message->version;
+    in->sync_ms = message->sync_ms;
     const Mcomp__Council__V1__Progress *progress = message->progress;
     in->has_progress = progress != NULL;
     if (progress)

@@ -12,7 +12,7 @@
 
 /** Encodes a message as a frame, including its entries or snapshot. Returns NULL if out of memory or if there is
  *  nothing to send. */
-struct outgoing *raft_message_encode(const struct raft_message *message, const struct store *store);
+struct outgoing *raft_message_encode(const struct raft_message *message, const struct store *store, uint32_t sync_ms);
 
 /** The state of a voter's log, as sent in heartbeats. */
 struct log_progress {
@@ -23,13 +23,15 @@ struct log_progress {
 
 /** Encodes a heartbeat. A nonzero `to` also tells that voter that the sender is blank (see struct message_in).
  * `progress` may be NULL. */
-struct outgoing *raft_message_encode_heartbeat(uint64_t to, uint64_t version, const struct log_progress *progress);
+struct outgoing *raft_message_encode_heartbeat(uint64_t to, uint64_t version, uint32_t sync_ms,
+                                               const struct log_progress *progress);
 
 struct message_in {
     bool is_empty; /* A heartbeat, or addressed to another voter. There is nothing to process. */
     /* The sender's log is empty, and it accepts messages only from us, not from an earlier voter of our node. */
     bool is_blank;
     uint64_t version; /* Version of the sender's store, or 0. */
+    uint32_t sync_ms; /* The sender's engine_sync_ms(). */
     bool has_progress;
     struct log_progress progress;
     /* Sender and entry `batch` fields are unset. libraft takes ownership of snapshot data. */

@@ -232,7 +232,7 @@ static void connect_voter(struct transport *transport, uint32_t node, uint64_t n
     if (dialler_state(&transport->dialler, node) != DIAL_CLOSED ||
         (dialler_is_backing_off(&transport->dialler, node, now_ns) && !transport->peer[node].inbound))
         return;
-    struct outgoing *out = raft_message_encode_heartbeat(0, 0, NULL);
+    struct outgoing *out = raft_message_encode_heartbeat(0, 0, 0, NULL);
     if (out)
         dialler_send(&transport->dialler, node, out);
 }
@@ -249,7 +249,8 @@ static void drop_unresponsive(struct transport *transport, uint64_t now_ns)
         next = inbound->next;
         if (stalled)
             inbound->received_ns = now_ns;
-        if (now_ns <= inbound->received_ns + PEER_TIMEOUT_NS)
+        const uint64_t sync_ns = engine_sync_ms(transport->engine, inbound->node) * UINT64_C(1000000);
+        if (now_ns <= inbound->received_ns + PEER_TIMEOUT_NS + sync_ns)
             continue;
         if (!inbound->refused)
             dialler_drop(&transport->dialler, inbound->node, &err);
@@ -270,7 +271,8 @@ void transport_tick(struct transport *transport)
         connect_voter(transport, node, now_ns);
         uint64_t to = engine_is_new(engine) && transport->peer[node].inbound ? transport->peer[node].id : 0;
         transport_send(transport, node,
-                       raft_message_encode_heartbeat(to, engine->store.version, engine->running ? &progress : NULL));
+                       raft_message_encode_heartbeat(to, engine->store.version, engine_sync_ms(engine, transport->self),
+                                                     engine->running ? &progress : NULL));
     }
 }
 
