@@ -20,7 +20,9 @@ enum disk_verdict disk_watch_check(struct disk_watch *watch, const struct disk_s
      * either. */
     watch->own_stalled = watch->own_is_late ? watch->own_stalled + !partner_stalls : 0;
     bool has_error = sample->own_fails && !watch->own_is_late; /* a sync that hangs for long also counts as failed */
-    if (watch->own_stalled >= STALLED_CHECKS || (has_error && !partner_stalls))
+    if (watch->own_stalled >= STALLED_CHECKS)
+        return DISK_OF_PRIMARY_HANGS;
+    if (has_error && !partner_stalls)
         return DISK_OF_PRIMARY_FAILS;
     return watch->partner_stalled >= STALLED_CHECKS && !DEFECT(HUNG_BACKUP_KEPT) ? DISK_OF_PARTNER_HANGS : DISKS_USABLE;
 }

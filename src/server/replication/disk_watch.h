@@ -27,7 +27,7 @@ struct disk_watch {
 };
 #define DISK_WATCH_CHECK_NS UINT64_C(100000000) /* interval between checks */
 
-enum disk_verdict { DISKS_USABLE, DISK_OF_PARTNER_HANGS, DISK_OF_PRIMARY_FAILS };
+enum disk_verdict { DISKS_USABLE, DISK_OF_PARTNER_HANGS, DISK_OF_PRIMARY_HANGS, DISK_OF_PRIMARY_FAILS };
 
 enum disk_verdict disk_watch_check(struct disk_watch *watch, const struct disk_sample *sample);
 

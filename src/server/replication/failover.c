@@ -25,6 +25,7 @@
 #include "server/recovery/lost_memory.h"
 #include "server/replication/backup.h"
 #include "server/replication/partner_address.h"
+#include "server/replication/primary.h"
 #include "server/request/feed.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/segment.h"
@@ -69,7 +70,7 @@ struct failover {
     bool exiting;         /* The main loop is exiting. */
     ev_async row_changed; /* Signalled when the council has a newer row for this node. */
     ev_async failback_now; /* Requests an immediate failback, because copies are being switched off. */
-    ev_async resign;       /* The server's disk fails, or has recovered. */
+    ev_async resign;       /* The server's disk fails, hangs or has recovered. */
     ev_async hand_over;    /* The node's data is lost, and an operator has chosen the other process's older copy. */
     ev_timer failback_timer, switch_timer, report_timer;
     struct partner_address partner;
@@ -179,9 +180,14 @@ static void stop_serving(struct failover *failover)
     /* the timer refers to this server, and may expire while it stops */
     ev_timer_stop(failover->loop, &failover->failback_timer);
     deadline_begin_change();
+    const bool has_resigned = primary_has_resigned(failover->server->node.primary);
+    if (has_resigned) /* until the journal has been opened again */
+        metrics_set_standby_journal(failover->listeners.metrics, NULL, true);
     metrics_set_server(failover->listeners.metrics, NULL);
     failover->process.server = NULL;
     server_stop(failover->server);
+    if (has_resigned)
+        disk_probation_report_failure(&failover->backup.journal.probation, clock_mono_ns());
     failover->is_equal = failover->server->primary_partner_is_identical;
     failover->copies_ended = failover->server->copies_ended;
     failover->stamp = failover->server->journal.stamp;
@@ -475,21 +481,24 @@ static void failback_now_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int 
     switch_over(failover);
 }
 
-/** Gives up the role of a primary that has stopped acknowledging. START comes first, because stopping the server may
- *  block on the disk. It claims a copy, so that the node stays here if the partner turns out to be dead. */
+/** Gives up the role of a primary because of its disk. START comes first, because stopping the server may block on the
+ *  disk. It claims a copy, so that the node stays here if the partner turns out to be dead. A primary that still
+ *  acknowledges serves until the council has applied the START: as after OUT, its replies need the backup or a lease.
+ */
 static void resign_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
 {
     struct failover *failover = watcher->data;
-    if (!failover->server || !feed_is_deposed(failover->server->node.feed)) /* that server has stopped already */
+    if (!failover->server ||
+        !primary_has_resigned(failover->server->node.primary)) /* that server has stopped already */
         return;
     struct journal_stamp stamp = failover->server->journal.stamp;
     stamp.lsn = 0; /* if the partner starts too, it has the better disk */
     council_member_restart(failover->council, copy_at(stamp, !DEFECT(RESIGNS_WITHOUT_COPY), false));
+    if (!feed_is_deposed(failover->server->node.feed))
+        return;
     atomic_store(&failover->server->is_deposed, true);
-    metrics_set_standby_journal(failover->listeners.metrics, NULL, true); /* until the journal has been opened again */
     stop_serving(failover);
     backup_set_reason(&failover->backup, SWITCHING_TEXT);
-    disk_probation_report_failure(&failover->backup.journal.probation, clock_mono_ns());
 }
 
 /** Makes the partner the backup of a node whose data is lost here. The new row makes this process rejoin, which gives

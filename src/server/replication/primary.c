@@ -88,7 +88,7 @@ struct primary {
     struct council_row row; /* Newest row of the council's table. */
     bool proposed;          /* HOLDING: BACKUP has been proposed to the council. */
     _Atomic enum primary_mode mode;
-    _Atomic bool stopping, stopped;
+    _Atomic bool stopping, stopped, has_resigned;
     /* RESYNCING: the stripes are compared only once the partner's journal has a checkpoint. */
     _Atomic bool awaits_checkpoint;
     _Atomic bool is_behind;                   /* See primary_is_behind_partner(). */
@@ -168,6 +168,11 @@ void primary_disable_replication(struct primary *primary)
 bool primary_replication_is_disabled(const struct primary *primary)
 {
     return atomic_load(&primary->disabled);
+}
+
+bool primary_has_resigned(const struct primary *primary)
+{
+    return atomic_load(&primary->has_resigned);
 }
 
 bool primary_is_behind_partner(const struct primary *primary)
@@ -651,15 +656,20 @@ static void check_disks(struct primary *primary, uint64_t moved)
     primary->partner_disk_hangs = verdict == DISK_OF_PARTNER_HANGS;
     bool has_successor =
         mode == PARTNER_PAIRED && partner->has_journal && primary->handshake_done && !primary->removal_proposed;
-    bool steps_down = (has_successor || DEFECT(RESIGNS_AGAIN)) && verdict == DISK_OF_PRIMARY_FAILS;
-    if (is_deposed(primary) || atomic_load(&primary->stopping) ||
+    bool steps_down = (has_successor || DEFECT(RESIGNS_AGAIN)) &&
+                      (verdict == DISK_OF_PRIMARY_HANGS || verdict == DISK_OF_PRIMARY_FAILS);
+    if (is_deposed(primary) || primary_has_resigned(primary) || atomic_load(&primary->stopping) ||
         !(steps_down || (mode == PARTNER_ALONE && journal_writer_needs_restart(journal))))
         return;
     log_line(LOG_WARN, "copies", "resign", "", "%s",
              steps_down ? "the disk of this process fails or hangs: the node's other process takes over"
                         : "the disk works again: this process restarts its role, to bring its journal up to date");
-    feed_set_deposed(primary->options.feed);
-    feed_notify(primary->options.feed);
+    /* A slow disk still lets this process serve, and the council may be unable to replace it. */
+    if (!steps_down || verdict == DISK_OF_PRIMARY_FAILS) {
+        feed_set_deposed(primary->options.feed);
+        feed_notify(primary->options.feed);
+    }
+    atomic_store(&primary->has_resigned, true);
     primary->options.resign(primary->options.arg);
 }
 

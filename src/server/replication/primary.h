@@ -34,8 +34,9 @@ struct primary_options {
     /** Passes a proposal to council_member_propose(): BACKUP, OUT for the partner, or NOTHING. `entry` is the entry
      *  that it is based on. Called on the replication thread. */
     void (*propose)(void *arg, enum council_kind proposal, uint64_t entry);
-    /** Asks the process to give up its role, because its disk fails or has just recovered. No reply is sent any more.
-     *  Called once, on the replication thread, and only with a journal. */
+    /** Asks the process to give up its role, because its disk fails, hangs or has just recovered. Unless the disk
+     * hangs, no reply is sent any more (feed_is_deposed()). Called once, on the replication thread, and only with a
+     * journal. */
     void (*resign)(void *arg);
     void *arg;
 };
@@ -72,6 +73,9 @@ void primary_disable_replication(struct primary *primary);
 
 /** Returns true once primary_disable_replication() has completed. Thread-safe. */
 bool primary_replication_is_disabled(const struct primary *primary);
+
+/** Returns true once primary_options.resign has been called. Thread-safe. */
+bool primary_has_resigned(const struct primary *primary);
 
 /** Returns the replication state, for status output and tests. Thread-safe. */
 enum primary_mode primary_mode(const struct primary *primary);

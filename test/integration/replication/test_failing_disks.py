@@ -175,7 +175,7 @@ class FailingDisks(unittest.TestCase):
         wait_until(lambda: grid.status(0, HOME).get("copies") == 2 and "until the council has a leader" in server.log())
         with grid.disk_fault(0, "stuck"), Connection(grid.port(0)) as writer:
             writer.send("write", address=100, data=b"first")
-            wait_until(lambda: "the process stays" in server.log() or server.process.poll())
+            wait_until(lambda: "op=resign" in server.log())
             self.assertIsNone(server.process.poll())
             for node in (1, 2):
                 grid.kill_process(node, HOME, signal.SIGCONT)
@@ -184,6 +184,42 @@ class FailingDisks(unittest.TestCase):
         self.assertIn(b"first", segment_data(grid.memory(0, HOME)))
         grid.start_processes((0, HOME))
         grid.wait_for_two_copies()
+
+    def test_primary_with_the_slower_disk_serves_until_it_is_replaced(self) -> None:
+        """The council has no majority at first, so the backup cannot take over."""
+        grid = self.enterContext(DurableGrid())
+        wait_until(lambda: grid.primary(0) == HOME)
+        server = grid.processes[0, HOME]
+        for node in (1, 2):
+            grid.kill_process(node, HOME, signal.SIGSTOP)
+        with Connection(grid.port(0)) as writer:
+            with grid.disk_fault(0, "stuck"):
+                writer.send("write", address=100, data=b"first")
+                wait_until(lambda: "op=resign" in server.log())
+                self.assertEqual(grid.mcomp("read", MIB - 8, 8, "--raw").stdout, bytes(8))
+            self.assertEqual(writer.receive()["status"], "OK")
+        write(grid, "later")
+        for node in (1, 2):
+            grid.kill_process(node, HOME, signal.SIGCONT)
+        wait_until_alone(grid, SECOND)
+        self.assertEqual(read_after_power_cut(grid, 1, 2), b"later")
+
+    @case.only_in_full_runs
+    def test_process_that_hangs_stays_if_it_has_the_only_copy(self) -> None:
+        grid = self.enterContext(DurableGrid())
+        wait_until(lambda: grid.primary(0) == HOME)
+        server = grid.processes[0, HOME]
+        for node in (1, 2):
+            grid.kill_process(node, HOME, signal.SIGSTOP)
+        with grid.disk_fault(0, "stuck"), Connection(grid.port(0)) as writer:
+            writer.send("write", address=100, data=b"first")
+            wait_until(lambda: "op=resign" in server.log())
+            grid.kill_process(0, SECOND)
+            for node in (1, 2):
+                grid.kill_process(node, HOME, signal.SIGCONT)
+            wait_until(lambda: "the process stays" in server.log() or server.process.poll())
+            self.assertIsNone(server.process.poll())
+        self.assertEqual(read(grid), b"first")
 
     def test_idle_node_gets_its_backup_if_the_primary_has_the_slower_disk(self) -> None:
         """The primary completes its checkpoint after the partner's last message, and no client sends a request."""

@@ -36,7 +36,7 @@ static void test_one_bad_disk_is_given_up(void **state)
         checks_until(&(struct disk_watch){0}, (struct disk_sample){.partner_is_behind = true}, DISK_OF_PARTNER_HANGS),
         20);
     assert_int_equal(
-        checks_until(&(struct disk_watch){0}, (struct disk_sample){.own_busy_ns = 1}, DISK_OF_PRIMARY_FAILS), 30);
+        checks_until(&(struct disk_watch){0}, (struct disk_sample){.own_busy_ns = 1}, DISK_OF_PRIMARY_HANGS), 30);
     assert_int_equal(
         checks_until(&(struct disk_watch){0}, (struct disk_sample){.own_fails = true}, DISK_OF_PRIMARY_FAILS), 1);
     assert_int_equal(checks_until(&(struct disk_watch){0},
@@ -55,7 +55,7 @@ static void test_stall_of_both_disks_removes_neither(void **state)
     struct disk_watch other = watch;
     assert_int_equal(checks_until(&watch, (struct disk_sample){.partner_is_behind = true}, DISK_OF_PARTNER_HANGS), 20);
     assert_int_equal(
-        checks_until(&other, (struct disk_sample){.own_busy_ns = 100 * S, .own_fails = true}, DISK_OF_PRIMARY_FAILS),
+        checks_until(&other, (struct disk_sample){.own_busy_ns = 100 * S, .own_fails = true}, DISK_OF_PRIMARY_HANGS),
         20);
 }
 
