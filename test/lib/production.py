@@ -127,10 +127,10 @@ class NameServer(socketserver.UDPServer):
 
 
 class ProductionGrid:
-    """Machine `faulty` has the DIRECTORIES in `on_disk` on the file system `disk`."""
+    """Machine `faulty` has the DIRECTORIES in `on_disk` on the file system `disk`. disks_slow() needs `can_be_slow`."""
 
-    def __init__(self, faulty: int, on_disk: tuple[str, ...]) -> None:
-        self.faulty, self.on_disk = faulty, on_disk
+    def __init__(self, faulty: int, on_disk: tuple[str, ...], can_be_slow: bool = False) -> None:
+        self.faulty, self.on_disk, self.can_be_slow = faulty, on_disk, can_be_slow
         self.services: dict[int, subprocess.Popen[bytes]] = {}
 
     def __enter__(self) -> Self:
@@ -173,7 +173,7 @@ class ProductionGrid:
             if machine == self.faulty and name in self.on_disk:
                 (home / name).symlink_to(self.disk.path / name)
             (home / name).resolve().mkdir(mode=0o700)
-        for name in "shm", "state/journal", "state/snapshots":
+        for name in "shm", "weak-disk", "state/journal", "state/snapshots":
             (home / name).mkdir()
         (home / "resolv.conf").write_text(f"nameserver {self.network.test_host(machine)}\noptions timeout:30\n")
         run("mount", "-t", "tmpfs", "none", home / "shm")
@@ -194,6 +194,8 @@ class ProductionGrid:
         # Another machine's mount would keep a failed file system alive.
         script = BOOT if machine == self.faulty or not self.on_disk else f"umount --lazy {self.disk.path}; {BOOT}"
         boot = [*self.network.launcher(machine), "unshare", "--mount", "sh", "-ec", script, "boot"]
+        if self.can_be_slow:
+            boot += ["env", f"LD_PRELOAD={program('weak_disk')}", f"MCOMP_TEST_DISK={home}/weak-disk"]
         with (home / "log").open("ab") as log:
             command = [*boot, program("mcomp"), f"--config={home}/mcomp.cfg", "run"]
             self.services[machine] = subprocess.Popen(command, cwd=home, stdout=log, stderr=log, start_new_session=True)
@@ -237,6 +239,16 @@ class ProductionGrid:
         wait_for_end(self.services[self.faulty])
         self.disk.unmount()
         self.disk.mount()
+
+    @contextlib.contextmanager
+    def disks_slow(self, sync_ms: int, *machines: int) -> Iterator[None]:
+        """Delays each sync on these machines."""
+        for machine in machines:
+            (self._home(machine) / "weak-disk/shared").touch()
+            (self._home(machine) / "weak-disk/slow").write_text(str(sync_ms))
+        yield
+        for machine in machines:
+            (self._home(machine) / "weak-disk/slow").unlink()
 
     @contextlib.contextmanager
     def link_cut(self, *, outbound: bool, inbound: bool) -> Iterator[None]:

@@ -1,34 +1,47 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/monitor/disk_probe.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include "base/clock.h"
-#include "base/lock_guard.h"
 #include "base/text.h"
 #include "server/council/files.h"
-#include "server/monitor/periodic.h"
+#include "server/council/raft/consensus.h"
 
-#define INTERVAL_NS UINT64_C(20000000000)
-#define RETRY_NS UINT64_C(1000000000)
+#define INTERVAL_MS 20000
+#define RETRY_MS 1000
+#define EXIT_WAIT_MS 100u /* A killed child that takes longer is stuck on a disk, and is left to process 1. */
 #define HUNG_NS UINT64_C(25000000000) /* Longer than a sync takes on a disk that is merely busy. */
 
 enum directory { STATE, COUNCIL, JOURNAL, SNAPSHOTS, DIRECTORIES };
 
 static char paths[DIRECTORIES][COUNCIL_PATH_BYTES]; /* Empty for a directory that is not tested. */
-static bool was_writable[DIRECTORIES];              /* Used only by the probe's thread. */
+static bool was_writable[DIRECTORIES];              /* Used only by the child. */
 
+struct failure {
+    _Alignas(8) enum directory directory;
+    int error; /* errno, or 0 if all tests have passed. */
+};
+
+/** Shared memory that the child writes and the server reads. */
 static struct {
-    pthread_mutex_t lock; /* Guards the fields below. */
-    enum directory current, failed;
-    uint64_t started_ns; /* When the test of `current` started, or 0 between rounds. */
-    int error;           /* errno from `failed` in the last round, or 0. */
-} probe = {.lock = PTHREAD_MUTEX_INITIALIZER};
+    _Atomic enum directory current;
+    _Atomic uint64_t started_ns;    /* When the test of `current` started, or 0 between rounds. */
+    _Atomic struct failure failure; /* From the last round. */
+} *result;
+static pid_t child;
 
 /** Creates a file without a name. Returns -1 and sets errno on failure. */
 static int create_file(enum directory directory)
@@ -60,7 +73,9 @@ static int test_council_log(void)
 {
     char path[COUNCIL_PATH_BYTES + sizeof "/log"];
     snprintf(path, sizeof path, "%s/log", paths[COUNCIL]);
-    return access(path, W_OK) == 0 || is_expected(COUNCIL, errno) ? 0 : errno;
+    const int error = access(path, W_OK) == 0 || is_expected(COUNCIL, errno) ? 0 : errno;
+    was_writable[COUNCIL] = true; /* The voter creates its log before the next round. */
+    return error;
 }
 
 /** Creates a file, and writes and syncs it unless it is on the device *synced. Returns 0 or an errno. */
@@ -78,46 +93,83 @@ static int test_directory(enum directory directory, dev_t *synced)
     return error;
 }
 
-static uint64_t run_round(void)
+/** Tests all directories, and returns the pause before the next round in milliseconds. */
+static int run_round(void)
 {
     dev_t synced = 0;
-    int error = 0;
-    for (enum directory directory = STATE; directory < DIRECTORIES && !error; directory++) {
-        pthread_mutex_lock(&probe.lock);
-        probe.current = directory;
-        probe.started_ns = clock_mono_ns();
-        pthread_mutex_unlock(&probe.lock);
+    struct failure failure = {0};
+    for (enum directory directory = STATE; directory < DIRECTORIES && !failure.error; directory++) {
+        result->started_ns = clock_mono_ns();
+        result->current = failure.directory = directory;
         if (paths[directory][0])
-            error = directory == COUNCIL ? test_council_log() : test_directory(directory, &synced);
+            failure.error = directory == COUNCIL ? test_council_log() : test_directory(directory, &synced);
     }
-    LOCK_GUARD(&probe.lock);
-    probe.started_ns = 0;
-    probe.failed = probe.current;
-    probe.error = error;
-    return error ? RETRY_NS : INTERVAL_NS;
+    result->failure = failure;
+    result->started_ns = 0;
+    return failure.error ? RETRY_MS : INTERVAL_MS;
 }
 
-static struct periodic task = {.name = "disk-probe", .run = run_round};
+static void close_all_files(void)
+{
+    DIR *files = opendir("/proc/self/fd");
+    if (!files)
+        return;
+    for (const struct dirent *entry; (entry = readdir(files));) {
+        const int fd = (int)strtol(entry->d_name, NULL, 10);
+        if (entry->d_name[0] != '.' && fd != dirfd(files))
+            close(fd);
+    }
+    closedir(files);
+}
+
+/** Runs in the child, which holds none of the server's files, and is killed when the server exits. */
+static _Noreturn void run_child(pid_t server)
+{
+    sigset_t all;
+    sigfillset(&all);
+    sigprocmask(SIG_SETMASK, &all, NULL);
+    if (prctl(PR_SET_PDEATHSIG, (long)SIGKILL, 0L, 0L, 0L) != 0 || getppid() != server)
+        _exit(EXIT_FAILURE);
+    (void)prctl(PR_SET_NAME, "disk-probe", 0L, 0L, 0L);
+    close_all_files();
+    for (;;)
+        (void)poll(NULL, 0, run_round());
+}
+
+static bool start_child(void)
+{
+    const pid_t server = getpid();
+    void *shared = mmap(NULL, sizeof *result, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    if (shared == MAP_FAILED)
+        return false;
+    result = shared;
+    child = fork();
+    if (child == 0)
+        run_child(server);
+    return child > 0;
+}
 
 bool disk_probe_start(const struct config *config, uint32_t node, bool second)
 {
     if (config->journal.mode != CONFIG_JOURNAL_OFF)
         snprintf(paths[JOURNAL], sizeof *paths, "%s", config->journal.directory);
-    /* A write that hangs keeps its process from exiting. A node's only server must be able to restart while a disk
-     * that it does not need for serving hangs. */
-    if (config->copies < 2)
-        return !paths[JOURNAL][0] || periodic_start(&task);
+    if (config->copies < 2) /* A node's only server needs no other disk for serving. */
+        return !paths[JOURNAL][0] || start_child();
     snprintf(paths[STATE], sizeof *paths, "%s", config->state);
-    if (!second)
+    if (!second && node < consensus_voters(config) && consensus_voters(config) > 1)
         council_files_directory(config, node, paths[COUNCIL]);
-    if (!config->snapshot.shared) /* Shared storage would hold up the servers of all machines at once. */
+    if (!config->snapshot.shared) /* A failure of shared storage is no fault of this machine. */
         snprintf(paths[SNAPSHOTS], sizeof *paths, "%s", config->snapshot.directory);
-    return periodic_start(&task);
+    return start_child();
 }
 
 void disk_probe_stop(void)
 {
-    periodic_stop(&task);
+    if (child <= 0)
+        return;
+    kill(child, SIGKILL);
+    for (unsigned ms = 0; ms < EXIT_WAIT_MS && waitpid(child, NULL, WNOHANG) == 0; ms++)
+        (void)poll(NULL, 0, 1);
 }
 
 void disk_probe_fill(Mcomp__V1__StatusResult *status)
@@ -125,14 +177,24 @@ void disk_probe_fill(Mcomp__V1__StatusResult *status)
     static const char *const names[DIRECTORIES] = {"state", "council", "journal", "snapshot"};
     static _Thread_local char problem[256];
     char path[160];
-    LOCK_GUARD(&probe.lock);
-    status->disk_hangs = probe.started_ns && clock_mono_ns() - probe.started_ns > HUNG_NS;
-    if (!status->disk_hangs && !probe.error)
+    siginfo_t exited = {0};
+    if (child <= 0)
         return;
-    const enum directory directory = status->disk_hangs ? probe.current : probe.failed;
+    if (waitid(P_PID, (id_t)child, &exited, WEXITED | WNOHANG | WNOWAIT) != 0 || exited.si_pid) {
+        status->has_probes = false;
+        return;
+    }
+    const uint64_t started_ns = result->started_ns;
+    const struct failure failure = result->failure;
+    status->disk_hangs = started_ns && clock_mono_ns() - started_ns > HUNG_NS;
+    if (!status->disk_hangs && !failure.error)
+        return;
+    const enum directory directory = status->disk_hangs ? result->current : failure.directory;
     text_show(path, sizeof path, paths[directory], strlen(paths[directory]));
     snprintf(problem, sizeof problem, "%s directory %s: %s", names[directory], path,
-             status->disk_hangs ? "a write does not return" : strerror(probe.error));
+             status->disk_hangs                                ? "a write does not return"
+             : directory == COUNCIL && failure.error == ENOENT ? "its log is missing, so restart the server"
+                                                               : strerror(failure.error));
     status->disk_problem = problem;
-    status->disk_reason = reason_to_wire(reason_of_errno(status->disk_hangs ? 0 : probe.error));
+    status->disk_reason = reason_to_wire(reason_of_errno(status->disk_hangs ? 0 : failure.error));
 }

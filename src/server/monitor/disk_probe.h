@@ -1,19 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Tests the disks with small periodic writes, because an idle server would not notice that one has failed. The result
- *  is only reported, and never changes a role. */
+ *  is only reported, and never changes a role.
+ *
+ *  The tests run in a child process, because a thread that is stuck on a disk would keep the server from exiting. */
 #ifndef SERVER_MONITOR_DISK_PROBE_H
 #define SERVER_MONITOR_DISK_PROBE_H
 
 #include "config/config.h"
 #include "mcomp.pb-c.h"
 
-/** Starts the probe's thread, if there is anything to test. Returns false if that fails. Call it once. */
+/** Forks the child, if there is anything to test. Returns false if that fails. Call it once, on the main thread, before
+ *  there are other threads and before the segment is mapped. */
 bool disk_probe_start(const struct config *config, uint32_t node, bool second);
 
-/** Stops the thread, without waiting for a disk. */
+/** Kills the child, without waiting for a disk. */
 void disk_probe_stop(void);
 
-/** Fills `disk_problem` and `disk_hangs`. The text is valid until this thread's next call. Any thread. */
+/** Fills `disk_problem` and `disk_hangs`, and clears `has_probes` if the child has died. The text is valid until this
+ * thread's next call. Any thread. */
 void disk_probe_fill(Mcomp__V1__StatusResult *status);
 
 #endif

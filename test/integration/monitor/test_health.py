@@ -38,6 +38,8 @@ class Health(unittest.TestCase):
             wait_for_output(grid, r"; it can lose any one machine\.\n$", "status")
             self.check_revoked_certificate(grid)
             self.check_idle_disk(grid)
+            if not case.is_short_run():  # It waits for the next probe.
+                self.check_deleted_council(grid)
             for name, cause in INCIDENTS.items():
                 with grid.incident(name):
                     if name == "slow_disk":  # the test machine's own disk may be slow too
@@ -68,6 +70,13 @@ class Health(unittest.TestCase):
         self.assertRegex(done.stdout, rb"BAD +disk +machine 127.0.0.3 cannot write to its disk \(snapshot directory")
         self.assertNotIn(b"survive the loss of a machine", done.stdout)
         blocker.unlink()
+        wait_for_output(grid, "it can lose any one machine", "status")
+
+    def check_deleted_council(self, grid: IncidentGrid) -> None:
+        (log,) = Path(grid.disk(2, "")).rglob("*.council/log")
+        moved = log.parent.rename(log.parent.with_suffix(".moved"))
+        wait_for_view(grid, "machine 127.0.0.3 .*council directory.*its log is missing")
+        moved.rename(log.parent)
         wait_for_output(grid, "it can lose any one machine", "status")
 
     def check_dead_machine(self, grid: Grid, view: dict) -> None:

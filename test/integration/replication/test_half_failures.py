@@ -33,6 +33,7 @@ class Row(NamedTuple):
     cause: str  # regular expression for the kind and text of a cause in the verdict
     on_disk: tuple[str, ...] = ()
     can_lose_machine: bool = False  # even if the verdict does not promise it
+    is_slow: bool = False  # takeovers and stops may then take longer than promised
 
 
 DISK_FAULTS = {
@@ -47,6 +48,8 @@ ROWS = {
         for name, row in DISK_FAULTS.items()
     },
     "only_disk_hangs": DISK_FAULTS["hangs"]._replace(on_disk=DIRECTORIES),
+    "slow_disk": Row(lambda grid: grid.disks_slow(800, FAULTY), "^disk_slow", can_lose_machine=True, is_slow=True),
+    "slow_disks_everywhere": Row(lambda grid: grid.disks_slow(1500, *NODES), "^disk_slow", is_slow=True),
     "link_is_cut_outbound": Row(lambda grid: grid.link_cut(outbound=True, inbound=False), "^link_down"),
     "link_is_cut_inbound": Row(lambda grid: grid.link_cut(outbound=False, inbound=True), "^link_down"),
     "link_is_cut_both_ways": Row(lambda grid: grid.link_cut(outbound=True, inbound=True), "^link_down"),
@@ -91,11 +94,11 @@ class Counters:
 class HalfFailures(unittest.TestCase):
     def check_row(self, row: Row) -> None:
         self.noted_at, self.verdict = time.monotonic(), ""
-        with ProductionGrid(FAULTY, row.on_disk) as self.grid:
+        with ProductionGrid(FAULTY, row.on_disk, row.is_slow) as self.grid:
             self.wait_until_healthy()
             with contextlib.closing(Counters(self.grid)) as self.counters:
                 self.counters.wait_for_progress(PATIENCE_S)
-                checks = [self.check_verdict, self.check_late_stop]
+                checks = [self.check_verdict] if row.is_slow else [self.check_verdict, self.check_late_stop]
                 if row.on_disk:  # a cut link makes a copy stale at an unknown moment
                     checks.append(self.check_early_stop)
                 for check in [self.check_verdict_and_stop] if case.is_short_run() else checks:
@@ -110,6 +113,22 @@ class HalfFailures(unittest.TestCase):
                     self.wait_until_healthy()
                     self.counters.wait_for_progress(SERVE_S)
             self.counters.pool.join()
+
+    def test_snapshots_disk_that_hangs_blocks_no_restart(self) -> None:
+        """A server tests its disks when it starts, so the second stop finds that test stuck."""
+        with ProductionGrid(FAULTY, ("snapshots",)) as grid:
+
+            def has_two_copies() -> bool:
+                idle(1)
+                return [node.get("copies") for node in grid.mcomp("status", timeout_s=3)] == [2] * len(HOSTS)
+
+            wait_until(has_two_copies)
+            with grid.disk.frozen():
+                for _ in range(2):
+                    grid.services[FAULTY].terminate()
+                    wait_for_end(grid.services[FAULTY])
+                    grid.start(FAULTY)
+                    wait_until(has_two_copies)
 
     def note(self, text: str) -> None:
         before, self.noted_at = self.noted_at, time.monotonic()
