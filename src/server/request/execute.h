@@ -30,6 +30,10 @@ struct executor {
 /** Validates and executes a request. Updates the statistics if it completes. */
 enum execute_result execute(const struct executor *executor, const struct wire_request *request, struct reply *reply);
 
+/** Returns true if the journal fails, and lacks records before `position`, so that a reply could not leave. UINT64_MAX
+ *  stands for all records so far. */
+bool execute_awaits_failed_journal(const struct node *node, uint64_t position);
+
 /** Returns true for a read or write. */
 static inline bool is_plain(const struct request *request)
 {

@@ -445,7 +445,12 @@ enum execute_result run_holders(const struct executor *executor, const struct wi
     enum lockmgr_result outcome = LOCKMGR_DONE;
     acquire_service(locks, executor->writer);
     enum mcomp_status status = find_word(executor, reply->caller, request, &args, &err);
-    if (status == MCOMP_OK)
+    const struct node *node = executor->node;
+    if (status == MCOMP_OK && node->journal &&
+        execute_awaits_failed_journal(node,
+                                      segment_journal_required_position(node->segment, args.address - node->base, 8)))
+        outcome = LOCKMGR_RETRY; /* execute() replaces this error with that of the journal. */
+    else if (status == MCOMP_OK)
         outcome = lockmgr_watch(locks->owners, lock_conn_of(reply->caller), args.address, params->seen, params->wait_ms,
                                 clock_mono_ns(), retained);
     release_service(locks);

@@ -609,9 +609,11 @@ class Startup(unittest.TestCase):
             is_refused("dict", "put", "one", "key", "other")
             is_refused("read", 1800 << 10, 5)
             is_refused("read", 1800 << 10, 50000)
+            is_refused("lock", "list", hex(1800 << 10))
             self.assertEqual((self.read(grid), grid.mcomp("dict", "get", "one", "key").stdout), (b"saved", b"value\n"))
             with Connection(grid.port()) as reader:
                 saved, later = {"address": 100, "length": 5}, {"address": 1800 << 10, "length": 5}
+                self.assertIn("cannot write its journal", reader.call("watch", **saved)["message"])
                 self.assertEqual(reader.call("multi", reads=[saved])["multi"]["data"], [b"saved"])
                 self.assertIn("cannot write its journal", reader.call("multi", reads=[saved, later])["message"])
                 self.assertIn(
@@ -619,6 +621,8 @@ class Startup(unittest.TestCase):
                     reader.call("multi", reads=[saved], writes=[{"address": 8, "data": b"x"}])["message"],
                 )
             self.assertRaises(Closed, waiting.receive)  # the node closes the connection, so that the client can retry
+            lock = ("lock", "new", "--wait", "1s", "--timeout", "1s", "--", "true")
+            wait_until(lambda: b"cannot write its journal" in grid.mcomp(*lock, check=False).stderr)
             before = renewals()
             wait_until(lambda: renewals() > before + 3)  # three renewals per lease
             self.assertEqual(
