@@ -309,6 +309,16 @@ class Data(DevCase):
         found = self.output(dev, "dict", "get", "values", "before", "after", *stored)
         self.assertEqual((found.count(value), len(found.splitlines())), (len(stored), len(stored) + 2))
 
+    def test_doctor_names_a_journal_that_cannot_fit(self):
+        if os.geteuid() != 0:
+            self.skipTest("needs root, to mount a disk")
+        disk = Disk(self.data.with_name("disk"))
+        self.addCleanup(disk.unmount)
+        with tempfile.TemporaryFile(dir=disk.path) as filler:
+            os.posix_fallocate(filler.fileno(), 0, shutil.disk_usage(disk.path).free - (40 << 20))
+            dev = self.start("--nodes", 1, "--size", "16MiB", "--data", disk.path)
+            self.assertIn("the journal will outgrow its disk", dev.call("doctor").stdout)
+
     def test_two_copies_keep_their_data(self):
         dev = self.start("--copies", 2, "--size", "4MiB", "--data", self.data)
         self.output(dev, "dict", "put", "runs", "count", 1)

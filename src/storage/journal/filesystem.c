@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/ioctl.h>
+#include <sys/stat.h>
 #include <sys/vfs.h>
 #include <unistd.h>
 
@@ -33,6 +34,15 @@ bool journal_filesystem_is_volatile(const char *directory)
         if (errno != ENOENT || strcmp(existing, ".") == 0 || strcmp(existing, "/") == 0)
             return false;
     return (uint32_t)info.f_type == TMPFS_MAGIC || (uint32_t)info.f_type == RAMFS_MAGIC;
+}
+
+/** Returns true if the holes of a sparse file exceed the free space. */
+static bool exceeds_free_space(int fd)
+{
+    struct stat file;
+    struct statfs disk;
+    return fstat(fd, &file) == 0 && fstatfs(fd, &disk) == 0 && disk.f_blocks > 0 &&
+           (uint64_t)file.st_size > (uint64_t)file.st_blocks * 512 + (uint64_t)disk.f_bavail * (uint64_t)disk.f_bsize;
 }
 
 static const char *find_warning(int fd)
@@ -60,6 +70,9 @@ const char *journal_filesystem_warning(const char *directory, const char *name)
     if (fd < 0)
         return NULL;
     const char *warning = find_warning(fd);
+    if (!warning && exceeds_free_space(fd))
+        warning =
+            "the journal will outgrow its disk, which stops all changes: free some space or lower journal_size, and restart the server";
     close(fd);
     return warning;
 }
