@@ -274,7 +274,8 @@ static enum mcomp_status allocate(const struct object *object, uint64_t has, uin
 {
     uint64_t at = has / MAP_ALIGNMENT * MAP_ALIGNMENT;
     bool uses = !object->is_filled_next || has > 0 || gets_huge_pages(object);
-    if (has >= bytes || (uses && prefault_allocate(object->base + at, bytes - at)))
+    struct stat st; /* Some of Oracle's kernels give the number of MADV_POPULATE_WRITE another meaning, and succeed without allocating. */
+    if (has >= bytes || (uses && prefault_allocate(object->base + at, bytes - at) && fstat(object->fd, &st) == 0 && (uint64_t)st.st_blocks * 512 >= bytes))
         return MCOMP_OK;
     while (at < bytes) {
         uint64_t step = bytes - at < ALLOCATE_STEP_BYTES ? bytes - at : ALLOCATE_STEP_BYTES;
