@@ -303,6 +303,19 @@ class OneComputer(RunningCase):
             self.follow(self.plan("remove", "127.0.0.2"))
         self.assertNotIn("127.0.0.2", self.list_hosts())
 
+    @case.only_in_full_runs
+    def test_steps_for_two_dead_machines(self) -> None:
+        self.addCleanup(lambda: [path.unlink() for path in pathlib.Path("/dev/shm").glob(f"mcomp.{self.name}.*")])
+        self.init("two-copies", "127.0.0.1", "127.0.0.2", "127.0.0.3")
+        for i in 1, 2, 3:
+            self.shell(f"mcomp -c 'my lab/mcomp.cfg' run --host 127.0.0.{i} &")
+        self.wait_for_copies()
+        for i in 2, 3:
+            self.mcomp("run", "--host", f"127.0.0.{i}", "--signal", "stop")
+        done = run("machine", "replace", "127.0.0.2", "127.0.0.4", "--force", "--timeout", "5s", config=self.config)
+        self.assertIn("127.0.0.3 does not respond: skip its commands", done.stderr)
+        self.assertIn("or the council has no majority", done.stdout)
+
     def test_one_supervisor(self) -> None:
         self.change_trial_grid("")
 

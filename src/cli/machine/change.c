@@ -219,7 +219,8 @@ static enum mcomp_status check_grid(struct change *self, struct err *err)
             cli_message(self->cli, "warning: %s", err->text);
             return MCOMP_OK;
         }
-        for (uint32_t i = 0; code == MCOMP_OK && i < plan->before.count; i++)
+        const bool has_steps = code == MCOMP_OK || (code == MCOMP_FAILED_PRECONDITION && self->settings->force);
+        for (uint32_t i = 0; has_steps && i < plan->before.count; i++)
             if (i != plan->departing && !preflight_is_up(&self->state, plan, i))
                 cli_message(
                     self->cli,

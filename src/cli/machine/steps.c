@@ -326,8 +326,10 @@ static void apply_plan(struct builder *self)
     } else {
         update_machines(self);
     }
-    self->heading = input->is_unsafe ? "Wait for the grid. If a node stays lost, 'mcomp recover' shows your choices:"
-                                     : "Wait for the grid:";
+    self->heading =
+        input->is_unsafe
+            ? "Wait for the grid. If a node stays lost, or the council has no majority,\n'mcomp recover' shows your choices:"
+            : "Wait for the grid:";
     wait_for_grid(self);
     self->heading =
         "Take a snapshot, which can fail while the processes settle. Like any other,\nit replaces the oldest one that snapshot.keep retains:";
