@@ -92,6 +92,11 @@ uint64_t journal_writer_busy_ns(const struct journal_writer *writer)
     return began_ns && now_ns > began_ns ? now_ns - began_ns : 0;
 }
 
+uint64_t journal_writer_slow_sync_ns(const struct journal_writer *writer)
+{
+    return atomic_load(&writer->slow_history) & 1 ? atomic_load(&writer->slow_sync_ns) : 0;
+}
+
 void journal_writer_check_disk(struct journal_writer *writer)
 {
     bool stopping = atomic_load(&writer->stopping);

@@ -68,6 +68,9 @@ void journal_writer_check_disk(struct journal_writer *writer);
 /** Returns for how long the write or sync in progress has run, or 0. Any thread. */
 uint64_t journal_writer_busy_ns(const struct journal_writer *writer);
 
+/** Returns the duration of the last sync if that was slow, or 0. Any thread. */
+uint64_t journal_writer_slow_sync_ns(const struct journal_writer *writer);
+
 /** Returns the durable position that is stored in the file's header. It catches up with the last change within a
  *  second. Thread-safe. */
 uint64_t journal_writer_recorded_position(const struct journal_writer *writer);

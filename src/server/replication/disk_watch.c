@@ -7,6 +7,9 @@
 #define LATE_NS UINT64_C(1000000000)
 /* A disk hangs if it alone is late for this many checks: 2 s for the partner's, and 3 s in all for the primary's. */
 #define STALLED_CHECKS 20u
+/* A partner may sync its header and an earlier block before the one that the primary waits for. */
+#define GRACE_SYNCS 2u
+#define GRACE_CHECKS_MAX 100u
 #define PROBATION_FIRST_NS UINT64_C(10000000000)
 #define PROBATION_LAST_NS UINT64_C(600000000000)
 #define FORGIVEN_NS UINT64_C(3600000000000) /* After this long without a failure, the next one counts as the first. */
@@ -14,6 +17,8 @@
 enum disk_verdict disk_watch_check(struct disk_watch *watch, const struct disk_sample *sample)
 {
     bool partner_stalls = sample->partner_is_behind && !sample->partner_has_moved;
+    uint64_t grace = GRACE_SYNCS * sample->own_sync_ns / DISK_WATCH_CHECK_NS;
+    watch->partner_grace = grace < GRACE_CHECKS_MAX ? (uint32_t)grace : GRACE_CHECKS_MAX;
     watch->own_is_late = sample->own_busy_ns >= LATE_NS && !DEFECT(STALL_REMOVES_BACKUP);
     watch->partner_stalled = partner_stalls && !watch->own_is_late ? watch->partner_stalled + 1 : 0;
     /* A slow partner does not move at every check, so a check without progress is not counted, but does not start over
@@ -24,7 +29,9 @@ enum disk_verdict disk_watch_check(struct disk_watch *watch, const struct disk_s
         return DISK_OF_PRIMARY_HANGS;
     if (has_error && !partner_stalls)
         return DISK_OF_PRIMARY_FAILS;
-    return watch->partner_stalled >= STALLED_CHECKS && !DEFECT(HUNG_BACKUP_KEPT) ? DISK_OF_PARTNER_HANGS : DISKS_USABLE;
+    return watch->partner_stalled >= STALLED_CHECKS + watch->partner_grace && !DEFECT(HUNG_BACKUP_KEPT)
+               ? DISK_OF_PARTNER_HANGS
+               : DISKS_USABLE;
 }
 
 void disk_probation_report_failure(struct disk_probation *probation, uint64_t now_ns)

@@ -14,6 +14,7 @@
 struct disk_sample {
     bool own_fails;         /* Its own journal refuses changes. */
     uint64_t own_busy_ns;   /* Age of its own write or sync in progress, or 0. */
+    uint64_t own_sync_ns;   /* Duration of its own last sync if that was slow, or 0. */
     bool partner_is_behind; /* The partner has not synced all records that were sent. */
     bool partner_has_moved; /* It has synced some since the last check. */
 };
@@ -23,6 +24,7 @@ struct disk_sample {
 struct disk_watch {
     uint32_t partner_stalled; /* Consecutive checks in which only the partner's disk made no progress. */
     uint32_t own_stalled;     /* Likewise for the primary's disk. */
+    uint32_t partner_grace;   /* Extra checks that the partner gets, because the primary's disk is slow too. */
     bool own_is_late;
 };
 #define DISK_WATCH_CHECK_NS UINT64_C(100000000) /* interval between checks */

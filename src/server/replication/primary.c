@@ -623,8 +623,8 @@ static void check_slow_partner(struct primary *primary, uint64_t moved)
  *  Withdraws the proposal if it recovers. */
 static void check_lost_backup(struct primary *primary)
 {
-    bool lost = primary->unresponsive_checks >= CHECKS_LOST || primary->partner_rejected ||
-                primary->partner_disk_hangs || atomic_load(&primary->disable_requested);
+    bool lost = primary->unresponsive_checks >= CHECKS_LOST + primary->disks.partner_grace ||
+                primary->partner_rejected || primary->partner_disk_hangs || atomic_load(&primary->disable_requested);
     if (lost == primary->removal_proposed || atomic_load(&primary->mode) != PARTNER_PAIRED)
         return;
     primary->removal_proposed = lost;
@@ -649,6 +649,7 @@ static void check_disks(struct primary *primary, uint64_t moved)
     enum primary_mode mode = atomic_load(&primary->mode);
     const struct disk_sample sample = {.own_fails = journal_writer_refuses_changes(journal),
                                        .own_busy_ns = journal_writer_busy_ns(journal),
+                                       .own_sync_ns = journal_writer_slow_sync_ns(journal),
                                        .partner_is_behind = primary->recording && partner->has_journal &&
                                                             partner->synced < primary->sender.next,
                                        .partner_has_moved = moved > 0};

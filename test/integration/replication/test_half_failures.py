@@ -33,7 +33,7 @@ class Row(NamedTuple):
     cause: str  # regular expression for the kind and text of a cause in the verdict
     on_disk: tuple[str, ...] = ()
     can_lose_machine: bool = False  # even if the verdict does not promise it
-    is_slow: bool = False  # takeovers and stops may then take longer than promised
+    is_slow: bool = False  # the promised times assume disks of normal speed
 
 
 DISK_FAULTS = {
@@ -94,6 +94,7 @@ class Counters:
 class HalfFailures(unittest.TestCase):
     def check_row(self, row: Row) -> None:
         self.noted_at, self.verdict = time.monotonic(), ""
+        self.serve_s, self.verdict_s = (PATIENCE_S, PATIENCE_S) if row.is_slow else (SERVE_S, VERDICT_S)
         with ProductionGrid(FAULTY, row.on_disk, row.is_slow) as self.grid:
             self.wait_until_healthy()
             with contextlib.closing(Counters(self.grid)) as self.counters:
@@ -111,7 +112,7 @@ class HalfFailures(unittest.TestCase):
                         self.grid.start(FAULTY)
                     self.note("the fault is gone")
                     self.wait_until_healthy()
-                    self.counters.wait_for_progress(SERVE_S)
+                    self.counters.wait_for_progress(self.serve_s)
             self.counters.pool.join()
 
     def test_snapshots_disk_that_hangs_blocks_no_restart(self) -> None:
@@ -153,9 +154,9 @@ class HalfFailures(unittest.TestCase):
 
     def check_serving(self) -> None:
         """Also takes locks, since a server records their numbers on its state disk."""
-        deadline = time.monotonic() + SERVE_S
-        self.counters.wait_for_progress(SERVE_S)
-        with mcomp.Grid(str(self.grid.config), timeout=SERVE_S) as client:
+        deadline = time.monotonic() + self.serve_s
+        self.counters.wait_for_progress(self.serve_s)
+        with mcomp.Grid(str(self.grid.config), timeout=self.serve_s) as client:
             for node in NODES:
                 with client.lock(node * SEGMENT_BYTES + SEGMENT_BYTES // 2):
                     pass
@@ -163,7 +164,7 @@ class HalfFailures(unittest.TestCase):
         self.note("all nodes serve")
 
     def check_verdict(self, row: Row) -> None:
-        deadline = time.monotonic() + VERDICT_S
+        deadline = time.monotonic() + self.verdict_s
         self.check_serving()
         while True:
             health = self.read_view()["health"]
@@ -171,7 +172,7 @@ class HalfFailures(unittest.TestCase):
             is_named = any(re.search(row.cause, cause) and HOSTS[FAULTY] in cause for cause in causes)
             if is_named or time.monotonic() > deadline:
                 break
-        self.counters.wait_for_progress(SERVE_S)
+        self.counters.wait_for_progress(self.serve_s)
         self.assertTrue(is_named or health["can_lose_machine"], f"the verdict does not name the cause: {causes}")
         if not is_named or row.can_lose_machine:
             self.lose_each_machine()
@@ -181,7 +182,7 @@ class HalfFailures(unittest.TestCase):
         for machine in sorted(NODES, key=lambda machine: machine == FAULTY):
             self.grid.mcomp("copies", "--wait", PATIENCE)
             with self.grid.machine_lost(machine):
-                self.counters.wait_for_progress(SERVE_S)
+                self.counters.wait_for_progress(self.serve_s)
                 self.note(f"all nodes serve without machine {machine}")
             if machine != FAULTY:
                 self.grid.start(machine)

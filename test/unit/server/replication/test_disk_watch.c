@@ -59,6 +59,15 @@ static void test_stall_of_both_disks_removes_neither(void **state)
         20);
 }
 
+static void test_partner_may_be_as_slow_as_the_primary(void **state)
+{
+    (void)state;
+    struct disk_sample sample = {.own_sync_ns = 3 * S / 2, .partner_is_behind = true};
+    assert_int_equal(checks_until(&(struct disk_watch){0}, sample, DISK_OF_PARTNER_HANGS), 50);
+    sample.own_sync_ns = 3600 * S;
+    assert_int_equal(checks_until(&(struct disk_watch){0}, sample, DISK_OF_PARTNER_HANGS), 120);
+}
+
 static void test_probation_doubles_with_each_failure(void **state)
 {
     (void)state;
@@ -81,6 +90,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_one_bad_disk_is_given_up),
         cmocka_unit_test(test_stall_of_both_disks_removes_neither),
+        cmocka_unit_test(test_partner_may_be_as_slow_as_the_primary),
         cmocka_unit_test(test_probation_doubles_with_each_failure),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
