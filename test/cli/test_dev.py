@@ -319,6 +319,17 @@ class Data(DevCase):
             dev = self.start("--nodes", 1, "--size", "16MiB", "--data", disk.path)
             self.assertIn("the journal will outgrow its disk", dev.call("doctor").stdout)
 
+    def test_doctor_does_not_vouch_for_a_journal_on_a_bad_disk(self):
+        if os.geteuid() != 0:
+            self.skipTest("needs root, to mount a disk")
+        disk = Disk(self.data.with_name("disk"))
+        self.addCleanup(disk.unmount)
+        dev = self.start("--nodes", 1, "--size", "16MiB", "--data", disk.path)
+        wait_until(lambda: re.search("ok +journal", dev.call("doctor").stdout))
+        with disk.filled():
+            report = wait_until(lambda: re.search("(?s).*BAD +disk.*", dev.call("doctor").stdout))
+            self.assertNotRegex(report[0], "ok +journal")
+
     def test_two_copies_keep_their_data(self):
         dev = self.start("--copies", 2, "--size", "4MiB", "--data", self.data)
         self.output(dev, "dict", "put", "runs", "count", 1)

@@ -290,6 +290,9 @@ static enum cli_exit poll_and_show(const struct cli *cli, struct process_report 
         is_done = wait_ns == 0 || check_redundancy(processes, count, &err) == MCOMP_OK;
     } while (!is_done && pause_for_poll(start_ns, wait_ns));
     enum cli_exit code = print_processes(cli, processes, count);
+    for (uint32_t i = 0; wait_ns && is_done && i < count; i++)
+        if (process_check_disks(processes[i].grid, processes[i].node, processes[i].timeout_ms, &err) != MCOMP_OK)
+            cli_message(cli, "warning: %s", err.text);
     return is_done ? code : cli_quit(cli, CLI_FAILED, "%s", err.text);
 }
 

@@ -142,6 +142,16 @@ enum mcomp_status process_check_vote(struct mcomp *homes, uint32_t node, uint32_
     return MCOMP_OK;
 }
 
+enum mcomp_status process_check_disks(struct mcomp *handle, uint32_t node, uint32_t timeout_ms, struct err *err)
+{
+    struct process_query query = {.grid = handle, .node = node, .timeout_ms = timeout_ms};
+    (void)query_process(&query);
+    if (!query.state.disk_problem[0])
+        return MCOMP_OK;
+    return err_set(err, MCOMP_UNAVAILABLE, "node %" PRIu32 " has a bad disk (%s). See 'mcomp doctor'", node,
+                   query.state.disk_problem);
+}
+
 struct node_task {
     struct process_survey *survey;
     struct mcomp *grid; /* NULL if no process serves the node. */

@@ -68,6 +68,11 @@ const char *process_format_name(uint32_t node, bool second, bool is_serving, cha
 MUST_CHECK enum mcomp_status process_check_vote(struct mcomp *homes, uint32_t node, uint32_t timeout_ms,
                                                 struct err *err);
 
+/** Checks that a process reports no failed test of its disks. `handle` is from mcomp_open_processes().
+ *  Errors: UNAVAILABLE if it does. */
+MUST_CHECK enum mcomp_status process_check_disks(struct mcomp *handle, uint32_t node, uint32_t timeout_ms,
+                                                 struct err *err);
+
 /** Explains why a node is not served, if exactly one of its processes responds. Returns false, and reports nothing, in
  *  other cases. */
 bool process_survey_explain_outage(const struct process_survey *survey, uint32_t node, struct findings *findings);

@@ -393,6 +393,8 @@ static void check_journals(struct doctor *doctor, const struct checked_process *
     }
     if (lax)
         check_marks(doctor, patients, count);
+    if (causes_find(doctor->findings.causes, CAUSED_BY_DISK, MCOMP_NO_NODE)) /* An idle journal has not noticed it yet. */
+        whole = 0;
     if (doctor->config->copies > 1)
         disks_check(&doctor->findings, doctor->disks, count);
     else if (known && whole == known && !is_mode_known)

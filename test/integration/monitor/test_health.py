@@ -13,7 +13,7 @@ from lib import case
 from lib.grid import Grid, Port
 from lib.incidents import INCIDENTS, SEGMENT_BYTES, IncidentGrid
 from lib.replicated import HOME
-from lib.waiting import wait_until
+from lib.waiting import PATIENCE, wait_until
 
 
 def wait_for_output(grid: Grid, pattern: str, *command: str, incident: str = "") -> str:
@@ -69,6 +69,7 @@ class Health(unittest.TestCase):
         self.assertEqual(done.returncode, 1)
         self.assertRegex(done.stdout, rb"BAD +disk +machine 127.0.0.3 cannot write to its disk \(snapshot directory")
         self.assertNotIn(b"survive the loss of a machine", done.stdout)
+        self.assertIn(b"warning: node 2 has a bad disk (snapshot", grid.mcomp("copies", "--wait", PATIENCE).stderr)
         blocker.unlink()
         wait_for_output(grid, "it can lose any one machine", "status")
 
