@@ -16,7 +16,7 @@ endfunction()
 
 mixed_test(integration-mixed_short --seed 25 --seconds 0 --steps 0 --durability journal-always --no-upgrade
   --actions change_key put_keys expire_keys put_jobs finish_jobs append transact toggle_lock
-  --first write_concurrently verify_snapshot cut_power restore_grid)
+  --first update_array write_concurrently put_burst reduce_array pace_writer verify_snapshot cut_power restore_grid)
 
 mixed_test(integration-mixed)
 set_tests_properties(integration-mixed PROPERTIES TIMEOUT 86400 LABELS "faults/mixed;long")

@@ -121,7 +121,7 @@ def verify_past(run: Scenario, source: str, requested: float = 0) -> None:
             return
         finally:
             server.terminate()
-    run.model.expect_past_state(state, cut - slack, requested or cut + slack, source)
+    run.verify_past_state(state, cut - slack, requested or cut + slack, source)
     run.backups = [*run.backups[-3:], Backup(source if requested and requested - cut < 2 else file, file, state)]
 
 

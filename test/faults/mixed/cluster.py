@@ -132,6 +132,7 @@ class Cluster:
         self._execute([f"{self.top}/new/mcomp", "init", "--name=mixed", *options, *self.hosts])
         self.edit_config(r"^server .*", "")
         self.edit_config(r"\Z", 'server { shrink_after = "1min"  io_threads = 1 }\n')
+        self.edit_config(r"\bkeep = ", 'preserve_limit = "4MiB"  keep = ')
         if setup.starts_old:
             flags = "large_values", "protect_structures", "small_structures", "strict_names"
             self.edit_config("^defaults .*", 'migration = "full"' + "".join(f"\n{flag} = true" for flag in flags))
@@ -147,6 +148,7 @@ class Cluster:
             "io_threads": rng.choice("112"),
             "interval": rng.choice(["2s", "10min"]),
             "keep": "5",
+            "preserve_limit": "4MiB" if self.setup.starts_old else rng.choice(["256KiB", "1MiB", "4MiB"]),
         }
         for key, value in self.settings.items():
             self.edit_config(rf"\b{key} = \S+", f'{key} = "{value}"')
@@ -227,13 +229,13 @@ class Cluster:
         (self.machines.top / host / "log").rename(self.top / f"{host}.{time.strftime('%H%M%S')}.log")
         self.machines.destroy(host)
 
-    def set_disk_faults(self, host: str, *kinds: str) -> None:
-        """Switches on these faults of weak_disk.c, and switches off the others."""
+    def set_disk_faults(self, host: str, *kinds: str, delay_ms: int = 0) -> None:
+        """Switches on these faults of weak_disk.c, and switches off the others. `delay_ms` is for "slow"."""
         directory = self.machines.top / host / "disk"
         for switch in directory.glob("[a-z]*"):
             switch.unlink()
         for kind in kinds:
-            (directory / kind).touch()
+            (directory / kind).write_text(str(delay_ms) if kind == "slow" and delay_ms else "")
 
     def set_links(self, links: list[tuple[str, str]], *, are_cut: bool) -> None:
         for sender, receiver in links:

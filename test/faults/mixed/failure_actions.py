@@ -85,6 +85,19 @@ def break_disk(run: Scenario) -> None:
     disturb(run, f"{kinds} on the disk of {host}", lambda: set_faults(*kinds), set_faults, longest_s=8)
 
 
+@action(1, when=lambda cluster: cluster.setup.has_journal)
+def slow_all_disks(run: Scenario) -> None:
+    cluster, delays = run.cluster, {host: run.rng.choice([300, 800, 1500]) for host in run.cluster.hosts}
+
+    def set_faults(*kinds: str) -> None:
+        for host, delay_ms in delays.items():
+            cluster.set_disk_faults(host, *kinds, delay_ms=delay_ms)
+
+    cluster.heal()
+    disturb(run, f"syncs that take {delays} ms", lambda: set_faults("slow", "shared"), set_faults, longest_s=10)
+    run.counts["slow disks"] += 1
+
+
 @action(2, when=lambda cluster: len(cluster.hosts) > 1)
 def cut_links(run: Scenario) -> None:
     host, *others = run.rng.sample(run.cluster.hosts, run.rng.randint(2, len(run.cluster.hosts)))
@@ -176,7 +189,7 @@ def lose_all_memory(run: Scenario) -> None:
     start, period = lose_memory(run, run.cluster.hosts)
     run.cluster.heal()
     state = run.read_state()
-    run.model.expect_past_state(state, *period, "the grid after a power cut")
+    run.verify_past_state(state, *period, "the grid after a power cut")
     run.rewind(start, state)
 
 
@@ -211,7 +224,7 @@ def lose_node_memory(run: Scenario) -> None:
             }
         names = {name for name in names if "by name" not in warnings or f"/{strip_kind(name)[:2]}" not in warnings}
         run.has_lost_space = True
-    if versions and all(new.atomicity is not Atomicity.NONE for _, new in versions):
+    if run.can_compare(*period):
         states = [version.state for pair in versions for version in pair]
         expect_state(state, *states, model.state, names=names, what=f"after {host} lost its memory")
     run.rewind(start, state)

@@ -20,7 +20,8 @@ from mcomp._base import wire
 
 MIB, PAGE = 1 << 20, 4096
 CACHE = "dict/cache"  # may evict any entry
-REGIONS = ("r", "r:2", "mein Feld", "array", "array é")  # the plain regions that belong to the model
+ARRAYS = ("array", "array é")
+REGIONS = ("r", "r:2", "mein Feld", *ARRAYS)  # the plain regions that belong to the model
 EXPIRING = "expiring:"  # the prefix of keys that the model omits, since they are about to expire
 LOG_RETAINED_BYTES = 60000  # beyond this, even the smallest log may discard entries
 HALF_CREATED = "was still being created|the dictionary is incomplete"  # in a snapshot, or in a full grid
@@ -170,14 +171,18 @@ class Model:
         successors = [*self.history[1:], Version(math.inf, math.inf, self.state, Atomicity.ALL)]
         return [(old, new) for old, new in zip(self.history, successors) if old.start <= end and new.end >= start]
 
+    def is_known(self, start: float, end: float) -> bool:
+        """Returns True if the history limits what the grid contained at each instant of this period."""
+        versions = self.list_versions(start, end)
+        is_covered = bool(versions) and self.history[0].start <= start
+        return is_covered and all(new.atomicity is not Atomicity.NONE or new.start > end for _, new in versions)
+
     def expect_past_state(self, actual: State, start: float, end: float, what: str) -> None:
-        """Checks that the grid had this state at one instant of the period, unless that is before the history."""
+        """Checks that the grid had this state at one instant of a known period."""
         differences = []
         for old, new in reversed(self.list_versions(start, end)):
-            atomicity = new.atomicity if new.start <= end else Atomicity.ALL
-            states = [old.state] if atomicity is Atomicity.ALL else [new.state, old.state]
+            states = [old.state] if new.start > end or new.atomicity is Atomicity.ALL else [new.state, old.state]
             differences.append(find_difference(actual, *states))
-            if atomicity is Atomicity.NONE or not differences[-1]:
+            if not differences[-1]:
                 return
-        if differences:
-            raise AssertionError(f"{what} equals none of the {len(differences)} states of its time: {differences[0]}")
+        raise AssertionError(f"{what} equals none of the {len(differences)} states of its time: {differences[0]}")

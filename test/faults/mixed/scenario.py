@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import collections
 import datetime
 import random
 import time
@@ -62,6 +63,7 @@ class Scenario:
         # An idle region on each node makes memory short, so that parts move and shrink within a few steps.
         self.ballast_bytes = rng.choice([0, setup.segment_bytes - 4 * MIB]) if setup.nodes > 1 else 0
         self.faults: list[str] = []
+        self.counts: collections.Counter[str] = collections.Counter()  # of what test_mixed.MINIMUMS names
         self.backups: list[Backup] = []
         self.handles: dict[str, Any] = {}
         self.locks: dict[str, Any] = {}
@@ -147,6 +149,16 @@ class Scenario:
 
     def verify(self, what: str) -> None:
         model.expect_state(self.read_state(), self.model.state, what=what)
+
+    def can_compare(self, start: float, end: float) -> bool:
+        """Returns True if the model knows this period. Counts the comparison that the caller then makes."""
+        is_known = self.model.is_known(start, end)
+        self.counts["comparisons of the past" if is_known else "skipped comparisons"] += 1
+        return is_known
+
+    def verify_past_state(self, actual: State, start: float, end: float, what: str) -> None:
+        if self.can_compare(start, end):
+            self.model.expect_past_state(actual, start, end, what)
 
     def was_disturbed(self, start: float) -> bool:
         """Returns True during a failure, or if a busy machine has caused a takeover since about `start`."""

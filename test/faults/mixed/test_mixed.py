@@ -9,6 +9,7 @@ its logs, and each fault needs a test of its own. Adding an action changes the s
 from __future__ import annotations
 
 import argparse
+import collections
 import contextlib
 import dataclasses
 import itertools
@@ -25,7 +26,8 @@ import unittest
 from multiprocessing.connection import Connection
 from pathlib import Path
 
-import concurrent_actions  # noqa: F401 (registers its action)
+import array_actions  # noqa: F401 (registers its actions)
+import concurrent_actions  # noqa: F401 (registers its actions)
 from admin_actions import ask_doctor
 from cluster import LAST_RELEASE, Cluster, Setup
 from failure_actions import upgrade
@@ -35,6 +37,15 @@ from scenario import ACTIONS, Scenario
 
 DURABILITIES = ("snapshots", "journal-1s", "journal-always", "two-copies", "two-copies-journal")
 WARM_UP_STEPS = 20
+# A run fails if it has fewer of these for each 10,000 steps, since it would then prove little.
+MINIMUMS = {
+    "comparisons of the past": 100,
+    "updates": 50,
+    "reductions": 20,
+    "bursts": 20,
+    "paced snapshots": 5,
+    "slow disks": 1,
+}
 CRASH = r"killed by signal (?!9 |15 )|op=watchdog|Sanitizer"
 
 
@@ -61,7 +72,7 @@ def run_steps(run: Scenario, options: argparse.Namespace) -> None:
 
 
 def run_seed(seed: int, setup: Setup, options: argparse.Namespace, results: Connection) -> None:
-    """Sends the number of steps and the faults. Must have its own process, which it ends."""
+    """Sends the number of steps, the faults and the counts. Must have its own process, which it ends."""
     top = Path(tempfile.mkdtemp(prefix=f"mcomp-mixed-{seed}-", dir="/var/tmp"))  # journals refuse a tmpfs
     os.environ.update(XDG_CONFIG_HOME=str(top), TMPDIR=str(top))
     actions = [name for name in ACTIONS if name == "put_keys" or random.Random(f"{seed}/{name}").random() < 0.55]
@@ -83,7 +94,7 @@ def run_seed(seed: int, setup: Setup, options: argparse.Namespace, results: Conn
         print(*(f"FAULT at {fault}" for fault in run.faults), f"steps and logs: {top}", sep="\n", flush=True)
     else:
         shutil.rmtree(top)
-    results.send((run.steps, run.faults))
+    results.send((run.steps, run.faults, run.counts))
     os._exit(0)  # the clients would wait for the grid to take back their locks and jobs
 
 
@@ -118,22 +129,31 @@ def main() -> int:
         return case.EXIT_SKIPPED
     logging.getLogger("mcomp").setLevel(logging.ERROR)
     deadline, total_steps, failed = time.monotonic() + options.seconds, 0, []
+    totals: collections.Counter[str] = collections.Counter()
     for seed in itertools.count(options.seed):
         start, setup = time.monotonic(), choose_setup(random.Random(seed), options)
         receiver, sender = multiprocessing.Pipe(duplex=False)
         process = multiprocessing.get_context("fork").Process(target=run_seed, args=(seed, setup, options, sender))
         process.start()
         sender.close()
-        steps, faults = receiver.recv()
+        steps, faults, counts = receiver.recv()
         process.join()
         total_steps += steps
+        totals += counts
         failed += [seed] * bool(faults)
         kind, verdict = "production" if setup.is_production else setup.durability, "FAILED" if faults else "ok"
         print(f"seed {seed}: {kind}, {steps} steps, {time.monotonic() - start:.0f} s: {verdict}", flush=True)
         if time.monotonic() > deadline or (failed and not options.keep_going):
             break
     print(f"{total_steps} steps; failed seeds: {failed or 'none'}")
-    return int(bool(failed))
+    print(", ".join(f"{count} {name}" for name, count in sorted(totals.items())))
+    is_restricted = options.actions or options.durability
+    too_few = [
+        name for name, least in MINIMUMS.items() if totals[name] < least * (total_steps // 10000) and not is_restricted
+    ]
+    if too_few:
+        print(f"FAULT: too few {', '.join(too_few)}")
+    return int(bool(failed or too_few))
 
 
 if __name__ == "__main__":

@@ -57,6 +57,8 @@ CALLS = {
 
 def attempt(verb: str, name: str, *arguments: str) -> tuple[object, str | None]:
     try:
+        if verb == "add_at":  # The region may be new each time.
+            return client.region(name).array().add_at([0], 1), None
         return CALLS[verb](open_structure(name), *arguments), None
     except mcomp.Error as error:
         return None, repr(error)
