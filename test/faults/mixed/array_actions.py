@@ -89,9 +89,12 @@ def pace_writer(run: Scenario) -> None:
         return
     run.cluster.heal()
     with run.cluster.connect(None) as admin:
+        array = run.open(name).array()
         start, taking = time.time(), run.background.submit(take_snapshot, admin)
         while not taking.done():
             add_to_range(run, name)
+            # The model's bookkeeping is slow, so most writes add nothing.
+            run.change("+= 0", {name: {}}, lambda: [operator.iadd(array, 0) for _ in range(20)], **BATCH)
     if error := taking.result():
         if "preserve_limit" in str(error) and not run.was_disturbed(start):
             run.report(f"a snapshot failed beside a writer: {error!r}")

@@ -148,7 +148,7 @@ class Cluster:
             "io_threads": rng.choice("112"),
             "interval": rng.choice(["2s", "10min"]),
             "keep": "5",
-            "preserve_limit": "4MiB" if self.setup.starts_old else rng.choice(["256KiB", "1MiB", "4MiB"]),
+            "preserve_limit": "4MiB" if self.setup.starts_old else rng.choice(["256KiB", "256KiB", "4MiB"]),
         }
         for key, value in self.settings.items():
             self.edit_config(rf"\b{key} = \S+", f'{key} = "{value}"')

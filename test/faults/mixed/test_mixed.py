@@ -37,13 +37,14 @@ from scenario import ACTIONS, Scenario
 
 DURABILITIES = ("snapshots", "journal-1s", "journal-always", "two-copies", "two-copies-journal")
 WARM_UP_STEPS = 20
-# A run fails if it has fewer of these for each 10,000 steps, since it would then prove little.
+# A run of at least COUNTED_STEPS proves too little if it has fewer of these for each COUNTED_STEPS.
+COUNTED_STEPS = 5000
 MINIMUMS = {
-    "comparisons of the past": 100,
+    "comparisons of the past": 35,
     "updates": 50,
-    "reductions": 20,
-    "bursts": 20,
-    "paced snapshots": 5,
+    "reductions": 15,
+    "bursts": 15,
+    "paced snapshots": 2,
     "slow disks": 1,
 }
 CRASH = r"killed by signal (?!9 |15 )|op=watchdog|Sanitizer"
@@ -149,7 +150,9 @@ def main() -> int:
     print(", ".join(f"{count} {name}" for name, count in sorted(totals.items())))
     is_restricted = options.actions or options.durability
     too_few = [
-        name for name, least in MINIMUMS.items() if totals[name] < least * (total_steps // 10000) and not is_restricted
+        name
+        for name, least in MINIMUMS.items()
+        if totals[name] < least * (total_steps // COUNTED_STEPS) and not is_restricted
     ]
     if too_few:
         print(f"FAULT: too few {', '.join(too_few)}")
