@@ -197,6 +197,8 @@ class Cluster:
         daemons = {}
         for path in (Path("/proc", name) for name in os.listdir("/proc") if name.isdigit()):
             with contextlib.suppress(*EXITED, PermissionError):
+                if (path / "comm").read_bytes() == b"disk-probe\n":
+                    continue
                 if os.readlink(path / "ns/pid") == namespace and (path / "exe").readlink().name in PROGRAMS[1:]:
                     daemons[int(re.findall(r"NSpid:.*\t(\d+)", (path / "status").read_text())[0])] = path
         return daemons
