@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """mcomp dev: the grid works, keeps its data if asked to, and leaves nothing behind however it stops."""
 
+import fcntl
 import glob
 import itertools
 import json
@@ -157,6 +158,12 @@ class Running(DevCase):
         self.assertEqual(self.output(dev, "add", 0, 0), "7\n")
         wait_until(lambda: dev.call("snapshot", "status", "--node", 1).returncode == 0, what="the snapshot process")
         self.assertEqual((dev.stop(), dev.find_leftovers()), (0, []))
+
+    def test_temporary_directory_is_locked_against_cleaning(self):
+        directory = os.open(self.start(*SMALL).ready["logs"], os.O_RDONLY)
+        self.addCleanup(os.close, directory)
+        with self.assertRaises(BlockingIOError):
+            fcntl.flock(directory, fcntl.LOCK_EX | fcntl.LOCK_NB)  # as systemd-tmpfiles does
 
     def test_a_process_that_keeps_failing_stops_the_grid(self):
         dev = self.start(*SMALL)

@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -240,6 +241,10 @@ static enum mcomp_status create_directory(struct workspace *workspace, struct er
         return err_sys(err, errno, "cannot create a directory in %s (set TMPDIR to use another)", parent);
     size_t bytes = strlen(path); /* below PATH_MAX, or mkdtemp() would have failed */
     memcpy(workspace->directory, path, bytes + 1);
+    /* systemd-tmpfiles deletes old files in /tmp, except in a locked directory. Not all file systems have locks. */
+    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd >= 0)
+        (void)flock(fd, LOCK_SH | LOCK_NB); /* stays open until the process exits */
     size_t data_bytes = strlen(workspace->data_path);
     if (pwrite(workspace->grid_lock_fd, workspace->data_path, data_bytes, DATA_PATH_OFFSET) != (ssize_t)data_bytes ||
         pwrite(workspace->grid_lock_fd, path, bytes, 0) != (ssize_t)bytes)
