@@ -18,8 +18,9 @@ on:
 permissions:
   contents: read
 
+# A new run cancels the pending one of its group, so only the runs of a pull request share a group.
 concurrency:
-  group: ${{ github.event_name }}-${{ github.ref }}
+  group: ${{ github.event_name == 'pull_request' && github.ref || github.run_id }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
