@@ -3,6 +3,7 @@
 
 import base64
 import hashlib
+import json
 import tarfile
 import zipfile
 from pathlib import Path
@@ -13,11 +14,11 @@ from portable.bundle import LIBRARIES, LICENSES, PROGRAMS, list_files
 WHEEL_TAG = f"py3-none-manylinux_{pins.GLIBC.replace('.', '_')}_{pins.MACHINE}"
 WHEEL = f"Wheel-Version: 1.0\nGenerator: mcomp\nRoot-Is-Purelib: false\nTag: {WHEEL_TAG}\n"
 METADATA = """\
-Metadata-Version: 2.1
+Metadata-Version: 2.4
 Name: mcomp-server
 Version: {version}
 Summary: The servers and the command line of the mcomp memory grid
-Classifier: License :: OSI Approved :: Apache Software License
+{licenses}
 Classifier: Operating System :: POSIX :: Linux
 Requires-Dist: mcomp=={version}
 Description-Content-Type: text/markdown
@@ -44,6 +45,15 @@ def write_tarball(tree: Path, name: str, output: Path) -> Path:
     return path
 
 
+def describe_licenses(directory: Path) -> str:
+    """Returns the metadata fields that name the licenses of mcomp and of all bundled libraries."""
+    names = {"Apache-2.0"} | {library["license"] for library in json.loads((directory / "libraries.json").read_text())}
+    expression = " AND ".join(f"({name})" if " " in name else name for name in sorted(names))
+    return "\n".join(
+        [f"License-Expression: {expression}", *(f"License-File: {path}" for path in list_files(directory))]
+    )
+
+
 def write_wheel(tree: Path, version: str, output: Path) -> Path:
     """Installers put `scripts` into PREFIX/bin and `data` into PREFIX, which gives the layout of the tarball."""
     name = f"mcomp_server-{version}"
@@ -51,7 +61,7 @@ def write_wheel(tree: Path, version: str, output: Path) -> Path:
     files = {f"{name}.data/scripts/{program}": (tree / "bin" / program).read_bytes() for program in PROGRAMS}
     for source, target in (LIBRARIES, f"{name}.data/data/{LIBRARIES}"), (LICENSES, f"{info}/licenses"):
         files |= {f"{target}/{path}": (tree / source / path).read_bytes() for path in list_files(tree / source)}
-    files[f"{info}/METADATA"] = METADATA.format(version=version).encode()
+    files[f"{info}/METADATA"] = METADATA.format(version=version, licenses=describe_licenses(tree / LICENSES)).encode()
     files[f"{info}/WHEEL"] = WHEEL.encode()
     record = ""
     for member, data in files.items():

@@ -77,7 +77,8 @@ def add_binary(toolchain: Toolchain, source: Path, tree: Path, name: str) -> Non
     copy_file(source, target)
     toolchain.run(f"{TARGET}-strip", "--strip-debug" if is_program else "--strip-unneeded", target)
     # Unlike RUNPATH, RPATH takes precedence over LD_LIBRARY_PATH.
-    rpath = f"$ORIGIN/../{LIBRARIES}" if is_program else "$ORIGIN"
+    # The second entry is for a wheel that is only unpacked, as in the cache to which uv can create symbolic links.
+    rpath = f"$ORIGIN/../{LIBRARIES}:$ORIGIN/../data/{LIBRARIES}" if is_program else "$ORIGIN"
     toolchain.run("patchelf", "--force-rpath", "--set-rpath", rpath, target)
     if target.name.startswith("libcrypto."):
         target.write_bytes(replace_prefix(target.read_bytes(), toolchain.prefix))
@@ -100,10 +101,11 @@ def add_licenses(toolchain: Toolchain, tree: Path) -> None:
         listed.append({key: package[key] for key in ("name", "version", "build", "license", "sha256")} | {"url": url})
         unknown -= {Path(file).name for file in package["files"]}
     for source in pins.SOURCES:
-        name = Path(source.name, source.license_file)
-        copy_file(toolchain.prefix / "sources" / name, tree / LICENSES / name)
-        listed.append({key: getattr(source, key) for key in ("name", "version", "license", "sha256", "url")})
-        unknown = {file for file in unknown if not file.startswith(f"{source.name}.")}
+        for file in source.license_files.split():
+            copy_file(toolchain.prefix / "sources" / source.name / file, tree / LICENSES / source.name / file)
+        origin = {"sha256": source.archive.sha256, "url": source.archive.url}
+        listed.append({key: getattr(source, key) for key in ("name", "version", "license")} | origin)
+        unknown = {file for file in unknown if file.partition(".so")[0] not in source.shared.split()}
     if unknown:
         raise ReleaseError(f"the programs need {', '.join(sorted(unknown))}: add the packages to pins.py")
     # The LGPL 3 is a supplement to the GPL 3, whose text raft lacks.

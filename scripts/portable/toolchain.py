@@ -71,14 +71,16 @@ class Toolchain:
             "CC": f"{TARGET}-gcc",
             **{tool.upper(): f"{TARGET}-{tool}" for tool in ("ar", "nm", "ranlib")},
             "CFLAGS": f"{CFLAGS} -ffile-prefix-map={TOP}=. -ffile-prefix-map={self.work}=.",
-            "LDFLAGS": LDFLAGS,
+            "CPPFLAGS": f"-I{self.prefix}/include",
+            "LDFLAGS": f"{LDFLAGS} -L{self.prefix}/lib -Wl,-rpath-link,{self.prefix}/lib",
+            "PREFIX": str(self.prefix),
             "PKG_CONFIG_LIBDIR": f"{self.prefix}/lib/pkgconfig",
             "PKG_CONFIG_PATH": f"{self.prefix}/lib/pkgconfig",
             "CMAKE_PREFIX_PATH": str(self.prefix),
         }
         return run(*command, cwd=cwd, env=environment)
 
-    def download(self, source: pins.Source) -> Path:
+    def download(self, source: pins.Download) -> Path:
         path = self.work / "downloads" / source.file
         if not path.exists():
             path.parent.mkdir(exist_ok=True)
@@ -100,13 +102,10 @@ class Toolchain:
         say(f"compiling {source.name}")
         remove_tree(directory)
         directory.mkdir(parents=True)
-        self.run("tar", "--strip-components=1", "--no-same-owner", "-xf", self.download(source), cwd=directory)
-        if not (directory / "configure").exists():
-            self.run("autoreconf", "--install", cwd=directory)
-        options = [option.format(prefix=self.prefix) for option in source.options.split()]
-        self.run("./configure", f"--prefix={self.prefix}", *options, cwd=directory)
-        self.run("make", f"-j{len(os.sched_getaffinity(0))}", cwd=directory)
-        self.run("make", "install", cwd=directory)
+        self.run("tar", "--strip-components=1", "--no-same-owner", "-xf", self.download(source.archive), cwd=directory)
+        if source.packaging:
+            self.run("tar", "--no-same-owner", "-xf", self.download(source.packaging), cwd=directory)
+        self.run("env", f"MAKEFLAGS=-j{len(os.sched_getaffinity(0))}", "sh", "-c", source.build, cwd=directory)
         (directory / "installed").touch()
 
     def build_mcomp(self) -> Path:

@@ -7,6 +7,7 @@
 import json
 import os
 import shutil
+import ssl
 import subprocess
 import tempfile
 import unittest
@@ -15,6 +16,7 @@ from pathlib import Path
 
 import test_readme
 from lib import case, network
+from lib.certificates import Authority
 from lib.grid import program
 from lib.waiting import PATIENCE, PATIENCE_S
 
@@ -93,6 +95,20 @@ class Programs(unittest.TestCase):
         with self.assertRaises(subprocess.CalledProcessError) as degraded:
             self.mcomp(*config, "copies", timeout="1s")
         self.assertIn("unreachable", degraded.exception.output)
+
+    def test_web_page_with_tls(self) -> None:
+        ready = json.loads(self.start("dev", "--free-ports", "--no-web", "--json").stdout.readline())
+        node = Authority(HOME / "web", "web").node(0)
+        for path in HOME / "web", *(HOME / "web").iterdir():
+            os.chown(path, NOBODY, NOBODY)
+        options = "--listen", "127.0.0.1:8443", "--cert", str(node.cert), "--key", str(node.key)
+        web = self.start("--connect", ready["url"], "web", *options)
+        address = web.stdout.readline().decode().strip()
+        context = ssl.create_default_context(cafile=node.ca)
+        context.check_hostname = False
+        handlers = urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context)
+        with urllib.request.build_opener(*handlers).open(address, timeout=PATIENCE_S) as page:
+            self.assertIn(b"<html", page.read())
 
     def test_web_page_and_terminal(self) -> None:
         ready = json.loads(self.start("dev", "--free-ports", "--json").stdout.readline())

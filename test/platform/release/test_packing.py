@@ -39,6 +39,7 @@ class Packing(unittest.TestCase):
         for name in bundle.PROGRAMS:
             self.write(f"tree/bin/{name}", f'#!/bin/sh\nexec "{program(name)}" "$@"\n')
         self.write("tree/libexec/mcomp/library", "")
+        self.write(f"tree/{bundle.LICENSES}/libraries.json", '[{"license": "MIT"}, {"license": "ISC OR Zlib"}]')
         for name, source in bundle.FROM_SOURCES.items():
             text = re.sub(r"(?<![\w/])(?=/(etc|opt|run|usr|var)/)", str(self.root), (TOP / source).read_text())
             self.write(f"tree/{name}", text)
@@ -96,12 +97,22 @@ class Packing(unittest.TestCase):
         self.assertIn("apt remove mcomp", self.run_setup("first", status=1))
         self.assertFalse((self.root / "opt").exists())
 
+    def test_a_replaced_library_can_be_installed(self) -> None:
+        self.unpack("first")
+        self.write("first/libexec/mcomp/library", "replaced")
+        command = self.run_setup("first", status=1).partition("run this there: ")[2]
+        subprocess.run(command, shell=True, cwd=self.root / "first", check=True)
+        self.run_setup("first")
+        self.assertEqual((self.root / "opt/mcomp/current/libexec/mcomp/library").read_text(), "replaced")
+
     def test_pip_installs_the_layout_of_the_tarball(self) -> None:
         wheel, target = archives.write_wheel(self.tree, "1.0", self.root), self.root / "installed"
         options = "--quiet", "--no-index", "--no-deps", "--platform", "manylinux_2_28_x86_64", "--target", target
         subprocess.run([sys.executable, "-m", "pip", "install", *options, wheel], check=True)
         subprocess.run([target / "bin/mcomp", "--version"], check=True)
         self.assertTrue((target / "libexec/mcomp/library").exists())
+        metadata = (target / "mcomp_server-1.0.dist-info/METADATA").read_text()
+        self.assertIn("License-Expression: Apache-2.0 AND (ISC OR Zlib) AND MIT\n", metadata)
 
     def test_ties_to_the_build_machine_are_found(self) -> None:
         library = self.write("libraries/a", "\0GLIBC_2.2.5\0GLIBC_2.28\0/mcomp/build/ssl\0next\0")

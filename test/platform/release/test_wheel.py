@@ -27,7 +27,7 @@ class Wheel(unittest.TestCase):
         venv.create(cls.top / "venv", with_pip=True)
         wheels = Path(os.environ["MCOMP_TEST_DIST"]).glob("*.whl")
         subprocess.run(
-            [cls.bin / "pip", "install", "--quiet", *wheels, "pytest", "numpy", "crc32c", "zstandard"], check=True
+            [cls.bin / "pip", "install", "--quiet", *wheels, "pytest", "numpy", "crc32c", "zstandard", "uv"], check=True
         )
 
     def python(self, *arguments: str, **variables: str) -> str:
@@ -42,6 +42,15 @@ class Wheel(unittest.TestCase):
         (self.top / "share.py").write_text(find_program("README.md"))
         self.assertEqual(self.python("share.py", MCOMP_URL=url), "4.0 81920.0\n")
         self.assertIn(f"{self.top}/venv/libexec/mcomp/libcrypto", Path(f"/proc/{grid.pid}/maps").read_text())
+
+    def test_programs_that_uv_links_to_find_their_libraries(self) -> None:
+        (wheel,) = Path(os.environ["MCOMP_TEST_DIST"]).glob("mcomp_server-*.whl")
+        options = "--quiet", "--no-deps", "--link-mode=symlink", "--cache-dir=cache", "--prefix=linked"
+        self.python("-m", "uv", "pip", "install", *options, str(wheel))
+        loaded = subprocess.check_output(
+            [self.top / "linked/bin/mcomp"], env={"LD_TRACE_LOADED_OBJECTS": "1"}, text=True
+        )
+        self.assertRegex(loaded, f"libprotobuf-c.* => {self.top}/cache/")
 
     def test_pytest_fixture(self) -> None:
         (self.top / "test_grid.py").write_text(find_program("docs/use/local-grid.md"))
