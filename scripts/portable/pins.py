@@ -8,13 +8,13 @@ GLIBC = "2.28"  # of RHEL 8 and Debian 10
 
 # Packages of conda-forge. The tools have their own environment, so that the compiler cannot see their libraries.
 TOOLS = "cmake=4 ninja make autoconf automake libtool pkg-config patch patchelf kubernetes-helm=3".split()
-COMPILER = ["gcc_impl_linux-64=14.4.0", f"sysroot_linux-64={GLIBC}", "zlib"]  # zlib has the headers of libzlib
+# zlib has the headers of libzlib. Of openssl, only the files for pkg-config are used.
+COMPILER = ["gcc_impl_linux-64=14.4.0", f"sysroot_linux-64={GLIBC}", "zlib", "openssl=3.5"]
 LIBRARIES = [
     "libev=4.33=h280c20c_3",
     "libnghttp2=1.68.1=h74cf4be_1",
     "libpng=1.6.59=h922cc85_0",
     "libzlib=1.3.2=h25fd6f3_3",
-    "openssl=3.5.9=h781a0a9_0",
     "protobuf-c=1.5.2=h7a07914_2",
 ]
 
@@ -109,7 +109,24 @@ SOURCES = [
         configure("--enable-https --disable-static --disable-doc --disable-examples --disable-tools --disable-curl"),
         "libmicrohttpd",
     ),
-    # conda-forge's builds of the next two lack security fixes.
+    # conda-forge's builds of the next three lack security fixes. Its OpenSSL and zstd, which other packages bring,
+    # are replaced. They are hard links into micromamba's cache, so they must not be overwritten in place.
+    Source(
+        "openssl",
+        Download(
+            "openssl_3.5.10.orig.tar.gz",
+            "809c73022dfbda5dc7c6c6908cb838d59cbbace61c02f4e6b5cbf0b3c456ca03",
+            "debian-security/pool/updates/main",
+        ),
+        "Apache-2.0",
+        "LICENSE.txt",
+        # `make install` would compile everything again for the static libraries.
+        './Configure --prefix="$PREFIX" --libdir=lib no-apps no-docs no-tests no-legacy no-quic && '
+        "make build_generated && make libssl.so libcrypto.so && "
+        'cp -a --remove-destination include/openssl "$PREFIX/include" && '
+        'cp -a --remove-destination libssl.so* libcrypto.so* "$PREFIX/lib"',
+        "libssl libcrypto",
+    ),
     Source(
         "jansson",
         Download("jansson_2.15.1.orig.tar.gz", "12ee844d80157043c099e6ec41e2f5f40516b2043ab8d2b3eca6594920714f49"),
