@@ -93,11 +93,11 @@ class GridTestCase(unittest.TestCase):
 
 
 class NewGrid(GridTestCase):
-    def assert_refused(self, name: str, *arguments: str, stdin: bytes = b"oops") -> None:
+    def assert_refused(self, name: str, *arguments: str, stdin: bytes = b"oops", message: bytes = b"--force") -> None:
         header = self.read_header(name)
         done = self.grid.mcomp(*arguments, stdin=stdin, check=False)
         self.assertEqual(done.returncode, 1, done.stderr)
-        self.assertRegex(done.stderr, b"--force|give the lock a name|does not fit")
+        self.assertIn(b"give the lock a name" if arguments[0] == "lock" else message, done.stderr)
         self.assertEqual(self.read_header(name), header)
 
     def test_writing_commands_need_force(self) -> None:
@@ -155,7 +155,8 @@ class NewGrid(GridTestCase):
             ("dict/spread", image[:8192]),
             ("dict-1/spread", image),
         ):
-            self.assert_refused(name, "load", "-", name, stdin=data)
+            message = b"does not fit" if len(data) > len(self.client.region(name)) else b"--force"
+            self.assert_refused(name, "load", "-", name, stdin=data, message=message)
         self.client.dict("spread")["newer"] = 1
         self.grid.mcomp("load", "-", "dict/spread", stdin=image)
         self.assertEqual(dict(self.client.dict("spread").items()), dict(values.items()))
