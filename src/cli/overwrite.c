@@ -53,7 +53,7 @@ static bool inspect_target(const struct cli *cli, struct mcomp_region *region, s
         return false;
     }
     /* The region may have grown since it was opened. */
-    *is_guarded = dict_parse_header(header, UINT64_MAX / 2, live, &ignored) == MCOMP_OK;
+    *is_guarded = dict_parse_header(header, DICT_ANY_LENGTH, live, &ignored) == MCOMP_OK;
     return true;
 }
 
@@ -130,7 +130,7 @@ static bool is_image(const uint8_t header[DICT_HEADER_BYTES], uint64_t length, c
         return false;
     bool has_siblings = region_part_number(info, base_name) || live->parts > 1 || image.parts > 1 ||
                         hash_range_is_set(live->range) || hash_range_is_set(image.range);
-    return image.is_log == live->is_log && !image.attempts == !live->attempts &&
+    return dict_kind(&image) == dict_kind(live) &&
            (!has_siblings || (image.id == live->id && image.parts == live->parts));
 }
 

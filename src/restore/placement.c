@@ -89,8 +89,8 @@ static const struct part *find_source(const struct placement *placement, const s
         const struct part *old = &placement->old_parts.items[i];
         bool has_keys =
             hash_range_is_set(entry->range)
-                ? old->keys.first <= entry->range.first && entry->range.last <= old->keys.last && !old->dict.is_log &&
-                      !old->dict.attempts
+                ? old->keys.first <= entry->range.first && entry->range.last <= old->keys.last &&
+                      dict_kind(&old->dict) == DICTIONARY_PLAIN
                 : strcmp(old->entry.info.name, entry->info.name) == 0 && !hash_range_is_set(old->dict.range);
         if (has_keys && strcmp(old->base_name, base_name) == 0)
             return old;

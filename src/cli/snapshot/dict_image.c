@@ -10,11 +10,6 @@
 #include "core/regions/format.h"
 #include "core/structures/dict.h"
 
-static bool is_dictionary(const struct dict *dict)
-{
-    return !dict->is_log && !dict->attempts;
-}
-
 static bool is_part(const struct dict *dict)
 {
     return dict->parts > 1 || hash_range_is_set(dict->range);
@@ -47,7 +42,8 @@ static bool find_dictionary(const struct cli *cli, struct mcomp *grid, const cha
     *info = *mcomp_region_info(region);
     mcomp_region_close(region);
     return is_read && !region_part_number(info, base_name) &&
-           dict_parse_header(header, UINT64_MAX / 2, dict, &ignored) == MCOMP_OK && is_dictionary(dict);
+           dict_parse_header(header, DICT_ANY_LENGTH, dict, &ignored) == MCOMP_OK &&
+           dict_kind(dict) == DICTIONARY_PLAIN;
 }
 
 bool dict_image_load(const struct cli *cli, struct mcomp *grid, struct source *source, const char *name,
@@ -66,7 +62,7 @@ bool dict_image_load(const struct cli *cli, struct mcomp *grid, struct source *s
         *code = cli_fail_err(cli, &err);
         return true;
     }
-    if (dict_parse_header(header, source->length, &image, &err) != MCOMP_OK || !is_dictionary(&image) ||
+    if (dict_parse_header(header, source->length, &image, &err) != MCOMP_OK || dict_kind(&image) != DICTIONARY_PLAIN ||
         is_part(&image) || (!is_part(&live) && image.seed != live.seed))
         return false;
     const struct transfer_plan plan = {.address = info.address};

@@ -41,7 +41,7 @@ enum cli_exit restore_find_live(const struct cli *cli, struct mcomp *grid, const
     }
     live->exists = true;
     /* The region may have grown since the lookup. */
-    live->header_status = dict_parse_header(header, UINT64_MAX / 2, &live->dict, &ignored);
+    live->header_status = dict_parse_header(header, DICT_ANY_LENGTH, &live->dict, &ignored);
     return CLI_DONE;
 }
 

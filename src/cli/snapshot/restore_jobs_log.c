@@ -360,8 +360,8 @@ static enum cli_exit check_successor(struct restore *restore, const struct dict 
     enum cli_exit code = restore_find_live(restore->cli, restore->part->grid, name, live);
     if (code != CLI_DONE || live->header_status == MCOMP_NOT_FOUND)
         return code;
-    if (live->header_status != MCOMP_OK || live->dict.id == header->id || live->dict.is_log != header->is_log ||
-        !live->dict.attempts != !header->attempts || live->dict.first < DICT_TABLE_AT)
+    if (live->header_status != MCOMP_OK || live->dict.id == header->id || dict_kind(&live->dict) != dict_kind(header) ||
+        live->dict.first < DICT_TABLE_AT)
         return cli_quit(
             restore->cli, CLI_FAILED,
             "%s still exists, and cannot be restored in place: %s. Drop the region first, or look at the old one with: "

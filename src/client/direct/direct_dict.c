@@ -59,7 +59,7 @@ static enum get_outcome try_get(const struct reader *reader, uint64_t offset, co
     if (!reader_view_is_valid(reader, &view))
         return GET_RETRY;
     if (dict_parse_header(head, part->length, &dict, &err) != MCOMP_OK || dict.id != part->id || dict.cache ||
-        dict.attempts || dict.is_log)
+        dict_kind(&dict) != DICTIONARY_PLAIN)
         return GET_USE_SERVER; /* The server must see all reads of a cache, to choose which entries to evict. */
     uint64_t hash = dict_hash(&dict, key, key_bytes);
     struct mapped_source source = {reader, &view, offset};

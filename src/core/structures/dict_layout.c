@@ -149,7 +149,7 @@ bool dict_exceeds_region(const uint8_t header[DICT_HEADER_BYTES], uint64_t bytes
 {
     struct dict dict;
     struct err ignored;
-    return dict_parse_header(header, UINT64_MAX / 2, &dict, &ignored) == MCOMP_OK &&
+    return dict_parse_header(header, DICT_ANY_LENGTH, &dict, &ignored) == MCOMP_OK &&
            dict_block_offset(&dict, dict.used) > bytes;
 }
 

@@ -8,10 +8,13 @@
 
 #define SHRINK_RECORD_AT 120u /* Offset of struct shrink_record in the region. */
 #define SHRINK_RECORD_END 136u
-/* The floor of a part that an older server created. It does not shrink, since a user may have chosen its size. */
-#define SHRINK_FLOOR_UNKNOWN UINT64_C(0)
-#define SHRINK_FLOOR_NONE UINT64_C(1)
-#define SHRINK_FLOOR_KEPT UINT64_C(2) /* No floor either, but the part is not dropped for being unwritten. */
+
+/** The values of floor_bytes that are not lengths. No region is that short. */
+enum shrink_floor {
+    SHRINK_FLOOR_UNKNOWN, /* An older server created the part. It never shrinks, as a user may have chosen its size. */
+    SHRINK_FLOOR_NONE,    /* The part may shrink, and is dropped if it stays unwritten. */
+    SHRINK_FLOOR_KEPT,    /* The part may shrink, but is never dropped. */
+};
 
 /** Offset of an 8-byte word in a queue or log. While it equals the region's length, the structure may be dropped for
  *  being unwritten. It is 0 if the structure has options, was created on purpose, or predates version 0.7. */
@@ -21,7 +24,7 @@
 #define DICT_KEPT_AT SHRINK_RECORD_END
 
 struct shrink_record {
-    uint64_t floor_bytes; /* The part keeps at least this length. */
+    uint64_t floor_bytes; /* The part keeps at least this length; or an enum shrink_floor. */
     uint64_t shortenings; /* How often its region has lost memory. */
 };
 _Static_assert(SHRINK_RECORD_AT + sizeof(struct shrink_record) == SHRINK_RECORD_END, "format");

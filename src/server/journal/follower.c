@@ -94,7 +94,7 @@ static size_t read_notes(struct journal *journal, struct follower_state *state, 
             state->checkpoint = CHECKPOINT_ARRIVING;
             *next_stripe = 0;
         } else if (note.kind == SEGMENT_NOTE_CHECKPOINT_START) {
-            /* a new primary resumes one, which is of use only if we have its first part */
+            /* A new primary resumes a checkpoint, which is usable only if we have its earlier stripes. */
             bool has_start = journal_checkpoint_get(journal, &begin, next_stripe) &&
                              *next_stripe + (uint32_t)DEFECT(RESUME_SKIPS_STRIPE) >= note.stripe;
             state->checkpoint = has_start ? CHECKPOINT_ARRIVING : CHECKPOINT_NONE;

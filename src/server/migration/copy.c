@@ -48,8 +48,8 @@ enum mcomp_status part_copy_read_header(const struct part_copy *copy, uint8_t he
     if (segment_read(copy->context->node->segment, part->offset, DICT_HEADER_BYTES, header, true) != SEGMENT_DONE)
         return migration_fail(copy->context, MCOMP_UNAVAILABLE, "a transaction has locked its header");
     if (dict_parse_header(header, part->entry.info.bytes, dict, &err) != MCOMP_OK || dict->id != part->dict.id ||
-        dict->first != part->dict.first || dict->slots != part->dict.slots || !dict->attempts != !part->dict.attempts ||
-        dict->used > copy->layout.blocks)
+        dict->first != part->dict.first || dict->slots != part->dict.slots ||
+        dict_kind(dict) != dict_kind(&part->dict) || dict->used > copy->layout.blocks)
         return migration_fail(copy->context, MCOMP_ABORTED, "it was dropped or changed during its migration");
     return MCOMP_OK;
 }

@@ -34,8 +34,8 @@ static enum mcomp_status read_header(const struct region_call *call, const struc
 static bool parse_plain_dictionary(const uint8_t header[DICT_HEADER_BYTES], uint64_t bytes, struct dict *dict)
 {
     struct err ignored;
-    return dict_parse_header(header, bytes, dict, &ignored) == MCOMP_OK && !dict->cache && !dict->attempts &&
-           !dict->is_log;
+    return dict_parse_header(header, bytes, dict, &ignored) == MCOMP_OK && !dict->cache &&
+           dict_kind(dict) == DICTIONARY_PLAIN;
 }
 
 /* ---- caches ---- */
@@ -48,7 +48,7 @@ enum mcomp_status drop_check_cache(const struct region_call *call, const struct 
     if (status != MCOMP_OK)
         return status;
     /* The region may have grown since the directory was read. */
-    if (parse_plain_dictionary(swap->before, UINT64_MAX / 2, &dict))
+    if (parse_plain_dictionary(swap->before, DICT_ANY_LENGTH, &dict))
         return refuse(call, part, "it is a dictionary and no cache", "to delete its data, drop it as a dictionary");
     /* A client may be about to create a plain dictionary in a region that has no header yet. */
     swap->is_set = !dict_has_magic(swap->before) && part->bytes >= DICT_HEADER_BYTES && !part->in_place;

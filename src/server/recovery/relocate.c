@@ -133,8 +133,8 @@ static enum mcomp_status store_changes(struct relocation *work, const struct ent
 
 /* ---- moving a part to a surviving node ---- */
 
-/** A part's new memory is reserved under the name of its lost node's migration target. That node does not need the name
- *  now, and drops a leftover once it serves. */
+/** Formats the name of the region that reserves a part's new memory. It borrows the name of the lost node's migration
+ *  target: that node cannot migrate now, and once it serves, it drops any such region that a failed move has left. */
 static void format_target_name(uint32_t lost_node, char name[MCOMP_REGION_NAME_BYTES])
 {
     snprintf(name, MCOMP_REGION_NAME_BYTES, PART_MIGRATION_PREFIX "%" PRIu32, lost_node);

@@ -288,18 +288,18 @@ static enum mcomp_status apply_row(struct failover *failover, struct err *err)
         return MCOMP_OK;
     }
     cancel_restore(failover);
-    uint64_t reign = 0;
+    uint64_t epoch = 0;
     if (backup->segment)
-        reign = backup->row.primary_epoch;
+        epoch = backup->row.primary_epoch;
     else if (failover->is_equal && row->has_backup)
-        reign = row->primary_epoch;
-    if (row->has_backup && (reign != row->primary_epoch || (backup->segment && !backup_is_complete(backup)))) {
+        epoch = row->primary_epoch;
+    if (row->has_backup && (epoch != row->primary_epoch || (backup->segment && !backup_is_complete(backup)))) {
         rejoin_council(failover);
         return MCOMP_OK;
     }
     failover->copies_ended = false;
     if (!backup->segment) {
-        enum mcomp_status code = backup_follow(backup, row, reign != 0, err);
+        enum mcomp_status code = backup_follow(backup, row, epoch != 0, err);
         failover->logged_error = failover->logged_error && code != MCOMP_OK;
         return code;
     }

@@ -8,8 +8,6 @@
 #include "server/request/execute.h"
 #include "storage/segment/txn/transaction.h"
 
-enum dictionary_kind { DICTIONARY_PLAIN, DICTIONARY_QUEUE, DICTIONARY_LOG, DICTIONARY_ANY };
-
 /** The region of a dictionary, queue or log on this node, as specified by a request. */
 struct structure_ref {
     uint64_t offset, length;   /* Position in the segment. */

@@ -58,8 +58,6 @@ static bool report_damage(const struct stored_structure *structure, uint32_t blo
     return false;
 }
 
-enum expected_kind { ANY, DICTIONARY, QUEUE, LOG };
-
 static bool read_directory(const struct snapshot_view *view, struct region_directory *directory)
 {
     return view->read == snapshot_view_read &&
@@ -79,7 +77,7 @@ static bool is_unwritten_part(const struct snapshot_view *view, const Mcomp__V1_
     return is_part;
 }
 
-static bool open_structure(const struct snapshot_view *view, const Mcomp__V1__Part *part, enum expected_kind kind,
+static bool open_structure(const struct snapshot_view *view, const Mcomp__V1__Part *part, enum dictionary_kind kind,
                            struct stored_structure *structure)
 {
     uint8_t head[DICT_CLOCK_END];
@@ -91,7 +89,7 @@ static bool open_structure(const struct snapshot_view *view, const Mcomp__V1__Pa
     *structure = (struct stored_structure){.past = view, .address = part->address};
     if (read_bytes(view, part->address, sizeof head, head) != MCOMP_OK)
         return false;
-    structure->is_unwritten = kind == DICTIONARY && is_unwritten_part(view, part, head) &&
+    structure->is_unwritten = kind == DICTIONARY_PLAIN && is_unwritten_part(view, part, head) &&
                               dict_init_header(head, part->length, part->address, part->id, &(struct dict_options){0});
     enum mcomp_status status = dict_parse_header(head, part->length, &structure->dict, view->err);
     if (status == MCOMP_NOT_FOUND)
@@ -101,17 +99,17 @@ static bool open_structure(const struct snapshot_view *view, const Mcomp__V1__Pa
     memcpy(&structure->clock, head + DICT_CLOCK_AT, sizeof structure->clock);
     structure->now_us = dict_clock_read(&structure->clock, &(struct system_time){.wall_us = view->now_us});
     const struct dict *dict = &structure->dict;
-    enum expected_kind found = dict->attempts ? QUEUE : dict->is_log ? LOG : DICTIONARY;
+    enum dictionary_kind found = dict_kind(dict);
     if (view->is_for_legacy_client && hash_range_is_set(dict->range))
         (void)err_set(view->err, MCOMP_FAILED_PRECONDITION, REGION_NEEDS_NEWER_TEXT);
     else if (part->id && part->id != dict->id)
         (void)err_set(view->err, MCOMP_NOT_FOUND,
                       "another dictionary, queue or log was there: look its name up, and open it again");
-    else if (kind != ANY && kind != found)
+    else if (kind != DICTIONARY_ANY && kind != found)
         (void)err_set(view->err, MCOMP_FAILED_PRECONDITION, "this is a %s",
-                      found == QUEUE ? "job queue"
-                      : found == LOG ? "log"
-                                     : "dictionary");
+                      found == DICTIONARY_QUEUE ? "job queue"
+                      : found == DICTIONARY_LOG ? "log"
+                                                : "dictionary");
     else
         return true;
     return false;
@@ -319,7 +317,7 @@ bool snapshot_view_dict_scan(const struct snapshot_view *view, const Mcomp__V1__
     struct scan_state state = {
         .structure = &structure, .only_keys = request->only_keys, .prefix = request->prefix, .build = build_entry};
     result->next = request->from;
-    if (!open_structure(view, request->part, DICTIONARY, &structure) || !scan(&state, &result->next))
+    if (!open_structure(view, request->part, DICTIONARY_PLAIN, &structure) || !scan(&state, &result->next))
         return false;
     result->n_entries = state.count;
     result->entries = (Mcomp__V1__DictEntry **)state.message;
@@ -333,7 +331,7 @@ bool snapshot_view_job_scan(const struct snapshot_view *view, const Mcomp__V1__J
     struct scan_state state = {
         .structure = &structure, .only_failed = request->only_failed, .limit = request->limit, .build = build_job};
     result->next = request->from;
-    if (!open_structure(view, request->part, QUEUE, &structure) || !scan(&state, &result->next))
+    if (!open_structure(view, request->part, DICTIONARY_QUEUE, &structure) || !scan(&state, &result->next))
         return false;
     result->n_jobs = state.count;
     result->jobs = (Mcomp__V1__Job **)state.message;
@@ -382,7 +380,8 @@ bool snapshot_view_dict_get(const struct snapshot_view *view, const Mcomp__V1__D
                             Mcomp__V1__DictGetResult *result)
 {
     struct stored_structure structure;
-    return open_structure(view, get->part, DICTIONARY, &structure) && get_entry(&structure, &get->key, &result->entry);
+    return open_structure(view, get->part, DICTIONARY_PLAIN, &structure) &&
+           get_entry(&structure, &get->key, &result->entry);
 }
 
 bool snapshot_view_dict_get_many(const struct snapshot_view *view, const Mcomp__V1__DictGetMany *get,
@@ -395,7 +394,7 @@ bool snapshot_view_dict_get_many(const struct snapshot_view *view, const Mcomp__
                       WIRE_BATCH_KEYS_MAX);
         return false;
     }
-    if (!open_structure(view, get->part, DICTIONARY, &structure) ||
+    if (!open_structure(view, get->part, DICTIONARY_PLAIN, &structure) ||
         !(result->entries = allocate(view, get->n_keys * sizeof(void *))))
         return false;
     for (size_t bytes = 0; result->n_entries < get->n_keys && result->n_entries < REQUEST_BLOCKS_MAX;) {
@@ -419,7 +418,7 @@ bool snapshot_view_dict_peek(const struct snapshot_view *view, const Mcomp__V1__
     struct dict_step_result decision;
     struct dict_entry entry;
     bool found;
-    if (!open_structure(view, peek->part, DICTIONARY, &structure) ||
+    if (!open_structure(view, peek->part, DICTIONARY_PLAIN, &structure) ||
         allow_message_parse(allow, &step, view->err) != MCOMP_OK ||
         !find_entry(&structure, &allow->key, &entry, &found))
         return false;
@@ -463,7 +462,7 @@ bool snapshot_view_job_get(const struct snapshot_view *view, const Mcomp__V1__Jo
     struct dict_value value;
     uint8_t key[JOBS_KEY_BYTES];
     uint64_t number;
-    if (!open_structure(view, get->part, QUEUE, &structure) || !find_job_number(&structure, get, &number))
+    if (!open_structure(view, get->part, DICTIONARY_QUEUE, &structure) || !find_job_number(&structure, get, &number))
         return false;
     jobs_encode_key(number, key);
     uint64_t hash = dict_hash(&structure.dict, key, sizeof key);
@@ -520,7 +519,7 @@ bool snapshot_view_log_read(const struct snapshot_view *view, const Mcomp__V1__L
     struct stored_structure structure;
     struct structure_usage usage;
     struct events_range run;
-    if (!open_structure(view, read->part, LOG, &structure) || !count_log(&structure, &usage))
+    if (!open_structure(view, read->part, DICTIONARY_LOG, &structure) || !count_log(&structure, &usage))
         return false;
     result->next = usage.next;
     if (read->after + 1 >= result->next) {
@@ -575,10 +574,10 @@ bool snapshot_view_open_part(const struct snapshot_view *view, const Mcomp__V1__
 {
     struct stored_structure structure;
     if (!open_structure(view, open->part,
-                        open->dict   ? DICTIONARY
-                        : open->jobs ? QUEUE
-                        : open->log  ? LOG
-                                     : ANY,
+                        open->dict   ? DICTIONARY_PLAIN
+                        : open->jobs ? DICTIONARY_QUEUE
+                        : open->log  ? DICTIONARY_LOG
+                                     : DICTIONARY_ANY,
                         &structure))
         return false;
     if (lacks_parts(&structure)) {

@@ -235,13 +235,13 @@ static enum mcomp_status apply_without_redo(struct segment *segment, uint64_t fi
 enum mcomp_status segment_apply(struct segment *segment, uint64_t primary_epoch, uint64_t first, const uint8_t *records,
                                 size_t bytes, struct err *err)
 {
-    uint64_t last_reign, applied = segment_applied_position(segment, &last_reign);
+    uint64_t last_epoch, applied = segment_applied_position(segment, &last_epoch);
     MC_ASSERT(primary_epoch != 0 && (uintptr_t)records % 8 == 0);
-    if (first > applied || primary_epoch != last_reign)
+    if (first > applied || primary_epoch != last_epoch)
         return err_set(err, MCOMP_FAILED_PRECONDITION,
                        "records of epoch %" PRIu64 " begin at %" PRIu64 ", but this copy has epoch %" PRIu64
                        " up to %" PRIu64,
-                       primary_epoch, first, last_reign, applied);
+                       primary_epoch, first, last_epoch, applied);
     const struct writable_sections sections = find_writable_sections(segment);
     while (bytes > 0 && first < applied) {
         uint64_t length = check_record(segment, &sections, records, bytes);
