@@ -120,7 +120,9 @@ SOURCES = [
         ),
         "Apache-2.0",
         "LICENSE.txt",
-        # `make install` would compile everything again for the static libraries.
+        # The library records its flags, so they must not name the build's directories. `make install` would compile
+        # everything again for the static libraries.
+        'CFLAGS="${CFLAGS%% -ffile-prefix-map*}" '
         './Configure --prefix="$PREFIX" --libdir=lib no-apps no-docs no-tests no-legacy no-quic && '
         "make build_generated && make libssl.so libcrypto.so && "
         'cp -a --remove-destination include/openssl "$PREFIX/include" && '
