@@ -102,7 +102,8 @@ struct mcomp_options {
     const char *client_name;       /* appears in the servers' logs; default "libmcomp/VERSION" */
     uint32_t timeout_ms;           /* of calls with MCOMP_TIMEOUT_DEFAULT; default 10000 */
     uint32_t connect_timeout_ms;   /* limit for one connection attempt, including Hello; a TLS step may take five times as long; default 2000 */
-    uint32_t max_sessions;         /* synchronous calls under way at once; more wait. One connection to each node used, each. Default 64 */
+    uint32_t max_sessions;         /* synchronous calls under way at once; more wait. One connection to each node used, each. Default 64,
+                                    * and another 64 for calls that wait for a job, a log entry or a change */
     uint16_t same_memory;          /* 1: a node that lost its memory since this handle first reached it, and so all that was written there, is refused:
                                     * FAILED_PRECONDITION. Default 0: it is used, with its zeros */
     uint8_t remote_only;           /* 1: never read the memory of nodes on this machine without asking them, and ask them over TCP: as

@@ -5,6 +5,7 @@
 #include "client/direct/direct_read.h"
 #include "client/operation_functions.h"
 #include "client/queue.h"
+#include "client/structures/dict_operation.h"
 #include "client/submit.h"
 
 struct sync_call {
@@ -24,6 +25,22 @@ static void on_call_complete(void *arg, const struct mcomp_completion *completio
         *call->error = *completion->error;
 }
 
+static bool is_long_poll(const struct submission *submission)
+{
+    switch (submission->kind) {
+    case WIRE_OP_EXECUTE:
+        return submission->txn->wait_ms > 0;
+    case WIRE_OP_EXECUTE_STEPS:
+        return submission->dict->wait_ms > 0;
+    case WIRE_OP_LOG_READ:
+        return submission->query->request.log_read->wait_ms > 0;
+    case WIRE_OP_HOLDERS:
+        return submission->query->request.holders->wait_ms > 0;
+    default:
+        return false;
+    }
+}
+
 static ALWAYS_INLINE enum mcomp_status run_call(struct mcomp *grid, struct submission *submission,
                                                 const _Atomic bool *cancel, uint32_t timeout_ms, uint64_t *value,
                                                 struct mcomp_error *error)
@@ -40,7 +57,8 @@ static ALWAYS_INLINE enum mcomp_status run_call(struct mcomp *grid, struct submi
     submission->deadline_ns = submission->timeout_ms == MCOMP_NO_TIMEOUT
                                   ? NEVER
                                   : clock_mono_ns() + (uint64_t)submission->timeout_ms * 1000000u;
-    status = pool_acquire(grid, &queue, submission->timeout_ms, submission->deadline_ns, error);
+    status =
+        pool_acquire(grid, &queue, is_long_poll(submission), submission->timeout_ms, submission->deadline_ns, error);
     if (status != MCOMP_OK)
         return plan_mark_not_done(submission, status, error);
     status = submit(queue, submission, error);
@@ -88,7 +106,8 @@ enum mcomp_status call_sync_all(struct mcomp *grid, struct submission *submissio
     struct call_group group = {.result = {.status = MCOMP_OK, .error = error}};
     struct mcomp_queue *queue;
     timeout_ms = submit_timeout_ms(grid, timeout_ms);
-    enum mcomp_status status = pool_acquire(grid, &queue, timeout_ms, submit_deadline_ns(grid, timeout_ms), error);
+    enum mcomp_status status =
+        pool_acquire(grid, &queue, false, timeout_ms, submit_deadline_ns(grid, timeout_ms), error);
     if (status != MCOMP_OK)
         return status;
     for (size_t i = 0; i < count && status == MCOMP_OK; i++) {

@@ -452,6 +452,7 @@ struct mcomp_queue {
     struct pollfd *polls;   /* pooled: owned, room for all of conns, and wake_fd */
     uint32_t *polled;       /* pooled: owned, whose they are: indices of conns */
     struct mcomp_queue *next_idle; /* pooled */
+    struct pool_budget *budget;    /* pooled: the budget of the call that has borrowed the queue */
 
     uint8_t *received; /* RECEIVE_BYTES: own_received, or, while something is received, that of the processor */
     uint8_t *own_received; /* owned */

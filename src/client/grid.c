@@ -39,6 +39,7 @@ static enum mcomp_status take_options(struct mcomp *grid, const struct mcomp_opt
     grid->timeout_ms = from->timeout_ms ? from->timeout_ms : TIMEOUT_MS_DEFAULT;
     grid->connect_timeout_ms = from->connect_timeout_ms ? from->connect_timeout_ms : CONNECT_TIMEOUT_MS_DEFAULT;
     grid->max_sessions = from->max_sessions ? from->max_sessions : SESSIONS_DEFAULT;
+    grid->has_poll_budget = from->max_sessions == 0;
     grid->retry_writes = from->retry_writes;
     grid->protect_structures = true;
     return MCOMP_OK;
@@ -62,7 +63,8 @@ static struct mcomp *allocate_handle(void)
     struct mcomp *made = calloc(1, sizeof *made);
     if (!made)
         return NULL;
-    clock_cond_init(&made->queue_returned);
+    clock_cond_init(&made->calls.released);
+    clock_cond_init(&made->long_polls.released);
     pthread_mutex_init(&made->lock, NULL);
     pthread_mutex_init(&made->turns.lock, NULL);
     return made;

@@ -20,6 +20,12 @@ struct conn;
 struct impersonation;
 struct wire_response;
 
+/** Counts synchronous calls of one kind, of which up to max_sessions run at a time. */
+struct pool_budget {
+    uint32_t used;
+    pthread_cond_t released; /* uses the monotonic clock */
+};
+
 struct mcomp {
     /* shortcut if exactly one node is local, which saves the node lookup; otherwise reader_none */
     struct reader *_Atomic only_reader;
@@ -32,6 +38,7 @@ struct mcomp {
     char client_name[GRID_CLIENT_NAME_BYTES + 1]; /* for logs */
     char program[GRID_CLIENT_NAME_BYTES + 1];     /* the name given by the user, or else the program's name */
     uint32_t timeout_ms, connect_timeout_ms, max_sessions;
+    bool has_poll_budget; /* long polls count apart from other calls, which they could otherwise block */
     bool retry_writes;
     bool strict_values;            /* see mcomp_set_strict_values() */
     bool protect_structures;       /* see mcomp_set_protect_structures() */
@@ -70,11 +77,10 @@ struct mcomp {
     _Atomic(struct lock_dispatcher *) locker; /* owned; NULL until the first lock is taken */
     _Atomic(struct receive_buffers *) receive_buffers[RECEIVE_BUFFER_SETS]; /* owned; per CPU, NULL until first used */
 
-    pthread_mutex_t lock;          /* guards the fields below; held only briefly, never while blocking */
-    pthread_cond_t queue_returned; /* signalled when a queue returns to the pool; uses the monotonic clock */
+    pthread_mutex_t lock; /* guards the fields below; held only briefly, never while blocking */
     /* owned; most recently used first, since its connections are the most likely to be alive */
     struct mcomp_queue *idle;
-    uint32_t pooled; /* number of pooled queues, idle or in use */
+    struct pool_budget calls, long_polls;
 };
 
 /* ---- grid.c ---- */

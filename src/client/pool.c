@@ -9,7 +9,6 @@ static void close_idle_queues(struct mcomp *grid)
     for (struct mcomp_queue *queue = grid->idle, *next; queue; queue = next) {
         next = queue->next_idle;
         mcomp_queue_close(queue);
-        grid->pooled--;
     }
     grid->idle = NULL;
 }
@@ -24,41 +23,49 @@ void mcomp_set_protect_structures(struct mcomp *grid, int protect)
 void pool_close(struct mcomp *grid)
 {
     close_idle_queues(grid);
-    pthread_cond_destroy(&grid->queue_returned);
+    pthread_cond_destroy(&grid->calls.released);
+    pthread_cond_destroy(&grid->long_polls.released);
     pthread_mutex_destroy(&grid->lock);
 }
 
-/** Waits for an idle queue. Sets *queue to NULL if the caller may create one, which is then already counted. Returns
- *  false on timeout. */
-static bool wait_for_queue(struct mcomp *grid, struct mcomp_queue **queue, uint64_t deadline_ns)
+/** Waits until the budget admits another call. Sets *queue to an idle queue, or to NULL if the caller must create one.
+ *  Returns false on timeout. */
+static bool wait_for_queue(struct mcomp *grid, struct pool_budget *budget, struct mcomp_queue **queue,
+                           uint64_t deadline_ns)
 {
     LOCK_GUARD(&grid->lock);
-    while (!grid->idle && grid->pooled >= grid->max_sessions &&
-           clock_cond_wait(&grid->queue_returned, &grid->lock, deadline_ns))
+    while (budget->used >= grid->max_sessions && clock_cond_wait(&budget->released, &grid->lock, deadline_ns))
         ;
+    if (budget->used >= grid->max_sessions)
+        return false;
+    budget->used++;
     *queue = grid->idle;
-    bool found = grid->idle || grid->pooled < grid->max_sessions;
     if (grid->idle)
         grid->idle = grid->idle->next_idle;
-    else
-        grid->pooled += found;
-    return found;
+    return true;
 }
 
-enum mcomp_status pool_acquire(struct mcomp *grid, struct mcomp_queue **queue, uint32_t timeout_ms,
+static void release_budget_locked(struct pool_budget *budget)
+{
+    budget->used--;
+    pthread_cond_signal(&budget->released);
+}
+
+enum mcomp_status pool_acquire(struct mcomp *grid, struct mcomp_queue **queue, bool is_long_poll, uint32_t timeout_ms,
                                uint64_t deadline_ns, struct mcomp_error *error)
 {
-    if (!wait_for_queue(grid, queue, deadline_ns))
+    struct pool_budget *budget = is_long_poll && grid->has_poll_budget ? &grid->long_polls : &grid->calls;
+    if (!wait_for_queue(grid, budget, queue, deadline_ns))
         return error_set(error, MCOMP_DEADLINE_EXCEEDED, 0, MCOMP_NO_NODE,
                          "all %" PRIu32 " sessions of this handle were busy for %" PRIu32 " ms (see max_sessions)",
                          grid->max_sessions, timeout_ms);
     enum mcomp_status status = *queue ? MCOMP_OK : queue_open(grid, true, queue, error);
-    if (status != MCOMP_OK) {
-        pthread_mutex_lock(&grid->lock);
-        grid->pooled--;
-        pthread_cond_signal(&grid->queue_returned);
-        pthread_mutex_unlock(&grid->lock);
+    if (status == MCOMP_OK) {
+        (*queue)->budget = budget;
+        return MCOMP_OK;
     }
+    LOCK_GUARD(&grid->lock);
+    release_budget_locked(budget);
     return status;
 }
 
@@ -71,5 +78,5 @@ void pool_release(struct mcomp_queue *queue)
     LOCK_GUARD(&grid->lock);
     queue->next_idle = grid->idle;
     grid->idle = queue;
-    pthread_cond_signal(&grid->queue_returned);
+    release_budget_locked(queue->budget);
 }

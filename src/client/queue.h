@@ -22,9 +22,10 @@ void queue_interrupt_call(struct mcomp_queue *queue, const void *arg);
 
 void pool_close(struct mcomp *grid);
 
-/** Borrows a queue from the pool, waiting until `deadline_ns`. Errors: DEADLINE_EXCEEDED, RESOURCE_EXHAUSTED. */
-MUST_CHECK enum mcomp_status pool_acquire(struct mcomp *grid, struct mcomp_queue **queue, uint32_t timeout_ms,
-                                          uint64_t deadline_ns, struct mcomp_error *error);
+/** Borrows a queue from the pool, waiting until `deadline_ns`. Set `is_long_poll` if the node may hold the request
+ * until something changes. Errors: DEADLINE_EXCEEDED, RESOURCE_EXHAUSTED. */
+MUST_CHECK enum mcomp_status pool_acquire(struct mcomp *grid, struct mcomp_queue **queue, bool is_long_poll,
+                                          uint32_t timeout_ms, uint64_t deadline_ns, struct mcomp_error *error);
 void pool_release(struct mcomp_queue *queue);
 
 /* ---- txn_run.c and txn_attempt.c: the transactions of a queue ---- */

@@ -88,7 +88,7 @@ static enum mcomp_status run_race(struct race *race, Mcomp__V1__LookUp *request)
     struct mcomp_queue *queue;
     bool has_asked_others = false;
     enum mcomp_status status =
-        pool_acquire(grid, &queue, submission.timeout_ms, submission.deadline_ns, race->call->error);
+        pool_acquire(grid, &queue, false, submission.timeout_ms, submission.deadline_ns, race->call->error);
     if (status != MCOMP_OK)
         return status;
     status = ask_node(race, queue, submission, race->preferred);

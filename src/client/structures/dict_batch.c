@@ -226,7 +226,7 @@ static void exchange(struct batch_call *call)
     struct mcomp *grid = call->dict->grid;
     struct mcomp_queue *queue;
     uint32_t timeout_ms = region_io_remaining_ms(call->deadline_ns);
-    call->status = pool_acquire(grid, &queue, timeout_ms, call->deadline_ns, call->error);
+    call->status = pool_acquire(grid, &queue, false, timeout_ms, call->deadline_ns, call->error);
     if (call->status != MCOMP_OK)
         return;
     for (struct batch_group *group = call->groups; group < call->groups + call->group_count && call->status == MCOMP_OK;

@@ -167,8 +167,8 @@ void jobs_execute_all(struct mcomp *grid, struct structure_location *location, s
 {
     struct mcomp_queue *queue;
     timeout_ms = submit_timeout_ms(grid, timeout_ms);
-    outcomes[0].status =
-        pool_acquire(grid, &queue, timeout_ms, region_io_deadline_ns(grid, timeout_ms), &outcomes[0].error);
+    outcomes[0].status = pool_acquire(grid, &queue, steps[count - 1].wait_ms > 0, timeout_ms,
+                                      region_io_deadline_ns(grid, timeout_ms), &outcomes[0].error);
     if (outcomes[0].status != MCOMP_OK) {
         for (size_t i = 1; i < count; i++)
             outcomes[i] = outcomes[0];
