@@ -171,11 +171,15 @@ class Certificates(unittest.TestCase):
         self.cert("renew", "--all")
         self.assertFalse({one["serial"] for one in self.list().values()} & {one["serial"] for one in new.values()})
 
-    def test_renewal_warns_of_a_users_serial(self) -> None:
+    def test_renewal_keeps_a_users_serial(self) -> None:
         self.cert("init")
         self.cert("user", "ana")
         self.write(CONFIG.replace("read = all", f'read = all serial = "{self.list()["user ana"]["serial"]}"'))
-        self.assertIn("user's serial", self.cert("renew", "--all").stderr)
+        before = self.list()["user ana"]
+        self.assertIn("user's serial", self.cert("renew", "--all", "--days", "400").stderr)
+        after = self.list()["user ana"]
+        self.assertEqual(after["serial"], before["serial"])
+        self.assertNotEqual(after["not_after"], before["not_after"])
 
     def test_revoked_certificates_are_not_renewed(self) -> None:
         self.cert("init")

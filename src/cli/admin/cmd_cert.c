@@ -382,7 +382,11 @@ static enum mcomp_status renew_certificate(struct cert_context *context, const s
         return err_set(err, MCOMP_INVALID_ARGUMENT,
                        "%s is revoked, and a renewal would let its key back in: issue a new one with --replace",
                        cert_file->path);
-    enum mcomp_status code = issue_renewal(context->issuer, cert_file->path, days, &cert, err);
+    const struct identity *identity = &cert_file->info.identity;
+    const struct config_user *user =
+        identity->role == IDENTITY_USER ? config_user_find(&context->config, identity->name) : NULL;
+    const bool is_pinned = user && strcmp(user->serial, identity->serial) == 0;
+    enum mcomp_status code = issue_renewal(context->issuer, cert_file->path, days, is_pinned, &cert, err);
     if (code == MCOMP_OK && cert_file->info.identity.role == IDENTITY_NODE)
         code = node_keys_record(&context->config, &cert_file->info, false, err);
     if (code == MCOMP_OK)
@@ -392,13 +396,9 @@ static enum mcomp_status renew_certificate(struct cert_context *context, const s
         report_issued(context, &paths, false);
     if (code == MCOMP_OK && !cert_file->info.authority && cert_file->info.identity.role != IDENTITY_NODE)
         record_renewal(context, cert_file);
-    for (size_t i = 0; code == MCOMP_OK && cert_file->info.identity.role == IDENTITY_USER && i < context->config.users;
-         i++)
-        if (strcmp(context->config.user[i].serial, cert_file->info.identity.serial) == 0)
-            cli_message(
-                context->cli,
-                "warning: the grid refuses the renewed %s until the user's serial in %s is the new one from 'mcomp cert list'",
-                cert_file->path, context->config.path);
+    if (code == MCOMP_OK && is_pinned)
+        cli_message(context->cli, "%s keeps its serial number, because the user's serial in %s admits no other",
+                    cert_file->path, context->config.path);
     /* Reload the CA, so that the remaining certificates are limited by its new expiry date. */
     if (code == MCOMP_OK && cert_file->info.authority) {
         issuer_close(context->issuer);

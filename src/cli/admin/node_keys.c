@@ -157,18 +157,27 @@ enum mcomp_status node_keys_retire(const struct config *config, uint32_t node, s
     return unlink(paths.cert) == 0 ? MCOMP_OK : err_sys(err, errno, "cannot remove %s", paths.cert);
 }
 
-bool node_keys_is_shut_out(const struct config *config, const char *serial)
+/** Returns the latest recorded expiry of a serial number, which a renewal may have kept, or 0. */
+static uint64_t find_expiry(const struct config *config, const char *serial)
 {
-    char path[RECORD_PATH_BYTES], revoked[CONFIG_REVOKED_BYTES];
+    char path[RECORD_PATH_BYTES];
     struct record record;
-    memcpy(revoked, config->security.revoked, sizeof revoked);
-    bool is_shut_out = find_item(revoked, serial);
-    FILE *file = is_shut_out ? NULL : open_records(config, "re", path);
+    uint64_t expiry_s = 0;
+    FILE *file = open_records(config, "re", path);
     while (file && read_record(file, &record))
-        is_shut_out |= strcmp(record.serial, serial) == 0 && record.expiry_s < clock_utc_ns() / 1000000000u;
+        if (strcmp(record.serial, serial) == 0 && record.expiry_s > expiry_s)
+            expiry_s = record.expiry_s;
     if (file)
         fclose(file);
-    return is_shut_out;
+    return expiry_s;
+}
+
+bool node_keys_is_shut_out(const struct config *config, const char *serial)
+{
+    char revoked[CONFIG_REVOKED_BYTES];
+    const uint64_t expiry_s = find_expiry(config, serial);
+    memcpy(revoked, config->security.revoked, sizeof revoked);
+    return find_item(revoked, serial) || (expiry_s && expiry_s < clock_utc_ns() / 1000000000u);
 }
 
 /** Returns true if any record retires the key of a user or administrator. */
@@ -206,7 +215,7 @@ static enum mcomp_status list_revoked(const struct config *config, bool includes
         bool has_expired = record.expiry_s + CLOCK_MARGIN_S < clock_utc_ns() / 1000000000u;
         size_t bytes = strlen(record.serial) + 1, used = strlen(revoked);
         char *listed = find_item(revoked, record.serial);
-        if (listed && has_expired)
+        if (listed && has_expired && find_expiry(config, record.serial) == record.expiry_s)
             memmove(listed, listed + bytes, strlen(listed + bytes) + 1);
         if (listed || has_expired ||
             !(record.node == NO_NODE ? includes_users && is_retired(config, record.owner)

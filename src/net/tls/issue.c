@@ -349,7 +349,7 @@ static bool drop_extension(X509 *cert, int kind)
     return at >= 0;
 }
 
-enum mcomp_status issue_renewal(const struct issuer *issuer, const char *old_path, uint32_t days,
+enum mcomp_status issue_renewal(const struct issuer *issuer, const char *old_path, uint32_t days, bool keeps_serial,
                                 struct pem_buffer *cert_pem, struct err *err)
 {
     X509 *cert = NULL;
@@ -369,7 +369,7 @@ enum mcomp_status issue_renewal(const struct issuer *issuer, const char *old_pat
         X509_free(cert);
         return code;
     }
-    bool done = set_serial(cert) && set_dates(cert, days, is_ca ? NULL : issuer->cert) &&
+    bool done = (keeps_serial || set_serial(cert)) && set_dates(cert, days, is_ca ? NULL : issuer->cert) &&
                 (!drop_extension(cert, NID_authority_key_identifier) || is_ca ||
                  add_extension(cert, issuer->cert, NID_authority_key_identifier, "keyid")) &&
                 sign_certificate(cert, issuer->key) && encode_pem(cert, NULL, cert_pem);

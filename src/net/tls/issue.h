@@ -45,12 +45,12 @@ void issuer_close(struct issuer *issuer); /* accepts NULL */
 MUST_CHECK enum mcomp_status issue_certificate(const struct issuer *issuer, const struct certificate_spec *spec,
                                                struct pem_buffer *cert, struct pem_buffer *key, struct err *err);
 
-/** Renews a certificate: same names and public key, new serial number and dates. The private key is not needed. Also
- *  works for the CA's own certificate.
+/** Renews a certificate: same names and public key, new dates, and a new serial number unless `keeps_serial` is set.
+ *  The private key is not needed. Also works for the CA's own certificate.
  *  Errors: those of open(2); INVALID_ARGUMENT if the file has no certificate from this CA; FAILED_PRECONDITION if the
  *  CA has expired, unless it is the one being renewed. */
 MUST_CHECK enum mcomp_status issue_renewal(const struct issuer *issuer, const char *old_path, uint32_t days,
-                                           struct pem_buffer *cert, struct err *err);
+                                           bool keeps_serial, struct pem_buffer *cert, struct err *err);
 
 struct certificate_info {
     /* the role is NONE for a CA or a foreign certificate; serial and not_after_s are always set */

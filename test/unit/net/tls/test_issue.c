@@ -50,7 +50,7 @@ static void expired_ca_can_only_renew_itself(void **state)
     create_authority(&ca, 0);
     assert_int_equal(issuer_open(&issuer, ca.cert, ca.key, &err), MCOMP_OK);
     assert_int_equal(issue_certificate(issuer, &spec, &cert, &key, &err), MCOMP_FAILED_PRECONDITION);
-    assert_int_equal(issue_renewal(issuer, ca.cert, 1, &cert, &err), MCOMP_OK);
+    assert_int_equal(issue_renewal(issuer, ca.cert, 1, false, &cert, &err), MCOMP_OK);
     write_pem(ca.cert, &cert);
     pem_buffer_free(&cert);
     issuer_close(issuer);
