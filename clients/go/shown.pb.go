@@ -186,6 +186,13 @@ type OperationCount = pbOperationCount
 //	UnreachablePeers           []uint32
 //	UnresolvedPeers            []uint32
 //	AccessHash                 uint32 // of the revocations and users' rights in effect; 0 without TLS, and before 0.7
+//	StalledPeers               []uint32
+//	UntrustedPeers             []uint32
+//	ConfigProblem              string
+//	CertificateProblem         string
+//	FileAccessHash             uint32 // like access_hash, of the last usable mcomp.cfg on the disk
+//	AccessAgeMs                uint64 // time since either hash changed, or the process started
+//	Revocations                uint32 // the number of revoked certificates, in effect or on the disk, whichever is lower
 //	MaxRegions                 uint32 // the directory slots that this process's settings ask for; 0 before 0.6, or if `partial`
 //	DirectoryProblem           string // from the directory's node: why the directory has fewer slots, with the remedy; human-readable
 //	MemoryDeleted              bool // a file of this process was deleted from /dev/shm: snapshots fail, and a crash loses the memory

@@ -51,8 +51,11 @@ static void reopen_cb(void *arg)
     struct process *process = arg;
     if (process->server && process->server->node.oplog)
         oplog_reopen(process->server->node.oplog);
-    if (!rights_reload())
-        return;
+}
+
+static void recheck_cb(void *arg)
+{
+    struct process *process = arg;
     if (process->server)
         server_renew_rights(process->server);
     gateway_wake();
@@ -100,7 +103,8 @@ void process_start(struct process *process)
     gateway_open();
     ev_async_init(&process->gateway_stopped, gateway_stopped_cb);
     process->gateway_stopped.data = process;
-    process->signals = (struct daemon_signals){.stop = stop_cb, .reopen = reopen_cb, .arg = process};
+    process->signals =
+        (struct daemon_signals){.stop = stop_cb, .reopen = reopen_cb, .recheck = recheck_cb, .arg = process};
     daemon_signals_start(&process->signals, process->loop);
     ev_timer_init(&process->trim, trim_cb, TRIM_INTERVAL_S, TRIM_INTERVAL_S);
     ev_timer_start(process->loop, &process->trim);

@@ -224,9 +224,10 @@ bool conn_refresh_rights(struct conn *conn)
     struct err err;
     if (conn->rights)
         rights_reload_if_changed();
-    if (!conn->rights || !rights_are_stale(conn->rights))
+    bool is_trusted = channel_recheck_peer(&conn->stream.channel, &err) == MCOMP_OK;
+    if (is_trusted && (!conn->rights || !rights_are_stale(conn->rights)))
         return true;
-    if (rights_renew(&rights, conn->rights, &err) != MCOMP_OK) {
+    if (!is_trusted || rights_renew(&rights, conn->rights, &err) != MCOMP_OK) {
         conn_log(conn, err.code, "close", err.text);
         return false;
     }

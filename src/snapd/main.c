@@ -39,11 +39,10 @@ static void stop(void *arg)
     director_begin_stop(running->snapd.director); /* its last messages come to this loop too, which ends when that is over */
 }
 
-static void reopen(void *arg)
+static void recheck(void *arg)
 {
     struct running *running = arg;
-    if (rights_reload())
-        conns_renew_rights(&running->conns);
+    conns_renew_rights(&running->conns);
 }
 
 static void answers_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
@@ -65,7 +64,7 @@ static void watchdog_cb(struct ev_loop *loop UNUSED, ev_timer *watcher UNUSED, i
 static void run(struct running *running)
 {
     struct snapd *snapd = &running->snapd;
-    struct daemon_signals signals = {.stop = stop, .reopen = reopen, .arg = running};
+    struct daemon_signals signals = {.stop = stop, .recheck = recheck, .arg = running};
     daemon_signals_start(&signals, running->loop);
     log_line(LOG_INFO, "main", "ready", "", "serving snapshots of node %" PRIu32 " of grid \"%s\" on %s%s", snapd->node, snapd->config->grid,
              running->listen_at->text, snapd->second ? ", beside its second process" : "");

@@ -311,7 +311,7 @@ static void begin_tls(struct conn *conn)
 {
     struct tls_context *context = conn->queue->grid->security;
     struct err why;
-    if (!conn->queue->grid->impersonation) /* a node reloads its own certificate */
+    if (context != tls_context_get_default()) /* a node reloads its own certificate */
         (void)!tls_context_refresh(context, &why);
     if (tls_context_check_dates(context, &why) != MCOMP_OK) {
         conn_refused(conn, &why);

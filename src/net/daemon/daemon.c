@@ -22,6 +22,7 @@
 #include "config/file_status.h"
 #include "net/daemon/deadline.h"
 #include "net/daemon/outside_port.h"
+#include "net/daemon/rights.h"
 #include "net/tls/files.h"
 
 /* ---- options ---- */
@@ -222,21 +223,6 @@ static void log_certificate(const char *op)
                  clock_format_utc((uint64_t)self.not_after_s * 1000000000u, end));
 }
 
-/** The client library in this process, whose context is its own, finds the certificate as that of any program does. Later calls, when there are other threads,
- *  only replace what is there: the C library moves nothing then, and never frees what somebody may read. */
-static enum mcomp_status tell_client(struct err *err)
-{
-    struct tls_context_files files;
-    tls_context_get_files(tls_context_get_default(), &files);
-    const char *const told[][2] = {{"MCOMP_CA", files.ca}, {"MCOMP_CERT", files.cert}, {"MCOMP_KEY", files.key}};
-    for (size_t i = 0; i < sizeof told / sizeof *told; i++) {
-        const char *before = getenv(told[i][0]);
-        if ((!before || strcmp(before, told[i][1]) != 0) && setenv(told[i][0], told[i][1], 1) != 0)
-            return err_sys(err, errno, "configure the client library for %s", told[i][1]);
-    }
-    return MCOMP_OK;
-}
-
 #define CERTIFICATE_POLL_S 2.
 
 /** Of the whole process, like its context. */
@@ -245,12 +231,15 @@ static struct {
     struct config_self self;
     ev_timer poll;         /* checks the certificate files for changes */
     uint32_t failed_polls; /* consecutive polls that found unusable files */
+    uint64_t ca_hash;      /* of the CAs against which the open connections have been checked */
 } secured;
 
 enum mcomp_status daemon_secure(const struct config *config, uint32_t node)
 {
     struct tls_context *context;
     struct err err;
+    if (config->security.on)
+        tls_context_disable_exit_handler();
     enum mcomp_status code = tls_files_open_node(&context, config, node, &err);
     if (code != MCOMP_OK) {
         log_err(LOG_ERROR, "secure", "start", "", &err);
@@ -261,11 +250,9 @@ enum mcomp_status daemon_secure(const struct config *config, uint32_t node)
     secured.self.node = node;
     if (!context)
         return MCOMP_OK;
+    secured.ca_hash = tls_context_get_ca_hash(context);
     log_certificate("start");
-    code = tell_client(&err);
-    if (code != MCOMP_OK)
-        log_err(LOG_ERROR, "secure", "start", "", &err);
-    return code;
+    return MCOMP_OK;
 }
 
 /** Those that mcomp.cfg names now; as before if it has errors, of which rights_reload() tells. */
@@ -288,16 +275,28 @@ static void reload_certificate(void)
     struct err err;
     if (!tls_context_get_default())
         return;
-    if (find_files(&files, &err) == MCOMP_OK && tls_context_reload(tls_context_get_default(), &files, &err) == MCOMP_OK && tell_client(&err) == MCOMP_OK) {
+    if (find_files(&files, &err) == MCOMP_OK && tls_context_reload(tls_context_get_default(), &files, &err) == MCOMP_OK) {
         log_certificate("reload");
         return;
     }
+    tls_context_set_revoked(tls_context_get_default(), files.revoked); /* revocations apply even if the files do not */
     err_append(&err, ". The certificate that was read before stays in use");
     log_err(LOG_ERROR, "secure", "reload", "", &err);
 }
 
+/** Has the open connections checked again if the CA file in effect has changed. */
+static void handle_new_ca(const struct daemon_signals *signals)
+{
+    struct tls_context *context = tls_context_get_default();
+    if (!context || tls_context_get_ca_hash(context) == secured.ca_hash)
+        return;
+    secured.ca_hash = tls_context_get_ca_hash(context);
+    rights_invalidate();
+    signals->recheck(signals->arg);
+}
+
 /** Loads certificate files that have changed. Kubernetes replaces those of a Secret without any signal. */
-static void poll_certificate_cb(struct ev_loop *loop UNUSED, ev_timer *watcher UNUSED, int events UNUSED)
+static void poll_certificate_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
 {
     struct tls_context *context = tls_context_get_default();
     struct err err;
@@ -305,6 +304,7 @@ static void poll_certificate_cb(struct ev_loop *loop UNUSED, ev_timer *watcher U
     tls_context_get_identity(context, &before);
     if (tls_context_refresh(context, &err) == MCOMP_OK) {
         secured.failed_polls = 0;
+        handle_new_ca(watcher->data);
         tls_context_get_identity(context, &after);
         if (strcmp(before.serial, after.serial) != 0)
             log_certificate("renew");
@@ -387,6 +387,9 @@ static void handle_hangup(struct daemon_signals *signals)
     reload_certificate();
     if (signals->reopen)
         signals->reopen(signals->arg);
+    if (rights_reload())
+        signals->recheck(signals->arg);
+    handle_new_ca(signals);
     report_ignored_settings();
     log_line(LOG_INFO, "main", "reopen", "", "received SIGHUP: reopening the logs");
 }
@@ -418,6 +421,7 @@ void daemon_signals_start(struct daemon_signals *signals, struct ev_loop *loop)
     signals->watcher.data = signals;
     ev_io_start(loop, &signals->watcher);
     ev_timer_init(&secured.poll, poll_certificate_cb, CERTIFICATE_POLL_S, CERTIFICATE_POLL_S);
+    secured.poll.data = signals;
     if (tls_context_get_default())
         ev_timer_start(loop, &secured.poll);
     pthread_sigmask(SIG_SETMASK, &handled, NULL);

@@ -76,6 +76,7 @@ void daemon_block_signals(void);
 struct daemon_signals {
     void (*stop)(void *arg);   /* SIGTERM or SIGINT came, once or again; logged already */
     void (*reopen)(void *arg); /* SIGHUP came; the log is reopened already, and the certificates are read again. May be NULL */
+    void (*recheck)(void *arg); /* The rights or the CAs have changed: closes the connections that are no longer accepted. */
     void *arg;
     ev_io watcher;             /* Reads the signalfd, which stays open until the process exits. */
 };

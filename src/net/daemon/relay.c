@@ -126,10 +126,11 @@ enum mcomp_status relay_open(struct relays *relays, struct channel *channel, str
     return MCOMP_OK;
 }
 
-void relays_close(struct relays *relays)
+void relays_close(struct relays *relays, bool (*may_stay)(struct channel *channel))
 {
     for (struct relay *relay = relays->first, *next; relay; relay = next) {
         next = relay->next;
-        close_relay(relay);
+        if (!may_stay || !may_stay(&relay->remote))
+            close_relay(relay);
     }
 }

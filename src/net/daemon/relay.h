@@ -20,7 +20,7 @@ struct relays {
 MUST_CHECK enum mcomp_status relay_open(struct relays *relays, struct channel *channel, struct ev_loop *loop, int *fd,
                                         struct err *err);
 
-/** Closes all relays immediately. */
-void relays_close(struct relays *relays);
+/** Closes the relays immediately, except those whose channel `may_stay` accepts. That may be NULL. */
+void relays_close(struct relays *relays, bool (*may_stay)(struct channel *channel));
 
 #endif

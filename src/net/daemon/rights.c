@@ -17,6 +17,7 @@
 #include "config/file_status.h"
 #include "config/patterns.h"
 #include "mcomp_region.h"
+#include "net/tls/channel.h"
 #include "net/tls/tag.h"
 
 #define RANGES_BYTES 200u /* maximum length of a range list in an error message; longer lists are elided */
@@ -282,7 +283,21 @@ bool rights_admit_monitor(void *unused UNUSED, const struct identity *identity, 
     return privilege;
 }
 
+bool rights_readmit(struct channel *channel, uint32_t *version, struct err *err)
+{
+    const uint32_t current = atomic_load(&rights_version);
+    if (!channel->tls || *version == current)
+        return true;
+    *version = current;
+    return channel_recheck_peer(channel, err) == MCOMP_OK && rights_admit(NULL, channel_peer(channel), err);
+}
+
 /* ---- reloading ---- */
+
+void rights_invalidate(void)
+{
+    atomic_fetch_add(&rights_version, 1);
+}
 
 static void reload_addresses(const struct config *fresh)
 {
@@ -307,10 +322,9 @@ static void reload_without_security(void)
     config_free(&config);
 }
 
-/** Rejects changes to settings that are fixed while the process runs. The caller holds the lock. */
-static enum mcomp_status check_fixed_settings(const struct config *config, struct err *err)
+enum mcomp_status rights_check_fixed_settings(const struct config *started, const struct config *config,
+                                              struct err *err)
 {
-    const struct config *started = rules.started;
     if (strcmp(config->grid, started->grid) != 0 || config->segment_size != started->segment_size ||
         config->nodes != started->nodes)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "%s: it describes another grid than the one that is served",
@@ -318,7 +332,7 @@ static enum mcomp_status check_fixed_settings(const struct config *config, struc
     if (config_listed_nodes(config) < config_node_count(started))
         return err_set(err, MCOMP_FAILED_PRECONDITION, "%s: it has no added_node %" PRIu32 ", which has joined",
                        config->path, config_listed_nodes(config));
-    if (!config->security.on)
+    if (started->security.on && !config->security.on)
         return err_set(err, MCOMP_FAILED_PRECONDITION,
                        "%s: the section security is gone: restart the server to serve everybody without TLS",
                        config->path);
@@ -363,7 +377,7 @@ bool rights_reload(void)
         reloaded->references = 1;
     pthread_mutex_lock(&rules.lock);
     if (code == MCOMP_OK)
-        code = check_fixed_settings(&reloaded->config, &err);
+        code = rights_check_fixed_settings(rules.started, &reloaded->config, &err);
     if (code == MCOMP_OK) {
         reload_addresses(&reloaded->config);
         unused = rules.config;

@@ -50,6 +50,10 @@ void rights_init(const struct config *config);
  *  Blocks on file I/O. Returns true if the rights were reloaded. */
 bool rights_reload(void);
 
+/** Checks that `config` keeps the settings that are fixed while a process runs. Errors: FAILED_PRECONDITION. */
+MUST_CHECK enum mcomp_status rights_check_fixed_settings(const struct config *started, const struct config *config,
+                                                         struct err *err);
+
 /** Calls rights_reload() if the file has changed since it was last read, at the cost of one stat(2). This lets a
  *  process with few requests notice revoked rights even if only the servers were sent SIGHUP. Thread-safe. */
 void rights_reload_if_changed(void);
@@ -105,9 +109,18 @@ bool rights_admit(void *unused, const struct identity *identity, struct err *err
 /** Like rights_admit(), for the metrics port: also requires the monitor right. */
 bool rights_admit_monitor(void *unused, const struct identity *identity, struct err *err);
 
+struct channel;
+
+/** Returns true if the peer of an open connection would still be admitted. `*version` starts at 0, and records the
+ *  last check, so that only a reload causes another. */
+bool rights_readmit(struct channel *channel, uint32_t *version, struct err *err);
+
 extern _Atomic uint32_t rights_version;
 
-/** Returns true if mcomp.cfg has been reloaded since these rights were computed. */
+/** Makes all rights stale, so that each connection is checked again. */
+void rights_invalidate(void);
+
+/** Returns true if mcomp.cfg or the CA has been reloaded since these rights were computed. */
 static inline bool rights_are_stale(const struct rights *rights)
 {
     return rights->version != atomic_load_explicit(&rights_version, memory_order_relaxed);

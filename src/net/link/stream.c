@@ -131,17 +131,10 @@ static bool receive(struct stream *stream, struct err *err)
     return false;
 }
 
-/** Returns false if the peer's certificate was revoked. */
-static bool check_peer(struct stream *stream, struct err *err)
-{
-    const struct identity *peer = tls_context_get_default() ? channel_peer(&stream->channel) : NULL;
-    return !peer || tls_context_recheck_peer(tls_context_get_default(), peer, &stream->revocations_version, err) == MCOMP_OK;
-}
-
 void stream_look(struct stream *stream)
 {
     struct err err;
-    bool ok = check_peer(stream, &err) && deliver(stream, &err); /* what a pause left behind */
+    bool ok = channel_recheck_peer(&stream->channel, &err) == MCOMP_OK && deliver(stream, &err); /* what a pause left behind */
     if (ok && stream_is_open(stream) && !stream->paused)
         ok = receive(stream, &err) && deliver(stream, &err);
     if (!ok)

@@ -22,7 +22,7 @@ struct stream_calls {
     void (*frame)(void *arg, const uint8_t *body, size_t bytes);
     /** What came is no frame; err says why. Must end in stream_finish or stream_close. NULL: the connection just ends. */
     void (*bad)(void *arg, const struct err *err);
-    /** The other side closed or broke the connection, its certificate was revoked, or memory is short. The stream is closed already. */
+    /** The other side closed or broke the connection, its certificate is no longer accepted, or memory is short. The stream is closed already. */
     void (*ended)(void *arg, const struct err *err);
     /** Some output was sent. May be NULL. */
     void (*sent)(void *arg);
@@ -46,7 +46,6 @@ struct stream {
     struct outgoing *out, *out_last; /* owned; the first may be sent in part */
     size_t unsent;                   /* bytes of all of them */
     uint64_t active_ns;              /* monotonic: last byte in or out */
-    uint32_t revocations_version;    /* see tls_context_recheck_peer() */
     bool borrowed, hushed;           /* see stream_borrow() and stream_hush() */
 };
 

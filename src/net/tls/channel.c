@@ -52,7 +52,9 @@ struct channel_tls {
     int verify_error; /* first certificate verification error (X509_V_ERR_…), or 0 */
     struct peer_policy policy;
     struct identity peer;
-    struct err failure; /* reason for the failure; its code is OK if only errno is known */
+    struct peer_chain chain;
+    struct tls_context *context; /* holds a reference */
+    struct err failure;          /* reason for the failure; its code is OK if only errno is known */
 };
 
 /* ---- the BIO between OpenSSL and the socket ---- */
@@ -188,10 +190,29 @@ static int verify_cb(int ok, X509_STORE_CTX *store)
     struct identity identity;
     if (certificate_identity(&identity, cert, &tls->failure) == MCOMP_OK &&
         certificate_check_identity(&tls->policy, &identity, &tls->failure) == MCOMP_OK &&
-        tls_context_check_revoked(session, &identity, &tls->failure) == MCOMP_OK)
+        tls_context_check_revoked(tls->context, &identity, &tls->failure) == MCOMP_OK)
         return 1;
     X509_STORE_CTX_set_error(store, tls->verify_error = X509_V_ERR_HOSTNAME_MISMATCH);
     return 0;
+}
+
+/** Copies the peer's certificates, since the session is freed after the handshake. Returns false if out of memory. */
+static bool save_chain(struct channel_tls *tls, const X509 *own)
+{
+    STACK_OF(X509) *sent = SSL_get_peer_cert_chain(tls->session); /* includes `own` only on the client side */
+    for (int i = tls->accepting ? -1 : 0; i < 0 || i < sk_X509_num(sent); i++) {
+        const X509 *cert = i < 0 ? own : sk_X509_value(sent, i);
+        const int bytes = i2d_X509(cert, NULL);
+        uint8_t *der = bytes > 0 ? realloc(tls->chain.der, tls->chain.bytes + (size_t)bytes) : NULL;
+        if (!der)
+            return false;
+        tls->chain.der = der;
+        der += tls->chain.bytes;
+        if (i2d_X509(cert, &der) != bytes)
+            return false;
+        tls->chain.bytes += (size_t)bytes;
+    }
+    return true;
 }
 
 /** Verifies the peer's certificate after the handshake. Rejects the peer unless every check passes. */
@@ -215,7 +236,9 @@ static enum mcomp_status verify_peer(struct channel_tls *tls)
     if (code == MCOMP_OK)
         code = certificate_check_identity(&tls->policy, &identity, &tls->failure);
     if (code == MCOMP_OK)
-        code = tls_context_check_revoked(tls->session, &identity, &tls->failure);
+        code = tls_context_check_revoked(tls->context, &identity, &tls->failure);
+    if (code == MCOMP_OK && !save_chain(tls, cert))
+        code = err_set(&tls->failure, MCOMP_RESOURCE_EXHAUSTED, "out of memory for a handshake");
     if (code == MCOMP_OK)
         tls->peer = identity;
     return code;
@@ -267,12 +290,14 @@ static bool start_tls(struct channel *channel, struct tls_context *context, bool
         free(tls);
         return false;
     }
+    tls->chain.ca_hash = tls_context_get_ca_hash(context); /* first, so that a concurrent reload causes a recheck */
     tls->session = tls_context_new_session(context, &tls->policy.self);
     if (!tls->session) {
         BIO_free(bio);
         free(tls);
         return false;
     }
+    tls->context = tls_context_hold(context);
     tls->fd = channel->fd;
     tls->accepting = accepting;
     tls->buffers = true;
@@ -425,6 +450,12 @@ bool channel_has_own_records(const struct channel *channel)
 const struct identity *channel_peer(const struct channel *channel)
 {
     return channel->tls ? &channel->tls->peer : NULL;
+}
+
+enum mcomp_status channel_recheck_peer(struct channel *channel, struct err *err)
+{
+    struct channel_tls *tls = channel->tls;
+    return tls ? tls_context_recheck_peer(tls->context, &tls->peer, &tls->chain, err) : MCOMP_OK;
 }
 
 /* ---- receiving ---- */
@@ -806,6 +837,8 @@ void channel_close(struct channel *channel)
         OPENSSL_cleanse(&tls->secrets, sizeof tls->secrets);
         records_close(tls->records);
         SSL_free(tls->session);
+        tls_context_close(tls->context);
+        free(tls->chain.der);
         free(tls->in);
         free(tls->out);
         free(tls);

@@ -104,6 +104,10 @@ bool channel_has_own_records(const struct channel *channel);
 /** Returns the peer's identity after the handshake, or NULL without TLS. The channel owns it. */
 const struct identity *channel_peer(const struct channel *channel);
 
+/** Checks that the context still accepts the peer, whose certificate may have been revoked, or whose CA removed, since
+ *  the handshake. Costs one load unless the context has been reloaded. Errors: UNAUTHENTICATED. */
+MUST_CHECK enum mcomp_status channel_recheck_peer(struct channel *channel, struct err *err);
+
 ssize_t channel_tls_recv(struct channel *channel, void *to, size_t capacity);
 ssize_t channel_tls_send(struct channel *channel, const struct iovec *parts, size_t count);
 

@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "base/file_permissions.h"
+#include "base/lock_guard.h"
 #include "net/tls/internal.h"
 
 #define CHAIN_BYTES_MAX 32768 /* largest certificate chain that an unauthenticated peer may send */
@@ -32,9 +33,11 @@ struct file_stamp {
 
 struct tls_context {
     char grid[GRID_NAME_BYTES_MAX + 1];
+    _Atomic uint32_t references;
     _Atomic uint32_t version; /* incremented on each reload */
     _Atomic uint64_t ca_expiry_s;
-    pthread_mutex_t lock; /* guards the fields below */
+    _Atomic uint64_t ca_hash; /* written under the lock */
+    pthread_mutex_t lock;     /* guards the fields below */
     struct tls_context_files files;
     SSL_CTX *tls; /* owned; sessions hold their own references */
     struct identity self;
@@ -184,37 +187,17 @@ static void set_options(SSL_CTX *tls, enum config_records records)
     X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(tls), X509_V_FLAG_PARTIAL_CHAIN);
 }
 
-/* ---- revoked certificates ---- */
-
-static pthread_once_t revoked_once = PTHREAD_ONCE_INIT;
-static int revoked_index;
-
-static void free_revoked(void *parent UNUSED, void *text, CRYPTO_EX_DATA *data UNUSED, int index UNUSED,
-                         long unused UNUSED, void *unused_too UNUSED)
+static uint64_t hash_ca_certificates(SSL_CTX *tls)
 {
-    free(text);
-}
-
-static void allocate_ex_data_index(void)
-{
-    revoked_index = SSL_CTX_get_ex_new_index(0, NULL, NULL, NULL, free_revoked);
-}
-
-/** Attaches a copy of the revocation list to the SSL_CTX, so that it lives as long as any session needs it. */
-static bool set_revoked(SSL_CTX *tls, const char *revoked)
-{
-    (void)pthread_once(&revoked_once, allocate_ex_data_index);
-    char *text = strdup(revoked);
-    if (text && SSL_CTX_set_ex_data(tls, revoked_index, text) == 1)
-        return true;
-    free(text);
-    return false;
-}
-
-enum mcomp_status tls_context_check_revoked(const SSL *session, const struct identity *identity, struct err *err)
-{
-    const char *revoked = SSL_CTX_get_ex_data(SSL_get_SSL_CTX(session), revoked_index);
-    return revoked ? identity_check_revoked(identity, revoked, err) : MCOMP_OK;
+    STACK_OF(X509_OBJECT) *trusted = X509_STORE_get0_objects(SSL_CTX_get_cert_store(tls));
+    uint64_t sum = 0;
+    for (int i = 0; i < sk_X509_OBJECT_num(trusted); i++) {
+        const X509 *cert = X509_OBJECT_get0_X509(sk_X509_OBJECT_value(trusted, i));
+        uint64_t digest[EVP_MAX_MD_SIZE / sizeof(uint64_t)];
+        if (cert && X509_digest(cert, EVP_sha256(), (unsigned char *)digest, NULL) == 1)
+            sum += digest[0];
+    }
+    return sum;
 }
 
 /** Creates an SSL_CTX from the files, and stores our identity in *self. */
@@ -237,8 +220,6 @@ static enum mcomp_status create_ssl_ctx(const struct tls_context_files *files, c
         code = err_set(err, MCOMP_INVALID_ARGUMENT,
                        "%s is for grid \"%s\", and this is grid \"%s\": make one with 'mcomp cert' for this grid",
                        files->cert, self->grid, grid);
-    if (code == MCOMP_OK && !set_revoked(tls, files->revoked))
-        code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for certificates");
     if (code == MCOMP_OK)
         *out = tls;
     else
@@ -255,6 +236,7 @@ enum mcomp_status tls_context_open(struct tls_context **out, const struct tls_co
     if (!context)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for certificates");
     memcpy(context->grid, grid, strnlen(grid, GRID_NAME_BYTES_MAX));
+    context->references = 1;
     pthread_mutex_init(&context->lock, NULL);
     enum mcomp_status code = tls_context_reload(context, files, err);
     if (code == MCOMP_OK)
@@ -288,13 +270,10 @@ static enum mcomp_status check_usable(SSL_CTX *tls, const struct identity *self,
                    files->cert, files->ca, X509_verify_cert_error_string(result));
 }
 
-static bool is_usable(struct tls_context *context)
+enum mcomp_status tls_context_check_usable(struct tls_context *context, struct err *err)
 {
-    struct err ignored;
-    pthread_mutex_lock(&context->lock);
-    enum mcomp_status code = check_usable(context->tls, &context->self, &context->files, &ignored);
-    pthread_mutex_unlock(&context->lock);
-    return code == MCOMP_OK;
+    LOCK_GUARD(&context->lock);
+    return check_usable(context->tls, &context->self, &context->files, err);
 }
 
 static enum mcomp_status load_files(struct tls_context *context, const struct tls_context_files *files,
@@ -315,13 +294,14 @@ static enum mcomp_status load_files(struct tls_context *context, const struct tl
         SSL_CTX_free(tls);
         return code;
     }
-    uint64_t ca_expiry_s = 0;
+    uint64_t ca_expiry_s = 0, ca_hash = hash_ca_certificates(tls);
     if (self.role == IDENTITY_NODE)
         (void)verify_own_chain(tls, 0, &ca_expiry_s);
     atomic_store(&context->ca_expiry_s, ca_expiry_s);
     pthread_mutex_lock(&context->lock);
     SSL_CTX *old = context->tls;
     context->tls = tls;
+    context->ca_hash = ca_hash;
     context->self = self;
     context->files = *files;
     memcpy(context->stamp, stamp, sizeof stamp);
@@ -346,12 +326,25 @@ enum mcomp_status tls_context_refresh(struct tls_context *context, struct err *e
     pthread_mutex_lock(&context->lock);
     bool same = memcmp(context->stamp, stamp, sizeof stamp) == 0;
     pthread_mutex_unlock(&context->lock);
-    return same ? MCOMP_OK : load_files(context, &files, is_usable(context), err);
+    return same ? MCOMP_OK : load_files(context, &files, tls_context_check_usable(context, err) == MCOMP_OK, err);
+}
+
+void tls_context_set_revoked(struct tls_context *context, const char revoked[CONFIG_REVOKED_BYTES])
+{
+    LOCK_GUARD(&context->lock);
+    memcpy(context->files.revoked, revoked, sizeof context->files.revoked);
+    atomic_fetch_add(&context->version, 1);
+}
+
+struct tls_context *tls_context_hold(struct tls_context *context)
+{
+    atomic_fetch_add(&context->references, 1);
+    return context;
 }
 
 void tls_context_close(struct tls_context *context)
 {
-    if (!context)
+    if (!context || atomic_fetch_sub(&context->references, 1) > 1)
         return;
     SSL_CTX_free(context->tls);
     pthread_mutex_destroy(&context->lock);
@@ -361,6 +354,11 @@ void tls_context_close(struct tls_context *context)
 /* ---- accessors ---- */
 
 static struct tls_context *process_context;
+
+void tls_context_disable_exit_handler(void)
+{
+    (void)OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL);
+}
 
 void tls_context_set_default(struct tls_context *context)
 {
@@ -391,16 +389,9 @@ uint64_t tls_context_get_ca_expiry(struct tls_context *context)
     return atomic_load(&context->ca_expiry_s);
 }
 
-enum mcomp_status tls_context_recheck_peer(struct tls_context *context, const struct identity *peer, uint32_t *version,
-                                           struct err *err)
+uint64_t tls_context_get_ca_hash(struct tls_context *context)
 {
-    if (atomic_load_explicit(&context->version, memory_order_relaxed) == *version)
-        return MCOMP_OK;
-    pthread_mutex_lock(&context->lock);
-    *version = atomic_load(&context->version);
-    enum mcomp_status code = identity_check_revoked(peer, context->files.revoked, err);
-    pthread_mutex_unlock(&context->lock);
-    return code;
+    return atomic_load(&context->ca_hash);
 }
 
 enum mcomp_status tls_context_check_dates(struct tls_context *context, struct err *err)
@@ -424,4 +415,59 @@ SSL *tls_context_new_session(struct tls_context *context, struct identity *self)
     *self = context->self;
     pthread_mutex_unlock(&context->lock);
     return session;
+}
+
+/* ---- peers ---- */
+
+enum mcomp_status tls_context_check_revoked(struct tls_context *context, const struct identity *peer, struct err *err)
+{
+    LOCK_GUARD(&context->lock);
+    return identity_check_revoked(peer, context->files.revoked, err);
+}
+
+/** Verifies a peer's certificates against the CAs of `tls`, and returns X509_V_OK or the reason. Ignores their dates,
+ *  because a connection has a grace period after its certificate expires. */
+static int verify_peer_chain(SSL_CTX *tls, const struct peer_chain *peer)
+{
+    STACK_OF(X509) *chain = sk_X509_new_null();
+    X509_STORE_CTX *verifier = X509_STORE_CTX_new();
+    int result = X509_V_ERR_OUT_OF_MEM;
+    const uint8_t *at = peer->der, *end = at + peer->bytes;
+    for (X509 *cert; chain && at < end && (cert = d2i_X509(NULL, &at, end - at));)
+        if (!sk_X509_push(chain, cert))
+            X509_free(cert);
+    if (verifier && sk_X509_num(chain) > 0 &&
+        X509_STORE_CTX_init(verifier, SSL_CTX_get_cert_store(tls), sk_X509_value(chain, 0), chain) == 1) {
+        X509_STORE_CTX_set_flags(verifier, X509_V_FLAG_PARTIAL_CHAIN | X509_V_FLAG_NO_CHECK_TIME);
+        result = X509_verify_cert(verifier) == 1 ? X509_V_OK : X509_STORE_CTX_get_error(verifier);
+    }
+    X509_STORE_CTX_free(verifier);
+    sk_X509_pop_free(chain, X509_free);
+    ERR_clear_error();
+    return result;
+}
+
+enum mcomp_status tls_context_recheck_peer(struct tls_context *context, const struct identity *peer,
+                                           struct peer_chain *chain, struct err *err)
+{
+    char text[IDENTITY_TEXT_BYTES];
+    if (atomic_load_explicit(&context->version, memory_order_relaxed) == chain->version)
+        return MCOMP_OK;
+    pthread_mutex_lock(&context->lock);
+    const uint32_t version = context->version;
+    const uint64_t ca_hash = context->ca_hash;
+    SSL_CTX *tls = context->tls;
+    SSL_CTX_up_ref(tls);
+    pthread_mutex_unlock(&context->lock);
+    const int result = ca_hash == chain->ca_hash ? X509_V_OK : verify_peer_chain(tls, chain);
+    SSL_CTX_free(tls);
+    if (result != X509_V_OK)
+        return err_set(err, MCOMP_UNAUTHENTICATED,
+                       "the certificate of %s is not valid with the new CA (%s): issue a new one with 'mcomp cert'",
+                       identity_text(peer, text), X509_verify_cert_error_string(result));
+    if (tls_context_check_revoked(context, peer, err) != MCOMP_OK)
+        return MCOMP_UNAUTHENTICATED;
+    chain->version = version;
+    chain->ca_hash = ca_hash;
+    return MCOMP_OK;
 }

@@ -27,8 +27,8 @@ struct tls_context;
 MUST_CHECK enum mcomp_status tls_context_open(struct tls_context **context, const struct tls_context_files *files,
                                               const char *grid, struct err *err);
 
-/** Reloads the context from `files`. Existing connections are unaffected; new ones use the new certificates. On failure
- *  the context is unchanged.
+/** Reloads the context from `files`. New connections use the new certificates; for open ones, see
+ *  channel_recheck_peer(). On failure the context is unchanged.
  *  Errors: those of tls_context_open(); INVALID_ARGUMENT if a node's certificate would be replaced with another
  *  identity's. */
 MUST_CHECK enum mcomp_status tls_context_reload(struct tls_context *context, const struct tls_context_files *files,
@@ -38,12 +38,22 @@ MUST_CHECK enum mcomp_status tls_context_reload(struct tls_context *context, con
  *  valid certificate by an invalid one. */
 MUST_CHECK enum mcomp_status tls_context_refresh(struct tls_context *context, struct err *err);
 
+/** Replaces the revocations, and keeps the certificates. */
+void tls_context_set_revoked(struct tls_context *context, const char revoked[CONFIG_REVOKED_BYTES]);
+
+/** Keeps OpenSSL from freeing its state at exit, when detached threads may still use it. Call it before anything else
+ *  uses OpenSSL. */
+void tls_context_disable_exit_handler(void);
+
 /** Sets and gets the process-wide context, which all connections of a daemon use. Set it before starting other threads.
  *  NULL, the default, disables TLS. */
 void tls_context_set_default(struct tls_context *context);
 struct tls_context *tls_context_get_default(void);
 
-/** Frees the context. Accepts NULL. */
+/** Adds a reference, and returns its argument. */
+struct tls_context *tls_context_hold(struct tls_context *context);
+
+/** Releases a reference, and frees the context with the last one. Accepts NULL. */
 void tls_context_close(struct tls_context *context);
 
 /** Copies the paths and settings from which the context was last loaded. */
@@ -56,10 +66,12 @@ void tls_context_get_identity(struct tls_context *context, struct identity *self
  *  context, or if the issuer is unknown. */
 uint64_t tls_context_get_ca_expiry(struct tls_context *context);
 
-/** Checks that the certificate of a connected peer has not been revoked since the handshake. `*version` starts at 0 and
- *  records which list was checked, so that further calls cost one load. Errors: UNAUTHENTICATED. */
-MUST_CHECK enum mcomp_status tls_context_recheck_peer(struct tls_context *context, const struct identity *peer,
-                                                      uint32_t *version, struct err *err);
+/** Returns a hash of the trusted CA certificates. */
+uint64_t tls_context_get_ca_hash(struct tls_context *context);
+
+/** Checks that a peer with the same CA file and revocations would accept our certificate now.
+ *  Errors: INVALID_ARGUMENT; UNAUTHENTICATED if it is revoked. */
+MUST_CHECK enum mcomp_status tls_context_check_usable(struct tls_context *context, struct err *err);
 
 /** Checks our own certificate's validity period. Errors: UNAUTHENTICATED if it has expired or is not yet valid; the
  *  message includes the current time, since the clock may be wrong. */

@@ -99,6 +99,10 @@ enum mcomp_status tls_files_open_client(struct tls_context **context, const stru
     *context = NULL;
     if (!config->security.on)
         return MCOMP_OK;
+    if (tls_context_get_default()) {
+        *context = tls_context_hold(tls_context_get_default());
+        return MCOMP_OK;
+    }
     if (!cert != !key)
         return err_set(err, MCOMP_INVALID_ARGUMENT,
                        "%s is set, but %s is not: a certificate and its key belong together",

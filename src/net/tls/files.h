@@ -17,7 +17,7 @@ MUST_CHECK enum mcomp_status tls_files_open_node(struct tls_context **context, c
 
 /** Like tls_files_open_node(), for a client. Uses the files named in `url` (may be NULL), else MCOMP_CERT and
  *  MCOMP_KEY, else GRID.crt and GRID.key in $XDG_CONFIG_HOME/mcomp or ~/.config/mcomp. The CA file in `url`, or else
- *  MCOMP_CA, overrides security.ca.
+ *  MCOMP_CA, overrides security.ca. In a daemon, it reads no files, and shares the process-wide context.
  *  Errors: those of tls_context_open(); INVALID_ARGUMENT if only one of MCOMP_CERT and MCOMP_KEY is set. */
 MUST_CHECK enum mcomp_status tls_files_open_client(struct tls_context **context, const struct config *config,
                                                    const struct url *url, struct err *err);

@@ -17,8 +17,20 @@
 SSL *tls_context_new_session(struct tls_context *context, struct identity *self);
 
 /** Checks the peer's certificate against security.revoked. Errors: UNAUTHENTICATED if it is listed. */
-MUST_CHECK enum mcomp_status tls_context_check_revoked(const SSL *session, const struct identity *identity,
+MUST_CHECK enum mcomp_status tls_context_check_revoked(struct tls_context *context, const struct identity *peer,
                                                        struct err *err);
+
+/** The certificates that a peer sent in the handshake, and the state of the context that last accepted them. */
+struct peer_chain {
+    uint8_t *der; /* owned; the peer's own certificate comes first */
+    size_t bytes;
+    uint32_t version; /* 0 before the first tls_context_recheck_peer() */
+    uint64_t ca_hash;
+};
+
+/** Implements channel_recheck_peer(). */
+MUST_CHECK enum mcomp_status tls_context_recheck_peer(struct tls_context *context, const struct identity *peer,
+                                                      struct peer_chain *chain, struct err *err);
 
 /* ---- channel.c ---- */
 

@@ -101,11 +101,14 @@ void conn_set_rights(struct conn *conn, struct rights *rights)
 
 bool conn_refresh_rights(struct conn *conn)
 {
-    struct rights *rights;
+    struct rights *rights = NULL;
     struct err err;
     if (!rights_are_stale(conn->rights))
         return true;
-    if (rights_renew(&rights, conn->rights, &err) != MCOMP_OK) {
+    /* The certificate is checked last, so that a later change of the CA makes the new rights stale. */
+    if (rights_renew(&rights, conn->rights, &err) != MCOMP_OK ||
+        channel_recheck_peer(&conn->channel, &err) != MCOMP_OK) {
+        rights_free(rights);
         conn_log(conn, err.code, "close", err.text);
         atomic_fetch_add(&conn->revocations, 1);
         conn->broken = true;

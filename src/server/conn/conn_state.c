@@ -138,7 +138,10 @@ void conn_open(struct io_thread *io, struct conn *conn)
     const struct identity *identity = channel_peer(&conn->channel);
     struct rights *rights = NULL;
     int fd = conn->channel.fd, on = 1;
-    if (identity && rights_create(&rights, identity, NULL) != MCOMP_OK) { /* rights were revoked since the handshake */
+    /* The rights or the CA may have changed since the handshake began. */
+    if (identity && (rights_create(&rights, identity, NULL) != MCOMP_OK ||
+                     channel_recheck_peer(&conn->channel, NULL) != MCOMP_OK)) {
+        rights_free(rights);
         channel_close(&conn->channel);
         release_slot(io, conn->caller.tenant, false);
         tenants_release(&io->server->tenants, conn->caller.tenant);

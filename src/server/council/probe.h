@@ -18,7 +18,7 @@ MUST_CHECK enum mcomp_status port_probe_start(struct port_probe **probe, const s
  *  several times a second. Does not block. */
 bool port_probe_is_closed(struct port_probe *probe, uint32_t node, enum council_side side);
 
-/** Stops the thread, waiting for a name lookup in progress, and frees the probe. Accepts NULL. */
+/** Stops the thread, without waiting for the network or DNS, and frees the probe. Accepts NULL. */
 void port_probe_stop(struct port_probe *probe);
 
 #endif

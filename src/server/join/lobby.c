@@ -27,7 +27,8 @@
 
 struct lobby_conn {
     LIST_ENTRY(lobby_conn) link;
-    struct lobby *lobby; /* borrowed */
+    struct lobby *lobby;     /* borrowed */
+    uint32_t rights_version; /* see rights_readmit() */
     struct stream stream;
 };
 
@@ -249,6 +250,7 @@ static void tick_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
         next = LIST_NEXT(conn, link);
         bool is_idle = now_ns > conn->stream.active_ns + IDLE_TIMEOUT_NS;
         if (!stream_is_open(&conn->stream) || (is_idle && conn->stream.finishing) ||
+            !rights_readmit(&conn->stream.channel, &conn->rights_version, NULL) ||
             (is_over && now_ns > lobby->closing_ns + FAREWELL_NS))
             free_conn(conn);
         else if ((is_over || is_idle) && !conn->stream.finishing)

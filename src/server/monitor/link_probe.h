@@ -2,7 +2,8 @@
 /** Tests periodically whether this process can resolve and connect to the servers on other machines. A takeover needs
  *  links and names that are unused until then. The result is only reported, and never changes a role.
  *
- *  A test is only a TCP handshake. The kernel answers that, so an overloaded server does not fail it. */
+ *  Most tests are only a TCP handshake. One peer at a time also gets a link_exchange.h, so that the cost of those does
+ *  not grow with the grid. */
 #ifndef SERVER_MONITOR_LINK_PROBE_H
 #define SERVER_MONITOR_LINK_PROBE_H
 
@@ -15,7 +16,7 @@ bool link_probe_start(const struct config *config, uint32_t node, bool second);
 /** Stops the thread, if it was started, without waiting for the network. */
 void link_probe_stop(void);
 
-/** Fills `unreachable_peers` and `unresolved_peers`, which are valid until this thread's next call. Any thread. */
+/** Fills the lists of failing peers, which are valid until this thread's next call. Any thread. */
 void link_probe_fill(Mcomp__V1__StatusResult *status);
 
 #endif

@@ -9,9 +9,8 @@
 #include "base/clock.h"
 #include "base/lock_guard.h"
 #include "base/text.h"
-#include "config/access_hash.h"
-#include "net/daemon/rights.h"
 #include "server/monitor/disk_probe.h"
+#include "server/monitor/file_probe.h"
 #include "server/monitor/link_probe.h"
 #include "server/monitor/periodic.h"
 
@@ -62,7 +61,7 @@ void machine_status_start(const struct config *config, uint32_t node, bool secon
         snprintf(paths[i], sizeof paths[i], "%s", directories[i]);
         text_show(printable_paths[i], sizeof printable_paths[i], paths[i], strlen(paths[i]));
     }
-    has_probes = disk_probe_start(config, node, second) && periodic_start(&task) &&
+    has_probes = disk_probe_start(config, node, second) && periodic_start(&task) && file_probe_start(config, node) &&
                  (config->copies < 2 || link_probe_start(config, node, second));
 }
 
@@ -71,13 +70,12 @@ void machine_status_stop(void)
     periodic_stop(&task);
     disk_probe_stop();
     link_probe_stop();
+    file_probe_stop();
 }
 
 void machine_status_fill(Mcomp__V1__StatusResult *status)
 {
-    const struct config *config = rights_acquire_config();
-    status->access_hash = config ? config_hash_access(config) : 0;
-    rights_release_config(config);
+    file_probe_fill(status);
     status->runner = runner;
     status->has_probes = has_probes;
     disk_probe_fill(status);

@@ -225,7 +225,8 @@ static void put_process(FILE *out)
         {"mcomp_disk_full", "gauge", "1: the disk of the state, the journal or the snapshots is full.",
          disk_space_is_exhausted(status.disk_bytes, status.disk_free_bytes)},
         {"mcomp_disk_failed", "gauge", "1: test writes to a disk fail or hang.", status.disk_problem[0] != 0},
-        {"mcomp_peers_unreachable", "gauge", "Servers on other machines that this process cannot connect to.", status.n_unreachable_peers},
+        {"mcomp_peers_unreachable", "gauge", "Servers on other machines that this process cannot exchange messages with.",
+         status.n_unreachable_peers + status.n_stalled_peers + status.n_untrusted_peers},
         {"mcomp_peers_unresolved", "gauge", "Servers whose host names this process cannot resolve.", status.n_unresolved_peers},
     };
     put_figures(out, probes, self->config->copies > 1 ? 4 : 2);
@@ -502,6 +503,12 @@ static enum MHD_Result handle(void *arg, struct MHD_Connection *connection, cons
 
 /* ---- connections: ours to accept, since the library listens at one address only ---- */
 
+static bool may_monitor(struct channel *channel)
+{
+    struct err err;
+    return channel_recheck_peer(channel, &err) == MCOMP_OK && rights_admit_monitor(NULL, channel_peer(channel), &err);
+}
+
 static const struct listener_refusal *take_connection(void *arg, struct channel *channel)
 {
     struct metrics *metrics = arg;
@@ -510,7 +517,7 @@ static const struct listener_refusal *take_connection(void *arg, struct channel 
     int fd = channel->fd;
     struct err err;
     (void)getpeername(fd, (struct sockaddr *)&peer, &bytes);
-    if (channel->tls && !rights_admit_monitor(NULL, channel_peer(channel), &err)) { /* any more */
+    if (channel->tls && !may_monitor(channel)) { /* any more */
         channel_close(channel);
         return NULL;
     }
@@ -564,7 +571,7 @@ void metrics_renew_rights(struct metrics *metrics)
 static void renew_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
 {
     struct metrics *metrics = watcher->data;
-    relays_close(&metrics->relays);
+    relays_close(&metrics->relays, may_monitor);
 }
 
 static void stop_cb(struct ev_loop *loop, ev_async *watcher UNUSED, int events UNUSED)
@@ -704,7 +711,7 @@ void metrics_stop(struct metrics *metrics)
     listener_close(&metrics->listener);
     if (metrics->daemon)
         MHD_stop_daemon(metrics->daemon);
-    relays_close(&metrics->relays);
+    relays_close(&metrics->relays, NULL);
     snapshot_status_close(metrics->snapshots);
     snapshot_status_close(metrics->own_snapd);
     structure_counter_close(metrics->counter);

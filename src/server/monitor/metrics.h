@@ -33,7 +33,7 @@ void metrics_set_replayed_bytes(struct metrics *metrics, const _Atomic uint64_t 
 /** End the thread. NULL is allowed. */
 void metrics_stop(struct metrics *metrics);
 
-/** There are new rights: let everybody connect anew. On the main loop; NULL is allowed. */
+/** Closes the connections that new rights or a new CA no longer admit. On the main loop; NULL is allowed. */
 void metrics_renew_rights(struct metrics *metrics);
 
 #endif

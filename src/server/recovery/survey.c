@@ -57,7 +57,7 @@ static void put_config(FILE *out, const struct config *config, uint32_t self, bo
             "grid = \"%s\"\nsegment_size = %" PRIu64 "\nnodes = %" PRIu32 "\nserver { max_message = %" PRIu64 " }\n",
             config->grid, config->segment_size, config->nodes, config->server.max_message);
     if (config->security.on)
-        fputs("security { }\n", out); /* the credential files come from the environment */
+        fputs("security { }\n", out); /* the handle shares this process's TLS context */
     for (uint32_t i = 0; i < count; i++) {
         const struct config_node *node = config_addresses(config, i);
         bool is_self = i == self && !taken, home = is_self && !second;

@@ -41,6 +41,10 @@ static enum mcomp_status impersonate(struct conn *conn, const Mcomp__V1__Imperso
         rights_impersonate(&rights, conn->rights, request->identity, request->serial, request->expiry_s, err);
     if (status != MCOMP_OK)
         return status;
+    if (channel_recheck_peer(&conn->channel, err) != MCOMP_OK) { /* fresh rights would hide a change of the CA */
+        rights_free(rights);
+        return err->code;
+    }
     switch_user(conn, rights);
     if (!rights)
         return MCOMP_OK; /* without TLS, the tenant is the peer's address */

@@ -321,16 +321,13 @@ void connection_flush(struct http2_connection *connection)
 
 void connection_check_access(struct http2_connection *connection)
 {
-    uint32_t version = atomic_load(&rights_version);
     struct err err;
     if (!connection->session)
         return;
     if (atomic_load_explicit(&connection->user.must_close, memory_order_relaxed))
         abort_with(connection, NGHTTP2_CANCEL, MCOMP_CANCELLED, "an administrator closed the connection");
-    else if (connection->channel.tls && connection->rights_version != version &&
-             !rights_admit(NULL, &connection->caller, &err))
+    else if (!rights_readmit(&connection->channel, &connection->rights_version, &err))
         abort_with(connection, http2_refusal_code(err.code), err.code, err.text);
-    connection->rights_version = version;
 }
 
 static void process_input(struct http2_connection *connection, const uint8_t *input, size_t bytes)

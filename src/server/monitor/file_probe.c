@@ -1,0 +1,136 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/monitor/file_probe.h"
+
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/lock_guard.h"
+#include "base/text.h"
+#include "config/access_hash.h"
+#include "config/file_status.h"
+#include "net/daemon/rights.h"
+#include "net/tls/files.h"
+#include "server/monitor/periodic.h"
+
+#define INTERVAL_NS UINT64_C(5000000000)
+#define RETRY_NS UINT64_C(1000000000)
+#define FAILURES_MAX 5u /* Consecutive failures after which a file is reported. Files are copied one by one. */
+
+/** A summary of the rights and revocations in one configuration. */
+struct access_summary {
+    uint32_t hash, revocations;
+};
+
+static char path[CONFIG_PATH_BYTES];
+static uint32_t self;
+
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* Guards the variables below. Never held during I/O. */
+static const struct config *started;                     /* NULL once stopped. */
+static uint32_t failures;
+static struct err problem;
+static bool is_config_bad; /* Otherwise `problem` is about the certificate, key or CA. */
+static struct access_summary in_effect, on_disk;
+static uint64_t changed_ns; /* When either summary last changed. */
+
+static void update_summary_locked(struct access_summary *summary, const struct config *config)
+{
+    struct access_summary fresh = {.hash = config_hash_access(config)};
+    for (const char *at = config->security.revoked; *at; at++)
+        fresh.revocations += *at == ' ';
+    if (fresh.hash != summary->hash)
+        changed_ns = clock_mono_ns();
+    *summary = fresh;
+}
+
+static void update_in_effect_locked(void)
+{
+    const struct config *config = rights_acquire_config();
+    update_summary_locked(&in_effect, config);
+    rights_release_config(config);
+}
+
+static enum mcomp_status check_settings(const struct config *config, struct err *err)
+{
+    LOCK_GUARD(&lock);
+    enum mcomp_status code = started ? rights_check_fixed_settings(started, config, err) : MCOMP_OK;
+    if (started && code == MCOMP_OK && started->security.on)
+        update_summary_locked(&on_disk, config);
+    return code;
+}
+
+/** Applies the rule of tls_context_refresh(): an invalid certificate must not replace a valid one. */
+static enum mcomp_status check_credentials(const struct config *config, struct err *err)
+{
+    struct tls_context *current = tls_context_get_default(), *next = NULL;
+    enum mcomp_status code = current ? tls_files_open_node(&next, config, self, err) : MCOMP_OK;
+    if (next && tls_context_check_usable(current, NULL) == MCOMP_OK)
+        code = tls_context_check_usable(next, err);
+    tls_context_close(next);
+    return code;
+}
+
+static uint64_t check_files(void)
+{
+    struct config config;
+    struct err err = {0};
+    enum mcomp_status code = config_load(&config, path, NULL, &err);
+    bool has_settings = false;
+    if (code == MCOMP_OK) {
+        code = check_settings(&config, &err);
+        has_settings = code == MCOMP_OK;
+        code = has_settings ? check_credentials(&config, &err) : code;
+        config_free(&config);
+    }
+    LOCK_GUARD(&lock);
+    if (started)
+        update_in_effect_locked();
+    failures = code == MCOMP_OK ? 0 : failures + 1;
+    problem = err;
+    is_config_bad = !has_settings;
+    return failures ? RETRY_NS : INTERVAL_NS;
+}
+
+static struct periodic task = {.name = "file-probe", .run = check_files};
+
+bool file_probe_start(const struct config *config, uint32_t node)
+{
+    struct stat info;
+    started = config;
+    self = node;
+    snprintf(path, sizeof path, "%s", config->path);
+    update_summary_locked(&on_disk, config);
+    const bool is_pipe = config_stat(path, &info) && !S_ISREG(info.st_mode); /* cannot be read again */
+    return is_pipe || periodic_start(&task);
+}
+
+void file_probe_stop(void)
+{
+    periodic_stop(&task);
+    LOCK_GUARD(&lock);
+    started = NULL;
+}
+
+void file_probe_fill(Mcomp__V1__StatusResult *status)
+{
+    static _Thread_local char text[ERR_TEXT_BYTES];
+    LOCK_GUARD(&lock);
+    if (!started)
+        return;
+    update_in_effect_locked();
+    status->access_hash = in_effect.hash;
+    if (failures < FAILURES_MAX)
+        return;
+    text_show(text, sizeof text, problem.text, strlen(problem.text));
+    *(is_config_bad ? &status->config_problem : &status->certificate_problem) = text;
+}
+
+void file_probe_fill_access(Mcomp__V1__StatusResult *status)
+{
+    LOCK_GUARD(&lock);
+    if (!started || !on_disk.hash)
+        return;
+    status->access_hash = in_effect.hash;
+    status->file_access_hash = on_disk.hash;
+    status->access_age_ms = (clock_mono_ns() - changed_ns) / 1000000u;
+    status->revocations = in_effect.revocations < on_disk.revocations ? in_effect.revocations : on_disk.revocations;
+}
