@@ -262,6 +262,25 @@ class ProductionGrid:
             self.network.lose_no_more(sender, self.network.host(receiver))
 
     @contextlib.contextmanager
+    def large_packets_lost(self) -> Iterator[None]:
+        """Gives the faulty machine's port on the switch too small an MTU, of which no sender learns."""
+        for holder in self.network.holders:  # offloaded packets would pass in spite of it
+            network.ip("link", "set", "grid", "gso_max_segs", 1, holder=holder)
+            network.ip("route", "flush", "cache", holder=holder)
+        network.ip("link", "set", f"plug{self.faulty}", "mtu", 1400)
+        yield
+        network.ip("link", "set", f"plug{self.faulty}", "mtu", 1500)
+
+    @contextlib.contextmanager
+    def file_damaged(self, name: str) -> Iterator[None]:
+        """Cuts a file on the faulty machine short, in the middle of a PEM block or a section."""
+        path = self._home(self.faulty) / name
+        text = path.read_text()
+        path.write_text(text[: max(text.rfind("}"), text.rfind("-----END"))])
+        yield
+        path.write_text(text)
+
+    @contextlib.contextmanager
     def dns_hung(self) -> Iterator[None]:
         self.dns.ignored = self.network.test_host(self.faulty).rpartition(".")[0]
         yield

@@ -88,6 +88,10 @@ static bool handle_status(const struct query *query, const Mcomp__V1__Response *
         .disk_hangs = status->disk_hangs,
         .memory_deleted = status->memory_deleted,
         .slow_sync_ns = status->slow_sync_ns,
+        .access_hash = status->access_hash,
+        .file_access_hash = status->file_access_hash,
+        .revocations = status->revocations,
+        .access_age_ms = status->access_age_ms,
         .node_count = status->node_count,
         .restore_state = restore_state_from_wire(status->restore_state),
         .runner = runner_parse(status->runner),
@@ -103,6 +107,11 @@ static bool handle_status(const struct query *query, const Mcomp__V1__Response *
     text_show(state->disk_directory, sizeof state->disk_directory, status->disk_directory,
               strlen(status->disk_directory));
     text_show(state->disk_problem, sizeof state->disk_problem, status->disk_problem, strlen(status->disk_problem));
+    text_show(state->config_problem, ERR_TEXT_BYTES, status->config_problem, strlen(status->config_problem));
+    text_show(state->certificate_problem, ERR_TEXT_BYTES, status->certificate_problem,
+              strlen(status->certificate_problem));
+    set_links(state, status->stalled_peers, status->n_stalled_peers, LINK_STALLED);
+    set_links(state, status->untrusted_peers, status->n_untrusted_peers, LINK_UNTRUSTED);
     set_links(state, status->unreachable_peers, status->n_unreachable_peers, LINK_UNREACHABLE);
     set_links(state, status->unresolved_peers, status->n_unresolved_peers, LINK_UNRESOLVED);
     if (status->journal_state == MCOMP__V1__JOURNAL_STATE__JOURNAL_STATE_FAILS)
@@ -120,6 +129,7 @@ static void *query_process(void *arg)
     struct mcomp_error error;
     Mcomp__V1__StatusQuery request = MCOMP__V1__STATUS_QUERY__INIT;
     request.locate_plus_one = query->node + 1;
+    request.access = true;
     if (query->grid &&
         node_status_query(query->grid, query->node, handle_status, query, query->timeout_ms, &error) != MCOMP_OK)
         query->state =
@@ -182,6 +192,7 @@ static void query_serving(const struct node_task *task, struct process_query *se
     Mcomp__V1__StatusQuery request = MCOMP__V1__STATUS_QUERY__INIT;
     struct mcomp_error *outage = &task->survey->outage[task->node];
     request.locate_plus_one = task->node + 1;
+    request.access = true;
     if (call_node(task->grid, WIRE_OP_STATUS, task->node, &request, handle_serving, serving, task->timeout_ms,
                   outage) == MCOMP_OK)
         *outage = (struct mcomp_error){0};

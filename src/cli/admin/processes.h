@@ -13,7 +13,7 @@
 #define EXPIRY_WARNING_S (UINT64_C(30) * 86400)
 #define RENEW_CA_TEXT "run 'mcomp cert renew ca', copy ca.crt to all machines, and send the servers SIGHUP"
 
-enum link_state { LINK_WORKS, LINK_UNREACHABLE, LINK_UNRESOLVED };
+enum link_state { LINK_WORKS, LINK_STALLED, LINK_UNTRUSTED, LINK_UNREACHABLE, LINK_UNRESOLVED };
 
 /** What one process has reported. Zero if it was not queried. */
 struct process_state {
@@ -36,6 +36,9 @@ struct process_state {
     char disk_directory[256], disk_problem[256];
     bool has_probes, disk_hangs, memory_deleted;
     uint64_t disk_bytes, disk_free_bytes, slow_sync_ns;
+    char config_problem[ERR_TEXT_BYTES], certificate_problem[ERR_TEXT_BYTES];
+    uint32_t access_hash, file_access_hash, revocations;
+    uint64_t access_age_ms;
     uint32_t node_count;
     uint32_t addresses_hash;            /* 0 if unknown. */
     struct config_endpoint own_address; /* Zero if unknown. */

@@ -32,6 +32,9 @@ static const struct {
     [CAUSE_DNS_FAILED] = {"dns_failed", "network", "DNS failing", HEALTH_DEGRADED},
     [CAUSE_LINK_DOWN] = {"link_down", "network", "link down", HEALTH_DEGRADED},
     [CAUSE_NODE_UNAVAILABLE] = {"node_unavailable", NULL, "node unavailable", HEALTH_DOWN},
+    [CAUSE_RIGHTS_DIFFER] = {"rights_differ", "configuration", "other rights", HEALTH_DEGRADED},
+    [CAUSE_CONFIG_FILE] = {"config_file", "configuration", "bad mcomp.cfg", HEALTH_DEGRADED},
+    [CAUSE_CERTIFICATE_FILE] = {"certificate_file", "certificate", "bad certificate", HEALTH_DEGRADED},
     [CAUSE_MEMORY_DELETED] = {"memory_deleted", "memory", "files deleted", HEALTH_DEGRADED},
     [CAUSE_GRID_FULL] = {"grid_full", "grid", NULL, HEALTH_DEGRADED},
     [CAUSE_DISK_SLOW] = {"disk_slow", "disk", "disk slow", HEALTH_WARNING},
@@ -322,6 +325,81 @@ static void check_files(struct grid_view *view, uint32_t index)
                   "the grid's files in /dev/shm were deleted on machine %s", view->machines.host[machine]);
 }
 
+static void check_next_start(struct grid_view *view, uint32_t index)
+{
+    const struct process_state *process = get_process(view, index);
+    const uint32_t machine = get_machine(view, index);
+    if (process->config_problem[0] && process->runner != RUNNER_DEV) /* `mcomp dev` writes the file at each start */
+        add_cause(view, CAUSE_CONFIG_FILE, machine, "correct the file before any restart, and " RELOAD_FILE_TEXT,
+                  "machine %s has an unusable mcomp.cfg (%s)", view->machines.host[machine], process->config_problem);
+    if (process->certificate_problem[0])
+        add_cause(view, CAUSE_CERTIFICATE_FILE, machine,
+                  "before any restart, give that machine its current certificates and keys, and ca.crt",
+                  "machine %s has unusable certificate files (%s)", view->machines.host[machine],
+                  process->certificate_problem);
+}
+
+static bool has_same_rights(const struct process_state *a, const struct process_state *b)
+{
+    return a->access_hash == b->access_hash && a->file_access_hash == b->file_access_hash;
+}
+
+/** Returns the process whose rights are most likely current: it has the most revocations, and then the most processes
+ *  that agree. Returns NULL during a rollout. Servers before 0.8 do not count, since they cannot show a rollout. */
+static const struct process_state *find_current_rights(const struct grid_view *view)
+{
+    const struct process_state *best = NULL;
+    uint64_t best_rank = 0;
+    for (uint32_t i = 0; i < 2 * view->survey.nodes; i++) {
+        const struct process_state *process = get_process(view, i);
+        uint64_t rank = (uint64_t)process->revocations << 32;
+        if (!process->file_access_hash)
+            continue;
+        if (process->access_age_ms < ROLLOUT_PAUSE_MS)
+            return NULL;
+        for (uint32_t other = 0; other < 2 * view->survey.nodes; other++)
+            rank += has_same_rights(process, get_process(view, other));
+        best = rank > best_rank ? process : best;
+        best_rank = rank > best_rank ? rank : best_rank;
+    }
+    return best;
+}
+
+static void check_rights(struct grid_view *view)
+{
+    const struct process_state *current = find_current_rights(view), *odd[MACHINES_MAX] = {NULL};
+    bool agrees[MACHINES_MAX] = {false};
+    struct err others = {0};
+    for (uint32_t i = 0; current && i < 2 * view->survey.nodes; i++) {
+        if (get_machine(view, i) == NO_MACHINE || !get_process(view, i)->file_access_hash)
+            continue;
+        if (has_same_rights(get_process(view, i), current))
+            agrees[get_machine(view, i)] = true;
+        else
+            odd[get_machine(view, i)] = get_process(view, i);
+    }
+    for (uint32_t i = 0; i < view->machines.count; i++) {
+        if (agrees[i] && !odd[i]) {
+            err_append(&others, others.text[0] ? ", " : "");
+            err_append(&others, view->machines.host[i]);
+        }
+    }
+    for (uint32_t i = 0; current && i < view->machines.count; i++)
+        if (odd[i])
+            add_cause(view, CAUSE_RIGHTS_DIFFER, i, "give each machine the current mcomp.cfg, and " RELOAD_FILE_TEXT,
+                      "machine %s has %s revocations than %s", view->machines.host[i],
+                      odd[i]->revocations < current->revocations ? "fewer" : "other rights or",
+                      others.text[0] ? others.text : "other servers");
+}
+
+/** Returns true if a disk or a certificate, which has a cause of its own, explains a failed exchange with `peer`. */
+static bool is_link_explained(const struct grid_view *view, enum link_state link, const struct process_state *peer)
+{
+    if (link == LINK_STALLED) /* the peer's council member responds, and may be waiting for its disk */
+        return peer->disk_problem[0] || peer->slow_sync_ns;
+    return link == LINK_UNTRUSTED && causes_find(&view->causes, CAUSED_BY(CAUSE_CERTIFICATE_EXPIRED), MCOMP_NO_NODE);
+}
+
 /** Evaluates the link probes of a process. A peer that this client cannot reach either is no fault of the network. */
 static void check_peers(struct grid_view *view, uint32_t index)
 {
@@ -330,7 +408,9 @@ static void check_peers(struct grid_view *view, uint32_t index)
         const enum link_state link = get_process(view, index)->link[peer];
         if (!get_process(view, peer)->has_responded || get_machine(view, peer) == NO_MACHINE)
             continue;
-        view->machine[machine].cannot_reach[get_machine(view, peer)] |= link == LINK_UNREACHABLE;
+        uint8_t *worst = &view->machine[machine].link[get_machine(view, peer)];
+        if (link != LINK_UNRESOLVED && link > *worst && !is_link_explained(view, link, get_process(view, peer)))
+            *worst = (uint8_t)link;
         if (link == LINK_UNRESOLVED)
             add_cause(view, CAUSE_DNS_FAILED, machine, REMEDY_AT(view, REMEDY_REPAIR_DNS, machine),
                       "DNS fails on machine %s (it cannot resolve %s)", view->machines.host[machine],
@@ -338,18 +418,41 @@ static void check_peers(struct grid_view *view, uint32_t index)
     }
 }
 
-/** Reports the first machine that this one cannot reach, unless that machine has reported the same link. */
+/** Returns the first machine to which a link of this one fails, or NO_MACHINE. */
+static uint32_t find_failed_link(const struct grid_view *view, uint32_t machine)
+{
+    for (uint32_t other = 0; other < view->machines.count; other++)
+        if (view->machine[machine].link[other] != LINK_WORKS)
+            return other;
+    return NO_MACHINE;
+}
+
+static struct cause *add_link_cause(struct grid_view *view, uint32_t machine, uint32_t other)
+{
+    const enum link_state link = view->machine[machine].link[other];
+    const char *from = view->machines.host[machine], *to = view->machines.host[other];
+    if (link == LINK_STALLED)
+        return add_cause(view, CAUSE_LINK_DOWN, machine,
+                         "check that the network between them has the MTU of their interfaces, and that no firewall or "
+                         "proxy drops data",
+                         "machine %s connects to machine %s, but large messages do not pass", from, to);
+    if (link == LINK_UNTRUSTED)
+        return add_cause(view, CAUSE_LINK_DOWN, machine,
+                         "check their clocks, give both the current certificates and mcomp.cfg, and " RELOAD_FILE_TEXT,
+                         "machines %s and %s cannot authenticate each other", from, to);
+    return add_cause(view, CAUSE_LINK_DOWN, machine, REMEDY_AT(view, REMEDY_REPAIR_LINK, machine),
+                     view->machine[other].link[machine] ? "machines %s and %s cannot reach each other"
+                                                        : "machine %s cannot reach machine %s",
+                     from, to);
+}
+
+/** Reports the first failed link of a machine, unless the other machine has reported the same link. */
 static void check_links(struct grid_view *view, uint32_t machine)
 {
     for (uint32_t other = 0; other < view->machines.count; other++) {
-        const bool *reverse = view->machine[other].cannot_reach;
-        if (!view->machine[machine].cannot_reach[other] ||
-            (other < machine && memchr(reverse, true, MACHINES_MAX) == &reverse[machine]))
+        if (!view->machine[machine].link[other] || (other < machine && find_failed_link(view, other) == machine))
             continue;
-        struct cause *cause = add_cause(view, CAUSE_LINK_DOWN, machine, REMEDY_AT(view, REMEDY_REPAIR_LINK, machine),
-                                        reverse[machine] ? "machines %s and %s cannot reach each other"
-                                                         : "machine %s cannot reach machine %s",
-                                        view->machines.host[machine], view->machines.host[other]);
+        struct cause *cause = add_link_cause(view, machine, other);
         for (uint32_t node = 0; cause && node < view->survey.nodes; node++)
             cause->nodes.has[node] |= view->machine[other].nodes.has[node];
         return;
@@ -449,7 +552,8 @@ static const char *find_weakness(const struct grid_view *view)
     uint32_t votes[MACHINES_MAX] = {0}, present = 0;
     if (view->config->copies < 2)
         return ", because it keeps only one copy of its data";
-    if (causes_find(&view->causes, CAUSED_BY_OUTAGE | CAUSED_BY(CAUSE_COUNCIL), MCOMP_NO_NODE))
+    if (causes_find(&view->causes, CAUSED_BY_OUTAGE | CAUSED_BY(CAUSE_COUNCIL) | CAUSED_BY(CAUSE_RIGHTS_DIFFER),
+                    MCOMP_NO_NODE))
         return "";
     for (uint32_t node = 0; node < view->survey.nodes; node++) {
         if (view->machines.of[node][0] == view->machines.of[node][1])
@@ -526,7 +630,9 @@ void health_assess(struct grid_view *view)
         check_disk(view, i);
         check_files(view, i);
         check_peers(view, i);
+        check_next_start(view, i);
     }
+    check_rights(view);
     for (uint32_t i = 0; i < view->machines.count; i++) {
         check_servers(view, i);
         check_links(view, i);

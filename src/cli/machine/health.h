@@ -6,8 +6,10 @@
 #include "cli/admin/processes.h"
 #include "cli/machine/machines.h"
 
-#define RELOAD_ADDRESSES_TEXT \
-    "reload it ('systemctl reload mcomp', 'mcomp run --signal reload' or SIGHUP); new addresses need no restart"
+#define RELOAD_FILE_TEXT "reload it ('systemctl reload mcomp', 'mcomp run --signal reload' or SIGHUP)"
+#define RELOAD_ADDRESSES_TEXT RELOAD_FILE_TEXT "; new addresses need no restart"
+
+#define ROLLOUT_PAUSE_MS 60000u /* Rights may differ between machines for this long after the last change. */
 
 #define UNTESTED_TEXT "some servers do not test their disks and links"
 
@@ -19,7 +21,7 @@ struct machine_state {
     const struct process_state *disk; /* The process with the least free disk space, or NULL. */
     const char *version;              /* The oldest one, or NULL. */
     const char *problem;              /* Its first cause in a few words, or NULL. */
-    bool cannot_reach[MACHINES_MAX];  /* By machine: a server there responds to this client, but not to one here. */
+    uint8_t link[MACHINES_MAX];       /* By machine: the worst link_state to a server that responds to this client. */
 };
 
 static inline bool machine_is_down(const struct machine_state *machine)

@@ -192,7 +192,7 @@ static bool has_failed_probe(const struct grid_view *view)
     for (uint32_t i = 0; i < 2 * view->survey.nodes; i++)
         if (view->survey.state[i / 2][i % 2].disk_problem[0])
             return true;
-    return causes_find(&view->causes, CAUSED_BY_NETWORK, MCOMP_NO_NODE) != NULL;
+    return causes_find(&view->causes, CAUSED_BY_NETWORK | CAUSED_BY_FILE, MCOMP_NO_NODE) != NULL;
 }
 
 /** Queries the processes again, because a failed probe may predate a repair, or the start of the peer. */
@@ -208,7 +208,8 @@ static void confirm_probes(struct grid_view *view, uint32_t timeout_ms)
 
 static void complete(struct grid_view *view, uint32_t timeout_ms)
 {
-    const bool is_confirmed = causes_find(&view->causes, CAUSED_BY_DISK | CAUSED_BY_NETWORK, MCOMP_NO_NODE) != NULL;
+    const bool is_confirmed =
+        causes_find(&view->causes, CAUSED_BY_DISK | CAUSED_BY_NETWORK | CAUSED_BY_FILE, MCOMP_NO_NODE) != NULL;
     survey_added_nodes(view, timeout_ms);
     compare_addresses(view);
     query_layout(view, timeout_ms < LAYOUT_TIMEOUT_MS ? timeout_ms : LAYOUT_TIMEOUT_MS);

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""One machine of the production setup half works: a disk, a link or DNS fails. Each of ROWS is one test.
+"""One machine of the production setup half works: a disk, a link, DNS or a file fails. Each of ROWS is one test.
 
 The faulty machine is $MCOMP_TEST_SEED modulo 3. The default is machine 0, which first leads the council and snapshots."""
 
@@ -53,6 +53,13 @@ ROWS = {
     "link_is_cut_outbound": Row(lambda grid: grid.link_cut(outbound=True, inbound=False), "^link_down"),
     "link_is_cut_inbound": Row(lambda grid: grid.link_cut(outbound=False, inbound=True), "^link_down"),
     "link_is_cut_both_ways": Row(lambda grid: grid.link_cut(outbound=True, inbound=True), "^link_down"),
+    "link_passes_only_small_packets": Row(ProductionGrid.large_packets_lost, "^link_down .*large messages"),
+    "file_of_a_certificate_is_bad": Row(
+        lambda grid: grid.file_damaged(f"tls/node-{FAULTY}.crt"), "^certificate_file", can_lose_machine=True
+    ),
+    "file_of_the_settings_is_bad": Row(
+        lambda grid: grid.file_damaged("mcomp.cfg"), "^config_file", can_lose_machine=True
+    ),
     "dns_hangs": Row(ProductionGrid.dns_hung, "^dns_failed", can_lose_machine=True),
 }
 

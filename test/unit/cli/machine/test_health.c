@@ -120,6 +120,45 @@ static void links_count_only_between_running_servers(void **state UNUSED)
     expect(HEALTH_DOWN, "on machine b does not respond;");
 }
 
+static void a_link_that_connects_can_still_fail(void **state UNUSED)
+{
+    processes[2][0].link[2] = LINK_UNTRUSTED;
+    expect(HEALTH_DEGRADED, "machines c and b cannot authenticate each other; it cannot afford");
+    processes[2][0].link[2] = LINK_STALLED;
+    expect(HEALTH_DEGRADED, "machine c connects to machine b, but large messages do not pass; it cannot afford");
+    processes[1][0].slow_sync_ns = 1;
+    expect(HEALTH_WARNING, "the disk of machine b is slow");
+}
+
+static void unusable_files_degrade_the_grid(void **state UNUSED)
+{
+    processes[0][1].certificate_problem[0] = 'x';
+    expect(HEALTH_DEGRADED, "machine b has unusable certificate files (x); it can lose any one machine");
+    processes[2][0].config_problem[0] = 'y';
+    expect(HEALTH_DEGRADED, "machine c has an unusable mcomp.cfg (y), and 1 more problem");
+}
+
+static void rights_that_keep_differing_are_named(void **state UNUSED)
+{
+    for (uint32_t i = 0; i < 2 * NODES; i++) {
+        processes[i / 2][i % 2].access_hash = processes[i / 2][i % 2].file_access_hash = 1;
+        processes[i / 2][i % 2].access_age_ms = ROLLOUT_PAUSE_MS;
+    }
+    struct process_state *of_a = &processes[0][0];
+    of_a->file_access_hash = 2;
+    expect(HEALTH_DEGRADED, "machine a has other rights or revocations than b, c; it cannot afford");
+    processes[1][0].access_age_ms--; /* a rollout */
+    expect(HEALTH_HEALTHY, "it can lose any one machine");
+    processes[1][0].access_age_ms++;
+    of_a->access_hash = 2;
+    of_a->revocations = 1;
+    processes[2][1] = *of_a;
+    processes[2][1].is_serving = false;
+    expect(HEALTH_DEGRADED, "machine b has fewer revocations than a, and 1 more problem");
+    of_a->file_access_hash = processes[2][1].file_access_hash = 0; /* version 0.7 */
+    expect(HEALTH_HEALTHY, "it can lose any one machine");
+}
+
 static void servers_without_probes_promise_nothing(void **state UNUSED)
 {
     processes[1][1].has_probes = false;
@@ -152,6 +191,9 @@ int main(void)
         cmocka_unit_test_setup(other_addresses_are_no_dead_machine, set_up),
         cmocka_unit_test_setup(a_failed_test_write_degrades_the_grid, set_up),
         cmocka_unit_test_setup(links_count_only_between_running_servers, set_up),
+        cmocka_unit_test_setup(a_link_that_connects_can_still_fail, set_up),
+        cmocka_unit_test_setup(unusable_files_degrade_the_grid, set_up),
+        cmocka_unit_test_setup(rights_that_keep_differing_are_named, set_up),
         cmocka_unit_test_setup(servers_without_probes_promise_nothing, set_up),
         cmocka_unit_test(remedies_name_the_service_or_pod),
     };
