@@ -299,9 +299,7 @@ describe("plug-ins", () => {
         "an Express site keeps its sessions through restarts of the server and of itself",
         shared(async (grid, servers) => {
             const listen = 'const server = app.listen(0, "127.0.0.1", () => console.log(server.address().port));';
-            user.write({
-                "site.mjs": programs("express-session.md", servers.config)[0]!.replace("app.listen(3000);", listen),
-            });
+            user.write({"site.mjs": programs("keyv.md", servers.config)[2]!.replace("app.listen(3000);", listen)});
             let site = await startSite(),
                 cookie = "";
             const visit = async (path = "/", method = "GET") => {

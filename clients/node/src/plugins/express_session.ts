@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A store for express-session, exported as "mcomp/express-session". See docs/use/express-session.md.
+// A store for express-session, exported as "mcomp/express-session". See docs/use/keyv.md.
 import {type SessionData, Store} from "express-session";
 import {describe} from "../base/arguments.js";
 import {checkOptions} from "../base/options.js";
