@@ -29,6 +29,13 @@ class LockTestCase(unittest.TestCase):
         return run("lock", *arguments, config=self.grid.config)
 
 
+class Names(LockTestCase):
+    def test_warns_of_the_name_of_a_structure(self) -> None:
+        for name, is_reserved in ("jobs/nightly", True), ("dict-1/a", True), ("cron/nightly", False):
+            result = self.lock(name, "--", "true")
+            self.assertEqual((result.returncode, "warning" in result.stderr), (0, is_reserved), result.stderr)
+
+
 class Lock(LockTestCase):
     def hold(self, location: str, *options: str) -> subprocess.Popen[bytes]:
         """Starts a command that holds the lock until its input is closed."""

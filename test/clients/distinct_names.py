@@ -162,6 +162,7 @@ class DistinctNames(unittest.TestCase):
                     [result] = self.use(language, [("lock", language)])
                     self.assertRegex(result, "does not hold a lock" if is_strict else "^ok$")
                     self.assertEqual(region.read(0, 64) == bytes(64), is_strict)
+            self.assertEqual(any("NAME+0" in hint and "python" in hint for hint in self.get_hints()), not is_strict)
 
     def test_lock_when_the_directory_node_is_full(self) -> None:
         self.grid = self.enterContext(Grid(nodes=2, segment_size="1MiB", tls=False, strict_names=True))

@@ -6,6 +6,7 @@
 
 #include "base/name.h"
 #include "client/regions/directory_access.h"
+#include "core/regions/lock_table.h"
 
 #define LISTED_MAX 5u
 
@@ -22,20 +23,27 @@ static bool has_reserved_name(const struct region_directory *directory, const st
     return !array || !strchr(array->info.type, 'V');
 }
 
-/** Reports all regions with reserved names, LISTED_MAX in each finding. */
-static void list_reserved_names(struct findings *findings, const struct region_directory *directory)
+/** Libraries before 0.7 create such a region for a lock if the directory node has no space. */
+static bool is_unmarked_lock(const struct region_directory *directory UNUSED, const struct mcomp_region_info *info)
+{
+    return region_may_be_lock(info) && !region_is_named_lock(info) && !info->in_place;
+}
+
+/** Reports all regions that match, LISTED_MAX in each finding. */
+static void list_names(struct findings *findings, const struct region_directory *directory,
+                       bool (*matches)(const struct region_directory *, const struct mcomp_region_info *),
+                       const char *problem)
 {
     char names[LISTED_MAX * (MCOMP_REGION_NAME_BYTES + 2)], stored[MCOMP_REGION_NAME_BYTES];
     for (size_t i = 0; i < directory->count;) {
         char *end = names;
         for (size_t count = 0; i < directory->count && count < LISTED_MAX; i++) {
             const struct region_entry *entry = &directory->entries[i];
-            if (entry->state == REGION_IN_USE && has_reserved_name(directory, &entry->info))
+            if (entry->state == REGION_IN_USE && matches(directory, &entry->info))
                 end = stpcpy(stpcpy(end, count++ ? ", " : ""), region_stored_name(entry->info.name, stored));
         }
         if (end != names)
-            findings_addf(findings, MCOMP_NO_NODE, GRADE_HINT, "spellings",
-                          "strict_names would refuse to create these regions, also with exist_ok, so rename them: %s",
+            findings_addf(findings, MCOMP_NO_NODE, GRADE_HINT, "spellings", "strict_names would refuse %s: %s", problem,
                           names);
     }
 }
@@ -83,6 +91,8 @@ void spelling_check(struct findings *findings, struct mcomp *grid, const struct 
     if (has_structures || example[0])
         findings_add(findings, MCOMP_NO_NODE, GRADE_HINT, "spellings", text);
     count_colons(findings, &directory);
-    list_reserved_names(findings, &directory);
+    list_names(findings, &directory, has_reserved_name, "to create these regions, also with exist_ok, so rename them");
+    list_names(findings, &directory, is_unmarked_lock,
+               "these regions as locks, so programs that lock one must write NAME+0");
     region_directory_free(&directory);
 }

@@ -13,6 +13,7 @@
 
 #include "base/clock.h"
 #include "base/le.h"
+#include "base/name.h"
 #include "cli/commands.h"
 #include "cli/data/guard.h"
 #include "cli/overwrite.h"
@@ -269,10 +270,15 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     snprintf(runner.name + end, sizeof runner.name - end, " %ld", (long)getpid());
     if (!overwrite_check_lock(cli, runner.settings->location.region))
         return CLI_FAILED;
+    const char *name = runner.settings->location.region;
+    if (name && name_has_prefix(name) && !strchr(name, '+'))
+        cli_message(
+            cli,
+            "warning: the lock %s keeps a dictionary, queue or log from getting this name, even after its release: begin the name differently",
+            name);
     if (!guard_fork_worker(&runner.guard, &exit_code))
         return (enum cli_exit)exit_code;
     /* The wait for the lock may be unlimited, but a grid that is down must be reported. */
-    const char *name = runner.settings->location.region;
     if (name && mcomp_lock_watch_named(grid, name, 0, 0, &(struct mcomp_lock_state){0}, NULL, 0, &error) != MCOMP_OK)
         return cli_fail(cli, &error, false);
     if (mcomp_queue_open(grid, &runner.queue, &error) != MCOMP_OK)
