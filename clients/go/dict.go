@@ -88,10 +88,10 @@ func (d *Dict) read(ctx context.Context, key string) (*pbDictEntry, error) {
 	response, err := d.query(ctx, "dict_get", partSelector{key: key}, func(region *partRegion) *pbRequest {
 		return &pbRequest{Op: &pbRequest_DictGet{DictGet: &pbDictGet{Part: region.part, Key: []byte(key)}}}
 	}, func(r *pbResponse) bool { return r.GetDictGet() != nil })
-	if err != nil {
+	if err != nil && !isMissing(err) {
 		return nil, err
 	}
-	return response.GetDictGet().Entry, nil
+	return response.GetDictGet().GetEntry(), nil
 }
 
 // Put stores a value, replacing any existing one. Options: Expire, KeepExpiry, and one of IfAbsent, IfPresent and IfVersion.
@@ -226,7 +226,7 @@ func (d *Dict) Persist(ctx context.Context, key string) (found bool, err error) 
 
 // Len returns the number of entries that have not expired.
 func (d *Dict) Len(ctx context.Context) (uint64, error) {
-	found, err := d.open(ctx, true)
+	found, err := d.inspect(ctx)
 	return found.GetDict().GetEntries(), err
 }
 
@@ -307,6 +307,9 @@ func (d *Dict) scan(ctx context.Context, prefix string, onlyKeys bool, yield fun
 			scanned = region.hashes
 			return &pbRequest{Op: &pbRequest_DictScan{DictScan: &pbDictScan{Part: region.part, From: r.cursor, OnlyKeys: onlyKeys, Prefix: []byte(prefix)}}}
 		}, func(r *pbResponse) bool { return r.GetDictScan() != nil })
+		if isMissing(err) {
+			return
+		}
 		if err != nil {
 			yield(DictEntry{}, err)
 			return
@@ -395,6 +398,9 @@ func (l *Limiter) PeekN(ctx context.Context, key string, count uint32) (Allowanc
 	response, err := l.query(ctx, "dict_peek", partSelector{key: key}, func(region *partRegion) *pbRequest {
 		return &pbRequest{Op: &pbRequest_DictPeek{DictPeek: &pbDictPeek{Part: region.part, Allow: allow, Strict: l.strict}}}
 	}, func(r *pbResponse) bool { return r.GetDictPeek() != nil })
+	if isMissing(err) && count <= l.limit {
+		return Allowance{true, l.limit, 0}, nil
+	}
 	return newAllowance(response.GetDictPeek()), err
 }
 

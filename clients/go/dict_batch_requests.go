@@ -114,6 +114,9 @@ func (b *batch) run(ctx context.Context) (err error) {
 		return nil
 	}
 	ctx, admitted, err := b.dict.admit(ctx, b.op, len(b.items), func(i int) partSelector { return partSelector{key: b.items[i].key} })
+	if isMissing(err) && isReadOp(b.op) {
+		return nil
+	}
 	if err != nil {
 		return b.failure(err)
 	}
@@ -141,7 +144,10 @@ func (b *batch) run(ctx context.Context) (err error) {
 
 // runRound sends the unfinished items to the parts where they are known to be.
 func (b *batch) runRound(ctx context.Context) (hasMoved, hasProgress bool, _ error) {
-	parts, err := b.dict.partRegions(ctx)
+	parts, err := b.dict.partRegions(ctx, isReadOp(b.op))
+	if isMissing(err) && isReadOp(b.op) {
+		return false, false, nil
+	}
 	if err != nil {
 		return false, false, err
 	}

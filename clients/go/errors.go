@@ -83,6 +83,7 @@ type Error struct {
 	before  Status // what was wrong when the call was cancelled, or 0
 	changed bool   // something was changed, or may have been
 	owner   *pbWrongNode
+	missing bool // see isMissing
 }
 
 func (e *Error) Error() string {

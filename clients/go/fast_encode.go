@@ -228,7 +228,11 @@ func appendStep(b []byte, step *pbStep) []byte {
 			return appendNumber(appendBytes(appendHeader(b, 1, sizeOfBytes(len(data))), field, data), 2, s.JobPut.DelayMs)
 		}
 	case *pbStep_JobTake:
-		return appendBytes(b, 9, appendNumber(buffer[:0], 2, uint64(s.JobTake.LeaseMs)))
+		take := appendNumber(buffer[:0], 2, uint64(s.JobTake.LeaseMs))
+		if s.JobTake.ToleratesDrop {
+			take = appendNumber(take, 3, 1)
+		}
+		return appendBytes(b, 9, take)
 	case *pbStep_JobDone:
 		return appendBytes(b, 11, appendNumber(appendNumber(buffer[:0], 1, s.JobDone.Number), 2, s.JobDone.Token))
 	}

@@ -93,6 +93,9 @@ func (q *Queue) FailedPage(ctx context.Context, limit int, cursor uint64) (faile
 			scan.Part = region.part
 			return &pbRequest{Op: &pbRequest_JobScan{JobScan: scan}}
 		}, func(r *pbResponse) bool { return r.GetJobScan() != nil })
+		if isMissing(err) {
+			return nil, 0, nil
+		}
 		if err != nil {
 			return nil, 0, err
 		}

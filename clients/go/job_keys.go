@@ -92,6 +92,9 @@ func (q *Queue) get(ctx context.Context, which ispbJobGet_Job) (*Job, bool, erro
 	response, err := q.query(ctx, "job_get", partSelector{}, func(region *partRegion) *pbRequest {
 		return &pbRequest{Op: &pbRequest_JobGet{JobGet: &pbJobGet{Part: region.part, Job: which}}}
 	}, func(r *pbResponse) bool { return r.GetJobGet() != nil })
+	if isMissing(err) {
+		return nil, false, nil
+	}
 	if found := response.GetJobGet().GetJob(); found != nil {
 		return q.newListedJob(found), true, nil
 	}

@@ -121,7 +121,7 @@ func (q *Queue) PutAfter(ctx context.Context, delay time.Duration, value any) (n
 
 // Counts returns the number of jobs in each state.
 func (q *Queue) Counts(ctx context.Context) (JobCounts, error) {
-	found, err := q.open(ctx, true)
+	found, err := q.inspect(ctx)
 	state := found.GetJobs()
 	return JobCounts{state.GetWaiting(), state.GetDelayed(), state.GetTaken(), state.GetFailed()}, err
 }
@@ -155,7 +155,7 @@ func (q *Queue) take(ctx context.Context, wait time.Duration, unsettled *sync.Wa
 	if err != nil {
 		return nil, err
 	}
-	take := &pbStep{Step: &pbStep_JobTake{JobTake: &pbJobTake{LeaseMs: leaseMs}}}
+	take := &pbStep{Step: &pbStep_JobTake{JobTake: &pbJobTake{LeaseMs: leaseMs, ToleratesDrop: wait > 0}}}
 	for begin := time.Now(); ; {
 		if ctx.Err() != nil {
 			return nil, takeCancelled(ctx)
@@ -170,8 +170,13 @@ func (q *Queue) take(ctx context.Context, wait time.Duration, unsettled *sync.Wa
 		switch {
 		case errors.As(err, &reason) && left > part:
 			continue
-		case errors.As(err, &reason):
-			return nil, failf(NotFound, "no job can be taken from %s now", q.name).of("job_take", nil, nil)
+		case isMissing(err) && time.Since(begin) < wait:
+			q.awaitSpace(ctx, wait-time.Since(begin), err)
+			continue
+		case errors.As(err, &reason) || isMissing(err):
+			none := failf(NotFound, "no job can be taken from %s now", q.name).of("job_take", nil, nil)
+			none.missing = isMissing(err)
+			return nil, none
 		case err != nil && time.Since(begin) < wait && awaitRetry(ctx, err):
 			continue
 		case err != nil:
@@ -278,7 +283,7 @@ func (q *Queue) finishJob(ctx context.Context, job *Job, reason error) error {
 func (q *Queue) updateJob(ctx context.Context, op string, step *pbStep) (found bool, err error) {
 	_, err = q.step(ctx, op, partSelector{}, step, nil)
 	var reason refusalError
-	if errors.As(err, &reason) {
+	if errors.As(err, &reason) || isMissing(err) {
 		return false, nil
 	}
 	return err == nil, err

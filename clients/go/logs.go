@@ -144,6 +144,16 @@ func (l *Log) read(ctx context.Context, at logPosition, wait time.Duration) ([]*
 			return &pbRequest{Op: &pbRequest_LogRead{LogRead: read}}
 		}, func(r *pbResponse) bool { return r.GetLogRead() != nil })
 		l.grid.windows.leave(window, false)
+		if isMissing(err) && at.number == 0 {
+			if left = wait - time.Since(begin); left <= 0 {
+				return nil, nil
+			}
+			l.awaitSpace(ctx, left, err)
+			continue
+		}
+		if isMissing(err) {
+			err = failf(OutOfRange, "%s has no entry %d: read it again from the start", l.name, at.number).of("log_read", nil, nil)
+		}
 		if errors.Is(err, OutOfRange) { // after this error, the caller may read the new log from any position
 			l.last.Store(&logPosition{number: at.number, isLost: true})
 		}
@@ -195,7 +205,7 @@ func (l *Log) Follow(ctx context.Context, after uint64) func(yield func(*LogEntr
 
 // State returns the range of entries in the log and the space that they use.
 func (l *Log) State(ctx context.Context) (LogState, error) {
-	found, err := l.open(ctx, true)
+	found, err := l.inspect(ctx)
 	if err != nil {
 		return LogState{}, err
 	}

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 )
 
 var usersWithNames = map[string]string{
@@ -211,6 +212,10 @@ func TestUnwrittenDictionariesGiveWay(t *testing.T) {
 	if _, err := first.Get(ctx, "k", &value); err != nil || value != 1 {
 		t.Fatal(value, err)
 	}
+	if entries, err := shop.Log("late").Read(ctx, 0, 50*time.Millisecond); err != nil || len(entries) > 0 {
+		t.Error(entries, err)
+	}
+	expectError(t, errorOf(shop.Jobs("late", nil).Take(ctx, 50*time.Millisecond)), NotFound, "no job")
 }
 
 func TestListingFollowsAStructureThatMoves(t *testing.T) {

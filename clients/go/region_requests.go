@@ -114,6 +114,7 @@ func (s *structure) requestPart(ctx context.Context, name string, first *regionE
 		return nil, 0, fail.of("create region", nil, nil)
 	}
 	create := &pbCreateRegion{Name: storedName(name), CreatedNs: uint64(uniqueCreationTime().UnixNano()), Structure: true, MayStartSmall: s.mayStartSmall()}
+	create.ForWrite = !isRead(ctx)
 	if s.size > 0 {
 		create.Length = s.lengthOfPart(0)
 	}

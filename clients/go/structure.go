@@ -72,7 +72,7 @@ func (s *structure) stepInRegion(ctx context.Context, op string, at partSelector
 	retry := s.grid.newRetrier(op)
 	defer retry.close()
 	for {
-		region, err := s.partRegion(ctx, at)
+		region, err := s.partRegionFor(ctx, at, isReadOp(op))
 		if err != nil {
 			return nil, nil, err
 		}
@@ -111,6 +111,15 @@ func (s *structure) Drop(ctx context.Context) error {
 	return nil
 }
 
+// isReadOp reports whether an operation changes nothing in an empty structure.
+func isReadOp(op string) bool {
+	switch op {
+	case "job_take", "job_keep", "job_done", "job_retry", "job_cancel", "job_get", "job_scan", "log_read", "dict_get", "dict_scan", "dict_peek", getManyKind.op:
+		return true
+	}
+	return false
+}
+
 // valueOfStep returns the value that a step stores in a dictionary or queue, or nil.
 func valueOfStep(step *pbStep) *pbValue {
 	switch s := step.Step.(type) {
@@ -137,7 +146,7 @@ func withUpgradeAdvice(err error) error {
 	return &advised
 }
 
-// query sends a read-only request to the structure, reopening it if it has moved.
+// query sends a read-only request to the structure, reopening it if it has moved. The caller must check isMissing.
 func (s *structure) query(ctx context.Context, op string, at partSelector, query func(*partRegion) *pbRequest,
 	accept func(*pbResponse) bool) (_ *pbResponse, err error) {
 	ctx, admitted, err := s.admit(ctx, op, 1, func(int) partSelector { return at })
@@ -154,7 +163,7 @@ func (s *structure) queryNow(ctx context.Context, op string, at partSelector, qu
 	retry := s.grid.newRetrier(op)
 	defer retry.close()
 	for {
-		region, err := s.partRegion(ctx, at)
+		region, err := s.partRegionFor(ctx, at, true)
 		if err != nil {
 			return nil, err
 		}

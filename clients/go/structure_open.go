@@ -12,6 +12,28 @@ import (
 // errMoved reports that a region was dropped, resized, moved or split since it was looked up.
 var errMoved = errors.New("the region is another one now")
 
+type readKey struct{}
+
+// markRead returns the context for opening a structure in order to read it or to wait for it. Creating it then displaces no worker's queues.
+func markRead(ctx context.Context) context.Context { return context.WithValue(ctx, readKey{}, true) }
+
+func isRead(ctx context.Context) bool { return ctx.Value(readKey{}) != nil }
+
+// isMissing reports whether a call has failed because its structure does not exist, and there is no space to create it. For a read, it is then empty.
+func isMissing(err error) bool {
+	fail, is := err.(*Error)
+	return is && fail.missing
+}
+
+// inspect returns the structure's state, with its contents counted.
+func (s *structure) inspect(ctx context.Context) (*pbOpenPartResult, error) {
+	found, err := s.open(markRead(ctx), true)
+	if isMissing(err) {
+		return &pbOpenPartResult{Log: &pbLogState{First: 1, Next: 1}}, nil
+	}
+	return found, err
+}
+
 // An opener is one attempt to open a structure. Its methods return errMoved if it must start over.
 type opener struct {
 	*structure
@@ -208,8 +230,11 @@ func (o *opener) findRegion(ctx context.Context, number int) (*regionEntry, erro
 			err = errMoved
 		}
 		var fail *Error
-		if number > 0 && errors.As(err, &fail) && fail.Status == ResourceExhausted { // part 0 stays, since another client may complete and use the dictionary
-			fail.Text += "; the dictionary is incomplete: make room, or drop the region " + o.region
+		if errors.As(err, &fail) && fail.Status == ResourceExhausted {
+			fail.missing = number == 0 && (o.size == 0 || o.dict.GetParts() <= 1)
+			if number > 0 { // part 0 stays, since another client may complete and use the dictionary
+				fail.Text += "; the dictionary is incomplete: make room, or drop the region " + o.region
+			}
 		}
 		if err != nil {
 			return nil, err

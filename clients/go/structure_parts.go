@@ -98,9 +98,14 @@ func (s partSelector) find(parts []*partRegion) *partRegion {
 	return parts[sort.Search(len(parts), func(i int) bool { return parts[i].hashes.last >= hash })]
 }
 
-// partRegion returns the region of the selected part, opening the structure if it is not cached.
+// partRegion returns the region of the selected part, opening the structure for a write if it is not cached.
 func (s *structure) partRegion(ctx context.Context, at partSelector) (*partRegion, error) {
-	all, err := s.partRegions(ctx)
+	return s.partRegionFor(ctx, at, false)
+}
+
+// partRegionFor is like partRegion. If forRead is set, it opens the structure as described for markRead.
+func (s *structure) partRegionFor(ctx context.Context, at partSelector, forRead bool) (*partRegion, error) {
+	all, err := s.partRegions(ctx, forRead)
 	if err != nil {
 		return nil, err
 	}
@@ -109,7 +114,7 @@ func (s *structure) partRegion(ctx context.Context, at partSelector) (*partRegio
 
 // partRegions returns the regions of all parts, opening the structure if it is not cached. Concurrent calls share one attempt, since they would
 // otherwise all compete to create the same regions.
-func (s *structure) partRegions(ctx context.Context) ([]*partRegion, error) {
+func (s *structure) partRegions(ctx context.Context, forRead bool) ([]*partRegion, error) {
 	for {
 		s.cache.mu.Lock()
 		if s.cache.parts == nil && len(s.cache.suspects) == 0 {
@@ -120,7 +125,10 @@ func (s *structure) partRegions(ctx context.Context) ([]*partRegion, error) {
 		if all != nil {
 			return all, nil
 		}
-		err := s.grid.shareWork(ctx, s.spec(), func(ctx context.Context) error {
+		err := s.grid.shareWork(ctx, [2]any{s.spec(), forRead}, func(ctx context.Context) error {
+			if forRead {
+				ctx = markRead(ctx)
+			}
 			_, err := s.open(ctx, false)
 			return err
 		})

@@ -12,6 +12,9 @@ import (
 // outagePause is the time before a worker or a log reader repeats a request during an outage.
 const outagePause = 200 * time.Millisecond
 
+// fullPause is the time between attempts to create a queue or log for which there is no space.
+const fullPause = time.Second
+
 // isOutage reports whether err may mean that a node is down. DeadlineExceeded then comes from Config.Timeout, and Aborted from a transaction that locks the
 // data while it waits for another node.
 func isOutage(err error) bool {
@@ -30,6 +33,15 @@ func awaitRetry(ctx context.Context, err error) bool {
 	case <-ctx.Done(): // the next request reports the cancellation
 	}
 	return true
+}
+
+// awaitSpace pauses before the next attempt to create the structure, for at most `left`. The next request reports a cancellation.
+func (s *structure) awaitSpace(ctx context.Context, left time.Duration, refusal error) {
+	s.grid.warnOnce(s.region, "is awaited until there is space for it: %v", refusal)
+	if left > fullPause {
+		left = fullPause
+	}
+	pause(ctx, 1, left, left)
 }
 
 // takeUnlessClosed calls take with a context that Close cancels.

@@ -273,7 +273,7 @@ func (g *Grid) admitItems(ctx context.Context, op string, items []Item) (context
 // admit is Grid.admit for a call on some parts of a structure. selectPart returns the selectors from 0 to count-1.
 func (s *structure) admit(ctx context.Context, op string, count int, selectPart func(int) partSelector) (context.Context, admission, error) {
 	admitted, a, err := s.grid.admit(ctx, op, nil, func() (key windowKey, _ error) {
-		parts, err := s.partRegions(ctx)
+		parts, err := s.partRegions(ctx, isReadOp(op))
 		for i := 0; err == nil && i < count; i++ {
 			key.nodes.add(s.grid.nodeAt(selectPart(i).find(parts).part.Address).number)
 		}

@@ -13,7 +13,6 @@ import (
 const (
 	workerGrace     = 8 * time.Second // default for Worker.Grace; Docker kills a process 10 s after SIGTERM
 	workerUnwind    = time.Second     // time for a cancelled handler to return, before its job is requeued anyway
-	workerFullPause = time.Second     // between attempts to create a queue for which there is no space
 	workerLongSleep = time.Second     // see workerRun.wasIdle
 )
 
@@ -45,7 +44,7 @@ func (g *Grid) Worker(queues ...*Queue) *Worker {
 // When ctx is done, Run takes no more jobs, and returns nil once the running job has finished. The context passed to `do` is cancelled only after the grace
 // period. If `do` then returns an error, or has not returned a second later, the job is requeued and the attempt does not count.
 //
-// Run waits for nodes that are down, and skips one of several queues while there is no space to create it.
+// Run waits for nodes that are down, and skips a queue while there is no space to create it.
 // It returns an error if a queue becomes unusable, or if the grid is closed.
 func (w *Worker) Run(ctx context.Context, do func(ctx context.Context, job *Job) error) error {
 	if len(w.queues) == 0 {
@@ -108,10 +107,10 @@ type workerRun struct {
 
 // A watchState belongs to a queue, or to a group of queues.
 type watchState struct {
-	watched bool               // a goroutine is waiting for a job in the queue, and will send a wakeup
-	down    bool               // the queue's node did not respond, so the queue is skipped until the wakeup
-	refusal error              // the take failed for lack of space, so the watch starts with a pause
-	cancel  context.CancelFunc // ends the goroutine without a wakeup
+	watched    bool               // a goroutine is waiting for a job in the queue, and will send a wakeup
+	down       bool               // the queue's node did not respond, so the queue is skipped until the wakeup
+	lacksSpace bool               // the take failed for lack of space, so the watch starts with a pause
+	cancel     context.CancelFunc // ends the goroutine without a wakeup
 }
 
 type queueState struct {
@@ -226,14 +225,15 @@ func (r *workerRun) tryQueue(ctx context.Context, index int) (*Job, error) {
 	job, err := r.queues[index].take(limited, 0, &r.unsettled)
 	r.current, r.states[index].needsTake = index, false
 	switch {
-	case errors.Is(err, NotFound):
-		return nil, nil
-	case errors.Is(err, ResourceExhausted):
-		r.states[index].refusal = err
+	case isMissing(err) || errors.Is(err, ResourceExhausted):
+		r.states[index].lacksSpace = true
 		r.markDown(index)
+		return nil, nil
+	case errors.Is(err, NotFound):
 		return nil, nil
 	case isOutage(err) && ctx.Err() == nil:
 		r.markDown(index)
+		r.spreadOutage(r.queues[index].cachedNode())
 		return nil, nil
 	}
 	return job, err
@@ -242,6 +242,17 @@ func (r *workerRun) tryQueue(ctx context.Context, index int) (*Job, error) {
 func (r *workerRun) markDown(index int) {
 	r.states[index].down, r.states[index].group = true, nil
 	r.watch(index)
+}
+
+// spreadOutage skips all that may be on a node that has not responded, since each would hold up the worker again. n is nil if the node is unknown.
+func (r *workerRun) spreadOutage(n *node) {
+	for i, q := range r.queues {
+		if group := r.states[i].group; group != nil {
+			group.down = group.down || group.node == n
+		} else if own := q.cachedNode(); own == n || own == nil {
+			r.markDown(i)
+		}
+	}
 }
 
 // watch starts waiting for a job in a queue or its group, unless an earlier wait is still pending.
@@ -255,11 +266,11 @@ func (r *workerRun) watch(index int) {
 	}
 	ctx, cancel := context.WithCancel(r.ctx)
 	state.watched, state.cancel = true, cancel
-	go func(wasDown bool, refusal error) {
+	go func(wasDown, lacksSpace bool) {
 		defer cancel()
 		wakeup := queueWakeup{index: index, group: group}
 		if group == nil {
-			wakeup.err = r.queues[index].awaitJob(ctx, refusal)
+			wakeup.err = r.queues[index].awaitJob(ctx, wasDown, lacksSpace)
 		} else {
 			wakeup.found, wakeup.err = group.awaitJob(ctx, wasDown)
 		}
@@ -270,7 +281,7 @@ func (r *workerRun) watch(index int) {
 		case r.wakeups <- wakeup:
 		case <-ctx.Done():
 		}
-	}(state.down, state.refusal)
+	}(state.down, state.lacksSpace)
 }
 
 func (r *workerRun) recordWakeup(wakeup queueWakeup) error {
@@ -364,21 +375,23 @@ func (g *Grid) awaitStoppedWorkers() {
 	})
 }
 
-// awaitJob blocks until the queue has a job that can be taken. It waits for a node that is down, and for space to create the queue.
-// err is the error of the preceding take, or nil.
-func (q *Queue) awaitJob(ctx context.Context, err error) error {
+// awaitJob blocks until the queue has a job that can be taken or, if it was down, until it responds. It waits for a node that is down, and for space to
+// create the queue. If lacksSpace is set, it starts with a pause.
+func (q *Queue) awaitJob(ctx context.Context, wasDown, lacksSpace bool) error {
+	wait := jobWait
+	if wasDown {
+		wait = 0
+	}
+	if lacksSpace {
+		pause(ctx, 1, fullPause, fullPause)
+	}
 	for {
-		if errors.Is(err, ResourceExhausted) {
-			q.grid.warnOnce("the queue "+q.name, "is skipped until there is space for it: %v", err)
-			if pause(ctx, 1, workerFullPause, workerFullPause); ctx.Err() != nil {
-				return err
-			}
-		}
-		var response *pbResponse
-		response, err = q.queryNow(ctx, "job_wait", partSelector{}, func(region *partRegion) *pbRequest {
-			return &pbRequest{Op: &pbRequest_JobWait{JobWait: &pbJobWait{Part: region.part, WaitMs: uint32(jobWait.Milliseconds())}}}
+		response, err := q.queryNow(ctx, "job_wait", partSelector{}, func(region *partRegion) *pbRequest {
+			return &pbRequest{Op: &pbRequest_JobWait{JobWait: &pbJobWait{Part: region.part, WaitMs: uint32(wait.Milliseconds()), ToleratesDrop: true}}}
 		}, func(r *pbResponse) bool { return r.GetJobWait() != nil })
-		if response.GetJobWait().GetReady() || (err != nil && !errors.Is(err, ResourceExhausted) && !awaitRetry(ctx, err)) {
+		if errors.Is(err, ResourceExhausted) && ctx.Err() == nil {
+			q.awaitSpace(ctx, fullPause, err)
+		} else if response.GetJobWait().GetReady() || (err == nil && wasDown) || (err != nil && !awaitRetry(ctx, err)) {
 			return err
 		}
 	}

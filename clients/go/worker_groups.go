@@ -91,6 +91,14 @@ func (q *Queue) cachedPart() *pbPart {
 	return q.cache.parts[0].part
 }
 
+// cachedNode returns the queue's node, or nil if it must be looked up.
+func (q *Queue) cachedNode() *node {
+	if part := q.cachedPart(); part != nil {
+		return q.grid.nodeAt(part.Address)
+	}
+	return nil
+}
+
 // regroup updates the groups. Those that have not changed keep their state.
 func (r *workerRun) regroup() {
 	if len(r.queues) <= ungroupedMax {
@@ -144,6 +152,7 @@ func (r *workerRun) examineGroup(ctx context.Context, group *queueGroup) error {
 		if !isOutage(err) || ctx.Err() != nil {
 			return r.recordSelection(group, found, err)
 		}
+		r.spreadOutage(group.node)
 	}
 	group.down = true
 	r.watch(group.indexes[0])

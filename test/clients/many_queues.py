@@ -5,6 +5,7 @@ shutdown.py.
 
 usage: many_queues.py [-k LANGUAGE]"""
 
+import asyncio
 import contextlib
 import os
 import pathlib
@@ -15,6 +16,7 @@ import subprocess
 import tempfile
 import unittest
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 
 from languages import environment
 from shutdown import LANGUAGES, SEED, command
@@ -32,6 +34,13 @@ NODES, QUEUES, FEW, MIB = 3, 200, 12, 1 << 20
 NEW_THREADS_MAX = 16
 OPTIONS = {"segment_size": "64MiB", "migration": "full", "small_structures": True}
 JOB_REQUESTS = {"steps", "job-select", "job-wait", "open-part", "look-up"}
+
+
+def count_creations(servers: Grid) -> int:
+    """Returns how many CreateRegion requests node 0 has answered."""
+    with Connection(servers.port(0)) as node:
+        rows = node.call("stats")["stats"]["operations"]
+    return sum(row["count"]["count"] for row in rows if row["operation"] == "create-region")
 
 
 class Base(unittest.TestCase):
@@ -187,6 +196,51 @@ class Outage(Base):
             self.run_job(down)
 
 
+class FrozenNode(Base):
+    @classmethod
+    def setUpClass(cls) -> None:
+        cls.servers = cls.enterClassContext(Grid(nodes=2, **OPTIONS))
+        cls.open_queues(QUEUES)
+
+    def check(self, language: str) -> None:
+        """If each queue of node 0 held up the worker in turn, the job would take longer than any wait."""
+        nodes = [self.grid.region(f"jobs/{name}").address() // (64 * MIB) for name in self.names]
+        down, up = nodes.index(0), QUEUES - 1 - nodes[::-1].index(1)
+        names = [self.names[down], self.names[up]] if language == "shell" else self.names
+        server = self.servers.servers[0]
+        server.kill(signal.SIGSTOP)
+        self.addCleanup(server.kill, signal.SIGCONT)
+        with self.run_worker(language, names, CONNECT_TIMEOUT_S="3"):
+            self.run_job(up)
+            server.kill(signal.SIGCONT)
+            self.run_job(down)
+            wait_until(lambda: not self.queues[down].counts().taken)
+
+
+class SmallGrid(Base):
+    """The worker's empty queues would need more memory than the grid has."""
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        options = {**OPTIONS, "segment_size": "8MiB"}
+        cls.servers = cls.enterClassContext(Grid(nodes=1, tls=False, strict_names=True, **options))
+        cls.open_queues(0)
+        cls.names = [f"shop:{rank}" for rank in range(40)]
+        cls.queues = [cls.grid.jobs(name) for name in cls.names]
+
+    def check(self, language: str) -> None:
+        self.grid.dict("values").drop()
+        for queue in self.queues:
+            queue.drop()
+        self.queues[30].put(30)
+        with self.run_worker(language, self.names):
+            self.expect([30])
+            wait_until(lambda: sum(info.length for info in self.grid.regions()) > 7 * MIB, what="a full grid")
+            self.run_job(len(self.names) - 1)
+            self.grid.dict("values").put_many({str(key): bytes(3000) for key in range(500)})
+            self.run_job(0)
+
+
 class FullGrid(Base):
     """There is no space to create the queue of rank 0."""
 
@@ -208,10 +262,11 @@ class FullGrid(Base):
                         name = f"filler-{shift}-{number}"
                         self.grid.create_region(name, 1 << shift)
                         regions.callback(self.grid.drop_region, name)
-            self.assertRaises(mcomp.ResourceExhausted, self.queues[0].counts)
+            self.assertRaises(mcomp.ResourceExhausted, self.queues[0].put, 0)
             yield
 
     def check(self, language: str) -> None:
+        self.check_one_queue(language)
         for count in 2, len(self.names):
             with contextlib.ExitStack() as stack:
                 worker = self.run_worker(language, self.names[:count])
@@ -233,6 +288,43 @@ class FullGrid(Base):
                 self.run_job(0)
                 self.wait_until_empty()
 
+    def check_one_queue(self, language: str) -> None:
+        """The worker waits for its only queue: from its start, or in C after a drop."""
+        with contextlib.ExitStack() as stack:
+            if language == "c":
+                stack.enter_context(self.run_worker(language, self.names[:1]))
+                self.run_job(0)
+                self.wait_until_empty()
+                self.worker.send_signal(signal.SIGSTOP)
+                os.waitid(os.P_PID, self.worker.pid, os.WSTOPPED)
+            with self.fill_grid():
+                before = count_creations(self.servers)
+                if language != "c":
+                    stack.enter_context(self.run_worker(language, self.names[:1]))
+                self.worker.send_signal(signal.SIGCONT)
+                wait_until(lambda: self.list_jobs() or count_creations(self.servers) >= before + 2, what="a retry")
+            self.run_job(0)
+            self.wait_until_empty()
+
+    def test_readers_wait_for_their_log(self) -> None:
+        async def read_async() -> int:
+            async with mcomp.aio.Grid(self.servers.config, timeout=PATIENCE_S) as grid:
+                async for entry in grid.log("late").read():
+                    return int(entry.data)
+            return 0
+
+        with ThreadPoolExecutor() as pool:
+            with self.fill_grid():
+                before = count_creations(self.servers)
+                readers = (
+                    pool.submit(lambda: next(self.grid.log("late").read()).data),
+                    pool.submit(asyncio.run, read_async()),
+                )
+                wait_until(lambda: count_creations(self.servers) >= before + 4 or any(one.done() for one in readers))
+            self.grid.log("late").append(7)
+            self.assertEqual([one.result(PATIENCE_S) for one in readers], [7, 7])
+        self.grid.log("late").drop()
+
     def wait_until_empty(self) -> None:
         wait_until(lambda: not any(queue.counts().taken for queue in self.queues))
 
@@ -240,6 +332,7 @@ class FullGrid(Base):
         request = {"queue": self.names[0], "fallback_queues": self.names[1:2]}
         with Client(self.servers) as client:
             with self.fill_grid():
+                self.assertFalse(client.TakeJob(queue=self.names[0]).HasField("job"))
                 self.queues[1].put(1, delay=1.2)  # after the call's next attempt to create the queue
                 self.assertEqual(client.TakeJob(**request, wait_ms=20000).job.value.integer, 1)
                 self.queues[1].clear()
@@ -248,9 +341,10 @@ class FullGrid(Base):
             self.queues[0].clear()
 
 
-for suite in ManyQueues, OlderServer, Rights, Outage, FullGrid:
+for suite in ManyQueues, OlderServer, Rights, Outage, FrozenNode, SmallGrid, FullGrid:
     for name in LANGUAGES:
-        setattr(suite, f"test_{name}", lambda self, language=name: self.check(language))
+        if name != "c" or suite not in (FrozenNode, SmallGrid):  # that program opens its queues itself
+            setattr(suite, f"test_{name}", lambda self, language=name: self.check(language))
 del suite
 
 if __name__ == "__main__":

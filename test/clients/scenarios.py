@@ -107,6 +107,52 @@ class RightsByName(unittest.TestCase):
                     self.assertIn("names", runner.message)
 
 
+class NoSpace(unittest.TestCase):
+    def test_missing_structures_are_empty(self) -> None:
+        """The handles are opened first, since that fails in C."""
+        grid = self.enterContext(NamesGrid({"shop": 'names = "*"  quota = "all"  max_names = 3'}, nodes=1))
+        admin = self.enterContext(mcomp.Grid(grid.config, timeout=PATIENCE_S))
+        call, absent, refused = scenario.operation, Failure("NOT_FOUND"), Failure("RESOURCE_EXHAUSTED")
+        reads = [
+            (call("get")("d", "k"), absent),
+            (call("entry")("d", "k"), absent),
+            (call("get_many")("d", ["a", "b"]), [[], []]),
+            (call("count")("d"), 0),
+            (call("items")("d"), {}),
+            (call("peek")("d", "k", limit=5, per_ms=1000), [True, 5]),
+            (call("counts")("q"), [0, 0, 0, 0]),
+            (call("failed")("q"), []),
+            (call("lookup")("q", key="k"), absent),
+            (call("cancel")("q", key="k"), False),
+            (call("take")("q"), absent),
+            (call("state")("l"), [1, 0]),
+            (call("read")("l"), []),
+            (call("read")("l", after=1), Failure("OUT_OF_RANGE")),
+        ]
+        writes = [call("put")("d", "k", 1), call("push")("q", 1), call("append")("l", 1)]
+        for name, command in runner_commands().items():
+            with (
+                self.subTest(name),
+                subprocess.Popen(
+                    [*command, *[grid.config] * 3],
+                    env={**environment(grid.config), **grid.credentials("shop")},
+                    text=True,
+                    stdin=subprocess.PIPE,
+                    stdout=subprocess.PIPE,
+                ) as process,
+            ):
+                runner = Runner(name, process)
+                for info in admin.regions():
+                    admin.drop_region(info.name)
+                for step, expected in reads:
+                    self.assertEqual(runner.run(step), expected, (step, runner.message))
+                for region in "dict/d", "jobs/q", "log/l":
+                    admin.drop_region(region)
+                    admin.create_region(f"filler-{region[0]}", 8)
+                for step, expected in *reads, *((step, refused) for step in writes):
+                    self.assertEqual(runner.run(step), expected, (step, runner.message))
+
+
 class LargeValues(unittest.TestCase):
     def test_new_structures_grow_for_them(self) -> None:
         grid = self.enterContext(

@@ -280,6 +280,26 @@ describe("job queues", () => {
     );
 
     test(
+        "count any exit in a job of a worker that was not stopped",
+        shared(async (grid, servers) => {
+            const queue = grid.jobs("exits");
+            const prelude = "const worker = grid.worker([grid.jobs('exits', {leaseMs: 86400000})]);";
+            for (const [stop, counts] of [
+                ["worker.stop()", {...NONE, waiting: 1}],
+                ["", {...NONE, taken: 1}],
+            ] as const) {
+                await queue.clear();
+                await queue.put("x");
+                await once(
+                    spawnClient(servers.config, `${prelude} await worker.run(() => {${stop}; process.exit(0)})`),
+                    "close",
+                );
+                assert.deepEqual(await queue.counts(), counts, stop);
+            }
+        }),
+    );
+
+    test(
         "count the attempt of a program that has set a failing exit code",
         shared(async (grid, servers) => {
             // the job is global, because one that has been garbage collected is not released

@@ -170,6 +170,13 @@ test("unwritten dictionaries give way", () =>
                 await first.set("k", 1);
                 await assertFails(second.set("k", 2), "RESOURCE_EXHAUSTED", /max_names/);
                 assert.equal(await first.get("k"), 1);
+                assert.ok((await shop.log("late").read({waitMs: 50}).next()).done);
+                assert.equal(await shop.jobs("late").take({waitMs: 50}), undefined);
+                const waiting = shop.log("late").read().next();
+                assert.equal((await shop.log("late").state()).last, 0);
+                await first.drop();
+                await shop.log("late").append("x");
+                assert.equal((await waiting).value?.data, "x");
             } finally {
                 await shop.close();
             }

@@ -23,6 +23,7 @@ class JobMessages(unittest.TestCase):
             value, token = {"data": bytes(number % 1000)}, number << 32
             self.assertEqual(pack_put(serialize("Value", **value)), serialize("JobPut", value=value))
             self.assertEqual(pack_take(number), serialize("JobTake", lease_ms=number))
+            self.assertEqual(pack_take(number, True), serialize("JobTake", lease_ms=number, tolerates_drop=True))
             self.assertEqual(
                 pack_select(serialize("JobSelect", parts=parts), number),
                 serialize("JobSelect", parts=parts, wait_ms=number),

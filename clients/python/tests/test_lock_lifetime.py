@@ -27,6 +27,7 @@ import os, sys, mcomp
 grid = mcomp.Grid(sys.argv[1], timeout=240)
 os.kept = grid, grid.lock("kept", lease=30), dict(sys.modules)
 """
+ENTER_LINE = mcomp.Lock.__enter__.__code__.co_firstlineno
 
 
 def first(rows):
@@ -118,21 +119,51 @@ class Lifetime(LockCase):
         self.assertEqual(events, ["call", "line", "line", "return"])
 
     def test_signal_does_not_leave_the_lock_held(self):
-        """Python can also raise before the first statement of a method, which no code can handle."""
+        """Before the first statement of __enter__(), the object is still an acquisition without a block."""
         for point in itertools.count():
-            lock, where = self.lock(), None
+            lock = self.lock()
             with Signal(point) as interrupt:
                 try:
                     with lock:
                         pass
                 except Interrupted as error:
                     where = error.__traceback__.tb_next
-            if where and where.tb_lineno == where.tb_frame.f_code.co_firstlineno:
-                lock.release()
+                    name = where.tb_frame.f_code.co_name
+                    if name == "__get__" or (name, where.tb_lineno) == ("__enter__", ENTER_LINE):
+                        lock.release()
             self.assertFalse(self.pool.submit(getattr, lock, "is_held").result(PATIENCE_S), point)
             wait_until(lambda: not self.grid.watch_lock(self.name).total)
             if interrupt.over:
                 return
+
+    def test_signal_before_the_exit_method_frees_the_lock(self):
+        def interrupt(frame, event, _):
+            if event == "call" and frame.f_code.co_name in ("__exit__", "__aexit__"):
+                sys.setprofile(None)
+                raise Interrupted
+
+        async def main():
+            async with mcomp.aio.Grid(self.grid.config, timeout=PATIENCE_S) as grid:
+                with self.assertRaises(Interrupted):
+                    async with grid.lock(self.name) as held:
+                        sys.setprofile(interrupt)
+                self.assertFalse(held.is_held)
+                self.lock().release()
+
+        with self.assertRaises(Interrupted), self.lock() as lock:
+            sys.setprofile(interrupt)
+        self.assertFalse(lock.is_held)
+        self.lock().release()
+        asyncio.run(main())
+
+    def test_discarded_exit_method_of_no_statement_keeps_the_lock(self):
+        lock = self.lock()
+        method = lock.__exit__
+        lock.__enter__()  # pylint: disable=unnecessary-dunder-call
+        del method
+        self.assertTrue(lock.is_held)
+        lock.__exit__(None, None, None)
+        self.assertFalse(lock.is_held)
 
     def test_polling_while_another_thread_runs_a_generator(self):
         def rows():

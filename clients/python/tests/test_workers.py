@@ -323,6 +323,26 @@ class Programs(Base):
         self.assertEqual((*process.communicate(timeout=PATIENCE_S), process.returncode), (output.encode(), b"", status))
 
 
+class Exits(Programs):
+    def test_an_exit_uses_an_attempt_unless_the_worker_was_told_to_stop(self):
+        loop = "for job in (own := worker(mcomp.Grid(**OPTIONS))):\n    say('running')\n"
+        with_asyncio = "asyncio.run(worker(mcomp.aio.Grid(**OPTIONS)).run(lambda _: (say('running'), sys.exit())))"
+        late_handler = "signal.signal(signal.SIGTERM, lambda *_: sys.exit()); signal.raise_signal(signal.SIGTERM)"
+        for text, is_used in (
+            (loop + "    with job: sys.exit(0)", True),
+            (loop + "    sys.exit(0)", True),
+            (with_asyncio, True),
+            (loop + "    with job: own.stop(); sys.exit(0)", False),
+            (loop + f"    with job: {late_handler}", False),
+        ):
+            with self.subTest(text):
+                self.finish(self.start(text))
+                if is_used:
+                    self.assertEqual(self.high.remove_failed(), 1)
+                else:
+                    self.assert_unused()
+
+
 class Signals(Programs):
     def test_the_running_job_is_finished_and_the_programs_handler_is_called(self):
         blocking, with_asyncio = (

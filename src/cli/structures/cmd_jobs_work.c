@@ -36,6 +36,7 @@
 /* Enough to empty the largest pipe. A background process that the command left behind may write forever. */
 #define FINAL_READS 256u
 #define RETRY_PAUSE_MS 200  /* Pause between requests to a node that is down. */
+#define OPEN_MS 5000u       /* Time for opening one of several queues. After an outage, the others get a tenth of it. */
 #define LEASE_CHECK_MS 200u /* How often a worker checks whether the renewal of its lease was refused. */
 #define NOT_FOUND_CODE 127  /* These three exit codes follow the shell convention. */
 #define NOT_EXECUTABLE_CODE 126
@@ -102,6 +103,7 @@ struct work {
     char *name_list; /* A copy of the operand, into which `names` point. */
     const char *names[QUEUES_MAX];
     struct mcomp_jobs *queues[QUEUES_MAX];
+    enum mcomp_status open_errors[QUEUES_MAX];
     size_t queue_count;
     struct mcomp_worker *worker;
     struct mcomp_job job; /* The running job, */
@@ -343,27 +345,43 @@ static enum cli_exit run_jobs(struct work *work)
     return code;
 }
 
+/** Tries each queue once, and leaves those that lack space or whose node is down to the worker. Returns the error of an
+ *  outage only if it has affected all queues, or if the worker's wait is limited. */
+static enum mcomp_status try_queues(struct work *work, struct mcomp *grid, struct mcomp_error *error)
+{
+    const struct mcomp_jobs_options queue_options = {.attempts = (uint32_t)work->settings->attempts};
+    const bool may_skip = work->queue_count > 1 && idle_limit_ms(work->settings) == MCOMP_NO_TIMEOUT;
+    size_t down = 0;
+    for (size_t i = 0; i < work->queue_count; i++) {
+        mcomp_jobs_close(work->queues[i]);
+        work->queues[i] = NULL;
+        enum mcomp_status status = jobs_open(grid, work->names[i], &queue_options, JOBS_FOR_WORKER, &work->queues[i],
+                                             !may_skip ? cli_timeout_ms(work->cli)
+                                             : down    ? OPEN_MS / 10
+                                                       : OPEN_MS,
+                                             error);
+        if (!work->queues[i] || (long_wait_is_outage(status) && (!may_skip || ++down == work->queue_count)))
+            return status;
+        work->open_errors[i] = status;
+    }
+    return MCOMP_OK;
+}
+
 /** Opens or creates the queues, waiting for their nodes as long as for a job. */
 static enum cli_exit open_queues(struct work *work, struct mcomp *grid)
 {
-    const struct mcomp_jobs_options queue_options = {.attempts = (uint32_t)work->settings->attempts};
     const uint64_t until_ns = long_wait_deadline_ns(idle_limit_ms(work->settings));
     struct mcomp_error error;
-    bool has_warned = false;
+    for (bool is_first = true; try_queues(work, grid, &error) != MCOMP_OK; is_first = false) {
+        if (!long_wait_is_outage(error.status) || !long_wait_pause_for_retry(until_ns))
+            return cli_fail(work->cli, &error, false);
+        if (is_first)
+            cli_message(work->cli, "%s; trying again", error.text);
+    }
     for (size_t i = 0; i < work->queue_count; i++) {
-        while (jobs_open(grid, work->names[i], &queue_options, work->queue_count > 1, &work->queues[i],
-                         cli_timeout_ms(work->cli), &error) != MCOMP_OK) {
-            if (work->queues[i]) {
-                cli_message(work->cli, "queue %s is skipped until there is space for it: %s", work->names[i],
-                            error.text);
-                break;
-            }
-            if (!long_wait_is_outage(error.status) || !long_wait_pause_for_retry(until_ns))
-                return cli_fail(work->cli, &error, false);
-            if (!has_warned)
-                cli_message(work->cli, "%s; trying again", error.text);
-            has_warned = true;
-        }
+        if (work->open_errors[i] != MCOMP_OK)
+            cli_message(work->cli, "queue %s is skipped until %s", work->names[i],
+                        long_wait_is_outage(work->open_errors[i]) ? "its node responds" : "there is space for it");
         if (mcomp_jobs_ignored_options(work->queues[i]))
             cli_message(work->cli, "warning: %s", mcomp_jobs_ignored_options(work->queues[i]));
     }

@@ -31,6 +31,8 @@ void reclaim_start(struct reclaim *reclaim, struct reclaim_options options)
     Mcomp__V1__Reclaim request = MCOMP__V1__RECLAIM__INIT;
     request.tight = options.is_tight;
     request.drop_unwritten = options.drops_unwritten;
+    request.drop_awaited = options.drops_awaited;
+    request.pause_queues = options.pauses_queues;
     request.gap_bytes = options.gap_bytes;
     request.user = (char *)(options.user ? options.user : "");
     request.vacate_from = options.vacate.from;

@@ -20,7 +20,7 @@ struct reclaim {
 struct reclaim_options {
     uint32_t node; /* MCOMP_NO_NODE for all */
     /* The rest is as in the protocol's Reclaim: */
-    bool is_tight, drops_unwritten;
+    bool is_tight, drops_unwritten, drops_awaited, pauses_queues;
     uint64_t gap_bytes;
     const char *user; /* may be NULL */
     struct region_span vacate;

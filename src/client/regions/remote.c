@@ -141,6 +141,7 @@ enum mcomp_status region_remote_create_part(const struct region_call *call, cons
     request.length = spec->bytes;
     request.structure = true;
     request.may_start_small = spec->may_start_small;
+    request.for_write = spec->for_write;
     request.parts = spec->parts;
     if (spec->first) {
         first = make_key(spec->first);

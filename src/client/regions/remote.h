@@ -24,6 +24,7 @@ struct region_part_spec {
     const char *name;
     uint64_t bytes;                        /* 0 for the default */
     bool may_start_small;                  /* the structure can grow by migration */
+    bool for_write;                        /* see CreateRegion.for_write */
     const struct mcomp_region_info *first; /* for a further part of a dictionary: part 0; otherwise NULL */
     uint32_t parts; /* for part 0 of a dictionary: how many parts the quotas must allow; otherwise 0 */
 };

@@ -228,6 +228,8 @@ static enum mcomp_status execute_sync(struct mcomp_dict *dict, struct wire_step 
         if (status != MCOMP_ABORTED || !dict_has_moved(dict, &step.part))
             return status;
         status = structure_prepare_retry(dict, deadline_ns, error);
+        if (step.kind == WIRE_STEP_GET && structure_lacks_space(dict, status, timeout_ms))
+            return error_set(error, MCOMP_NOT_FOUND, 0, MCOMP_NO_NODE, "there is no such key");
         if (status != MCOMP_OK)
             return status;
     }
@@ -455,7 +457,12 @@ enum mcomp_status mcomp_dict_peek(struct mcomp_dict *dict, const void *key, size
     if (status != MCOMP_OK)
         return status;
     dict_peek_query_init(&peek, &step, allowance);
-    return structure_query(dict, &peek.query, timeout_ms, error);
+    status = structure_query(dict, &peek.query, timeout_ms, error);
+    if (limit.count > limit.most || !structure_lacks_space(dict, status, timeout_ms))
+        return status;
+    if (allowance)
+        *allowance = (struct mcomp_allowance){.allowed = 1, .left = limit.most};
+    return MCOMP_OK;
 }
 
 /* ---- asynchronous calls ---- */

@@ -412,6 +412,13 @@ static enum mcomp_status run_batch(struct batch_call call, size_t count, size_t 
         else
             fail_for_memory(&call);
         run_rounds(&call);
+        if (call.results && call.groups && structure_lacks_space(call.dict, call.status, timeout_ms)) {
+            call.status = MCOMP_OK;
+            for (uint32_t i = 0; i < call.group_count; i++) {
+                while (call.groups[i].first != NO_KEY)
+                    store_value(&call.groups[i], false, NULL);
+            }
+        }
     }
     free(call.next);
     free(call.groups);

@@ -154,7 +154,7 @@ enum mcomp_status mcomp_dict_scan_prefix(struct mcomp_dict *dict, const void *pr
         struct dict_page *page;
         enum mcomp_status status = read_page(dict, &scan, &page, timeout_ms, error);
         if (status != MCOMP_OK)
-            return status;
+            return structure_lacks_space(dict, status, timeout_ms) ? MCOMP_OK : status;
         for (size_t i = 0; i < page->count && !stop; i++)
             stop = visitor(arg, &page->entries[i].entry) != 0;
         free(page);

@@ -27,7 +27,8 @@ static enum mcomp_status set_error(struct mcomp_error *error, const struct err *
 /* ---- opening ---- */
 
 enum mcomp_status jobs_open(struct mcomp *grid, const char *name, const struct mcomp_jobs_options *options,
-                            bool may_defer, struct mcomp_jobs **jobs, uint32_t timeout_ms, struct mcomp_error *error)
+                            enum jobs_purpose purpose, struct mcomp_jobs **jobs, uint32_t timeout_ms,
+                            struct mcomp_error *error)
 {
     static const struct mcomp_jobs_options defaults = {0};
     struct err err;
@@ -43,8 +44,10 @@ enum mcomp_status jobs_open(struct mcomp *grid, const char *name, const struct m
     created->structure.must_exist = options->must_exist;
     created->structure.bytes = options->bytes;
     lease_renewer_open(&created->renewer, grid, created);
+    created->structure.is_for_wait = purpose != JOBS_FOR_WRITE;
     enum mcomp_status status = structure_handle_open(&created->structure, name, timeout_ms, error);
-    bool is_deferred = may_defer && status == MCOMP_RESOURCE_EXHAUSTED;
+    bool is_deferred =
+        purpose == JOBS_FOR_WORKER && (status == MCOMP_RESOURCE_EXHAUSTED || long_wait_is_outage(status));
     if (is_deferred)
         location_mark_stale(&created->structure.location, &(struct wire_part){0}, false);
     if (status == MCOMP_OK || is_deferred)
@@ -57,7 +60,7 @@ enum mcomp_status jobs_open(struct mcomp *grid, const char *name, const struct m
 enum mcomp_status mcomp_jobs_open(struct mcomp *grid, const char *name, const struct mcomp_jobs_options *options,
                                   struct mcomp_jobs **jobs, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    return jobs_open(grid, name, options, false, jobs, timeout_ms, error);
+    return jobs_open(grid, name, options, JOBS_FOR_WRITE, jobs, timeout_ms, error);
 }
 
 const char *mcomp_jobs_ignored_options(const struct mcomp_jobs *jobs)
@@ -86,13 +89,8 @@ enum mcomp_status mcomp_jobs_refresh(struct mcomp_jobs *jobs, uint32_t timeout_m
 
 enum mcomp_status jobs_relocate(struct mcomp_jobs *jobs, uint32_t timeout_ms)
 {
-    struct mcomp_dict probe = {.grid = jobs->structure.grid,
-                               .location = {.kind = LOCATION_JOBS, .lock = PTHREAD_MUTEX_INITIALIZER},
-                               .must_exist = true};
-    struct open_part_args args = {0};
     struct mcomp_error error;
-    memcpy(probe.region, jobs->structure.region, sizeof probe.region);
-    enum mcomp_status status = structure_locate(&probe, &args, timeout_ms, &error);
+    enum mcomp_status status = structure_probe(&jobs->structure, false, timeout_ms, &error);
     return status == MCOMP_OK ? mcomp_jobs_refresh(jobs, timeout_ms, &error) : status;
 }
 
@@ -102,7 +100,7 @@ enum mcomp_status mcomp_jobs_count(struct mcomp_jobs *jobs, struct mcomp_jobs_co
     struct open_part_args args = {.count = true};
     enum mcomp_status status = structure_locate(&jobs->structure, &args, timeout_ms, error);
     *counts = args.jobs;
-    return status;
+    return structure_lacks_space(&jobs->structure, status, timeout_ms) ? MCOMP_OK : status;
 }
 
 /* ---- steps ---- */
@@ -165,12 +163,16 @@ enum mcomp_status jobs_check_key(size_t key_bytes, struct mcomp_error *error)
     return set_error(error, &err);
 }
 
+static bool is_put(const struct jobs_step *step)
+{
+    return step->kind == JOBS_PUT || step->kind == JOBS_PUT_UNIQUE;
+}
+
 static enum mcomp_status check_step(const struct mcomp_jobs *jobs, const struct jobs_step *step,
                                     struct mcomp_error *error)
 {
     struct err err;
-    bool is_put = step->kind == JOBS_PUT || step->kind == JOBS_PUT_UNIQUE;
-    if (is_put && dict_check_value(&jobs->structure, &step->value, &err) != MCOMP_OK)
+    if (is_put(step) && dict_check_value(&jobs->structure, &step->value, &err) != MCOMP_OK)
         return set_error(error, &err);
     return step->kind == JOBS_PUT_UNIQUE ? jobs_check_key(step->key.bytes, error) : MCOMP_OK;
 }
@@ -196,8 +198,12 @@ static enum mcomp_status execute_sync(struct mcomp_jobs *jobs, struct jobs_step 
         status = jobs_execute_sync(grid, &jobs->structure.location, &step, region_io_remaining_ms(deadline_ns), error);
         if (status == MCOMP_ABORTED && dict_has_moved(&jobs->structure, &step.part)) {
             status = structure_prepare_retry(&jobs->structure, deadline_ns, error);
-            if (status == MCOMP_OK)
+            if (status == MCOMP_OK ||
+                (status == MCOMP_RESOURCE_EXHAUSTED && step.kind == JOBS_TAKE && long_wait_pause_for_space(until_ns)))
                 continue;
+            if (!is_put(&step) && step.kind != JOBS_CLEAR &&
+                structure_lacks_space(&jobs->structure, status, timeout_ms))
+                return error_set(error, MCOMP_NOT_FOUND, 0, MCOMP_NO_NODE, "the queue has no jobs");
         }
         bool is_repeated =
             none ? clock_mono_ns() < until_ns : long_wait_is_outage(status) && long_wait_pause_for_retry(until_ns);

@@ -11,10 +11,13 @@ struct mcomp_jobs {
     struct lease_renewer renewer;
 };
 
-/** Like mcomp_jobs_open(). With `may_defer`, it also sets *jobs if it fails because there is no space for the queue.
- *  That handle is only for mcomp_worker_open(), whose worker creates the queue later. */
+/** Only a queue that is created for a write displaces the empty queues of workers. */
+enum jobs_purpose { JOBS_FOR_WRITE, JOBS_FOR_WAIT, JOBS_FOR_WORKER };
+
+/** Like mcomp_jobs_open(). With JOBS_FOR_WORKER, it also sets *jobs if it fails because there is no space for the
+ * queue, or a node is down. That handle is only for mcomp_worker_open(), whose worker creates the queue later. */
 MUST_CHECK enum mcomp_status jobs_open(struct mcomp *grid, const char *name, const struct mcomp_jobs_options *options,
-                                       bool may_defer, struct mcomp_jobs **jobs, uint32_t timeout_ms,
+                                       enum jobs_purpose purpose, struct mcomp_jobs **jobs, uint32_t timeout_ms,
                                        struct mcomp_error *error);
 
 /** Checks the length of a job's key. Errors: INVALID_ARGUMENT. */

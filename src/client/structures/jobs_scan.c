@@ -109,6 +109,10 @@ static enum mcomp_status run_query(struct mcomp_jobs *jobs, struct jobs_query *q
                                    struct mcomp_error *error)
 {
     enum mcomp_status status = structure_query(&jobs->structure, &query->query, timeout_ms, error);
+    if (structure_lacks_space(&jobs->structure, status, timeout_ms)) {
+        query->page = calloc(1, sizeof *query->page);
+        status = MCOMP_OK;
+    }
     return status == MCOMP_OK && !query->page ? error_memory(error) : status;
 }
 

@@ -85,8 +85,9 @@ enum mcomp_status mcomp_log_status(struct mcomp_log *log, struct mcomp_log_state
 {
     struct open_part_args args = {0};
     enum mcomp_status status = structure_locate(&log->structure, &args, timeout_ms, error);
-    *state = args.log;
-    return status;
+    bool is_missing = structure_lacks_space(&log->structure, status, timeout_ms);
+    *state = is_missing ? (struct mcomp_log_state){.first = 1} : args.log;
+    return is_missing ? MCOMP_OK : status;
 }
 
 /* ---- appending ---- */
@@ -190,6 +191,15 @@ enum mcomp_status mcomp_log_read(struct mcomp_log *log, uint64_t after, uint32_t
             read_page(log, at, needs_time ? 0 : long_wait_next_request_ms(until_ns), &page, timeout_ms, error);
         if (long_wait_is_outage(status) && long_wait_pause_for_retry(until_ns))
             continue;
+        if (status == MCOMP_RESOURCE_EXHAUSTED && at.number == 0 && dict_has_moved(&log->structure, NULL) &&
+            long_wait_pause_for_space(until_ns))
+            continue;
+        if (structure_lacks_space(&log->structure, status, timeout_ms)) {
+            if (at.number == 0)
+                return MCOMP_OK;
+            status = error_set(error, MCOMP_OUT_OF_RANGE, 0, MCOMP_NO_NODE,
+                               "the log was dropped: read it again from the start");
+        }
         if (status == MCOMP_OUT_OF_RANGE) /* after this error, the program may read the new log from any position */
             save_position(log, (struct log_position){0});
         if (status != MCOMP_OK)

@@ -154,6 +154,7 @@ static enum mcomp_status create_region(const struct mcomp_dict *dict, const char
     const struct region_part_spec spec = {.name = name,
                                           .bytes = requested_part_bytes(dict),
                                           .may_start_small = may_start_small(dict),
+                                          .for_write = !dict->is_for_wait,
                                           .first = first ? &first->region : NULL,
                                           .parts = first ? 0 : dict->nodes};
     struct region_entry entry;
@@ -503,6 +504,27 @@ enum mcomp_status structure_locate(struct mcomp_dict *dict, struct open_part_arg
                 dict->region);
 }
 
+enum mcomp_status structure_probe(const struct mcomp_dict *dict, bool may_create, uint32_t timeout_ms,
+                                  struct mcomp_error *error)
+{
+    struct mcomp_dict probe = {.grid = dict->grid,
+                               .location = {.kind = dict->location.kind, .lock = PTHREAD_MUTEX_INITIALIZER},
+                               .cache = dict->cache,
+                               .attempts = dict->attempts,
+                               .must_exist = dict->must_exist || !may_create,
+                               .is_for_wait = true,
+                               .bytes = dict->bytes};
+    memcpy(probe.region, dict->region, sizeof probe.region);
+    enum mcomp_status status = structure_locate(&probe, &(struct open_part_args){0}, timeout_ms, error);
+    free(probe.location.later);
+    return status;
+}
+
+bool structure_lacks_space(const struct mcomp_dict *dict, enum mcomp_status status, uint32_t timeout_ms)
+{
+    return status == MCOMP_RESOURCE_EXHAUSTED && structure_probe(dict, false, timeout_ms, NULL) == MCOMP_NOT_FOUND;
+}
+
 bool dict_has_moved(struct mcomp_dict *dict, const struct wire_part *part)
 {
     return location_is_stale(&dict->location, part);
@@ -602,5 +624,5 @@ enum mcomp_status mcomp_dict_status(struct mcomp_dict *dict, struct mcomp_dict_s
     struct open_part_args args = {.count = true};
     enum mcomp_status status = structure_locate(dict, &args, timeout_ms, error);
     *state = args.state;
-    return status;
+    return structure_lacks_space(dict, status, timeout_ms) ? MCOMP_OK : status;
 }

@@ -14,6 +14,7 @@ struct mcomp_dict {
     uint32_t nodes;                     /* node count of a new dictionary; 0 means 1 */
     uint32_t attempts;                  /* attempts per job for a new job queue; 0 for the node's default */
     bool must_exist;
+    bool is_for_wait;                     /* creating the structure must not displace the queues of workers */
     bool keep;                            /* see OpenPart.keep */
     uint64_t bytes;                       /* total size of a new structure; 0 to choose it from the free memory */
     char region[MCOMP_REGION_NAME_BYTES]; /* region name of part 0 */
@@ -37,6 +38,15 @@ MUST_CHECK enum mcomp_status structure_locate(struct mcomp_dict *dict, struct op
 /** Like mcomp_dict_refresh(), for a call that will be repeated. Errors: also those of region_io_check_retry(). */
 MUST_CHECK enum mcomp_status structure_prepare_retry(struct mcomp_dict *dict, uint64_t deadline_ns,
                                                      struct mcomp_error *error);
+
+/** Like structure_locate(), but leaves the handle as it is. Creates a missing structure only with `may_create`, and
+ *  then as for a wait. */
+MUST_CHECK enum mcomp_status structure_probe(const struct mcomp_dict *dict, bool may_create, uint32_t timeout_ms,
+                                             struct mcomp_error *error);
+
+/** Returns true if a call has failed with `status` because the structure is missing, and there is no space to create
+ *  it. Then it counts as empty. Blocks if the status is RESOURCE_EXHAUSTED. */
+bool structure_lacks_space(const struct mcomp_dict *dict, enum mcomp_status status, uint32_t timeout_ms);
 
 /** Returns true if `part` is outdated, or if the structure must be looked up again. */
 bool dict_has_moved(struct mcomp_dict *dict, const struct wire_part *part);

@@ -45,11 +45,21 @@ void long_wait_pause(uint32_t pause_ms)
     (void)poll(NULL, 0, (int)pause_ms);
 }
 
-bool long_wait_pause_for_retry(uint64_t until_ns)
+static bool pause_within(uint32_t pause_ms, uint64_t until_ns)
 {
     uint32_t left_ms = long_wait_remaining_ms(until_ns);
     if (left_ms == 0)
         return false;
-    long_wait_pause(left_ms < RETRY_PAUSE_MS ? left_ms : RETRY_PAUSE_MS);
+    long_wait_pause(left_ms < pause_ms ? left_ms : pause_ms);
     return true;
+}
+
+bool long_wait_pause_for_retry(uint64_t until_ns)
+{
+    return pause_within(RETRY_PAUSE_MS, until_ns);
+}
+
+bool long_wait_pause_for_space(uint64_t until_ns)
+{
+    return pause_within(LONG_WAIT_FULL_PAUSE_MS, until_ns);
 }

@@ -9,6 +9,8 @@
 
 #include "mcomp.h"
 
+#define LONG_WAIT_FULL_PAUSE_MS 1000u /* between attempts to create a queue or log for which there is no space */
+
 /** Returns the deadline of a wait that starts now: 0 if wait_ms is 0, and UINT64_MAX if it is MCOMP_NO_TIMEOUT. */
 uint64_t long_wait_deadline_ns(uint32_t wait_ms);
 
@@ -32,5 +34,8 @@ void long_wait_pause(uint32_t pause_ms);
 
 /** Sleeps briefly before a failed request is retried. Returns false immediately if the deadline has passed. */
 bool long_wait_pause_for_retry(uint64_t until_ns);
+
+/** Like long_wait_pause_for_retry(), for a structure for which there is no space. */
+bool long_wait_pause_for_space(uint64_t until_ns);
 
 #endif

@@ -23,7 +23,6 @@
 #define SLOW_NODE_MS 5000u     /* how long a node that is connected but silent may hold up queues of lower priority */
 #define CONNECT_CHECK_MS 20u   /* how often a take checks whether its node has turned out to be unreachable */
 #define RENEWERS_MAX 8u        /* only the queues of so many recent jobs keep their idle renewer threads */
-#define FULL_PAUSE_MS 1000u    /* between attempts to create a queue for which there is no space */
 #define LONG_SLEEP_MS 1000u
 #define REPORT_AGE_MAX_MS 20u /* a worker that wakes up later than this after a node's response asks again */
 
@@ -62,7 +61,8 @@ static void record_failure(struct job_source *source, enum mcomp_status status, 
     source->error = *error;
     if (source->is_missing && (status == MCOMP_RESOURCE_EXHAUSTED || long_wait_is_outage(status))) {
         source->is_down = true; /* during an outage, each attempt holds up the other queues */
-        source->retry_ns = after_ms(long_wait_is_outage(status) ? 4 * SLOW_NODE_MS : FULL_PAUSE_MS);
+        source->retry_ns = after_ms(long_wait_is_outage(status) && source->worker->count > 1 ? 4 * SLOW_NODE_MS
+                                                                                             : LONG_WAIT_FULL_PAUSE_MS);
     } else if (long_wait_is_outage(status)) {
         source->is_down = true;
         source->retry_ns = after_ms(WORKER_OUTAGE_PAUSE_MS);
@@ -103,6 +103,15 @@ static void on_wait_done(void *arg, const struct mcomp_completion *completion)
     }
 }
 
+/** Puts off opening the other queues that may meet the same outage, since each attempt would block the worker. */
+static void postpone_opening(struct mcomp_worker *worker, const struct mcomp_error *outage)
+{
+    for (struct job_source *source = worker->sources; source < worker->sources + worker->count; source++)
+        if (source->is_missing && (source->error.status == MCOMP_OK ||
+                                   (long_wait_is_outage(source->error.status) && source->error.node == outage->node)))
+            record_failure(source, outage->status, outage);
+}
+
 /** Sends a take. Its timeout lasts as long as the caller's wait, because a take that timed out during an outage might
  *  have obtained a job. */
 static void start_take(struct job_source *source, uint64_t until_ns, uint32_t timeout_ms)
@@ -113,9 +122,12 @@ static void start_take(struct job_source *source, uint64_t until_ns, uint32_t ti
     uint32_t wait_ms = worker->count == 1 ? long_wait_next_request_ms(until_ns) : 0;
     timeout_ms = long_wait_extend_timeout(worker->grid, timeout_ms, long_wait_remaining_ms(until_ns));
     if (source->has_moved)
+        status = structure_probe(&source->jobs->structure, true, SLOW_NODE_MS, &error);
+    if (source->has_moved && status == MCOMP_OK)
         status = mcomp_jobs_refresh(source->jobs, SLOW_NODE_MS, &error);
-    source->is_missing =
-        status == MCOMP_RESOURCE_EXHAUSTED ? worker->count > 1 : source->is_missing && status != MCOMP_OK;
+    source->is_missing = status == MCOMP_RESOURCE_EXHAUSTED || (source->is_missing && status != MCOMP_OK);
+    if (source->is_missing && long_wait_is_outage(status))
+        postpone_opening(worker, &error);
     if (status == MCOMP_OK)
         status = mcomp_queue_jobs_take(worker->queue, source->jobs, wait_ms, worker->options.lease_ms, &source->job,
                                        timeout_ms, on_take_done, source, &error);
@@ -141,6 +153,7 @@ static void start_wait(struct job_source *source, uint32_t timeout_ms)
     source->part_message = dict_part_to_message(&source->part);
     source->wait = (Mcomp__V1__JobWait)MCOMP__V1__JOB_WAIT__INIT;
     source->wait.part = &source->part_message;
+    source->wait.tolerates_drop = true;
     source->wait.wait_ms = source->is_down ? 0 : long_wait_next_request_ms(NEVER);
     source->query = query_create(WIRE_OP_JOB_WAIT, &source->wait, store_wait_result, source);
     struct submission submission = {.kind = WIRE_OP_JOB_WAIT,
@@ -229,11 +242,23 @@ static void take_from_one(struct mcomp_worker *worker, uint64_t until_ns, uint32
              (clock_mono_ns() < until_ns || (source->has_moved && !source->is_down)));
 }
 
+/** Returns true if the source's node has left the take of another queue unanswered. */
+static bool is_node_slow(struct job_source *source)
+{
+    const struct mcomp_worker *worker = source->worker;
+    uint32_t node = split_node(&worker->grid->segment, dict_first_part(&source->jobs->structure).address);
+    for (const struct job_source *other = worker->sources; other < worker->sources + worker->count; other++)
+        if (other->is_taking &&
+            split_node(&worker->grid->segment, dict_first_part(&other->jobs->structure).address) == node)
+            return true;
+    return false;
+}
+
 /** Tries to take a job without waiting for one. If the node is unreachable or slow, leaves the take in flight. */
 static void try_source(struct job_source *source, uint64_t until_ns, uint32_t timeout_ms)
 {
     struct mcomp_worker *worker = source->worker;
-    uint64_t give_up_ns = after_ms(SLOW_NODE_MS);
+    uint64_t give_up_ns = is_node_slow(source) ? 0 : after_ms(SLOW_NODE_MS);
     do {
         start_take(source, until_ns, timeout_ms);
         while (source->is_taking && !is_stopped(worker) && clock_mono_ns() < give_up_ns) {
@@ -387,7 +412,10 @@ static enum mcomp_status hand_out_job(struct job_source *source, struct mcomp_jo
 static enum mcomp_status report_no_job(struct mcomp_worker *worker, struct job_source *failed,
                                        struct mcomp_error *error)
 {
-    if (!failed && !are_all_down(worker))
+    bool is_down = are_all_down(worker);
+    for (size_t i = 0; !failed && i < worker->count; i++) /* a queue for which there is no space counts as empty */
+        is_down &= !worker->sources[i].is_missing || long_wait_is_outage(worker->sources[i].error.status);
+    if (!failed && !is_down)
         return error_set(error, MCOMP_NOT_FOUND, 0, MCOMP_NO_NODE, "there is no job that can be taken now");
     failed = failed ? failed : worker->sources;
     failed->status = MCOMP_OK;

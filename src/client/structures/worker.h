@@ -19,7 +19,7 @@ struct job_source {
     bool is_waiting;          /* a JobWait is in flight; it stays so between calls */
     bool has_job;             /* `job` was taken, and has been neither handed out nor returned */
     bool has_moved;           /* the job queue must be looked up again */
-    bool is_missing;          /* there was no space to create the job queue; it counts as down between attempts */
+    bool is_missing;          /* the job queue could not be created or opened; it counts as down between attempts */
     bool is_down;             /* the last take met an outage; no other is tried until the node responds to a JobWait */
     uint64_t retry_ns;        /* after an outage, send nothing before this time */
     struct mcomp_job job;     /* owns its value */

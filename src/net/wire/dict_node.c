@@ -170,8 +170,11 @@ static bool decode_job_put(Mcomp__V1__JobPut *put, Mcomp__V1__Value *value, stru
 
 static bool decode_job_take(Mcomp__V1__JobTake *take, struct field_cursor in)
 {
+    uint64_t tolerates_drop = 0;
     *take = (Mcomp__V1__JobTake)MCOMP__V1__JOB_TAKE__INIT;
-    return decode_uint32(&in, TAG_VARINT_2, &take->lease_ms) && in.at == in.end;
+    bool ok = decode_uint32(&in, TAG_VARINT_2, &take->lease_ms) && take_varint(&in, TAG_VARINT_3, &tolerates_drop);
+    take->tolerates_drop = tolerates_drop != 0;
+    return ok && in.at == in.end;
 }
 
 static bool decode_job_keep(Mcomp__V1__JobKeep *keep, struct field_cursor in)

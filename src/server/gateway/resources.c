@@ -17,6 +17,7 @@
 #include "client/regions/range.h"
 #include "client/regions/strict_names.h"
 #include "client/structures/open.h"
+#include "client/structures/jobs.h"
 #include "core/regions/format.h"
 #include "server/gateway/rpc_internal.h"
 
@@ -64,7 +65,7 @@ struct lookup {
     struct entry *entry;
     struct mcomp *grid;
     struct handle *stale, *found; /* either may be NULL; they are the same if a structure was refreshed in place */
-    bool create;
+    bool create, is_for_wait;
     uint32_t timeout_ms;
     uint64_t start_ns;
     bool has_timed_out, keeps_stale;
@@ -190,8 +191,9 @@ static enum mcomp_status open_resource(struct lookup *lookup, struct resource *r
         return resource_open_dictionary(lookup->grid, resource->name, lookup->create, &resource->dict,
                                         lookup->timeout_ms, &lookup->error);
     case RESOURCE_QUEUE:
-        return mcomp_jobs_open(lookup->grid, resource->name, &queue_options, &resource->jobs, lookup->timeout_ms,
-                               &lookup->error);
+        return jobs_open(lookup->grid, resource->name, &queue_options,
+                         lookup->is_for_wait ? JOBS_FOR_WAIT : JOBS_FOR_WRITE, &resource->jobs, lookup->timeout_ms,
+                         &lookup->error);
     default:
         return mcomp_log_open(lookup->grid, resource->name, &log_options, &resource->log, lookup->timeout_ms,
                               &lookup->error);
@@ -407,6 +409,7 @@ static bool start_lookup(struct entry *entry)
         .stale = retain_handle(stale),
         .timeout_ms = entry->timeout_ms};
     lookup->create = TAILQ_FIRST(&entry->waiters)->create;
+    lookup->is_for_wait = TAILQ_FIRST(&entry->waiters)->rpc->tolerates_no_space;
     entry->lookup = lookup;
     user_client_retain(cache->client);
     if (blocking_submit(cache->pool, &cache->client->tasks, &lookup->task, NULL) == MCOMP_OK)
@@ -443,7 +446,7 @@ static bool answers_waiter(const struct lookup *lookup, const struct waiter *wai
         return true;
     /* A failure to create does not concern a call that only reads, and the reverse. The oldest call decides what the
      * next lookup does. */
-    return waiter->create == lookup->create;
+    return waiter->create == lookup->create && (waiter->rpc->tolerates_no_space || !lookup->is_for_wait);
 }
 
 static void answer_waiter(const struct lookup *lookup, struct waiter *waiter)
@@ -626,9 +629,9 @@ void resource_refresh(struct rpc *rpc, struct resource *resource, bool create, r
         serve_waiter(waiter);
 }
 
-void resource_tolerate_no_space(struct rpc *rpc, bool tolerates)
+void resource_tolerate_no_space(struct rpc *rpc)
 {
-    rpc->tolerates_no_space = tolerates;
+    rpc->tolerates_no_space = true;
 }
 
 bool resource_is_fresh(const struct rpc *rpc, const struct resource *resource)

@@ -43,8 +43,8 @@ void resource_open(struct rpc *rpc, enum resource_kind kind, ProtobufCBinaryData
  *  another resource than before. Repeated refusals are paced, and fail the call at its deadline. */
 void resource_refresh(struct rpc *rpc, struct resource *resource, bool create, resource_callback *ready, void *arg);
 
-/** Sets whether the call's later lookups yield NULL, instead of failing it, if there is no space for the resource. */
-void resource_tolerate_no_space(struct rpc *rpc, bool tolerates);
+/** Makes the call's later lookups yield NULL, instead of failing it, if there is no space for the resource. */
+void resource_tolerate_no_space(struct rpc *rpc);
 
 /** Returns true if the resource was looked up after the call began. Otherwise it may have been dropped or resized
  *  before. */

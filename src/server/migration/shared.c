@@ -15,6 +15,7 @@
 #define DEMANDS_MAX 128u /* If all records are busy, waiting requests repeat their demands later. */
 #define RECLAIMS_MAX 128u
 #define DROPS_MAX 128u
+#define QUEUE_PAUSE_NS UINT64_C(2000000000)
 #define WRITE_EXPECTED_NS UINT64_C(2000000000)
 #define VERDICT_VALID_NS UINT64_C(1000000000)
 #define RETRY_PAUSE_NS UINT64_C(250000000)
@@ -53,8 +54,10 @@ struct migration_shared {
     struct demand_record record[DEMANDS_MAX];
     uint64_t drop_count;
     struct drop_record drop[DROPS_MAX]; /* a ring, indexed by drop_count */
-    /* for each block of the segment: until when the part that starts there has a waiter; needs no lock */
-    _Atomic uint64_t awaited_until_ns[];
+    _Atomic uint64_t queues_paused_until_ns;
+    /* for each block of the segment: until when the part that starts there has a waiter, by tolerates_drop; needs no
+     * lock */
+    _Atomic uint64_t awaited_until_ns[][2];
 };
 
 struct migration_shared *migration_shared_open(const struct node *node)
@@ -319,8 +322,9 @@ bool migration_is_awaited(struct migration_shared *shared, uint64_t id, uint64_t
 
 static bool is_same_reclaim(const struct reclaim_request *a, const struct reclaim_request *b)
 {
-    return a->is_tight == b->is_tight && a->drops_unwritten == b->drops_unwritten && a->gap_bytes == b->gap_bytes &&
-           strcmp(a->user, b->user) == 0 && a->vacate.from == b->vacate.from && a->vacate.to == b->vacate.to;
+    return a->is_tight == b->is_tight && a->drops_unwritten == b->drops_unwritten &&
+           a->drops_awaited == b->drops_awaited && a->gap_bytes == b->gap_bytes && strcmp(a->user, b->user) == 0 &&
+           a->vacate.from == b->vacate.from && a->vacate.to == b->vacate.to;
 }
 
 uint64_t migration_request_reclaim(struct migration_shared *shared, struct reclaim_request request)
@@ -366,26 +370,37 @@ void migration_finish_reclaim(struct migration_shared *shared)
 }
 
 void migration_report_wait(struct migration_shared *shared, const Mcomp__V1__Part *part, uint64_t until_ns,
-                           uint32_t wait_ms)
+                           uint32_t wait_ms, bool tolerates_drop)
 {
     if (!shared)
         return;
-    _Atomic uint64_t *latest_ns = &shared->awaited_until_ns[(part->address - shared->node->base) / DICT_BLOCK_BYTES];
+    _Atomic uint64_t *latest_ns =
+        &shared->awaited_until_ns[(part->address - shared->node->base) / DICT_BLOCK_BYTES][tolerates_drop];
     until_ns += wait_ms * UINT64_C(1000000) / 2; /* time for the client's next request */
     uint64_t seen_ns = atomic_load(latest_ns);
     while (seen_ns < until_ns && !atomic_compare_exchange_weak(latest_ns, &seen_ns, until_ns))
         continue;
 }
 
-bool migration_has_waiter(const struct migration_shared *shared, uint64_t offset)
+bool migration_has_waiter(const struct migration_shared *shared, uint64_t offset, bool tolerates_drop)
 {
-    return clock_mono_ns() < atomic_load(&shared->awaited_until_ns[offset / DICT_BLOCK_BYTES]);
+    return clock_mono_ns() < atomic_load(&shared->awaited_until_ns[offset / DICT_BLOCK_BYTES][tolerates_drop]);
 }
 
 void migration_forget_waiters(struct migration_shared *shared, uint64_t offset)
 {
-    if (shared)
-        atomic_store(&shared->awaited_until_ns[offset / DICT_BLOCK_BYTES], 0);
+    for (int kind = 0; shared && kind < 2; kind++)
+        atomic_store(&shared->awaited_until_ns[offset / DICT_BLOCK_BYTES][kind], 0);
+}
+
+void migration_pause_queues(struct migration_shared *shared)
+{
+    atomic_store(&shared->queues_paused_until_ns, clock_mono_ns() + QUEUE_PAUSE_NS);
+}
+
+bool migration_are_queues_paused(const struct migration_shared *shared)
+{
+    return shared && clock_mono_ns() < atomic_load(&shared->queues_paused_until_ns);
 }
 
 void migration_record_drop(struct migration_shared *shared, uint64_t id, const char *region)

@@ -98,7 +98,7 @@ bool migration_is_awaited(struct migration_shared *shared, uint64_t id, uint64_t
 /** A Reclaim request. */
 struct reclaim_request {
     uint64_t ticket;
-    bool is_tight, drops_unwritten;
+    bool is_tight, drops_unwritten, drops_awaited;
     uint64_t gap_bytes;
     char user[GRID_NAME_BYTES_MAX + 1];
     struct region_span vacate;
@@ -116,16 +116,20 @@ bool migration_take_reclaim(struct migration_shared *shared, struct reclaim_requ
 void migration_finish_reclaim(struct migration_shared *shared);
 
 /** Reports that a client waits for a job or an entry of this part, in a request that lasts `wait_ms` and ends at
- *  `until_ns`. The wait list cannot tell, since a client is not in it between two attempts or requests. Lock-free.
- * Accepts NULL. */
+ *  `until_ns`. The wait list cannot tell, since a client is not in it between two attempts or requests. Set
+ *  `tolerates_drop` if the client outlives a drop of the part even in a full grid. Lock-free. Accepts NULL. */
 void migration_report_wait(struct migration_shared *shared, const Mcomp__V1__Part *part, uint64_t until_ns,
-                           uint32_t wait_ms);
+                           uint32_t wait_ms, bool tolerates_drop);
 
-/** Returns true if a client waits for the part, or is about to repeat its request. */
-bool migration_has_waiter(const struct migration_shared *shared, uint64_t offset);
+/** Returns true if a client of this kind waits for the part, or is about to repeat its request. */
+bool migration_has_waiter(const struct migration_shared *shared, uint64_t offset, bool tolerates_drop);
 
 /** Forgets the waiters of an earlier part at this offset. Accepts NULL. */
 void migration_forget_waiters(struct migration_shared *shared, uint64_t offset);
+
+/** Keeps workers from creating their dropped queues again for a while, so that a write gets the memory first. */
+void migration_pause_queues(struct migration_shared *shared);
+bool migration_are_queues_paused(const struct migration_shared *shared); /* Accepts NULL. */
 
 /** Remembers that an unwritten structure is dropped. Only the most recent ones are kept. */
 void migration_record_drop(struct migration_shared *shared, uint64_t id, const char *region);

@@ -57,6 +57,7 @@ static enum mcomp_status parse_create(struct region_request *request, const Mcom
                                        .in_place = message->in_place,
                                        .is_structure = message->structure,
                                        .may_start_small = message->may_start_small,
+                                       .for_write = message->for_write,
                                        .parts = message->parts};
     if (region_parse_name(message->name, request->key.name, err) != MCOMP_OK ||
         (message->first_part && parse_key(&request->first_part, message->first_part, err) != MCOMP_OK))

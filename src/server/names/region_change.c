@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "server/migration/shared.h"
 #include "server/names/region_change.h"
 
 #include <inttypes.h>
@@ -353,6 +354,13 @@ static enum mcomp_status create(struct change *change)
     } else if (existing && existing->is_suspect && change->grant.basis == REGION_BY_NAME) {
         (void)err_set(&err, MCOMP_PERMISSION_DENIED, REGION_SUSPECT_FORMAT, existing->info.name, existing->info.name);
         status = fail(change, &err);
+    } else if (!existing && request->is_structure && !request->for_write &&
+               strncmp(request->key.name, REGION_JOBS_PREFIX, sizeof REGION_JOBS_PREFIX - 1) == 0 &&
+               migration_are_queues_paused(change->runner->migration)) {
+        (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED,
+                      "empty queues have just been dropped for lack of space: try again");
+        status = fail(change, &err);
+        change->result->error.node = change->config->nodes - 1; /* so that nothing is reclaimed */
     } else {
         status = request->is_structure ? create_part(change, &directory, first ? &first->info : NULL)
                                        : create_plain(change, first ? &first->info : NULL);
@@ -612,8 +620,11 @@ static enum mcomp_status drop_unwritten_and_retry(struct change *change, struct 
     for (uint32_t round = 1;; round++) {
         const struct config_user *user = change->quota_user;
         uint64_t next_id = change->next_id;
-        const struct reclaim_options options = {
-            .node = MCOMP_NO_NODE, .drops_unwritten = true, .user = user ? user->name : NULL};
+        const struct reclaim_options options = {.node = MCOMP_NO_NODE,
+                                                .drops_unwritten = true,
+                                                .drops_awaited =
+                                                    !change->request->is_structure || change->request->for_write,
+                                                .user = user ? user->name : NULL};
         enum mcomp_status status = retry_after_reclaim(change, reclaim, options);
         if (!lacks_room(change, status) || round == DROP_ROUNDS_MAX ||
             (user == change->quota_user && next_id == change->next_id))

@@ -20,7 +20,7 @@ struct region_request {
     uint64_t alignment, address, shape[MCOMP_REGION_DIMENSIONS_MAX];
     uint32_t node_plus_one, dimensions, parts;
     char type[MCOMP_REGION_TYPE_BYTES];
-    bool in_place, is_structure, may_start_small;
+    bool in_place, is_structure, may_start_small, for_write;
     struct region_key first_part; /* the name is empty if there is none */
 };
 
@@ -48,6 +48,7 @@ struct region_runner {
     void (*list_reserved)(void *arg, struct region_spans *spans);
     void *arg;
     struct region_cache cache;
+    const struct migration_shared *migration; /* may be NULL */
 };
 
 /** Checks the request against the rights, without looking at the directory. Errors: PERMISSION_DENIED. */

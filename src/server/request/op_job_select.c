@@ -79,7 +79,7 @@ enum execute_result run_job_select(const struct executor *executor, const struct
     if (!reply->wait.until_ns)
         reply->wait.until_ns = now_ns + wait_ns;
     for (size_t i = 0; i < select->n_parts; i++)
-        migration_report_wait(node->migration, select->parts[i], now_ns + WORKER_ABSENCE_NS, 0);
+        migration_report_wait(node->migration, select->parts[i], now_ns + WORKER_ABSENCE_NS, 0, true);
     enum execute_result executed = examine_queues(executor, select, reply, &result);
     if (executed != EXECUTED_DONE)
         return executed;

@@ -34,7 +34,7 @@ static void report_missed_parts(const struct node *node, const struct wire_reque
     bool has_steps = request->op == WIRE_OP_EXECUTE_STEPS || request->op == WIRE_OP_PREPARE_STEPS;
     const Mcomp__V1__Items *items = has_steps && request->full ? wire_steps(request->full) : NULL;
     for (size_t i = 0; items && i < items->n_steps; i++)
-        if (items->steps[i]->part)
+        if (items->steps[i]->part && items->steps[i]->step_case != MCOMP__V1__STEP__STEP_JOB_TAKE)
             migration_report_missed_part(node->migration, items->steps[i]->part->id);
 }
 

@@ -88,7 +88,7 @@ enum execute_result run_log_read(const struct executor *executor, const struct w
     if (outcome != SEGMENT_DONE)
         return dict_reply_not_executed(executor->node, request, reply, outcome, &err);
     if (query.entries == 0 && read->wait_ms && set_up_wait(request, &query, region_epoch, &reply->wait)) {
-        migration_report_wait(executor->node->migration, read->part, reply->wait.until_ns, read->wait_ms);
+        migration_report_wait(executor->node->migration, read->part, reply->wait.until_ns, read->wait_ms, false);
         return EXECUTED_WAIT;
     }
     reply->position = query.position;

@@ -243,7 +243,8 @@ enum execute_result run_job_wait(const struct executor *executor, const struct w
     uint64_t now_ns = clock_mono_ns(), location = waiting_watch_location(job_queue_header_offset(&structure));
     if (!reply->wait.until_ns)
         reply->wait.until_ns = now_ns + wait->wait_ms * UINT64_C(1000000);
-    migration_report_wait(executor->node->migration, wait->part, reply->wait.until_ns, wait->wait_ms);
+    migration_report_wait(executor->node->migration, wait->part, reply->wait.until_ns, wait->wait_ms,
+                          wait->tolerates_drop);
     job_wait_set_condition(&reply->wait, location, &wakeup);
     result.ready = job_wakeup_is_due(&wakeup);
     if (now_ns < reply->wait.until_ns && (!result.ready || waiting_has_open_offer(executor->node->waiting, location)))

@@ -435,9 +435,10 @@ static enum execute_result run_single_step(const struct executor *executor, cons
         txn.id = &id;
     }
     txn.may_wait = execute->wait_ms && may_wait(execute, &reply->wait);
+    const Mcomp__V1__Step *sent = execute->items->steps[0];
     if (txn.may_wait && !executor->refusal)
-        migration_report_wait(executor->node->migration, execute->items->steps[0]->part, reply->wait.until_ns,
-                              execute->wait_ms);
+        migration_report_wait(executor->node->migration, sent->part, reply->wait.until_ns, execute->wait_ms,
+                              sent->step_case == MCOMP__V1__STEP__STEP_JOB_TAKE && sent->job_take->tolerates_drop);
     return run_txn(executor, request, reply, &txn);
 }
 

@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Structures start small, and those that were only read give way when memory or names run short."""
 
+import asyncio
 import concurrent.futures
 import json
 import unittest
@@ -166,6 +167,33 @@ class Unwritten(EmptyTestCase):
         self.look_at_missing(40)
         self.assertEqual({name for name in self.lengths() if "missing" not in name or name.endswith(":0")}, kept)
         self.assertEqual((jobs.put(1), log.append(1)), (1, 1))
+
+    def test_awaited_queues_beyond_a_quarter_make_way_for_writes(self) -> None:
+        self.start(1, 8)
+        node = self.enterContext(Connection(self.grid.port(0)))
+        for name in map(str, range(40)):
+            self.client.jobs(name).counts()
+            if f"jobs/{name}" in self.lengths():
+                node.call("job_select", parts=[self.open_part(node, f"jobs/{name}")])
+        full = self.lengths()
+        self.read_missing(1)
+        self.assertEqual(self.lengths(), full)
+        self.client.dict("values")["key"] = 1
+        self.assertEqual(sum(self.lengths().values()), 2 * MIB + SMALLEST)
+
+    def test_cancelled_takes_do_not_use_up_a_quota(self) -> None:
+        async def cancel_takes() -> None:
+            async with mcomp.aio.Grid(self.grid.config, timeout=PATIENCE_S) as grid:
+                for queue in grid.jobs("first"), grid.jobs("second"):
+                    await queue.counts()
+                    take = asyncio.ensure_future(queue.take(PATIENCE_S))
+                    await queue.counts()  # gives the take time to reach the node
+                    take.cancel()
+
+        self.start(1, 16, NamesGrid, users={"shop": 'names = "*" quota = "512KiB"'})
+        with self.grid.acting_as("shop"):
+            asyncio.run(cancel_takes())
+        self.assertTrue(self.connect_as("shop").dict("values").put("key", 1))
 
     def test_queues_and_logs_stay_without_strict_names(self) -> None:
         self.start(1, 8, strict_names=False)

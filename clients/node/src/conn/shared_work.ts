@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Lets the concurrent calls of one grid share a lookup or a growth.
 import {type Context, now} from "../base/context.js";
-import {isOutage, waitUntilSettled} from "../structures/long_poll.js";
+import {isOutage, MissingError, waitUntilSettled} from "../structures/long_poll.js";
 import {type Deadline, DEADLINE, type TimedOptions} from "./call.js";
 import {withDeadline} from "./retries.js";
 
@@ -31,7 +31,7 @@ export async function shareWork<Result>(
         deadline = options[DEADLINE]!;
     const all = workOf.get(context) ?? new Map<string, SharedWork>();
     workOf.set(context, all);
-    for (let other; (other = all.get(key)); ) {
+    for (let other, hasWaited = false; (other = all.get(key)); hasWaited = true) {
         const isLater = deadline.at >= other.deadline.at,
             areDefault = deadline.isDefault && other.deadline.isDefault;
         const waitMs =
@@ -45,6 +45,8 @@ export async function shareWork<Result>(
             if (deadline.isDefault) deadline.at = Math.max(deadline.at, now() + timeoutMs);
             return result;
         } catch (error) {
+            // a structure may have been created since a lookup that started before this call
+            if (error instanceof MissingError && !hasWaited) continue;
             const marginMs = Math.min(SHARED_TIMEOUT_MS, timeoutMs / 2);
             if (!other.signal?.aborted && !(isOutage(error) && deadline.at > other.deadline.at + marginMs)) throw error;
         }

@@ -109,14 +109,15 @@ export abstract class BackingRegions {
     }
 
     /** Opens or creates the structure, and returns the nodes' responses. If `count` is set, there is one for each part,
-     *  with its contents counted. */
-    protected async openAll(options: CallOptions, count = false): Promise<Opened["results"]> {
+     *  with its contents counted. Errors: with `isRead`, MissingError. */
+    protected async openAll(options: CallOptions, count = false, isRead = count): Promise<Opened["results"]> {
         options = withExplicitDeadline(options);
         const retries = new Retries(this.access.context, options, this.access.defaultMs);
         if (!this.isNameAccepted) await this.checkSpelling(options);
         for (;;) {
             const request = {
                 count,
+                isRead,
                 suspects: [...this.suspects],
                 checkKind: (found: OpenPartResult) => this.checkKind(found),
             };
@@ -154,14 +155,14 @@ export abstract class BackingRegions {
     }
 
     /** Returns the location of a key or hash, opening the structure if necessary. */
-    async locate(keyOrHash: Uint8Array | number, options: CallOptions): Promise<PartLocation> {
-        while (this.locations.length === 0) await this.openShared(options);
+    async locate(keyOrHash: Uint8Array | number, options: CallOptions, isRead = false): Promise<PartLocation> {
+        while (this.locations.length === 0) await this.openShared(options, isRead);
         return this.cachedLocation(keyOrHash)!;
     }
 
     /** Returns the locations of all parts, sorted by hash range. */
-    async locateAll(options: CallOptions): Promise<readonly PartLocation[]> {
-        while (this.locations.length === 0) await this.openShared(options);
+    async locateAll(options: CallOptions, isRead = false): Promise<readonly PartLocation[]> {
+        while (this.locations.length === 0) await this.openShared(options, isRead);
         return this.locations;
     }
 
@@ -171,14 +172,14 @@ export abstract class BackingRegions {
     }
 
     /** Opens the structure. Concurrent calls share that, also among equal handles. */
-    private async openShared(options: CallOptions): Promise<void> {
+    private async openShared(options: CallOptions, isRead: boolean): Promise<void> {
         const {context, defaultMs} = this.access;
         this.refreshLayout();
         if (this.locations.length > 0) return;
-        const open = (timed: CallOptions) => this.openAll(timed).then(() => this.locations);
+        const open = (timed: CallOptions) => this.openAll(timed, false, isRead).then(() => this.locations);
         const locations = await shareWork(
             context,
-            `open ${this.layoutKey}`,
+            `open ${isRead} ${this.layoutKey}`,
             `open ${this.name}`,
             options,
             defaultMs,

@@ -19,6 +19,7 @@ import {
     SHORT_BYTES_MAX,
 } from "../wire/batches.js";
 import {type Content, contentOf, totalLength} from "../wire/text.js";
+import {ignoreMissing} from "./long_poll.js";
 import type {PartLocation} from "./opener.js";
 import {findPart} from "./parts.js";
 import {awaitAll, type StepOp, StepWork, type Structure} from "./structure.js";
@@ -164,7 +165,8 @@ export class Batch {
         const {context, defaultMs} = this.store.access;
         for (let retries: Retries | undefined; pending.length > 0; ) {
             const before = pending.length;
-            const locations = await this.store.locateAll(options);
+            const locations = await this.store.locateAll(options, this.kind === "dictGetMany").catch(ignoreMissing);
+            if (!locations) return;
             pending =
                 locations.length === 1
                     ? await this.runOnPart(locations[0]!, pending, options)

@@ -256,7 +256,7 @@ export class Dictionary<Value = unknown, K extends Key = string> {
     }
 
     /** @internal */
-    protected lookUp(key: K, options: CallOptions): Promise<DictGetResult> {
+    protected lookUp(key: K, options: CallOptions): Promise<DictGetResult | undefined> {
         const encodedKey = encodeKey(this.store, key);
         return this.store.query<DictGetResult>(
             ({part}) => ({case: "dictGet", value: {part, key: encodedKey}}),
@@ -269,7 +269,7 @@ export class Dictionary<Value = unknown, K extends Key = string> {
     /** Returns the key's value, or undefined if the key does not exist. */
     async get(key: K, options: CallOptions = {}): Promise<Value | undefined> {
         checkOptions("get", options);
-        const {entry} = await this.lookUp(key, options);
+        const entry = (await this.lookUp(key, options))?.entry;
         return entry && (decode(entry.value) as Value);
     }
 
@@ -283,21 +283,21 @@ export class Dictionary<Value = unknown, K extends Key = string> {
     /** Returns the key's value with its version and time to live, or undefined if the key does not exist. */
     async entry(key: K, options: CallOptions = {}): Promise<Entry<Value> | undefined> {
         checkOptions("entry", options);
-        const {entry} = await this.lookUp(key, options);
+        const entry = (await this.lookUp(key, options))?.entry;
         return entry && {value: decode(entry.value) as Value, version: entry.version, ttlMs: toTtlMs(entry)};
     }
 
     /** Returns the milliseconds until the key expires, Infinity if it never does, or undefined if it does not exist. */
     async ttlMs(key: K, options: CallOptions = {}): Promise<number | undefined> {
         checkOptions("ttlMs", options);
-        const {entry} = await this.lookUp(key, options);
+        const entry = (await this.lookUp(key, options))?.entry;
         return entry && toTtlMs(entry);
     }
 
     /** Returns true if the key exists. */
     async has(key: K, options: CallOptions = {}): Promise<boolean> {
         checkOptions("has", options);
-        return (await this.lookUp(key, options)).entry !== undefined;
+        return (await this.lookUp(key, options))?.entry !== undefined;
     }
 
     /** Stores a value, replacing any existing one. Returns false if `ifAbsent`, `ifPresent` or `ifVersion` prevented
@@ -619,7 +619,7 @@ export class CachedDictionary<Value = unknown, K extends Key = string> extends D
 
     private async fetch(key: K, options: CallOptions): Promise<Reading> {
         const fill = this.reader.reserve(encodeKey(this.store, key));
-        return fill((await this.lookUp(key, options)).entry);
+        return fill((await this.lookUp(key, options))?.entry);
     }
 
     override async get(key: K, options: CallOptions = {}): Promise<Value | undefined> {
@@ -654,7 +654,7 @@ export class CachedDictionary<Value = unknown, K extends Key = string> extends D
             return this.reader.reserve(encoded);
         });
         await batch.run(options);
-        return fills.map((fill, i) => fill(batch.values[i] as DictEntry));
+        return fills.map((fill, i) => fill(batch.values[i] as DictEntry | undefined));
     }
 
     /** Removes a key from the near cache, or all keys if none is given. The dictionary does not change. */
@@ -724,14 +724,15 @@ export class Limiter {
         checkOptions("peek", options);
         const allow = this.request(key, count),
             {entries, strict} = this;
-        return toAllowance(
-            await entries.query(
-                ({part}) => ({case: "dictPeek", value: {part, allow, strict}}),
-                "dictPeek",
-                options,
-                allow.key,
-            ),
+        const found = await entries.query<AllowanceMessage>(
+            ({part}) => ({case: "dictPeek", value: {part, allow, strict}}),
+            "dictPeek",
+            options,
+            allow.key,
         );
+        if (found) return toAllowance(found);
+        if (count > this.limit) throw fail("INVALID_ARGUMENT", `count ${count} exceeds the limit ${this.limit}`);
+        return {allowed: true, left: this.limit, retryAfterMs: 0};
     }
 
     /** Forgets the key's requests, so that it has its whole limit again. */

@@ -17,6 +17,7 @@ import {
 import type {HashRange} from "../regions/directory.js";
 import type {GridAccess} from "./access.js";
 import type {DictionaryOptions} from "./dictionary.js";
+import {ignoreMissing} from "./long_poll.js";
 import {equalRange, PARTS_MAX} from "./parts.js";
 import {type StepOp, StepRefusedError, Structure} from "./structure.js";
 
@@ -77,7 +78,10 @@ export class DictionaryStore extends Structure {
     }
 
     async count(options: CallOptions): Promise<number> {
-        return (await this.openAll(options, true)).reduce((sum, {dict}) => sum + Number(dict!.entries), 0);
+        return ((await this.openAll(options, true).catch(ignoreMissing)) ?? []).reduce(
+            (sum, {dict}) => sum + Number(dict!.entries),
+            0,
+        );
     }
 
     protected override async dropRegions(options: CallOptions): Promise<void> {
@@ -140,13 +144,14 @@ export class DictionaryStore extends Structure {
                 if (!(error instanceof StepRefusedError)) throw error;
             }
             await retries.pause(`others keep changing a key of ${this.name}`);
-            const {entry} = await this.query<DictGetResult>(
+            const found = await this.query<DictGetResult>(
                 ({part}) => ({case: "dictGet", value: {part, key}}),
                 "dictGet",
                 options,
                 key,
                 false,
             );
+            const entry = found?.entry;
             if (entry?.value?.value.case !== "limitedUntil") return !entry;
             ifVersion = entry.version; // servers before 0.7 need the exact one
         }
@@ -174,7 +179,7 @@ export class DictionaryStore extends Structure {
         for (let pending = [{...equalRange(0, 1), from: 0n}], range; (range = pending.pop()); ) {
             const {first, last, from} = range;
             let scanned: HashRange = range;
-            const {entries, next} = await this.query<DictScanResult>(
+            const page = await this.query<DictScanResult>(
                 (location) => {
                     scanned = location;
                     return {case: "dictScan", value: {part: location.part, from, onlyKeys, prefix}};
@@ -183,6 +188,8 @@ export class DictionaryStore extends Structure {
                 options,
                 first,
             );
+            if (!page) return;
+            const {entries, next} = page;
             if (scanned.last < last) pending.push({first: scanned.last + 1, last, from});
             if (next > 0n) pending.push({first, last: Math.min(last, scanned.last), from: next});
             const isWider = scanned.first < first || scanned.last > last; // a restore has undone a split

@@ -10,7 +10,7 @@ import {type CallOptions, checkTimeout} from "../conn/call.js";
 import type {Window} from "../conn/window.js";
 import {type Job as JobMessage, JobPhase} from "../gen/mcomp_pb.js";
 import {Lease} from "./leases.js";
-import {pauseForRetry, requestWaitMs} from "./long_poll.js";
+import {MissingError, pauseForRetry, pauseForSpace, requestWaitMs} from "./long_poll.js";
 import {doneStep, type JobKey, type QueueStore, type Retry, retryStep, UNUSED} from "./queue_store.js";
 import type {StepItem} from "./step_transaction.js";
 import {decode, decodeText} from "./values.js";
@@ -116,6 +116,11 @@ export class Job<Value = unknown> {
     /** @internal True once the job is done or released. */
     get ended(): boolean {
         return this.#ended;
+    }
+
+    /** @internal Makes an exit of the program use the job's attempt, whatever its status, until `stop` fires. */
+    countExitUntil(stop: AbortSignal): void {
+        this.#lease.workerStop = stop;
     }
 
     /** @internal Returns the transaction step that completes the job, or that releases it if `retry` is set. */
@@ -274,7 +279,7 @@ export class Job<Value = unknown> {
 }
 
 /** Implements {@link Queue.take}. If the signal of `worker`, or else that of the options, has fired, a job that ends
- *  with an error is released without spending an attempt. */
+ *  with an error is released without spending an attempt. Errors: for a `worker`, MissingError. */
 export async function takeJob<Value>(
     store: QueueStore,
     {waitMs = 0, timeoutMs, signal}: TakeOptions,
@@ -296,7 +301,11 @@ export async function takeJob<Value>(
                 if (found) return new Job<Value>(store, found, lease, worker?.signal ?? signal, worker?.releaseMs);
                 if (now() >= deadline) return undefined;
             } catch (error) {
-                if (!lease.wasBlocked || hasStatus(error, "CANCELLED")) await pauseForRetry(error, deadline);
+                if (error instanceof MissingError) {
+                    if (now() < deadline) await pauseForSpace(store, deadline, signal);
+                    else if (worker) throw error;
+                    else return undefined;
+                } else if (!lease.wasBlocked || hasStatus(error, "CANCELLED")) await pauseForRetry(error, deadline);
             }
         }
     } finally {

@@ -32,7 +32,9 @@ const listHeld = () => active.all().filter((lease) => lease.number !== 0n);
 let hasExitListener = false;
 const isFailing = () => isFailureCode(Number(process.exitCode ?? 0));
 // the pending requests keep the process alive
-const onExit = () => void Promise.all(listHeld().map((lease) => lease.release(isFailing())));
+const onBeforeExit = () => void Promise.all(listHeld().map((lease) => lease.release(isFailing() || lease.countsExit)));
+// runs before the lease thread's listener
+const onExit = () => listHeld().forEach((lease) => lease.prepareExit());
 const finalizer = new FinalizationRegistry<Lease>((lease) => {
     process.emitWarning(
         `mcomp: job ${lease.number} was garbage collected before it was finished, so its lease will expire: ` +
@@ -56,6 +58,8 @@ export class Lease implements Timed<Lease> {
     isDone = false;
     /** Number of times the job has been taken, or 0 while the take is in flight. */
     attempts = 0;
+    /** The stop signal of the Worker that runs the job, if any. */
+    workerStop: AbortSignal | undefined = undefined;
     private lostController: AbortController | undefined;
     private lostReason: unknown = undefined;
     private releasing: Promise<unknown> | undefined;
@@ -79,6 +83,16 @@ export class Lease implements Timed<Lease> {
         this.lostController ??= new AbortController();
         if (this.isLost) this.lostController.abort(this.lostReason);
         return this.lostController.signal;
+    }
+
+    /** True if any exit uses the attempt. Otherwise a job that exits would stop one worker after another. */
+    get countsExit(): boolean {
+        return this.workerStop?.aborted === false;
+    }
+
+    /** Hides the job from the lease thread if the exit counts, so that its lease expires as after a crash. */
+    prepareExit(): void {
+        if (this.countsExit && !this.isDone && !this.releasing) this.slot?.release();
     }
 
     markLost(reason?: unknown): void {
@@ -118,7 +132,7 @@ export class Lease implements Timed<Lease> {
         this.number = number;
         this.token = token;
         this.slot?.setJob(number, token);
-        if (!hasExitListener) process.on("beforeExit", onExit);
+        if (!hasExitListener) process.on("beforeExit", onBeforeExit).prependListener("exit", onExit);
         hasExitListener = true;
         if (!active.has(this)) active.add(this);
         this.job = job;
@@ -185,7 +199,7 @@ export async function releaseJobs(context: Context): Promise<void> {
             .map((lease) => lease.release(isFailing())),
     );
     if (listHeld().length === 0) {
-        process.off("beforeExit", onExit);
+        process.off("beforeExit", onBeforeExit).off("exit", onExit);
         hasExitListener = false;
     }
     unregisterGrid(context);

@@ -13,10 +13,11 @@ import {
     LogAppendSchema,
     type LogReadResult,
     type LogState as LogStateMessage,
+    LogStateSchema,
     type OpenPartResult,
 } from "../gen/mcomp_pb.js";
 import type {GridAccess} from "./access.js";
-import {pauseForRetry, requestWaitMs} from "./long_poll.js";
+import {pauseForRetry, pauseForSpace, requestWaitMs} from "./long_poll.js";
 import type {StepItem} from "./step_transaction.js";
 import {Structure} from "./structure.js";
 import {decode, encode} from "./values.js";
@@ -118,8 +119,9 @@ export class LogStore extends Structure {
             .catch(ignoreStatus("DEADLINE_EXCEEDED"));
     }
 
-    /** Reads as many of the next entries as fit into one response. Returns none if `waitMs` elapses first. */
-    async next({number, timeMs}: Position, waitMs: number, options: CallOptions): Promise<LogReadResult> {
+    /** Reads as many of the next entries as fit into one response. Returns none if `waitMs` elapses first, and
+     *  undefined as query() does. */
+    async next({number, timeMs}: Position, waitMs: number, options: CallOptions): Promise<LogReadResult | undefined> {
         this.access.checkOpen();
         const read = {after: BigInt(number), afterTimeMs: timeMs},
             end = now() + waitMs;
@@ -131,6 +133,8 @@ export class LogStore extends Structure {
                 "logRead",
                 options,
             );
+            if (!result && number > 0)
+                throw fail("OUT_OF_RANGE", `${this.name} has no entry ${number}: read it again from the start`);
             if (number === this.lostNumber)
                 warnOnce(
                     "a read of a log was repeated after an out-of-range error, and may skip entries: restart from 0 instead",
@@ -148,7 +152,7 @@ export class LogStore extends Structure {
     }
 
     async state(options: CallOptions): Promise<LogStateMessage> {
-        return (await this.inspect(options)).log!;
+        return (await this.inspect(options))?.log ?? create(LogStateSchema, {first: 1n, next: 1n});
     }
 }
 
@@ -200,7 +204,7 @@ export class Log<Value = unknown> {
         let last = store.position.number === after ? store.position : {number: after, timeMs: 0n};
         let needsTime = after > 0 && last.timeMs === 0n; // only a non-blocking read returns the timestamp
         for (let deadline = now() + Number(waitMs); !signal?.aborted; ) {
-            let batch: LogReadResult, window: Window | undefined;
+            let batch: LogReadResult | undefined, window: Window | undefined;
             try {
                 const leftMs = needsTime ? 0 : deadline - now();
                 if (leftMs > 0) {
@@ -212,6 +216,11 @@ export class Log<Value = unknown> {
                     timeoutMs: pollMs > 0 ? pollMs + timeoutMs : options.timeoutMs,
                     signal,
                 });
+                if (!batch) {
+                    if (now() >= deadline) return;
+                    await pauseForSpace(store, deadline, signal);
+                    continue;
+                }
             } catch (error) {
                 if (signal?.aborted && hasStatus(error, "CANCELLED")) return;
                 await pauseForRetry(error, deadline);

@@ -3,6 +3,7 @@
 import {setTimeout as sleep} from "node:timers/promises";
 import {backoff, type Context, now} from "../base/context.js";
 import {McompError, type Why} from "../base/errors.js";
+import {warnOnce} from "../base/warnings.js";
 import {Call, type CallOptions} from "../conn/call.js";
 import {Pause} from "../conn/retries.js";
 import {isOutageStatus} from "../conn/window.js";
@@ -11,6 +12,17 @@ import type {GridAccess} from "./access.js";
 /** Longest time that a node waits in one request. */
 export const REQUEST_WAIT_MS = 20000;
 const RETRY_DELAY_MS = 300; // longest delay before a request is retried during an outage
+
+/** Time between attempts to create a queue or log for which there is no space. */
+export const FULL_PAUSE_MS = 1000;
+
+/** Thrown by a read if its structure does not exist, and there is no space to create it. It then counts as empty. */
+export class MissingError extends McompError {}
+
+/** Handles a rejection: returns undefined for a MissingError, and rethrows any other error. */
+export function ignoreMissing(error: unknown): undefined {
+    if (!(error instanceof MissingError)) throw error;
+}
 
 /** Returns how long the node may wait in the next request. `deadline` is on the now() clock. */
 export function requestWaitMs(deadline: number): number {
@@ -63,6 +75,16 @@ export function waitUntilSettled(
     timeout: Why,
 ): Promise<void> {
     return new SettleWait(context, {timeoutMs, signal}, promise, timeout).run();
+}
+
+/** Sleeps before the next attempt to create a structure, at most until the deadline. Errors: those of pause(). */
+export function pauseForSpace(
+    store: {access: GridAccess; region: string},
+    deadline: number,
+    signal: AbortSignal | undefined,
+): Promise<void> {
+    if (deadline === Infinity) warnOnce(`waiting for space for ${store.region}: free some, or raise the quota`);
+    return pause(store.access, Math.min(FULL_PAUSE_MS, deadline - now()), signal);
 }
 
 /** Sleeps for any number of milliseconds. Errors: CANCELLED as soon as the signal fires or the grid is closed. */

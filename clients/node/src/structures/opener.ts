@@ -31,6 +31,8 @@ export interface Opened {
 export interface OpenRequest {
     /** Ask the nodes to count the entries. */
     readonly count: boolean;
+    /** The caller only reads or waits, and expects a MissingError. */
+    readonly isRead: boolean;
     /** Hashes whose parts must be opened in any case, since they may be missing. */
     readonly suspects: readonly number[];
     /** Throws if a region holds a different kind of structure. */
@@ -165,6 +167,7 @@ export class Opener {
                 part,
                 part > 0 ? this.first : undefined,
                 this.options,
+                this.request.isRead,
             ).catch(ignoreStatus("NOT_FOUND"));
             if (!created || created.entry.hashes) throw new Moved();
             this.expectedBytes.set(name, created.expectedBytes);

@@ -11,6 +11,7 @@ import {type Entry, hasEntry, validateName} from "../regions/directory.js";
 import type {Region} from "../regions/region.js";
 import {type Created, keyOfEntry, uniqueCreationTime} from "../regions/service.js";
 import {type GridAccess, requestOpen, sendOpen, type StructureSpec} from "./access.js";
+import {MissingError} from "./long_poll.js";
 import {regionOfPart} from "./parts.js";
 
 export const BLOCK_BYTES = 1n << 16n,
@@ -95,13 +96,14 @@ async function checkSupport(access: GridAccess, node: number, options: CallOptio
 }
 
 /** Creates the region of a part, or finds the one that another client created first. Errors: NOT_FOUND if `parent`, the
- *  first part, has changed. */
+ *  first part, has changed; with `isRead`, MissingError if there is no space for the first part. */
 export async function createRegion(
     access: GridAccess,
     spec: StructureSpec,
     part: number,
     parent: Entry | undefined,
     options: CallOptions,
+    isRead: boolean,
 ): Promise<Created> {
     const name = regionOfPart(spec.region, part);
     validateName(name);
@@ -109,6 +111,7 @@ export async function createRegion(
         structure: true,
         length: givenLength(spec) ?? 0n,
         mayStartSmall: mayStartSmall(spec),
+        forWrite: !isRead,
         createdNs: uniqueCreationTime(),
         ...(parent ? {firstPart: keyOfEntry(parent)} : {parts: spec.options.dict?.parts ?? 0}),
     };
@@ -123,7 +126,12 @@ export async function createRegion(
             });
         return created ?? (await placeRegion(access, spec, part, parent, options));
     } catch (cause) {
-        if (!parent || !hasStatus(cause, "RESOURCE_EXHAUSTED")) throw cause;
+        if (!hasStatus(cause, "RESOURCE_EXHAUSTED")) throw cause;
+        const isSizedAndSpread = spec.length !== undefined && (spec.options.dict?.parts ?? 1) > 1;
+        if (!parent)
+            throw isRead && !isSizedAndSpread
+                ? new MissingError({status: cause.status, node: cause.node, text: cause.message})
+                : cause;
         // the first part stays, since another client may complete and use the dictionary
         throw new McompError({
             status: "RESOURCE_EXHAUSTED",

@@ -6,13 +6,11 @@ import {hasStatus} from "../base/errors.js";
 import {warnOnce} from "../base/warnings.js";
 import type {CallOptions} from "../conn/call.js";
 import {type Interruption, type Job, takeJob} from "./job.js";
-import {isOutage, pauseForRetry, REQUEST_WAIT_MS} from "./long_poll.js";
+import {FULL_PAUSE_MS, isOutage, pauseForRetry, REQUEST_WAIT_MS} from "./long_poll.js";
 import {regroup, Source, type Watchable} from "./queue_group.js";
 import type {QueueStore} from "./queue_store.js";
 
 const LONG_SLEEP_MS = 1000;
-/** Time between attempts to create a queue for which there is no space. */
-const FULL_PAUSE_MS = 1000;
 /** A worker that wakes up later than this after a node's response asks again. */
 const REPORT_AGE_MAX_MS = 20;
 
@@ -121,7 +119,19 @@ export class QueueSelector<Value> {
             if (!isOutage(error) && !lacksSpace(source, error)) throw error;
             source.isDown = true;
             void this.watch(source, error);
+            if (isOutage(error)) this.spreadOutage(source);
             return undefined;
+        }
+    }
+
+    /** Skips all that may be on the node of a request that has failed, since each would hold up the worker again. */
+    private spreadOutage(failed: Watchable): void {
+        const nodes = [failed.store.cachedLocation(0)?.node, undefined];
+        for (const source of this.sources) {
+            if (!nodes.includes(source.store.cachedLocation(0)?.node)) continue;
+            const watchable = source.group ?? source;
+            watchable.isDown = true;
+            void this.watch(watchable);
         }
     }
 
@@ -130,7 +140,7 @@ export class QueueSelector<Value> {
         await sleep(FULL_PAUSE_MS, undefined, {signal: this.closing.signal});
     }
 
-    /** Wakes next() when the queue has a job, or when waiting has failed for good. Does nothing if the queue is already
+    /** Wakes next() when the queue has a job or is back, or when waiting has failed for good. Does nothing if the queue is already
      *  being watched. `cause` is the error of the preceding request. */
     private async watch(source: Watchable, cause?: unknown): Promise<void> {
         if (source.isWatched) return;
@@ -141,7 +151,7 @@ export class QueueSelector<Value> {
             if (lacksSpace(source, cause)) await this.pauseForSpace(source);
             for (let isReady = false; !isReady; ) {
                 try {
-                    isReady = await source.waitForJob(REQUEST_WAIT_MS, options);
+                    isReady = (await source.waitForJob(source.isDown ? 0 : REQUEST_WAIT_MS, options)) || source.isDown;
                     source.isDown = false;
                 } catch (error) {
                     await (lacksSpace(source, error) ? this.pauseForSpace(source) : pauseForRetry(error, Infinity));

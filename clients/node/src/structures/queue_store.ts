@@ -28,6 +28,7 @@ import {Run} from "../txn/run.js";
 import type {GridAccess} from "./access.js";
 import type {Job} from "./job.js";
 import {Lease, type LeaseQueue, renewalIntervalMs} from "./leases.js";
+import {MissingError} from "./long_poll.js";
 import {selectBatch, valueBytes} from "./step_group.js";
 import type {StepItem} from "./step_transaction.js";
 import {
@@ -296,7 +297,7 @@ export class QueueStore extends Structure implements LeaseQueue {
     async get(numberOrKey: number | JobKey, options: CallOptions): Promise<JobMessage | undefined> {
         const job = encodeSelector(numberOrKey);
         return (await this.query<JobGetResult>(({part}) => ({case: "jobGet", value: {part, job}}), "jobGet", options))
-            .job;
+            ?.job;
     }
 
     async cancel(numberOrKey: number | JobKey, options: CallOptions): Promise<boolean> {
@@ -308,11 +309,17 @@ export class QueueStore extends Structure implements LeaseQueue {
         );
     }
 
-    /** Waits for up to `waitMs` until a job can be taken, and returns whether one can. Takes nothing. */
+    /** Waits for up to `waitMs` until a job can be taken, and returns whether one can. Takes nothing. Errors:
+     *  MissingError. */
     async waitForJob(waitMs: number, options: CallOptions): Promise<boolean> {
-        return (
-            await this.query<JobWaitResult>(({part}) => ({case: "jobWait", value: {part, waitMs}}), "jobWait", options)
-        ).ready;
+        const found = await this.query<JobWaitResult>(
+            ({part}) => ({case: "jobWait", value: {part, waitMs, toleratesDrop: true}}),
+            "jobWait",
+            options,
+        );
+        if (!found)
+            throw new MissingError({status: "RESOURCE_EXHAUSTED", text: `there is no space for ${this.region}`});
+        return found.ready;
     }
 
     /** Like waitForJob(), for any queues on one node of this queue's grid. */
@@ -333,7 +340,10 @@ export class QueueStore extends Structure implements LeaseQueue {
                 unwanted.start(job);
                 void unwanted.release();
             });
-        const take: StepOp = {case: "jobTake", value: {$typeName: "mcomp.v1.JobTake", leaseMs: this.leaseMs}};
+        const take: StepOp = {
+            case: "jobTake",
+            value: {$typeName: "mcomp.v1.JobTake", leaseMs: this.leaseMs, toleratesDrop: waitMs > 0},
+        };
         try {
             return (
                 await this.step(take, {
@@ -358,6 +368,7 @@ export class QueueStore extends Structure implements LeaseQueue {
             return true;
         } catch (error) {
             if (error instanceof StepRefusedError && error.refusal === Refusal.JOB_LOST) return false;
+            if (error instanceof MissingError) return false;
             throw error;
         }
     }
@@ -385,14 +396,14 @@ export class QueueStore extends Structure implements LeaseQueue {
             : this.retry(
                   lease,
                   hasFailed
-                      ? this.retryAfter(lease.attempts, `the worker exited with status ${process.exitCode}`)
+                      ? this.retryAfter(lease.attempts, `the worker exited with status ${process.exitCode ?? 0}`)
                       : UNUSED,
                   options,
               );
     }
 
     async counts(options: CallOptions): Promise<JobCounts> {
-        const {waiting, delayed, taken, failed} = (await this.inspect(options)).jobs!;
+        const {waiting = 0, delayed = 0, taken = 0, failed = 0} = (await this.inspect(options))?.jobs ?? {};
         return {waiting: Number(waiting), delayed: Number(delayed), taken: Number(taken), failed: Number(failed)};
     }
 
@@ -403,13 +414,13 @@ export class QueueStore extends Structure implements LeaseQueue {
         options = withExplicitDeadline(options);
         do {
             const fields = {from, onlyFailed: true, limit: Math.min(limit - found.length, 0xffffffff)};
-            const {jobs, next} = await this.query<JobScanResult>(
+            const page = await this.query<JobScanResult>(
                 ({part}) => ({case: "jobScan", value: {part, ...fields}}),
                 "jobScan",
                 options,
             );
-            found.push(...jobs.filter(({phase}) => phase === JobPhase.FAILED));
-            from = next;
+            found.push(...(page?.jobs ?? []).filter(({phase}) => phase === JobPhase.FAILED));
+            from = page?.next ?? 0n;
         } while (from > 0n && found.length < limit);
         return {jobs: found.sort((a, b) => Number(a.number - b.number)), next: from};
     }

@@ -25,6 +25,7 @@ import {parseStepResults} from "../wire/steps.js";
 import {contentOf} from "../wire/text.js";
 import {BackingRegions} from "./backing_regions.js";
 import {CallOrder, type Ticket} from "./call_order.js";
+import {ignoreMissing} from "./long_poll.js";
 import type {PartLocation} from "./opener.js";
 import {collectGroup, GroupCall, storedEntry} from "./step_group.js";
 
@@ -179,14 +180,15 @@ export abstract class Structure extends BackingRegions {
         this.invalidate(location);
     }
 
-    /** Sends a read-only request to the part with this key or hash. `op` is called for each attempt. */
+    /** Sends a read-only request to the part with this key or hash. `op` is called for each attempt.
+     *  Returns undefined if the structure does not exist, and there is no space to create it. */
     async query<Result extends object>(
         op: (location: PartLocation) => Op,
         kind: ResultKind,
         options: CallOptions,
         keyOrHash: Uint8Array | number = 0,
         isOrdered = true,
-    ): Promise<Result> {
+    ): Promise<Result | undefined> {
         const {context, defaultMs} = this.access,
             startedAt = now();
         let window: Window | undefined;
@@ -211,7 +213,8 @@ export abstract class Structure extends BackingRegions {
                 let location = this.cachedLocation(keyOrHash);
                 if (!location) {
                     options = withDeadline(options, defaultMs, startedAt);
-                    location = await this.locate(keyOrHash, options);
+                    location = await this.locate(keyOrHash, options, true).catch(ignoreMissing);
+                    if (!location) return undefined;
                 }
                 try {
                     const result = (await this.access.request(location.node, op(location), kind, options)) as Result;
@@ -252,11 +255,11 @@ export abstract class Structure extends BackingRegions {
         return this.access.regions(options).drop(this.region);
     }
 
-    /** Counts the contents of a queue or log, after the earlier calls on it. */
-    protected async inspect(options: CallOptions): Promise<OpenPartResult> {
+    /** Counts the contents of a queue or log, after the earlier calls on it. Returns undefined as query() does. */
+    protected async inspect(options: CallOptions): Promise<OpenPartResult | undefined> {
         options = withExplicitDeadline(options);
         await this.order.awaitChanges(options);
-        return (await this.openAll(options, true))[0];
+        return (await this.openAll(options, true).catch(ignoreMissing))?.[0];
     }
 
     /** Throws INVALID_ARGUMENT if a value of this length does not fit into a message. */
@@ -274,8 +277,7 @@ export abstract class Structure extends BackingRegions {
         try {
             return await this.step(step, options);
         } catch (error) {
-            if (error instanceof StepRefusedError) return undefined;
-            throw error;
+            return error instanceof StepRefusedError ? undefined : ignoreMissing(error);
         }
     }
 
@@ -312,7 +314,7 @@ export abstract class Structure extends BackingRegions {
     }
 
     /** Executes one step as a transaction. Grows the structure if it is full. `isOrdered` must be false if the caller
-     *  has locked the key in `order`. Errors: StepRefusedError. */
+     *  has locked the key in `order`. Errors: StepRefusedError; MissingError for a step that needs an existing job. */
     async step(
         step: StepOp,
         options: StepOptions,
@@ -358,7 +360,7 @@ export abstract class Structure extends BackingRegions {
                 let location = this.cachedLocation(key);
                 if (!location) {
                     options = withDeadline(options, defaultMs);
-                    location = await this.locate(key, options);
+                    location = await this.locate(key, options, !needsOrder(step) || step.case === "jobCancel");
                 }
                 // opening the queue, or following it when it moves, counts toward the wait
                 if (waitEnd && DEADLINE in options) options = {...options, waitMs: Math.max(0, waitEnd - now())};

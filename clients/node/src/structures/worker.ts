@@ -166,6 +166,7 @@ export class Worker<Value = unknown> {
                 (interruption = job.interrupt()).catch(() => {}),
             );
         this.running.set(job, undefined);
+        job.countExitUntil(this.stopping.signal);
         signal.addEventListener("abort", onInterrupt);
         try {
             yield job;

@@ -92,6 +92,7 @@ function packStepOptions(step: Step["step"]): number {
             return packValue(1, step.value.value, 0) ? 8 : 0;
         case "jobTake":
             if (step.value.leaseMs !== step.value.leaseMs >>> 0) return 0;
+            if (step.value.toleratesDrop) packer.number(3, 1);
             packer.number(2, step.value.leaseMs);
             return 9;
         case "jobDone":

@@ -36,6 +36,7 @@ from .session import WakeableSession, _move
 if TYPE_CHECKING:
     from .._conn.connection import Connection
     from .._conn.engine import Engine
+    from .._data.exit_watch import ExitWatch
     from .options import Options
 
 LEASE_S = 10.0  # the least that a lock without a lease gets; assumed until the node reports the actual lease
@@ -163,6 +164,7 @@ class Locker:
         self.entered: weakref.WeakValueDictionary[str | int, Ticket] = weakref.WeakValueDictionary()
         # actions that need the engine. They must be idempotent: an interrupted one runs again
         self.actions: deque[Callable[[], None]] = deque()
+        self.exits: deque[ExitWatch] = deque()  # of `with` statements that have ended
         self.has_gevent = has_gevent()
         self.options = options
         self.session = WakeableSession(options, LineLocks(), is_native=True)
@@ -308,6 +310,9 @@ class Locker:
                 engine = session.engine
                 engine.steady = False
                 engine.tick()
+                while self.exits:
+                    self._finish_exit(self.exits[0].ticket)
+                    self.exits.popleft()
                 while self.actions:
                     self.actions[0]()
                     self.actions.popleft()
@@ -468,10 +473,16 @@ class Locker:
     def _leave(self, ticket: Ticket) -> None:
         if ticket.state == RELEASED:
             return
-        ticket.state = RELEASED
+        ticket.state, ticket.exit_watch = RELEASED, None
         if ticket.number:
             ticket.node_state.held.pop(ticket.number, None)
             self._release(ticket)
+
+    def _finish_exit(self, ticket: Ticket) -> None:
+        """Releases a lock whose __exit__() a signal handler has prevented."""
+        if ticket.has_exited():
+            ticket.mark_released()
+            self._leave(ticket)
 
     def _release(self, ticket: Ticket) -> None:
         _Request(

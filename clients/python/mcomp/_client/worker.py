@@ -149,6 +149,8 @@ class _Loop(BaseLoop):
     def _examine(self, group: Watchable) -> None:
         with group.tolerate_outage():
             regions.run(group.wait_for_job(0), self._run, group.timeout, for_all=True)
+        if group.is_down:
+            self.selector.spread_outage(group)
 
     def _sleep(self) -> None:
         """Waits until a queue may have a job."""

@@ -69,6 +69,7 @@ class Ticket:
     locker: Locker
     node_state: NodeLockState
     lock: weakref.ref[Lock] | None = None  # the application's handle
+    exit_watch: Callable[[], object] | None = None  # returns None once the lock's only `with` statement has ended
 
     def __init__(
         self,
@@ -93,12 +94,17 @@ class Ticket:
     @property
     def is_held(self) -> bool:
         """See Lock.is_held."""
-        return self.state == HELD and not self.is_released and now() < self.node_state.end
+        return self.state == HELD and not self.is_released and now() < self.node_state.end and not self.has_exited()
+
+    def has_exited(self) -> bool:
+        """Returns true if the lock's `with` statement has ended, but the Locker has not noticed yet."""
+        watch = self.exit_watch
+        return watch is not None and watch() is None
 
     def mark_released(self) -> None:
         """Records that the application has released the lock."""
         if not self.is_released:
-            self.was_lost, self.is_released = not self.is_held, True
+            self.was_lost, self.is_released = not (self.state == HELD and now() < self.node_state.end), True
 
     def is_declined(self, error: BaseException | None) -> bool:
         """Returns true if the error means that the node does not resolve the name, so that the client must."""

@@ -29,7 +29,7 @@ from .queue_ops import (
 )
 from .schedule import BaseSchedule
 from .values import Serializer
-from .waits import OUTAGE, Wait
+from .waits import OUTAGE, Missing, Wait
 
 if TYPE_CHECKING:
     from ..aio import Grid
@@ -221,7 +221,10 @@ class AsyncQueue:
                 if job is not None or waiting.is_over():
                     return job
             except BaseException as error:  # pylint: disable=broad-except
-                await asyncio.sleep(recover_take(lease, waiting, error))
+                pause = recover_take(lease, waiting, error)
+                if isinstance(error, Missing) and not pause:
+                    return None
+                await asyncio.sleep(pause)
 
     async def _take_once(self, lease: Lease, wait: float, timeout: float) -> AsyncJob | None:
         grid = self._grid

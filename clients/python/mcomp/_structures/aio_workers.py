@@ -72,6 +72,8 @@ class _AsyncLoop(BaseLoop):
     async def _examine(self, group: Watchable) -> None:
         with group.tolerate_outage():
             await self.grid._steps_within(group.wait_for_job(0), group.timeout)
+        if group.is_down:
+            self.selector.spread_outage(group)
 
     async def _sleep(self) -> None:
         """Waits until a queue may have a job."""

@@ -11,9 +11,9 @@ def pack_put(value: wire.PackedT) -> wire.PackedT:
     return wire.field(b"\x0a", value)
 
 
-def pack_take(lease_ms: int) -> bytes:
+def pack_take(lease_ms: int, tolerates_drop: bool = False) -> bytes:
     """Returns a JobTake for one job."""
-    return b"\x10" + wire.varint(lease_ms)
+    return b"\x10" + wire.varint(lease_ms) + (b"\x18\x01" if tolerates_drop else b"")
 
 
 def pack_change(number: int, token: int) -> bytes:

@@ -51,6 +51,10 @@ class Watchable:
             self.waiting.retry_pause(error)
             self.record_outage()
 
+    def find_node(self) -> int | None:
+        """Returns the node that the requests go to, or None if the queue is not open."""
+        return self.steps.cached_node(b"")
+
     def wait_for_job(self, seconds: float) -> Steps[bool]:
         """Returns true as soon as a take is worth trying, or false after `seconds`."""
         raise NotImplementedError
@@ -162,6 +166,12 @@ class Selector:
                 for source in group.sources:
                     source.group = group
         self.watchables = [*self._groups.values(), *(source for source in self.sources if source.group is None)]
+
+    def spread_outage(self, failed: Watchable) -> None:
+        """Skips all that may be on the node of a request that has failed. Each would hold up the worker again."""
+        nodes = failed.find_node(), None
+        for one in self.watchables:
+            one.is_down |= one.find_node() in nodes
 
     def expects_job(self, was_idle: bool) -> bool:
         """Returns true if trying the queues is probably cheaper than waiting for them. See BaseLoop.was_idle."""

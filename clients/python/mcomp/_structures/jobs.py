@@ -33,7 +33,7 @@ from .queue_ops import (
 )
 from .schedule import Schedule
 from .values import Serializer, decode_text
-from .waits import OUTAGE, Wait, back_off
+from .waits import OUTAGE, Missing, Wait, back_off
 
 
 def recover_take(lease: Lease, waiting: Wait, error: BaseException) -> float:
@@ -154,7 +154,8 @@ class BaseJob:
         if error is None:
             return DONE
         # a generator cannot see whether its consumer has failed
-        if is_failure(error) or isinstance(error, GeneratorExit):
+        has_exited = self._lease is not None and self._lease.is_unrequested_exit(error)
+        if is_failure(error) or has_exited or isinstance(error, GeneratorExit):
             return Ending(
                 "job_retry", {"delay_ms": self._steps.retries.delay_ms(self.attempts), "error": encode_error(error)}
             )
@@ -336,7 +337,10 @@ class Queue:
                 if job is not None or waiting.is_over():
                     return job
             except BaseException as error:  # pylint: disable=broad-except
-                back_off(recover_take(lease, waiting, error))
+                pause = recover_take(lease, waiting, error)
+                if isinstance(error, Missing) and not pause:
+                    return None
+                back_off(pause)
 
     def _take_once(self, lease: Lease, wait: float) -> Job | None:
         grid = self._grid

@@ -27,6 +27,7 @@ from .._data.calls import Call, result
 from .._txn.coordinator import Reason, Says
 from ..errors import Closed, Error, Outcome
 from .parts import StepPlan
+from .shutdown import is_from_stop_handler
 from .waits import OUTAGE
 
 if TYPE_CHECKING:
@@ -35,6 +36,7 @@ if TYPE_CHECKING:
     from .._client.grid import Grid
     from .._conn.engine import Engine
     from .queue_ops import QueueOps
+    from .workers import BaseWorker
 
 RENEWALS = 3  # minimum number of renewals per lease period
 RENEWAL_MAX_S = 10.0  # maximum renewal interval: a restarted node reassigns unrenewed jobs after 15 s
@@ -89,6 +91,8 @@ class Lease:
     is_cancelled = False  # true if the take was cancelled at the node
     pinged_at = math.inf  # monotonic time of a ping that the event loop has not answered yet
     renewer: _Renewer | None = None
+    worker: BaseWorker | None = None  # whose loop has handed out the job
+    thread = 0  # that runs the loop
 
     def __init__(self, steps: QueueOps, loop: AbstractEventLoop | None = None) -> None:
         self.steps, self.loop = steps, loop
@@ -143,6 +147,12 @@ class Lease:
         """Returns true if the job may have caused the error with which the program exits. A job that is still in its
         `with` block has not raised it."""
         return self.job is not None and getattr(self.job(), "_block_owner", None) in (None, threading.get_ident())
+
+    def is_unrequested_exit(self, error: BaseException | None) -> bool:
+        """Returns true if the exception is an exit in a job of a worker that was not told to stop. Whatever its status,
+        that uses an attempt, or the job would stop one worker after another."""
+        is_running = self.worker is not None and not self.worker.stopping
+        return is_running and isinstance(error, SystemExit) and not is_from_stop_handler(error)
 
     def pong(self) -> None:
         """Called by the event loop to show that it is not blocked."""
@@ -265,9 +275,9 @@ class _Renewer:
                 lease.hand_over(UNUSED)
         return now >= lease.pinged_at + self.interval
 
-    def return_jobs(self, has_failed: bool) -> None:
-        """Ends all leases from the calling thread. Stops at the first error; the remaining jobs become available when
-        their leases expire."""
+    def return_jobs(self, error: BaseException | None, thread: int) -> None:
+        """Ends all leases for `thread`, which is handling `error`. Blocks, and stops at the first failed request; the
+        remaining jobs become available when their leases expire."""
         # cancel takes first, or they would get the returned jobs
         leases = sorted(list(self.leases), key=lambda lease: lease.number)
         self.leases.difference_update(leases)
@@ -276,7 +286,8 @@ class _Renewer:
             try:
                 for lease in leases:
                     ending = UNUSED
-                    if has_failed and lease.may_have_crashed():
+                    has_exited = lease.thread == thread and lease.is_unrequested_exit(error)
+                    if (is_failure(error) or has_exited) and lease.may_have_crashed():
                         ending = Ending(
                             "job_retry",
                             {"delay_ms": lease.steps.retries.delay_ms(lease.attempts), "error": CRASH_ERROR},
@@ -330,9 +341,9 @@ def is_failure(error: BaseException | None) -> bool:
     return isinstance(error, Exception)
 
 
-def is_failing() -> bool:
-    """Returns true if the exception that is currently being handled counts as a failed attempt."""
-    return is_failure(sys.exc_info()[1])
+def get_exit_cause() -> tuple[BaseException | None, int]:
+    """Returns the exception that is currently being handled, and the calling thread."""
+    return sys.exc_info()[1], threading.get_ident()
 
 
 def has_jobs(grid: object) -> bool:
@@ -340,13 +351,14 @@ def has_jobs(grid: object) -> bool:
     return any(renewer.steps.grid is grid and renewer.leases for renewer in list(_state.renewers.values()))
 
 
-def return_jobs(grid: object, has_failed: bool) -> None:
+def return_jobs(grid: object, error: BaseException | None, thread: int) -> None:
     """Cancels the takes of a grid object that is being closed, and returns its jobs. Blocks.
 
-    If `has_failed`, the attempts count. Otherwise a job that crashes its worker would be tried for ever."""
+    The other arguments are from get_exit_cause(). After a crash, the attempts count. Otherwise a job that crashes its
+    worker would be tried for ever."""
     for renewer in list(_state.renewers.values()):
         if renewer.steps.grid is grid:
-            renewer.return_jobs(has_failed)
+            renewer.return_jobs(error, thread)
 
 
 def flush_leases(leases: list[Lease]) -> None:
@@ -358,20 +370,20 @@ def flush_leases(leases: list[Lease]) -> None:
                 lease.end(grid, lease.ending, grid._options.connect_timeout)
 
 
-def _return_all_jobs(has_failed: bool) -> None:
+def _return_all_jobs(error: BaseException | None) -> None:
     _state.is_exiting = True
     for renewer in list(_state.renewers.values()):
-        renewer.return_jobs(has_failed)
+        renewer.return_jobs(error or SystemExit(), threading.get_ident())
 
 
 def _on_exit() -> None:
-    _return_all_jobs(isinstance(getattr(sys, "last_value", None), Exception))
+    _return_all_jobs(getattr(sys, "last_value", None))
 
 
 def _on_child_exit() -> None:
     # other threads may still be working on jobs
     if all(thread.daemon or thread is threading.current_thread() for thread in threading.enumerate()):
-        _return_all_jobs(is_failing())
+        _return_all_jobs(sys.exc_info()[1])
 
 
 def _add_finalizer() -> None:

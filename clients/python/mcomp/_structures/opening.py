@@ -36,9 +36,10 @@ def _range_options(info: RegionInfo) -> dict[str, int]:
 
 class Opener:
     """One attempt to open a structure. With `count`, the nodes count the contents. `suspects` has hashes whose parts
-    must be opened in any case, since they may be missing."""
+    must be opened in any case, since they may be missing. With `is_read`, it may raise Missing."""
 
-    def __init__(self, structure: Structure, count: bool, suspects: set[int]) -> None:
+    def __init__(self, structure: Structure, count: bool, suspects: set[int], is_read: bool) -> None:
+        self.is_read = is_read
         self.structure, self.grid, self.count, self.suspects = structure, structure.grid, count, suspects
         self.seen = dict(self.grid._options.region_epochs)  # the nodes' epochs, copied before the directory is read
         self.regions: dict[str, RegionInfo] = {}
@@ -129,7 +130,7 @@ class Opener:
         if name not in self.regions:
             try:
                 self.regions[name], self.expected_bytes[name] = yield from create_region(
-                    self.structure, name, number, parent
+                    self.structure, name, number, parent, self.is_read
                 )
             except NotFound:
                 raise _Moved from None

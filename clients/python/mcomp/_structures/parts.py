@@ -29,6 +29,7 @@ from .placement import ALIGNMENT, LENGTH_MIN, given_length, grow_region, may_sta
 from .requests import Message, Parser, explain_old_server, part_request
 from .single_flight import run_shared
 from .values import Codec, Serializer
+from .waits import Missing
 
 if TYPE_CHECKING:
     from ..config import Config
@@ -39,9 +40,11 @@ SIZE_MIN = 1000000  # "1MB" is accepted, and rounded up to LENGTH_MIN
 LAYOUTS_MAX = 4096  # how many layouts a Grid keeps for new handles
 STEPS_MAX = 100  # of a transaction on one node
 RELEASES = ("job_done", "job_retry")  # steps that do not queue behind other calls
+JOB_LOOKUPS = (*RELEASES, "job_take", "job_keep", "job_cancel")  # steps that change nothing in an empty queue
 PRESENT, ABSENT, VERSION = 1, 2, 3  # enum Refusal
 FULL, NO_JOB, JOB_LOST, TYPE, RANGE = 4, 5, 6, 7, 8
 Step, StepResult = wire.MESSAGES["mcomp.v1.Step"], wire.MESSAGES["mcomp.v1.StepResult"]
+OpenPartResult = wire.MESSAGES["mcomp.v1.OpenPartResult"]
 # protobuf tag of each kind of step
 STEP_TAGS = {one.name: wire.varint(one.number << 3 | 2) for one in Step.DESCRIPTOR.oneofs_by_name["step"].fields}
 
@@ -228,17 +231,20 @@ class Structure:
 
     def read_state(self) -> Steps[Any]:
         """Returns the structure's current state, with its contents counted."""
-        yield from self.get_layout()
-        suspects = set(self.suspects)
-        self.layout, state = yield from self._open(True, suspects)
+        try:
+            yield from self.get_layout(is_read=True)
+            suspects = set(self.suspects)
+            self.layout, state = yield from self._open(True, suspects, is_read=True)
+        except Missing:
+            return getattr(OpenPartResult(log={"first": 1, "next": 1}), next(iter(self.options)))
         self.suspects -= suspects
         return state
 
-    def _open(self, count: bool, suspects: set[int]) -> Steps[tuple[Layout, Any]]:
+    def _open(self, count: bool, suspects: set[int], is_read: bool = False) -> Steps[tuple[Layout, Any]]:
         """Opens the structure, creating it if needed, and returns its layout and state."""
         retries = NO_RETRIES
         while True:
-            opened = yield from Opener(self, count, suspects).open()
+            opened = yield from Opener(self, count, suspects, is_read).open()
             if opened is not None:
                 return opened
             retries = yield from retries.pause(f"other programs keep moving, resizing or dropping {self.region}")
@@ -269,10 +275,10 @@ class Structure:
     ) -> Steps[Any]:
         """Sends a read-only request to the part that stores `key`, reopening the structure if it has moved. `message`
         omits the Part field; if it is a function, it is called for each attempt. `waits` is set if the node may delay
-        its response."""
+        its response. Raises Missing."""
         retries = NO_RETRIES
         while True:
-            layout = self.layout or (yield from self.get_layout())
+            layout = self.layout or (yield from self.get_layout(is_read=True))
             part = layout.part_for(key)
             call = part_request(
                 self.grid.config, part, kind, message() if callable(message) else message, parser=parser
@@ -291,13 +297,13 @@ class Structure:
 
     def step(self, kind: str, message: Message | wire.Rope, wait: float = 0, key: bytes = b"") -> Steps[Any]:
         """Executes one step on the part that stores `key`, and returns its StepResult. Grows a full region if possible.
-        The node may wait `wait` seconds for a job. Raises Refused."""
+        The node may wait `wait` seconds for a job. Raises Refused, and for JOB_LOOKUPS also Missing."""
         config = self.grid.config
         end = time.monotonic() + wait
         step = pack_step(config, kind, message)
         retries = NO_RETRIES
         while True:
-            layout = self.layout or (yield from self.get_layout())
+            layout = self.layout or (yield from self.get_layout(kind in JOB_LOOKUPS))
             part = layout.part_for(key)
             plan = StepPlan(config, part.address, part.length, part.field + step)
             call = run_plan(plan, result).named(kind)
@@ -330,17 +336,17 @@ class Structure:
         if self.original is not None:
             self.original.invalidate_cached(keys)
 
-    def get_layout(self) -> Steps[Layout]:
+    def get_layout(self, is_read: bool = False) -> Steps[Layout]:
         """Returns the cached layout, opening the structure if needed. Concurrent calls share one open, also among equal
-        handles. Other threads and tasks may invalidate the cache at any time."""
+        handles. Other threads and tasks may invalidate the cache at any time. With `is_read`, it may raise Missing."""
         layout = self.layout
         if layout is None and not self.suspects:
             layout = self.layout = self.grid._options.layouts.get(self.spec)
         if layout is None:
             suspects = set(self.suspects)
             layout, state = yield from run_shared(
-                ("open", self.grid, self.alias or self.region, self.length, repr(self.options)),
-                self._open(False, suspects),
+                ("open", self.grid, self.alias or self.region, self.length, repr(self.options), is_read),
+                self._open(False, suspects, is_read),
             )
             self.suspects -= suspects  # if the shared open has skipped one of them, the next request adds it again
             self.layout = layout

@@ -24,6 +24,7 @@ from ..errors import (
 )
 from .requests import REGION_GONE_ERRORS, explain_old_server, node_request, send_open
 from .single_flight import run_in_turn
+from .waits import Missing
 
 if TYPE_CHECKING:
     from .parts import Structure
@@ -90,10 +91,11 @@ def _check_node_support(node: int) -> Steps[None]:
 
 
 def create_region(
-    structure: Structure, name: str, number: int = 0, parent: RegionInfo | None = None
+    structure: Structure, name: str, number: int, parent: RegionInfo | None, is_read: bool
 ) -> Steps[tuple[RegionInfo, int]]:
     """Creates the region of part `number`, or finds the one that another client has just created. Returns it and the
-    value for OpenPart.expected_bytes. Raises NotFound if `parent`, the first part, no longer exists."""
+    value for OpenPart.expected_bytes. Raises NotFound if `parent`, the first part, no longer exists. With `is_read`, raises
+    Missing if there is no space for the first part, except for a dictionary with a size on several nodes."""
     fields = {
         "name": names.encode(name),
         "structure": True,
@@ -101,6 +103,7 @@ def create_region(
         "may_start_small": may_start_small(structure),
         "first_part": parent and region_requests.region_key(parent),
         "parts": 0 if parent else structure.nodes,
+        "for_write": not is_read,
     }
     try:
         return (yield from region_requests.send_create(structure.grid._options, fields)) or (
@@ -113,6 +116,8 @@ def create_region(
             raise
         raise NotFound(f"region {parent.name} was dropped") from None
     except ResourceExhausted as error:
+        if parent is None and is_read and not (structure.length and structure.nodes > 1):
+            raise Missing(str(error), node=error.node) from None
         if parent is None:
             raise
         # the first part stays, since another client may complete and use the dictionary

@@ -18,6 +18,7 @@ from .job_messages import pack_change, pack_put, pack_take
 from .layout import Layout
 from .parts import JOB_LOST, NO_JOB, SECONDS_MAX, Refused, Structure, check_integer
 from .values import SHORT_BYTES_MAX, Serializer, from_numpy
+from .waits import Missing
 
 ATTEMPTS, LEASE_S, PAUSE_S, MAX_PAUSE_S = 5, 30.0, 10.0, 3600.0  # defaults of Grid.jobs()
 ATTEMPTS_MAX, LEASE_MAX_S = 10000, 86400
@@ -240,13 +241,18 @@ class QueueOps(Structure):
 
     def get(self, job: int | Key) -> Steps[Any]:
         """Returns the Job message for a number or key, or None."""
-        found = yield from self.query(wire.JOB_GET, _job_selector(job))
+        try:
+            found = yield from self.query(wire.JOB_GET, _job_selector(job))
+        except Missing:
+            return None
         return found.job if found.HasField("job") else None
 
     def cancel(self, job: int | Key) -> Steps[bool]:
         """Removes a job. Returns false if it is missing or taken."""
         try:
             yield from self.step("job_cancel", _job_selector(job))
+        except Missing:
+            return False
         except Refused as error:
             if error.refusal not in (ABSENT, JOB_TAKEN):
                 raise
@@ -254,14 +260,15 @@ class QueueOps(Structure):
         return True
 
     def wait_for_job(self, seconds: float) -> Steps[bool]:
-        """Waits until a job can be taken, without taking it. Returns false after `seconds`."""
-        ready: bool = (yield from self.query(wire.JOB_WAIT, {"wait_ms": math.ceil(seconds * 1000)}, seconds > 0)).ready
+        """Waits until a job can be taken, without taking it. Returns false after `seconds`. Raises Missing."""
+        request = {"wait_ms": math.ceil(seconds * 1000), "tolerates_drop": True}
+        ready: bool = (yield from self.query(wire.JOB_WAIT, request, seconds > 0)).ready
         return ready
 
     def take(self, wait: float) -> Steps[Any]:
-        """Takes a job. Returns its Job message, or None if there is none."""
+        """Takes a job. Returns its Job message, or None if there is none. Raises Missing."""
         try:
-            return (yield from self.step("job_take", pack_take(self.lease_ms), wait)).jobs[0]
+            return (yield from self.step("job_take", pack_take(self.lease_ms, wait > 0), wait)).jobs[0]
         except Refused as error:
             if error.refusal != NO_JOB:
                 raise
@@ -274,6 +281,8 @@ class QueueOps(Structure):
                 yield from self.step(kind, {"number": number, "token": token, **fields})
             else:
                 yield from self.step(kind, pack_change(number, token))
+        except Missing:
+            return False
         except Refused as error:
             if error.refusal != JOB_LOST:
                 raise
@@ -295,9 +304,12 @@ class QueueOps(Structure):
             raise InvalidArgument(f"cursor {cursor} is not valid: use None, or the cursor of the previous page")
         jobs: list[Any] = []
         while True:
-            page = yield from self.query(
-                wire.JOB_SCAN, {"from": cursor or 0, "only_failed": True, "limit": limit - len(jobs)}
-            )
+            try:
+                page = yield from self.query(
+                    wire.JOB_SCAN, {"from": cursor or 0, "only_failed": True, "limit": limit - len(jobs)}
+                )
+            except Missing:
+                return [], None
             jobs += [job for job in page.jobs if job.phase == FAILED]
             cursor = page.next or None
             if cursor is None or len(jobs) >= limit:

@@ -16,6 +16,7 @@ import socket
 import sys
 import threading
 import time
+import traceback
 from types import BuiltinFunctionType, FrameType
 from typing import Any, Protocol
 
@@ -48,6 +49,14 @@ def _is_application_handler(handler: Any) -> bool:
     """Returns false for the standard library's SIGINT handlers, which would abort the running job."""
     module = getattr(getattr(handler, "func", None), "__module__", None)  # asyncio.run() installs a functools.partial
     return callable(handler) and handler is not signal.default_int_handler and module != "asyncio.runners"
+
+
+def is_from_stop_handler(error: BaseException) -> bool:
+    """Returns true if a handler of a stop signal has raised the exception. If the program has installed it after the
+    worker's, the worker may not have learned of the signal yet."""
+    handlers = [signal.getsignal(number) for number in STOP_SIGNALS]
+    codes = [getattr(getattr(handler, "func", handler), "__code__", None) for handler in handlers]
+    return any(frame.f_code in codes for frame, _ in traceback.walk_tb(error.__traceback__))
 
 
 class _Monitor:

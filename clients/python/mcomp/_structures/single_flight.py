@@ -21,7 +21,7 @@ from .._data.calls import Call, result
 from .._data.regions import Steps
 from .._data.retries import SleepOp
 from ..errors import Closed, Error
-from .waits import OUTAGE
+from .waits import OUTAGE, Missing
 
 if TYPE_CHECKING:
     from .._conn.engine import Engine
@@ -126,6 +126,7 @@ def _lead(key: Hashable, flight: _Flight, steps: Steps[T]) -> Steps[T]:
 
 def run_shared(key: Hashable, steps: Steps[T]) -> Steps[T]:
     """Runs the steps or, if another call is running steps with this key, returns their value or raises their error."""
+    has_waited = False
     while True:
         own = _Flight()
         flight = _flights.setdefault(key, own)
@@ -137,8 +138,10 @@ def run_shared(key: Hashable, steps: Steps[T]) -> Steps[T]:
             return (yield from steps)
         if flight.has_value:
             return flight.value  # type: ignore[no-any-return]
-        if flight.error is not None:
+        # a structure may have been created since a lookup that started before this call
+        if flight.error is not None and (has_waited or not isinstance(flight.error, Missing)):
             raise copy.copy(flight.error)
+        has_waited = True
 
 
 def run_in_turn(key: Hashable, steps: Steps[T]) -> Steps[T]:

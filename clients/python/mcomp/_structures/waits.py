@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import math
 import threading
 import time
 
@@ -12,9 +13,13 @@ from ..errors import Conflict, Error, InvalidArgument, ResourceExhausted, TimedO
 
 REQUEST_WAIT_S = 20.0  # longest time that a node waits in one request
 RETRY_PAUSE_S = 0.2  # pause before a request is retried during an outage
-FULL_PAUSE_S = 1.0  # between attempts to create a queue for which there is no space
+FULL_PAUSE_S = 1.0  # between attempts to create a queue or log for which there is no space
 # transient errors. Conflict means that a transaction waiting for another node has the data locked
 OUTAGE = (TimedOut, Unavailable, Conflict)
+
+
+class Missing(ResourceExhausted):
+    """Internal error of a read: the structure does not exist, and there is no space to create it. It counts as empty."""
 
 
 def back_off(seconds: float) -> None:
@@ -32,7 +37,7 @@ class Wait:
         self.end = time.monotonic() + seconds
         self.subject = subject
         self.had_outage = False
-        self.awaits_space = False  # true if a lack of space counts as an outage
+        self.awaits_space = False  # true if any lack of space counts as an outage
 
     def request_seconds(self) -> float:
         """Returns how long the node may wait in the next request."""
@@ -44,7 +49,12 @@ class Wait:
 
     def retry_pause(self, error: Error) -> float:
         """Returns the seconds to sleep before a failed request is repeated. Raises the error unless it is an outage and
-        time is left."""
+        time is left, or it is Missing."""
+        if isinstance(error, Missing):
+            if self.end == math.inf and not self.had_outage:
+                self.had_outage = True
+                report_warning(f"waiting for space for {self.subject}: {error}")
+            return min(FULL_PAUSE_S, self.request_seconds())
         lacks_space = self.awaits_space and isinstance(error, ResourceExhausted)
         if not (lacks_space or isinstance(error, OUTAGE)) or self.is_over():
             raise error

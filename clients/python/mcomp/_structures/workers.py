@@ -157,6 +157,8 @@ class BaseLoop:
             return pause
         if pause:  # otherwise the take was cancelled only because the event loop was blocked
             source.record_outage()
+            if not isinstance(error, ResourceExhausted):
+                self.selector.spread_outage(source)
         return 0.0
 
     def deliver(self, job: BaseJob | None) -> bool:
@@ -165,6 +167,8 @@ class BaseLoop:
         if job is None or self.worker.stopping:
             self.job = None
             return False
+        assert self.lease is not None
+        self.lease.worker, self.lease.thread = self.worker, threading.get_ident()
         self.lease, job._has_worker = None, True
         return True
 

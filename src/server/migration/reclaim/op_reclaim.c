@@ -17,10 +17,13 @@ enum execute_result run_reclaim(const struct executor *executor, const struct wi
                           "nothing shrinks with migration = \"off\": change that setting");
     struct reclaim_request work = {.is_tight = reclaim->tight,
                                    .drops_unwritten = reclaim->drop_unwritten,
+                                   .drops_awaited = reclaim->drop_awaited,
                                    .gap_bytes = reclaim->gap_bytes,
                                    .vacate = {reclaim->vacate_from, reclaim->vacate_to}};
     snprintf(work.user, sizeof work.user, "%s", reclaim->user);
-    if (!reclaim->ticket)
+    if (reclaim->pause_queues)
+        migration_pause_queues(node->migration);
+    else if (!reclaim->ticket)
         result.ticket = migration_request_reclaim(node->migration, work);
     else if (migration_is_reclaiming(node->migration, reclaim->ticket))
         result.ticket = reclaim->ticket;

@@ -110,8 +110,10 @@ static enum mcomp_status shrink_structures(struct shortage *shortage, bool is_ti
     const struct migration_context *context = shortage->context;
     bool is_local = shortage->lack.fills_node && !shortage->lack.user[0] && !is_memory_scarce(context);
     const struct space_lack lack = shortage->lack;
-    struct reclaim_options options = {
-        .node = is_local ? context->node->number : MCOMP_NO_NODE, .drops_unwritten = true, .user = lack.user};
+    struct reclaim_options options = {.node = is_local ? context->node->number : MCOMP_NO_NODE,
+                                      .drops_unwritten = true,
+                                      .drops_awaited = true,
+                                      .user = lack.user};
     enum mcomp_status status = plan_after(shortage, reclaim_memory(shortage, options));
     if (status != MCOMP_RESOURCE_EXHAUSTED)
         return status;

@@ -327,7 +327,7 @@ static enum mcomp_status start_next_part(struct shrinker *shrinker)
 
 static void drop_next_batch(struct shrinker *shrinker)
 {
-    enum mcomp_status status = unwritten_drop_batch(shrinker->context, shrinker->request.user, &shrinker->next_address);
+    enum mcomp_status status = unwritten_drop_batch(shrinker->context, &shrinker->request, &shrinker->next_address);
     if (status != MCOMP_OK && status != MCOMP_NOT_FOUND)
         log_line(LOG_DEBUG, "migration", "drop", "", "%s", shrinker->context->call.error->text);
     if (status != MCOMP_OK)

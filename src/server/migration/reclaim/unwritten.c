@@ -3,11 +3,13 @@
 
 #include <inttypes.h>
 #include <stdlib.h>
+#include <sys/param.h>
 
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/random.h"
 #include "client/regions/epochs.h"
+#include "client/regions/reclaim.h"
 #include "config/patterns.h"
 #include "core/structures/dict_layout.h"
 #include "core/structures/jobs.h"
@@ -20,8 +22,9 @@
 #include "server/structures/structure_table.h"
 #include "storage/segment/segment.h"
 
-#define BATCH_MAX 48u    /* The first pages of a batch fit into the smallest max_message that structures allow. */
-#define ATTEMPTS_MAX 32u /* The other nodes change the directory at the same time. */
+#define BATCH_MAX 48u      /* The first pages of a batch fit into the smallest max_message that structures allow. */
+#define ATTEMPTS_MAX 32u   /* The other nodes change the directory at the same time. */
+#define AWAITED_DIVISOR 4u /* Empty queues with workers may keep this fraction of the memory, a quota or the names. */
 #define SEAL_NS UINT64_C(100000000)
 
 static const uint8_t zeros[DICT_TABLE_AT];
@@ -109,28 +112,60 @@ static bool read_candidate(struct migration_context *context, const struct regio
 {
     return entry->info.address / context->node->size == context->node->number &&
            migration_read_part(context, entry, part) == MCOMP_OK && has_default_options(context->node, part) &&
-           !migration_has_waiter(context->shared, part->offset) && is_unwritten(context->node, part) &&
+           !migration_has_waiter(context->shared, part->offset, false) && is_unwritten(context->node, part) &&
            !has_dependent_user(context->node, &entry->info) &&
            !migration_expects_write(context->shared, entry->info.name) &&
            !migration_is_awaited(context->shared, part->dict.id, part->offset);
 }
 
-static enum mcomp_status select_batch(struct batch *batch, const char *user, uint64_t *next_address)
+/** What the empty queues that workers wait for may keep on this node. */
+struct allowance {
+    uint64_t bytes, names;
+};
+
+static struct allowance get_allowance(const struct migration_context *context, const struct reclaim_request *request)
+{
+    if (!request->drops_awaited)
+        return (struct allowance){UINT64_MAX, UINT64_MAX};
+    const struct config *config = rights_acquire_config();
+    const struct config_user *user = config && request->user[0] ? config_user_find(config, request->user) : NULL;
+    uint64_t divisor = (uint64_t)AWAITED_DIVISOR * context->node_count;
+    struct allowance allowance = {context->node->size / AWAITED_DIVISOR, context->node->config->max_regions / divisor};
+    if (user && user->quota)
+        allowance = (struct allowance){MIN(allowance.bytes, user->quota / divisor), user->max_names / divisor};
+    rights_release_config(config);
+    return allowance;
+}
+
+static enum mcomp_status select_batch(struct batch *batch, const struct reclaim_request *request,
+                                      uint64_t *next_address)
 {
     struct migration_context *context = batch->context;
     enum mcomp_status status = migration_load_directory(context);
     if (status != MCOMP_OK)
         return status;
+    struct allowance left = get_allowance(context, request);
+    bool displaces = false;
     batch->count = 0;
     for (size_t i = 0; i < context->directory.count && batch->count < BATCH_MAX; i++) {
         const struct region_entry *entry = &context->directory.entries[i];
         struct migration_part *part = &batch->part[batch->count];
-        if (entry->info.address >= *next_address && read_candidate(context, entry, part) &&
-            (!user[0] || migration_belongs_to_user(part, user))) {
+        uint64_t offset = entry->info.address - context->node->base;
+        bool is_awaited = offset < context->node->size && migration_has_waiter(context->shared, offset, true);
+        if ((entry->info.address < *next_address && !is_awaited) || !read_candidate(context, entry, part) ||
+            (request->user[0] && !migration_belongs_to_user(part, request->user)))
+            continue;
+        if (is_awaited && left.names > 0 && left.bytes >= entry->info.bytes) {
+            left = (struct allowance){left.bytes - entry->info.bytes, left.names - 1};
+        } else if (entry->info.address >= *next_address) {
             batch->count++;
             *next_address = entry->info.address + 1;
+            displaces |= is_awaited;
         }
     }
+    if (displaces)
+        reclaim_start(&(struct reclaim){.grid = context->call.grid, .nodes = context->node_count},
+                      (struct reclaim_options){.node = context->node->config->nodes - 1, .pauses_queues = true});
     return batch->count ? MCOMP_OK : MCOMP_NOT_FOUND;
 }
 
@@ -241,7 +276,8 @@ static enum mcomp_status free_batch(struct batch *batch)
     return status;
 }
 
-enum mcomp_status unwritten_drop_batch(struct migration_context *context, const char *user, uint64_t *next_address)
+enum mcomp_status unwritten_drop_batch(struct migration_context *context, const struct reclaim_request *request,
+                                       uint64_t *next_address)
 {
     struct batch *batch = malloc(sizeof *batch);
     if (!batch)
@@ -251,7 +287,7 @@ enum mcomp_status unwritten_drop_batch(struct migration_context *context, const 
     enum mcomp_status status = MCOMP_ABORTED;
     for (uint32_t i = 0; i < ATTEMPTS_MAX && status == MCOMP_ABORTED; i++) {
         *next_address = first_address;
-        status = select_batch(batch, user, next_address);
+        status = select_batch(batch, request, next_address);
         if (status == MCOMP_OK)
             status = peers_check_support(context);
         if (status == MCOMP_OK)

@@ -5,10 +5,11 @@
 #define SERVER_MIGRATION_RECLAIM_UNWRITTEN_H
 
 #include "server/migration/engine.h"
+#include "server/migration/shared.h"
 
-/** Drops a batch of this node's unwritten structures from *next_address on, and advances that address. Unless `user`
- *  is empty, only that user's are dropped. Blocks. Errors: NOT_FOUND if there are no more; those of the client. */
-MUST_CHECK enum mcomp_status unwritten_drop_batch(struct migration_context *context, const char *user,
-                                                  uint64_t *next_address);
+/** Drops a batch of this node's unwritten structures from *next_address on, and advances that address. Blocks.
+ *  Errors: NOT_FOUND if there are no more; those of the client. */
+MUST_CHECK enum mcomp_status unwritten_drop_batch(struct migration_context *context,
+                                                  const struct reclaim_request *request, uint64_t *next_address);
 
 #endif

@@ -107,6 +107,7 @@ static struct job_watch *open_watch(const struct watch_key *key, struct mcomp_er
     TAILQ_INIT(&watch->sleepers);
     watch->wait.part = &watch->part;
     watch->wait.wait_ms = WAIT_MS;
+    watch->wait.tolerates_drop = true;
     watch->query = query_create(WIRE_OP_JOB_WAIT, &watch->wait, store_result, watch);
     if (send_wait(watch, error) == MCOMP_OK)
         return watch;

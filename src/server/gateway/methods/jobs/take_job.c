@@ -13,7 +13,6 @@
 #define FALLBACK_QUEUES_MAX 15u
 /* timeout for returning the job of a cancelled call; it outlasts a restart of the node */
 #define RETURN_JOB_TIMEOUT_MS 30000u
-#define FULL_PAUSE_MS 1000u /* between attempts to create a queue for which there is no space */
 #define OUTAGE_CHECK_S 0.05 /* how often a take checks whether its node has turned out to be unreachable */
 
 struct source {
@@ -170,14 +169,15 @@ static void start_sleeping(struct take_call *call)
     }
     for (struct source *source = call->sources; source < call->sources + call->count; source++) {
         source->sleeper = (struct job_sleeper){.wake = on_woken, .arg = call};
-        reopens |= !source->queue && wait_ms > 2 * FULL_PAUSE_MS;
+        reopens |= !source->queue && wait_ms > 2 * LONG_WAIT_FULL_PAUSE_MS;
         if (source->queue && job_watch_add(&source->sleeper, rpc_queue(call->rpc), &source->part, &error) != MCOMP_OK) {
             on_woken(call, &error);
             return;
         }
     }
     call->is_sleeping = true;
-    start_timer(call, reopens ? on_pause_over : on_wait_over, (reopens ? FULL_PAUSE_MS : wait_ms) / 1000.0, 0);
+    start_timer(call, reopens ? on_pause_over : on_wait_over, (reopens ? LONG_WAIT_FULL_PAUSE_MS : wait_ms) / 1000.0,
+                0);
 }
 
 /* ---- taking ---- */
@@ -334,6 +334,6 @@ void handle_take_job(struct rpc *rpc, const ProtobufCMessage *message)
     call->count = count;
     call->until_ns = long_wait_deadline_ns(rpc_start_long_poll(rpc, (uint32_t)request->wait_ms));
     rpc_on_interrupt(rpc, on_interrupt, call);
-    resource_tolerate_no_space(rpc, count > 1);
+    resource_tolerate_no_space(rpc);
     open_source(call, 0);
 }
