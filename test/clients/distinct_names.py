@@ -216,8 +216,9 @@ class DistinctNames(unittest.TestCase):
         self.client.create_region("records", dtype=[("x", "u1")], shape=1)
         for name in "log/raw", "z.dtype":
             self.client.create_region(name, 8)
-        listed = {name for hint in self.get_hints()[1:] for name in hint.rpartition(": ")[2].split(", ")}
-        self.assertEqual(listed, {"a.-b", "log/raw", "z.dtype"})
+        _, colons, reserved = self.get_hints()
+        self.assertIn("names with a colon (1 in all)", colons)
+        self.assertEqual(set(reserved.rpartition(": ")[2].split(", ")), {"log/raw", "z.dtype"})
         self.client.lock("jobs/nightly").release()
         self.assertRaisesRegex(mcomp.InvalidArgument, "a lock has its name", self.client.jobs("nightly").put, 1)
         self.client.drop_region("jobs/nightly")
