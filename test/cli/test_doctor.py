@@ -174,6 +174,7 @@ class Doctor(unittest.TestCase):
     def test_copies_that_were_switched_off(self) -> None:
         with Pairs(nodes=3) as grid:
             grid.mcomp("copies", "1")
+            self.assertEqual(grid.status()["copy_reason"], 6)  # REASON_CODE_COPIES_OFF
             (state, text), = self.findings(grid)[1]["copies"]
             self.assertEqual(state, "bad")
             self.assertRegex(text, "switched off for nodes 0-2, .* remove copies .* restart the home processes")
