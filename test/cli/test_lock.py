@@ -7,6 +7,7 @@ from __future__ import annotations
 import itertools
 import json
 import os
+import pathlib
 import signal
 import subprocess
 import unittest
@@ -159,6 +160,18 @@ class Termination(LockTestCase):
                 process.send_signal(number)
                 self.assertEqual(process.wait(), 128 + number)
                 self.assert_exited(pids)
+
+    def test_signal_reaches_both_processes(self) -> None:
+        """As from timeout(1) or Ctrl-C. The holder has not read its own signal yet when the forwarded one arrives."""
+        process, pids = self.start_with_child("end", "true")
+        for pid in (process.pid, pids[0]):
+            os.kill(pid, signal.SIGSTOP)
+            stat = pathlib.Path(f"/proc/{pid}/stat")
+            wait_until(lambda stat=stat: ") T " in stat.read_text(), what="a stopped process")
+            os.kill(pid, signal.SIGTERM)
+        process.send_signal(signal.SIGCONT)
+        self.assertEqual(process.wait(PATIENCE_S), 128 + signal.SIGTERM)
+        self.assert_exited(pids)
 
     def test_killed(self) -> None:
         process, pids = self.start_with_child("end", "trap '' TERM HUP")

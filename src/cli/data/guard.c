@@ -14,6 +14,9 @@
 
 #define FAILED_CODE 1
 #define SIGNAL_CODE 128
+/* Carries a forwarded signal, whose number is the value, negated if the terminal sent it. An ordinary signal would be
+ * merged with one that was sent to the whole process group, which the worker ignores. */
+#define FORWARD_SIGNAL SIGRTMIN
 
 /* ---- signals ---- */
 
@@ -45,6 +48,7 @@ static void collect_forwarded_signals(sigset_t *set)
             now.sa_handler != SIG_IGN)
             sigaddset(set, i);
     sigaddset(set, SIGCHLD);
+    sigaddset(set, FORWARD_SIGNAL);
 }
 
 /* ---- the supervisor ---- */
@@ -61,8 +65,8 @@ static int supervise(pid_t worker, const sigset_t *signals)
         siginfo_t info;
         int status, number = sigwaitinfo(signals, &info);
         if (number > 0 && number != SIGCHLD) {
-            const union sigval by_terminal = {.sival_int = info.si_code == SI_KERNEL};
-            (void)sigqueue(worker, number, by_terminal);
+            const union sigval value = {.sival_int = info.si_code == SI_KERNEL ? -number : number};
+            (void)sigqueue(worker, FORWARD_SIGNAL, value);
             continue;
         }
         pid_t changed = waitpid(worker, &status, WNOHANG | WUNTRACED);
@@ -119,11 +123,12 @@ int guard_read_signal(const struct guard *guard, bool *by_terminal)
 {
     struct signalfd_siginfo info;
     while (read(guard->signal_fd, &info, sizeof info) == (ssize_t)sizeof info) {
-        bool alone = guard->supervisor_fd < 0;
-        *by_terminal = alone ? info.ssi_code == SI_KERNEL : info.ssi_int;
+        bool is_forwarded = info.ssi_code == SI_QUEUE && info.ssi_pid == (uint32_t)guard->supervisor;
+        *by_terminal = is_forwarded ? info.ssi_int < 0 : info.ssi_code == SI_KERNEL;
+        if (is_forwarded)
+            return abs(info.ssi_int);
         /* Ignore signals sent here directly, since the supervisor gets them too and forwards them. */
-        if (info.ssi_signo == SIGCHLD || alone ||
-            (info.ssi_code == SI_QUEUE && info.ssi_pid == (uint32_t)guard->supervisor))
+        if (info.ssi_signo == SIGCHLD || guard->supervisor_fd < 0)
             return (int)info.ssi_signo;
     }
     return 0;
