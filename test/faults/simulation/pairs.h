@@ -46,6 +46,7 @@
     X(HOLD_LATE, WRONG, "rule 9: answers wait for the partner only when the row names it")                \
     X(LEASE_IGNORED, WRONG, "a backup takes over while its read lease is valid")                          \
     X(LEASE_FORGOTTEN, WRONG, "a restarted process ignores the read leases that it may have granted")     \
+    X(LEASE_AFTER_START, WRONG, "a backup assumes that a primary stops serving before its START")         \
     X(LEASE_FROM_ANSWER, WRONG, "a read lease counts from the arrival of the answer")                     \
     X(LEASE_UNCONFIRMED, WRONG, "a leased read returns a write that the backup lacks")
 
@@ -89,6 +90,7 @@ struct server {
     uint32_t next_poll;
     struct council_row row; /* the newest version that the process has read */
     bool knows;             /* true once the process's START entry has taken effect */
+    bool has_resigned;      /* a primary with a hung disk, which serves until its new START has taken effect */
     enum council_kind wish;
     uint64_t follows; /* epoch of the primary that this process follows, or 0 */
     bool lost, filling, holding, shut;

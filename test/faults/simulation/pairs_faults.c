@@ -14,6 +14,7 @@ enum fault {
     FREEZE_LEADER,
     STALL,
     FORGET,
+    RESIGN,
     FAULTS
 };
 
@@ -98,6 +99,16 @@ static void wipe_council(struct pairs *world)
             world->pair[number].server[side].back = world->now + (uint32_t)rng_spread(&world->rng, 1, TICKS(4000));
 }
 
+static void resign(struct pairs *world, uint32_t number, enum council_side side)
+{
+    struct server *server = &world->pair[number].server[side];
+    if (!pair_serves(world, number, side) || !server->row.has_backup || server->has_resigned)
+        return;
+    PAIRS_TRACE(world, number, "%u resigns, and goes on serving", side);
+    server->has_resigned = true;
+    server->start = rng_next(&world->rng) | 1;
+}
+
 static void inject_fault(struct pairs *world, uint32_t number)
 {
     struct rng *rng = &world->rng;
@@ -143,6 +154,9 @@ static void inject_fault(struct pairs *world, uint32_t number)
         break;
     case FORGET:
         wipe_council(world);
+        return;
+    case RESIGN:
+        resign(world, number, side);
         return;
     case FAULTS:
         return;

@@ -93,8 +93,12 @@ static void become_primary(struct pairs *world, uint32_t pair, enum council_side
 static void apply_row(struct pairs *world, uint32_t pair, enum council_side side, const struct council_row *row)
 {
     struct server *server = server_of(world, pair, side);
-    if (row->entry <= server->row.entry)
+    if (row->entry <= server->row.entry || (server->has_resigned && row->start_id[side] != server->start))
         return;
+    server->has_resigned = false;
+    if (world->mistake == PAIR_LEASE_AFTER_START &&
+        row->start_id[pairs_other(side)] != server->row.start_id[pairs_other(side)])
+        server->grant_end = 0;
     struct council_row old = server->row;
     bool was_primary = server->knows && old.side == side;
     server->row = *row;
@@ -143,7 +147,8 @@ static void poll_leader(struct pairs *world, uint32_t pair, enum council_side si
                           .ask = {.node = pair,
                                   .side = side,
                                   .seen_entry = server->row.entry,
-                                  .proposal = server->knows ? server->wish : COUNCIL_START,
+                                  .proposal = server->knows && !server->has_resigned ? server->wish : COUNCIL_START,
+                                  .lsn = !server->has_resigned,
                                   .start_id = server->start,
                                   .has_copy = server->has_copy,
                                   .generation = generation_of(world, server),
