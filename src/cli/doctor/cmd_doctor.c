@@ -351,7 +351,7 @@ static void check_copies(struct doctor *doctor, const struct checked_process *pa
         find(doctor, GRADE_OK, "copies", "%" PRIu32 " of %" PRIu32 " nodes have two%s", well, count,
              doctor->view->can_lose_machine ? ", and survive the loss of a machine" : "");
     if (doctor->view->is_untested)
-        find(doctor, GRADE_HINT, "health", "whether the grid survives the loss of a machine is unknown, because " UNTESTED_TEXT ": upgrade them");
+        find(doctor, GRADE_HINT, "health", "whether the grid survives the loss of a machine is unknown, because " UNTESTED_TEXT ": upgrade or restart them");
 }
 
 #define UNMARKED_MS 10000u /* marks are made about once a second */
