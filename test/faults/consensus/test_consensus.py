@@ -323,29 +323,49 @@ class Bootstrap(unittest.TestCase):
 
 
 class SlowDisks(unittest.TestCase):
-    def check_election(self, slow: tuple[int, ...]) -> None:
-        """The first leader dies. Each write of a `slow` voter, counted from the leader, outlasts the usual timeouts."""
+    def setUp(self) -> None:
         sanitizer = f"ASAN_OPTIONS={os.environ.get('ASAN_OPTIONS', '')}:verify_asan_link_order=0"
-        with Council(3, start=False) as council:
-            for node in range(3):
-                os.mkdir(disk := council.path(f"disk-{node}"))
-                launcher = ("env", f"LD_PRELOAD={program('weak_disk')}", f"MCOMP_TEST_DISK={disk}", sanitizer)
-                council.voters[node] = Voter(council, node, launcher)
-            appended = council.add(1)
-            leader = council.leader()
-            council.check_converged(*appended)
-            for offset in slow:
-                disk = pathlib.Path(council.path(f"disk-{(leader + offset) % 3}"))
-                (disk / "shared").touch()
-                (disk / "slow").write_text("800")
-            council.kill(leader)
-            council.check_converged(*appended, *council.add(1))
+        self.council = council = self.enterContext(Council(3, start=False))
+        for node in range(3):
+            os.mkdir(disk := council.path(f"disk-{node}"))
+            launcher = ("env", f"LD_PRELOAD={program('weak_disk')}", f"MCOMP_TEST_DISK={disk}", sanitizer)
+            council.voters[node] = Voter(council, node, launcher)
+        self.appended = council.add(1)
+        self.leader = council.leader()
+        council.check_converged(*self.appended)
+
+    def delay_syncs(self, *delays_ms: int) -> None:
+        """Sets the delay of each voter's syncs, starting with the first leader. A write takes two syncs."""
+        for offset, delay_ms in enumerate(delays_ms):
+            disk = pathlib.Path(self.council.path(f"disk-{(self.leader + offset) % 3}"))
+            (disk / "shared").touch()
+            (disk / "slow").write_text(str(delay_ms))
+
+    def check_election(self, *delays_ms: int) -> None:
+        self.delay_syncs(*delays_ms)
+        self.council.kill(self.leader)
+        self.council.check_converged(*self.appended, *self.council.add(1))
 
     def test_one_survivor_is_slow(self) -> None:
-        self.check_election((1,))
+        self.check_election(0, 800)
 
     def test_all_survivors_are_slow(self) -> None:
-        self.check_election((1, 2))
+        self.check_election(0, 800, 800)
+
+    def test_uneven_disks_with_repeated_proposals(self) -> None:
+        """Servers repeat a proposal until it is applied. Each write outlasts the usual timeout of a connection."""
+        self.delay_syncs(2500, 1100, 1100)
+        for text in ("first", "second"):
+
+            def is_applied(text: str = text) -> bool:
+                for node in range(3):
+                    self.council.request(node, text)
+                idle(0.1)
+                return any(text in voter.entries() for voter in self.council.voters.values())
+
+            wait_until(is_applied, what=f"the {text} entry")
+        self.delay_syncs(1, 1, 1)
+        self.council.check_converged(*self.appended, "first", "second")
 
 
 class Failures(unittest.TestCase):

@@ -16,6 +16,7 @@
 #define ELECTION_MS 500u      /* Randomized up to twice this value. */
 #define SLOW_SYNC_MS 200u     /* Shorter syncs fit into ELECTION_MS. */
 #define SYNC_MAX_MS 2800u     /* Limits the election timeout, so that a partitioned leader steps down within 5 s. */
+#define SYNC_CAP_MS 10000u    /* Longer syncs are recorded as this. */
 #define SYNC_LIFETIME 10u     /* A slow sync counts for this many times its duration. */
 #define INSTALL_MS 2000u      /* Timeout for installing a snapshot, which is small. */
 #define SNAPSHOT_ENTRIES 512u /* Entries between log compactions. */
@@ -61,7 +62,7 @@ static uint64_t raft_clock_ms(const struct engine *engine)
 
 void engine_record_sync(struct engine *engine, uint32_t node, uint64_t ms)
 {
-    ms = ms < SLOW_SYNC_MS ? 0 : ms < SYNC_MAX_MS ? ms : SYNC_MAX_MS;
+    ms = ms < SLOW_SYNC_MS ? 0 : ms < SYNC_CAP_MS ? ms : SYNC_CAP_MS;
     engine->slow_sync[node] = (struct slow_sync){(uint32_t)ms, clock_mono_ns() + SYNC_LIFETIME * ms * 1000000};
 }
 
@@ -79,13 +80,12 @@ static void adapt_election_timeout(struct engine *engine)
     for (uint32_t node = 0; node < ENGINE_NODES_MAX; node++)
         if (node != self && engine_sync_ms(engine, node) > sync_ms)
             sync_ms = engine_sync_ms(engine, node);
+    if (sync_ms > SYNC_MAX_MS)
+        sync_ms = SYNC_MAX_MS;
     if (engine->raft.state == RAFT_FOLLOWER && own_ms < sync_ms)
         sync_ms = own_ms;
-    /* A majority has answered the pre-vote. If no other voter wants to lead, they are still storing their votes, and a
-     * new term would only make them start over. */
-    if (engine->raft.state == RAFT_CANDIDATE && !engine->raft.candidate_state.in_pre_vote &&
-        engine->contested_term < engine->store.term)
-        sync_ms = SYNC_MAX_MS;
+    if (engine->raft.state == RAFT_CANDIDATE && engine->raft.candidate_state.in_pre_vote) /* a retry costs no write */
+        sync_ms = 0;
     const unsigned timeout_ms = ELECTION_MS + sync_ms + sync_ms / 2;
     if (timeout_ms != engine->raft.election_timeout) /* each call draws a new random timeout */
         raft_set_election_timeout(&engine->raft, timeout_ms);
@@ -99,9 +99,21 @@ void engine_halt_if_abandoned(const struct engine *engine)
         pause(); /* pthread_exit() aborts the process on a system without libgcc_s */
 }
 
+/** Tells the other voters to expect a slow sync, since any may be one. Otherwise they would close our connections or
+ *  start another election meanwhile. Our next message has the real duration. */
+static void announce_sync(struct engine *engine)
+{
+    const uint32_t last_ms = engine_sync_ms(engine, engine->options->self);
+    const uint32_t ms = last_ms > SYNC_MAX_MS ? last_ms : SYNC_MAX_MS;
+    for (uint32_t node = 0; node < ENGINE_NODES_MAX; node++)
+        engine->send(engine->arg, node, raft_message_encode_heartbeat(0, engine->store.version, ms, NULL));
+}
+
 static enum mcomp_status sync_store(struct engine *engine, struct err *err)
 {
     const uint64_t start_ns = clock_mono_ns(), version = engine->store.version;
+    if (engine->store.out.count)
+        announce_sync(engine);
     enum mcomp_status code = store_sync(&engine->store, err);
     engine_halt_if_abandoned(engine);
     if (engine->store.version != version) {
@@ -221,7 +233,7 @@ static void apply_committed(struct engine *engine)
         if (!entry)
             break;
         engine->applied++;
-        engine->progress_ms = raft_clock_ms(engine);
+        engine->progress_ns = clock_mono_ns();
         if (entry->type == RAFT_COMMAND)
             options->entry(options->arg, entry->bytes.data, entry->bytes.count);
         else if (entry->type == RAFT_CHANGE)
@@ -315,9 +327,9 @@ uint32_t engine_leader(const struct engine *engine)
 void engine_propose(struct engine *engine, const void *bytes, size_t count)
 {
     if (engine->applied == store_last_index(&engine->store))
-        engine->progress_ms = raft_clock_ms(engine);
+        engine->progress_ns = clock_mono_ns();
     /* Proposals are repeated until they take effect, and each repetition would delay slow disks further. */
-    if (engine_is_ready_leader(engine) && raft_clock_ms(engine) < engine->progress_ms + ELECTION_MS)
+    if (engine_is_ready_leader(engine) && clock_mono_ns() < engine->progress_ns + ELECTION_MS * UINT64_C(1000000))
         (void)submit_entry(engine, RAFT_COMMAND, bytes, count);
 }
 
@@ -485,8 +497,6 @@ static void receive_entries(struct engine *engine, const struct raft_message *me
 static void receive_vote_request(struct engine *engine, struct raft_event *event)
 {
     struct raft_configuration *voters = &engine->raft.configuration, saved = *voters;
-    if (event->receive.message->request_vote.term >= engine->store.term)
-        engine->contested_term = engine->store.term;
     if (!engine->running || engine_voter_id(engine, engine->options->self) == engine->store.id) {
         handle_event(engine, event);
         return;
@@ -540,6 +550,10 @@ void engine_tick(struct engine *engine)
     struct raft_event event = {.type = RAFT_TIMEOUT};
     if (engine->running) /* heartbeats may have reported slow disks */
         adapt_election_timeout(engine);
+    /* libraft repeats a failed election without a pre-vote. A candidate that cannot win would then start term after
+     * term, each of which costs all voters a write. */
+    if (engine->running && engine->raft.state == RAFT_CANDIDATE && raft_clock_ms(engine) >= raft_timeout(&engine->raft))
+        engine->raft.candidate_state.in_pre_vote = true;
     handle_event(engine, &event);
     run_maintenance(engine);
 }

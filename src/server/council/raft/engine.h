@@ -24,7 +24,7 @@ struct slow_sync {
 /** State of a Raft voter. Not thread-safe. */
 struct engine {
     const struct consensus_options *options; /* borrowed */
-    /** Sends a frame to a node's home process. May drop it. */
+    /** Sends a frame to a node's home process at once. May drop it. Accepts NULL. */
     void (*send)(void *arg, uint32_t node, struct outgoing *out);
     void *arg;
     struct store store;
@@ -36,8 +36,7 @@ struct engine {
     struct slow_sync slow_sync[ENGINE_NODES_MAX]; /* Indexed by node, including our own. */
     uint64_t
         synced_ns; /* Total time spent in syncs. Raft's clock omits it, since no message could be read meanwhile. */
-    uint64_t progress_ms;    /* Raft's time at which an entry was last applied, or none was pending. */
-    uint64_t contested_term; /* Our last term in which another voter has requested a vote. */
+    uint64_t progress_ns; /* When an entry was last applied, or none was pending; monotonic. */
     /** Set by a thread that has given up waiting for a hung disk. If the disk call ever returns, the engine's thread
      *  halts immediately, since the data that it uses may have been freed. */
     _Atomic bool abandoned;

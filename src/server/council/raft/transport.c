@@ -216,12 +216,16 @@ static void lost_cb(void *arg, uint32_t node, const struct err *err)
 
 void transport_send(struct transport *transport, uint32_t node, struct outgoing *out)
 {
-    const struct dialler_conn *dial =
+    struct dialler_conn *dial =
         node < transport->voters && node != transport->self ? &transport->dialler.dial[node] : NULL;
-    if (!out || !dial || dial->state != DIAL_OPEN || dial->stream.unsent > UNSENT_MAX)
+    if (!out || !dial || dial->state != DIAL_OPEN || dial->stream.unsent > UNSENT_MAX) {
         free(out);
-    else
-        dialler_send(&transport->dialler, node, out);
+        return;
+    }
+    /* bypass the event loop, because this thread may block on its disk before it returns there */
+    stream_borrow(&dial->stream);
+    stream_send(&dial->stream, out);
+    (void)stream_give_back(&dial->stream);
 }
 
 /* ---- timers ---- */
