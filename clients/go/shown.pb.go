@@ -190,7 +190,7 @@ type OperationCount = pbOperationCount
 //	UntrustedPeers             []uint32
 //	ConfigProblem              string
 //	CertificateProblem         string
-//	FileAccessHash             uint32 // like access_hash, of the last usable mcomp.cfg on the disk
+//	FileAccessHash             uint32 // hash of the rights in the last usable mcomp.cfg on the disk, and of the CAs in effect
 //	AccessAgeMs                uint64 // time since either hash changed, or the process started
 //	Revocations                uint32 // the number of revoked certificates, in effect or on the disk, whichever is lower
 //	MaxRegions                 uint32 // the directory slots that this process's settings ask for; 0 before 0.6, or if `partial`

@@ -638,7 +638,7 @@ type pbStatusResult struct {
 	ConfigProblem      string `protobuf:"bytes,202,opt,name=config_problem,json=configProblem,proto3" json:"config_problem,omitempty"`
 	CertificateProblem string `protobuf:"bytes,203,opt,name=certificate_problem,json=certificateProblem,proto3" json:"certificate_problem,omitempty"`
 	// The next three only on request. They are 0 without TLS, and before 0.8.
-	FileAccessHash   uint32 `protobuf:"varint,204,opt,name=file_access_hash,json=fileAccessHash,proto3" json:"file_access_hash,omitempty"`    // like access_hash, of the last usable mcomp.cfg on the disk
+	FileAccessHash   uint32 `protobuf:"varint,204,opt,name=file_access_hash,json=fileAccessHash,proto3" json:"file_access_hash,omitempty"`    // hash of the rights in the last usable mcomp.cfg on the disk, and of the CAs in effect
 	AccessAgeMs      uint64 `protobuf:"varint,205,opt,name=access_age_ms,json=accessAgeMs,proto3" json:"access_age_ms,omitempty"`             // time since either hash changed, or the process started
 	Revocations      uint32 `protobuf:"varint,206,opt,name=revocations,proto3" json:"revocations,omitempty"`                                  // the number of revoked certificates, in effect or on the disk, whichever is lower
 	MaxRegions       uint32 `protobuf:"varint,180,opt,name=max_regions,json=maxRegions,proto3" json:"max_regions,omitempty"`                  // the directory slots that this process's settings ask for; 0 before 0.6, or if `partial`

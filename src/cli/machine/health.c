@@ -386,9 +386,10 @@ static void check_rights(struct grid_view *view)
     }
     for (uint32_t i = 0; current && i < view->machines.count; i++)
         if (odd[i])
-            add_cause(view, CAUSE_RIGHTS_DIFFER, i, "give each machine the current mcomp.cfg, and " RELOAD_FILE_TEXT,
+            add_cause(view, CAUSE_RIGHTS_DIFFER, i,
+                      "give each machine the current ca.crt and mcomp.cfg, and " RELOAD_FILE_TEXT,
                       "machine %s has %s revocations than %s", view->machines.host[i],
-                      odd[i]->revocations < current->revocations ? "fewer" : "other rights or",
+                      odd[i]->revocations < current->revocations ? "fewer" : "other CAs, rights or",
                       others.text[0] ? others.text : "other servers");
 }
 

@@ -187,15 +187,16 @@ static void set_options(SSL_CTX *tls, enum config_records records)
     X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(tls), X509_V_FLAG_PARTIAL_CHAIN);
 }
 
+/** Hashes the name and key of each CA, in any order. Renewing a CA does not change the result. */
 static uint64_t hash_ca_certificates(SSL_CTX *tls)
 {
     STACK_OF(X509_OBJECT) *trusted = X509_STORE_get0_objects(SSL_CTX_get_cert_store(tls));
     uint64_t sum = 0;
     for (int i = 0; i < sk_X509_OBJECT_num(trusted); i++) {
-        const X509 *cert = X509_OBJECT_get0_X509(sk_X509_OBJECT_value(trusted, i));
+        X509 *cert = X509_OBJECT_get0_X509(sk_X509_OBJECT_value(trusted, i));
         uint64_t digest[EVP_MAX_MD_SIZE / sizeof(uint64_t)];
-        if (cert && X509_digest(cert, EVP_sha256(), (unsigned char *)digest, NULL) == 1)
-            sum += digest[0];
+        if (cert && X509_pubkey_digest(cert, EVP_sha256(), (unsigned char *)digest, NULL) == 1)
+            sum += digest[0] ^ X509_subject_name_hash(cert);
     }
     return sum;
 }
@@ -258,14 +259,16 @@ static enum mcomp_status check_same_node(const struct identity *before, const st
                    cert, identity_text(now, text), before->node, before->node);
 }
 
-/** Checks that peers with the same CA file and revocations would accept our certificate. */
+/** Checks that peers with the same CA file and revocations would accept our certificate. With `issuer_only`, ignores
+ *  dates and revocations. */
 static enum mcomp_status check_usable(SSL_CTX *tls, const struct identity *self, const struct tls_context_files *files,
-                                      struct err *err)
+                                      bool issuer_only, struct err *err)
 {
     uint64_t ca_expiry_s;
-    int result = verify_own_chain(tls, X509_V_FLAG_PARTIAL_CHAIN, &ca_expiry_s);
+    int result =
+        verify_own_chain(tls, X509_V_FLAG_PARTIAL_CHAIN | (issuer_only ? X509_V_FLAG_NO_CHECK_TIME : 0), &ca_expiry_s);
     if (result == X509_V_OK)
-        return identity_check_revoked(self, files->revoked, err);
+        return issuer_only ? MCOMP_OK : identity_check_revoked(self, files->revoked, err);
     return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is not valid with %s (%s): check both with 'mcomp cert show'",
                    files->cert, files->ca, X509_verify_cert_error_string(result));
 }
@@ -273,11 +276,19 @@ static enum mcomp_status check_usable(SSL_CTX *tls, const struct identity *self,
 enum mcomp_status tls_context_check_usable(struct tls_context *context, struct err *err)
 {
     LOCK_GUARD(&context->lock);
-    return check_usable(context->tls, &context->self, &context->files, err);
+    return check_usable(context->tls, &context->self, &context->files, false, err);
 }
 
+/** Returns true if the context has files in effect that pass check_usable(). */
+static bool is_usable(struct tls_context *context, bool issuer_only)
+{
+    LOCK_GUARD(&context->lock);
+    return context->tls && check_usable(context->tls, &context->self, &context->files, issuer_only, NULL) == MCOMP_OK;
+}
+
+/** Loads the files, unless they fail check_usable() and those in effect pass it. */
 static enum mcomp_status load_files(struct tls_context *context, const struct tls_context_files *files,
-                                    bool must_be_usable, struct err *err)
+                                    bool issuer_only, struct err *err)
 {
     SSL_CTX *tls = NULL;
     struct identity self, before;
@@ -288,8 +299,8 @@ static enum mcomp_status load_files(struct tls_context *context, const struct tl
         return code;
     tls_context_get_identity(context, &before);
     code = check_same_node(&before, &self, files->cert, err);
-    if (code == MCOMP_OK && must_be_usable)
-        code = check_usable(tls, &self, files, err);
+    if (code == MCOMP_OK && is_usable(context, issuer_only))
+        code = check_usable(tls, &self, files, issuer_only, err);
     if (code != MCOMP_OK) {
         SSL_CTX_free(tls);
         return code;
@@ -314,7 +325,7 @@ static enum mcomp_status load_files(struct tls_context *context, const struct tl
 enum mcomp_status tls_context_reload(struct tls_context *context, const struct tls_context_files *files,
                                      struct err *err)
 {
-    return load_files(context, files, false, err);
+    return load_files(context, files, true, err);
 }
 
 enum mcomp_status tls_context_refresh(struct tls_context *context, struct err *err)
@@ -326,7 +337,7 @@ enum mcomp_status tls_context_refresh(struct tls_context *context, struct err *e
     pthread_mutex_lock(&context->lock);
     bool same = memcmp(context->stamp, stamp, sizeof stamp) == 0;
     pthread_mutex_unlock(&context->lock);
-    return same ? MCOMP_OK : load_files(context, &files, tls_context_check_usable(context, err) == MCOMP_OK, err);
+    return same ? MCOMP_OK : load_files(context, &files, false, err);
 }
 
 void tls_context_set_revoked(struct tls_context *context, const char revoked[CONFIG_REVOKED_BYTES])

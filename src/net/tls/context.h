@@ -30,7 +30,7 @@ MUST_CHECK enum mcomp_status tls_context_open(struct tls_context **context, cons
 /** Reloads the context from `files`. New connections use the new certificates; for open ones, see
  *  channel_recheck_peer(). On failure the context is unchanged.
  *  Errors: those of tls_context_open(); INVALID_ARGUMENT if a node's certificate would be replaced with another
- *  identity's. */
+ *  identity's, or if the certificate and the CA would no longer belong together. */
 MUST_CHECK enum mcomp_status tls_context_reload(struct tls_context *context, const struct tls_context_files *files,
                                                 struct err *err);
 
@@ -66,7 +66,7 @@ void tls_context_get_identity(struct tls_context *context, struct identity *self
  *  context, or if the issuer is unknown. */
 uint64_t tls_context_get_ca_expiry(struct tls_context *context);
 
-/** Returns a hash of the trusted CA certificates. */
+/** Returns a hash of the names and keys of the trusted CAs. */
 uint64_t tls_context_get_ca_hash(struct tls_context *context);
 
 /** Checks that a peer with the same CA file and revocations would accept our certificate now.

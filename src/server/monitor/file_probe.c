@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/monitor/file_probe.h"
 
+#include <errno.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/clock.h"
 #include "base/lock_guard.h"
@@ -21,7 +23,7 @@ struct access_summary {
     uint32_t hash, revocations;
 };
 
-static char path[CONFIG_PATH_BYTES];
+static char path[CONFIG_PATH_BYTES], state_directory[CONFIG_PATH_BYTES], journal_directory[CONFIG_PATH_BYTES];
 static uint32_t self;
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* Guards the variables below. Never held during I/O. */
@@ -30,7 +32,8 @@ static uint32_t failures;
 static struct err problem;
 static bool is_config_bad; /* Otherwise `problem` is about the certificate, key or CA. */
 static struct access_summary in_effect, on_disk;
-static uint64_t changed_ns; /* When either summary last changed. */
+static uint64_t ca_hash;    /* Of the CAs in effect. */
+static uint64_t changed_ns; /* When either summary or `ca_hash` last changed. */
 
 static void update_summary_locked(struct access_summary *summary, const struct config *config)
 {
@@ -47,6 +50,10 @@ static void update_in_effect_locked(void)
     const struct config *config = rights_acquire_config();
     update_summary_locked(&in_effect, config);
     rights_release_config(config);
+    struct tls_context *context = tls_context_get_default();
+    const uint64_t fresh = context ? tls_context_get_ca_hash(context) : 0;
+    changed_ns = fresh != ca_hash ? clock_mono_ns() : changed_ns;
+    ca_hash = fresh;
 }
 
 static enum mcomp_status check_settings(const struct config *config, struct err *err)
@@ -69,6 +76,33 @@ static enum mcomp_status check_credentials(const struct config *config, struct e
     return code;
 }
 
+/** Checks that the server could create files in a directory, or else in its nearest ancestor that exists. A read-only
+ *  mount passes, because systemd applies a new ReadWritePaths= only at the next start. */
+static enum mcomp_status check_directory(const char *key, const char *directory, struct err *err)
+{
+    char at[CONFIG_PATH_BYTES + 2];
+    snprintf(at, sizeof at, "%s/.", directory);
+    while (access(at, W_OK) != 0 && errno != EROFS) {
+        char *slash = strrchr(at, '/');
+        if (errno != ENOENT || !slash)
+            return err_sys(err, errno, "%s: %s = \"%s\" is not writable", path, key, directory);
+        slash[slash == at] = 0;
+    }
+    return MCOMP_OK;
+}
+
+/** Checks the directories that `config` changes. The disk probe tests those in use. */
+static enum mcomp_status check_new_directories(const struct config *config, struct err *err)
+{
+    enum mcomp_status code = MCOMP_OK;
+    if (strcmp(config->state, state_directory) != 0)
+        code = check_directory("state", config->state, err);
+    if (code == MCOMP_OK && config->journal.mode != CONFIG_JOURNAL_OFF &&
+        strcmp(config->journal.directory, journal_directory) != 0)
+        code = check_directory("journal_directory", config->journal.directory, err);
+    return code;
+}
+
 static uint64_t check_files(void)
 {
     struct config config;
@@ -77,6 +111,7 @@ static uint64_t check_files(void)
     bool has_settings = false;
     if (code == MCOMP_OK) {
         code = check_settings(&config, &err);
+        code = code == MCOMP_OK ? check_new_directories(&config, &err) : code;
         has_settings = code == MCOMP_OK;
         code = has_settings ? check_credentials(&config, &err) : code;
         config_free(&config);
@@ -98,6 +133,9 @@ bool file_probe_start(const struct config *config, uint32_t node)
     started = config;
     self = node;
     snprintf(path, sizeof path, "%s", config->path);
+    snprintf(state_directory, sizeof state_directory, "%s", config->state);
+    if (config->journal.mode != CONFIG_JOURNAL_OFF)
+        snprintf(journal_directory, sizeof journal_directory, "%s", config->journal.directory);
     update_summary_locked(&on_disk, config);
     const bool is_pipe = config_stat(path, &info) && !S_ISREG(info.st_mode); /* cannot be read again */
     return is_pipe || periodic_start(&task);
@@ -130,7 +168,7 @@ void file_probe_fill_access(Mcomp__V1__StatusResult *status)
     if (!started || !on_disk.hash)
         return;
     status->access_hash = in_effect.hash;
-    status->file_access_hash = on_disk.hash;
+    status->file_access_hash = (on_disk.hash + (uint32_t)ca_hash) | 1u;
     status->access_age_ms = (clock_mono_ns() - changed_ns) / 1000000u;
     status->revocations = in_effect.revocations < on_disk.revocations ? in_effect.revocations : on_disk.revocations;
 }

@@ -145,6 +145,34 @@ class RefusedFiles(unittest.TestCase):
             grid.write_config(**{'user "app"': 'names = "app:*"  quota = "all"'})
             wait_until(lambda: not {"certificate_file", "config_file"} & set(read_causes(grid)), what="the repair")
 
+    def test_a_reload_keeps_a_ca_that_is_replaced_without_the_certificate(self) -> None:
+        with Grid(nodes=1, tls=True) as grid, Connection(grid.port(), tls=True) as early:
+            ca = pathlib.Path(grid.authorities[grid.name].ca)
+            other = pathlib.Path(Authority(grid.path("other"), grid.name).ca)
+            ca.write_text(other.read_text())
+            reload(grid.servers[0])  # as logrotate does
+            self.assertIn("stays in use", grid.servers[0].log())
+            self.assertEqual(early.call("read", address=0, length=1)["status"], "OK")
+
+    def test_the_health_names_a_new_directory_that_is_unusable(self) -> None:
+        with Grid(nodes=1) as grid:
+            with open(grid.config, "a", encoding="utf-8") as file:
+                file.write(f'journal = "always"  journal_directory = "{grid.config}/journal"\n')
+            wait_until(lambda: "not writable" in read_causes(grid).get("config_file", ""), what="the directory")
+
+    def test_an_extra_ca_changes_what_machines_compare_and_a_renewal_does_not(self) -> None:
+        def read_hash() -> int:
+            reload(grid.servers[0])
+            return connection.call("status", access=True)["node_status"]["file_access_hash"]
+
+        with Grid(nodes=1, tls=True) as grid, Connection(grid.port(), tls=True) as connection:
+            first = read_hash()
+            grid.mcomp("cert", "renew", "ca")
+            self.assertEqual(read_hash(), first)
+            with open(grid.authorities[grid.name].ca, "a", encoding="utf-8") as file:
+                file.write(pathlib.Path(Authority(grid.path("other"), grid.name).ca).read_text())
+            self.assertNotEqual(read_hash(), first)
+
     @case.only_in_full_runs
     def test_a_missed_revocation_is_named(self) -> None:
         with Grid(nodes=2, tls=True) as grid:

@@ -146,7 +146,7 @@ static void rights_that_keep_differing_are_named(void **state UNUSED)
     }
     struct process_state *of_a = &processes[0][0];
     of_a->file_access_hash = 2;
-    expect(HEALTH_DEGRADED, "machine a has other rights or revocations than b, c; it cannot afford");
+    expect(HEALTH_DEGRADED, "machine a has other CAs, rights or revocations than b, c; it cannot afford");
     processes[1][0].access_age_ms--; /* a rollout */
     expect(HEALTH_HEALTHY, "it can lose any one machine");
     processes[1][0].access_age_ms++;
