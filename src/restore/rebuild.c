@@ -82,13 +82,13 @@ static bool name_ranged_part(const struct rebuild *rebuild, const char *base_nam
     return false;
 }
 
-/** Returns true if another region has some of this one's memory. The lock table and its pins may share theirs. */
+/** Returns true if another region has some of this one's memory. The lock table and its aliases may share theirs. */
 static bool is_memory_taken(const struct region_directory *directory, const struct mcomp_region_info *info)
 {
     for (size_t i = 0; i < directory->count; i++) {
         const struct mcomp_region_info *other = &directory->entries[i].info;
         if (other->address < info->address + info->bytes && info->address < other->address + other->bytes &&
-            !region_is_pin_of(info, other) && !region_is_pin_of(other, info))
+            !region_is_alias_of(info, other) && !region_is_alias_of(other, info))
             return true;
     }
     return false;

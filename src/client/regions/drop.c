@@ -39,20 +39,21 @@ static enum mcomp_status clear_range(const struct region_call *call, const uint8
     return *removed ? MCOMP_OK : status;
 }
 
-/** Shortens [*at, *at + *length) so that it includes no pin of `table`. Pins outlive their table as ordinary regions.
+/** Shortens [*at, *at + *length) so that it includes no alias of `table`. Aliases outlive their table as ordinary
+ * regions.
  */
-static void skip_pins(const struct region_directory *directory, const struct mcomp_region_info *table, uint64_t *at,
-                      uint64_t *length)
+static void skip_aliases(const struct region_directory *directory, const struct mcomp_region_info *table, uint64_t *at,
+                         uint64_t *length)
 {
     uint64_t end = *at + *length;
     for (size_t i = 0; i < directory->count; i++) {
-        const struct mcomp_region_info *pin = &directory->entries[i].info;
-        if (!region_is_pin_of(pin, table) || pin->address >= end || pin->address + pin->bytes <= *at)
+        const struct mcomp_region_info *alias = &directory->entries[i].info;
+        if (!region_is_alias_of(alias, table) || alias->address >= end || alias->address + alias->bytes <= *at)
             continue;
-        if (pin->address > *at)
-            end = pin->address;
+        if (alias->address > *at)
+            end = alias->address;
         else
-            *at = pin->address + pin->bytes;
+            *at = alias->address + alias->bytes;
     }
     *length = end > *at ? end - *at : 0;
 }
@@ -76,7 +77,7 @@ static enum mcomp_status clear_region(const struct region_call *call, const stru
     while (status == MCOMP_OK && at < end && !*removed) {
         uint64_t node_end = (at / segment + 1) * segment, length = (end < node_end ? end : node_end) - at;
         length = length < chunk ? length : chunk;
-        skip_pins(directory, &entry->info, &at, &length);
+        skip_aliases(directory, &entry->info, &at, &length);
         status = clear_range(call, bytes, entry_address, at, zeros, length, removed);
         if (status == MCOMP_OK && !*removed)
             status = region_find_used(call, at + length, end, &at);

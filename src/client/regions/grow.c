@@ -64,7 +64,7 @@ static uint64_t growth_limit(const struct region_call *call, const struct region
     const struct region_entry *next = region_find_overlap(directory, info->address + info->bytes, limit, entry);
     if (next)
         limit = next->info.address > info->address ? next->info.address
-                                                   : info->address + info->bytes; /* a pin cannot grow */
+                                                   : info->address + info->bytes; /* an alias cannot grow */
     return node_end < limit &&
                    (info->one_node || (info->address + info->bytes <= node_end && holds_structure(call, info)))
                ? node_end

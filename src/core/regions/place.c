@@ -62,7 +62,7 @@ uint64_t region_free_bytes(const struct region_directory *directory, uint32_t no
     const struct region_entry *table = region_find(directory, LOCK_TABLE_NAME);
     uint64_t taken = 0;
     for (size_t i = 0; i < directory->count; i++) {
-        if (table && region_is_pin_of(&directory->entries[i].info, &table->info))
+        if (table && region_is_alias_of(&directory->entries[i].info, &table->info))
             continue;
         uint64_t from = directory->entries[i].info.address, to = from + directory->entries[i].info.bytes;
         from = from > area.from ? from : area.from;

@@ -17,10 +17,10 @@
 #define RESERVE_ADMINISTRATORS 2u /* They have no sections in mcomp.cfg, so assume this many. */
 #define COUNT_BITS 20u            /* Bits of lock_cells.location that have the number of cells. */
 
-/** Cells are identified by their index. Cell 0 is never used, so that no pin has the table's address. */
+/** Cells are identified by their index. Cell 0 is never used, so that no alias has the table's address. */
 struct cell {
     char name[MCOMP_REGION_NAME_BYTES];
-    bool is_bound, is_pinned, is_watch_only;
+    bool is_bound, has_alias, is_watch_only;
     bool is_covered; /* A directory entry, possibly a dropped one, has some of its bytes. */
     bool is_recent;  /* It was used since the clock hand last passed it. */
     uint16_t user;   /* The user for whose share it counts, or 0. */
@@ -236,7 +236,7 @@ static void apply_entries(struct lock_cells *cells)
     bool has_fewer_locks = cells->bound_count < directory->count; /* The names of the shorter list are looked up. */
     for (uint32_t index = 0; index < cells->count; index++) {
         struct cell *cell = &cells->cell[index];
-        cell->is_covered = cell->is_pinned = false;
+        cell->is_covered = cell->has_alias = false;
         if (has_fewer_locks && cell->is_bound && region_find(directory, cell->name))
             remove_from_index(cells, index);
     }
@@ -244,12 +244,12 @@ static void apply_entries(struct lock_cells *cells)
          entry++) {
         if (!has_fewer_locks && entry->state == REGION_IN_USE)
             remove_from_index(cells, *find_link(cells, entry->info.name));
-        if (!region_is_pin_of(&entry->info, &cells->table))
+        if (!region_is_alias_of(&entry->info, &cells->table))
             continue;
         uint32_t index = index_of(cells, entry->info.address);
         remove_from_index(cells, index);
         cells->cell[index].is_covered = true;
-        cells->cell[index].is_pinned = entry->state == REGION_IN_USE;
+        cells->cell[index].has_alias = entry->state == REGION_IN_USE;
     }
 }
 
@@ -355,7 +355,7 @@ bool cells_describe(const struct lock_cells *cells, uint64_t address, struct loc
     if (address - cells->table.address >= cells->table.bytes || address % LOCK_CELL_BYTES >= LOCK_REGION_BYTES)
         return false;
     const struct cell *cell = &cells->cell[index_of(cells, address)];
-    *info = (struct lock_cell_info){cell->name, cell->is_bound && !cell->is_watch_only, cell->is_pinned};
+    *info = (struct lock_cell_info){cell->name, cell->is_bound && !cell->is_watch_only, cell->has_alias};
     return true;
 }
 
@@ -559,17 +559,17 @@ enum bind_result cells_bind(struct lock_cells *cells, uint32_t writer, const str
     return result;
 }
 
-enum segment_outcome cells_pin(struct lock_cells *cells, uint32_t writer, uint64_t address, uint32_t slot,
-                               bool is_guest)
+enum segment_outcome cells_create_alias(struct lock_cells *cells, uint32_t writer, uint64_t address, uint32_t slot,
+                                        bool is_guest)
 {
     struct region_header header = cells->directory.header;
     struct region_entry entry = cells_get_entry(cells, address);
     uint8_t header_bytes[REGION_HEADER_BYTES], entry_bytes[REGION_ENTRY_BYTES];
-    const uint8_t marked = (uint8_t)entry.info.name[0] | LOCK_CELL_PINNED;
+    const uint8_t marked = (uint8_t)entry.info.name[0] | LOCK_CELL_ALIASED;
     entry.info.id = header.next_id++;
     entry.info.created_ns = clock_utc_ns();
     if (is_guest)
-        entry.info.alignment = LOCK_GUEST_PIN_ALIGNMENT;
+        entry.info.alignment = LOCK_GUEST_ALIAS_ALIGNMENT;
     header.generation++;
     header.used = slot < header.used ? header.used : slot + 1;
     region_header_encode(&header, header_bytes);
@@ -583,7 +583,7 @@ enum segment_outcome cells_pin(struct lock_cells *cells, uint32_t writer, uint64
     if (outcome != SEGMENT_DONE)
         return outcome;
     remove_from_index(cells, index_of(cells, address));
-    cells->cell[index_of(cells, address)].is_pinned = true;
+    cells->cell[index_of(cells, address)].has_alias = true;
     return SEGMENT_DONE;
 }
 

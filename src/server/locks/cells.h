@@ -59,7 +59,7 @@ bool cells_keep_all_names(const struct lock_cells *cells);
 struct lock_cell_info {
     const char *name; /* borrowed; empty if the cell has never had one */
     bool is_bound;    /* The name has this cell, and no directory entry. */
-    bool is_pinned;   /* A region in use covers the lock words. */
+    bool has_alias;   /* A region in use covers the lock words. */
 };
 
 /** Describes the cell whose lock words include `address`. Returns false if there is none. Needs no restore gate. */
@@ -103,7 +103,7 @@ void cells_announce(struct lock_cells *cells, const char *name);
 struct region_entry cells_get_entry(const struct lock_cells *cells, uint64_t address);
 
 /** Gives the bound cell at `address` a directory entry in a free slot. Returns BUSY if the directory has changed. */
-MUST_CHECK enum segment_outcome cells_pin(struct lock_cells *cells, uint32_t writer, uint64_t address, uint32_t slot,
-                                          bool is_guest);
+MUST_CHECK enum segment_outcome cells_create_alias(struct lock_cells *cells, uint32_t writer, uint64_t address,
+                                                   uint32_t slot, bool is_guest);
 
 #endif

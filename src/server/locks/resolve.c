@@ -166,7 +166,7 @@ enum mcomp_status lock_check_address(struct lock_cells *cells, const struct exec
     bool is_visible = is_cell && lock_rights_allow(rights, false, cell.name, word_at(address));
     if (is_visible && !lock_rights_allow(rights, request->op != WIRE_OP_HOLDERS, cell.name, word_at(address)))
         return rights_deny_name(rights, true, "change", cell.name, err);
-    if (is_visible && (!is_new_take || cell.is_pinned || (cell.is_bound && cells_keep_all_names(cells)))) {
+    if (is_visible && (!is_new_take || cell.has_alias || (cell.is_bound && cells_keep_all_names(cells)))) {
         const struct lock_binding binding = describe_binding(caller, cell.name, request->op == WIRE_OP_HOLDERS);
         bool is_charged = !cell.is_bound || request->op == WIRE_OP_RELEASE || cells_charge(cells, &binding, address);
         /* A lock that was granted before a restart can always be reclaimed. */

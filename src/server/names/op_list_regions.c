@@ -144,7 +144,7 @@ static void select_entries(const struct region_directory *directory, struct regi
         slot->entry = entry;
         slot->is_selected |= entry->info.address < span.to && span.from < end;
         slot->overlaps = entry->info.address < covered || (i + 1 < directory->count && entry[1].info.address < end);
-        covered = end > covered && !region_is_lock_table(&entry->info) ? end : covered; /* it contains its pins */
+        covered = end > covered && !region_is_lock_table(&entry->info) ? end : covered; /* it contains its aliases */
     }
 }
 

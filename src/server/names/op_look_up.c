@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** LookUp: finds a name in the region directory or, while the directory's node is down, in this node's name table. */
 #include "core/regions/lock_table.h"
-#include "server/locks/pins.h"
+#include "server/locks/aliases.h"
 #include "server/names/local_directory.h"
 #include "server/names/name_fetcher.h"
 #include "server/request/execute.h"
@@ -89,7 +89,7 @@ static enum execute_result search_directory(struct lookup *lookup, const struct 
     struct err damage = {0};
     enum segment_outcome outcome;
     if (lookup->name[0] &&
-        (outcome = lock_pins_open(lookup->executor, lookup->rights, lookup->name, &lookup->err)) != SEGMENT_DONE)
+        (outcome = lock_aliases_open(lookup->executor, lookup->rights, lookup->name, &lookup->err)) != SEGMENT_DONE)
         return outcome == SEGMENT_UNDONE ? reply_fail(node, request, reply, lookup->err.code, lookup->err.text)
                                          : reply_defer(reply, outcome);
     do {
@@ -104,7 +104,7 @@ static enum execute_result search_directory(struct lookup *lookup, const struct 
             outcome = SEGMENT_UNDONE;
         directory_image_release(image);
         if (outcome == SEGMENT_DONE)
-            outcome = lock_pins_list(lookup->executor, lookup->rights, lookup->name, header, &listing);
+            outcome = lock_aliases_list(lookup->executor, lookup->rights, lookup->name, header, &listing);
         if (outcome == SEGMENT_DONE && !collect_matches(lookup, &listing))
             outcome = SEGMENT_UNDONE;
         region_listing_free(&listing);

@@ -39,7 +39,7 @@ struct quota_usage quota_get_usage(const struct config_user *user, const struct 
     const struct region_entry *table = region_find(directory, LOCK_TABLE_NAME);
     for (size_t i = 0; i < directory->count; i++) {
         const struct mcomp_region_info *info = &directory->entries[i].info;
-        if (!patterns_match(&user->names, info->name) || (table && region_is_guest_pin_of(info, &table->info)))
+        if (!patterns_match(&user->names, info->name) || (table && region_is_guest_alias_of(info, &table->info)))
             continue;
         if (__builtin_add_overflow(usage.bytes, quota_round_up(info->bytes), &usage.bytes))
             usage.bytes = PAGE_MASK;

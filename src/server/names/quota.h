@@ -3,7 +3,7 @@
  *
  *  Usage is summed from the directory each time, so there is no counter that could drift. A check holds if the change
  *  is then written under a compare of that directory's header. A region counts for each user whose `names` match it,
- *  also while it is dropped but not yet zeroed. Guest pins (core/regions/lock_table.h) count for nobody. */
+ *  also while it is dropped but not yet zeroed. Guest aliases (core/regions/lock_table.h) count for nobody. */
 #ifndef SERVER_NAMES_QUOTA_H
 #define SERVER_NAMES_QUOTA_H
 

@@ -103,7 +103,7 @@ class Rivals(unittest.TestCase):
         holder.receive()
 
     def take_new_names(self) -> None:
-        """Takes locks that are in a cell, in a pin, in a region, and wherever a race puts them."""
+        """Takes locks that are in a cell, in an alias, in a region, and wherever a race puts them."""
         new, old = self.rivals[:2], self.rivals[2:]
         for first, later in [(new, []), (new, []), (new, old), (old, new), *[(self.rivals, [])] * 4]:
             name = f"lock-{len(self.grants)}"
@@ -197,11 +197,14 @@ class Rivals(unittest.TestCase):
             grid = self.enterContext(Grid(nodes=nodes, segment_size=size, snapd=True))
             grid.mcomp("snapshot", "restore", "--yes", file)
             self.connect(grid)
-            pin, cell = list(self.grants)[-14], list(self.grants)[-16]  # as take_new_names() left them in the snapshot
-            for name in (pin, cell):
+            alias, cell = (
+                list(self.grants)[-14],
+                list(self.grants)[-16],
+            )  # as take_new_names() left them in the snapshot
+            for name in (alias, cell):
                 self.assertTrue(self.compete(name, self.rivals[2:]))
             self.reuse_all_cells()
-            for name in (pin, cell):
+            for name in (alias, cell):
                 self.assertTrue(self.fence_passes(self.grants[name][-1]))
                 self.release(name)
             self.take_all_again()

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "server/locks/pins.h"
+#include "server/locks/aliases.h"
 
 #include <stdlib.h>
 
@@ -12,10 +12,10 @@
 #include "server/names/region_rules.h"
 
 #define LISTED_ID_BASE (UINT64_C(1) << 48) /* Above the id of any region. */
-#define GUEST_PINS_DIVISOR 4u              /* Guest pins may take this fraction of the directory. */
+#define GUEST_ALIASES_DIVISOR 4u           /* Guest aliases may take this fraction of the directory. */
 
 /** The arguments of one call. */
-struct pin_call {
+struct alias_call {
     const struct executor *executor;
     const struct rights *rights;
     const struct wire_txn *txn;
@@ -27,8 +27,8 @@ struct pin_call {
 };
 
 /** Runs `action` under the lock service's mutex. Never returns BUSY on a worker. */
-static enum segment_outcome run(struct pin_call *call,
-                                enum segment_outcome (*action)(struct lock_cells *cells, struct pin_call *call))
+static enum segment_outcome run(struct alias_call *call,
+                                enum segment_outcome (*action)(struct lock_cells *cells, struct alias_call *call))
 {
     struct lock_cells *cells = call->executor->node->lock_cells;
     enum segment_outcome outcome;
@@ -54,13 +54,13 @@ static bool is_guest(const struct rights *rights, const char *name)
     return false;
 }
 
-static enum mcomp_status check_guest_pins(const struct region_directory *directory, struct err *err)
+static enum mcomp_status check_guest_aliases(const struct region_directory *directory, struct err *err)
 {
     const struct region_entry *table = region_find(directory, LOCK_TABLE_NAME);
     unsigned count = 0;
     for (size_t i = 0; i < directory->count; i++)
-        count += region_is_guest_pin_of(&directory->entries[i].info, &table->info);
-    if (count < directory->header.slots / GUEST_PINS_DIVISOR)
+        count += region_is_guest_alias_of(&directory->entries[i].info, &table->info);
+    if (count < directory->header.slots / GUEST_ALIASES_DIVISOR)
         return MCOMP_OK;
     return err_set(err, MCOMP_FAILED_PRECONDITION,
                    "%u locks of other users have been opened as regions, which is the maximum: drop some of these "
@@ -69,7 +69,7 @@ static enum mcomp_status check_guest_pins(const struct region_directory *directo
 }
 
 /** Checks that the name may take a slot, under the rules for a new region. */
-static enum mcomp_status check_room(const struct pin_call *call, const struct region_directory *directory,
+static enum mcomp_status check_room(const struct alias_call *call, const struct region_directory *directory,
                                     const char *name, uint32_t slot)
 {
     const struct rights *rights = call->rights;
@@ -82,18 +82,18 @@ static enum mcomp_status check_room(const struct pin_call *call, const struct re
     if (region_rules_check_slot(rights, directory->header.slots, slot, call->err) != MCOMP_OK)
         return call->err->code;
     if (is_guest(rights, name))
-        return check_guest_pins(directory, call->err);
+        return check_guest_aliases(directory, call->err);
     return quota_check(rights->config->user, rights->config->users, rights->user, directory, name,
                        quota_count_new_regions(LOCK_REGION_BYTES, 1), call->err);
 }
 
-static enum segment_outcome pin(struct lock_cells *cells, const struct pin_call *call, const char *name,
-                                uint64_t address)
+static enum segment_outcome create_alias(struct lock_cells *cells, const struct alias_call *call, const char *name,
+                                         uint64_t address)
 {
     const struct region_directory *directory = cells_get_directory(cells);
     uint32_t slot = region_find_free_slot(directory);
     if (check_room(call, directory, name, slot) == MCOMP_OK)
-        return cells_pin(cells, call->executor->writer, address, slot, is_guest(call->rights, name));
+        return cells_create_alias(cells, call->executor->writer, address, slot, is_guest(call->rights, name));
     (void)err_wrap(call->err, MCOMP_FAILED_PRECONDITION, "cannot use the lock %s as a region", name);
     return SEGMENT_UNDONE;
 }
@@ -138,7 +138,7 @@ static enum mcomp_status check_no_stranded_table(const struct lock_cells *cells,
     return MCOMP_OK;
 }
 
-static enum segment_outcome guard_entries(struct lock_cells *cells, struct pin_call *call)
+static enum segment_outcome guard_entries(struct lock_cells *cells, struct alias_call *call)
 {
     const struct region_directory *directory = cells_get_directory(cells);
     if (!cells_have_header(cells, call->expected_header)) {
@@ -162,47 +162,48 @@ static enum segment_outcome guard_entries(struct lock_cells *cells, struct pin_c
         if (outcome != SEGMENT_DONE)
             return outcome;
         if (address)
-            return pin(cells, call, entry.info.name, address);
+            return create_alias(cells, call, entry.info.name, address);
         cells_announce(cells, entry.info.name);
     }
     return SEGMENT_DONE;
 }
 
-enum segment_outcome lock_pins_guard(const struct executor *executor, const struct wire_txn *txn, struct err *err)
+enum segment_outcome lock_aliases_guard(const struct executor *executor, const struct wire_txn *txn, struct err *err)
 {
     uint64_t header = executor->node->base + executor->node->size - REGION_PAGE_BYTES;
     for (uint32_t i = 0; i < txn->item_count; i++) {
         const struct txn_item *item = &txn->items[i];
         if (item->address == header && item->kind == TXN_ITEM_COMPARE && item->length == REGION_HEADER_BYTES)
-            return run(&(struct pin_call){.executor = executor, .txn = txn, .expected_header = item->data, .err = err},
-                       guard_entries);
+            return run(
+                &(struct alias_call){.executor = executor, .txn = txn, .expected_header = item->data, .err = err},
+                guard_entries);
     }
     return SEGMENT_DONE;
 }
 
 /* ---- lookups ---- */
 
-static bool is_allowed(const struct pin_call *call, bool write, const char *name, uint64_t address)
+static bool is_allowed(const struct alias_call *call, bool write, const char *name, uint64_t address)
 {
     return lock_rights_allow(call->rights, write, name, (struct region_span){address, address + LOCK_CELL_BYTES});
 }
 
-static enum segment_outcome open_name(struct lock_cells *cells, struct pin_call *call)
+static enum segment_outcome open_name(struct lock_cells *cells, struct alias_call *call)
 {
     uint64_t address;
     enum segment_outcome outcome = cells_find(cells, call->name, &address);
     return outcome == SEGMENT_DONE && address && is_allowed(call, true, call->name, address)
-               ? pin(cells, call, call->name, address)
+               ? create_alias(cells, call, call->name, address)
                : outcome;
 }
 
-enum segment_outcome lock_pins_open(const struct executor *executor, const struct rights *rights, const char *name,
-                                    struct err *err)
+enum segment_outcome lock_aliases_open(const struct executor *executor, const struct rights *rights, const char *name,
+                                       struct err *err)
 {
-    return run(&(struct pin_call){.executor = executor, .rights = rights, .name = name, .err = err}, open_name);
+    return run(&(struct alias_call){.executor = executor, .rights = rights, .name = name, .err = err}, open_name);
 }
 
-static enum segment_outcome list_names(struct lock_cells *cells, struct pin_call *call)
+static enum segment_outcome list_names(struct lock_cells *cells, struct alias_call *call)
 {
     struct region_listing *listing = call->listing;
     struct region_span table;
@@ -244,17 +245,17 @@ static int compare_addresses(const void *a, const void *b)
     return left < right ? -1 : left > right;
 }
 
-enum segment_outcome lock_pins_list(const struct executor *executor, const struct rights *rights, const char *name,
-                                    const uint8_t header[REGION_HEADER_BYTES], struct region_listing *listing)
+enum segment_outcome lock_aliases_list(const struct executor *executor, const struct rights *rights, const char *name,
+                                       const uint8_t header[REGION_HEADER_BYTES], struct region_listing *listing)
 {
     struct err ignored;
     size_t sorted_count = listing->count;
-    struct pin_call call = {.executor = executor,
-                            .rights = rights,
-                            .expected_header = header,
-                            .name = name,
-                            .listing = listing,
-                            .err = &ignored};
+    struct alias_call call = {.executor = executor,
+                              .rights = rights,
+                              .expected_header = header,
+                              .name = name,
+                              .listing = listing,
+                              .err = &ignored};
     enum segment_outcome outcome = run(&call, list_names);
     if (listing->count > sorted_count)
         qsort(listing->region, listing->count, sizeof *listing->region, compare_addresses);
