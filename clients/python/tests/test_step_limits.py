@@ -86,7 +86,7 @@ class Threads(unittest.TestCase):
             self.result(one.put(str(number), number))
         # each request appears to take a tenth of the timeout
         clock = mock.Mock(monotonic=itertools.count(0, PATIENCE_S / 10).__next__)
-        with mock.patch("mcomp._data.regions.time", clock), mock.patch.object(grid, "_run", wraps=grid._run) as run:
+        with mock.patch("mcomp._data.driver.time", clock), mock.patch.object(grid, "_run", wraps=grid._run) as run:
             self.result(one.clear())
         self.assertGreater(min(call.args[1] for call in run.call_args_list), PATIENCE_S / 2)
         self.assertEqual([self.result(one.get(str(number))) for number in range(30)], [None] * 30)

@@ -67,6 +67,9 @@ RETRIED = {
 # A kept record warns where its values differ from those of 0.5.
 WARNED = {"for one in caught], [])": 'for one in caught if "shows the new values" not in str(one.message)], [])'}
 
+# The clock that one test of every release replaces.
+MOVED_IN_0_8 = {"mcomp._data.regions.time": "mcomp._data.driver.time"}
+
 REPLACEMENTS = {
     "0.3": NOW_ACCEPTED | RENAMED,
     "0.4": NOW_ACCEPTED | RENAMED_SINCE_0_4,
@@ -87,7 +90,7 @@ class Python(ReleasedTests, unittest.TestCase):
         shutil.copytree(TOP / "clients" / "python" / "mcomp", client / "mcomp")
         for path in client.glob("tests/test_*.py"):
             source = path.read_text(encoding="utf-8")
-            for old, new in REPLACEMENTS[release].items():
+            for old, new in (REPLACEMENTS[release] | MOVED_IN_0_8).items():
                 source = source.replace(old, new)
             source += "".join(
                 f"{name.partition('.')[2]} = None\n" for name in names if name.startswith(f"{path.stem}.")

@@ -17,7 +17,7 @@ from .._base.portable import call_after_fork
 from .._base.threads import GreenletHandle, has_gevent
 from .._base.units import Duration
 from .._conn.line_locks import LineLocks
-from .._data import regions
+from .._data import driver
 from .._structures import shutdown
 from .._structures.job_sources import Source, Watchable
 from .._structures.jobs import Job, Queue
@@ -148,7 +148,7 @@ class _Loop(BaseLoop):
 
     def _examine(self, group: Watchable) -> None:
         with group.tolerate_outage():
-            regions.run(group.wait_for_job(0), self._run, group.timeout, for_all=True)
+            driver.run(group.wait_for_job(0), self._run, group.timeout, for_all=True)
         if group.is_down:
             self.selector.spread_outage(group)
 
@@ -169,7 +169,7 @@ class _Loop(BaseLoop):
         )
         lease = self.lease = Lease(source.steps)
         try:
-            found = regions.run(
+            found = driver.run(
                 source.steps.take(wait),
                 lambda call, left: self._run(lease.track(call), left),
                 wait + timeout,

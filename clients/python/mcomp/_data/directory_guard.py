@@ -5,7 +5,9 @@ from __future__ import annotations
 
 from ..config import Config
 from ..errors import Error, FailedPrecondition, NotFound
-from .regions import PAGE_BYTES, SCAN_BYTES, ZEROS, Steps, default_directory_pages, load
+from .allocator import SCAN_BYTES, ZEROS
+from .driver import Steps
+from .regions import PAGE_BYTES, default_directory_pages, load
 
 
 class DirectoryGuard:

@@ -21,7 +21,8 @@ from ..errors import Aborted, CompareFailed, NotFound, Status, TimedOut, make_er
 from . import calls
 from .calls import Call, Items, Swap, move, multi, read, status
 from .region_requests import check_visible
-from .regions import RegionInfo, Steps, look_up, search
+from .driver import Steps
+from .regions import RegionInfo, look_up, search
 from .retries import NO_RETRIES
 
 if TYPE_CHECKING:

@@ -12,7 +12,8 @@ from ..config import Config
 from ..errors import Error
 from . import regions
 from .calls import multi
-from .regions import RegionInfo, Steps
+from .driver import Steps
+from .regions import RegionInfo
 
 _ATTEMPTS = 4
 

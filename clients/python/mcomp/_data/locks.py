@@ -18,6 +18,7 @@ from .._txn.plan import check_word
 from ..config import Config, _size
 from ..errors import AlreadyExists, InvalidArgument, NotFound, PermissionDenied, ResourceExhausted
 from . import region_requests, strict_names
+from . import driver
 from . import regions as named
 from .calls import Call, result
 
@@ -187,7 +188,7 @@ def check_lock(config: Config, address: int) -> int:
     return address
 
 
-def resolve_address(options: Options, target: str | int) -> named.Steps[int]:
+def resolve_address(options: Options, target: str | int) -> driver.Steps[int]:
     """Resolves an address, a name or NAME+OFFSET to the address of a lock. Creates the region if it does not exist."""
     config = options.config
     if isinstance(target, bool):

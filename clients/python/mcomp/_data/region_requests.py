@@ -2,7 +2,7 @@
 """Opens, creates, grows and drops regions as a user of a grid.
 
 The directory's node makes each change. If it is of an earlier release, the client changes the directory itself
-(regions.py).
+(allocator.py).
 """
 
 from __future__ import annotations
@@ -16,9 +16,10 @@ from .._base import names, wire
 from .._base.hooks import logger
 from .._conn.ops import NodeOp, Piece
 from ..errors import AlreadyExists, Error, InvalidArgument, NotFound, Status
-from . import regions
+from . import allocator, regions
 from .calls import Call, result
-from .regions import RegionInfo, Steps
+from .driver import Steps
+from .regions import RegionInfo
 from .retries import NO_RETRIES
 
 if TYPE_CHECKING:
@@ -98,7 +99,7 @@ def send_create(options: Options, fields: dict[str, Any]) -> Steps[tuple[RegionI
 def create(options: Options, spec: RegionInfo, node: int | None, exist_ok: bool) -> Steps[RegionInfo]:
     """Creates a region or, with `exist_ok`, returns a matching one."""
     config = options.config
-    yield from regions.check_node(config, node)
+    yield from allocator.check_node(config, node)
     fields = {
         "name": names.encode(spec.name),
         "length": spec.length,
@@ -115,12 +116,12 @@ def create(options: Options, spec: RegionInfo, node: int | None, exist_ok: bool)
     while True:
         # looking first needs no right to create
         infos = (yield from regions.list_regions(config, spec.name, regions.any_node(config))) if exist_ok else []
-        existing = regions.find_existing(infos, spec, True)
+        existing = allocator.find_existing(infos, spec, True)
         if existing is not None:
             return existing
         try:
             created = yield from send_create(options, fields)
-            return created[0] if created else (yield from regions.create(config, spec, node, exist_ok))
+            return created[0] if created else (yield from allocator.create(config, spec, node, exist_ok))
         except AlreadyExists:
             if not exist_ok or all(
                 info.name != spec.name for info in (yield from regions.list_regions(config, spec.name))
@@ -150,7 +151,7 @@ def grow(options: Options, name: str, length: int) -> Steps[RegionInfo]:
             yield from _send(options, wire.GROW_REGION, {"region": region_key(info), "length": length}, length)
         ) is not None:
             return (yield from regions.look_up(options.config, name))
-    return (yield from regions.grow(options.config, name, length))
+    return (yield from allocator.grow(options.config, name, length))
 
 
 def drop(options: Options, name: str) -> Steps[None]:
@@ -160,7 +161,7 @@ def drop(options: Options, name: str) -> Steps[None]:
     name = regions.check_name(name)
     try:
         if not (yield from _drop_parts(options, name, "region")):
-            yield from regions.drop(options.config, name)
+            yield from allocator.drop(options.config, name)
     finally:
         options.near_caches.invalidate(name)
 

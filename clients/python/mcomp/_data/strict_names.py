@@ -12,7 +12,8 @@ from .._base.hooks import report_warning
 from ..config import _size
 from ..errors import InvalidArgument
 from .lookup_request import send_look_up
-from .regions import Steps, any_node
+from .driver import Steps
+from .regions import any_node
 
 if TYPE_CHECKING:
     from .._client.options import Options

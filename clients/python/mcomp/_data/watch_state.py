@@ -24,7 +24,8 @@ from .epochs import confirm
 
 if TYPE_CHECKING:
     from .._conn.engine import Engine
-    from .regions import RegionBase, Steps
+    from .driver import Steps
+    from .regions import RegionBase
 
 WATCH_BYTES_MAX = 16 << 20
 PART_PAGES = 1024

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Iterable
 from typing import TYPE_CHECKING, Any
 
 from .._base.units import Duration, Size, to_seconds
-from .._data import regions
+from .._data import driver
 from ..errors import Closed, Error
 from .jobs import BaseJob, is_exit, recover_take
 from .leases import DONE, Ending, Lease
@@ -228,7 +228,7 @@ class AsyncQueue:
 
     async def _take_once(self, lease: Lease, wait: float, timeout: float) -> AsyncJob | None:
         grid = self._grid
-        found = await regions.run_async(
+        found = await driver.run_async(
             self._steps.take(wait),
             lambda call, left: grid._run(lease.track(call), left),
             wait + timeout if wait else timeout,

@@ -10,7 +10,7 @@ from typing import Any
 from .._base.portable import boot_time
 from .._base.units import Duration, Size, to_bytes, to_seconds
 from .._data.near_cache import NearCache, NearCacheStats, Reading
-from .._data.regions import Steps
+from .._data.driver import Steps
 from ..errors import InvalidArgument, KeyNotFound
 from . import batches
 from .aio_dicts import AsyncDictionary

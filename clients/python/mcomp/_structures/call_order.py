@@ -15,9 +15,9 @@ from typing import Any, Literal, NamedTuple, TypeVar
 from .._base import wire
 from .._base.units import DefaultTimeout
 from .._conn.window import Windows
-from .._data import regions
+from .._data import driver
 from .._data.calls import Call
-from .._data.regions import Steps
+from .._data.driver import Steps
 from ..errors import Error, TimedOut
 from .parts import STEPS_MAX, Structure, pack_step
 from .values import SHORT_BYTES_MAX
@@ -152,7 +152,7 @@ class CallOrder:
         return windows.run(
             windows.get(self.structure.region),
             grid._options.timeout if timeout is None else timeout,
-            lambda left: regions.run_async(steps, execute or grid._run, left, for_all),
+            lambda left: driver.run_async(steps, execute or grid._run, left, for_all),
             lambda: self._split(key),
         )
 
@@ -176,7 +176,7 @@ class CallOrder:
             else:  # the same, but faster
                 window.free -= 1
                 try:
-                    found = await regions.run_async(steps, self.grid._run, timeout, True)
+                    found = await driver.run_async(steps, self.grid._run, timeout, True)
                 except BaseException as error:
                     windows.leave(window, error)
                     raise

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from .._base import wire
-from .._data.regions import Steps
+from .._data.driver import Steps
 from ..errors import Error, NotFound, PermissionDenied, Status
 from . import waits
 from .job_messages import pack_select

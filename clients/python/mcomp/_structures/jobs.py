@@ -12,8 +12,8 @@ from typing import Any
 
 from .._base.hooks import logger, report_exception, warn_once
 from .._base.units import Duration, Size, to_seconds
-from .._data import regions
-from .._data.regions import Steps
+from .._data import driver
+from .._data.driver import Steps
 from ..errors import Error, FailedPrecondition
 from .leases import DONE, UNUSED, Ending, Lease, is_failure
 from .queue_ops import (
@@ -344,7 +344,7 @@ class Queue:
 
     def _take_once(self, lease: Lease, wait: float) -> Job | None:
         grid = self._grid
-        found = regions.run(
+        found = driver.run(
             self._steps.take(wait),
             lambda call, timeout: grid._run(lease.track(call), timeout),
             grid._options.timeout_after(wait),

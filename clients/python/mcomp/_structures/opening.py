@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Any
 from .._base import names
 from .._data import regions
 from .._data.lookup_request import send_look_up
-from .._data.regions import RegionInfo, Steps
+from .._data.driver import Steps
+from .._data.regions import RegionInfo
 from ..errors import DataLoss, FailedPrecondition, NotFound, PermissionDenied
 from .layout import Layout, PartLocation, equal_range, list_split_parts, toggle_id
 from .placement import create_region

@@ -18,7 +18,7 @@ from .._base.hooks import warn_once
 from .._base.units import Duration, Size, to_bytes, to_seconds, warn_unless_integer
 from .._data import region_requests, regions, strict_names
 from .._data.calls import result, run_plan
-from .._data.regions import Steps
+from .._data.driver import Steps
 from .._txn.coordinator import Reason, Says
 from .._txn.plan import Plan, Share
 from .._data.retries import NO_RETRIES

@@ -8,9 +8,10 @@ import zlib
 from typing import TYPE_CHECKING, Any
 
 from .._base import names, wire
-from .._data import region_requests, regions
+from .._data import allocator, region_requests, regions
 from .._data.growth import refresh_nodes
-from .._data.regions import Directory, RegionInfo, Steps
+from .._data.driver import Steps
+from .._data.regions import Directory, RegionInfo
 from .._data.retries import NO_RETRIES
 from ..errors import (
     Aborted,
@@ -138,14 +139,14 @@ def _place_region(
             break
         # added nodes come last, since older clients cannot use them
         node = (first + attempt) % config.nodes if attempt < config.nodes else attempt
-        directory = yield from regions.load_or_create(config)
+        directory = yield from allocator.load_or_create(config)
         yield from _check_node_support(node)
         for length, alignment, expected in _list_choices(structure, directory, node):
             spec = regions.region_spec(config, name, length, None, None, alignment, node, None)
             try:
                 return (
                     yield from run_in_turn(
-                        ("create", id(structure.grid)), regions.create(config, spec, node, False, parent)
+                        ("create", id(structure.grid)), allocator.create(config, spec, node, False, parent)
                     )
                 ), expected
             except ResourceExhausted as error:

@@ -12,7 +12,8 @@ from typing import Any, NamedTuple, Union
 
 from .._base import wire
 from .._base.units import Duration, Size, to_seconds, warn_unless_integer
-from .._data.regions import JOBS_PREFIX, Steps
+from .._data.driver import Steps
+from .._data.regions import JOBS_PREFIX
 from ..errors import Error, FailedPrecondition, InvalidArgument, StepRefused
 from .job_messages import pack_change, pack_put, pack_take
 from .layout import Layout

@@ -9,7 +9,8 @@ from .._base import wire
 from .._conn.ops import NO_EPOCHS, Epochs, NodeOp, Question
 from .._data.calls import Call, result
 from .._data.epochs import are_stale, confirm
-from .._data.regions import RegionBase, RegionInfo, Steps
+from .._data.driver import Steps
+from .._data.regions import RegionBase, RegionInfo
 from .._data.retries import NO_RETRIES
 from ..errors import Aborted, Error, NotFound, OutOfRange, Status, make_error
 from .layout import PartLocation

@@ -9,7 +9,7 @@ import threading
 from typing import Any, TypeVar
 
 from .._base.hooks import report_exception, warn_once
-from .._data.regions import Steps
+from .._data.driver import Steps
 from ..errors import Closed, Error
 from .queue_ops import QueueOps
 from .waits import OUTAGE, Wait

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, Callable, TypeVar
 
 from .._base.portable import call_after_fork
 from .._data.calls import Call, result
-from .._data.regions import Steps
+from .._data.driver import Steps
 from .._data.retries import SleepOp
 from ..errors import Closed, Error
 from .waits import OUTAGE, Missing

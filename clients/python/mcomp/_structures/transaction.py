@@ -13,7 +13,7 @@ from .._base.units import Duration
 from .._data import calls
 from .._data.calls import Committed
 from .._data.epochs import execute
-from .._data.regions import Steps
+from .._data.driver import Steps
 from .._txn.coordinator import Reason, Says
 from .._txn.plan import Item, Plan, Share, compare_failed
 from .._data.retries import NO_RETRIES
