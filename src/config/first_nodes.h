@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Reads mcomp.cfg as it was before its last added_node sections were appended. */
+/** Compares versions of mcomp.cfg that have different nodes. */
 #ifndef CONFIG_FIRST_NODES_H
 #define CONFIG_FIRST_NODES_H
 
@@ -8,5 +8,8 @@
 /** Like config_load(), but ignores the added nodes from number `nodes` on, in the hashes too. */
 MUST_CHECK enum mcomp_status config_load_first_nodes(struct config *config, const char *path, uint32_t nodes,
                                                      struct err *err);
+
+/** Like config_print(), but omits the tables of nodes. */
+void config_print_without_nodes(const struct config *config, FILE *out);
 
 #endif

@@ -5,6 +5,7 @@
 #include "base/crc32c.h"
 #include "base/units.h"
 #include "config/addresses.h"
+#include "config/first_nodes.h"
 #include "config/internal.h"
 #include "config/patterns.h"
 
@@ -204,7 +205,7 @@ static bool is_hashed(const struct config *config, const struct reading *reading
 }
 
 /** Prints only the keys that count in the hashes, or all keys if `reading` is NULL. */
-static void print(const struct config *config, const struct reading *reading, FILE *out)
+static void print_settings(const struct config *config, const struct reading *reading, FILE *out)
 {
     int name_bytes = reading || config->copies < 2 ? 24 : 27; /* hashes depend on it */
     fprintf(out, "%-*s %s\n", name_bytes, "file", config->path);
@@ -223,6 +224,11 @@ static void print(const struct config *config, const struct reading *reading, FI
     fprintf(out, "%-*s ", name_bytes, "whole grid");
     print_bytes(out, config->segment_size * config_listed_nodes(config));
     fprintf(out, "\n");
+}
+
+static void print(const struct config *config, const struct reading *reading, FILE *out)
+{
+    print_settings(config, reading, out);
     print_nodes(config, out);
     if (config->copies > 1 && (!reading || reading_find(reading, schema_find_key(SECTION_ROOT, "copies"))))
         print_seconds(config, out);
@@ -234,6 +240,12 @@ static void print(const struct config *config, const struct reading *reading, FI
 void config_print(const struct config *config, FILE *out)
 {
     print(config, NULL, out);
+}
+
+void config_print_without_nodes(const struct config *config, FILE *out)
+{
+    print_settings(config, NULL, out);
+    print_users(config, out);
 }
 
 /** 0: out of memory. */
