@@ -42,3 +42,15 @@ enum reason reason_of_error(const struct mcomp *grid, uint32_t node, const struc
 {
     return error->status == MCOMP_OK ? REASON_NONE : reason_resolve(grid->connect_reasons[node], error->text);
 }
+
+bool reason_names_region(const char *problem, const char *region)
+{
+    size_t length = strlen(region);
+    return strncmp(problem, region, length) == 0 && problem[length] == ':' && problem[length + 1] == ' ';
+}
+
+bool reason_find_revoked_serial(const char *text, char serial[CONFIG_SERIAL_BYTES])
+{
+    const char *subject = strstr(text, "the certificate ");
+    return subject && strstr(subject, " was revoked") && sscanf(subject, "the certificate %64[0-9a-f]", serial) == 1;
+}

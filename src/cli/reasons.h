@@ -4,6 +4,7 @@
 #define CLI_REASONS_H
 
 #include "base/reason.h"
+#include "config/config.h"
 #include "mcomp.h"
 
 /** Returns `code`, which came with `text`. Servers before 0.8 send 0, and then the code is derived from the text. */
@@ -11,5 +12,11 @@ enum reason reason_resolve(uint32_t code, const char *text);
 
 /** Returns the reason for `error`, with which a call to `node` has just failed, if no connection could be opened. */
 enum reason reason_of_error(const struct mcomp *grid, uint32_t node, const struct mcomp_error *error);
+
+/** Returns true if a MigrationStatus.problem is about this region. The name has no field of its own. */
+bool reason_names_region(const char *problem, const char *region);
+
+/** Returns true and sets `serial` if a server's error reports a revoked certificate. */
+bool reason_find_revoked_serial(const char *text, char serial[CONFIG_SERIAL_BYTES]);
 
 #endif

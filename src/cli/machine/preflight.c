@@ -6,6 +6,7 @@
 #include "base/crc32c.h"
 #include "base/parallel.h"
 #include "cli/admin/node_keys.h"
+#include "cli/reasons.h"
 #include "client/call.h"
 #include "client/handle.h"
 #include "config/access_hash.h"
@@ -128,9 +129,7 @@ static enum mcomp_status check_access(const struct preflight *state, const struc
 static enum mcomp_status check_refusal(const char *problem, const struct config *config, struct err *err)
 {
     char serial[CONFIG_SERIAL_BYTES];
-    const char *subject = strstr(problem, "the certificate ");
-    if (subject && strstr(subject, " was revoked") && sscanf(subject, "the certificate %64[0-9a-f]", serial) == 1 &&
-        !node_keys_is_shut_out(config, serial))
+    if (reason_find_revoked_serial(problem, serial) && !node_keys_is_shut_out(config, serial))
         return err_set(err, MCOMP_FAILED_PRECONDITION,
                        "%s lacks the running grid's revocation of the certificate %s: use the grid's current file",
                        config->path, serial);

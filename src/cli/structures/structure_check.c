@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/units.h"
+#include "cli/reasons.h"
 #include "cli/inspect/findings.h"
 #include "cli/structures/capacity.h"
 #include "cli/structures/overrun.h"
@@ -85,13 +86,6 @@ static size_t find_first_region(const struct region_directory *directory, const 
     return (size_t)((first ? first : entry) - directory->entries);
 }
 
-/** Returns true if `refusal`, a node's last message that it refused to grow a structure, names this region. */
-static bool is_refusal_of(const char *refusal, const char *region)
-{
-    size_t length = strlen(region);
-    return strncmp(refusal, region, length) == 0 && refusal[length] == ':' && refusal[length + 1] == ' ';
-}
-
 /** Returns true if the part is known to be pinned, so that migration = "full" does not apply to it. */
 static bool read_pin(const struct checker *checker, const struct region_entry *entry)
 {
@@ -127,7 +121,7 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
     bool is_pinned = mode == CONFIG_MIGRATION_FULL && read_pin(checker, entry);
     bool can_split = mode == CONFIG_MIGRATION_FULL && !is_pinned && structure->kind == STRUCTURE_DICTIONARY;
     const struct node_growth *node = &checker->nodes[entry->info.address / directory->segment_bytes];
-    bool has_refused = node->problem[0] != 0, is_named = is_refusal_of(node->problem, entry->info.name);
+    bool has_refused = node->problem[0] != 0, is_named = reason_names_region(node->problem, entry->info.name);
     /* Only the servers know the rights, and whether the last gaps are of use to a split dictionary. Other refusals may
      * be out of date. */
     bool lacks_rights = is_named && node->reason == REASON_OTHER_RIGHTS;

@@ -269,6 +269,7 @@ bool migration_answer_demand(struct migration_shared *shared, enum space_verdict
     if (sets_status) {
         memcpy(current, record->problem, sizeof record->problem);
         shared->status.reason = code;
+        shared->status.problem_offset = record->demand.offset;
     }
     pthread_mutex_unlock(&shared->lock);
     waiting_notify_migration(shared->node->waiting);
@@ -576,12 +577,11 @@ void migration_report_progress(struct migration_shared *shared, uint64_t copied_
     pthread_mutex_unlock(&shared->lock);
 }
 
-void migration_report_reclaimed(struct migration_shared *shared, const char *region, uint64_t bytes)
+void migration_report_reclaimed(struct migration_shared *shared, uint64_t offset, uint64_t bytes)
 {
-    char *problem = shared->status.problem;
     pthread_mutex_lock(&shared->lock);
-    if (strncmp(problem, region, strlen(region)) == 0 && problem[strlen(region)] == ':') /* It is no longer full. */
-        problem[0] = '\0';
+    if (shared->status.problem_offset == offset) /* That part is no longer full. */
+        shared->status.problem[0] = '\0';
     shared->status.message.reclaimed_bytes += bytes;
     pthread_mutex_unlock(&shared->lock);
 }

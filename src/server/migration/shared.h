@@ -192,14 +192,15 @@ bool migration_pause_unless_urgent(struct migration_shared *shared, uint64_t dur
 
 void migration_report_start(struct migration_shared *shared, const char *region, uint32_t target_node, bool is_split);
 void migration_report_progress(struct migration_shared *shared, uint64_t copied_bytes, uint64_t total_bytes);
-void migration_report_reclaimed(struct migration_shared *shared, const char *region, uint64_t bytes);
+void migration_report_reclaimed(struct migration_shared *shared, uint64_t offset, uint64_t bytes);
 void migration_report_end(struct migration_shared *shared, bool completed);
 
 /** A MigrationStatus with storage for its strings. */
 struct migration_status {
     Mcomp__V1__MigrationStatus message;
     char region[MCOMP_REGION_NAME_BYTES], problem[MIGRATION_PROBLEM_BYTES];
-    enum reason reason; /* The code for `problem`. */
+    enum reason reason;      /* The code for `problem`. */
+    uint64_t problem_offset; /* Offset in the segment of the part that has the problem. */
 };
 
 /** Fills in *status and returns its message. If `shared` is NULL, the message has only the mode. */

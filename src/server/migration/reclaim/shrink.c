@@ -230,7 +230,7 @@ static enum mcomp_status trim_part(struct shrinker *shrinker)
     status = resize_trim(context, part, (uint32_t)blocks);
     if (status != MCOMP_OK || info->bytes >= old_bytes)
         return status;
-    migration_report_reclaimed(context->shared, info->name, old_bytes - info->bytes);
+    migration_report_reclaimed(context->shared, part->offset, old_bytes - info->bytes);
     snprintf(keys, sizeof keys, "region=%s bytes=%" PRIu64, info->name, info->bytes);
     log_line(LOG_INFO, "migration", "shrink", keys, "%s has shrunk from %s to %s", info->name,
              units_format_bytes(old_bytes, before), units_format_bytes(info->bytes, after));

@@ -268,7 +268,7 @@ static enum mcomp_status free_batch(struct batch *batch)
         if (region_renew_epochs(&context->call, info->address, info->bytes) != MCOMP_OK)
             return context->call.error->status;
         structure_table_forget(context->node->structures, part->dict.id, part->offset);
-        migration_report_reclaimed(context->shared, info->name, info->bytes);
+        migration_report_reclaimed(context->shared, part->offset, info->bytes);
     }
     enum mcomp_status status = MCOMP_ABORTED;
     for (uint32_t i = 0; i < ATTEMPTS_MAX && status == MCOMP_ABORTED; i++)
