@@ -11,8 +11,6 @@
 #include "net/wire/plain.h"
 #include "net/wire/txn_fields.h"
 
-#define TAG_FIXED64(field) (uint8_t)((field) << 3 | 1)
-#define FIXED64_BYTES 8u
 /* Usual sizes, from which the encoders guess how wide a length is. A wrong guess costs a move. */
 #define ENVELOPE_BYTES 10u /* the fields around an operation */
 #define LANE_BYTES 18u     /* the field Execute.id */

@@ -10,32 +10,9 @@
 #include "net/wire/key.h"
 #include "net/wire/txn_fields.h"
 
-#define TAG_FIXED64(field) (uint8_t)((field) << 3 | 1)
-#define FIXED64_BYTES 8u
 #define STEPS_MAX 100u /* Larger transactions go to the generated decoder, which has a memory limit. */
 
 /* ---- requests ---- */
-
-static bool decode_fixed64(struct field_cursor *in, uint8_t tag, uint64_t *value)
-{
-    if (!cursor_is_at(in, tag))
-        return true;
-    if (in->end - in->at < (ptrdiff_t)(1 + FIXED64_BYTES))
-        return false;
-    *value = le64_get(in->at + 1);
-    in->at += 1 + FIXED64_BYTES;
-    return true;
-}
-
-static bool decode_blob(struct field_cursor *in, uint8_t tag, ProtobufCBinaryData *value)
-{
-    struct field_cursor bytes = {0};
-    if (!take_bytes(in, tag, &bytes))
-        return false;
-    /* read-only; points into the frame */
-    *value = (ProtobufCBinaryData){(size_t)(bytes.end - bytes.at), (uint8_t *)bytes.at};
-    return true;
-}
 
 static bool decode_flag(struct field_cursor *in, uint8_t tag, protobuf_c_boolean *value)
 {

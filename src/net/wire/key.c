@@ -9,8 +9,6 @@
 #include "net/wire/plain.h"
 #include "net/wire/txn_fields.h"
 
-#define TAG_FIXED64(field) (uint8_t)((field) << 3 | 1)
-#define FIXED64_BYTES 8u
 #define COMMITTED MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_COMMITTED
 
 /* ---- requests: each parser returns the next position, or NULL for an unsupported encoding ---- */

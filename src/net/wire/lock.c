@@ -7,22 +7,7 @@
 
 #include "base/le.h"
 
-#define TAG_FIXED64(field) (uint8_t)((field) << 3 | 1)
-#define FIXED64_BYTES 8u
-#define STATUS_OK_ON_WIRE 1u
 #define RESULT_TAG_BYTES 2u
-
-/** Decodes an optional fixed64 field. Returns false if it is truncated. */
-static bool decode_fixed64(struct field_cursor *in, uint8_t tag, uint64_t *value)
-{
-    if (!cursor_is_at(in, tag))
-        return true;
-    if (in->end - in->at < (ptrdiff_t)(1 + FIXED64_BYTES))
-        return false;
-    *value = le64_get(in->at + 1);
-    in->at += 1 + FIXED64_BYTES;
-    return true;
-}
 
 static bool decode_uint32(struct field_cursor *in, uint8_t tag, uint32_t *value)
 {
@@ -30,16 +15,6 @@ static bool decode_uint32(struct field_cursor *in, uint8_t tag, uint32_t *value)
     if (!take_varint(in, tag, &found) || found > UINT32_MAX)
         return false;
     *value = (uint32_t)found;
-    return true;
-}
-
-static bool decode_blob(struct field_cursor *in, uint8_t tag, ProtobufCBinaryData *value)
-{
-    struct field_cursor bytes = {0};
-    if (!take_bytes(in, tag, &bytes))
-        return false;
-    /* read-only; points into the frame */
-    *value = (ProtobufCBinaryData){(size_t)(bytes.end - bytes.at), (uint8_t *)bytes.at};
     return true;
 }
 
