@@ -49,7 +49,7 @@ type node struct {
 	watchers []*watcher
 	owner    *lockOwner // nil before the first lock
 
-	turns chan struct{} // has room for the lanes that count among lanesUsual
+	turns chan struct{} // semaphore for the lanes that count towards lanesUsual
 }
 
 // An attempt to connect, which all calls that need the node wait for.

@@ -41,7 +41,7 @@ func (t *workTable) finish(key any, work *sharedWork) {
 }
 
 // shareWork calls do, unless a concurrent call with the same key succeeds. It takes over another call's error only if that is no outage, and if that call
-// began its work later than this one, since the cause may have been removed.
+// started its work later than this one, since the cause may have been removed.
 func (g *Grid) shareWork(ctx context.Context, key any, do func(context.Context) error) error {
 	for hasWaited := false; ; hasWaited = true {
 		work, isNew := g.sharedWork.join(key)

@@ -82,7 +82,7 @@ func (l *waitLimit) apply(ctx context.Context) (context.Context, context.CancelF
 	return context.WithTimeout(ctx, l.left())
 }
 
-// enter takes one of a window's `size` places, or returns nil if ctx or the limit ends first. held is a window in which the call has a place, or nil.
+// enter acquires one of a window's `size` places, or returns nil if ctx or the limit ends first. held is a window in which the call has a slot, or nil.
 func (t *windowTable) enter(ctx context.Context, key windowKey, size int, limit *waitLimit, held *callWindow) *callWindow {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -112,7 +112,7 @@ func (t *windowTable) enter(ctx context.Context, key windowKey, size int, limit 
 	return w
 }
 
-// wait reports whether the call was given a place. The caller must hold t.mu, which is released meanwhile.
+// wait reports whether the call was given a slot. The caller must hold t.mu, which is released meanwhile.
 func (t *windowTable) wait(ctx context.Context, w *callWindow, limit *waitLimit) bool {
 	admitted := make(chan struct{})
 	waiter := w.waiters.PushBack(admitted)
@@ -150,7 +150,7 @@ func awaitClose(ctx context.Context, channel <-chan struct{}, limit *waitLimit) 
 	}
 }
 
-// leave passes a call's place to the first waiter. w may be nil.
+// leave passes a call's slot to the first waiter. w may be nil.
 func (t *windowTable) leave(w *callWindow, succeeded bool) {
 	if w == nil {
 		return
@@ -169,7 +169,7 @@ func (t *windowTable) leave(w *callWindow, succeeded bool) {
 
 // ---- admitting calls ----
 
-// exemptKey marks a context whose calls use no window, because calls that have a place may wait for them.
+// exemptKey marks a context whose calls use no window, because calls that have a slot may wait for them.
 type exemptKey struct{}
 
 func exemptFromWindows(ctx context.Context) context.Context {

@@ -16,7 +16,7 @@ struct journal_point {
 /** Starts the message of a process that refuses such journals. */
 #define JOURNALS_DIFFER_TEXT "the journals are of different times"
 
-/** What a journal's header says about the journals of other nodes. */
+/** What a journal's header records about the journals of other nodes. */
 struct journal_evidence {
     uint64_t salt; /* added to the journal's id or history to give its own stream */
     /* durable points of the nodes with the next numbers, at the first mark after this node's last change */

@@ -419,7 +419,7 @@ struct mcomp_queue {
     struct op *free_ops;
     struct chunks op_chunks;
     uint64_t deadline_ns;   /* no operation has an earlier deadline; see run_deadlines() */
-    uint64_t scan_ns;       /* the same for those that are not in `timers`; never less than deadline_ns */
+    uint64_t scan_ns;       /* like deadline_ns, for calls that are not in `timers`; never less than deadline_ns */
     struct op **timers;     /* owned, or NULL; see op_set_timer() */
     uint32_t timer_count;
     uint64_t conn_timer_ns; /* no connection has an earlier timer */

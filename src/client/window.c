@@ -190,7 +190,7 @@ static void start_call(struct mcomp_queue *queue, struct submission *call)
         fail_call(queue, call, &error);
 }
 
-/** Unlists the windows whose backlog is empty, and ends the timer with the last one. */
+/** Unlists the windows whose backlog is empty, and stops the timer with the last one. */
 static void drop_empty_backlogs(struct mcomp_queue *queue)
 {
     for (struct window *window = LIST_FIRST(&queue->backlogged_windows), *next; window; window = next) {

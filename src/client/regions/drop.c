@@ -39,9 +39,7 @@ static enum mcomp_status clear_range(const struct region_call *call, const uint8
     return *removed ? MCOMP_OK : status;
 }
 
-/** Shortens [*at, *at + *length) so that it includes no alias of `table`. Aliases outlive their table as ordinary
- * regions.
- */
+/** Shortens [*at, *at + *length) to exclude the aliases of `table`, which outlive it as ordinary regions. */
 static void skip_aliases(const struct region_directory *directory, const struct mcomp_region_info *table, uint64_t *at,
                          uint64_t *length)
 {

@@ -370,7 +370,7 @@ void attempt_failed(struct piece *piece, enum mcomp_outcome outcome, const struc
         coordinator_on_unsent(&attempt->coordinator, index);
     } else if (is_vote && (why->code == MCOMP_ABORTED || why->code == MCOMP_UNIMPLEMENTED || moved)) {
         /* The region's epoch is old, the dictionary is elsewhere, or an older server has taken over, so the node would refuse every other one, too. But an
-         * earlier one may have been executed: ask what became of it. */
+         * earlier one may have been executed: query its outcome. */
         attempt->coordinator.vote_end_ns = 0;
         coordinator_on_time(&attempt->coordinator, attempt->op->queue->now_ns);
     }

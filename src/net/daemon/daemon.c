@@ -231,7 +231,7 @@ static struct {
     struct config_self self;
     ev_timer poll;         /* checks the certificate files for changes */
     uint32_t failed_polls; /* consecutive polls that found unusable files */
-    uint64_t ca_hash;      /* of the CAs against which the open connections have been checked */
+    uint64_t ca_hash;      /* hash of the CAs against which the open connections have been checked */
 } secured;
 
 enum mcomp_status daemon_secure(const struct config *config, uint32_t node)

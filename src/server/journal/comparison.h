@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Keeps a process that has replayed its journal from serving if the grid's journals are of different times.
  *
- *  A thread asks the other processes for their evidence (evidence.h). It finds a proof if one journal has seen a
+ *  A thread queries the other processes for their evidence (evidence.h). It finds a proof if one journal has seen a
  * durable point of a node that none of that node's journals reaches. Whatever is unknown or does not respond proves
  * nothing. docs/internals/journal.md has the argument. */
 #ifndef SERVER_JOURNAL_COMPARISON_H

@@ -19,8 +19,8 @@ MUST_CHECK enum segment_outcome lock_aliases_open(const struct executor *executo
                                                   const char *name, struct err *err);
 
 /** Adds the bound names that the rights allow to see to a listing, which stays sorted by address. Once names can lose
- *  their cells, adds only those in use. Unless `name` is empty, adds only that one, if the rights do not allow aliasing
- * it. Returns BUSY if the directory no longer has the listing's `header`, and UNDONE if out of memory. */
+ *  their cells, adds only those in use. Unless `name` is empty, adds only that one, if the rights do not allow creating
+ *  its alias. Returns BUSY if the directory no longer has the listing's `header`, and UNDONE if out of memory. */
 MUST_CHECK enum segment_outcome lock_aliases_list(const struct executor *executor, const struct rights *rights,
                                                   const char *name, const uint8_t header[REGION_HEADER_BYTES],
                                                   struct region_listing *listing);

@@ -21,7 +21,7 @@
 
 #define POLL_NS UINT64_C(1000000000)
 #define OVERDUE_NS (2 * POLL_NS) /* changes of structures wait for a fetch if the last one started this long ago */
-#define TIMEOUT_MS 2000u         /* of a fetch's first attempt. The second gets twice as long */
+#define TIMEOUT_MS 2000u         /* Timeout of a fetch's first attempt. The second gets twice as long. */
 #define CONNECT_TIMEOUT_MS 5000u
 /* average interval between fetches that find no change, when requests keep asking for more */
 #define PACE_NS UINT64_C(10000000)

@@ -117,7 +117,7 @@ static bool awaits_slow_migration(const struct retained_request *retained)
             (retained->deadline_ns && retained->received_ns + 3 * waited_ns >= retained->deadline_ns));
 }
 
-/** Returns how long the client has asked the request to wait for a job or for a compare. */
+/** Returns how long the client allows the request to wait for a job or for a compare. */
 static uint32_t requested_wait_ms(const struct wire_request *request)
 {
     if (request->txn)

@@ -190,7 +190,7 @@ static bool keep_patient(struct director *director, struct task *task, const voi
 
 static void take_request(struct director *director, struct task *task)
 {
-    /* Node 0 may just have failed, and sent the client here. The request waits for its answer. */
+    /* Node 0 may just have failed, and sent the client here. The request waits for its report. */
     bool asks_leader = !director->stopping && is_deputy(director) && peers_send(&director->peers, 0, &(struct peer_call){.op = PEER_PING});
     if (director->stopping || !(leads(director) || asks_leader)) {
         keep_none(director, task, director->stopping ? "the snapshot process is shutting down" : NULL);

@@ -8,7 +8,7 @@
 /** Returns true if the open file has no name any more. Returns false if `fd` is negative. */
 bool rescue_is_needed(int fd);
 
-/** Moves the contents of such a file into a new one under its old `name`, which linkat(2) cannot give back. Needs
+/** Moves the contents of such a file into a new one under its old `name`, which linkat(2) cannot restore. Needs
  *  little additional memory, and leaves only the first page in the old file. Nothing may change that meanwhile. Logs
  *  the result. */
 void rescue_file(int fd, const char *name);

@@ -131,7 +131,7 @@ struct segment_found {
     bool replaying; /* it was to be made from a journal, and is not whole */
     uint64_t journal; /* id of the journal that has all changes; 0: there is none */
     uint64_t journal_last; /* offset in it of the last block that is on the disk; 0: none is */
-    bool is_fresh_replay; /* it was made from the journal, which has got no block since */
+    bool is_fresh_replay; /* it was rebuilt from the journal, and no block was appended since */
     bool lost;   /* it was made in place of lost memory, and not served since */
     bool resyncing; /* a resync into it was interrupted */
     bool whole;  /* its bytes are not lost, nor in part those of a snapshot or of another copy */
@@ -318,7 +318,7 @@ struct segment_command {
     uint64_t shift_ns; /* MARK: the shift of that clock */
     bool measured;     /* MARK: the same clock has run since the previous mark */
     bool idle;         /* MARK: no node has changed since an earlier common mark */
-    struct journal_point seen[JOURNAL_POINTS]; /* MARK: what other nodes have answered to HOLD */
+    struct journal_point seen[JOURNAL_POINTS]; /* MARK: what other nodes have replied to HOLD */
     uint32_t sequence; /* of the mailbox, for the answer */
 };
 

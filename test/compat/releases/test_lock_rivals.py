@@ -197,10 +197,8 @@ class Rivals(unittest.TestCase):
             grid = self.enterContext(Grid(nodes=nodes, segment_size=size, snapd=True))
             grid.mcomp("snapshot", "restore", "--yes", file)
             self.connect(grid)
-            alias, cell = (
-                list(self.grants)[-14],
-                list(self.grants)[-16],
-            )  # as take_new_names() left them in the snapshot
+            # as take_new_names() left them in the snapshot
+            alias, cell = list(self.grants)[-14], list(self.grants)[-16]
             for name in (alias, cell):
                 self.assertTrue(self.compete(name, self.rivals[2:]))
             self.reuse_all_cells()

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Waits for a place in a window, for a call that holds it during several requests.
+// Waits for a slot in a window, for a call that holds it during several requests.
 import type {Context} from "../base/context.js";
 import type {Why} from "../base/errors.js";
 import {Call, type CallOptions} from "./call.js";
@@ -27,7 +27,7 @@ export class Admission extends Call<Window> {
         this.succeed(window);
     }
 
-    protected onTime(): void {} // it ends as soon as it begins
+    protected onTime(): void {} // it completes as soon as it starts
 
     cancel(why: Why): void {
         this.fail(why);

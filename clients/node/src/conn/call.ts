@@ -93,7 +93,7 @@ export abstract class Call<Result> implements Timed<Call<unknown>> {
     /** See Deadline. */
     readonly isDefault: boolean;
     wakeAt = Infinity;
-    /** The window in which it has a place. */
+    /** The window in which it has a slot. */
     protected window: Window | undefined = undefined;
     private waiter: Waiter | undefined = undefined;
     private readonly shared: Deadline | undefined;
@@ -150,12 +150,12 @@ export abstract class Call<Result> implements Timed<Call<unknown>> {
         });
     }
 
-    /** Calls begin(), or enter() if it needs a place in a window. */
+    /** Calls begin(), or enter() if it needs a slot in a window. */
     protected start(): void {
         this.begin();
     }
 
-    /** Calls begin() as soon as it has a place in this window. */
+    /** Calls begin() as soon as it has a slot in this window. */
     protected enter(window: Window, split?: Split): void {
         if (this.shared?.isAdmitted) {
             window.free--;
@@ -205,7 +205,7 @@ export abstract class Call<Result> implements Timed<Call<unknown>> {
             this.shared.at = this.deadline;
     }
 
-    /** Extends the default timeout, because the program has spent so many milliseconds starting calls. */
+    /** Extends the default timeout, because the program has spent this many milliseconds starting calls. */
     postpone(ms: number): void {
         const before = this.deadline;
         this.restartTimeout(Math.min(now(), before - this.timeoutMs + ms));
@@ -283,7 +283,7 @@ export abstract class Call<Result> implements Timed<Call<unknown>> {
 
 /** A call that consists of pieces on one or more nodes. */
 export class PlainCall extends Call<void> implements PieceOwner {
-    /** False if it needs no place in a window, since the node may delay its response. */
+    /** False if it needs no slot in a window, since the node may delay its response. */
     isBounded = true;
     private pieces: Piece[] = []; // that have not ended. Usually there is one, for which a Set would take longer
     private readonly notes: Note[] = [];

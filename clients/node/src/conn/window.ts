@@ -11,7 +11,7 @@ import {List, type Listed} from "../base/lists.js";
 
 export const CALLS_MAX = 256;
 export const STALL_MS = 100;
-const IDLE_WINDOWS_MIN = 64; // so many are kept for reuse
+const IDLE_WINDOWS_MIN = 64; // idle windows retained for reuse
 const BURST_MIN_MS = 20; // a shorter time for starting calls counts toward their timeouts
 
 /** Returns the key of a narrower window, or undefined if that is not known yet. */
@@ -21,7 +21,7 @@ export type Split = () => string | undefined;
 export interface Waiter extends Listed<Waiter> {
     window: Window;
     split: Split | undefined;
-    /** Returns false if the call has timed out, and so takes no place. */
+    /** Returns false if the call has timed out, and so takes no slot. */
     readonly admit: () => boolean;
 }
 
@@ -54,7 +54,7 @@ export class Window {
         this.free = size;
     }
 
-    /** Takes a place, or returns false if the call must wait. */
+    /** Acquires a slot, or returns false if the call must wait. */
     tryEnter(): boolean {
         if (this.free <= 0 || this.queue.first) return false;
         this.free--;
@@ -72,7 +72,7 @@ export class Window {
         this.queue.remove(waiter);
     }
 
-    /** Frees a place. Any error but an outage or a cancellation counts as a success. */
+    /** Frees a slot. Any error but an outage or a cancellation counts as a success. */
     leave(failure?: Why): void {
         this.free++;
         if (failure && isOutageStatus(failure)) {
@@ -101,7 +101,7 @@ export class Window {
         );
     }
 
-    /** Frees a place when the promise has settled. */
+    /** Frees a slot when the promise has settled. */
     async leaveAfterward<Result>(promise: Promise<Result>): Promise<Result> {
         try {
             const result = await promise;
@@ -157,7 +157,7 @@ export class Windows {
     private sweepSize = IDLE_WINDOWS_MIN;
     private burstAt = Infinity;
 
-    /** `postpone` extends the default timeouts of all calls by so many milliseconds. */
+    /** `postpone` extends the default timeouts of all calls by this many milliseconds. */
     constructor(private readonly postpone: (ms: number) => void) {}
 
     /** Returns the window of a node's requests. */

@@ -111,7 +111,7 @@ export class Ticket {
     readonly structureClaim: Claim;
     keyClaim: Claim | undefined = undefined;
     wait: OrderWait | undefined = undefined;
-    /** True once a node has answered the call. */
+    /** True once a node has responded to the call. */
     succeeded = false;
     /** The call's step, while it may join a group. */
     step: StepOp | undefined = undefined;

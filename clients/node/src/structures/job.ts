@@ -313,7 +313,7 @@ export async function takeJob<Value>(
     }
 }
 
-/** Returns the window that a waiting take must leave, or undefined if its wait has ended before it got a place. */
+/** Returns the window that a waiting take must leave, or undefined if its wait has ended before it got a slot. */
 function enterTakes(store: QueueStore, timeoutMs: number, signal?: AbortSignal): Window | Promise<Window | undefined> {
     const window = store.context.windows.get(`take ${store.region}`, WAITING_TAKES_MAX);
     if (window.tryEnter()) return window;

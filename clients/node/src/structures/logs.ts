@@ -107,7 +107,7 @@ export class LogStore extends Structure {
         };
     }
 
-    /** Returns the window that a waiting reader must leave, or undefined if its wait has ended before it got a place.
+    /** Returns the window that a waiting reader must leave, or undefined if its wait has ended before it got a slot.
      *  Readers at one position wait for the same entry, so only a few need to wait at the node, which has limited
      *  memory for them. */
     enterReaders(at: Position, timeoutMs: number, signal?: AbortSignal): Window | Promise<Window | undefined> {

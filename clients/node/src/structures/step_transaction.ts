@@ -156,7 +156,7 @@ export async function commitInOrder<Result>(
     const {windows} = context,
         hasBytes = items.compares.length + items.reads.length + items.writes.length + items.adds.length > 0;
     let window = windows.get("steps", undefined, HOLD_MAX_MS);
-    // a place may be free while admitted calls have yet to resume
+    // a slot may be free while admitted calls have yet to resume
     if ((hasBytes && windows.queuedCommits > 0) || !window.tryEnter()) {
         options = withDeadline(options, defaultMs);
         if (hasBytes) windows.queuedCommits++;

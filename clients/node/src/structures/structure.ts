@@ -148,7 +148,7 @@ export abstract class Structure extends BackingRegions {
         return this.lastWindow;
     }
 
-    /** Waits for a place in the full window, and returns the window to leave. */
+    /** Waits for a slot in the full window, and returns the window to leave. */
     async awaitPlace(
         window: Window,
         keyOrHash: Uint8Array | number | undefined,

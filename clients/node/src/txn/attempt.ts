@@ -109,7 +109,7 @@ export class Attempt implements TxnOwner, Listed<Attempt> {
         }
     }
 
-    /** Gives it so many more milliseconds, because its user's deadline has been extended. */
+    /** Extends the timeout by this many milliseconds, because its user's deadline has been extended. */
     postpone(ms: number): void {
         this.coordinator.voteEnd += ms;
         this.coordinator.deadline += ms;

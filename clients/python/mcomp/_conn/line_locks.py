@@ -38,7 +38,7 @@ class LineLockRequest:
         self.lines: dict[int, bool] = {}  # maps a line to true if the lock is exclusive
         self.granted, self.since = False, 0.0
         self.over = False
-        self.succeeded = False  # set before leave() if the transaction got its answer
+        self.succeeded = False  # set before leave() if the transaction got its response
         self.advanced_at = -math.inf  # when a request ahead last succeeded
         for address, length, exclusive in plan.ranges():
             first, last = address >> LINE_BITS, (address + length - 1) >> LINE_BITS

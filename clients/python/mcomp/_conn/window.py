@@ -36,7 +36,7 @@ class Window:
         self.queue: OrderedDict[_Waiter, None] = OrderedDict()
         self.succeeded_at = 0.0  # or when the queue formed
         self.failure: Error | None = None  # of the last call, if that met an outage
-        self.resuming = 0  # calls that have a place, and whose tasks are about to continue
+        self.resuming = 0  # calls that have a slot, and whose tasks are about to continue
 
 
 class _Waiter:
@@ -99,7 +99,7 @@ class Windows:
         return found
 
     async def enter(self, window: Window, seconds: float) -> None:
-        """Takes a place within so many seconds."""
+        """Acquires a slot within the timeout, which is in seconds."""
         if window.free > 0:
             window.free -= 1
         else:
@@ -108,7 +108,7 @@ class Windows:
     async def wait(
         self, window: Window, seconds: float, split: Split | None = None, not_done: Callable[[], list[Span]] = list
     ) -> tuple[Window, float]:
-        """Waits for a place, and for earlier calls to start. Returns the window to leave, and what is left of the
+        """Waits for a slot, and for earlier calls to start. Returns the window to leave, and what is left of the
         timeout."""
         if window.free > 0:
             window.free -= 1
@@ -149,7 +149,7 @@ class Windows:
         raise make_error(cause.status, f"{text}. The last one failed: {cause}", node=cause.node, spans=spans)
 
     def leave(self, window: Window, error: BaseException | None = None, succeeded: bool = True) -> None:
-        """Frees a place. Any error but an outage or a cancellation counts as a success."""
+        """Frees a slot. Any error but an outage or a cancellation counts as a success."""
         window.free += 1
         if error is not None:
             succeeded = isinstance(error, Exception) and not isinstance(error, (TimedOut, Unavailable, Conflict))
@@ -207,7 +207,7 @@ class Windows:
         self.loop.call_later(TICK_S, self._tick)
 
     def _tick(self) -> None:
-        """Splits the stalled queues, and ends the waits behind calls whose own timeouts are longer."""
+        """Splits the stalled queues, and cancels the waits behind calls whose own timeouts are longer."""
         self.stopped += max(0.0, time.monotonic() - self.stops_at)
         self.stops_at = math.inf
         now = self.clock()

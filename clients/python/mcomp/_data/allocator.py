@@ -10,11 +10,42 @@ from collections.abc import Sequence
 
 from .._base.names import shown_name
 from ..config import Config
-from ..errors import AlreadyExists, CompareFailed, Error, FailedPrecondition, InvalidArgument, NotFound, OutOfRange, ResourceExhausted, Status
+from ..errors import (
+    AlreadyExists,
+    CompareFailed,
+    Error,
+    FailedPrecondition,
+    InvalidArgument,
+    NotFound,
+    OutOfRange,
+    ResourceExhausted,
+    Status,
+)
 from .calls import Items, new_region_epoch, read, write_map
 from .driver import Steps
 from .growth import refresh_nodes
-from .regions import DIRECTORY_BUSY, DROPPED, ENTRY_BYTES, HEADER, ID_BYTES, IN_USE, LOG_PREFIX, MAGIC, PAGE_BYTES, PLACEHOLDER, PLACEHOLDER_BYTES, VERSION, Directory, Entry, RegionInfo, default_directory_pages, first_part_name, holds_structure, load, parent_dictionary
+from .regions import (
+    DIRECTORY_BUSY,
+    DROPPED,
+    ENTRY_BYTES,
+    HEADER,
+    ID_BYTES,
+    IN_USE,
+    LOG_PREFIX,
+    MAGIC,
+    PAGE_BYTES,
+    PLACEHOLDER,
+    PLACEHOLDER_BYTES,
+    VERSION,
+    Directory,
+    Entry,
+    RegionInfo,
+    default_directory_pages,
+    first_part_name,
+    holds_structure,
+    load,
+    parent_dictionary,
+)
 from .retries import NO_RETRIES
 
 SCAN_BYTES = 1 << 20  # chunk size when scanning for non-zero bytes
@@ -359,5 +390,3 @@ def drop(config: Config, name: str) -> Steps[None]:
             yield from advance_epochs(config, entry.info.address, entry.info.end)
         else:
             yield from clear_dropped(config, (yield from load(config)), entry.info.id)
-
-

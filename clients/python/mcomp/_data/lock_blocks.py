@@ -115,7 +115,7 @@ def _drop_starters_tickets() -> None:
     token = _probe.set(threading.current_thread())
     if context.get(_probe) is threading.current_thread():
         _entered.set(({}, PRUNE_MIN))
-    else:  # the caller runs in another context than the thread's own
+    else:  # the caller runs in a different context from the thread's own
         _probe.reset(token)
 
 

@@ -21,7 +21,15 @@ from .driver import Steps
 from .growth import refresh_nodes
 from .lookup_request import send_look_up
 from .retries import NO_RETRIES
-from ..errors import DataLoss, FailedPrecondition, InvalidArgument, NotFound, OutOfRange, PermissionDenied, ProtocolError
+from ..errors import (
+    DataLoss,
+    FailedPrecondition,
+    InvalidArgument,
+    NotFound,
+    OutOfRange,
+    PermissionDenied,
+    ProtocolError,
+)
 
 PAGE_BYTES, ENTRY_BYTES, ID_BYTES, SLOTS_MAX, DIMENSIONS_MAX = 4096, 256, 12, 1008, 8
 HEADER = struct.Struct("<8sIIQQI4x")
@@ -558,5 +566,3 @@ def list_regions(config: Config, name: str = "", fallback: Sequence[int] = ()) -
         return (yield from search(config, name, fallback)).regions()
     except NotFound:
         return []
-
-

@@ -206,7 +206,7 @@ class AsyncQueue:
         window = windows.get(("take", self._steps.region), WAITING_TAKES_MAX)
         try:
             await windows.enter(window, waiting.end - time.monotonic())
-        except OUTAGE:  # its wait is over, so it only looks for a job
+        except OUTAGE:  # its wait is over, so it only polls for a job
             return await self._take_within(waiting)
         try:
             return await self._take_within(waiting)

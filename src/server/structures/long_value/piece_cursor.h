@@ -63,7 +63,7 @@ bool piece_cursor_drop_owner(struct piece_cursor *cursor, const struct dict_piec
 /** A put of a long value that is about to run. */
 struct piece_put {
     const struct dict_step *step;
-    uint64_t id; /* Of the new value, unless the structure is a cache. */
+    uint64_t id; /* The new value's id, unless the structure is a cache. */
 };
 
 /** Prefetches the entries of up to PREFETCHED_PUTS keys, and the first pieces of their old and new values. */

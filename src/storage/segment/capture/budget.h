@@ -2,7 +2,7 @@
 /** The budget of a capture: how many slots for preserved pages may be in use, so that they last until it ends.
  *
  *  The budget is advice to the server, which delays requests before they start (server/pacing/pacing.h). Nothing in
- *  the segment waits, and a writer that finds no slot still ends the capture.
+ *  the segment waits, and a writer that finds no slot still aborts the capture.
  *
  *  A capture with a budget also needs fewer slots: all pages of zeros share one, and a slot is reused once its page has
  *  been captured. Only the server that made the cut knows which slots are shared or free, so a capture that outlives

@@ -57,7 +57,7 @@ struct segment_items {
     uint32_t difference_count;              /* out */
     bool waits; /* only for segment_execute: if a compare does not hold, the outcome is SEGMENT_UNDONE, and nothing is recorded */
     const struct segment_filter *filter; /* or NULL. A failed compare that is subject to it clears `waits`, since the wait's end would reveal the bytes. */
-    const struct numeric_update *update; /* or NULL. Only for segment_execute: all items are of the kind UPDATE, and the answer has UPDATE_ANSWER_BYTES */
+    const struct numeric_update *update; /* or NULL. Only for segment_execute: all items are of the kind UPDATE, and the result has UPDATE_ANSWER_BYTES */
     struct segment_step *step; /* this is done, and there are no items. NULL: there is none */
     const struct step_arrays *wide; /* the spans and stores of the step, if it has more than fit into it, or is prepared. NULL: they are there */
 };
