@@ -22,7 +22,7 @@ struct client_row client_row_from_client(const struct mcomp_client *client, uint
                                .rate = client->rate};
 }
 
-static int host_bytes(const char *address)
+int client_host_bytes(const char *address)
 {
     const char *colon = strrchr(address, ':');
     return colon ? (int)(colon - address) : (int)strlen(address);
@@ -44,7 +44,8 @@ static int compare_programs(const void *a, const void *b)
     order = order ? order : strcmp(left->library, right->library);
     order = order ? order : (left->process_id > right->process_id) - (left->process_id < right->process_id);
     return order ? order
-                 : compare_texts(left->address, host_bytes(left->address), right->address, host_bytes(right->address));
+                 : compare_texts(left->address, client_host_bytes(left->address), right->address,
+                                 client_host_bytes(right->address));
 }
 
 static void add_traffic(struct mcomp_traffic *to, const struct mcomp_traffic *from)
@@ -156,8 +157,8 @@ static void fill_cells(struct table_cell *cells, const struct client_row *row)
     put_text(&cells[COLUMN_USER], user, TABLE_CELL_BYTES - 1, "-");
     put_text(&cells[COLUMN_PROGRAM], client->program, TABLE_CELL_BYTES - 1, "unknown");
     put_text(&cells[COLUMN_LIBRARY], client->library, TABLE_CELL_BYTES - 1, "unknown");
-    put_text(&cells[COLUMN_ADDRESS], client->address, each ? (int)TABLE_CELL_BYTES - 1 : host_bytes(client->address),
-             "unknown");
+    put_text(&cells[COLUMN_ADDRESS], client->address,
+             each ? (int)TABLE_CELL_BYTES - 1 : client_host_bytes(client->address), "unknown");
     if (client->process_id)
         snprintf(cells[COLUMN_PROCESS].text, TABLE_CELL_BYTES, "%" PRIu64, client->process_id);
     else

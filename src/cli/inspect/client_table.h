@@ -19,6 +19,9 @@ struct client_row {
     struct mcomp_traffic total, rate;
 };
 
+/** Returns the length of an address without its port. */
+int client_host_bytes(const char *address);
+
 struct client_row client_row_from_client(const struct mcomp_client *client, uint32_t node);
 
 /** Merges rows with the same user, gateway, program, process and host. Returns the new row count. */

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "cli/output/output.h"
+#include "cli/inspect/client_table.h"
 
 /** The connections of one user from one host. */
 struct user_host {
@@ -15,12 +16,6 @@ struct user_host {
     int host_bytes;             /* Length of `address` without the port. */
     uint32_t connections;
 };
-
-static int host_bytes(const char *address)
-{
-    const char *colon = strrchr(address, ':');
-    return colon ? (int)(colon - address) : (int)strlen(address);
-}
 
 static int compare_hosts(const void *a, const void *b)
 {
@@ -80,7 +75,7 @@ void connected_users_print(const struct cli *cli, const struct connected_users *
         const struct mcomp_security *node = users->nodes[i];
         for (uint32_t k = 0; node && k < node->user_count; k++) {
             const struct mcomp_user *user = &node->users[k];
-            hosts[count++] = (struct user_host){user->name, user->address, host_bytes(user->address), 1};
+            hosts[count++] = (struct user_host){user->name, user->address, client_host_bytes(user->address), 1};
         }
     }
     print_hosts(cli, hosts, merge_hosts(hosts, count));

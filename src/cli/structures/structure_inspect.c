@@ -12,6 +12,7 @@
 #include "core/structures/event_log.h"
 #include "core/structures/log_capacity.h"
 #include "core/structures/shrink_record.h"
+#include "client/structures/wait.h"
 
 /* Block headers per request. The node blocks writers to their stripes during the request. */
 #define BLOCKS_PER_REQUEST 256u
@@ -40,11 +41,6 @@ struct block_reads {
     uint8_t header[BLOCKS_PER_REQUEST][DICT_BLOCK_HEADER_BYTES];
     struct item *item[BLOCKS_PER_REQUEST];
 };
-
-static bool is_unreachable(enum mcomp_status status)
-{
-    return status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED;
-}
 
 static bool may_hold_structure(const struct mcomp_region_info *region)
 {
@@ -203,7 +199,7 @@ static enum mcomp_status scan_entries(struct batch batch)
             infos[i]->used_bytes = results[i].state.used_bytes;
         }
     }
-    if (count != 1 || is_unreachable(status))
+    if (count != 1 || long_wait_is_outage(status))
         return status;
     if (status == MCOMP_DATA_LOSS)
         record_damage(infos[0], parts[0].address);
@@ -256,12 +252,12 @@ static enum mcomp_status inspect_item(const struct structure_inspection *call, s
 static void inspect_neighbours(struct batch batch, bool *is_down)
 {
     enum mcomp_status batch_status = *is_down ? MCOMP_UNAVAILABLE : inspect_batch(batch);
-    *is_down = is_unreachable(batch_status);
+    *is_down = long_wait_is_outage(batch_status);
     for (struct item *item = batch.items; item < batch.end; item++) {
         if (batch_status == MCOMP_OK && !follow_migration(batch.call, item))
             continue;
         enum mcomp_status status = *is_down ? MCOMP_UNAVAILABLE : inspect_item(batch.call, item);
-        *is_down = is_unreachable(status);
+        *is_down = long_wait_is_outage(status);
         if (status != MCOMP_OK)
             *item->info = (struct structure){.read_status = status};
     }
