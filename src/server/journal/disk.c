@@ -89,6 +89,9 @@ static void drop_waiting_replies(struct journal_writer *writer)
 uint64_t journal_writer_busy_ns(const struct journal_writer *writer)
 {
     uint64_t began_ns = atomic_load(&writer->io_started_ns), now_ns = clock_mono_ns();
+    uint64_t synced_ns = journal_last_sync_ns(writer->options.journal);
+    if (began_ns && synced_ns > began_ns) /* an update of the header, for example, has two syncs */
+        began_ns = synced_ns;
     return began_ns && now_ns > began_ns ? now_ns - began_ns : 0;
 }
 

@@ -14,18 +14,27 @@
 #define PROBATION_LAST_NS UINT64_C(600000000000)
 #define FORGIVEN_NS UINT64_C(3600000000000) /* After this long without a failure, the next one counts as the first. */
 
+/** Returns the extra checks that a disk gets if the other one's last sync took `sync_ns`. */
+static uint32_t count_grace_checks(uint64_t sync_ns)
+{
+    uint64_t checks = GRACE_SYNCS * sync_ns / DISK_WATCH_CHECK_NS;
+    return checks < GRACE_CHECKS_MAX ? (uint32_t)checks : GRACE_CHECKS_MAX;
+}
+
 enum disk_verdict disk_watch_check(struct disk_watch *watch, const struct disk_sample *sample)
 {
     bool partner_stalls = sample->partner_is_behind && !sample->partner_has_moved;
-    uint64_t grace = GRACE_SYNCS * sample->own_sync_ns / DISK_WATCH_CHECK_NS;
-    watch->partner_grace = grace < GRACE_CHECKS_MAX ? (uint32_t)grace : GRACE_CHECKS_MAX;
+    watch->partner_grace = count_grace_checks(sample->own_sync_ns);
+    if (sample->partner_has_moved)
+        watch->own_grace = count_grace_checks(watch->partner_waits * DISK_WATCH_CHECK_NS);
+    watch->partner_waits = partner_stalls ? watch->partner_waits + 1 : 0;
     watch->own_is_late = sample->own_busy_ns >= LATE_NS && !DEFECT(STALL_REMOVES_BACKUP);
     watch->partner_stalled = partner_stalls && !watch->own_is_late ? watch->partner_stalled + 1 : 0;
     /* A slow partner does not move at every check, so a check without progress is not counted, but does not start over
      * either. */
     watch->own_stalled = watch->own_is_late ? watch->own_stalled + !partner_stalls : 0;
     bool has_error = sample->own_fails && !watch->own_is_late; /* a sync that hangs for long also counts as failed */
-    if (watch->own_stalled >= STALLED_CHECKS)
+    if (watch->own_stalled >= STALLED_CHECKS + watch->own_grace)
         return DISK_OF_PRIMARY_HANGS;
     if (has_error && !partner_stalls)
         return DISK_OF_PRIMARY_FAILS;

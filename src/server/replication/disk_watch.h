@@ -25,6 +25,8 @@ struct disk_watch {
     uint32_t partner_stalled; /* Consecutive checks in which only the partner's disk made no progress. */
     uint32_t own_stalled;     /* Likewise for the primary's disk. */
     uint32_t partner_grace;   /* Extra checks that the partner gets, because the primary's disk is slow too. */
+    uint32_t own_grace;       /* Extra checks that the primary gets, because the partner's last sync was slow too. */
+    uint32_t partner_waits;   /* Checks for which the partner's current sync has run. */
     bool own_is_late;
 };
 #define DISK_WATCH_CHECK_NS UINT64_C(100000000) /* interval between checks */

@@ -28,6 +28,7 @@ struct journal {
     char path[JOURNAL_PATH_BYTES];
     struct journal_header header; /* the newest durable header */
     struct journal_info info;     /* `header`, decoded */
+    _Atomic uint64_t last_sync_ns;
     /* index of a header page that is known to be current; an update writes the other page first */
     uint32_t header_page;
     bool allows_damage; /* opened for salvage, so a truncated file or a possibly outdated header is not an error */

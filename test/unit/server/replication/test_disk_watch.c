@@ -68,6 +68,20 @@ static void test_partner_may_be_as_slow_as_the_primary(void **state)
     assert_int_equal(checks_until(&(struct disk_watch){0}, sample, DISK_OF_PARTNER_HANGS), 120);
 }
 
+static void test_primary_may_be_as_slow_as_the_partner(void **state)
+{
+    (void)state;
+    struct disk_watch watch = {0};
+    const struct disk_sample moved = {.partner_has_moved = true}, hung = {.own_busy_ns = 1};
+    for (uint32_t i = 0; i < 15; i++)
+        disk_watch_check(&watch, &(struct disk_sample){.partner_is_behind = true});
+    disk_watch_check(&watch, &moved);
+    struct disk_watch recovered = watch;
+    assert_int_equal(checks_until(&watch, hung, DISK_OF_PRIMARY_HANGS), 60);
+    disk_watch_check(&recovered, &moved);
+    assert_int_equal(checks_until(&recovered, hung, DISK_OF_PRIMARY_HANGS), 30);
+}
+
 static void test_probation_doubles_with_each_failure(void **state)
 {
     (void)state;
@@ -91,6 +105,7 @@ int main(void)
         cmocka_unit_test(test_one_bad_disk_is_given_up),
         cmocka_unit_test(test_stall_of_both_disks_removes_neither),
         cmocka_unit_test(test_partner_may_be_as_slow_as_the_primary),
+        cmocka_unit_test(test_primary_may_be_as_slow_as_the_partner),
         cmocka_unit_test(test_probation_doubles_with_each_failure),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
