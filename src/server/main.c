@@ -92,7 +92,7 @@ static int serve_node(const struct config *config, uint32_t node, const struct d
                                           .metrics_port = metrics_port};
     struct err err;
     rights_init(config);
-    machine_status_start(config, node, own->second);
+    machine_status_start(config, node, own->second, given->listen.host[0]);
     /* metrics have a door, too */
     uint32_t others = council_member_connections_max(config) + OTHER_DESCRIPTORS + (tls_context_get_default() ? 2 * TLS_ACCEPT_PENDING_MAX : 0);
     daemon_need_descriptors(config->server.max_connections + gateway_descriptors_max(config) + others,

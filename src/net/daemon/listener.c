@@ -185,6 +185,24 @@ enum mcomp_status listener_bind(struct listener *listener, const struct config_e
     return code;
 }
 
+enum mcomp_status listener_check_host(const struct config_endpoint *endpoint, struct err *err)
+{
+    struct sockaddr_storage address[LISTENER_SOCKETS_MAX];
+    socklen_t bytes[LISTENER_SOCKETS_MAX];
+    size_t count;
+    enum mcomp_status code = config_resolve(endpoint, true, address, bytes, LISTENER_SOCKETS_MAX, &count, err);
+    if (code != MCOMP_OK)
+        return err_wrap(err, code, "cannot listen on %s", endpoint->text);
+    int failed = 0, fd = -1;
+    for (size_t i = 0; i < count && fd < 0; i++) {
+        ((struct sockaddr_in *)&address[i])->sin_port = 0; /* IPv6 has the port at the same offset */
+        failed = bind_one(&address[i], bytes[i], &fd);
+    }
+    if (fd >= 0)
+        close(fd);
+    return failed ? refuse_address(failed, endpoint->text, err) : MCOMP_OK;
+}
+
 enum mcomp_status listener_bind_more(struct listener *listener, const struct config_endpoint *endpoint, struct err *err)
 {
     unsigned before = listener->count;

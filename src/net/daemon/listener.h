@@ -80,6 +80,9 @@ MUST_CHECK int listener_bind_exclusive(int fd, const struct sockaddr *address, s
  *  Errors: ALREADY_EXISTS port in use, UNAVAILABLE the name does not resolve, …; the text names the address. */
 MUST_CHECK enum mcomp_status listener_bind(struct listener *listener, const struct config_endpoint *endpoint, struct err *err);
 
+/** Checks that this machine has an address of the endpoint's host, without taking its port. Errors: those of listener_bind(). */
+MUST_CHECK enum mcomp_status listener_check_host(const struct config_endpoint *endpoint, struct err *err);
+
 /** Binds a further endpoint. Call it at most twice, after listener_bind(). The listener stays open on failure. Errors: as there. */
 MUST_CHECK enum mcomp_status listener_bind_more(struct listener *listener, const struct config_endpoint *endpoint, struct err *err);
 

@@ -9,7 +9,9 @@
 #include "base/lock_guard.h"
 #include "base/text.h"
 #include "config/access_hash.h"
+#include "config/addresses.h"
 #include "config/file_status.h"
+#include "net/daemon/listener.h"
 #include "net/daemon/rights.h"
 #include "net/tls/files.h"
 #include "server/monitor/periodic.h"
@@ -25,6 +27,8 @@ struct access_summary {
 
 static char path[CONFIG_PATH_BYTES], state_directory[CONFIG_PATH_BYTES], journal_directory[CONFIG_PATH_BYTES];
 static uint32_t self;
+static enum config_process process;
+static struct config_endpoint own_address; /* Empty with --listen. */
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* Guards the variables below. Never held during I/O. */
 static const struct config *started;                     /* NULL once stopped. */
@@ -103,6 +107,18 @@ static enum mcomp_status check_new_directories(const struct config *config, stru
     return code;
 }
 
+/** Checks that the server could listen at its address, if `config` changes the host. */
+static enum mcomp_status check_new_address(const struct config *config, struct err *err)
+{
+    if (!own_address.host[0] || self >= config_listed_nodes(config))
+        return MCOMP_OK;
+    const struct config_endpoint *address = config_endpoint_of(&config->node[self], process);
+    if (!address->host[0] || strcmp(address->host, own_address.host) == 0)
+        return MCOMP_OK;
+    enum mcomp_status code = listener_check_host(address, err);
+    return code == MCOMP_OK ? code : err_wrap(err, code, "%s", path);
+}
+
 static uint64_t check_files(void)
 {
     struct config config;
@@ -112,6 +128,7 @@ static uint64_t check_files(void)
     if (code == MCOMP_OK) {
         code = check_settings(&config, &err);
         code = code == MCOMP_OK ? check_new_directories(&config, &err) : code;
+        code = code == MCOMP_OK ? check_new_address(&config, &err) : code;
         has_settings = code == MCOMP_OK;
         code = has_settings ? check_credentials(&config, &err) : code;
         config_free(&config);
@@ -127,11 +144,14 @@ static uint64_t check_files(void)
 
 static struct periodic task = {.name = "file-probe", .run = check_files};
 
-bool file_probe_start(const struct config *config, uint32_t node)
+bool file_probe_start(const struct config *config, uint32_t node, bool second, bool has_listen_option)
 {
     struct stat info;
     started = config;
     self = node;
+    process = second ? CONFIG_SECOND : CONFIG_HOME;
+    if (!has_listen_option)
+        own_address = *config_endpoint_of(&config->node[node], process);
     snprintf(path, sizeof path, "%s", config->path);
     snprintf(state_directory, sizeof state_directory, "%s", config->state);
     if (config->journal.mode != CONFIG_JOURNAL_OFF)

@@ -8,8 +8,8 @@
 #include "mcomp.pb-c.h"
 
 /** Starts the probe's thread. Borrows `config` until file_probe_stop(). Returns false on failure. Call it once, after
- *  rights_init(). */
-bool file_probe_start(const struct config *config, uint32_t node);
+ *  rights_init(). `has_listen_option` says that the process does not listen at its address in the file. */
+bool file_probe_start(const struct config *config, uint32_t node, bool second, bool has_listen_option);
 
 /** Stops the thread, if it was started, without waiting for the disk. */
 void file_probe_stop(void);

@@ -47,7 +47,7 @@ static uint64_t measure(void)
 
 static struct periodic task = {.name = "disk-space", .run = measure};
 
-void machine_status_start(const struct config *config, uint32_t node, bool second)
+void machine_status_start(const struct config *config, uint32_t node, bool second, bool has_listen_option)
 {
     const char *const directories[DIRECTORIES] = {
         config->state, config->journal.mode == CONFIG_JOURNAL_OFF ? "" : config->journal.directory,
@@ -61,7 +61,7 @@ void machine_status_start(const struct config *config, uint32_t node, bool secon
         snprintf(paths[i], sizeof paths[i], "%s", directories[i]);
         text_show(printable_paths[i], sizeof printable_paths[i], paths[i], strlen(paths[i]));
     }
-    has_probes = disk_probe_start(config, node, second) && periodic_start(&task) && file_probe_start(config, node) &&
+    has_probes = disk_probe_start(config, node, second) && periodic_start(&task) && file_probe_start(config, node, second, has_listen_option) &&
                  (config->copies < 2 || link_probe_start(config, node, second));
 }
 

@@ -8,7 +8,7 @@
 
 /** Starts threads that test the disks and links periodically, so that one that hangs delays no request. If that
  *  fails, their state stays unknown. Call it once, before other threads start. Borrows `config` until they stop. */
-void machine_status_start(const struct config *config, uint32_t node, bool second);
+void machine_status_start(const struct config *config, uint32_t node, bool second, bool has_listen_option);
 
 /** Stops those threads, without waiting for a disk. */
 void machine_status_stop(void);

@@ -160,6 +160,17 @@ class RefusedFiles(unittest.TestCase):
                 file.write(f'journal = "always"  journal_directory = "{grid.config}/journal"\n')
             wait_until(lambda: "not writable" in read_causes(grid).get("config_file", ""), what="the directory")
 
+    def test_the_health_names_a_new_address_that_the_machine_lacks(self) -> None:
+        with Grid(nodes=1) as grid:
+            text = pathlib.Path(grid.config).read_text()
+            with Connection(grid.port()) as connection:
+                # an address that is reserved for documentation. The server only tries to bind it
+                pathlib.Path(grid.config).write_text(text.replace("127.0.0.1", "203.0.113.1"))
+                wait_until(
+                    lambda: "not have that address" in connection.call("status")["node_status"].get("config_problem", ""),
+                    what="the address",
+                )
+
     def test_an_extra_ca_changes_what_machines_compare_and_a_renewal_does_not(self) -> None:
         def read_hash() -> int:
             reload(grid.servers[0])
