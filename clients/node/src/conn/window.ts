@@ -153,6 +153,7 @@ export class Windows {
     /** The number of transactions with bytes that wait in the window for steps. */
     queuedCommits = 0;
     private readonly byNode: Window[] = [];
+    private readonly releasesByNode: Window[] = [];
     private readonly byKey = new Map<string, Window>();
     private sweepSize = IDLE_WINDOWS_MIN;
     private burstAt = Infinity;
@@ -163,6 +164,11 @@ export class Windows {
     /** Returns the window of a node's requests. */
     ofNode(node: number): Window {
         return (this.byNode[node] ??= new Window(this, CALLS_MAX, STALL_MS));
+    }
+
+    /** Returns the window for renewals and releases of a node's jobs, which must not wait behind other requests. */
+    ofReleases(node: number): Window {
+        return (this.releasesByNode[node] ??= new Window(this, CALLS_MAX, STALL_MS));
     }
 
     /** Returns the window with this key. The caller must enter it before anything else runs. */

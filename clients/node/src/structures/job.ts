@@ -7,7 +7,6 @@ import {fail, hasStatus, ignoreStatus} from "../base/errors.js";
 import {checkOptions, OPTIONS} from "../base/options.js";
 import {Admission} from "../conn/admission.js";
 import {type CallOptions, checkTimeout} from "../conn/call.js";
-import type {Window} from "../conn/window.js";
 import {type Job as JobMessage, JobPhase} from "../gen/mcomp_pb.js";
 import {Lease} from "./leases.js";
 import {MissingError, pauseForRetry, pauseForSpace, requestWaitMs} from "./long_poll.js";
@@ -15,7 +14,6 @@ import {doneStep, type JobKey, type QueueStore, type Retry, retryStep, UNUSED} f
 import type {StepItem} from "./step_transaction.js";
 import {decode, decodeText} from "./values.js";
 
-const WAITING_TAKES_MAX = 1024; // of one queue at its node. More wait in the library, so that puts get past them
 const SHUTDOWN_GRACE_MS = 10000; // time to finish or release a job after its worker's signal has fired
 
 /** How a {@link Worker} ends the grace period of its jobs. */
@@ -287,8 +285,12 @@ export async function takeJob<Value>(
 ): Promise<Job<Value> | undefined> {
     if (!(waitMs >= 0)) throw new RangeError(`waitMs = ${waitMs} is not a valid duration: use milliseconds from 0 on`);
     const answerMs = checkTimeout(timeoutMs === undefined ? store.defaultMs : timeoutMs);
-    const deadline = now() + Number(waitMs),
-        window = waitMs > 0 ? await enterTakes(store, Number(waitMs), signal) : undefined;
+    const deadline = now() + Number(waitMs);
+    let window = waitMs > 0 ? store.takesWindow : undefined;
+    if (window && !window.tryEnter())
+        window = await new Admission(store.context, {timeoutMs: Number(waitMs), signal}, Infinity, window)
+            .run()
+            .catch(ignoreStatus("DEADLINE_EXCEEDED"));
     try {
         for (;;) {
             const pollMs = requestWaitMs(deadline),
@@ -311,13 +313,4 @@ export async function takeJob<Value>(
     } finally {
         window?.leave();
     }
-}
-
-/** Returns the window that a waiting take must leave, or undefined if its wait has ended before it got a slot. */
-function enterTakes(store: QueueStore, timeoutMs: number, signal?: AbortSignal): Window | Promise<Window | undefined> {
-    const window = store.context.windows.get(`take ${store.region}`, WAITING_TAKES_MAX);
-    if (window.tryEnter()) return window;
-    return new Admission(store.context, {timeoutMs, signal}, Infinity, window)
-        .run()
-        .catch(ignoreStatus("DEADLINE_EXCEEDED"));
 }

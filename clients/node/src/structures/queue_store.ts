@@ -7,6 +7,7 @@ import {fail, McompError} from "../base/errors.js";
 import type {Integer} from "../base/split.js";
 import type {CallOptions} from "../conn/call.js";
 import {withExplicitDeadline} from "../conn/retries.js";
+import type {Window} from "../conn/window.js";
 import {
     type Job as JobMessage,
     JobCancelSchema,
@@ -42,6 +43,7 @@ import {
 } from "./structure.js";
 import {encode, encodeText} from "./values.js";
 
+const WAITING_TAKES_MAX = 1024; // of one queue at its node. More wait in the library, so that puts get past them
 const PREFIX = "jobs/"; // prefix of the region name
 const EXIT_TIMEOUT_MS = 1000; // time to release a job when the program exits
 const KEY_BYTES_MAX = 256,
@@ -158,6 +160,7 @@ export class QueueStore extends Structure implements LeaseQueue {
     private readonly backoff: number;
     private readonly maxPauseMs: number;
     readonly onError: NonNullable<QueueOptions["onError"]>;
+    private lastTakesWindow: Window | undefined = undefined;
 
     constructor(
         access: GridAccess,
@@ -188,6 +191,13 @@ export class QueueStore extends Structure implements LeaseQueue {
 
     get defaultMs(): number {
         return this.access.defaultMs;
+    }
+
+    /** Returns the window for takes that wait. The caller must enter it before anything else runs. */
+    get takesWindow(): Window {
+        if (!this.lastTakesWindow || this.lastTakesWindow.isRetired)
+            this.lastTakesWindow = this.context.windows.get(`take ${this.region}`, WAITING_TAKES_MAX);
+        return this.lastTakesWindow;
     }
 
     protected override checkKind({jobs}: OpenPartResult): void {

@@ -11,7 +11,6 @@ import type {Work} from "./plan.js";
 import type {Lane, LaneWaiter, SessionPool} from "../conn/sessions.js";
 import {HOLD_MAX_MS, LockRequest} from "./line_locks.js";
 
-const RELEASE_KEYS: string[] = []; // by node
 const WAIT_MAX = 60000; // ms: at a node
 const PAUSE = 1, PAUSE_LAST = 100; // ms: between attempts
 const PAUSE_IN_TURN = 4; // ms: the longest for who is the only one of this grid handle there: others wait behind it
@@ -70,7 +69,7 @@ export class Run extends Call<boolean> implements FastPathUser, LaneWaiter {
         if (shares.length === 0 || this.waitMs > 0)
             this.begin();
         else if (shares.length === 1)
-            this.enter(this.isRelease ? windows.get((RELEASE_KEYS[shares[0]!.node] ??= `release ${shares[0]!.node}`)) : windows.ofNode(shares[0]!.node));
+            this.enter(this.isRelease ? windows.ofReleases(shares[0]!.node) : windows.ofNode(shares[0]!.node));
         else
             this.enterShared();
     }
