@@ -127,12 +127,12 @@ static void replace_piece(uint64_t old_id, uint64_t id, uint32_t bytes, uint64_t
 static void test_the_oldest_values_go_until_the_next_search_is_due(void **state)
 {
     (void)state;
-    assert_int_equal(change_piece(DICT_PUT, 100, DICT_PIECE_BYTES, 0), DICT_DONE);
+    assert_int_equal(change_piece(DICT_PUT, 1000, DICT_PIECE_BYTES, 0), DICT_DONE);
     assert_int_equal(take_victim(), 0); /* The block was never searched. */
     fill_block();
-    assert_int_equal(region.compaction->referenced[0].id, 100);
-    replace_piece(100, FULL_PIECES, DICT_PIECE_BYTES, 0);
-    for (uint64_t id = 1; id <= 31; id++) {
+    assert_int_equal(region.compaction->referenced[0].id, 1000);
+    replace_piece(1000, FULL_PIECES, DICT_PIECE_BYTES, 0);
+    for (uint64_t id = 1; id <= 127; id++) {
         assert_int_equal(take_victim_id(), id);
         replace_piece(id, FULL_PIECES + id, DICT_PIECE_BYTES, 0);
     }
@@ -184,7 +184,7 @@ static void test_short_values_make_searches_more_frequent(void **state)
 {
     static const struct {
         uint32_t short_values, quick_evictions;
-    } cases[] = {{0, 31}, {4, 4}, {8, 2}, {20, 0}};
+    } cases[] = {{0, 127}, {4, 4}, {8, 2}, {20, 0}};
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         close_cache(state);
         open_cache(state);
