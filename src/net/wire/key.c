@@ -208,11 +208,15 @@ HOT_PATH bool wire_decode_key_request(const uint8_t *body, const uint8_t *end, s
 static ALWAYS_INLINE const uint8_t *parse_job_fields(const uint8_t *at, const uint8_t *end,
                                                      struct wire_job_request *job)
 {
-    uint64_t refund_attempt = 0;
+    uint64_t refund_attempt = 0, tolerates_drop;
     if (job->kind == WIRE_JOB_PUT && !(at = parse_value(at, end, TAG_BYTES_1, &job->common)))
         return NULL;
-    if (job->kind == WIRE_JOB_PUT || job->kind == WIRE_JOB_TAKE)
+    if (job->kind == WIRE_JOB_PUT)
         return parse_optional_varint(at, end, TAG_VARINT_2, &job->after_ms);
+    if (job->kind == WIRE_JOB_TAKE) { /* tolerates_drop only concerns a take that waits, on the general path */
+        at = parse_optional_varint(at, end, TAG_VARINT_2, &job->after_ms);
+        return at ? parse_optional_varint(at, end, TAG_VARINT_3, &tolerates_drop) : NULL;
+    }
     if (!(at = parse_optional_varint(at, end, TAG_VARINT_1, &job->number)) ||
         !(at = parse_optional_varint(at, end, TAG_VARINT_2, &job->token)))
         return NULL;

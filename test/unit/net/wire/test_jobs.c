@@ -34,6 +34,16 @@ static void compare_decoders(uint8_t *body, size_t bytes)
     arena_close(&arena);
 }
 
+/** The libraries of other languages set tolerates_drop in each take that may wait. */
+static void check_tolerant_take(Mcomp__V1__Request *request)
+{
+    uint8_t body[256] = {0};
+    request->execute_steps->items->steps[0]->job_take->tolerates_drop = true;
+    size_t bytes = mcomp__v1__request__pack(request, body);
+    compare_decoders(body, bytes);
+    assert_true(wire_decode_job_request(body, body + bytes, &(struct wire_job_request){0}));
+}
+
 /** Encodes a request, and checks that the server's decoder and the generated one agree. Returns the step, which is
  *  valid until the next call. */
 static const Mcomp__V1__Step *encode(struct wire_job_step step, uint32_t wait_ms)
@@ -57,6 +67,8 @@ static const Mcomp__V1__Step *encode(struct wire_job_step step, uint32_t wait_ms
     assert_int_equal(decoded->step_case, step.kind);
     assert_true(decoded->part->address == part.address && decoded->part->length == part.length &&
                 decoded->part->id == part.id);
+    if (step.kind == WIRE_JOB_TAKE)
+        check_tolerant_take(request);
     return decoded;
 }
 
