@@ -328,7 +328,24 @@ class Exits(Programs):
         loop = "for job in (own := worker(mcomp.Grid(**OPTIONS))):\n    say('running')\n"
         with_asyncio = "asyncio.run(worker(mcomp.aio.Grid(**OPTIONS)).run(lambda _: (say('running'), sys.exit())))"
         late_handler = "signal.signal(signal.SIGTERM, lambda *_: sys.exit()); signal.raise_signal(signal.SIGTERM)"
+        in_subtask = (
+            "async def leave(): say('running'); {}; sys.exit()\n"
+            "asyncio.run((own := worker(mcomp.aio.Grid(**OPTIONS))).run(lambda _: asyncio.gather(leave())))"
+        )
+        in_other_job = (
+            "async def main(grid):\n"
+            "    async def work(_):\n"
+            "        say('running')\n"
+            "        await grid.jobs('low').put(1)\n"
+            "        await asyncio.sleep(DAY_S)\n"
+            "    other = asyncio.create_task(worker(grid).run(work))\n"
+            "    await grid.worker('low').run(lambda _: sys.exit())\n"
+            "asyncio.run(main(mcomp.aio.Grid(**OPTIONS)))"
+        )
         for text, is_used in (
+            (in_subtask.format("pass"), True),
+            (in_subtask.format("own.stop()"), False),
+            (in_other_job, False),
             (loop + "    with job: sys.exit(0)", True),
             (loop + "    sys.exit(0)", True),
             (with_asyncio, True),

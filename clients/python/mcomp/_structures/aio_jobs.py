@@ -6,6 +6,7 @@ from __future__ import annotations
 import asyncio
 import math
 import os
+import sys
 import time
 from collections.abc import AsyncIterator, Iterable
 from typing import TYPE_CHECKING, Any
@@ -35,7 +36,13 @@ if TYPE_CHECKING:
     from ..aio import Grid
 
 WAITING_TAKES_MAX = 1024  # of one queue at its node. More wait in the library, so that puts get past them
+EXIT_MARK = "_mcomp_from_job"  # an attribute of a SystemExit that has left a job's block
 _schedule_tasks: set[asyncio.Task[None]] = set()  # an event loop refers to its tasks only weakly
+
+
+async def _get_runner_exception() -> BaseException | None:
+    """Returns the exception that the caller of the event loop is handling. Must run in a task of its own."""
+    return sys.exc_info()[1]
 
 
 class AsyncJob(BaseJob):
@@ -84,7 +91,7 @@ class AsyncJob(BaseJob):
             error, cause = RuntimeError("the job has awaited something that was cancelled"), error
             error.__cause__ = cause
         try:
-            await self._leave_block(error)
+            await self._leave_block(await self._find_exit(error) or error)
         except asyncio.CancelledError:
             if was_interrupted or not self._withdraw_interrupt():
                 raise
@@ -95,6 +102,21 @@ class AsyncJob(BaseJob):
         finally:
             self._block_owner = None
         return self._suppresses(error)
+
+    async def _find_exit(self, error: BaseException | None) -> BaseException | None:
+        """Returns the exit that has cancelled a worker's job, unless it came from another job's block. An exit in a
+        subtask ends the event loop, and asyncio.run() cancels all tasks while it handles that exception."""
+        if isinstance(error, SystemExit):
+            vars(error)[EXIT_MARK] = True
+        if not isinstance(error, asyncio.CancelledError) or not self._has_worker or self._is_overdue:
+            return None
+        try:
+            cause = await asyncio.create_task(_get_runner_exception())
+        except asyncio.CancelledError:
+            self._abandon(error)
+            raise
+        is_exit_of_task = self._lease is not None and self._lease.is_unrequested_exit(cause)
+        return cause if is_exit_of_task and EXIT_MARK not in vars(cause) else None
 
     def _is_stray_cancellation(self, error: BaseException | None) -> bool:
         """Returns true if a worker's job has raised CancelledError although its task was not cancelled. That is a
