@@ -512,6 +512,23 @@ class Waiting(JobsCase):
             self.grid.restart(0)
         self.assertEqual((pending.result().job.id, pending.result().job.attempts, len(self.listed())), (1, 1, 1))
 
+    def test_frozen_node_is_skipped_until_it_responds(self):
+        fallback = self.new_name(node=1)
+        self.assertIsNone(self.take(fallback_queues=[fallback]))
+
+        def take_with_deadline():
+            self.put(queue=fallback)
+            with contextlib.suppress(grpc.RpcError):
+                return self.client.TakeJob(queue=self.queue, fallback_queues=[fallback], timeout=1).HasField("job")
+            return False
+
+        with self.suspended(node=0):
+            wait_until(take_with_deadline, what="a job from the fallback queue")
+        idle = self.new_name(node=1)
+        for _ in range(2):  # the take that timed out may still get one job
+            self.put()
+        wait_until(lambda: self.take(fallback_queues=[idle]), what="a job from the first queue")
+
     def test_unknown_outcome_is_not_reported_as_not_applied(self):
         def check(timeout):
             self.put()

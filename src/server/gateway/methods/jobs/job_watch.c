@@ -13,7 +13,7 @@
 
 struct watch_key {
     struct mcomp_queue *calls;
-    struct wire_part part;
+    struct wire_part part; /* for a probe, only the address is set, to the node's number */
 };
 
 /** One JobWait in flight. A request cannot be taken back from a node, so the watch stays until it is answered, even
@@ -70,10 +70,11 @@ static void on_wait_done(void *arg, const struct mcomp_completion *completion);
 static enum mcomp_status send_wait(struct job_watch *watch, struct mcomp_error *error)
 {
     const struct mcomp *grid = watch->key.calls->grid;
+    uint32_t timeout_ms =
+        watch->wait.wait_ms ? long_wait_extend_timeout(grid, MCOMP_TIMEOUT_DEFAULT, WAIT_MS) : MCOMP_NO_TIMEOUT;
     struct submission submission = {
-        .kind = WIRE_OP_JOB_WAIT, .node = split_node(&grid->segment, watch->key.part.address), .query = &watch->query};
-    return submit_async(watch->key.calls, &submission, long_wait_extend_timeout(grid, MCOMP_TIMEOUT_DEFAULT, WAIT_MS),
-                        on_wait_done, watch, error);
+        .kind = WIRE_OP_JOB_WAIT, .node = split_node(&grid->segment, watch->part.address), .query = &watch->query};
+    return submit_async(watch->key.calls, &submission, timeout_ms, on_wait_done, watch, error);
 }
 
 static void on_wait_done(void *arg, const struct mcomp_completion *completion)
@@ -92,13 +93,13 @@ static void on_wait_done(void *arg, const struct mcomp_completion *completion)
         close_watch(watch, &error);
 }
 
-/** Returns NULL on an error. */
-static struct job_watch *open_watch(const struct watch_key *key, struct mcomp_error *error)
+/** `wait_ms` is 0 for a probe, which has no timeout. Returns NULL on an error. */
+static struct job_watch *open_watch(const struct watch_key *key, const struct wire_part *part, uint32_t wait_ms,
+                                    struct mcomp_error *error)
 {
     struct job_watch *watch = malloc(sizeof *watch);
     if (watch)
-        *watch = (struct job_watch){
-            .key = *key, .part = dict_part_to_message(&key->part), .wait = MCOMP__V1__JOB_WAIT__INIT};
+        *watch = (struct job_watch){.key = *key, .part = dict_part_to_message(part), .wait = MCOMP__V1__JOB_WAIT__INIT};
     if (!watch || !tsearch(watch, &watches, compare_keys)) {
         free(watch);
         (void)error_memory(error);
@@ -106,7 +107,7 @@ static struct job_watch *open_watch(const struct watch_key *key, struct mcomp_er
     }
     TAILQ_INIT(&watch->sleepers);
     watch->wait.part = &watch->part;
-    watch->wait.wait_ms = WAIT_MS;
+    watch->wait.wait_ms = wait_ms;
     watch->wait.tolerates_drop = true;
     watch->query = query_create(WIRE_OP_JOB_WAIT, &watch->wait, store_result, watch);
     if (send_wait(watch, error) == MCOMP_OK)
@@ -120,11 +121,30 @@ enum mcomp_status job_watch_add(struct job_sleeper *sleeper, struct mcomp_queue 
 {
     const struct watch_key key = {calls, *part};
     struct job_watch **found = tfind(&key, &watches, compare_keys);
-    sleeper->watch = found ? *found : open_watch(&key, error);
+    sleeper->watch = found ? *found : open_watch(&key, part, WAIT_MS, error);
     if (!sleeper->watch)
         return error->status;
     TAILQ_INSERT_TAIL(&sleeper->watch->sleepers, sleeper, link);
     return MCOMP_OK;
+}
+
+static struct watch_key probe_key(struct mcomp_queue *calls, const struct wire_part *part)
+{
+    return (struct watch_key){calls, {.address = split_node(&calls->grid->segment, part->address)}};
+}
+
+bool job_watch_is_probing(struct mcomp_queue *calls, const struct wire_part *part)
+{
+    const struct watch_key key = probe_key(calls, part);
+    return tfind(&key, &watches, compare_keys) != NULL;
+}
+
+void job_watch_probe(struct mcomp_queue *calls, const struct wire_part *part)
+{
+    const struct watch_key key = probe_key(calls, part);
+    struct mcomp_error error;
+    if (!job_watch_is_probing(calls, part))
+        (void)open_watch(&key, part, 0, &error);
 }
 
 static void wake_sleepers(const void *tree_node, VISIT visit, int depth UNUSED)

@@ -33,6 +33,12 @@ MUST_CHECK enum mcomp_status job_watch_add(struct job_sleeper *sleeper, struct m
 /** Removes a sleeper without waking it. Does nothing if it is not sleeping. */
 void job_watch_remove(struct job_sleeper *sleeper);
 
+/** Starts a probe of the node of `part`, unless it has one: a JobWait that ends as soon as the node responds. */
+void job_watch_probe(struct mcomp_queue *calls, const struct wire_part *part);
+
+/** Returns true if the node of `part` has not yet responded to a probe. */
+bool job_watch_is_probing(struct mcomp_queue *calls, const struct wire_part *part);
+
 /** Wakes all sleepers, so that their takes find out whether they still have the right to write. A JobWait needs only
  *  the right to read. */
 void job_watch_wake_all(void);

@@ -201,6 +201,10 @@ static void on_take_done(void *arg, const struct mcomp_completion *completion)
     call->is_taking = false;
     ev_timer_stop(rpc_loop(call->rpc), &call->timer);
     call->has_answer |= status == MCOMP_NOT_FOUND;
+    /* a take cannot be withdrawn from a frozen node, so later calls skip that node until it responds */
+    bool is_unanswered = long_wait_is_outage(status) || status == MCOMP_CANCELLED;
+    if (call->count > 1 && is_unanswered && outcome_of_error(completion->error) == MCOMP_MAYBE)
+        job_watch_probe(rpc_queue(call->rpc), &source->part);
     if (status == MCOMP_OK)
         hand_out(call);
     else if (status == MCOMP_NOT_FOUND || (was_interrupted && outcome_of_error(completion->error) == MCOMP_NOT_DONE))
@@ -237,8 +241,12 @@ static void send_take(void *arg, struct resource *queue)
         respond_without_job(call);
         return;
     }
-    call->sources[call->current].queue = queue;
-    if (!queue) {
+    struct source *source = &call->sources[call->current];
+    bool may_skip = call->has_answer || call->current + 1 < call->count;
+    source->queue = queue;
+    if (queue)
+        source->part = dict_first_part(&queue->jobs->structure);
+    if (!queue || (may_skip && job_watch_is_probing(rpc_queue(rpc), &source->part))) {
         try_next_source(call);
         return;
     }
@@ -247,10 +255,10 @@ static void send_take(void *arg, struct resource *queue)
         rpc_fail_with(rpc, &error, MCOMP_NOT_DONE);
         return;
     }
-    call->sources[call->current].part = step.part;
+    source->part = step.part;
     call->is_taking = true;
     /* a node that is down must not hold up the queues on other nodes */
-    if (call->has_answer || call->current + 1 < call->count)
+    if (may_skip)
         start_timer(call, check_for_outage, OUTAGE_CHECK_S, OUTAGE_CHECK_S);
 }
 
