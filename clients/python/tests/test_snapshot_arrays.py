@@ -21,7 +21,8 @@ import numpy as np
 import mcomp
 import mcomp.aio
 from mcomp._snapshots import files
-from mcomp._snapshots.exchange import DaemonConnection
+from mcomp._snapshots.exchange import DaemonConnection, Response
+from mcomp.errors import Status
 
 WINDOW = 256 << 10
 K = 40 * WINDOW + 3 * 4096  # more windows than one request names, and a short last one
@@ -90,6 +91,34 @@ class SecureGrid(unittest.TestCase):
                     await saved[0].write(1)
 
         asyncio.run(use())
+
+    def test_a_burst_uses_few_connections(self):
+        connections, counts, send = set(), [], DaemonConnection.send
+
+        async def count(conn, *args, **fields):
+            connections.add(conn)
+            await send(conn, *args, **fields)
+            counts.append(sum(one.writer is not None for one in connections))
+
+        async def use():
+            async with mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S) as grid:
+                opened = await asyncio.gather(*(grid.snapshot_array(self.taken, "table") for _ in range(10)))
+                return await asyncio.gather(*(opened[0][row] for row in range(40)))
+
+        with mock.patch.object(DaemonConnection, "send", count):
+            np.testing.assert_array_equal(asyncio.run(use()), self.expected[:40])
+        self.assertLessEqual(max(counts), 8)
+
+    def test_a_busy_node_is_asked_again(self):
+        saved, receive = self.grid.snapshot_array(self.taken, "table"), DaemonConnection.receive
+        refused_ids = [1, 0, 1]  # 0 refuses the connection
+
+        async def refuse(conn, seconds):
+            response = await receive(conn, seconds)
+            return Response(id=refused_ids.pop(), status=Status.RESOURCE_EXHAUSTED) if refused_ids else response
+
+        with mock.patch.object(DaemonConnection, "receive", refuse):
+            np.testing.assert_array_equal(saved[3000], self.expected[3000])
 
     def test_only_the_selected_windows_are_transferred(self):
         saved, chunks, unwrap = self.grid.snapshot_array(self.taken, "table"), [], DaemonConnection.unwrap_result

@@ -8,6 +8,7 @@ import asyncio
 import concurrent.futures
 import contextlib
 import functools
+import math
 import socket
 import ssl
 import time
@@ -30,7 +31,7 @@ T = TypeVar("T")
 RESPONSE_BYTES_MAX = 8 << 20
 PROBE_TIMEOUT_S = 1.0  # timeout for asking one of a replicated node's two daemons whether it is the active one
 FAILOVER_TIMEOUT_S = 4.0  # how long to wait for a failover to complete
-PAUSE_S = 0.05  # pause between polls during a failover
+PAUSE_S = 0.05  # pause between polls during a failover, or while a daemon is busy
 FILE_REQUESTS = ("list", "pull_file")  # requests that either daemon can serve
 Request, Response = wire.MESSAGES["mcomp.snapshot.v1.Request"], wire.MESSAGES["mcomp.snapshot.v1.Response"]
 
@@ -225,3 +226,16 @@ class DaemonConnection:
         """Sends a request and returns its result. Raises Error."""
         await self.send(kind, seconds, **fields)
         return self.unwrap_result(await self.receive(seconds), result)
+
+    async def pull_file(self, seconds: float | None, name: str, **fields: Any) -> Any:
+        """Returns a part of a snapshot. A daemon serves only a few such requests at once and refuses the others, so
+        they are repeated until the timeout. For a point in time, the same status can mean a full disk, and is final."""
+        end = time.monotonic() + (math.inf if seconds is None else seconds)
+        while True:
+            await self.send("pull_file", seconds, name=name, **fields)
+            response = await self.receive(seconds)
+            if response.status != Status.RESOURCE_EXHAUSTED or name.startswith("@") or time.monotonic() >= end:
+                return self.unwrap_result(response, "pull")
+            if response.id == 0:
+                self.close()
+            await asyncio.sleep(PAUSE_S)

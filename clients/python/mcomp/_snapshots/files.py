@@ -145,7 +145,7 @@ async def find_copies(options: Options, name: str, seconds: float | None) -> tup
 
     async def query(node: int) -> Any:
         async with DaemonConnection(options, node) as conn:
-            return await conn.call("pull_file", "pull", seconds, name=name, header=True)
+            return await conn.pull_file(seconds, name, header=True)
 
     answers = await _query_all(options, query)
     found = [(node, answer) for node, answer in answers.items() if not isinstance(answer, Error)]
@@ -168,7 +168,7 @@ async def _pull(
 
     The address does not advance if the node has to rebuild a past state first, or has rebuilt that of another moment.
     """
-    part = await conn.call("pull_file", "pull", seconds, name=name, address=address)
+    part = await conn.pull_file(seconds, name, address=address)
     if name.startswith("@") and (
         part.made_percent or (part.HasField("header") and part.header.cut_utc_ns != writer.header.cut_utc_ns)
     ):
@@ -205,7 +205,7 @@ async def _rebuild_past(options: Options, node: int, name: str, seconds: float |
     time."""
     async with DaemonConnection(options, node) as conn:
         while True:
-            answer = await conn.call("pull_file", "pull", seconds, name=name, header=True)
+            answer = await conn.pull_file(seconds, name, header=True)
             if answer.HasField("header"):
                 return answer.header
             await asyncio.sleep(REBUILD_POLL_S)

@@ -7,7 +7,7 @@ import collections
 import datetime
 import itertools
 from collections.abc import Iterable
-from typing import Any
+from typing import Any, Callable
 
 from ..errors import DataLoss, Error, InvalidArgument, ProtocolError
 from ..snapshot import SnapshotHeader, checksums
@@ -45,7 +45,9 @@ class RemoteSnapshot:
         await self.read_buffers([(address, memoryview(buffer))])
         return bytes(buffer)
 
-    async def read_buffers(self, buffers: Iterable[tuple[int, memoryview]]) -> None:
+    async def read_buffers(
+        self, buffers: Iterable[tuple[int, memoryview]], on_progress: Callable[[], None] = lambda: None
+    ) -> None:
         """Fills each buffer from its address. If a node fails or its copy is damaged, continues with the next one."""
         targets, nodes = self._split_by_window(buffers), self.nodes
         for tried, node in enumerate(nodes, 1):
@@ -53,6 +55,7 @@ class RemoteSnapshot:
                 async with DaemonConnection(self.grid._options, node) as conn:
                     while targets:
                         await self._pull(conn, targets)
+                        on_progress()
                 return
             except Error:
                 if tried == len(nodes):
@@ -76,11 +79,9 @@ class RemoteSnapshot:
     async def _pull(self, conn: DaemonConnection, targets: Targets) -> None:
         """Makes one request for the first windows, and removes those from `targets` whose buffers it has filled."""
         windows = list(itertools.islice(targets, RANGES_MAX))
-        part = await conn.call(
-            "pull_file",
-            "pull",
+        part = await conn.pull_file(
             asyncio_timeout(self.timeout),
-            name=self.name,
+            self.name,
             address=windows[0],
             range_start=windows,
             range_end=[window + 1 for window in windows],
