@@ -134,6 +134,13 @@ class SecureGrid(unittest.TestCase):
             saved[[1, 10_000], 0]
         self.assertEqual(len(chunks), 2)
 
+    def test_a_loop_over_rows_transfers_each_window_once(self):
+        saved, send = self.grid.snapshot_array(self.taken, "table"), DaemonConnection.send
+        with mock.patch.object(DaemonConnection, "send", autospec=True, side_effect=send) as sent:
+            np.testing.assert_array_equal([row.read() for row in saved[:300]], self.expected[:300])
+        self.assertLessEqual(sent.call_count, 3)
+        self.assertLess(len(pickle.dumps(saved)), WINDOW)
+
     def test_another_copy_is_used(self):
         saved = self.grid.snapshot_array(self.taken, "table")
         for node in range(2):
@@ -178,11 +185,11 @@ class OneCopy(unittest.TestCase):
             real.Grid(nodes=1, segment_size=K, snapd=True) as servers,
             mcomp.Grid(servers.config, timeout=PATIENCE_S) as grid,
         ):
-            grid.create_region("table", shape=3, dtype="i8").array()[:] = 7
+            grid.create_region("table", shape=WINDOW, dtype="i2").array()[:] = 7  # more than the array caches
             first, second = retry_if_late(grid.take_snapshot), retry_if_late(grid.take_snapshot)
             saved = grid.snapshot_array(first, "table")
             pathlib.Path(servers.path("snapshots"), first.name).unlink()
-            self.assertEqual(saved.tolist(), [7, 7, 7])
+            self.assertEqual(saved.tolist(), [7] * WINDOW)
             grid.snapshot_array(second, "table")  # the node closes the files that it is not transferring
             self.assertRaises(mcomp.NotFound, saved.read)
 

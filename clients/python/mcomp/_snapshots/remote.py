@@ -20,6 +20,13 @@ RANGES_MAX = 32  # of one PullFile request
 Targets = collections.OrderedDict[int, list[tuple[int, memoryview]]]
 
 
+def _fill_buffers(targets: Targets, window: int, data: bytes) -> None:
+    """Fills a window's buffers from its bytes, and removes it from `targets`."""
+    source = memoryview(data)
+    for offset, view in targets.pop(window):
+        view[:] = source[offset : offset + len(view)]
+
+
 class RemoteSnapshot:
     """A snapshot file on the nodes. Each read has its own connection, so threads and processes can share this."""
 
@@ -27,6 +34,11 @@ class RemoteSnapshot:
         self.grid, self.name, self.header, self.timeout = grid, name, header, timeout
         self.nodes = nodes  # those that have the file, in the order in which they are tried
         self._address_limit = header.segment_size * header.nodes
+        #: The address and bytes of the last window, which a loop over rows needs again. Replaced whole, for threads.
+        self._cached: tuple[int, bytes] | None = None
+
+    def __getstate__(self) -> dict[str, Any]:
+        return {**vars(self), "_cached": None}
 
     @classmethod
     async def open(cls, grid: Any, file: SnapshotRef, timeout: float) -> RemoteSnapshot:
@@ -49,7 +61,11 @@ class RemoteSnapshot:
         self, buffers: Iterable[tuple[int, memoryview]], on_progress: Callable[[], None] = lambda: None
     ) -> None:
         """Fills each buffer from its address. If a node fails or its copy is damaged, continues with the next one."""
-        targets, nodes = self._split_by_window(buffers), self.nodes
+        targets, nodes, cached = self._split_by_window(buffers), self.nodes, self._cached
+        if cached and cached[0] in targets:
+            _fill_buffers(targets, *cached)
+        if not targets:
+            return
         for tried, node in enumerate(nodes, 1):
             try:
                 async with DaemonConnection(self.grid._options, node) as conn:
@@ -92,9 +108,9 @@ class RemoteSnapshot:
         for window in windows:
             if window >= part.next_offset and not part.complete:
                 break
-            data = memoryview(self._expand(conn.node, window, chunks.get(window)))
-            for offset, view in targets.pop(window):
-                view[:] = data[offset : offset + len(view)]
+            data = self._expand(conn.node, window, chunks.get(window))
+            _fill_buffers(targets, window, data)
+            self._cached = window, data
 
     def _expand(self, node: int, window: int, chunk: Any) -> bytes:
         """Returns the bytes of a window. One without a chunk has only zeros."""
