@@ -181,8 +181,8 @@ static void check_versions(struct doctor *doctor, const struct checked_process *
             continue;
         first = first ? first : &patients[i];
         if (strcmp(first->server, patients[i].server) != 0) {
-            find(doctor, GRADE_HINT, "versions", "%s runs %s, but %s runs %s: upgrade all servers before you use new features, "
-                 "such as gRPC", first->name, first->server, patients[i].name, patients[i].server);
+            find(doctor, GRADE_HINT, "versions", "%s runs %s, but %s runs %s: upgrade all servers before you use new features",
+                 first->name, first->server, patients[i].name, patients[i].server);
             return;
         }
     }
