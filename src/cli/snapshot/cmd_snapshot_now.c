@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <poll.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/clock.h"
 #include "base/units.h"
@@ -18,6 +19,7 @@
 #define LOOK_NS UINT64_C(100000000) /* between two looks at the round */
 #define NODES_SHOWN 8u              /* the share of each is shown; of more nodes, the range */
 #define START_NS UINT64_C(3000000000) /* a process that was started just before this command has so long to begin to listen */
+#define LIST_NS UINT64_C(3000000000) /* timeout for the nodes' lists of files */
 #define PAUSE_MS 50
 
 typedef Mcomp__Snapshot__V1__RoundStatus RoundStatus;
@@ -170,7 +172,28 @@ static bool has_periodic_snapshots(const struct config *config, uint64_t timeout
     return is_periodic;
 }
 
-bool snapshot_take_after_restore(const struct cli *cli)
+/** Returns true if a node lists an intact file of this snapshot. */
+static bool is_on_nodes(const struct config *config, const Mcomp__Snapshot__V1__Header *header)
+{
+    Mcomp__Snapshot__V1__List list = MCOMP__SNAPSHOT__V1__LIST__INIT;
+    exchange_request request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_LIST, &list);
+    uint32_t nodes = config_node_count(config);
+    struct node_query *listed = calloc(nodes, sizeof *listed);
+    if (!listed)
+        return false;
+    query_all_nodes(listed, config, NULL, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, LIST_NS);
+    bool is_found = false;
+    for (uint32_t node = 0; node < nodes; node++)
+        for (size_t i = 0; listed[node].response && i < listed[node].response->list->n_file; i++) {
+            const Mcomp__Snapshot__V1__Header *other = listed[node].response->list->file[i]->header;
+            is_found |= other && other->round == header->round && other->cut_utc_ns == header->cut_utc_ns;
+        }
+    node_query_close(listed, nodes);
+    free(listed);
+    return is_found;
+}
+
+bool snapshot_take_after_restore(const struct cli *cli, const Mcomp__Snapshot__V1__Header *restored)
 {
     struct cli without_json = *cli; /* a failure must not add a second document to the caller's output */
     struct config config;
@@ -179,10 +202,11 @@ bool snapshot_take_after_restore(const struct cli *cli)
     if (snapshot_configure_snapd(&without_json, &config) != CLI_DONE)
         return false;
     struct taking taking = {.cli = cli, .config = &config, .take = {.config = &config, .timeout_ns = snapshot_timeout_ns(cli)}};
-    bool is_taken = false;
-    if (has_periodic_snapshots(&config, taking.take.timeout_ns) && interrupt_open(&taking.interrupt, &err) == MCOMP_OK) {
-        is_taken = wait_with_progress(&taking, &err) == MCOMP_OK;
-        if (!is_taken)
+    bool is_periodic = has_periodic_snapshots(&config, taking.take.timeout_ns);
+    bool is_stored = is_periodic && is_on_nodes(&config, restored);
+    if (is_periodic && !is_stored && interrupt_open(&taking.interrupt, &err) == MCOMP_OK) {
+        is_stored = wait_with_progress(&taking, &err) == MCOMP_OK;
+        if (!is_stored)
             cli_message(cli, "the data is restored, but the snapshot of it has not completed: %s", err.text);
         else if (!cli->json)
             printf("saved the restored data as the snapshot %s\n", OUTPUT_ESCAPED(taking.take.result->take_snapshot->file));
@@ -190,7 +214,7 @@ bool snapshot_take_after_restore(const struct cli *cli)
         interrupt_close(&taking.interrupt);
     }
     config_free(&config);
-    return is_taken;
+    return is_stored;
 }
 
 const struct command command_snapshot_now = {

@@ -235,7 +235,7 @@ static enum cli_exit restore(const struct cli *cli, struct restore_plan *plan, c
     if (code != CLI_DONE || argument->fd >= 0) /* only a local file may be missing on the nodes */
         return code;
     fflush(stdout);
-    if (!snapshot_take_after_restore(cli) && !cli->json)
+    if (!snapshot_take_after_restore(cli, snapshot_reader_header(plan->reader)) && !cli->json)
         cli_message(cli, "run 'mcomp snapshot now': %s until the next snapshot",
                     has_journals(plan) ? "this data is only in memory and in the journals" : "without a journal, this data is only in memory");
     return code;

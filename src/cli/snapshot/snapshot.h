@@ -18,8 +18,9 @@ MUST_CHECK enum mcomp_status snapshot_configure(const struct cli *cli, struct co
 MUST_CHECK enum cli_exit snapshot_configure_snapd(const struct cli *cli, struct config *config);
 
 /** Takes a snapshot of data that was just restored, and reports its name or the failure. Takes none unless the grid takes periodic ones, since scripts may
- *  then rely on which files exist. Returns true if the snapshot is on disk. Blocks. */
-bool snapshot_take_after_restore(const struct cli *cli);
+ *  then rely on which files exist. Also takes none if a node has the restored one, since retention would then delete that or another file that the user
+ *  may want to try next. Returns true if the nodes have a snapshot of the data. Blocks. */
+bool snapshot_take_after_restore(const struct cli *cli, const Mcomp__Snapshot__V1__Header *restored);
 
 /** The node that --node names: its number, or "self" for the one that config_self() finds. Tells what is wrong: CLI_USAGE no such node, CLI_FAILED
  *  "self" cannot be told. */

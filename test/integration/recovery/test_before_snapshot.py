@@ -58,6 +58,20 @@ class BeforeNextSnapshot(unittest.TestCase):
                 self.assertEqual(read_image(grid), expected)
                 grid.start_snapd()
 
+    def test_restore_of_a_nodes_own_file_deletes_no_snapshot(self) -> None:
+        with Grid(nodes=2, segment_size=K, snapd=True, snapshot='interval = "24h"  keep = 2') as grid:
+            expected = fill(grid, b"older")
+            older = snapshot(grid)
+            fill(grid, b"newer")
+            newer = snapshot(grid)
+            for path in older, newer, older:
+                self.assertEqual(grid.mcomp("snapshot", "restore", "--yes", path).stderr, b"")
+            self.assertTrue(os.path.exists(older) and os.path.exists(newer))
+            lose_memory(grid, 0, 1)
+            grid.start()
+            wait_until(lambda: grid.mcomp("status", check=False).returncode == 0, what="the automatic recovery")
+            self.assertEqual(read_image(grid), expected)
+
     def test_grid_restored_from_a_backup_does_not_start_empty(self) -> None:
         with Grid(nodes=2, segment_size=K, snapd=True) as source, Grid(nodes=2, segment_size=K, snapd=True) as grid:
             expected = fill(source, b"backup")
