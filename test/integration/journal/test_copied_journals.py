@@ -5,6 +5,8 @@
 from __future__ import annotations
 
 import json
+import pathlib
+import re
 import signal
 import struct
 import subprocess
@@ -72,6 +74,11 @@ def save(*paths, suffix="old"):
 def put_back(*paths, suffix="old"):
     for path in paths:
         subprocess.run(["cp", "--sparse=always", f"{path}.{suffix}", path], check=True)
+
+
+def recorded_position(state_file):
+    found = re.search(r"^journal_position (\w+)", state_file.read_text(), re.MULTILINE)
+    return int(found[1], 16) if found else 0
 
 
 def forget_positions(grid):
@@ -166,6 +173,30 @@ class TwoCopies(unittest.TestCase):
             grid.wait_for_two_copies()
             start_from()
             self.assertEqual(values(grid, 3), [0, 1, 1])
+
+    def test_journal_that_is_older_than_its_state_file_is_compared_too(self):
+        with DurableGrid(root='journal = "always"\njournal_reserve = false', snapd=True) as grid:
+            pair = [grid.journal(0, side) for side in (HOME, SECOND)]
+            witnesses = [grid.journal(1, side) for side in (HOME, SECOND)]
+            change_until_seen(grid, 3, *witnesses)
+            save(*pair)
+            (state_file,) = pathlib.Path(grid.path("")).rglob("*.0.second.memory")
+            for _ in range(2):  # the first new position may be from before the copy
+                before = recorded_position(state_file)
+                wait_until(lambda before=before: grid.mcomp("add", 8, 1) and recorded_position(state_file) > before)
+            change_until_seen(grid, 3, *witnesses)
+            grid.cut_power(0, 1, 2)
+            put_back(*pair)
+            newer = state_file.read_bytes()
+            forget_positions(grid)
+            state_file.write_bytes(newer)
+
+            grid.start_processes(*(process for process in grid.all_processes() if process != (0, HOME)))
+            wait_until(lambda: "is an old copy" in grid.processes[0, SECOND].log())
+            grid.start_processes((0, HOME))
+            read, log = ("--timeout", "1s", "read", 0, 8), grid.processes[0, HOME].log
+            wait_until(lambda: REFUSAL in log() or grid.mcomp(*read, check=False).returncode == 0)
+            self.assertIn(REFUSAL, log())
 
 
 if __name__ == "__main__":
