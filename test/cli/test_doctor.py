@@ -190,9 +190,11 @@ class Doctor(unittest.TestCase):
         reserved = [f"a{i}.dtype" for i in range(7)]
         with Grid(nodes=1, segment_size="4MiB") as grid:
             for name in ("cart:ann", *reserved):
-                grid.mcomp("region", "create", name, "64")
+                grid.mcomp("region", "create", name, "256")
+            grid.mcomp("region", "create", "lock-sized", "64")
             hints = [text for _, text in self.findings(grid)[1]["spellings"]]
-            self.assertEqual([name for text in hints if "would refuse" in text for name in text.rpartition(": ")[2].split(", ")], reserved)
+            for problem, names in ("would refuse to create", reserved), ("would refuse these regions as locks", ["lock-sized"]):
+                self.assertEqual([name for text in hints if problem in text for name in text.rpartition(": ")[2].split(", ")], names)
             self.assertIn("names with a colon (1 in all) keep working", hints[0])
 
     def test_nodes_that_do_not_know_each_other(self):
