@@ -204,6 +204,7 @@ def status_rows():
         yield f"status_{name.lower()}", {"id": 21, "status": f"STATUS_{name}", "message": f"what {name} says"}
     yield "status_wrong_node", {"id": 21, "status": "STATUS_WRONG_NODE", "message": "of node 255", "wrongNode": {"node": 255, "address": "[2001:db8::1]:7100"}}
     yield "status_wrong_node_0", {"id": 21, "status": "STATUS_WRONG_NODE", "wrongNode": {"address": "192.0.2.1:7100"}}
+    yield "status_with_reason", {"id": 21, "status": "STATUS_UNAVAILABLE", "message": "the disk is full", "reason": "REASON_CODE_DISK_FULL"}
     yield "status_of_a_later_version", {"id": 21, "status": 99, "message": "of a later version"}
     yield "status_largest", {"id": 21, "status": 2147483647}
     yield "farewell", {"status": "STATUS_RESOURCE_EXHAUSTED", "message": "too many connections"}
