@@ -222,7 +222,8 @@ class Names(GatewayCase):
         single.DropResource(dictionary="single:first")
         single.TakeJob(queue="single:polled")
         single.CreateResource(name="single:created", queue=api.QueueOptions())
-        self.assert_refused(Status.RESOURCE_EXHAUSTED, "max_names", single.TakeJob, queue="single:polled")
+        self.assertFalse(single.TakeJob(queue="single:polled").HasField("job"))
+        self.assert_refused(Status.RESOURCE_EXHAUSTED, "max_names", single.PutJob, queue="single:polled", value=ONE)
 
     def test_a_reload_takes_rights_from_cached_names(self):
         self.addCleanup(self.grid.set_users, USERS)
