@@ -257,12 +257,16 @@ enum mcomp_status layout_check_fixed(const struct layout_header *header, const s
     if (fixed->magic != LAYOUT_MAGIC)
         return refuse(err, MCOMP_DATA_LOSS, options, object_name, "does not begin like a segment: it has 0x%016" PRIx64 " in place of 0x%016" PRIx64,
                       fixed->magic, (uint64_t)LAYOUT_MAGIC);
+    uint32_t checksum = crc32c(0, fixed, offsetof(struct layout_fixed, checksum));
+    if (fixed->version > LAYOUT_VERSION && fixed->checksum != checksum)
+        return refuse(err, MCOMP_FAILED_PRECONDITION, options, object_name,
+                      "has format version %" PRIu32 " and a wrong checksum. If a later release used it last, start that one. Otherwise it is damaged",
+                      fixed->version);
     if (fixed->version != LAYOUT_VERSION && fixed->version != LAYOUT_VERSION_OLD) {
         snprintf(what, sizeof what, "has format version %" PRIu32 ", this program uses version %u", fixed->version, LAYOUT_VERSION);
         return fixed->version > LAYOUT_VERSION ? refuse_later(err, options, object_name, what)
                                                : refuse(err, MCOMP_FAILED_PRECONDITION, options, object_name, "%s", what);
     }
-    uint32_t checksum = crc32c(0, fixed, offsetof(struct layout_fixed, checksum));
     if (fixed->checksum != checksum && !is_between_versions(fixed))
         return refuse(err, MCOMP_DATA_LOSS, options, object_name, "has a damaged header: its checksum is 0x%08" PRIx32 ", its bytes give 0x%08" PRIx32,
                       fixed->checksum, checksum);
