@@ -110,6 +110,19 @@ class Files(RebuildCase):
         self.mcomp(*remedy.split())
         self.assertNotIn("your own certificate", self.init("--rebuild", *OLD).stderr)
 
+    def test_certificates_of_a_replaced_ca_are_reported(self):
+        self.mcomp("cert", "init", "--replace")
+        self.mcomp("cert", "node", "--replace")
+        warnings = self.init().stderr
+        for expected in "your own certificate", "user-app.crt", "user-prometheus.crt":
+            self.assertIn(expected, warnings)
+        for name in "admin root --mine", "user app", "user prometheus":
+            self.mcomp("cert", *name.split(), "--replace")
+        self.assertEqual(self.init().stderr, "")
+        shutil.rmtree(self.top / "home")
+        self.assertEqual(self.init().stderr, "")
+        self.assertFalse((self.top / "home").exists())
+
 
 @unittest.skipIf(NO_NETWORK, NO_NETWORK)
 class Page(RebuildCase):

@@ -429,8 +429,10 @@ static enum cli_exit update_directory(const struct cli *cli, const struct init_s
         printf("Updated the directories of all machines and users from %s.\nThe grid needs:\n\n", settings->output);
         init_print_needs(&config);
     }
-    if (code == CLI_DONE)
+    if (code == CLI_DONE) {
         init_warn_outdated(cli, settings->production, &config);
+        init_check_own_certificate(cli, &config);
+    }
     config_free(&config);
     return code;
 }

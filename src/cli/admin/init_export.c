@@ -339,13 +339,13 @@ enum mcomp_status init_export(const char *directory, const struct config *config
     return code;
 }
 
-bool init_export_own_certificate(const struct cli *cli, const char *directory, const struct config *config)
+bool init_check_own_certificate(const struct cli *cli, const struct config *config)
 {
-    struct cert_paths admin = locate_pair(directory, "tls/admin-" INIT_ADMIN), own;
+    struct cert_paths own;
     struct certificate_info info;
-    struct err ignored; /* the caller can name the original instead */
+    struct err ignored;
     if (!config->security.on || cert_files_default_paths(config->grid, &own, &ignored) != MCOMP_OK ||
-        (is_missing(own.cert) && is_missing(own.key) && copy_pair(&admin, &own, true, &ignored) != MCOMP_OK))
+        (is_missing(own.cert) && is_missing(own.key)))
         return false;
     if (cert_files_inspect(config, own.cert, &info, &ignored) == MCOMP_OK && !info.problem[0])
         return true;
@@ -356,6 +356,16 @@ bool init_export_own_certificate(const struct cli *cli, const char *directory, c
                 "and MCOMP_KEY for each command",
                 own.cert, config->path);
     return false;
+}
+
+bool init_export_own_certificate(const struct cli *cli, const char *directory, const struct config *config)
+{
+    struct cert_paths admin = locate_pair(directory, "tls/admin-" INIT_ADMIN), own;
+    struct err ignored; /* the caller can name the original instead */
+    if (!config->security.on || cert_files_default_paths(config->grid, &own, &ignored) != MCOMP_OK ||
+        (is_missing(own.cert) && is_missing(own.key) && copy_pair(&admin, &own, true, &ignored) != MCOMP_OK))
+        return false;
+    return init_check_own_certificate(cli, config);
 }
 
 /* ---- outdated files ---- */
@@ -430,10 +440,23 @@ static void warn_missing_host(const struct cli *cli, const char *directory, cons
                     paths.cert, host, config->path, node, directory);
 }
 
+/** Only warns, because the user may have a valid certificate elsewhere. */
+static void warn_refused_user(const struct cli *cli, const char *directory, const struct config *config,
+                              const char *name)
+{
+    const struct cert_paths paths = locate_pair(directory, "tls/user-%s", name);
+    struct certificate_info info;
+    struct err ignored;
+    if (cert_files_inspect(config, paths.cert, &info, &ignored) == MCOMP_OK && info.problem[0])
+        cli_message(cli, "warning: this grid will refuse %s: %s", paths.cert, info.problem);
+}
+
 void init_warn_outdated(const struct cli *cli, const char *directory, const struct config *config)
 {
     warn_unused(cli, directory, config, "machines", "shm-mib", has_host);
     warn_unused(cli, directory, config, "users", "ca.crt", has_user);
     for (uint32_t node = 0; config->security.on && node < config_listed_nodes(config); node++)
         warn_missing_host(cli, directory, config, node);
+    for (size_t i = 0; config->security.on && i < config->users; i++)
+        warn_refused_user(cli, directory, config, config->user[i].name);
 }

@@ -30,8 +30,12 @@ void init_remove_export(const char *directory, const char *host);
 /** Formats a connection string with the first few nodes. A client learns the other addresses from these. */
 void init_format_url(const struct config *config, char url[INIT_URL_BYTES]);
 
-/** Warns of directories that `config` no longer needs, and of node certificates that lack one of its hosts. */
+/** Warns of directories that `config` no longer needs, of node certificates that lack one of its hosts, and of user
+ *  certificates that the grid will refuse. */
 void init_warn_outdated(const struct cli *cli, const char *directory, const struct config *config);
+
+/** Returns true if the current user has a default certificate that the grid accepts. Warns if the grid refuses it. */
+bool init_check_own_certificate(const struct cli *cli, const struct config *config);
 
 /** Copies the administrator's certificate to where the current user's programs look for one, unless one is there.
  *  Returns true if the grid accepts the one that is there afterwards, and warns if it refuses it. */
