@@ -24,7 +24,8 @@ ARRAYS = ("array", "array é")
 REGIONS = ("r", "r:2", "mein Feld", *ARRAYS)  # the plain regions that belong to the model
 EXPIRING = "expiring:"  # the prefix of keys that the model omits, since they are about to expire
 LOG_RETAINED_BYTES = 60000  # beyond this, even the smallest log may discard entries
-HALF_CREATED = "was still being created|the dictionary is incomplete"  # in a snapshot, or in a full grid
+# In a snapshot, or in a full grid. A long name is listed in its stored spelling until its structure has a header.
+HALF_CREATED = "was still being created|the dictionary is incomplete|is the stored spelling of another"
 HISTORY_LENGTH = 1500
 
 Entries = dict[Any, Any]
@@ -135,7 +136,7 @@ def read_state(client: mcomp.Grid, names: Collection[str] | None = None) -> Stat
     for name in (name for name in listed if name in REGIONS or kind_of(name) in ("dict", "jobs", "log")):
         try:
             state[name] = read_entries(client, name)
-        except (mcomp.NotFound, mcomp.ResourceExhausted) as error:
+        except (mcomp.NotFound, mcomp.ResourceExhausted, mcomp.InvalidArgument) as error:
             if not re.search(HALF_CREATED, str(error)):
                 raise
     return state
