@@ -88,6 +88,21 @@ static void *query_process(void *arg)
     return NULL;
 }
 
+/** Corrects the role of each backup that its primary has dropped. One that was cut off from the council does not know
+ *  that yet. `processes` holds (home, second) pairs. */
+static void mark_dropped_backups(struct process_report *processes, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        struct mcomp_copy_state *state = &processes[i].state;
+        const struct process_report *partner = &processes[i ^ 1u];
+        if (state->role == MCOMP_COPY_ROLE_BACKUP && partner->status == MCOMP_OK &&
+            partner->state.role == MCOMP_COPY_ROLE_PRIMARY && partner->state.copies < 2) {
+            state->role = MCOMP_COPY_ROLE_WAITING;
+            snprintf(state->text, sizeof state->text, "it is not in sync: the node's other process serves without it");
+        }
+    }
+}
+
 static const char *role_name(const struct process_report *process)
 {
     return process->status != MCOMP_OK ? "unreachable" : copies_role_name(process->state.role);
@@ -285,6 +300,7 @@ static enum cli_exit poll_and_show(const struct cli *cli, struct process_report 
     bool is_done;
     do {
         run_parallel(query_process, processes, sizeof *processes, count);
+        mark_dropped_backups(processes, count);
         if (wait_ns && is_refused_by_all(processes, count))
             return cli_fail(cli, &processes[0].error, false);
         is_done = wait_ns == 0 || check_redundancy(processes, count, &err) == MCOMP_OK;
