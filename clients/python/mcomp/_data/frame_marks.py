@@ -39,7 +39,8 @@ class FrameMark:
     def is_running(self) -> bool:
         """Returns true if some thread is executing the tracked generator."""
         if self.generator is None:  # before Python 3.11, where the GIL makes it safe to read other stacks
-            return any(frame.f_trace is self for top in sys._current_frames().values() for frame in _walk(top))
+            traces: list[object] = [frame.f_trace for top in sys._current_frames().values() for frame in _walk(top)]
+            return any(trace is self for trace in traces)
         generator = self.generator()
         if generator is None:
             return False

@@ -284,7 +284,8 @@ def _find_host_node(conn: DaemonConnection) -> int:
     """Returns the node that is at home on the connected daemon's machine, or else the daemon's own node. A second
     process shares that node's disk, so its files are no further copies."""
     config = conn.options.config
-    for node in conn.node, *range(config.total_nodes):
+    nodes: list[int] = [conn.node, *range(config.total_nodes)]
+    for node in nodes:
         home = config._listed[node].snapshot_address
         if home and conn.address and home.host == conn.address.host:
             return node
