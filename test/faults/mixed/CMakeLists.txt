@@ -31,4 +31,4 @@ endfunction()
 # A later part that has grown beyond its region cannot be opened, and clients take it for the remains of an earlier dictionary.
 mixed_test_finds(TRUSTS_LENGTH "damaged|differ|longer by now|left from an earlier" fill change_key change_region maintain transact)
 mixed_test_finds(NO_DIRTY_PAGES "damaged|differ|concurrent|count of" write_concurrently)
-mixed_test_finds(MERGE_MISPLACES_PAGES "equals none|damaged|count of" change_key verify_snapshot)
+mixed_test_finds(MERGE_MISPLACES_PAGES "equals none|damaged|count of|differ from what was in memory" change_key verify_snapshot)
