@@ -208,7 +208,9 @@ class Journals(unittest.TestCase):
             grid.cut_power(1)
             write_prefix(grid.journal(1), image, size)
             shutil.copy(grid.path("state.saved"), state_file(grid, 1))
+            grid.kill(0)  # after a mark, it could prove that the journal is old, and node 1 would refuse to serve
             grid.start(1)
+            grid.start(0)
             wait_until(lambda: b"node 1: its disk was rolled back" in grid.mcomp("doctor", check=False).stdout)
             grid.mcomp("snapshot", "restore", "--yes", "newest")
             self.assertEqual(count(grid, node=1), 1)
