@@ -599,7 +599,8 @@ static enum cli_exit recover_council(struct grid_state *state, bool is_confirmed
         }
         return cli_quit(cli, CLI_FAILED, "nothing was changed: to continue, run 'mcomp recover --yes council'");
     }
-    journal_times_accept(cli, state->grid); /* the newest copies may lack what other nodes have seen */
+    /* The newest copies may lack what other nodes have seen. Without a council, some processes never respond. */
+    journal_times_accept(cli, state->grid, CLI_TIMEOUT_DEFAULT_MS);
     if (council_recover(state->grid, state->council.survivor, cli_timeout_ms(cli), &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
     uint32_t wait_ms = cli_timeout_ms(cli) > COUNCIL_WAIT_MS ? cli_timeout_ms(cli) : COUNCIL_WAIT_MS;
@@ -664,7 +665,7 @@ static enum cli_exit accept_journals(struct grid_state *state, const char *refus
         return cli_quit(cli, CLI_FAILED,
                         JOURNALS_DIFFER_TEXT
                         ", and nothing was changed: to continue, run 'mcomp recover --yes journal'");
-    journal_times_accept(cli, state->grid);
+    journal_times_accept(cli, state->grid, cli_timeout_ms(cli));
     if (journal_times_find_refusal(cli, state->grid, again))
         return cli_quit(cli, CLI_FAILED, "not all processes were reached: run this command again");
     return wait_until_serving(state, state->count);

@@ -42,7 +42,8 @@ static void *query_process(void *arg)
     return NULL;
 }
 
-static void query_all(const struct cli *cli, struct mcomp *grid, bool accepts, char refusal[ERR_TEXT_BYTES])
+static void query_all(const struct cli *cli, struct mcomp *grid, bool accepts, uint32_t timeout_ms,
+                      char refusal[ERR_TEXT_BYTES])
 {
     const struct mcomp_options options = {.max_sessions = GRID_NODES_MAX};
     const uint32_t count = HANDLES * config_listed_nodes(&grid->config);
@@ -55,10 +56,8 @@ static void query_all(const struct cli *cli, struct mcomp *grid, bool accepts, c
         if (mcomp_open_processes(&handles[second], cli->config_path, second, &options, NULL) == MCOMP_OK)
             processes_add_nodes(handles[second], &grid->config);
     for (uint32_t i = 0; i < count; i++)
-        queries[i] = (struct times_query){.processes = handles[i % HANDLES],
-                                          .node = i / HANDLES,
-                                          .timeout_ms = accepts ? cli_timeout_ms(cli) : QUERY_TIMEOUT_MS,
-                                          .accepts = accepts};
+        queries[i] = (struct times_query){
+            .processes = handles[i % HANDLES], .node = i / HANDLES, .timeout_ms = timeout_ms, .accepts = accepts};
     run_parallel(query_process, queries, sizeof *queries, count);
     for (uint32_t i = 0; i < count && !refusal[0]; i++)
         memcpy(refusal, queries[i].refusal, ERR_TEXT_BYTES);
@@ -69,12 +68,12 @@ static void query_all(const struct cli *cli, struct mcomp *grid, bool accepts, c
 
 bool journal_times_find_refusal(const struct cli *cli, struct mcomp *grid, char refusal[ERR_TEXT_BYTES])
 {
-    query_all(cli, grid, false, refusal);
+    query_all(cli, grid, false, QUERY_TIMEOUT_MS, refusal);
     return refusal[0];
 }
 
-void journal_times_accept(const struct cli *cli, struct mcomp *grid)
+void journal_times_accept(const struct cli *cli, struct mcomp *grid, uint32_t timeout_ms)
 {
     char ignored[ERR_TEXT_BYTES];
-    query_all(cli, grid, true, ignored);
+    query_all(cli, grid, true, timeout_ms, ignored);
 }

@@ -9,6 +9,6 @@
 bool journal_times_find_refusal(const struct cli *cli, struct mcomp *grid, char refusal[ERR_TEXT_BYTES]);
 
 /** Tells each process that responds to accept the journals as they are. */
-void journal_times_accept(const struct cli *cli, struct mcomp *grid);
+void journal_times_accept(const struct cli *cli, struct mcomp *grid, uint32_t timeout_ms);
 
 #endif
