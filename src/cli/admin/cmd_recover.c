@@ -599,7 +599,8 @@ static enum cli_exit recover_council(struct grid_state *state, bool is_confirmed
         }
         return cli_quit(cli, CLI_FAILED, "nothing was changed: to continue, run 'mcomp recover --yes council'");
     }
-    /* The newest copies may lack what other nodes have seen. Without a council, some processes never respond. */
+    /* The surviving journals may be of different times, so tell the processes to accept them. The wait is limited,
+     * because some cannot respond until the council works. */
     journal_times_accept(cli, state->grid, CLI_TIMEOUT_DEFAULT_MS);
     if (council_recover(state->grid, state->council.survivor, cli_timeout_ms(cli), &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);

@@ -361,7 +361,7 @@ bool init_check_own_certificate(const struct cli *cli, const struct config *conf
 bool init_export_own_certificate(const struct cli *cli, const char *directory, const struct config *config)
 {
     struct cert_paths admin = locate_pair(directory, "tls/admin-" INIT_ADMIN), own;
-    struct err ignored; /* the caller can name the original instead */
+    struct err ignored; /* if copying fails, the caller can use the certificate in `directory` */
     if (!config->security.on || cert_files_default_paths(config->grid, &own, &ignored) != MCOMP_OK ||
         (is_missing(own.cert) && is_missing(own.key) && copy_pair(&admin, &own, true, &ignored) != MCOMP_OK))
         return false;
@@ -440,7 +440,7 @@ static void warn_missing_host(const struct cli *cli, const char *directory, cons
                     paths.cert, host, config->path, node, directory);
 }
 
-/** Only warns, because the user may have a valid certificate elsewhere. */
+/** Warns if the grid will refuse this user's certificate. It is no error, since the user may have a valid one. */
 static void warn_refused_user(const struct cli *cli, const char *directory, const struct config *config,
                               const char *name)
 {
