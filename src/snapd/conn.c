@@ -14,6 +14,7 @@
 #include "base/priority.h"
 #include "net/daemon/deadline.h"
 #include "snapd/exchange.h"
+#include "snapd/files/files.h"
 #include "snapd/oplog.h"
 #include "snapd/round/director.h"
 #include "snapd/round/member.h"
@@ -38,13 +39,38 @@ void conn_log_operation(const struct conn *conn, const char *op, const char *fil
     oplog_append_event(conn->conns->snapd->config, &peer, op, file, status);
 }
 
-/* ---- closing ---- */
+/* ---- buffers ---- */
+
+/** Submits waiting PullFile requests whose responses fit in half of the buffers. The other half is for rounds. Each
+ *  connection gets only a share, so that a client that does not read cannot block the others. */
+static void start_file_pulls(struct conns *conns)
+{
+    struct task_list waiting = conns->file_pulls;
+    conns->file_pulls = (struct task_list){0};
+    for (struct task *task; (task = task_list_take(&waiting));) {
+        struct conn *conn = task->conn;
+        if (conn->abandoned) {
+            snapd_return(conns->snapd, task);
+        } else if (conn->held >= CONN_UNSENT_MAX || conns->held + EXCHANGE_PULL_BYTES > CONNS_HELD_MAX / 2) {
+            task_list_put(&conns->file_pulls, task);
+        } else {
+            task->bytes = EXCHANGE_PULL_BYTES;
+            conn->pull_bytes += task->bytes;
+            conn->held += task->bytes;
+            conns->held += task->bytes;
+            files_submit_task(conns->snapd->files, task);
+        }
+    }
+}
 
 static void count_held(struct conn *conn, uint64_t held)
 {
     conn->conns->held += held - conn->held;
     conn->held = held;
+    start_file_pulls(conn->conns);
 }
+
+/* ---- closing ---- */
 
 /** Tell the other threads that nobody waits any more. */
 static void abandon(struct conn *conn)
@@ -313,6 +339,8 @@ void conns_open(struct conns *conns, struct snapd *snapd, struct ev_loop *loop)
 void conns_close(struct conns *conns)
 {
     ev_timer_stop(conns->loop, &conns->tick);
+    for (struct task *task; (task = task_list_take(&conns->file_pulls));)
+        task_free(task);
     while (conns->first) {
         stream_close(&conns->first->stream);
         free_closed(conns->first);

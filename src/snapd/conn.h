@@ -31,6 +31,7 @@ struct conns {
     uint32_t count, max;
     uint64_t last_number;
     uint64_t held;        /* bytes of answers to Pull and PullFile that are asked for, made, or not sent */
+    struct task_list file_pulls; /* PullFile requests that wait for buffer space, oldest first */
     struct log_limit log_limit; /* of lines about single connections */
     ev_timer tick;
 };

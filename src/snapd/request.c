@@ -74,8 +74,6 @@ static enum mcomp_status check_pull_file(const struct conn *conn, const Mcomp__S
                        SNAPSHOT_PULL_RANGES_MAX);
     if (!snapshot_is_name(pull->name, conn->conns->snapd->config->grid) && !snapshot_is_time(pull->name, &time_ns))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "this is not a snapshot of the grid");
-    if (conn->conns->held + EXCHANGE_PULL_BYTES > CONNS_HELD_MAX / 2) /* the other half is for rounds */
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the node's buffers are full of parts of files that clients have not taken");
     return MCOMP_OK;
 }
 
@@ -196,7 +194,6 @@ static enum mcomp_status take_operation(const struct conn *conn, struct task *ta
         return check_offer(conn->conns->snapd, request->offer, err);
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_PULL_FILE:
         task->op = TASK_PULL_FILE;
-        task->bytes = EXCHANGE_PULL_BYTES;
         return check_pull_file(conn, request->pull_file, err);
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_MARK:
         task->op = TASK_MARK;
@@ -229,7 +226,10 @@ static void hand_over(struct conn *conn, const struct task *model, Request **req
     if (task->op >= TASK_COPY) {
         task->request = *request;
         *request = NULL;
-        files_submit_task(snapd->files, task);
+        if (task->op == TASK_PULL_FILE)
+            task_list_put(&conn->conns->file_pulls, task);
+        else
+            files_submit_task(snapd->files, task);
     } else if (task->op >= TASK_TAKE_SNAPSHOT) {
         director_put(snapd->director, task);
     } else {

@@ -215,6 +215,25 @@ class Copies(unittest.TestCase):
                 end = exchange.call("pull_file", name=name, address=1 << 63)
                 self.assertTrue(end["pull"]["complete"])
 
+    def test_pulls_wait_for_buffers(self):
+        """The buffers hold eight responses. Further requests wait, also behind clients that leave without reading."""
+        with machines(1) as grid, contextlib.ExitStack() as stack:
+            grid.fill(os.urandom(30))
+            name = self.take(grid)
+            readers = [stack.enter_context(Exchange(grid)) for _ in range(6)]
+            expected = readers[0].call("pull_file", name=name)["pull"]
+            self.assertTrue(expected["chunk"])
+            requests = [{"id": i, "grid": grid.name, "pull_file": {"name": name}} for i in range(1, 21)]
+            for reader in readers:
+                reader.raw(b"".join(frame(encode("Request", request, SCHEMA)) for request in requests))
+            for reader in readers[:4]:
+                reader.close()
+            for _ in requests:
+                for reader in readers[4:]:
+                    response = reader.receive()
+                    self.assertEqual(response["status"], "OK", response["message"])
+                    self.assertEqual(response["pull"], expected)
+
 
 class ByName(unittest.TestCase):
     """Commands find a snapshot by its name, on whichever node it is stored."""

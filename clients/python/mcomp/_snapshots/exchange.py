@@ -228,8 +228,8 @@ class DaemonConnection:
         return self.unwrap_result(await self.receive(seconds), result)
 
     async def pull_file(self, seconds: float | None, name: str, **fields: Any) -> Any:
-        """Returns a part of a snapshot. A daemon serves only a few such requests at once and refuses the others, so
-        they are repeated until the timeout. For a point in time, the same status can mean a full disk, and is final."""
+        """Returns a part of a snapshot. Before 0.8, a daemon refuses the request if it is serving eight others, so
+        it is repeated until the timeout. For a point in time, the same status can mean a full disk, and is final."""
         end = time.monotonic() + (math.inf if seconds is None else seconds)
         while True:
             await self.send("pull_file", seconds, name=name, **fields)
