@@ -15,8 +15,10 @@ from lib import case
 from lib.durable import DurableGrid
 from lib.grid import Grid
 from lib.python_client import mcomp
+from lib.replicated import HOME
 from lib.snapshots import status, take
 from lib.stalls import Late, assert_answered, repeat_if_stalled
+from lib.waiting import wait_until
 
 MIB = 1 << 20
 NODES, K = 3, 64 * MIB
@@ -37,6 +39,9 @@ class OneCopy(unittest.TestCase):
 
     def count_takeovers(self):
         return 0
+
+    def wait_for_roles(self):
+        pass
 
     def setUp(self):
         self.grid = self.enterContext(self.open_grid())
@@ -67,6 +72,7 @@ class OneCopy(unittest.TestCase):
                 work()
 
         def attempt(_):
+            self.wait_for_roles()
             stop, takeovers, paced = threading.Event(), self.count_takeovers(), 0
             with (
                 self.client.lock("held", lease=2) as lock,
@@ -79,6 +85,8 @@ class OneCopy(unittest.TestCase):
                     answer = take(self.grid)
                     if "could not be slowed" in answer["message"]:  # The capture has stalled for a second.
                         raise Late(answer["message"])
+                    if self.count_takeovers() != takeovers:
+                        raise Late("a role was lost")
                     self.assertEqual(answer["status"], "OK", answer["message"])
                     paced += status(self.grid)["paced_ns"] > 0
                 stop.set()
@@ -136,6 +144,9 @@ class TwoCopiesAndJournal(OneCopy):
 
     def count_takeovers(self):
         return self.grid.count_takeovers()
+
+    def wait_for_roles(self):
+        wait_until(lambda: all(self.grid.primary(node) == HOME for node in range(NODES)), what="the failback")
 
 
 if __name__ == "__main__":
