@@ -76,13 +76,17 @@ func (g *Grid) requestSnapshot(ctx context.Context, leader int) (file *SnapshotF
 	response, fail := order.call(waiting, &snapRequest{Op: &snapRequest_TakeSnapshot{TakeSnapshot: &snapTakeSnapshot{}}})
 	stop()
 	if reason := <-silent; reason != nil {
-		return nil, 0, reason
+		fail = reason
 	}
 	if fail != nil {
-		return nil, 0, fail
+		if fail.Status == Unavailable && order.hasPartner {
+			next, fail = g.findLeader(ctx)
+		}
+		return nil, next, fail
 	}
 	reported := response.GetTakeSnapshot()
-	if response.Status == snapStatus_STATUS_ABORTED && reported != nil && int(reported.Leader) != leader && int(reported.Leader) < g.TotalNodes() {
+	if response.Status == snapStatus_STATUS_ABORTED && reported != nil && (int(reported.Leader) != leader || order.hasPartner) &&
+		int(reported.Leader) < g.TotalNodes() {
 		return nil, int(reported.Leader), nil
 	}
 	if fail = order.checkResponse(response, reported != nil); fail != nil {
@@ -318,8 +322,9 @@ func (g *Grid) callSnapdAt(ctx context.Context, number int, request *snapRequest
 // A snapdConn is a connection to a node's snapshot process. It carries one request at a time.
 type snapdConn struct {
 	*conn
-	last uint64 // id of the last request
-	home string // address of the node's home snapshot process
+	last       uint64 // id of the last request
+	home       string // address of the node's home snapshot process
+	hasPartner bool   // the node has two snapshot processes, which can swap roles
 }
 
 // discoverSnapd fills in the addresses of a node's snapshot processes from the first server that responds. Servers before 0.4 report none.
@@ -374,7 +379,7 @@ func (g *Grid) openSnapd(ctx context.Context, number int, timeout time.Duration)
 			return nil, fail
 		}
 	}
-	x.home = config.SnapshotAddress
+	x.home, x.hasPartner = config.SnapshotAddress, config.SecondSnapshotAddress != ""
 	return x, nil
 }
 

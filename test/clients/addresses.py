@@ -25,6 +25,8 @@ import subprocess
 import tempfile
 import threading
 import unittest
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from unittest import mock
 
@@ -33,8 +35,8 @@ from languages import environment, programs
 from lib import case, network
 from lib.forwarder import Forwarder
 from lib.grid import Daemon, Grid, program
-from lib.replicated import HOME, SECOND, LoopbackHosts, ReplicatedGrid
-from lib.snapshots import late
+from lib.replicated import HOME, PRIMARY, SECOND, LoopbackHosts, ReplicatedGrid
+from lib.snapshots import late, status
 from lib.stalls import repeat_if_stalled, timing
 from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 
@@ -467,6 +469,35 @@ class TwoCopies(Scenario):
         self.fail_over(0)
         wait_until(lambda: grid.mcomp("snapshot", "now", check=False).returncode == 0, what="a snapshot")
         self.assertEqual(set(self.send("holders", "-").values()), {"1"})
+
+    def check_snapshot_outlasts(self, stop: Callable[[], None]) -> None:
+        """Calls `stop` while the leader repeats the clients' rounds, which fail until node 1 can take part."""
+        grid = self.start(ReplicatedGrid, snapd=True, snapshot="interval = 0")
+        self.succeed("open", grid.config)
+        grid.wait_for_two_copies()
+        grid.snapshot_processes[1, HOME].kill(signal.SIGKILL)
+        with ThreadPoolExecutor(1) as pool:
+            replies = pool.submit(self.send, "snapshot", "-")
+            wait_until(lambda: status(grid)["rounds_failed"] > 1, what="failed rounds")
+            stop()
+            wait_until(lambda: grid.status(0, SECOND).get("copy_role") == PRIMARY, what="the takeover")
+            grid.start_snapshot_processes((1, HOME))
+        for name, reply in replies.result().items():  # On a slow machine, the rounds may run out first.
+            self.assertTrue(reply == "ok" or "node 1" in reply or late(reply), f"{name}: {reply}")
+
+    def test_snapshot_outlasts_the_leaders_server(self) -> None:
+        self.check_snapshot_outlasts(lambda: self.grid.processes[0, HOME].kill(signal.SIGTERM))
+
+    def test_snapshot_outlasts_the_leaders_shutdown(self) -> None:
+        def stop() -> None:
+            self.grid.snapshot_processes[0, HOME].kill(signal.SIGTERM)
+            self.grid.processes[0, HOME].kill(signal.SIGTERM)
+
+        self.check_snapshot_outlasts(stop)
+
+    @case.only_in_full_runs
+    def test_snapshot_outlasts_the_leaders_machine(self) -> None:
+        self.check_snapshot_outlasts(lambda: self.grid.cut_power(0))
 
     @case.only_in_full_runs
     def test_unknown_second_process(self) -> None:

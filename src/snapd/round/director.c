@@ -119,11 +119,14 @@ static void answer_taken(struct task *task, struct runner *runner)
     task->reply = exchange_result(task->id, &response);
 }
 
-/** Another node leads: the client is told which. */
-static void answer_elsewhere(struct task *task, uint32_t leader)
+/** Redirects the client to the leading node. If that is this node, its other snapshot process is taking over. */
+static void answer_elsewhere(const struct director *director, struct task *task, uint32_t leader)
 {
-    char text[64];
-    snprintf(text, sizeof text, "node %" PRIu32 " leads: ask that node", leader);
+    char text[96];
+    if (leader == director->snapd->node)
+        snprintf(text, sizeof text, "the other snapshot process of node %" PRIu32 " is taking over: try again", leader);
+    else
+        snprintf(text, sizeof text, "node %" PRIu32 " leads: ask that node", leader);
     Mcomp__Snapshot__V1__TakeSnapshotResult taken = MCOMP__SNAPSHOT__V1__TAKE_SNAPSHOT_RESULT__INIT;
     taken.leader = leader;
     Mcomp__Snapshot__V1__Response response = MCOMP__SNAPSHOT__V1__RESPONSE__INIT;
@@ -156,12 +159,12 @@ static bool keep_unless_abandoned(struct director *director UNUSED, struct task 
     return false;
 }
 
-static bool keep_none(struct director *director, struct task *task, const void *text)
+static bool keep_none(struct director *director, struct task *task, const void *arg UNUSED)
 {
-    if (text)
-        task_answer(task, MCOMP_UNAVAILABLE, text);
+    if (director->stopping && director->config->copies < 2)
+        task_answer(task, MCOMP_UNAVAILABLE, "the snapshot process is shutting down");
     else
-        answer_elsewhere(task, leader_node(&director->leader));
+        answer_elsewhere(director, task, leader_node(&director->leader));
     return false;
 }
 
@@ -172,7 +175,7 @@ static bool keep_unless_served(struct director *director, struct task *task, con
     if (!task->started)
         return true;
     if (err && director->board.write_error[0])
-        answer_elsewhere(task, config_snapshot_deputy(director->config));
+        answer_elsewhere(director, task, config_snapshot_deputy(director->config));
     else if (err)
         task_answer(task, err->code, err->text);
     else
@@ -193,7 +196,7 @@ static void take_request(struct director *director, struct task *task)
     /* Node 0 may just have failed, and sent the client here. The request waits for its report. */
     bool asks_leader = !director->stopping && is_deputy(director) && peers_send(&director->peers, 0, &(struct peer_call){.op = PEER_PING});
     if (director->stopping || !(leads(director) || asks_leader)) {
-        keep_none(director, task, director->stopping ? "the snapshot process is shutting down" : NULL);
+        keep_none(director, task, NULL);
         snapd_return(director->snapd, task);
         return;
     }
@@ -447,7 +450,7 @@ static void begin_stop(struct director *director)
     director->stopping = true;
     director->stop_ns = now_ns + STOP_NS;
     runner_fail(&director->runner, MCOMP_UNAVAILABLE, "the leading snapshot process is shutting down", now_ns);
-    visit_waiting(director, keep_none, "the snapshot process is shutting down");
+    visit_waiting(director, keep_none, NULL);
 }
 
 static void wake_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)

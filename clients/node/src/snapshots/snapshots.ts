@@ -7,7 +7,7 @@ import type {Context} from "../base/context.js";
 import {McompError} from "../base/errors.js";
 import {withJSON} from "../base/json.js";
 import type {CallOptions} from "../conn/call.js";
-import {type Header, type PullResult, Status} from "../gen/snapshot_pb.js";
+import {type Header, type PullResult, type Response, Status} from "../gen/snapshot_pb.js";
 import {SnapdConnection} from "./exchange.js";
 import {headerOf, type SnapshotHeader} from "./snapshot.js";
 import {SnapshotWriter} from "./writer.js";
@@ -150,9 +150,8 @@ export class Snapshots {
         });
     }
 
-    /** Requests a snapshot on `main`, and polls `monitor` to check that a slow leader is still alive. Returns the new
-     *  leader's number if the leader has changed. */
-    private async requestSnapshot(main: SnapdConnection, monitor: SnapdConnection): Promise<SnapshotInfo | number> {
+    /** Requests a snapshot on `main`, and polls `monitor` to check that a slow leader is still alive. */
+    private async sendTakeSnapshot(main: SnapdConnection, monitor: SnapdConnection): Promise<Response> {
         const taking = main.send({case: "takeSnapshot", value: {}}, {timeoutMs: Infinity});
         taking.catch(() => {}); // the error is rethrown below, or no longer matters
         for (let isDone = false; !isDone; ) {
@@ -161,9 +160,25 @@ export class Snapshots {
             isDone = await Promise.race([taking.then(() => true), tick]).finally(() => clearTimeout(timer));
             if (!isDone) await monitor.request({case: "roundQuery", value: {}}, "roundStatus");
         }
-        const response = await taking,
-            {status, result} = response;
-        if (status === Status.ABORTED && result.case === "takeSnapshot" && result.value.leader !== main.node)
+        return taking;
+    }
+
+    /** Returns the snapshot, or the leader's number if the request must be repeated there. */
+    private async requestSnapshot(main: SnapdConnection, monitor: SnapdConnection): Promise<SnapshotInfo | number> {
+        const mayFailOver = Boolean(this.context.nodes.listed[main.node]?.config.secondSnapshotAddress);
+        let response: Response;
+        try {
+            response = await this.sendTakeSnapshot(main, monitor);
+        } catch (error) {
+            if (mayFailOver && error instanceof McompError && error.status === "UNAVAILABLE") return this.findLeader();
+            throw error;
+        }
+        const {status, result} = response;
+        if (
+            status === Status.ABORTED &&
+            result.case === "takeSnapshot" &&
+            (mayFailOver || result.value.leader !== main.node)
+        )
             return result.value.leader;
         const {file: name, header} = main.checkResult(response, "takeSnapshot"),
             {file: files} = await main.request({case: "list", value: {}}, "list");

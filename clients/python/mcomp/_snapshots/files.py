@@ -91,30 +91,38 @@ async def _find_leader(options: Options, seconds: float | None) -> int:
     raise first
 
 
+async def _request_snapshot(conn: DaemonConnection, seconds: float | None) -> Any:
+    """Returns the response to TakeSnapshot. While waiting, checks on a second connection that the leader is alive."""
+    async with DaemonConnection(conn.options, conn.node) as check_conn:
+        await conn.send("take_snapshot", seconds)
+        while True:
+            try:
+                return await conn.receive(LEADER_CHECK_S)
+            except TimedOut:
+                await check_conn.call("round_query", "round_status", seconds)
+
+
 async def take_snapshot(options: Options, timeout: float) -> SnapshotFile:
-    """Has the leader take a snapshot, following redirects. While waiting, checks on a second connection that the leader
-    is alive."""
+    """Has the leader take a snapshot, following redirects and failovers."""
     seconds, node = asyncio_timeout(timeout), None
     for redirects in range(REDIRECTS_MAX + 1):
         if node is None:
             node = await _find_leader(options, seconds)
-        async with DaemonConnection(options, node) as leader_conn, DaemonConnection(options, node) as check_conn:
-            await leader_conn.send("take_snapshot", seconds)
-            while True:
-                try:
-                    response = await leader_conn.receive(LEADER_CHECK_S)
-                    break
-                except TimedOut:
-                    await check_conn.call("round_query", "round_status", seconds)
-            taken = response.take_snapshot if response.WhichOneof("result") == "take_snapshot" else None
-            if (
-                response.status == Status.ABORTED
-                and taken is not None
-                and taken.leader != node
-                and redirects < REDIRECTS_MAX
-            ):
-                node = taken.leader
+        may_retry = redirects < REDIRECTS_MAX
+        may_fail_over = may_retry and bool(options.config._listed[node].second_snapshot_address)
+        async with DaemonConnection(options, node) as leader_conn:
+            try:
+                response = await _request_snapshot(leader_conn, seconds)
+            except Unavailable:
+                if not may_fail_over:
+                    raise
+                node = None
                 continue
+            if response.status == Status.ABORTED and response.WhichOneof("result") == "take_snapshot":
+                leader = response.take_snapshot.leader
+                if may_fail_over or (may_retry and leader != node):
+                    node = leader
+                    continue
             taken = leader_conn.unwrap_result(response, "take_snapshot")
             files = await leader_conn.call("list", "list", seconds)
             size = next((file.bytes for file in files.file if file.name == taken.file), 0)
