@@ -119,12 +119,12 @@ static void answer_taken(struct task *task, struct runner *runner)
     task->reply = exchange_result(task->id, &response);
 }
 
-/** Redirects the client to the leading node. If that is this node, its other snapshot process is taking over. */
+/** Redirects the client to the leading node. If that is this node, the client must find its acting process again. */
 static void answer_elsewhere(const struct director *director, struct task *task, uint32_t leader)
 {
     char text[96];
     if (leader == director->snapd->node)
-        snprintf(text, sizeof text, "the other snapshot process of node %" PRIu32 " is taking over: try again", leader);
+        snprintf(text, sizeof text, "node %" PRIu32 " is failing over, or its server is slow: try again", leader);
     else
         snprintf(text, sizeof text, "node %" PRIu32 " leads: ask that node", leader);
     Mcomp__Snapshot__V1__TakeSnapshotResult taken = MCOMP__SNAPSHOT__V1__TAKE_SNAPSHOT_RESULT__INIT;
@@ -339,7 +339,7 @@ static void note_leadership(struct director *director)
     director->led = now;
     files_rescan(director->snapd->files, takes_snapshots(director));
     if (!director->led && director->leader.leads)
-        log_line(LOG_INFO, "leader", "yield", "", "the node's other process serves it: the snapshot process beside that one leads");
+        log_line(LOG_INFO, "leader", "yield", "", "the server has handed the node over, or does not respond: this process stops leading");
     else if (!director->led)
         log_line(LOG_INFO, "leader", "yield", "", "node %" PRIu32 " is back: it leads", leader_node(&director->leader));
     else if (director->snapd->node > 0)

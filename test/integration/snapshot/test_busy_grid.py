@@ -16,9 +16,9 @@ from lib.durable import DurableGrid
 from lib.grid import Grid
 from lib.python_client import mcomp
 from lib.replicated import HOME
-from lib.snapshots import status, take
+from lib.snapshots import late, status
 from lib.stalls import Late, assert_answered, repeat_if_stalled
-from lib.waiting import wait_until
+from lib.waiting import PATIENCE_S, wait_until
 
 MIB = 1 << 20
 NODES, K = 3, 64 * MIB
@@ -64,6 +64,18 @@ class OneCopy(unittest.TestCase):
             *("bench", "--op", operation, "--connections", 2, "--depth", 256, "--seconds", 1, "--span", DATA_BYTES)
         )
 
+    def try_snapshot(self):
+        """Returns False if a process missed a time limit of the round."""
+        try:
+            self.client.take_snapshot(timeout=PATIENCE_S)
+        except mcomp.Error as error:
+            if "could not be slowed" in str(error):  # The capture has stalled for a second.
+                raise Late(str(error)) from error
+            if not late(str(error)):
+                raise
+            return False
+        return True
+
     def assert_snapshots_succeed(self, work):
         """Repeats `work` meanwhile."""
 
@@ -82,12 +94,9 @@ class OneCopy(unittest.TestCase):
                 end.callback(stop.set)
                 writer = pool.submit(repeat_work, stop)
                 for _ in range(ROUNDS):
-                    answer = take(self.grid)
-                    if "could not be slowed" in answer["message"]:  # The capture has stalled for a second.
-                        raise Late(answer["message"])
+                    wait_until(self.try_snapshot, what="a round that keeps its time limits")
                     if self.count_takeovers() != takeovers:
                         raise Late("a role was lost")
-                    self.assertEqual(answer["status"], "OK", answer["message"])
                     paced += status(self.grid)["paced_ns"] > 0
                 stop.set()
                 writer.result()
