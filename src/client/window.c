@@ -148,6 +148,7 @@ static struct submission take_call(struct mcomp_queue *queue, struct window *win
 {
     const struct submission call = deferred->submission;
     TAILQ_REMOVE(&window->backlog, deferred, link);
+    MC_ASSERT(TAILQ_FIRST(&window->backlog) != deferred);
     free(deferred);
     window->calls--;
     window->deferred_calls--;

@@ -154,6 +154,7 @@ static bool find_copies_of_side(struct download *download, bool second, uint64_t
 {
     const exchange_request *requests[GRID_NODES_MAX] = {0};
     uint32_t nodes = config_node_count(download->config);
+    MC_ASSERT(nodes > 0);
     struct node_query *found = calloc(nodes, sizeof *found);
     bool has_copy = false;
     if (!found)
