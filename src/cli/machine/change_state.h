@@ -3,6 +3,8 @@
 #ifndef CLI_MACHINE_CHANGE_STATE_H
 #define CLI_MACHINE_CHANGE_STATE_H
 
+#include <sys/types.h>
+
 #include "cli/admin/init_export.h"
 #include "cli/admin/node_keys.h"
 #include "cli/machine/change.h"
