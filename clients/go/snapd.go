@@ -85,7 +85,7 @@ func (g *Grid) requestSnapshot(ctx context.Context, leader int) (file *SnapshotF
 		return nil, next, fail
 	}
 	reported := response.GetTakeSnapshot()
-	if response.Status == snapStatus_STATUS_ABORTED && reported != nil && (int(reported.Leader) != leader || order.hasPartner) &&
+	if response.Status != snapStatus_STATUS_OK && reported != nil && (int(reported.Leader) != leader || order.hasPartner) &&
 		int(reported.Leader) < g.TotalNodes() {
 		return nil, int(reported.Leader), nil
 	}

@@ -44,7 +44,7 @@ static enum mcomp_status handle_connection_error(struct take *take, enum mcomp_s
 
 static bool names_other_leader(const struct take *take, const exchange_response *response)
 {
-    return response->status == MCOMP__SNAPSHOT__V1__STATUS__STATUS_ABORTED &&
+    return response->status != MCOMP__SNAPSHOT__V1__STATUS__STATUS_OK &&
            response->result_case == MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_TAKE_SNAPSHOT &&
            (response->take_snapshot->leader != take->order.node || has_two_processes(take));
 }

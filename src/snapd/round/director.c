@@ -123,7 +123,9 @@ static void answer_taken(struct task *task, struct runner *runner)
 static void answer_elsewhere(const struct director *director, struct task *task, uint32_t leader)
 {
     char text[96];
-    if (leader == director->snapd->node)
+    if (director->stopping)
+        snprintf(text, sizeof text, "the snapshot process is shutting down");
+    else if (leader == director->snapd->node)
         snprintf(text, sizeof text, "node %" PRIu32 " is failing over, or its server is slow: try again", leader);
     else
         snprintf(text, sizeof text, "node %" PRIu32 " leads: ask that node", leader);
@@ -131,7 +133,7 @@ static void answer_elsewhere(const struct director *director, struct task *task,
     taken.leader = leader;
     Mcomp__Snapshot__V1__Response response = MCOMP__SNAPSHOT__V1__RESPONSE__INIT;
     response.id = task->id;
-    response.status = MCOMP__SNAPSHOT__V1__STATUS__STATUS_ABORTED;
+    response.status = exchange_status_put(director->stopping ? MCOMP_UNAVAILABLE : MCOMP_ABORTED);
     response.message = text;
     response.result_case = MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_TAKE_SNAPSHOT;
     response.take_snapshot = &taken;
@@ -161,10 +163,7 @@ static bool keep_unless_abandoned(struct director *director UNUSED, struct task 
 
 static bool keep_none(struct director *director, struct task *task, const void *arg UNUSED)
 {
-    if (director->stopping && director->config->copies < 2)
-        task_answer(task, MCOMP_UNAVAILABLE, "the snapshot process is shutting down");
-    else
-        answer_elsewhere(director, task, leader_node(&director->leader));
+    answer_elsewhere(director, task, leader_node(&director->leader));
     return false;
 }
 

@@ -175,7 +175,7 @@ export class Snapshots {
         }
         const {status, result} = response;
         if (
-            status === Status.ABORTED &&
+            status !== Status.OK &&
             result.case === "takeSnapshot" &&
             (mayFailOver || result.value.leader !== main.node)
         )

@@ -118,7 +118,7 @@ async def take_snapshot(options: Options, timeout: float) -> SnapshotFile:
                     raise
                 node = None
                 continue
-            if response.status == Status.ABORTED and response.WhichOneof("result") == "take_snapshot":
+            if response.status != Status.OK and response.WhichOneof("result") == "take_snapshot":
                 leader = response.take_snapshot.leader
                 if may_fail_over or (may_retry and leader != node):
                     node = leader
