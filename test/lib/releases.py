@@ -16,13 +16,16 @@ from lib.grid import Grid, program
 
 TOP = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
 COMMITS = {
+    "0.1": "4b86369",
     "0.2": "4d9c154",
     "0.3": "5ace7b0",
     "0.4": "d98959e8",
     "0.5": "f06ecd02",
     "0.6": "a23b7192",
     "0.7": "51a3d8ab",
+    "0.8": "cd9246ae",
 }
+LAST = list(COMMITS)[-1]
 
 
 @contextmanager

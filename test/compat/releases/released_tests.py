@@ -51,7 +51,7 @@ class ReleasedTests:
         raise NotImplementedError
 
     def test_sample(self) -> None:
-        self.check("0.7", *(os.environ.get("MCOMP_SAMPLE") or self.sample).split())
+        self.check(releases.LAST, *(os.environ.get("MCOMP_SAMPLE") or self.sample).split())
 
     def test_all_of_0_3(self) -> None:
         self.check("0.3")
@@ -67,6 +67,9 @@ class ReleasedTests:
 
     def test_all_of_0_7(self) -> None:
         self.check("0.7")
+
+    def test_all_of_0_8(self) -> None:
+        self.check("0.8")
 
 
 def excluded(language: str, release: str) -> list[str]:

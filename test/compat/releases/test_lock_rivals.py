@@ -26,6 +26,7 @@ from lib.waiting import PATIENCE_S, wait_until
 
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or random.randrange(1 << 32))
 CELLS = 512  # in the lock table of a 1 MiB node
+RIVAL_RELEASES = [commit for release, commit in COMMITS.items() if release != "0.1"]  # 0.1 has no named locks
 
 
 class Rival:
@@ -76,7 +77,7 @@ class Rivals(unittest.TestCase):
     def connect(self, grid: Grid) -> None:
         self.client = self.enterContext(mcomp.Grid(grid.config, timeout=PATIENCE_S))
         self.rivals = [
-            Rival(tree, grid) for tree in (releases.TOP, releases.TOP, *map(releases.sources, COMMITS.values()))
+            Rival(tree, grid) for tree in (releases.TOP, releases.TOP, *map(releases.sources, RIVAL_RELEASES))
         ]
         for rival in self.rivals:
             self.addCleanup(rival.kill)

@@ -76,6 +76,7 @@ REPLACEMENTS = {
     "0.5": RETRIED,
     "0.6": WARNED,
     "0.7": {},
+    "0.8": {},
 }
 
 

@@ -20,7 +20,7 @@ from lib.python_client import mcomp
 from lib.snapshots import Exchange, File, begin_collection, directory, status
 from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 
-PREVIOUS = releases.COMMITS["0.7"]
+PREVIOUS = releases.COMMITS[releases.LAST]
 MACHINES = (0, 1, 2)
 MIB = 1 << 20
 
