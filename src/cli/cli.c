@@ -172,13 +172,8 @@ enum cli_exit cli_fail_err(const struct cli *cli, const struct err *err)
 
 bool cli_is_agreed(void)
 {
-    return cli_is_agreed_on(stdin);
-}
-
-bool cli_is_agreed_on(FILE *terminal)
-{
     char answer[16];
-    if (!fgets(answer, sizeof answer, terminal))
+    if (!fgets(answer, sizeof answer, stdin))
         return false;
     answer[strcspn(answer, "\r\n")] = 0;
     return strcasecmp(answer, "y") == 0 || strcasecmp(answer, "yes") == 0;

@@ -105,7 +105,6 @@ enum cli_exit cli_fail_err(const struct cli *cli, const struct err *err);
 
 /** Read the answer to a question from standard input: was it y or yes? */
 bool cli_is_agreed(void);
-bool cli_is_agreed_on(FILE *terminal);
 
 /** JSON of an error: status, text, node, errno, and spans if there are any. NULL when memory is short. */
 struct json_t *cli_error_json(const struct mcomp_error *error);

@@ -1,10 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/overwrite.h"
 
-#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/name.h"
@@ -19,21 +17,6 @@
     "the file is incomplete, is of another structure, or no longer fits this one. Use 'mcomp load' for a " \
     "whole dictionary, or 'mcomp snapshot restore' with its name" FORCE_REMEDY
 
-/** Returns the terminal on which the user can answer, or NULL. The caller closes it. */
-static FILE *open_terminal(const struct cli *cli)
-{
-    struct stat input;
-    if (!cli->err_terminal)
-        return NULL;
-    if (isatty(STDIN_FILENO)) {
-        int fd = fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, 0);
-        return fd < 0 ? NULL : fdopen(fd, "r");
-    }
-    /* Standard input may carry the data. With /dev/null, or in the background, nobody would answer. */
-    bool has_data = fstat(STDIN_FILENO, &input) == 0 && !S_ISCHR(input.st_mode);
-    return has_data && tcgetpgrp(STDERR_FILENO) == getpgrp() ? fopen("/dev/tty", "re") : NULL;
-}
-
 /** Sets *is_guarded if the region needs a check, and then fills *live, with zeros for the lock table. */
 static bool inspect_target(const struct cli *cli, struct mcomp_region *region, struct dict *live, bool *is_guarded)
 {
@@ -41,7 +24,7 @@ static bool inspect_target(const struct cli *cli, struct mcomp_region *region, s
     struct mcomp_error error;
     struct err ignored;
     *is_guarded = false;
-    if (!region || !region->grid->protect_structures || !(region->grid->strict_names || cli->err_terminal))
+    if (!region || !region->grid->protect_structures)
         return true;
     const struct mcomp_region_info *info = mcomp_region_info(region);
     *live = (struct dict){0};
@@ -57,9 +40,9 @@ static bool inspect_target(const struct cli *cli, struct mcomp_region *region, s
     return true;
 }
 
-/** `remedy` is NULL for the default, which names the structure's commands. */
-static bool refuse_or_ask(const struct cli *cli, const struct mcomp_region *region, const struct dict *live,
-                          const char *remedy)
+/** Reports the refusal and returns false. `remedy` is NULL for the default, which names the structure's commands. */
+static bool refuse(const struct cli *cli, const struct mcomp_region *region, const struct dict *live,
+                   const char *remedy)
 {
     const char *name = mcomp_region_info(region)->name;
     const char *kind = live->is_log ? "an event log" : live->attempts ? "a job queue" : "a dictionary";
@@ -71,28 +54,15 @@ static bool refuse_or_ask(const struct cli *cli, const struct mcomp_region *regi
         remedy = live->is_log     ? "use 'mcomp log append'" FORCE_REMEDY
                  : live->attempts ? "use 'mcomp jobs put'" FORCE_REMEDY
                                   : "use 'mcomp dict put', 'dict add' or 'dict load'" FORCE_REMEDY;
-    if (region->grid->strict_names) {
-        cli_message(cli, "%s is %s, which this could destroy; nothing was changed: %s", OUTPUT_NAME(name), kind,
-                    remedy);
-        return false;
-    }
-    FILE *terminal = open_terminal(cli);
-    if (!terminal)
-        return true;
-    fprintf(stderr, "%s is %s, which this could destroy.\nAre you sure? [y/N] ", OUTPUT_NAME(name), kind);
-    bool is_agreed = cli_is_agreed_on(terminal);
-    (void)fclose(terminal);
-    if (!is_agreed)
-        cli_message(cli, "nothing was changed: %s", remedy);
-    return is_agreed;
+    cli_message(cli, "%s is %s, which this could destroy; nothing was changed: %s", OUTPUT_NAME(name), kind, remedy);
+    return false;
 }
 
 static bool check_region(const struct cli *cli, struct mcomp_region *region, const char *remedy)
 {
     struct dict live;
     bool is_guarded;
-    return inspect_target(cli, region, &live, &is_guarded) &&
-           (!is_guarded || refuse_or_ask(cli, region, &live, remedy));
+    return inspect_target(cli, region, &live, &is_guarded) && (!is_guarded || refuse(cli, region, &live, remedy));
 }
 
 bool overwrite_check(const struct cli *cli, struct mcomp_region *region)
@@ -151,5 +121,5 @@ bool overwrite_check_source(const struct cli *cli, struct mcomp_region *region, 
         return false;
     }
     return is_image(header, source->length, info, &live) ||
-           refuse_or_ask(cli, region, &live, dict_has_magic(header) ? IMAGE_REMEDY : NULL);
+           refuse(cli, region, &live, dict_has_magic(header) ? IMAGE_REMEDY : NULL);
 }

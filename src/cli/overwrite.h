@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Guards dictionaries, queues and logs against commands that name their regions and write raw bytes. Nodes allow such
- *  writes. With strict_names the command is refused, and in other grids it asks if there is a terminal.
+ *  writes.
  *
  *  The functions return false after reporting a refusal or an error. They allow everything after --force has turned
  *  off the handle's protect_structures, and if `region` is NULL. */

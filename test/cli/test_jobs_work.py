@@ -56,7 +56,6 @@ class Work(unittest.TestCase):
         self.assertEqual([self.jobs("drop", "q").returncode for _ in range(2)], [0, 1])
 
     def test_lines_as_people_save_them(self):
-        self.grid = self.enterContext(Grid(nodes=1, segment_size="16MiB", strict_names=True))
         path = self.grid.path("lines")
         for text, encoding, problem in (
             ("Zoë\r\nBen\r\n", "utf-8-sig", ""),
@@ -75,14 +74,6 @@ class Work(unittest.TestCase):
                 self.jobs("clear", "q")
         self.assertIn(b"warning", self.grid.mcomp("jobs", "put", "q", "--lines", "-", stdin=b"Zo\xeb\n").stderr)
         self.assertEqual(self.grid.mcomp("jobs", "take", "q").stdout, b"Zo\xeb\n")
-
-    def test_lines_of_other_bytes_without_strict_names(self):
-        path = self.grid.path("lines")
-        for source, line in (path, b"Zo\xeb\n"), (path, b"a\0b\n"), ("-", b"Zo\xeb\r\n"), (path, b"Zo\xeb\r\n"):
-            with open(path, "wb") as file:
-                file.write(line)
-            self.assertIn(b"warning", self.grid.mcomp("jobs", "put", "q", "--lines", source, stdin=line).stderr)
-            self.assertEqual(self.grid.mcomp("jobs", "take", "q").stdout.rstrip(b"\n"), line.rstrip())
 
     def test_queues_have_priority_and_nothing_passes_through_a_shell(self):
         text = "$(echo no); 'x' \\ *"

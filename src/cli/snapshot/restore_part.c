@@ -17,7 +17,6 @@
 #include "cli/snapshot/restore_owners.h"
 #include "cli/snapshot/snapshot.h"
 #include "cli/structures/overrun.h"
-#include "client/handle.h"
 #include "client/regions/directory_access.h"
 #include "core/structures/dict_layout.h"
 
@@ -89,7 +88,7 @@ static enum cli_exit restore_fields(const struct cli *cli, const struct restore_
     return code == CLI_DONE ? restore_copy_to_region(cli, part, fields.address, fields.name, 0, fields.bytes) : code;
 }
 
-/** Refuses a range that has protected bytes. A grid without strict_names only gets a warning. */
+/** Refuses a range that has protected bytes. */
 static enum cli_exit check_protected_range(const struct cli *cli, const struct restore_part *part,
                                            struct region_span range)
 {
@@ -107,12 +106,7 @@ static enum cli_exit check_protected_range(const struct cli *cli, const struct r
             victim = info->name;
     }
     enum cli_exit code = CLI_DONE;
-    if (victim && !part->grid->strict_names)
-        cli_message(cli,
-                    "warning: this range overlaps %s, and could destroy it: it is safer to restore by name, "
-                    "with 'mcomp snapshot restore FILE NAME'",
-                    victim);
-    else if (victim)
+    if (victim)
         code = cli_quit(cli, CLI_FAILED,
                         "this range overlaps %s, and could destroy it; nothing was changed: restore by name, "
                         "with 'mcomp snapshot restore FILE NAME', or use --force to overwrite it on purpose",
@@ -136,8 +130,7 @@ static enum cli_exit check_structures(const struct cli *cli, const struct restor
         return check_protected_range(cli, part, (struct region_span){address, address + length});
     }
     /* Structures in the snapshot must not stop later pieces. */
-    bool is_lenient = part->grid->knows_strict_names && !part->grid->strict_names;
-    mcomp_set_protect_structures(part->grid, !is_plain && !is_lenient);
+    mcomp_set_protect_structures(part->grid, !is_plain);
     return CLI_DONE;
 }
 

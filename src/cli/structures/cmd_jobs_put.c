@@ -14,8 +14,6 @@
 #include "cli/output/output.h"
 #include "cli/structures/job_queue.h"
 #include "cli/structures/value.h"
-#include "client/handle.h"
-#include "client/regions/look_up.h"
 #include "client/structures/wait.h"
 
 #define RETRY_PAUSE_MS 500u
@@ -149,21 +147,16 @@ struct job_lines {
 };
 
 /** Checks that a list is text in UTF-8. Other bytes may be meant, since programs such as find(1) print arbitrary names.
- *  A named file and carriage returns each suggest an editor's encoding instead. With strict_names, either sign
- *  refuses the list. */
-static enum cli_exit check_encoding(const struct cli *cli, struct mcomp *grid, const char *path, const char *text,
-                                    size_t bytes, char separator)
+ *  A named file and carriage returns each suggest an editor's encoding instead, so either sign refuses the list. */
+static enum cli_exit check_encoding(const struct cli *cli, const char *path, const char *text, size_t bytes,
+                                    char separator)
 {
     size_t before_nul = strlen(text), valid = before_nul < bytes ? before_nul : text_utf8_prefix(text, bytes), line = 1;
     if (valid == bytes)
         return CLI_DONE;
     for (size_t i = 0; i < valid; i++)
         line += text[i] == separator;
-    struct mcomp_error error;
-    const struct region_call call = {.grid = grid, .timeout_ms = cli_timeout_ms(cli), .error = &error};
-    if (region_probe_any_node(&call) != MCOMP_OK) /* to learn the setting */
-        return cli_fail(cli, &error, false);
-    if (grid->strict_names && (strcmp(path, "-") != 0 || memchr(text, '\r', bytes)))
+    if (strcmp(path, "-") != 0 || memchr(text, '\r', bytes))
         return cli_quit(cli, CLI_USAGE, "line %zu: %s; nothing was added", line,
                         text[valid] ? VALUE_NOT_UTF8_TEXT : "it has a byte 0, as in UTF-16: save the file as UTF-8");
     cli_message(cli, "warning: line %zu is not text in UTF-8, and is added as it is: iconv converts other encodings",
@@ -172,8 +165,8 @@ static enum cli_exit check_encoding(const struct cli *cli, struct mcomp *grid, c
 }
 
 /** Splits the text in place. The caller frees the arrays of *lines, also after an error. */
-static enum cli_exit parse_lines(const struct cli *cli, struct mcomp *grid, char *text, size_t bytes,
-                                 const struct put_settings *settings, struct job_lines *lines)
+static enum cli_exit parse_lines(const struct cli *cli, char *text, size_t bytes, const struct put_settings *settings,
+                                 struct job_lines *lines)
 {
     size_t total = 1, mark_bytes;
     struct err err;
@@ -182,7 +175,7 @@ static enum cli_exit parse_lines(const struct cli *cli, struct mcomp *grid, char
     text += mark_bytes;
     bytes -= mark_bytes;
     const char separator = memchr(text, '\n', bytes) ? '\n' : '\r';
-    enum cli_exit code = check_encoding(cli, grid, settings->lines, text, bytes, separator);
+    enum cli_exit code = check_encoding(cli, settings->lines, text, bytes, separator);
     if (code != CLI_DONE)
         return code;
     for (size_t i = 0; i < bytes; i++)
@@ -255,7 +248,7 @@ static enum cli_exit run_put(const struct cli *cli, struct mcomp *grid, const vo
         settings->lines ? value_read_file(cli, settings->lines, &buffer, &bytes)
                         : value_from_arguments(cli, settings->text, settings->file, settings->type, &buffer, &value);
     if (code == CLI_DONE && settings->lines)
-        code = parse_lines(cli, grid, buffer, bytes, settings, &lines);
+        code = parse_lines(cli, buffer, bytes, settings, &lines);
     if (code == CLI_DONE)
         code = settings->lines ? put_lines(cli, grid, settings, &lines) : put_one(cli, grid, settings, value);
     free(lines.values);

@@ -3,18 +3,15 @@
 """A destructive call checks what it destroys. test/clients/scenarios/drops.txt has the cases for each library."""
 
 import json
-import os
-import pty
 import re
 import shlex
-import subprocess
 import threading
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from lib import case
-from lib.grid import Grid, program
+from lib.grid import Grid
 from lib.python_client import mcomp
 from lib.waiting import PATIENCE_S
 
@@ -41,15 +38,13 @@ WRITING_COMMANDS = (
 HARMLESS_COMMANDS = {"read", "dump", "save", "watch", "map", "lock list", "region create", "snapshot read"}
 
 
-class GridTestCase(unittest.TestCase):
+class DestructiveCalls(unittest.TestCase):
     grid: Grid
     client: mcomp.Grid
-    is_new = True
 
     @classmethod
     def setUpClass(cls) -> None:
-        settings = dict.fromkeys(("protect_structures", "strict_names", "small_structures"), cls.is_new)
-        cls.grid = cls.enterClassContext(Grid(nodes=2, segment_size=16 * MIB, snapd=True, migration="full", **settings))
+        cls.grid = cls.enterClassContext(Grid(nodes=2, segment_size=16 * MIB, snapd=True, migration="full"))
         cls.client = cls.enterClassContext(mcomp.Grid(cls.grid.config, timeout=PATIENCE_S))
         cls.grid.mcomp("snapshot", "now")
         cls.client.dict("s")["kept"] = 1
@@ -71,7 +66,7 @@ class GridTestCase(unittest.TestCase):
         self.assertNotEqual(self.read_header(name), header)
         self.client.region(name).write(0, header)
 
-    def check_image_from_before_a_split(self) -> None:
+    def test_image_from_before_a_split(self) -> None:
         values, path = self.client.dict("grown"), self.grid.path("image")
         self.addCleanup(values.drop)
         saved = {"kept": 1, "changed": "old", "deleted": b"back", "long": "y" * 50000}
@@ -80,10 +75,9 @@ class GridTestCase(unittest.TestCase):
         Path(path).write_bytes(image)
         values.put_many({str(number): "x" * 2000 for number in range(1500)})
         self.assertGreater(json.loads(self.grid.mcomp("--json", "dict", "status", "grown").stdout)["parts"], 1)
-        if self.is_new:
-            done = self.grid.mcomp("load", "-", "dict/grown", stdin=image[: len(image) // 2], check=False)
-            self.assertIn(b"the file is incomplete", done.stderr)
-            self.assertEqual(len(values), 1504)
+        done = self.grid.mcomp("load", "-", "dict/grown", stdin=image[: len(image) // 2], check=False)
+        self.assertIn(b"the file is incomplete", done.stderr)
+        self.assertEqual(len(values), 1504)
         for source in "-", path:
             values["changed"] = values["added"] = "new"
             del values["deleted"]
@@ -91,8 +85,6 @@ class GridTestCase(unittest.TestCase):
             self.assertEqual(json.loads(done.stdout)["length"], len(image))
             self.assertEqual(dict(values.items()), saved)
 
-
-class NewGrid(GridTestCase):
     def assert_refused(self, name: str, *arguments: str, stdin: bytes = b"oops", message: bytes = b"--force") -> None:
         header = self.read_header(name)
         done = self.grid.mcomp(*arguments, stdin=stdin, check=False)
@@ -164,9 +156,6 @@ class NewGrid(GridTestCase):
     def test_unaligned_write_next_to_a_name(self) -> None:
         self.assert_refused("dict/s", "txn", f"read dict/s+64 8, write {self.client.region('dict/s').address() + 1} ff")
 
-    def test_image_from_before_a_split(self) -> None:
-        self.check_image_from_before_a_split()
-
     def test_limiter_commands(self) -> None:
         self.client.cache("pages", size=MIB)["kept"] = 1
         self.grid.mcomp("dict", "create", "created")
@@ -211,72 +200,6 @@ class NewGrid(GridTestCase):
                 dropping.result()
                 self.assertEqual(dict(values), expected, number)
                 values.drop()
-
-
-class ProtectedGrid(unittest.TestCase):
-    """Has the settings that version 0.6 gave to new grids."""
-
-    def test_range_restore_over_structures_only_warns(self) -> None:
-        grid = self.enterContext(Grid(nodes=1, segment_size=16 * MIB, snapd=True, protect_structures=True))
-        client = self.enterContext(mcomp.Grid(grid.config, timeout=PATIENCE_S))
-        values, jobs, log = client.dict("s"), client.jobs("s"), client.log("s", size=MIB)
-        for number in 1, 2:
-            client.transaction().put(values, "k", number).put(jobs, number).append(log, number).commit()
-            if number == 1:
-                grid.mcomp("snapshot", "now")
-        for name in REGIONS:
-            region = client.region(name)
-            for length in len(region) - 4096, len(region):
-                done = grid.mcomp("snapshot", "restore", "--yes", "newest", region.address(), length)
-                self.assertIn(f"warning: this range overlaps {name}".encode(), done.stderr)
-        self.assertEqual((values["k"], jobs.counts().waiting, log.state().last), (1, 1, 1))
-
-
-class UpgradedGrid(GridTestCase):
-    is_new = False
-
-    def test_image_from_before_a_split(self) -> None:
-        self.check_image_from_before_a_split()
-
-    def run_at_terminal(self, arguments: list[str], answer: bytes) -> int:
-        """Gives the command a pipe if it reads its data from standard input."""
-        master, slave = pty.openpty()
-        self.addCleanup(os.close, master)
-        self.addCleanup(os.close, slave)
-        os.write(master, answer)
-        script = 'echo oops | "$@"' if "-" in arguments or arguments == ["write", "dict/s"] else '"$@"'
-        command = [program("mcomp"), "-c", self.grid.config, "--timeout", f"{PATIENCE_S}s", *arguments]
-        return subprocess.call(
-            ["setsid", "--ctty", "--wait", "sh", "-c", script, "sh", *command],
-            stdin=slave,
-            stdout=subprocess.DEVNULL,
-            stderr=slave,
-            timeout=PATIENCE_S,
-        )
-
-    def test_dropping_a_limiter_frees_a_created_dictionary(self) -> None:
-        for size in (), ("2MiB",):
-            self.grid.mcomp("dict", "create", "created", *size)
-            self.grid.mcomp("limiter", "allow", "created", "ana", 1, "100h")
-            self.grid.mcomp("limiter", "drop", "created")
-            done = self.grid.mcomp("--json", "limiter", "drop", "created", check=False)
-            self.assertEqual((done.returncode, json.loads(done.stdout)["error"]["status"]), (1, "NOT_FOUND"))
-        self.grid.mcomp("limiter", "drop", "s")
-        self.assertEqual(self.client.dict("s")["kept"], 1)
-
-    def test_writing_commands_ask_at_a_terminal(self) -> None:
-        header = self.read_header("dict/s")
-        for command in WRITING_COMMANDS:
-            arguments = self.expand(command, "dict/s", True)
-            with self.subTest(command):
-                if "--yes" not in arguments:
-                    self.assertEqual(self.run_at_terminal(arguments, b"n\n"), 1)
-                    self.assertEqual(self.read_header("dict/s"), header)
-                if arguments[0] != "lock":
-                    self.assertEqual(self.run_at_terminal(arguments, b"y\n"), 0)
-                    self.assert_overwritten("dict/s", header)
-                    self.grid.mcomp(*arguments, stdin=b"oops")
-                    self.assert_overwritten("dict/s", header)
 
 
 if __name__ == "__main__":
