@@ -136,9 +136,8 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_connect(mcomp_t **grid, const
  *  queues must be closed. */
 MCOMP_API void mcomp_set_protect_structures(mcomp_t *grid, int protect);
 
-/** In a grid with the setting strict_names, a structure, lock or new region whose name could reach the data of another name, such as a stored spelling, is
- *  refused with INVALID_ARGUMENT. In other grids, the first stored spelling causes a warning on standard error. Pass 0 to turn off both for this handle, and
- *  1 to restore the default. No call on the handle may be running. */
+/** A structure, lock or new region whose name could reach the data of another name, such as a stored spelling, is refused with INVALID_ARGUMENT. Pass 0 to
+ *  accept such names through this handle, and 1 to restore the default. No call on the handle may be running. */
 MCOMP_API void mcomp_set_strict_names(mcomp_t *grid, int strict);
 
 /** Close the handle and its connections. No call on it may be running, and all queues must be closed. NULL is allowed. */

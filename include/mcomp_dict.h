@@ -15,7 +15,7 @@
  *  spans say MCOMP_NOT_DONE.
  *
  *  Keys are 1 to 1024 bytes long. Python and JavaScript see keys that are not UTF-8 as bytes. Values have up to
- *  mcomp_max_message() - 4096 bytes, and at most 16 MiB, or 1 MiB in a grid without the setting large_values.
+ *  mcomp_max_message() - 4096 bytes, and at most 16 MiB.
  *  Text should be UTF-8, and JSON valid. Both are stored and returned unchanged; see mcomp_set_strict_values().
  *
  *  An operation that the servers do not know yet fails with UNIMPLEMENTED.
@@ -139,7 +139,7 @@ MCOMP_API void mcomp_dict_close(struct mcomp_dict *dict);
 
 /** Deletes the dictionary, if it exists, and frees its memory. The handle must still be closed. A later call on any
  *  handle creates an empty dictionary, unless that handle has the option `must_exist`.
- *  Errors: with strict_names, FAILED_PRECONDITION if the handle is a cache's, and a plain dictionary has its name. */
+ *  Errors: FAILED_PRECONDITION if the handle is a cache's, and a plain dictionary has its name. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_drop(struct mcomp_dict *dict, uint32_t timeout_ms,
                                                              struct mcomp_error *error);
 
@@ -339,7 +339,7 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_peek(struct mcomp_dict *
                                                              struct mcomp_error *error);
 
 /** Makes the full limit available again, by removing the key. The key need not exist.
- *  Errors: with strict_names, FAILED_PRECONDITION if the key holds another type of value. */
+ *  Errors: FAILED_PRECONDITION if the key holds another type of value. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_reset(struct mcomp_dict *dict, const void *key,
                                                               size_t key_bytes, uint32_t timeout_ms,
                                                               struct mcomp_error *error);

@@ -95,9 +95,10 @@ MCOMP_API uint64_t mcomp_lock_holder_id(const struct mcomp_lock *lock); /* match
 
 /** Resolves a lock name to an address: "billing", or "jobs+64" for an offset in a region. Creates a 64-byte region if
  *  none has that name, which takes an entry of the region directory until it is dropped.
- *  Errors: those of mcomp_region_open() and mcomp_region_create(); INVALID_ARGUMENT for an invalid name, a region that
- *  holds other data (write "jobs+0" to use its first bytes anyway), or an offset that is not a multiple of 8. With
- *  the setting strict_names, such a number is part of the name; also see mcomp_set_strict_names(). */
+ *  A number after "+" that is not a multiple of 8 is part of the name.
+ *  Errors: those of mcomp_region_open() and mcomp_region_create(); INVALID_ARGUMENT for an invalid name (see
+ *  mcomp_set_strict_names()), a bare number, or a region that holds other data (write "jobs+0" to use its first bytes
+ *  anyway). */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_lock_find(mcomp_t *grid, const char *place, uint64_t *address,
                                                              uint32_t timeout_ms, struct mcomp_error *error);
 

@@ -86,15 +86,22 @@ struct mcomp_log_entry {
  *  valid only during the call. */
 typedef int (*mcomp_log_visitor)(void *arg, const struct mcomp_log_entry *entry);
 
-/** Visits the entries with numbers greater than `after`, oldest first; pass 0 for all. Then waits up to `wait_ms`
- *  milliseconds for each new entry (0: no wait; MCOMP_NO_TIMEOUT: forever), even while the node is down. If the first
- *  number is not after + 1, the entries in between were overwritten. `timeout_ms` applies to each request, excluding
- *  the wait. A waiting call counts towards mcomp_options.max_sessions.
- *  Errors: OUT_OF_RANGE if the log was dropped or restored, and no longer has the entry that was read last. After other
- *  errors, resume from the last number that the visitor saw. */
+/** Visits the entries with numbers greater than `after`, oldest first; pass 0 to start at the oldest that the log has.
+ *  Then waits up to `wait_ms` milliseconds for each new entry (0: no wait; MCOMP_NO_TIMEOUT: forever), even while the
+ *  node is down. `timeout_ms` applies to each request, excluding the wait. A waiting call counts towards
+ *  mcomp_options.max_sessions.
+ *  Errors: OUT_OF_RANGE if the next entry was overwritten, or if the log was dropped or restored, and no longer has the
+ *  entry that was read last. Repeating such a read fails again. After other errors, resume from the last number that
+ *  the visitor saw. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_log_read(struct mcomp_log *log, uint64_t after, uint32_t wait_ms,
                                                             mcomp_log_visitor visitor, void *arg, uint32_t timeout_ms,
                                                             struct mcomp_error *error);
+
+/** Like mcomp_log_read(), but continues at the oldest entry if the next one was overwritten. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_log_read_skip_gaps(struct mcomp_log *log, uint64_t after,
+                                                                      uint32_t wait_ms, mcomp_log_visitor visitor,
+                                                                      void *arg, uint32_t timeout_ms,
+                                                                      struct mcomp_error *error);
 
 /* ---- asynchronous operations, on a call queue (mcomp_queue_open()) ----
  * They follow a log that grows or moves, as in mcomp_dict.h. */

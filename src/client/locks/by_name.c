@@ -23,7 +23,7 @@ enum mcomp_status mcomp_lock_take_named(struct mcomp *grid, const char *place, c
     uint64_t deadline_ns = region_io_deadline_ns(grid, timeout_ms), address;
     enum mcomp_status status = options ? lock_check_options(options, error) : MCOMP_OK;
     if (status == MCOMP_OK)
-        status = strict_names_check(grid, place, NAME_OF_LOCK_OR_ADDRESS, timeout_ms, error);
+        status = strict_names_check(grid, place, NAME_OF_LOCK_OR_ADDRESS, error);
     if (status != MCOMP_OK)
         return status;
     place = name_is_address(place) ? place : name_encode_lock(place, stored);
@@ -56,7 +56,7 @@ enum mcomp_status mcomp_lock_watch_named(struct mcomp *grid, const char *place, 
     if (!place)
         return error_null(error, "the name");
     char stored[MCOMP_REGION_NAME_BYTES];
-    enum mcomp_status status = strict_names_check(grid, place, NAME_OF_LOCK, MCOMP_TIMEOUT_DEFAULT, error);
+    enum mcomp_status status = strict_names_check(grid, place, NAME_OF_LOCK_OR_ADDRESS, error);
     if (status != MCOMP_OK)
         return status;
     place = name_is_address(place) ? place : name_encode_lock(place, stored);

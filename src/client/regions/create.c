@@ -411,7 +411,7 @@ enum mcomp_status mcomp_region_create(struct mcomp *grid, const char *name, uint
 {
     if (!name)
         return error_null(error, "the name");
-    enum mcomp_status status = strict_names_check(grid, name, NAME_OF_NEW_REGION, timeout_ms, error);
+    enum mcomp_status status = strict_names_check(grid, name, NAME_OF_NEW_REGION, error);
     if (status != MCOMP_OK)
         return status;
     char stored[MCOMP_REGION_NAME_BYTES];

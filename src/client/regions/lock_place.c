@@ -20,19 +20,18 @@
  *  and its name then vanish together; on another node, the old lock could still be held when a client recreates the
  *  name. A new region has only LOCK_REGION_BYTES, so a larger offset requires an existing one. Does not use `or_open`,
  *  which may ask other nodes than the directory's. Errors: ALREADY_EXISTS if another client has just created it;
- *  with `checks_zero` and strict_names, INVALID_ARGUMENT unless a program has created the region for its own use. */
+ *  with `checks_zero`, INVALID_ARGUMENT unless a program has created the region for its own use. */
 static enum mcomp_status open_lock_region(const struct region_call *call, const char *name, uint64_t offset,
                                           bool checks_zero, struct mcomp_region **region)
 {
     struct mcomp_region_options options = {.on_node = 1, .node = mcomp_nodes(call->grid) - 1};
     enum mcomp_status status = region_open_visible(call, name, region);
-    if (checks_zero && atomic_load(&call->grid->strict_names) &&
+    if (checks_zero &&
         (status == MCOMP_OK ? region_is_named_lock(mcomp_region_info(*region)) : status == MCOMP_NOT_FOUND)) {
         if (status == MCOMP_OK)
             mcomp_region_close(*region);
         return error_set(call->error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE,
-                         "strict_names refuses %s+0, because it is the lock %s: omit +0, or add text after it", name,
-                         name);
+                         "%s+0 is the lock %s: omit +0, or add text after it", name, name);
     }
     if (status != MCOMP_NOT_FOUND)
         return status;
@@ -49,9 +48,9 @@ static enum mcomp_status open_lock_region(const struct region_call *call, const 
 
 /** Checks that the region was created for a lock. Other data is overwritten only if the caller gives an explicit
  *  offset. */
-static enum mcomp_status check_is_lock_region(struct mcomp *grid, const struct mcomp_region_info *info, struct err *err)
+static enum mcomp_status check_is_lock_region(const struct mcomp_region_info *info, struct err *err)
 {
-    if (region_accepts_lock(info, atomic_load(&grid->strict_names)))
+    if (region_is_named_lock(info))
         return MCOMP_OK;
     return err_set(err, MCOMP_INVALID_ARGUMENT,
                    "region %s does not hold a lock: name the lock %s.lock, or write %s+0 if it may take the "
@@ -64,7 +63,7 @@ enum mcomp_status mcomp_lock_find(struct mcomp *grid, const char *location, uint
 {
     if (!location)
         return error_null(error, "the name");
-    enum mcomp_status status = strict_names_check(grid, location, NAME_OF_LOCK, timeout_ms, error);
+    enum mcomp_status status = strict_names_check(grid, location, NAME_OF_LOCK_OR_ADDRESS, error);
     return status == MCOMP_OK ? lock_place_find(grid, location, !grid->skips_name_checks, address, timeout_ms, error)
                               : status;
 }
@@ -99,7 +98,7 @@ enum mcomp_status lock_place_find(struct mcomp *grid, const char *location, bool
         status = open_lock_region(&call, name, offset, checks_names && location[name_bytes] && offset == 0, &region);
     if (status != MCOMP_OK)
         return status;
-    status = location[name_bytes] ? MCOMP_OK : check_is_lock_region(grid, mcomp_region_info(region), &err);
+    status = location[name_bytes] ? MCOMP_OK : check_is_lock_region(mcomp_region_info(region), &err);
     status = status == MCOMP_OK ? mcomp_region_address(region, offset, WORD_BYTES, address, error)
                                 : region_set_error(&call, &err);
     mcomp_region_close(region);

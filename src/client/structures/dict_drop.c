@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "client/structures/dict_drop.h"
 
-#include <stdio.h>
-
 #include "client/handle.h"
 #include "client/regions/region_io.h"
 #include "client/regions/remote.h"
@@ -19,19 +17,8 @@ static enum mcomp_status drop_if_kind(struct mcomp_dict *dict, enum region_drop_
     return status == MCOMP_NOT_FOUND ? MCOMP_OK : status;
 }
 
-/** Returns true, and warns once, if the grid lacks strict_names and so lets a call delete another kind of data. */
-static bool allow_with_warning(const struct mcomp *grid, atomic_bool *has_warned, const char *risk)
-{
-    if (!atomic_load(&grid->knows_strict_names) || atomic_load(&grid->strict_names))
-        return false;
-    if (!atomic_exchange(has_warned, true))
-        fprintf(stderr, "mcomp: warning: %s: set strict_names in mcomp.cfg to refuse that\n", risk);
-    return true;
-}
-
 enum mcomp_status mcomp_dict_drop(struct mcomp_dict *dict, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    static atomic_bool has_warned;
     enum mcomp_status status = MCOMP_OK;
     if (dict->cache) {
         status = drop_if_kind(dict, REGION_DROP_CACHE, timeout_ms, error);
@@ -39,9 +26,6 @@ enum mcomp_status mcomp_dict_drop(struct mcomp_dict *dict, uint32_t timeout_ms, 
             return status;
         if (status == MCOMP_UNIMPLEMENTED) /* Servers before 0.7 check the kind only when a dictionary is opened. */
             status = structure_locate(dict, &(struct open_part_args){0}, timeout_ms, error);
-        if (status == MCOMP_FAILED_PRECONDITION &&
-            allow_with_warning(dict->grid, &has_warned, "dropping a cache deletes a plain dictionary of its name"))
-            status = MCOMP_OK;
     }
     if (status == MCOMP_OK)
         status = mcomp_region_drop(dict->grid, dict->region, timeout_ms, error);
@@ -75,14 +59,9 @@ static enum mcomp_status remove_limit(struct mcomp_dict *dict, const void *key, 
 enum mcomp_status mcomp_dict_reset(struct mcomp_dict *dict, const void *key, size_t key_bytes, uint32_t timeout_ms,
                                    struct mcomp_error *error)
 {
-    static atomic_bool has_warned;
     enum mcomp_status status = remove_limit(dict, key, key_bytes, timeout_ms, error);
     if (status != MCOMP_ALREADY_EXISTS)
         return status;
-    if (allow_with_warning(dict->grid, &has_warned, "resetting a limiter deletes a plain entry of its dictionary")) {
-        status = mcomp_dict_remove(dict, key, key_bytes, NULL, timeout_ms, error);
-        return status == MCOMP_NOT_FOUND ? MCOMP_OK : status;
-    }
     return error_set(
         error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE,
         "the key's value does not belong to a limiter; nothing was changed: to delete it, remove it from the dictionary");

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Public event log API. A log is located like a dictionary. */
+#include "client/structures/log.h"
+
+#include <inttypes.h>
 #include <stdlib.h>
 
 #include "base/clock.h"
@@ -10,12 +13,15 @@
 #include "client/structures/wait.h"
 
 #define ENTRY_BYTES_MAX 60000u
+#define TIME_OF_NO_ENTRY UINT64_MAX
 
 struct mcomp_log {
     struct mcomp_dict structure;
-    pthread_mutex_t lock; /* guards `last` */
+    pthread_mutex_t lock; /* guards `last` and `lost` */
     /* where the last read stopped, so that a read that continues from there can be validated */
     struct log_position last;
+    /* the last position that the log did not have; reads from there fail until the handle has read that number again */
+    struct log_position lost;
 };
 
 static enum mcomp_status set_error(struct mcomp_error *error, const struct err *err)
@@ -169,26 +175,47 @@ static enum mcomp_status read_page(struct mcomp_log *log, struct log_position af
 static struct log_position load_saved_position(struct mcomp_log *log, uint64_t number)
 {
     LOCK_GUARD(&log->lock);
+    if (log->lost.number == number)
+        return log->lost;
     return log->last.number == number ? log->last : (struct log_position){.number = number};
 }
 
-static void save_position(struct mcomp_log *log, struct log_position position)
+/** Records that a read has advanced from the number `after` to `position`. */
+static void save_position(struct mcomp_log *log, uint64_t after, struct log_position position)
 {
     LOCK_GUARD(&log->lock);
     log->last = position;
+    if (after < log->lost.number && log->lost.number <= position.number)
+        log->lost = (struct log_position){0};
 }
 
-enum mcomp_status mcomp_log_read(struct mcomp_log *log, uint64_t after, uint32_t wait_ms, mcomp_log_visitor visitor,
-                                 void *arg, uint32_t timeout_ms, struct mcomp_error *error)
+static void save_lost_position(struct mcomp_log *log, struct log_position position)
+{
+    LOCK_GUARD(&log->lock);
+    log->lost = (struct log_position){position.number, position.time_ms ? position.time_ms : TIME_OF_NO_ENTRY};
+}
+
+enum mcomp_status log_report_gap(struct mcomp_error *error, uint64_t next, uint64_t first, const char *skip_option)
+{
+    return error_set(error, MCOMP_OUT_OF_RANGE, 0, MCOMP_NO_NODE,
+                     "entry %" PRIu64 " was overwritten, and the first entry that is left is %" PRIu64
+                     ": use %s to continue there, or give the log a larger size",
+                     next, first, skip_option);
+}
+
+enum mcomp_status log_read(struct mcomp_log *log, uint64_t after, uint32_t wait_ms, const char *skip_option,
+                           mcomp_log_visitor visitor, void *arg, uint32_t timeout_ms, struct mcomp_error *error)
 {
     uint64_t until_ns = long_wait_deadline_ns(wait_ms);
     struct log_position at = load_saved_position(log, after);
-    bool needs_time = after > 0 && at.time_ms == 0; /* only a request that does not wait returns the entry's time */
+    /* If only the number is known, the first request does not wait. It returns the time of that entry, or for the
+     * number 0 shows where the log starts. */
+    bool is_locating = at.time_ms == 0;
     bool stop = false, is_end = false;
     while (!stop && !is_end) {
         struct log_page *page;
         enum mcomp_status status =
-            read_page(log, at, needs_time ? 0 : long_wait_next_request_ms(until_ns), &page, timeout_ms, error);
+            read_page(log, at, is_locating ? 0 : long_wait_next_request_ms(until_ns), &page, timeout_ms, error);
         if (long_wait_is_outage(status) && long_wait_pause_for_retry(until_ns))
             continue;
         if (status == MCOMP_RESOURCE_EXHAUSTED && at.number == 0 && dict_has_moved(&log->structure, NULL) &&
@@ -200,20 +227,38 @@ enum mcomp_status mcomp_log_read(struct mcomp_log *log, uint64_t after, uint32_t
             status = error_set(error, MCOMP_OUT_OF_RANGE, 0, MCOMP_NO_NODE,
                                "the log was dropped: read it again from the start");
         }
-        if (status == MCOMP_OUT_OF_RANGE) /* after this error, the program may read the new log from any position */
-            save_position(log, (struct log_position){0});
+        if (status == MCOMP_OUT_OF_RANGE && at.number > 0)
+            save_lost_position(log, at);
         if (status != MCOMP_OK)
             return status;
-        at.time_ms = needs_time ? page->after_time_ms : at.time_ms;
-        needs_time = false;
+        uint64_t before = at.number, first = page->count > 0 ? page->entries[0].number : before + 1;
+        if (skip_option && first != before + 1 && !(is_locating && before == 0)) {
+            free(page);
+            return log_report_gap(error, before + 1, first, skip_option);
+        }
+        at.time_ms = is_locating ? page->after_time_ms : at.time_ms;
+        is_locating = false;
         for (size_t i = 0; i < page->count && !stop; i++) {
             at = (struct log_position){page->entries[i].number, page->entries[i].time_ms};
             stop = visitor(arg, &page->entries[i]) != 0;
         }
-        save_position(log, at);
+        save_position(log, before, at);
         is_end = page->count == 0 && clock_mono_ns() >= until_ns;
         until_ns = page->count > 0 ? long_wait_deadline_ns(wait_ms) : until_ns;
         free(page);
     }
     return MCOMP_OK;
+}
+
+enum mcomp_status mcomp_log_read(struct mcomp_log *log, uint64_t after, uint32_t wait_ms, mcomp_log_visitor visitor,
+                                 void *arg, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    return log_read(log, after, wait_ms, "mcomp_log_read_skip_gaps()", visitor, arg, timeout_ms, error);
+}
+
+enum mcomp_status mcomp_log_read_skip_gaps(struct mcomp_log *log, uint64_t after, uint32_t wait_ms,
+                                           mcomp_log_visitor visitor, void *arg, uint32_t timeout_ms,
+                                           struct mcomp_error *error)
+{
+    return log_read(log, after, wait_ms, NULL, visitor, arg, timeout_ms, error);
 }

@@ -572,7 +572,7 @@ enum mcomp_status structure_handle_open(struct mcomp_dict *dict, const char *nam
     if (dict->bytes && dict->bytes < STRUCTURE_BYTES_MIN)
         return FAIL(error, MCOMP_INVALID_ARGUMENT, "%" PRIu64 " bytes are too few for %s: use 1 MiB or more",
                     dict->bytes, name);
-    enum mcomp_status status = strict_names_check(dict->grid, given, NAME_OF_STRUCTURE, timeout_ms, error);
+    enum mcomp_status status = strict_names_check(dict->grid, given, NAME_OF_STRUCTURE, error);
     if (status != MCOMP_OK)
         return status;
     status = structure_locate(dict, &args, timeout_ms, error);

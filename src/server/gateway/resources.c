@@ -125,8 +125,8 @@ bool resource_names_are_equal(enum resource_kind kind, ProtobufCBinaryData a, Pr
            region_names_are_equal(stored_a, stored_b);
 }
 
-enum mcomp_status resource_check_name(const struct rpc *rpc, enum resource_kind kind, ProtobufCBinaryData name,
-                                      char text[RESOURCE_NAME_BYTES], struct err *err)
+enum mcomp_status resource_check_name(enum resource_kind kind, ProtobufCBinaryData name, char text[RESOURCE_NAME_BYTES],
+                                      struct err *err)
 {
     char stored[MCOMP_REGION_NAME_BYTES], shown[TEXT_QUOTE_BYTES];
     if (name.len == 0)
@@ -138,9 +138,8 @@ enum mcomp_status resource_check_name(const struct rpc *rpc, enum resource_kind 
     }
     *(char *)mempcpy(text, name.data, name.len) = 0;
     bool is_plain = strcmp(text, stored + strlen(prefixes[kind])) == 0;
-    const char *refusal = is_plain && kind != RESOURCE_REGION
-                              ? strict_names_find_refusal(stored, NAME_OF_STRUCTURE, rpc_config(rpc)->strict_names)
-                              : NULL;
+    const char *refusal =
+        is_plain && kind != RESOURCE_REGION ? strict_names_find_refusal(stored, NAME_OF_STRUCTURE) : NULL;
     if (refusal)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "%s", refusal);
     for (char *at = text; is_plain && (at = strstr(at, ".-")); *at = ':')
@@ -581,7 +580,7 @@ void resource_open(struct rpc *rpc, enum resource_kind kind, ProtobufCBinaryData
 {
     char text[RESOURCE_NAME_BYTES];
     struct err err;
-    if (resource_check_name(rpc, kind, name, text, &err) != MCOMP_OK) {
+    if (resource_check_name(kind, name, text, &err) != MCOMP_OK) {
         rpc_fail(rpc, err.code, "%s", err.text);
         return;
     }

@@ -54,10 +54,9 @@ bool resource_is_fresh(const struct rpc *rpc, const struct resource *resource);
 bool resource_names_are_equal(enum resource_kind kind, ProtobufCBinaryData a, ProtobufCBinaryData b);
 
 /** Checks a name, and copies it as a C string. A plain name gets a colon for each ".-". Errors: INVALID_ARGUMENT,
- *  also if strict_names refuses the name of a structure. */
-MUST_CHECK enum mcomp_status resource_check_name(const struct rpc *rpc, enum resource_kind kind,
-                                                 ProtobufCBinaryData name, char text[RESOURCE_NAME_BYTES],
-                                                 struct err *err);
+ *  also if the name of a structure is a stored spelling. */
+MUST_CHECK enum mcomp_status resource_check_name(enum resource_kind kind, ProtobufCBinaryData name,
+                                                 char text[RESOURCE_NAME_BYTES], struct err *err);
 
 /** Checks that a region or lock would not take the name of a structure's region, which would make that structure
  *  unusable. Errors: INVALID_ARGUMENT. */

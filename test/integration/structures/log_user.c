@@ -156,9 +156,65 @@ static void test_replaced(void)
     } while (new.first_ms == old.first_ms);
     append(log, 2);
     EXPECT(MCOMP_OUT_OF_RANGE, mcomp_log_read(log, 1, 0, check_next_entry, &cursor, T, &error));
-    /* the error is reported only once */
+    EXPECT(MCOMP_OUT_OF_RANGE, mcomp_log_read(log, 1, 0, check_next_entry, &cursor, T, &error));
+    EXPECT(MCOMP_OUT_OF_RANGE, mcomp_log_read_skip_gaps(log, 1, 0, check_next_entry, &cursor, T, &error));
+    cursor.last = 0;
+    EXPECT(MCOMP_OK, mcomp_log_read(log, 0, 0, check_next_entry, &cursor, T, &error));
+    cursor.last = 1;
     EXPECT(MCOMP_OK, mcomp_log_read(log, 1, 0, check_next_entry, &cursor, T, &error));
     CHECK(cursor.last == 2);
+    /* A position past the end stays invalid when the log reaches it. */
+    EXPECT(MCOMP_OUT_OF_RANGE, mcomp_log_read(log, 3, 0, check_next_entry, &cursor, T, &error));
+    append(log, 3);
+    EXPECT(MCOMP_OUT_OF_RANGE, mcomp_log_read(log, 3, 0, check_next_entry, &cursor, T, &error));
+    mcomp_log_close(log);
+}
+
+struct slow_reader {
+    struct mcomp_log *log;
+    uint64_t first, last;
+};
+
+static int record_numbers(void *arg, const struct mcomp_log_entry *entry)
+{
+    struct slow_reader *reader = arg;
+    reader->first = reader->first ? reader->first : entry->number;
+    reader->last = entry->number;
+    return 0;
+}
+
+/** Appends more than a log of 1 MiB holds, before it continues reading. */
+static int overwrite_log(void *arg, const struct mcomp_log_entry *entry)
+{
+    static const char data[50000];
+    const struct slow_reader *reader = arg;
+    for (unsigned i = 0; i < 40; i++)
+        EXPECT(MCOMP_OK,
+               mcomp_log_append(reader->log, mcomp_bytes(MCOMP_VALUE_DATA, data, sizeof data), NULL, T, &error));
+    return record_numbers(arg, entry);
+}
+
+static void test_gaps(void)
+{
+    struct mcomp_log *log = open_log("gaps", &(struct mcomp_log_options){.bytes = MIB});
+    struct slow_reader reader = {.log = log};
+    struct mcomp_log_state state;
+    char text[64];
+    append(log, 1);
+    EXPECT(MCOMP_OUT_OF_RANGE, mcomp_log_read(log, 0, 0, overwrite_log, &reader, T, &error));
+    EXPECT(MCOMP_OUT_OF_RANGE, mcomp_log_read(log, 1, 0, record_numbers, &reader, T, &error));
+    CHECK(reader.last == 1);
+    snprintf(text, sizeof text, "%s", strstr(error.text, "left is ") + strlen("left is "));
+    EXPECT(MCOMP_OK, mcomp_log_status(log, &state, T, &error));
+    CHECK(strtoull(text, NULL, 10) == state.first && strstr(text, "mcomp_log_read_skip_gaps()"));
+
+    struct slow_reader skipping = {0}, from_start = {0}, from_first = {0};
+    EXPECT(MCOMP_OK, mcomp_log_read_skip_gaps(log, 1, 0, record_numbers, &skipping, T, &error));
+    EXPECT(MCOMP_OK, mcomp_log_read(log, 0, 0, record_numbers, &from_start, T, &error));
+    EXPECT(MCOMP_OK, mcomp_log_read(log, state.first - 1, 0, record_numbers, &from_first, T, &error));
+    CHECK(skipping.first == state.first && from_start.first == state.first && from_first.first == state.first);
+    CHECK(skipping.last == state.last);
+    EXPECT(MCOMP_OK, mcomp_log_drop(log, T, &error));
     mcomp_log_close(log);
 }
 
@@ -190,7 +246,9 @@ static void test_queue(void)
 int main(int argc, char **argv)
 {
     static const struct test_group groups[] = {
-        {"calls", test_calls}, {"moves", test_replaced_region}, {"queue", test_queue}, {"replaced", test_replaced}, {0},
+        {"calls", test_calls}, {"moves", test_replaced_region},
+        {"queue", test_queue}, {"replaced", test_replaced},
+        {"gaps", test_gaps},   {0},
     };
     CHECK(argc >= 3);
     EXPECT(MCOMP_OK, mcomp_open(&grid, argv[1], NULL, &error));

@@ -10,7 +10,7 @@ from library_case import LibraryCase
 
 class Library(LibraryCase):
     def test_calls(self) -> None:
-        self.run_groups("log_user", "calls", "moves", "queue", "replaced", nodes=2)
+        self.run_groups("log_user", "calls", "moves", "queue", "replaced", "gaps", nodes=2)
 
     def test_each_entry_is_appended_and_read_once_across_server_kills(self) -> None:
         self.open(1)

@@ -65,7 +65,7 @@ static struct operation_state *begin_operation(struct rpc *rpc, int field, Proto
     state->rpc = rpc;
     state->kind = (enum resource_kind)(field - 1);
     state->outcome = MCOMP_NOT_DONE;
-    if (resource_check_name(rpc, state->kind, name, state->name, &err) != MCOMP_OK) {
+    if (resource_check_name(state->kind, name, state->name, &err) != MCOMP_OK) {
         rpc_fail(rpc, err.code, "%s", err.text);
         return NULL;
     }
@@ -247,7 +247,7 @@ static enum mcomp_status check_new_region_name(const struct operation_state *sta
     const ProtobufCBinaryData name = state->create->name;
     char text[RESOURCE_NAME_BYTES];
     *(char *)mempcpy(text, name.data, name.len) = 0;
-    const char *refusal = strict_names_find_refusal(text, NAME_OF_NEW_REGION, rpc_config(state->rpc)->strict_names);
+    const char *refusal = strict_names_find_refusal(text, NAME_OF_NEW_REGION);
     return refusal ? err_set(err, MCOMP_INVALID_ARGUMENT, "%s", refusal) : resource_check_unreserved(text, err);
 }
 

@@ -402,7 +402,7 @@ static enum mcomp_status set_target(struct transaction *t, struct operation *ope
                                     ProtobufCBinaryData name, bool needs_entry, struct err *err)
 {
     char text[RESOURCE_NAME_BYTES];
-    if (resource_check_name(t->rpc, kind, name, text, err) != MCOMP_OK)
+    if (resource_check_name(kind, name, text, err) != MCOMP_OK)
         return err->code;
     struct target *target = t->targets;
     while (target < t->targets + t->target_count &&

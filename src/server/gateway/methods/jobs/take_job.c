@@ -325,7 +325,7 @@ void handle_take_job(struct rpc *rpc, const ProtobufCMessage *message)
     }
     for (size_t i = 0; i < request->n_fallback_queues; i++) { /* before the first queue is created */
         char name[RESOURCE_NAME_BYTES];
-        if (resource_check_name(rpc, RESOURCE_QUEUE, request->fallback_queues[i], name, &err) != MCOMP_OK) {
+        if (resource_check_name(RESOURCE_QUEUE, request->fallback_queues[i], name, &err) != MCOMP_OK) {
             rpc_fail(rpc, err.code, "fallback_queues[%zu]: %s", i, err.text);
             return;
         }

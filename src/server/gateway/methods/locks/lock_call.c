@@ -44,7 +44,7 @@ static bool encode_lock_name(struct lock_lookup *lookup, const char **refusal)
     if (name.len == 0 || name.len > NAME_LENGTH_MAX || memchr(name.data, 0, name.len))
         return false;
     *(char *)mempcpy(lookup->text, name.data, name.len) = 0;
-    *refusal = strict_names_find_refusal(lookup->text, NAME_OF_LOCK, rpc_config(lookup->rpc)->strict_names);
+    *refusal = strict_names_find_refusal(lookup->text, NAME_OF_LOCK);
     if (name_encode_lock(lookup->text, stored) == stored)
         memcpy(lookup->text, stored, strlen(stored) + 1);
     return !name_is_address(lookup->text);
