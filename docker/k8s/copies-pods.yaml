@@ -24,7 +24,7 @@ spec:
           # The ports are open before there is a segment, and nobody answers while a large one is made. No hurry: the node's other process serves meanwhile.
           livenessProbe: { failureThreshold: 180 }
         - name: second
-          image: mcomp:0.8.0
+          image: mcomp:0.9.0
           command: [sh, -ec, 'node=`sh -c "$FIND_SECOND"`; exec mcompd --node $node --second --listen 0.0.0.0:7110']
           env: &node
             - name: MCOMP_NODE
@@ -64,7 +64,7 @@ spec:
             - { name: snapshots, mountPath: /var/lib/mcomp, subPath: state }
             - { name: snapshots, mountPath: /var/lib/mcomp/snapshots }
         - name: second-snapd
-          image: mcomp:0.8.0
+          image: mcomp:0.9.0
           command: [sh, -ec, 'node=`sh -c "$FIND_SECOND"`; exec mcomp-snapd --node $node --second --listen 0.0.0.0:7210']
           env: *node
           ports: [{ name: second-snap, containerPort: 7210 }]

@@ -91,7 +91,7 @@ spec:
                   matchLabels: { app.kubernetes.io/name: mcomp }
       containers:
         - name: mcompd
-          image: mcomp:0.8.0
+          image: mcomp:0.9.0
           command: ["mcompd", "--listen", "0.0.0.0:7100"]
           env: &node
             - name: MCOMP_NODE
@@ -133,7 +133,7 @@ spec:
             - { name: snapshots, mountPath: /var/lib/mcomp/snapshots }
             - { name: fetched, mountPath: /var/tmp }
         - name: snapd
-          image: mcomp:0.8.0
+          image: mcomp:0.9.0
           command: ["mcomp-snapd", "--listen", "0.0.0.0:7200"]
           env: *node
           ports: [{ name: snapshot, containerPort: 7200 }]

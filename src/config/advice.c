@@ -9,6 +9,7 @@
 #include "base/text.h"
 #include "config/internal.h"
 #include "config/patterns.h"
+#include "config/retired.h"
 
 #define VOTERS_MAX 5u                             /* maximum number of Raft voters; must match consensus_voters() */
 #define OVERLAPS_MAX 20u                          /* maximum number of warnings about overlapping names */
@@ -94,6 +95,17 @@ static void advise_on_paths(const struct config *config, struct advice_collector
             add_advice(advice,
                        "the path of %s has the invisible character U+%04X: remove it, unless it is part of the name",
                        schema_keys[i].name, code);
+    }
+}
+
+static void advise_on_retired_settings(const struct config *config, struct advice_collector *advice)
+{
+    for (uint32_t i = 0; i < RETIRED_SETTINGS; i++) {
+        const struct retired_setting *retired = &retired_settings[i];
+        if (config->retired >> i & 1)
+            add_advice(advice, "%s%s%s has no effect, since %s: remove the line once you will not go back to 0.8",
+                       retired->name, retired->value ? " = " : "", retired->value ? retired->value : "",
+                       retired->behaviour);
     }
 }
 
@@ -280,5 +292,6 @@ bool config_advice(const struct config *config, size_t index, char text[ERR_TEXT
     else
         advise_on_single_copy(config, &advice);
     advise_on_users(config, &advice);
+    advise_on_retired_settings(config, &advice);
     return advice.count > index;
 }

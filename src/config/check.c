@@ -9,6 +9,7 @@
 #include "config/addresses.h"
 #include "config/endpoint.h"
 #include "config/internal.h"
+#include "config/retired.h"
 
 #define LABEL_BYTES 96u
 
@@ -597,7 +598,10 @@ static void check_items(struct check *check)
     }
     for (size_t i = 0; i < reading->setting_count; i++) {
         const struct setting *setting = &reading->settings[i];
-        if (!setting->key)
+        uint32_t retired = setting->section == IN_ROOT ? retired_find(setting->name, setting->value) : 0;
+        if (retired)
+            check->config->retired |= retired;
+        else if (!setting->key)
             check_unknown_key(check, setting);
         else if (check->reader == CHECK_FOR_CLIENT && !setting->key->client)
             try_setting(check, setting);
@@ -614,7 +618,7 @@ static void set_initial(struct check *check)
         if (check->given[i].line || schema_has_title(key->section) || key->required)
             continue;
         char *field = (char *)check->config + key->offset;
-        uint32_t count = schema_is_implied(key, check->config) ? key->initial_0_8 : (uint32_t)key->initial;
+        uint32_t count = (uint32_t)key->initial;
         char path[32];
         switch (key->kind) {
         case KIND_COUNT:

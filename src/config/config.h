@@ -80,14 +80,10 @@ enum config_on_loss {
     CONFIG_ON_LOSS_JOURNAL   /* it gets all that its journal has */
 };
 
-/** The release whose recommended values apply to the settings that the file omits. */
-enum config_defaults { CONFIG_DEFAULTS_NONE, CONFIG_DEFAULTS_0_8 };
-
 /** What the servers may do with dictionaries, queues and logs. */
 enum config_migration {
-    CONFIG_MIGRATION_OFF,        /* nothing */
-    CONFIG_MIGRATION_COMPATIBLE, /* move those that run out of space, in ways that all clients follow */
-    CONFIG_MIGRATION_FULL        /* also split dictionaries, and use added nodes */
+    CONFIG_MIGRATION_OFF, /* nothing */
+    CONFIG_MIGRATION_FULL /* move, shrink and split them, and use added nodes */
 };
 
 /** When changes are on the disk. */
@@ -118,13 +114,9 @@ struct config {
     struct config_address_table *address_table; /* one reference, shared by shallow copies; see addresses.h. NULL in a struct that was not parsed */
     uint32_t outside_port_offset; /* from a process's port to its outside port; 0 = that is the port of its outside address (default) */
     char state[CONFIG_PATH_BYTES];      /* folder for what a node must remember across a reboot; absolute; need not exist. Default: config_parse() */
-    enum config_defaults defaults; /* 0.8 changes the defaults below: migration is full, and the next four flags and snapshot.pace_writers are true */
+    bool trusted_network;        /* serve other machines without TLS; not in the hashes; default false */
     enum config_on_loss on_loss; /* default ask */
-    enum config_migration migration; /* default compatible */
-    bool protect_structures;     /* refuse changes and locks by address inside structures; default false */
-    bool large_values;           /* accept values and jobs over 1 MiB, which servers of 0.5 cannot read; default false */
-    bool small_structures;       /* dictionaries and queues start with 256 KiB; default false */
-    bool strict_names;           /* clients refuse a name that is the stored spelling of another; default false */
+    enum config_migration migration; /* default full */
     bool read_lease;             /* with two copies: a primary answers reads under a lease from its backup; default false */
     uint32_t max_regions;        /* slots to which the region directory is enlarged; default 1008 */
     uint32_t copies;             /* of each byte, 1 … 2; default 1 */
@@ -160,7 +152,7 @@ struct config {
         uint32_t copies;      /* nodes that have each file, the one that wrote it included; 1 … GRID_NODES_MAX, default 2 */
         uint64_t preserve_limit; /* bytes of preserved pages on each node, whole pages: at least CONFIG_PRESERVE_PAGES_MIN, or segment_size where that is
                                     less; at most segment_size. Default half of segment_size */
-        bool pace_writers;       /* slow writers down if a snapshot would otherwise exceed preserve_limit; not in the hashes; default false */
+        bool pace_writers;       /* slow writers down if a snapshot would otherwise exceed preserve_limit; not in the hashes; default true */
         uint64_t rate_limit;     /* bytes of its segment that each node captures in a second; 0 = as fast as it can (default) */
         enum config_compression compression; /* default none */
         uint64_t takeover_ns;    /* silence of the leader after which the next node leads; 100 ms … , default 10 s */
@@ -181,6 +173,7 @@ struct config {
     size_t users;
     /* Bit i: the path of schema key i begins with ~ or $, and means a file of that name, as in version 0.1. config_advice() tells. */
     uint64_t literal_paths[2];
+    uint32_t retired; /* Bit i: the file has retired_settings[i]. config_advice() reports these. */
     /* CRC-32C of all settings: the same where they are, whatever folder the file is in. Paths count as they are written. */
     uint32_t hash;
     uint32_t hash_start; /* like `hash`, without the settings that a running server reloads: security, users, addresses and added nodes */
@@ -195,7 +188,7 @@ static inline uint64_t config_journal_bytes_min(uint64_t segment_size, uint64_t 
 }
 
 #define CONFIG_PRESERVE_PAGES_MIN 64u /* some writers at once, each with a page or two */
-#define CONFIG_MINOR 8u /* minor number of the last release that added settings */
+#define CONFIG_MINOR 9u /* minor number of the last release that added settings */
 #define CONFIG_FILE_BYTES_MAX (1u << 20) /* 256 nodes need 30 KiB; what is larger is something else */
 
 /** An environment variable for tests: with "1", copies = 2 needs no three nodes. */

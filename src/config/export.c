@@ -9,6 +9,7 @@
 #include "base/units.h"
 #include "config/endpoint.h"
 #include "config/internal.h"
+#include "config/retired.h"
 
 struct quantity_unit {
     uint64_t size;
@@ -97,20 +98,14 @@ static bool needs_directory(const struct config *config, const struct reading *r
            strcmp(old_default, config->snapshot.directory) != 0;
 }
 
-/** Writes the settings that `defaults` implies and the file omits. Those that version 0.`minor` knows are all flags or
- *  choices outside sections. */
-static void expand_defaults(FILE *out, const struct config *config, const struct reading *reading, uint32_t minor)
+/** Writes the lines that make version 0.`minor` behave like this one, as far as it can. */
+static void write_safe_lines(FILE *out, const struct reading *reading, uint32_t minor)
 {
-    for (const struct schema_key *key = schema_keys; key < schema_keys + SCHEMA_KEYS; key++) {
-        if (!schema_is_implied(key, config) || reading_find(reading, key))
-            continue;
-        if (key->since > minor) {
-            fprintf(out, "# without %s\n", key->name);
-            continue;
-        }
-        fprintf(out, "%s = ", key->name);
-        write_value(out, config, &(struct setting){.key = key, .value = ""});
-        fputc('\n', out);
+    for (size_t i = 0; i < RETIRED_SETTINGS; i++) {
+        const struct retired_setting *retired = &retired_settings[i];
+        const struct schema_key *key = schema_find_key(SECTION_ROOT, retired->name);
+        if (retired->since <= minor && minor < CONFIG_MINOR && !(key && reading_find(reading, key)))
+            fprintf(out, "%s\n", retired->safe_line);
     }
 }
 
@@ -121,13 +116,10 @@ static void write_settings(FILE *out, const struct config *config, const struct 
     const char *indent = section == IN_ROOT ? "" : "    ";
     for (size_t i = 0; i < reading->setting_count; i++) {
         const struct setting *setting = &reading->settings[i];
-        if (setting->section != section)
+        if (setting->section != section || !setting->key) /* no key: it is retired */
             continue;
         if (setting->key->since > minor) {
-            if (setting->key->offset == offsetof(struct config, defaults))
-                expand_defaults(out, config, reading, minor);
-            else
-                fprintf(out, "%s# without %s\n", indent, setting->name);
+            fprintf(out, "%s# without %s\n", indent, setting->name);
             continue;
         }
         fprintf(out, "%s%s = ", indent, setting->name);
@@ -151,7 +143,7 @@ static const struct setting *find_path_with_tab(const struct reading *reading)
 {
     for (size_t i = 0; i < reading->setting_count; i++) {
         const struct setting *setting = &reading->settings[i];
-        if (setting->key->kind == KIND_PATH && setting->key->since <= 1 && strchr(setting->value, '\t'))
+        if (setting->key && setting->key->kind == KIND_PATH && setting->key->since <= 1 && strchr(setting->value, '\t'))
             return setting;
     }
     return NULL;
@@ -172,6 +164,7 @@ enum mcomp_status export_write(FILE *out, const struct config *config, const str
     bool directory = minor == 1 && needs_directory(config, reading);
     fprintf(out, "# for mcomp 0.%u\n", minor);
     write_settings(out, config, reading, IN_ROOT, minor);
+    write_safe_lines(out, reading, minor);
     for (uint32_t i = 0; i < reading->section_count; i++) {
         const struct section *section = &reading->sections[i];
         uint64_t node = 0;

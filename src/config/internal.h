@@ -81,20 +81,13 @@ struct schema_key {
     const char *note;         /* COUNT: what is counted; may be NULL */
     uint64_t initial;         /* value when the file gives none */
     const char *initial_path; /* the same for PATH */
-    uint32_t initial_0_8;     /* FLAG, CHOICE: if not 0, replaces `initial` in a file with defaults = "0.8" */
     const char *const *choices; /* CHOICE: words for the values 0, 1, …, then NULL */
     const char *example;      /* a right value, as written in a file */
 };
 
-#define SCHEMA_KEYS 68u
+#define SCHEMA_KEYS 64u
 extern const struct schema_key schema_keys[SCHEMA_KEYS];
 _Static_assert(SCHEMA_KEYS <= 128, "config->literal_paths has a bit for each key");
-
-/** Returns true if the file's setting `defaults` changes the default of the key. */
-static inline bool schema_is_implied(const struct schema_key *key, const struct config *config)
-{
-    return key->initial_0_8 != 0 && config->defaults == CONFIG_DEFAULTS_0_8;
-}
 
 /** "node", "server", …; "" for SECTION_ROOT. */
 const char *schema_section_name(enum schema_section section);

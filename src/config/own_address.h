@@ -9,4 +9,7 @@
  *  if the lookup fails. Blocks on DNS; thread-safe. */
 MUST_CHECK bool config_check_own_address(const struct config_endpoint *endpoint, bool *is_local);
 
+/** Returns true if the host resolves, and only to loopback addresses. Blocks on DNS; thread-safe. */
+bool config_resolves_to_loopback(const struct config_endpoint *endpoint);
+
 #endif

@@ -8,6 +8,7 @@
 #include "config/first_nodes.h"
 #include "config/internal.h"
 #include "config/patterns.h"
+#include "config/retired.h"
 
 /** "60 s", "1500 ms": exact, unlike units_format_duration(). */
 static void print_time(FILE *out, uint64_t nanoseconds)
@@ -195,13 +196,13 @@ static void print_users(const struct config *config, FILE *out)
     }
 }
 
-/** Returns true if the key counts in the hashes. Keys that are newer than version 0.1 count only if the file gives or implies them. So a file keeps its
- *  hash in later releases, and when `defaults` replaces the lines that it implies. */
-static bool is_hashed(const struct config *config, const struct reading *reading, const struct schema_key *key)
+/** Returns true if the key counts in the hashes. Keys that are newer than version 0.1 count only if the file gives them, so that new keys do not change a
+ *  file's hash. */
+static bool is_hashed(const struct reading *reading, const struct schema_key *key)
 {
     bool always_counts = !key->since || (key->section == SECTION_SECURITY && key->since <= 2);
-    bool is_implied = schema_is_implied(key, config) && reading_find(reading, schema_find_key(SECTION_ROOT, "defaults"));
-    return !key->is_unhashed && (always_counts || is_implied || reading_find(reading, key));
+    const struct setting *setting = reading_find(reading, key);
+    return !key->is_unhashed && (always_counts || (setting && !retired_find(setting->name, setting->value)));
 }
 
 /** Prints only the keys that count in the hashes, or all keys if `reading` is NULL. */
@@ -211,7 +212,7 @@ static void print_settings(const struct config *config, const struct reading *re
     fprintf(out, "%-*s %s\n", name_bytes, "file", config->path);
     for (size_t i = 0; i < SCHEMA_KEYS; i++) {
         const struct schema_key *key = &schema_keys[i];
-        if (!is_shown(config, key) || (reading && !is_hashed(config, reading, key)))
+        if (!is_shown(config, key) || (reading && !is_hashed(reading, key)))
             continue;
         char name[64];
         snprintf(name, sizeof name, "%s%s%s", schema_section_name(key->section), key->section == SECTION_ROOT ? "" : ".", key->name);

@@ -198,3 +198,14 @@ bool config_check_own_address(const struct config_endpoint *endpoint, bool *is_l
     freeifaddrs(interfaces);
     return true;
 }
+
+bool config_resolves_to_loopback(const struct config_endpoint *endpoint)
+{
+    struct sockaddr_storage addresses[ADDRESSES_MAX];
+    socklen_t lengths[ADDRESSES_MAX];
+    size_t count = 0;
+    bool all = config_resolve(endpoint, true, addresses, lengths, ADDRESSES_MAX, &count, NULL) == MCOMP_OK;
+    for (size_t i = 0; all && i < count; i++)
+        all = is_loopback((const struct sockaddr *)&addresses[i]);
+    return all;
+}

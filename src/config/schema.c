@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The keys of mcomp.cfg. Files written once stay valid: keys are added, never renamed. docs/reference/configuration.md has the same list. */
+/* The keys of mcomp.cfg. Files written once stay valid: keys are added or retired (retired.h), never renamed.
+ * docs/reference/configuration.md has the same list. */
 #include <string.h>
 
 #include "base/text.h"
@@ -24,8 +25,7 @@ static const char *const records[] = {[CONFIG_RECORDS_MCOMP] = "mcomp", [CONFIG_
 static const char *const losses[] = {[CONFIG_ON_LOSS_ASK] = "ask", [CONFIG_ON_LOSS_SNAPSHOT] = "snapshot", [CONFIG_ON_LOSS_EMPTY] = "empty",
                                      [CONFIG_ON_LOSS_JOURNAL] = "journal", NULL};
 static const char *const journals[] = {[CONFIG_JOURNAL_OFF] = "off", [CONFIG_JOURNAL_ALWAYS] = "always", [CONFIG_JOURNAL_1S] = "1s", NULL};
-static const char *const defaults[] = {[CONFIG_DEFAULTS_NONE] = "none", [CONFIG_DEFAULTS_0_8] = "0.8", NULL};
-static const char *const migrations[] = {[CONFIG_MIGRATION_OFF] = "off", [CONFIG_MIGRATION_COMPATIBLE] = "compatible", [CONFIG_MIGRATION_FULL] = "full", NULL};
+static const char *const migrations[] = {[CONFIG_MIGRATION_OFF] = "off", [CONFIG_MIGRATION_FULL] = "full", NULL};
 _Static_assert(sizeof(enum config_compression) == sizeof(uint32_t) && sizeof(enum config_on_loss) == sizeof(uint32_t),
                "a KIND_CHOICE is read and written as uint32_t");
 
@@ -35,9 +35,9 @@ const struct schema_key schema_keys[SCHEMA_KEYS] = {
      .least = PAGE_BYTES, .most = INT64_MAX, .example = "\"64MiB\""},
     {.section = SECTION_ROOT, .name = "nodes", .kind = KIND_COUNT, .required = true, .client = true, .offset = FIELD(nodes),
      .least = 1, .most = GRID_NODES_MAX, .example = "3"},
-    /* The hashes count the keys that this one implies instead. */
-    {.section = SECTION_ROOT, .name = "defaults", .kind = KIND_CHOICE, .since = 8, .is_unhashed = true, .offset = FIELD(defaults), .choices = defaults,
-     .initial = CONFIG_DEFAULTS_NONE, .example = "\"0.8\""},
+    /* Version 0.8 refuses this key, so machines differ in it during an upgrade. */
+    {.section = SECTION_ROOT, .name = "trusted_network", .kind = KIND_FLAG, .since = 9, .is_unhashed = true, .offset = FIELD(trusted_network),
+     .example = "true"},
     {.section = SECTION_ROOT, .name = "state", .kind = KIND_PATH, .since = 2, .offset = FIELD(state), .initial_path = "state",
      .example = "\"/var/lib/mcomp\""},
     {.section = SECTION_ROOT, .name = "on_loss", .kind = KIND_CHOICE, .since = 2, .offset = FIELD(on_loss), .choices = losses,
@@ -53,17 +53,9 @@ const struct schema_key schema_keys[SCHEMA_KEYS] = {
     {.section = SECTION_ROOT, .name = "journal_reserve", .kind = KIND_FLAG, .since = 7, .of_journal = true, .offset = FIELD(journal.reserve),
      .initial = true, .example = "false"},
     {.section = SECTION_ROOT, .name = "migration", .kind = KIND_CHOICE, .since = 4, .offset = FIELD(migration), .choices = migrations,
-     .initial = CONFIG_MIGRATION_COMPATIBLE, .initial_0_8 = CONFIG_MIGRATION_FULL, .example = "\"full\""},
+     .initial = CONFIG_MIGRATION_FULL, .example = "\"off\""},
     {.section = SECTION_ROOT, .name = "max_regions", .kind = KIND_COUNT, .since = 6, .offset = FIELD(max_regions),
      .least = 1008, .most = 16368, .initial = 1008, .example = "16368"},
-    {.section = SECTION_ROOT, .name = "large_values", .kind = KIND_FLAG, .since = 6, .offset = FIELD(large_values),
-     .initial_0_8 = true, .example = "true"},
-    {.section = SECTION_ROOT, .name = "protect_structures", .kind = KIND_FLAG, .since = 6, .offset = FIELD(protect_structures),
-     .initial_0_8 = true, .example = "true"},
-    {.section = SECTION_ROOT, .name = "small_structures", .kind = KIND_FLAG, .since = 6, .offset = FIELD(small_structures),
-     .initial_0_8 = true, .example = "true"},
-    {.section = SECTION_ROOT, .name = "strict_names", .kind = KIND_FLAG, .since = 7, .offset = FIELD(strict_names),
-     .initial_0_8 = true, .example = "true"},
     {.section = SECTION_ROOT, .name = "read_lease", .kind = KIND_FLAG, .since = 6, .of_two = true, .offset = FIELD(read_lease), .example = "true"},
     {.section = SECTION_ROOT, .name = "outside_port_offset", .kind = KIND_COUNT, .since = 5, .of_outside = true, .offset = FIELD(outside_port_offset),
      .least = 1, .most = UINT16_MAX - 1, .zero_means = "none", .example = "1000"},
@@ -127,7 +119,7 @@ const struct schema_key schema_keys[SCHEMA_KEYS] = {
     {.section = SECTION_SNAPSHOT, .name = "preserve_limit", .kind = KIND_BYTES, .offset = FIELD(snapshot.preserve_limit),
      .least = CONFIG_PRESERVE_PAGES_MIN * PAGE_BYTES, .most = INT64_MAX, .initial = INITIAL_BY_SUMS, .example = "\"32MiB\""},
     {.section = SECTION_SNAPSHOT, .name = "pace_writers", .kind = KIND_FLAG, .since = 8, .is_unhashed = true, .offset = FIELD(snapshot.pace_writers),
-     .initial_0_8 = true, .example = "false"},
+     .initial = true, .example = "false"},
     {.section = SECTION_SNAPSHOT, .name = "rate_limit", .kind = KIND_BYTES, .offset = FIELD(snapshot.rate_limit),
      .least = MIB, .most = TIB, .zero_means = "as fast as it can", .initial = 0, .example = "\"200MiB\""},
     {.section = SECTION_SNAPSHOT, .name = "compression", .kind = KIND_CHOICE, .offset = FIELD(snapshot.compression),

@@ -438,8 +438,8 @@ enum mcomp_status server_start(struct server *server, struct err *err)
     if (code == MCOMP_OK && (!(server->node.directory = directory_cache_create()) ||
                              (directory_extent_max_bytes() > DIRECTORY_BYTES_MAX && !(server->node.directory_map = structure_map_create(&server->node)))))
         code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the region directory");
-    if (code == MCOMP_OK && server->config.protect_structures && !(server->node.structure_map = structure_map_create(&server->node)))
-        code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for protect_structures");
+    if (code == MCOMP_OK && !(server->node.structure_map = structure_map_create(&server->node)))
+        code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the map of structures");
     structure_map_scan(&server->node);
     if (code == MCOMP_OK && !(server->node.cache_reads = calloc(server->node.size / DICT_BLOCK_BYTES + 1, sizeof *server->node.cache_reads)))
         code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for reads of caches"); /* the kernel provides memory only for blocks of caches */

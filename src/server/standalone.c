@@ -141,7 +141,7 @@ static void run_loop(struct standalone *self)
     process_start(&self->process);
     log_line(LOG_INFO, "main", "ready", "", "serving node %u of grid \"%s\" on %s", options->node,
              options->config->grid, options->listen_at->text);
-    self->exposed = listeners_are_exposed(&self->listeners, options->config);
+    self->exposed = listeners_are_exposed(&self->listeners);
     atomic_store(&self->server->exposed, self->exposed);
     notify_ready();
     ev_run(self->loop, 0);

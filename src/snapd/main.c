@@ -68,10 +68,6 @@ static void run(struct running *running)
     daemon_signals_start(&signals, running->loop);
     log_line(LOG_INFO, "main", "ready", "", "serving snapshots of node %" PRIu32 " of grid \"%s\" on %s%s", snapd->node, snapd->config->grid,
              running->listen_at->text, snapd->second ? ", beside its second process" : "");
-    if (!tls_context_get_default() && listener_is_public(&running->listener))
-        log_line(LOG_WARN, "secure", "start", "", "anyone who can connect to %s may fetch all data in snapshots: add a section security to %s (mcomp "
-                 "cert --help)",
-                 running->listener.text, snapd->config->path);
     notify_ready();
     ev_timer watchdog;
     ev_timer_init(&watchdog, watchdog_cb, 0., notify_watchdog_s() / 8);

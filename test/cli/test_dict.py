@@ -35,7 +35,7 @@ class Dict(unittest.TestCase):
         self.assertEqual(float(self.output("add", "one", "credit", "inf")), float("inf"))
         for delta in "-inf", "nan":
             self.assert_fails(1, "not finite", "add", "one", "credit", "--", delta)
-        self.grid = self.enterContext(Grid(segment_size="4MiB", protect_structures=True))
+        self.grid = self.enterContext(Grid(segment_size="4MiB"))
         self.assert_fails(1, "not finite", "add", "one", "credit", "inf")
 
     def test_entries(self) -> None:

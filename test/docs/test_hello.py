@@ -26,7 +26,7 @@ class Hello(unittest.TestCase):
             self.assertEqual(grid.mcomp("read", "page", 5).stdout, b"hello")
 
     def test_it_transfers(self):
-        with Grid(nodes=2, segment_size="8MiB", protect_structures=True) as grid:
+        with Grid(nodes=2, segment_size="8MiB") as grid:
             grid.mcomp("dict", "put", "people", "ana", 41)
             for times in (1, 2):
                 done = subprocess.run([TRANSFER], env=dict(os.environ, MCOMP_CONFIG=grid.config), capture_output=True, text=True, timeout=PATIENCE_S,

@@ -216,18 +216,14 @@ class Grid:
     """Options: server, snapshot and oplog are the insides of these sections of mcomp.cfg; arguments, environment and launcher (a prefix of the
     command line) go to every mcompd; snapd=True: snapshot processes too, which take snapshots on request unless `snapshot` says otherwise, and of which
     the first leads, however late its answers are, unless `snapshot` has a takeover; start=False leaves starting to the test;
-    migration, max_regions, protect_structures, read_lease, small_structures and strict_names are those settings."""
+    migration, max_regions, read_lease and trusted_network are those settings."""
 
     administrators = {}  # {file of the certificate: what makes a client use it} of all grids of this process
 
     def __init__(self, nodes=1, segment_size="1MiB", server="", oplog="", name=None, arguments=(), environment=None, launcher=(), start=True,
-                 snapd=False, snapshot="interval = 0", tls=None, migration=None, protect_structures=False, large_values=False, small_structures=False,
-                 max_regions=None, read_lease=False, strict_names=False):
-        self.strict_names = strict_names
+                 snapd=False, snapshot="interval = 0", tls=None, migration=None, max_regions=None, read_lease=False, trusted_network=False):
+        self.trusted_network = trusted_network
         self.read_lease = read_lease
-        self.small_structures = small_structures
-        self.large_values = large_values
-        self.protect_structures = protect_structures
         self.max_regions = max_regions
         self.migration = migration
         self.nodes = nodes  # including added ones
@@ -350,12 +346,9 @@ class Grid:
             options.setdefault("security", self.security(name or self.name))
         lines = [f'grid = "{name or self.name}"', f'segment_size = "{segment_size or self.segment_size}"', f"nodes = {self.initial_nodes}"]
         lines += [f'migration = "{self.migration}"'] if self.migration else []
-        lines += ["large_values = true"] if self.large_values else []
         lines += [f"max_regions = {self.max_regions}"] if self.max_regions else []
-        lines += ["protect_structures = true"] if self.protect_structures else []
         lines += ["read_lease = true"] if self.read_lease else []
-        lines += ["small_structures = true"] if self.small_structures else []
-        lines += ["strict_names = true"] if self.strict_names else []
+        lines += ["trusted_network = true"] if self.trusted_network else []
         for i in range(self.nodes):
             snapshot = f'  snapshot_address = "{self.snapshot_host(i)}:{self.snapshot_port(i)}"' if self.snapd else ""
             lines.append(f'{"node" if i < self.initial_nodes else "added_node"} {i} {{ address = "127.0.0.1:{self.port(i)}"{snapshot} }}')

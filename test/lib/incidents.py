@@ -34,9 +34,6 @@ class IncidentGrid(DurableGrid):
             segment_size=SEGMENT_BYTES,
             tls=True,
             snapd=snapd,
-            migration="full",
-            protect_structures=True,
-            strict_names=True,
             environment={"MCOMP_RUNNER": runner},
             **options,
         )

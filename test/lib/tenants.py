@@ -19,10 +19,6 @@ class TenantGrid(DurableGrid):
             segment_size=segment_size,
             snapd=True,
             tls=True,
-            migration="full",
-            protect_structures=True,
-            strict_names=True,
-            small_structures=True,
             max_regions=16368,
         )
         self.has_journal = journal

@@ -11,10 +11,12 @@
 #include "cli/output/output.h"
 #include "config/addresses.h"
 #include "config/config.h"
+#include "config/endpoint.h"
+#include "config/exposure.h"
 #include "config/patterns.h"
 
 struct config_settings {
-    const char *file, *version, *installed;
+    const char *file, *version, *installed, *listen;
 };
 
 static const struct arg_spec options[] = {
@@ -22,6 +24,8 @@ static const struct arg_spec options[] = {
      .help = "print a file that programs of this earlier version\naccept, such as 0.1"},
     {.name = "replaces", .kind = ARG_FILE, .value = "FILE", .offset = offsetof(struct config_settings, installed),
      .help = "fail if the file would undo a revocation or a\nchange of machines in this installed one"},
+    {.name = "listen", .kind = ARG_TEXT, .value = "HOST:PORT", .offset = offsetof(struct config_settings, listen),
+     .help = "check for servers that are started with this option"},
 };
 
 static const struct arg_spec operands[] = {
@@ -168,7 +172,8 @@ static enum cli_exit fail(const struct cli *cli, struct texts *texts, const stru
     return CLI_FAILED;
 }
 
-static enum cli_exit check(const struct cli *cli, const char *path, const char *installed, uint32_t minor, struct texts *texts)
+static enum cli_exit check(const struct cli *cli, const char *path, const char *installed, const struct config_endpoint *listen_at, uint32_t minor,
+                           struct texts *texts)
 {
     struct config config = {0};
     struct err err;
@@ -176,11 +181,11 @@ static enum cli_exit check(const struct cli *cli, const char *path, const char *
         minor ? config_export(path, minor, texts->result, texts->problems, &err) : config_load_strictly(&config, path, texts->problems, &err);
     if (status == MCOMP_OK && installed)
         status = rollback_check_file(installed, &config, &err);
+    if (status == MCOMP_OK && !minor)
+        status = exposure_check(&config, listen_at, &err);
     char advice[ERR_TEXT_BYTES];
     if (status == MCOMP_OK && !minor && !cli->json)
         config_print(&config, texts->result);
-    if (status == MCOMP_OK && !minor && !cli->json && config.defaults == CONFIG_DEFAULTS_NONE)
-        fputs("\nhint: once all servers run 0.8, add defaults = \"0.8\" for the recommended settings: see mcomp.cfg(5)\n", texts->result);
     for (size_t i = 0; status == MCOMP_OK && !minor && !cli->json && config_advice(&config, i, advice); i++)
         cli_message(cli, "warning: %s", advice);
     enum cli_exit code = CLI_DONE;
@@ -213,13 +218,17 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
         return cli_quit(cli, CLI_USAGE, "--for: %s is no version that mcomp.cfg can be written for: write 0.1%s", text_quote(settings->version, quoted),
                         CONFIG_MINOR > 1 ? " or a later one up to this program's" : "");
     }
+    struct config_endpoint listen_at;
+    struct err err;
+    if (settings->listen && endpoint_parse_listen(&listen_at, settings->listen, &err) != MCOMP_OK)
+        return cli_quit(cli, CLI_USAGE, "--listen: %s", err.text);
     size_t result_bytes, problems_bytes;
     struct texts texts = {0};
     texts.result = open_memstream(&texts.result_text, &result_bytes);
     texts.problems = open_memstream(&texts.problems_text, &problems_bytes);
     enum cli_exit code = CLI_FAILED;
     if (texts.result && texts.problems)
-        code = check(cli, path, settings->installed, minor, &texts);
+        code = check(cli, path, settings->installed, settings->listen ? &listen_at : NULL, minor, &texts);
     else
         cli_message(cli, "out of memory");
     if (texts.result)

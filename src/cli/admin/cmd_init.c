@@ -33,7 +33,7 @@ struct init_settings {
     const char *name, *output, *production, *shared_snapshots;
     uint64_t size;
     unsigned durability;
-    bool read_lease, no_read_lease, force, rebuild;
+    bool read_lease, no_read_lease, trusted_network, force, rebuild;
 };
 
 static const struct init_settings defaults = {
@@ -53,15 +53,19 @@ static const struct arg_spec options[] = {
      .kind = ARG_CHOICE,
      .value = INIT_DURABILITY_NAMES,
      .offset = offsetof(struct init_settings, durability),
-     .help = "what protects the data; default snapshots"},
+     .help = "what protects the data; default journal-always"},
     {.name = "read-lease",
      .kind = ARG_FLAG,
      .offset = offsetof(struct init_settings, read_lease),
-     .help = "with two copies: faster reads, which rely on\nclocks that keep running; default with --production"},
+     .help = "with two copies: faster reads, which rely on\nclocks that keep running"},
     {.name = "no-read-lease",
      .kind = ARG_FLAG,
      .offset = offsetof(struct init_settings, no_read_lease),
-     .help = "with --production: leave read leases out"},
+     .help = "leave read leases out; the default"},
+    {.name = "trusted-network",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct init_settings, trusted_network),
+     .help = "without TLS: give full access to every machine\nthat can reach the ports"},
     {.name = "size",
      .kind = ARG_BYTES,
      .value = "SIZE",
@@ -227,7 +231,7 @@ static void print_summary(const struct init_plan *plan, const struct config *con
            init_plan_describe_durability(plan));
     if (plan->read_lease)
         puts("Read leases rely on clocks that keep running: if a hypervisor may stop a\n"
-             "machine's clock, and no read may be stale, use --no-read-lease.");
+             "machine's clock, and no read may be stale, omit --read-lease.");
     puts("\nThe grid needs:\n");
     init_print_needs(config);
     puts("\nNext steps:\n");
@@ -386,17 +390,23 @@ static enum cli_exit create_config(const struct cli *cli, const struct init_sett
     plan->is_production = settings->production != NULL;
     plan->durability = settings->durability != DURABILITY_NOT_GIVEN ? (enum init_durability)settings->durability
                        : plan->is_production                        ? INIT_TWO_COPIES_JOURNAL
-                                                                    : INIT_SNAPSHOTS;
+                                                                    : INIT_JOURNAL_ALWAYS;
     if (settings->read_lease && settings->no_read_lease)
         return cli_quit(cli, CLI_USAGE, "--read-lease and --no-read-lease contradict each other: omit one");
-    plan->read_lease =
-        settings->read_lease || (plan->is_production && init_plan_has_two_copies(plan) && !settings->no_read_lease);
+    plan->read_lease = settings->read_lease;
+    plan->trusted_network = settings->trusted_network;
     if (plan->read_lease && !init_plan_has_two_copies(plan))
         return cli_quit(cli, CLI_USAGE,
                         "--read-lease needs two copies: omit it, or use --durability two-copies-journal");
     if (check_settings(settings, &err) != MCOMP_OK ||
         init_plan_assign_nodes(plan, settings->hosts.items, settings->hosts.count, &err) != MCOMP_OK)
         return cli_quit(cli, CLI_USAGE, "%s", err.text);
+    if (!plan->is_production && !plan->trusted_network && !init_is_loopback(&plan->node[0].address))
+        return cli_quit(
+            cli, CLI_USAGE,
+            "without TLS, every machine that reaches %s could read and change all data: add --production DIR "
+            "for TLS or, if you trust them all, --trusted-network",
+            plan->node[0].address.text);
     char *text = format_config(plan);
     if (!text)
         return cli_quit(cli, CLI_FAILED, "out of memory");
@@ -547,6 +557,8 @@ static enum cli_exit locate_production(const struct cli *cli, struct init_settin
 {
     if (settings->output != defaults.output)
         return cli_quit(cli, CLI_USAGE, "--production writes DIR/mcomp.cfg: omit --output");
+    if (settings->trusted_network)
+        return cli_quit(cli, CLI_USAGE, "--production uses TLS, and trusts no network: omit --trusted-network");
     if (!settings->production[0] || settings->production[0] == '-' || !is_printable(settings->production) ||
         snprintf(path, PATH_MAX, "%s/mcomp.cfg", settings->production) >= PATH_MAX)
         return cli_quit(cli, CLI_USAGE, "--production needs the name of a directory, as in --production lab");
@@ -608,12 +620,13 @@ const struct command command_init = {
                    "Every grid takes periodic snapshots. --durability chooses what else it does:\n"
                    "  snapshots       nothing: a power cut loses the changes since the last one\n"
                    "  journal-1s      a power cut loses the last few seconds\n"
-                   "  journal-always  a power cut loses nothing; each write waits for the disk\n"
+                   "  journal-always  a power cut loses nothing; each write waits for the disk;\n"
+                   "                  the default\n"
                    "  two-copies      the grid survives the loss of a machine; needs three machines\n"
                    "  two-copies-journal\n"
                    "                  both of the last two; the default with --production",
     .examples = "  mcomp init --output trial.cfg localhost localhost localhost\n"
-                "  mcomp init -o shop.cfg --durability journal-1s --size 16GiB db1 db2\n"
+                "  mcomp init -o shop.cfg --trusted-network --size 16GiB db1 db2\n"
                 "  mcomp init --production lab --name lab 10.0.0.1 10.0.0.2 10.0.0.3",
     .options = ARG_TABLE(options),
     .operands = ARG_TABLE(operands),

@@ -308,8 +308,11 @@ void init_plan_print(const struct init_plan *plan, FILE *out)
     if (has_large_directory)
         fprintf(out, "max_regions  = %u  # each region, queue, log and part of a dictionary counts\n",
                 REGION_SLOTS_MAX);
-    fputs("defaults     = \"0.8\"  # the settings that this release recommends\n\n", out);
-    fprintf(out, "# %s\n%s\n", init_plan_describe_durability(plan), durability_settings[plan->durability]);
+    if (plan->trusted_network)
+        fputs("\n# There is no TLS: every machine that can reach the ports may read and change all data.\n"
+              "trusted_network = true\n",
+              out);
+    fprintf(out, "\n# %s\n%s\n", init_plan_describe_durability(plan), durability_settings[plan->durability]);
     if (init_plan_has_two_copies(plan))
         fprintf(
             out,

@@ -17,7 +17,7 @@ struct init_plan {
     uint64_t segment_size;
     enum init_durability durability;
     bool is_production; /* with TLS, users, and the data paths of the packages */
-    bool read_lease;
+    bool read_lease, trusted_network;
     uint32_t nodes;
     struct config_node node[GRID_NODES_MAX];
 };

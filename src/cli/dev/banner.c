@@ -69,7 +69,7 @@ static void print_notices(const struct local_grid *grid, const char *url)
     if (grid->ports.is_shifted)
         cli_message(grid->cli, "the ports from %u are in use, so clients find this grid only with MCOMP_URL=%s",
                     PORTS_DEFAULT_FIRST, url);
-    if (grid->ports.is_public)
+    if (grid->plan.is_public)
         cli_message(grid->cli,
                     "not limited to loopback: anyone who can reach these ports may read and change all data");
 }

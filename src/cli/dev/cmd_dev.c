@@ -89,8 +89,6 @@ static enum mcomp_status complete_plan(struct local_grid *grid, const struct dev
 {
     struct plan *plan = &grid->plan;
     plan_generate_name(plan);
-    plan->defaults = CONFIG_DEFAULTS_0_8;
-    plan->strict_names = true;
     enum mcomp_status code = settings->data ? data_dir_open(&grid->data, settings->data, plan, err) : MCOMP_OK;
     if (!plan->nodes)
         plan->nodes = DEFAULT_NODES;

@@ -88,8 +88,6 @@ static enum mcomp_status read_config(const struct data_dir *data, struct plan *s
     stored->nodes = config.nodes;
     stored->copies = config.copies;
     stored->segment_size = config.segment_size;
-    stored->defaults = config.defaults;
-    stored->strict_names = config.strict_names;
     stored->reserves_journal = config.journal.reserve;
     config_free(&config);
     return code;
@@ -123,8 +121,6 @@ static enum mcomp_status adopt_grid(struct data_dir *data, struct plan *plan, st
     memcpy(plan->grid, stored.grid, sizeof plan->grid);
     plan->nodes = stored.nodes;
     plan->segment_size = stored.segment_size;
-    plan->defaults = stored.defaults;
-    plan->strict_names = stored.strict_names;
     plan->reserves_journal = stored.reserves_journal;
     return MCOMP_OK;
 }

@@ -116,13 +116,8 @@ static void print_config(const struct plan *plan, FILE *out)
             PLAN_CONFIG_HEADER "grid = \"%s\"\nsegment_size = %" PRIu64 "\nnodes = %" PRIu32 "\ncopies = %" PRIu32
                                "\nstate = \"%s\"\n",
             plan->grid, plan->segment_size, plan->nodes, plan->copies, PLAN_STATE_DIRECTORY);
-    bool has_defaults = plan->defaults == CONFIG_DEFAULTS_0_8;
-    fputs(has_defaults
-              ? "defaults = \"0.8\"\n"
-              : "migration = \"full\"\nlarge_values = true\nprotect_structures = true\nsmall_structures = true\n",
-          out);
-    if (plan->strict_names != has_defaults)
-        fprintf(out, "strict_names = %s\n", plan->strict_names ? "true" : "false");
+    if (plan->is_public)
+        fputs("trusted_network = true\n", out);
     if (plan->segment_size >= REGION_LARGE_SEGMENT_BYTES)
         fprintf(out, "max_regions = %u\n", REGION_SLOTS_MAX);
     if (plan->journal)

@@ -31,8 +31,7 @@ struct plan {
     uint32_t nodes, copies;
     uint64_t segment_size; /* bytes */
     bool journal, web;
-    enum config_defaults defaults;     /* 0.8 for a new grid; a stored grid keeps the value in its file */
-    bool strict_names;                 /* on for a new grid; a stored grid keeps the value in its file */
+    bool is_public;                    /* other machines can reach the ports */
     bool reserves_journal;             /* off for a new grid; a stored grid keeps the value in its file */
     char host[CONFIG_HOST_BYTES + 2];  /* host that clients connect to; an IPv6 address has brackets */
     uint16_t port[PLAN_PROCESSES_MAX]; /* indexed like plan_get_process() */

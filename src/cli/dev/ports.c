@@ -130,7 +130,7 @@ enum mcomp_status ports_open(struct ports *ports, const struct ports_request *re
     enum mcomp_status code = resolve_host(request->host, &address, plan, err);
     if (code != MCOMP_OK)
         return code;
-    ports->is_public = !is_loopback(&address);
+    plan->is_public = !is_loopback(&address);
     if (request->kernel_picks || request->first)
         return open_range(ports, &address, request->kernel_picks ? 0 : request->first, plan, err);
     uint32_t step = (plan_count_processes(plan) + 9) / 10 * 10;

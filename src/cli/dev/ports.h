@@ -20,7 +20,6 @@ struct ports_request {
 struct ports {
     int fd[PLAN_PROCESSES_MAX]; /* owned; indexed like plan_get_process() */
     uint32_t count;
-    bool is_public;  /* other machines can connect */
     bool is_shifted; /* a port of the default range was in use */
 };
 

@@ -12,7 +12,6 @@
 #include "cli/admin/disks_check.h"
 #include "cli/admin/names_check.h"
 #include "cli/admin/processes.h"
-#include "cli/admin/spelling_check.h"
 #include "cli/commands.h"
 #include "cli/doctor/doctor.h"
 #include "cli/inspect/growth_check.h"
@@ -97,6 +96,12 @@ static bool has_file(const struct checked_process *patient, const struct config 
     return theirs == file->hash || theirs == file->hash_0_1;
 }
 
+/** Returns false if the server's hash may differ from the file's only because its version computes hashes differently. */
+static bool is_comparable(const struct checked_process *patient, const struct config *file)
+{
+    return has_file(patient, file) || strcmp(patient->server, "mcompd/" MCOMP_VERSION) == 0;
+}
+
 /** Compares the nodes' settings with each other, for want of a file. Different versions may compute different hashes of the same settings. */
 static void check_same_rights(struct doctor *doctor, const struct checked_process *patients, uint32_t count)
 {
@@ -146,30 +151,38 @@ static void check_configuration(struct doctor *doctor, struct checked_process *p
         return;
     }
     ignore_pending_nodes(doctor, &ours, patients, count);
+    bool is_mixed = false;
     for (uint32_t i = 0; i < count; i++) {
         if (patients[i].status != MCOMP_OK)
             continue;
+        if (!is_comparable(&patients[i], &ours)) {
+            is_mixed = true;
+            continue;
+        }
         first = first ? first : &patients[i];
         alike = alike && patients[i].diagnosis.config_hash == first->diagnosis.config_hash;
         other += !has_file(&patients[i], &ours);
     }
-    if (!other)
+    if (is_mixed) {
+        find(doctor, GRADE_HINT, "configuration", "servers of another version than " MCOMP_VERSION " are not compared with %s: check again after the upgrade",
+             ours.path);
+        check_same_rights(doctor, patients, count);
+    } else if (!other) {
         find(doctor, GRADE_OK, "configuration", "%s is the same on all nodes that answer", ours.path);
-    else if (alike && !causes_find(&doctor->view->causes, CAUSED_BY(CAUSE_CLIENT_ADDRESSES), MCOMP_NO_NODE))
+    }
+    if (other && alike && !causes_find(&doctor->view->causes, CAUSED_BY(CAUSE_CLIENT_ADDRESSES), MCOMP_NO_NODE))
         find(doctor, GRADE_HINT, "configuration",
              "the nodes that answer all run with the same mcomp.cfg, but not with %s as it is now: if that file is newer and for servers, copy it to "
              "all machines and %s; if only clients use it, all is well",
              ours.path, advise(doctor, REMEDY_APPLY_CONFIG, patients, ours.security.on ? RELOAD_TEXT : "restart them"));
     for (uint32_t i = 0; i < count && !alike; i++)
-        if (patients[i].status == MCOMP_OK && !has_file(&patients[i], &ours))
+        if (patients[i].status == MCOMP_OK && is_comparable(&patients[i], &ours) && !has_file(&patients[i], &ours))
             find_at(doctor, patients[i].node, GRADE_BAD, "configuration",
                  "%s runs with a different mcomp.cfg, or with an older version of it, than %s is now: copy the file there and %s",
                  patients[i].name, ours.path,
                  doctor->view->has_other_addresses[2 * patients[i].node + (patients[i].copy.second != 0)]
                      ? RELOAD_ADDRESSES_TEXT
                      : advise(doctor, REMEDY_APPLY_CONFIG, patients, ours.security.on ? RELOAD_TEXT : "restart the server"));
-    if (!other)
-        growth_check_defaults(&doctor->findings, &ours, doctor->growth, config_node_count(doctor->config));
     config_free(&ours);
 }
 
@@ -663,7 +676,6 @@ static void take_structure(void *arg, enum structure_grade grade, const char *ch
 {
     static const enum grade grades[] = {[STRUCTURE_GRADE_OK] = GRADE_OK, [STRUCTURE_GRADE_HINT] = GRADE_HINT, [STRUCTURE_GRADE_BAD] = GRADE_BAD};
     struct doctor *doctor = arg;
-    doctor->has_structures = true;
     find_effect(doctor, strchr(text, REMEDY[0]) ? CAUSED_BY_MEMORY : 0, MCOMP_NO_NODE, grades[grade], check, "%s", text);
 }
 
@@ -680,9 +692,6 @@ static void check_structures(struct doctor *doctor, const struct checked_process
         return;
     structure_check(doctor->grid, growth_common_mode(doctor->growth, count), doctor->growth, sees_all_regions, cli_timeout_ms(doctor->cli),
                     take_structure, doctor);
-    if (doctor->has_structures)
-        growth_check_protection(&doctor->findings, doctor->growth, count);
-    spelling_check(&doctor->findings, doctor->grid, doctor->growth, count, cli_timeout_ms(doctor->cli));
 }
 
 /* ---- the command ---- */

@@ -18,8 +18,7 @@ struct doctor {
     const struct cli *cli;
     const struct config *config;
     struct mcomp *grid;
-    bool all_links;      /* Each node probes all others, however many there are. */
-    bool has_structures; /* There is a finding about a dictionary, queue or log. */
+    bool all_links; /* Each node probes all others, however many there are. */
     struct findings findings;
     char advice[ERR_TEXT_BYTES];       /* The result of advise(). */
     struct checked_process *processes; /* Owned. One for each node, then one for each responding standby. */

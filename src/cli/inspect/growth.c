@@ -18,18 +18,16 @@
 #define JOINING_NOW "it is joining now"
 #define JOIN_PREAMBLE " has not joined yet: " /* in a server's join_text, between the node and the reason */
 
-static const char *const mode_names[] = {
-    [CONFIG_MIGRATION_OFF] = "off", [CONFIG_MIGRATION_COMPATIBLE] = "compatible", [CONFIG_MIGRATION_FULL] = "full"};
-
 /* ---- reports ---- */
 
 static void copy_migration(struct node_growth *growth, const Mcomp__V1__MigrationStatus *migration)
 {
     growth->has_migration = true;
-    growth->mode = migration->mode == MCOMP__V1__MIGRATION_MODE__MIGRATION_MODE_FULL ? CONFIG_MIGRATION_FULL
-                   : migration->mode == MCOMP__V1__MIGRATION_MODE__MIGRATION_MODE_COMPATIBLE
-                       ? CONFIG_MIGRATION_COMPATIBLE
-                       : CONFIG_MIGRATION_OFF;
+    bool is_off = migration->mode <= MCOMP__V1__MIGRATION_MODE__MIGRATION_MODE_OFF;
+    growth->mode = is_off ? CONFIG_MIGRATION_OFF : CONFIG_MIGRATION_FULL;
+    growth->mode_name = is_off                                                              ? "off"
+                        : migration->mode == MCOMP__V1__MIGRATION_MODE__MIGRATION_MODE_FULL ? "full"
+                                                                                            : "compatible";
     growth->target_node = migration->target_node;
     growth->copied_bytes = migration->copied_bytes;
     growth->total_bytes = migration->total_bytes;
@@ -51,9 +49,6 @@ static bool handle_status(const struct query *query, const Mcomp__V1__Response *
         reason = JOINING_NOW;
     *growth = (struct node_growth){.node_count = status->node_count, .is_joining = status->joining};
     text_show(growth->join_text, sizeof growth->join_text, reason, strlen(reason));
-    growth->is_unprotected = status->unprotected_structures;
-    growth->has_lenient_names = status->lenient_names;
-    growth->knows_defaults = strverscmp(status->server, "mcompd/0.8") >= 0;
     growth->runner = runner_parse(status->runner);
     if (status->migration)
         copy_migration(growth, status->migration);
@@ -102,9 +97,9 @@ void growth_add_json(json_t *object, const struct node_growth *growth)
     if (growth->has_migration)
         json_object_set_new(
             object, "migration",
-            json_pack("{s:s, s:o, s:o, s:o, s:o}", "mode", mode_names[growth->mode], "running",
-                      running_migration_json(growth), "completed", output_json_number(growth->completed), "failed",
-                      output_json_number(growth->failed), "problem", output_json_text(growth->problem)));
+            json_pack("{s:s, s:o, s:o, s:o, s:o}", "mode", growth->mode_name, "running", running_migration_json(growth),
+                      "completed", output_json_number(growth->completed), "failed", output_json_number(growth->failed),
+                      "problem", output_json_text(growth->problem)));
 }
 
 /* ---- nodes that have not joined ---- */

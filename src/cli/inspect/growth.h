@@ -16,11 +16,9 @@ struct node_growth {
     uint32_t node_count;
     bool is_joining;                   /* the server belongs to an added node that has not joined */
     char join_text[GROWTH_TEXT_BYTES]; /* why that node, or the next added one, has not joined */
-    bool is_unprotected;               /* the server knows protect_structures, and has it off */
-    bool has_lenient_names;            /* the server knows strict_names, and has it off */
-    bool knows_defaults;               /* the server accepts the setting `defaults` */
     bool has_migration;                /* the following members are valid */
     enum config_migration mode;
+    const char *mode_name;                /* static; the server's setting `migration` */
     char region[MCOMP_REGION_NAME_BYTES]; /* the region that is being migrated, or empty */
     uint32_t target_node;
     uint64_t copied_bytes, total_bytes;

@@ -124,9 +124,7 @@ static void check_legacy_clients(struct findings *findings, struct mcomp *grid, 
 {
     struct legacy_clients legacy = {0};
     char text[LEGACY_SHOWN * (LEGACY_NAME_BYTES + 2) + 200];
-    bool is_full = false;
     for (uint32_t i = 0; i < count; i++) {
-        is_full |= nodes[i].mode == CONFIG_MIGRATION_FULL;
         if (nodes[i].node_count) /* an older server cannot tell the clients apart */
             find_legacy_clients(grid, i, &legacy, timeout_ms);
     }
@@ -134,35 +132,11 @@ static void check_legacy_clients(struct findings *findings, struct mcomp *grid, 
         return;
     char *end = stpcpy(
         text,
-        is_full
-            ? "upgrade these programs to mcomp 0.4, or they fail when a structure is split or moves to an added node: "
-            : "upgrade these programs to mcomp 0.4 before you set migration = \"full\": ");
+        "upgrade these programs to mcomp 0.4, or they fail when a structure is split or moves to an added node: ");
     for (uint32_t i = 0; i < legacy.count; i++)
         end = stpcpy(stpcpy(end, i ? ", " : ""), legacy.name[i]);
     (void)stpcpy(end, legacy.has_others ? ", and others" : "");
     findings_add(findings, MCOMP_NO_NODE, GRADE_HINT, "old clients", text);
-}
-
-void growth_check_protection(struct findings *findings, const struct node_growth *nodes, uint32_t count)
-{
-    for (uint32_t i = 0; i < count; i++)
-        if (!nodes[i].is_unprotected)
-            return;
-    findings_add(findings, MCOMP_NO_NODE, GRADE_HINT, "raw access",
-                 "a write or lock by address can destroy a dictionary, queue or log: set protect_structures = true in "
-                 "mcomp.cfg, and restart the servers one at a time");
-}
-
-void growth_check_defaults(struct findings *findings, const struct config *file, const struct node_growth *nodes,
-                           uint32_t count)
-{
-    for (uint32_t i = 0; i < count; i++)
-        if (!nodes[i].knows_defaults)
-            return;
-    if (file->defaults == CONFIG_DEFAULTS_NONE)
-        findings_add(findings, MCOMP_NO_NODE, GRADE_HINT, "defaults",
-                     "the grid lacks recommended settings, which can affect older programs: read the manual's notes on "
-                     "upgrading, add defaults = \"0.8\" to mcomp.cfg, and restart the servers one at a time");
 }
 
 void growth_check(struct findings *findings, struct mcomp *grid, const struct node_growth *nodes, uint32_t count,

@@ -183,7 +183,7 @@ enum mcomp_status change_prepare(struct change *self, struct err *err)
         cli_message(self->cli, "warning: %s", advice);
     if (self->plan.after.nodes > self->plan.before.nodes && self->after.migration != CONFIG_MIGRATION_FULL)
         cli_message(self->cli,
-                    "warning: dictionaries, queues and logs move to added nodes only with migration = \"full\"");
+                    "warning: with migration = \"off\", dictionaries, queues and logs do not move to added nodes");
     if (self->before.copies > 1 && self->before.journal.mode != CONFIG_JOURNAL_OFF && plan_has_moves(&self->plan))
         backups_find_lost_past(&self->plan, cli_timeout_ms(self->cli) * UINT64_C(1000000), &self->input.lost_from_ns,
                                &self->input.lost_until_ns);

@@ -128,7 +128,7 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
         return list_daemons(cli, &instance);
     if (settings->check != CHECK_NONE)
         return check_health(cli, &instance, (enum run_check)settings->check);
-    return service_run(&instance, listen, &err) == MCOMP_OK ? CLI_DONE : cli_fail_err(cli, &err);
+    return service_run(&instance, listen ? &endpoint : NULL, &err) == MCOMP_OK ? CLI_DONE : cli_fail_err(cli, &err);
 }
 
 const struct command command_run_service = {

@@ -1,15 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/run/placement.h"
 
-#include <netinet/in.h>
 #include <string.h>
 #include <strings.h>
 
 #include "base/text.h"
 #include "cli/admin/init_plan.h"
 #include "config/own_address.h"
-
-#define ADDRESSES_MAX 16u
 
 static bool matches_host(const struct config_endpoint *address, const char *host)
 {
@@ -31,22 +28,6 @@ void placement_update(struct placement *placement, const struct config *config, 
     }
 }
 
-/** Returns true if the host resolves, and only to loopback addresses. */
-static bool resolves_to_loopback(const struct config_endpoint *endpoint)
-{
-    struct sockaddr_storage address[ADDRESSES_MAX];
-    socklen_t bytes[ADDRESSES_MAX];
-    size_t count = 0;
-    bool is_loopback = config_resolve(endpoint, true, address, bytes, ADDRESSES_MAX, &count, NULL) == MCOMP_OK;
-    for (size_t i = 0; is_loopback && i < count; i++) {
-        const struct sockaddr_in *ipv4 = (const struct sockaddr_in *)&address[i];
-        const struct sockaddr_in6 *ipv6 = (const struct sockaddr_in6 *)&address[i];
-        is_loopback = address[i].ss_family == AF_INET ? ntohl(ipv4->sin_addr.s_addr) >> 24 == IN_LOOPBACKNET
-                                                      : IN6_IS_ADDR_LOOPBACK(&ipv6->sin6_addr);
-    }
-    return is_loopback;
-}
-
 void placement_check_isolation(struct placement *placement, const struct config *config)
 {
     const struct config_endpoint *own = NULL, *other = NULL;
@@ -55,7 +36,7 @@ void placement_check_isolation(struct placement *placement, const struct config 
         if (address && !init_is_loopback(address))
             *(placement->is_local[i] ? &own : &other) = address;
     }
-    placement->is_isolated = own && other && resolves_to_loopback(own) && !resolves_to_loopback(other);
+    placement->is_isolated = own && other && config_resolves_to_loopback(own) && !config_resolves_to_loopback(other);
 }
 
 bool placement_is_empty(const struct placement *placement)

@@ -18,6 +18,7 @@
 #include "base/memory.h"
 #include "cli/admin/init_plan.h"
 #include "cli/run/placement.h"
+#include "config/exposure.h"
 #include "config/file_status.h"
 #include "config/metrics_port.h"
 #include "net/daemon/notify.h"
@@ -530,7 +531,7 @@ static void supervise(struct service *self)
 }
 
 /** Acquires what the main loop needs. The descriptors and the mapping stay until the process exits. */
-static enum mcomp_status open_service(struct service *self, struct err *err)
+static enum mcomp_status open_service(struct service *self, const struct config_endpoint *listen_at, struct err *err)
 {
     sigset_t signals;
     sigemptyset(&signals);
@@ -548,21 +549,22 @@ static enum mcomp_status open_service(struct service *self, struct err *err)
         return err_set(err, MCOMP_INVALID_ARGUMENT,
                        "%s is not a regular file, which each process must read: name one with --config",
                        self->instance->config_path);
-    if (load_config(self, err) != MCOMP_OK || process_find_programs(&self->programs, err) != MCOMP_OK ||
-        log_open("mcomp", LOG_INFO, NULL, err) != MCOMP_OK)
+    if (load_config(self, err) != MCOMP_OK || exposure_check(&self->config, listen_at, err) != MCOMP_OK ||
+        process_find_programs(&self->programs, err) != MCOMP_OK || log_open("mcomp", LOG_INFO, NULL, err) != MCOMP_OK)
         return err->code;
     return health_listen(self->instance, &self->health_fd, err);
 }
 
-enum mcomp_status service_run(const struct run_instance *instance, const char *listen_host, struct err *err)
+enum mcomp_status service_run(const struct run_instance *instance, const struct config_endpoint *listen_at,
+                              struct err *err)
 {
     struct service *self = calloc(1, sizeof *self);
     if (!self)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     self->instance = instance;
-    self->listen_host = listen_host;
+    self->listen_host = listen_at ? listen_at->host : NULL;
     self->watchdog_ms = notify_watchdog_s() > 0 ? (uint64_t)(notify_watchdog_s() * 1000) : WATCHDOG_MS;
-    enum mcomp_status code = open_service(self, err);
+    enum mcomp_status code = open_service(self, listen_at, err);
     if (code == MCOMP_OK)
         supervise(self);
     if (self->config_copy)

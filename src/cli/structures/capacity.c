@@ -144,14 +144,14 @@ static void report_free_memory(const struct capacity *capacity, structure_report
     uint64_t free_bytes = sum_free_bytes(capacity),
              total_bytes = count_usable_nodes(capacity) * capacity->directory->segment_bytes;
     bool is_short = capacity_is_short(capacity);
-    snprintf(text, sizeof text, "%s%s of %s is free for dictionaries and queues to grow into%s",
-             is_short ? "only " : "", units_format_bytes(free_bytes, free_text),
-             units_format_bytes(total_bytes, total_text),
-             !is_short                                 ? ""
-             : capacity->mode == CONFIG_MIGRATION_FULL ? REMEDY
-                 ": add a node with 'mcomp machine add --new-node HOST', or drop regions"
-                                                       : REMEDY
-                 ": add a node with 'mcomp machine add --new-node HOST' and set migration = \"full\", or drop regions");
+    snprintf(
+        text, sizeof text, "%s%s of %s is free for dictionaries and queues to grow into%s", is_short ? "only " : "",
+        units_format_bytes(free_bytes, free_text), units_format_bytes(total_bytes, total_text),
+        !is_short                                 ? ""
+        : capacity->mode == CONFIG_MIGRATION_FULL ? REMEDY
+            ": add a node with 'mcomp machine add --new-node HOST', or drop regions"
+                                                  : REMEDY
+            ": add a node with 'mcomp machine add --new-node HOST' and remove migration = \"off\", or drop regions");
     report(arg, is_short ? STRUCTURE_GRADE_HINT : STRUCTURE_GRADE_OK, "capacity", text);
 }
 
@@ -221,9 +221,8 @@ void capacity_check(struct capacity *capacity, bool has_refused, structure_repor
     uint32_t empty = find_empty_added_node(capacity);
     if (empty != MCOMP_NO_NODE && capacity->mode != CONFIG_MIGRATION_FULL) {
         snprintf(text, sizeof text,
-                 "added node %" PRIu32
-                 " is empty: to let dictionaries, queues and logs move there, upgrade all programs to mcomp 0.4, set "
-                 "migration = \"full\" in mcomp.cfg, and restart the servers one at a time",
+                 "added node %" PRIu32 " is empty: to let dictionaries, queues and logs move there, remove "
+                 "migration = \"off\" from mcomp.cfg, and restart the servers one at a time",
                  empty);
         report(arg, STRUCTURE_GRADE_HINT, "capacity", text);
     }

@@ -154,12 +154,8 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
 static void report_shortages(struct checker *checker, const struct region_directory *directory)
 {
     const enum config_migration mode = checker->capacity.mode;
-    const char *remedy =
-        mode == CONFIG_MIGRATION_OFF
-            ? ": set migration = \"compatible\" or \"full\" in mcomp.cfg, with servers of version 0.4 or later"
-        : mode == CONFIG_MIGRATION_FULL ? REMEDY ": add a node, or drop regions"
-                                        : REMEDY
-            ": set migration = \"full\" in mcomp.cfg and add a node if necessary, or drop regions";
+    const char *remedy = mode == CONFIG_MIGRATION_OFF ? ": remove migration = \"off\" from mcomp.cfg"
+                                                      : REMEDY ": add a node, or drop regions";
     for (size_t i = 0; i < directory->count; i++) {
         const struct shortage *shortage = &checker->shortage[i];
         if (shortage->percent == 0)

@@ -31,17 +31,16 @@ struct wire_value dict_value_to_wire(const struct mcomp_value *value)
 }
 
 static ALWAYS_INLINE enum mcomp_status check_value_size(const struct mcomp *grid, const struct wire_value *value,
-                                                        bool large_values, struct err *err)
+                                                        struct err *err)
 {
     uint64_t max_message = grid->config.server.max_message;
-    return value->bytes <= dict_long_max_bytes(max_message, large_values)
-               ? MCOMP_OK
-               : dict_long_refuse(value->bytes, max_message, err);
+    return value->bytes <= dict_long_max_bytes(max_message) ? MCOMP_OK
+                                                            : dict_long_refuse(value->bytes, max_message, err);
 }
 
 enum mcomp_status dict_check_value_size(const struct mcomp *grid, const struct wire_value *value, struct err *err)
 {
-    return check_value_size(grid, value, grid->config.large_values, err);
+    return check_value_size(grid, value, err);
 }
 
 enum mcomp_status dict_check_value_syntax(const struct wire_value *value, struct err *err)
@@ -62,7 +61,7 @@ enum mcomp_status dict_check_value_syntax(const struct wire_value *value, struct
 static ALWAYS_INLINE enum mcomp_status check_value(const struct mcomp_dict *dict, const struct wire_value *value,
                                                    struct err *err)
 {
-    enum mcomp_status status = check_value_size(dict->grid, value, true, err);
+    enum mcomp_status status = check_value_size(dict->grid, value, err);
     if (status == MCOMP_OK && (value->type < WIRE_VALUE_DATA || value->type > WIRE_VALUE_JSON))
         return err_set(
             err, MCOMP_INVALID_ARGUMENT,

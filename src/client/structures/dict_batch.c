@@ -360,7 +360,7 @@ static enum mcomp_status check_items(const struct batch_call *call, size_t count
  * replaces. */
 static void put_longest_first(struct batch_call *call, size_t count, size_t *first)
 {
-    size_t longest = NO_KEY, bytes = DICT_LONG_COMPATIBLE_BYTES;
+    size_t longest = NO_KEY, bytes = 1u << 20;
     for (size_t i = 0; i < count; i++) {
         if (value_bytes(call, i) > bytes) {
             longest = i;

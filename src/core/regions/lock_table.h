@@ -38,12 +38,6 @@ static inline bool region_is_named_lock(const struct mcomp_region_info *info)
     return region_may_be_lock(info) && (info->one_node || info->alignment == LOCK_FALLBACK_ALIGNMENT);
 }
 
-/** Returns true if a lock of the region's name, without an offset, may use its first word. */
-static inline bool region_accepts_lock(const struct mcomp_region_info *info, bool strict_names)
-{
-    return strict_names ? region_is_named_lock(info) : region_may_be_lock(info);
-}
-
 /** Returns true if `alias` covers exactly the lock words of a cell of `table`. No other regions may overlap. */
 static inline bool region_is_alias_of(const struct mcomp_region_info *alias, const struct mcomp_region_info *table)
 {

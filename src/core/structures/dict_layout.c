@@ -38,15 +38,11 @@ uint64_t dict_default_length(uint64_t free_bytes)
     return length < DEFAULT_BYTES_MIN ? DEFAULT_BYTES_MIN : length > DEFAULT_BYTES_MAX ? DEFAULT_BYTES_MAX : length;
 }
 
-uint64_t dict_default_reach(const struct dict *dict, uint64_t bytes, uint64_t segment_bytes, bool small_structures)
+uint64_t dict_default_reach(const struct dict *dict, uint64_t bytes, uint64_t segment_bytes)
 {
     uint64_t length = dict_default_length(segment_bytes);
     if (dict->is_log || dict->cache)
         return dict->is_log && log_is_growing_length(bytes) ? DICT_GROWTH_FACTOR * length : 0;
-    /* The original slot table shows the length for which the part was created, unless all get the smallest. */
-    while (!small_structures && length > DEFAULT_BYTES_MIN &&
-           dict_default_slots(length) > dict->slots >> dict->doublings)
-        length -= DICT_BLOCK_BYTES;
     return DICT_GROWTH_FACTOR * length;
 }
 

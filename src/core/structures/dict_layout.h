@@ -12,7 +12,7 @@
 /** Space for blocks in a dictionary or queue that starts small. */
 #define DICT_SMALL_BLOCK_BYTES (UINT64_C(1) << 20)
 
-/** With the setting small_structures, the whole length of such a part. A queue then has two blocks, the minimum. */
+/** The whole length of a part that a server starts small. A queue then has two blocks, the minimum. */
 #define DICT_SMALLEST_BYTES (UINT64_C(4) * DICT_BLOCK_BYTES)
 
 /* A structure that gets its default length at once is aligned so that it can grow in place by this factor. */
@@ -23,8 +23,8 @@ uint64_t dict_default_length(uint64_t free_bytes);
 
 /** Returns an upper bound on the length that a part could reach in place if it had got its default length instead of
  *  starting small. Up to this length, it may migrate to nodes that have data outside regions. `bytes` is its length.
- *  Returns 0 for caches, and for logs that have their capacity. `small_structures` is that setting. */
-uint64_t dict_default_reach(const struct dict *dict, uint64_t bytes, uint64_t segment_bytes, bool small_structures);
+ *  Returns 0 for caches, and for logs that have their capacity. */
+uint64_t dict_default_reach(const struct dict *dict, uint64_t bytes, uint64_t segment_bytes);
 
 /** Returns the length of a new dictionary or queue that starts small, with the slot table of a region of
  *  `expected_bytes`. All clients use this formula. */

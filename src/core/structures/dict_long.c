@@ -15,12 +15,7 @@ _Static_assert((UNITS_END - UNITS_BEGIN) /
 
 enum mcomp_status dict_long_refuse(uint64_t bytes, uint64_t max_message, struct err *err)
 {
-    uint64_t limit = dict_long_max_bytes(max_message, true);
-    if (bytes <= limit)
-        return err_set(err, MCOMP_INVALID_ARGUMENT,
-                       "a value of %" PRIu64
-                       " bytes: values have up to 1 MiB in this grid. Set large_values = true in mcomp.cfg",
-                       bytes);
+    uint64_t limit = dict_long_max_bytes(max_message);
     return err_set(err, MCOMP_INVALID_ARGUMENT,
                    "a value of %" PRIu64 " bytes: with server.max_message = %" PRIu64 ", values have up to %" PRIu64
                    ". Store it in parts, or %s",

@@ -10,15 +10,14 @@
 #include "core/structures/dict.h"
 
 #define DICT_LONG_BYTES_MAX (16u << 20)
-#define DICT_LONG_COMPATIBLE_BYTES (1u << 20) /* The limit without the setting large_values. */
-#define DICT_LONG_OVERHEAD_BYTES (4u << 10)   /* Space that a message or record needs in addition to the value. */
-#define DICT_PIECE_BYTES 3904u                /* 16 pieces of this length fill a block. */
+#define DICT_LONG_OVERHEAD_BYTES (4u << 10) /* Space that a message or record needs in addition to the value. */
+#define DICT_PIECE_BYTES 3904u              /* 16 pieces of this length fill a block. */
 
-/** Returns the length of the longest value with these settings. */
-static inline uint64_t dict_long_max_bytes(uint64_t max_message, bool large_values)
+/** Returns the length of the longest value with this server.max_message. */
+static inline uint64_t dict_long_max_bytes(uint64_t max_message)
 {
-    uint64_t limit = large_values ? DICT_LONG_BYTES_MAX : DICT_LONG_COMPATIBLE_BYTES;
-    return max_message < limit + DICT_LONG_OVERHEAD_BYTES ? max_message - DICT_LONG_OVERHEAD_BYTES : limit;
+    return max_message < DICT_LONG_BYTES_MAX + DICT_LONG_OVERHEAD_BYTES ? max_message - DICT_LONG_OVERHEAD_BYTES
+                                                                        : DICT_LONG_BYTES_MAX;
 }
 
 /** Explains why a value over dict_long_max_bytes() is refused. Returns INVALID_ARGUMENT. */

@@ -18,6 +18,7 @@
 #include "base/signals.h"
 #include "base/units.h"
 #include "config/compare.h"
+#include "config/exposure.h"
 #include "config/endpoint.h"
 #include "config/file_status.h"
 #include "net/daemon/deadline.h"
@@ -325,13 +326,16 @@ enum mcomp_status daemon_bind(struct listener *listener, enum config_process pro
     if (outside)
         secured.self.outside = *config_endpoint_of(outside, process);
     enum mcomp_status code = listener_bind(listener, listen_at, err);
-    if (code != MCOMP_OK || !secured.self.outside.port)
+    if (code != MCOMP_OK)
         return code;
-    code = outside_port_bind(listener, secured.config, listen_at, &secured.self.outside, err);
-    if (code == MCOMP_OK)
-        return code;
-    listener_close(listener);
-    return err_wrap(err, code, "outside_%s = %s", config_address_keys[process], secured.self.outside.text);
+    const struct config_endpoint *exposed = listener_is_public(listener) ? listen_at : &secured.self.outside;
+    if (secured.self.outside.port && (code = outside_port_bind(listener, secured.config, listen_at, &secured.self.outside, err)) != MCOMP_OK)
+        err_wrap(err, code, "outside_%s = %s", config_address_keys[process], secured.self.outside.text);
+    else if (secured.config && !exposure_is_allowed(secured.config) && listener_is_public(listener))
+        code = exposure_refuse(secured.config, exposed->text, err);
+    if (code != MCOMP_OK)
+        listener_close(listener);
+    return code;
 }
 
 void daemon_need_descriptors(uint32_t wanted, const char *remedy)

@@ -60,7 +60,8 @@ MUST_CHECK enum mcomp_status daemon_secure(const struct config *config, uint32_t
 
 struct listener;
 
-/** Like listener_bind(), and also binds this process's outside port, if it has one. Call it once, after daemon_secure(). */
+/** Like listener_bind(), and also binds this process's outside port, if it has one. Call it once, after daemon_secure().
+ *  Errors: also FAILED_PRECONDITION if other machines could connect, and the file allows that neither by TLS nor by trusted_network. */
 MUST_CHECK enum mcomp_status daemon_bind(struct listener *listener, enum config_process process, const struct config_endpoint *listen_at, struct err *err);
 
 /** Where to listen: what the command line says, else own, the address that mcomp.cfg gives the node. Borrowed from either. */

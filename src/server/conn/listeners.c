@@ -67,15 +67,9 @@ enum mcomp_status listeners_bind(struct listeners *listeners, bool is_second, co
     return code;
 }
 
-bool listeners_are_exposed(const struct listeners *listeners, const struct config *config)
+bool listeners_are_exposed(const struct listeners *listeners)
 {
-    bool exposed = !tls_context_get_default() && listener_is_public(&listeners->listener);
-    if (exposed)
-        log_line(LOG_WARN, "secure", "start", "",
-                 "anyone who can connect to %s may read and change everything: add a section security to %s (mcomp "
-                 "cert --help)",
-                 listeners->listener.text, config->path);
-    return exposed;
+    return !tls_context_get_default() && listener_is_public(&listeners->listener);
 }
 
 void listeners_close(struct listeners *listeners)

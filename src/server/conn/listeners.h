@@ -28,8 +28,8 @@ MUST_CHECK enum mcomp_status listeners_bind(struct listeners *listeners, bool is
                                             const struct config_endpoint *listen_at, uint32_t metrics_port,
                                             struct err *err);
 
-/** Returns true, and logs a warning, if the node is reachable from other hosts without authentication. */
-bool listeners_are_exposed(const struct listeners *listeners, const struct config *config);
+/** Returns true if other machines can connect without TLS. */
+bool listeners_are_exposed(const struct listeners *listeners);
 
 /** Stops listening. The Unix socket stays bound. May be called twice. */
 void listeners_close(struct listeners *listeners);

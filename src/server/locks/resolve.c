@@ -64,7 +64,7 @@ static enum mcomp_status resolve_in_region(const struct lock_cells *cells, const
 {
     *address = region->address + place->offset;
     bool fits = place->has_offset ? place->offset < region->bytes && region->bytes - place->offset >= ATOMIC_WORD_BYTES
-                                  : region_accepts_lock(region, node->config->strict_names);
+                                  : region_is_named_lock(region);
     if (!fits || region_is_lock_table(region) || *address % ATOMIC_WORD_BYTES || *address - node->base >= node->size ||
         !lock_may_hold(cells, node, rights, *address))
         return refer_to_region(err);
@@ -129,8 +129,7 @@ enum mcomp_status lock_resolve_name(struct lock_cells *cells, const struct execu
         return report_busy(err);
     const struct region_entry *region = *address ? NULL : region_find(cells_get_directory(cells), place.name);
     /* NAME+0 is a second name for the lock NAME. Only the client knows whether its program may use it. */
-    if (node->config->strict_names && place.has_offset && place.offset == 0 &&
-        (!region || region_is_named_lock(&region->info)))
+    if (place.has_offset && place.offset == 0 && (!region || region_is_named_lock(&region->info)))
         return refer_to_region(err);
     if (region)
         return resolve_in_region(cells, node, caller->held_rights, &place, &region->info, address, err);

@@ -38,7 +38,7 @@ struct growth {
     bool has_met_quota;   /* they have ruled out a step */
 };
 
-/** Returns true if migration = "full" applies to the part. A pinned one is treated as with "compatible". */
+/** Returns true if the part may split, and move to added nodes. */
 static bool may_spread(const struct growth *growth)
 {
     return growth->context->node->config->migration == CONFIG_MIGRATION_FULL && !growth->part->is_pinned;
@@ -268,8 +268,7 @@ static enum mcomp_status grow_or_split(struct growth *growth, bool is_full)
 static enum mcomp_status move_beside_raw_data(struct growth *growth, const struct space_demand *demand)
 {
     uint64_t bytes = growth->part->entry.info.bytes,
-             reach = dict_default_reach(&growth->part->dict, bytes, growth->context->node->size,
-                                        growth->context->node->config->small_structures);
+             reach = dict_default_reach(&growth->part->dict, bytes, growth->context->node->size);
     uint64_t new_bytes = demand->min_bytes             ? demand->min_bytes
                          : longer_by(bytes, 1) < reach ? longer_by(bytes, 1)
                                                        : reach;
@@ -343,8 +342,6 @@ static enum mcomp_status report_no_space(struct growth *growth, uint64_t request
         find_raw_data(growth);
     if (growth->obstacle.status != MCOMP_OK)
         return migration_fail(context, growth->obstacle.status, "%s", growth->obstacle.text);
-    const char *setting =
-        context->node->config->migration == CONFIG_MIGRATION_FULL ? "" : "set migration = \"full\" and ";
     (void)units_format_bytes(info->bytes, size);
     if (growth->part->dict.is_log && !context->has_other_rights) {
         context->reason = REASON_GRID_FULL;
@@ -372,7 +369,7 @@ static enum mcomp_status report_no_space(struct growth *growth, uint64_t request
                                                        "addresses in mcomp.cfg, or remove entries",
                               size);
     }
-    if (growth->part->is_pinned && context->node->config->migration == CONFIG_MIGRATION_FULL)
+    if (growth->part->is_pinned)
         return migration_fail(
             context, MCOMP_RESOURCE_EXHAUSTED,
             "no initial node has space for more than its %s, and " DICT_PINNED_TEXT ". Nothing stored is lost", size);
@@ -381,13 +378,13 @@ static enum mcomp_status report_no_space(struct growth *growth, uint64_t request
         return migration_fail(
             context, MCOMP_RESOURCE_EXHAUSTED,
             "this part cannot grow from %s to %s: try a smaller size. If the grid has no space for more, "
-            "%sadd a node, or drop a region",
-            size, units_format_bytes(requested_bytes, requested), setting);
+            "add a node, or drop a region",
+            size, units_format_bytes(requested_bytes, requested));
     context->reason = REASON_GRID_FULL;
     return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED,
-                          "the grid has no space for more than its %s%s: %sadd a node, %s. "
+                          "the grid has no space for more than its %s%s: add a node, %s. "
                           "Nothing stored is lost. 'mcomp doctor' names structures that could shrink",
-                          size, growth->has_met_reserve ? ", except a reserve for other structures" : "", setting,
+                          size, growth->has_met_reserve ? ", except a reserve for other structures" : "",
                           growth->part->dict.cache ? "or drop a region" : "drop a region, or remove its own entries");
 }
 
@@ -430,8 +427,7 @@ static enum mcomp_status meet_demand(struct growth *growth, const struct space_d
     bool is_full = demand->need == SPACE_FULL;
     /* A step with a long value can need more space than a quarter of a small part. */
     const struct config *config = growth->context->node->config;
-    uint64_t step_bytes =
-        4 * (config->large_values ? dict_long_max_bytes(config->server.max_message, true) : DICT_LONG_COMPATIBLE_BYTES);
+    uint64_t step_bytes = 4 * dict_long_max_bytes(config->server.max_message);
     if (dict_is_short_of_space(dict) || (is_full && unused_bytes < step_bytes))
         return may_split(growth) ? grow_or_split(growth, is_full) : grow(growth, is_full);
     /* A client has extended it, and now a single slot overflows its block. */

@@ -209,9 +209,8 @@ Mcomp__V1__MigrationStatus *migration_get_status(struct migration_shared *shared
 
 static inline Mcomp__V1__MigrationMode migration_mode_to_wire(enum config_migration mode)
 {
-    return mode == CONFIG_MIGRATION_OFF    ? MCOMP__V1__MIGRATION_MODE__MIGRATION_MODE_OFF
-           : mode == CONFIG_MIGRATION_FULL ? MCOMP__V1__MIGRATION_MODE__MIGRATION_MODE_FULL
-                                           : MCOMP__V1__MIGRATION_MODE__MIGRATION_MODE_COMPATIBLE;
+    return mode == CONFIG_MIGRATION_OFF ? MCOMP__V1__MIGRATION_MODE__MIGRATION_MODE_OFF
+                                        : MCOMP__V1__MIGRATION_MODE__MIGRATION_MODE_FULL;
 }
 
 #endif

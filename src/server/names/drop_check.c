@@ -117,8 +117,8 @@ static enum mcomp_status check_blocks(const struct region_call *call, const stru
     return status;
 }
 
-static enum mcomp_status check_limiter(const struct region_call *call, const struct mcomp_region_info *part,
-                                       uint32_t attempt, bool spares_created, struct region_header_swap *swap)
+enum mcomp_status drop_check_limiter(const struct region_call *call, const struct mcomp_region_info *part,
+                                     uint32_t attempt, struct region_header_swap *swap)
 {
     uint64_t seal = random_nonzero();
     uint8_t *header = swap->before;
@@ -135,7 +135,7 @@ static enum mcomp_status check_limiter(const struct region_call *call, const str
     uint64_t kept = 0;
     if (status == MCOMP_OK)
         status = access_if_unchanged(call, part, header, false, DICT_KEPT_AT, &kept, sizeof kept);
-    if (status == MCOMP_OK && spares_created && (kept || shrink.floor_bytes == SHRINK_FLOOR_KEPT))
+    if (status == MCOMP_OK && (kept || shrink.floor_bytes == SHRINK_FLOOR_KEPT))
         return refuse_limiter(call, part, "it was created as a dictionary");
     if (status == MCOMP_OK) /* The first search only spares a shared dictionary the seal. */
         status = check_blocks(call, part, header, &dict);
@@ -147,16 +147,4 @@ static enum mcomp_status check_limiter(const struct region_call *call, const str
     dict_init_tombstone(swap->after);
     swap->is_set = true;
     return check_blocks(call, part, header, &dict);
-}
-
-enum mcomp_status drop_check_limiter(const struct region_call *call, const struct mcomp_region_info *part,
-                                     uint32_t attempt, struct region_header_swap *swap)
-{
-    return check_limiter(call, part, attempt, false, swap);
-}
-
-enum mcomp_status drop_check_limiter_strictly(const struct region_call *call, const struct mcomp_region_info *part,
-                                              uint32_t attempt, struct region_header_swap *swap)
-{
-    return check_limiter(call, part, attempt, true, swap);
 }

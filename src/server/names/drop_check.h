@@ -9,13 +9,10 @@
 /** Refuses a plain dictionary. Accepts a damaged header, since dropping is the remedy for that. */
 region_drop_check drop_check_cache;
 
-/** Accepts only a plain dictionary whose entries all belong to limiters.
+/** Accepts only a plain dictionary whose entries all belong to limiters, and that was not created on purpose.
  *
  *  The part is sealed before it is searched. No migration owns that seal, so a writer removes it without waiting. The
  *  drop swaps the sealed header for a tombstone, and therefore commits only if nothing was written since. */
 region_drop_check drop_check_limiter;
-
-/** The same for a grid with strict_names. It also refuses a dictionary that was created on purpose. */
-region_drop_check drop_check_limiter_strictly;
 
 #endif

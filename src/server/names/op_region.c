@@ -143,8 +143,6 @@ enum execute_result run_change_region(const struct executor *executor, const str
     struct region_grant grant;
     struct err err;
     enum mcomp_status status = parse_request(&parsed, request, &err);
-    if (status == MCOMP_OK && parsed.drop_check == drop_check_limiter && node->config->strict_names)
-        parsed.drop_check = drop_check_limiter_strictly;
     if (status == MCOMP_OK && caller->held_rights)
         status = region_change_authorize(&grant, node->config, caller->held_rights, &parsed, &err);
     if (status == MCOMP_OK && !node->regions)

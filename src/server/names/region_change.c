@@ -239,17 +239,6 @@ static uint64_t default_length_max(const struct change *change)
     return most;
 }
 
-/** Returns the length of a new part that starts small instead of getting `expected_bytes`. */
-static uint64_t get_small_length(const struct change *change, uint64_t expected_bytes)
-{
-    const char *name = change->grant.name;
-    if (region_is_log_name(name))
-        return LOG_SMALL_BYTES;
-    if (change->config->small_structures)
-        return DICT_SMALLEST_BYTES;
-    return dict_small_length(expected_bytes, strncmp(name, REGION_JOBS_PREFIX, sizeof REGION_JOBS_PREFIX - 1) == 0);
-}
-
 /** Chooses the length of a new part on a node, and sets result->expected_bytes if it starts small. With `may_reserve`,
  * a log may get its whole capacity. */
 static enum mcomp_status choose_default_length(struct change *change, const struct region_directory *directory,
@@ -260,13 +249,13 @@ static enum mcomp_status choose_default_length(struct change *change, const stru
              most = default_length_max(change);
     uint64_t expected = dict_default_length(free_bytes) < most ? dict_default_length(free_bytes) : most;
     bool is_log = region_is_log_name(change->grant.name);
-    uint64_t small = get_small_length(change, expected);
+    uint64_t small = is_log ? LOG_SMALL_BYTES : DICT_SMALLEST_BYTES;
     bool is_supported;
     *bytes = expected;
     change->result->expected_bytes = 0;
     change->has_whole_log = false;
     bool may_start_small = is_log ? expected > 2 * small : change->request->may_start_small;
-    if (may_start_small && small > free_bytes && change->config->small_structures)
+    if (may_start_small && small > free_bytes)
         *bytes = small; /* The refusal names the length that would have been enough. */
     if (!may_start_small || small > most || small > free_bytes)
         return MCOMP_OK;
@@ -473,7 +462,7 @@ static bool load_directory(const struct change *change, const struct reclaim *re
 static struct region_spec get_spec(const struct change *change)
 {
     const struct region_request *request = change->request;
-    uint64_t default_bytes = request->may_start_small && change->config->small_structures
+    uint64_t default_bytes = request->may_start_small
                                  ? DICT_SMALLEST_BYTES
                                  : dict_small_length(dict_default_length(change->config->segment_size), true);
     return (struct region_spec){.bytes = request->length ? request->length : default_bytes,

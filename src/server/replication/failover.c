@@ -762,7 +762,7 @@ enum mcomp_status failover_run(const struct failover_options *options, struct er
         listeners_close(&failover.listeners);
         return code;
     }
-    failover.exposed = listeners_are_exposed(&failover.listeners, options->config);
+    failover.exposed = listeners_are_exposed(&failover.listeners);
     failover.process = (struct process){.metrics = failover.listeners.metrics,
                                         .loop = failover.loop,
                                         .stop = stop_cb,

@@ -49,7 +49,7 @@ struct node {
     struct waiting *waiting;
     struct pacing *pacing;                /* NULL without snapshot.pace_writers. */
     struct structure_table *structures;   /* NULL if structures are not tracked. */
-    struct structure_map *structure_map;  /* NULL without protect_structures. */
+    struct structure_map *structure_map;  /* The addresses of structures and of the region directory. */
     struct structure_map *directory_map;  /* Has only the directory. NULL unless that is here, and may be enlarged. */
     struct migration_shared *migration;   /* NULL if structures never migrate. */
     struct region_service *regions;       /* NULL on nodes that do not hold the region directory. */

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Enforces the setting protect_structures: refuses changes and locks by address inside a dictionary, queue, log or
+/** Refuses changes and locks by address inside a dictionary, queue, log or
  *  the region directory. See "Guarding structures" in docs/internals/regions.md. Call these functions inside the
  *  restore gate, and only if the node has a map. Thread-safe.
  *
- *  The slots that max_regions adds are guarded without that setting, since older programs take them for free memory. */
+ *  The slots that max_regions adds are guarded even from clients that do not ask for it, since older programs take them
+ * for free memory. */
 #ifndef SERVER_REQUEST_STRUCTURE_GUARD_H
 #define SERVER_REQUEST_STRUCTURE_GUARD_H
 

@@ -281,7 +281,7 @@ HOT_PATH enum mcomp_status step_parse(const struct node *node, const Mcomp__V1__
                    message->step_case <= MCOMP__V1__STEP__STEP_JOB_RETRY) ||
                   (message->step_case >= MCOMP__V1__STEP__STEP_JOB_PUT_UNIQUE &&
                    message->step_case <= MCOMP__V1__STEP__STEP_JOB_CLEAR);
-    step->dict = (struct dict_step){.accepts_infinity = !node->config->protect_structures};
+    step->dict = (struct dict_step){0};
     step->job.kind = (enum job_step_kind)0;
     enum mcomp_status code =
         is_job ? job_step_parse(message, &step->job, err) : parse_dict_step(message, &step->dict, err);

@@ -23,7 +23,7 @@ SEGMENT_SIZE, CACHE_SIZE = "128MiB", "80MiB"  # The cache holds all keys, so tha
 CHECKPOINT_BYTES = 512 << 20  # A journal starts a checkpoint when it holds four times the segment size.
 FILLER_BYTES = 1 << 20
 # What `mcomp init` turns on, except full migration, which could spread a structure over several nodes.
-NEW_GRID_SETTINGS = {"large_values": True, "protect_structures": True, "small_structures": True}
+NEW_GRID_SETTINGS = {"large_values": True}
 Result = dict[str, float]
 
 

@@ -53,7 +53,6 @@ class ProductionGrid(NamesGrid, ReplicatedGrid):
             nodes=NODES,
             segment_size=SEGMENT_BYTES,
             own_disks=True,
-            migration="full",
             server='shrink_after = "1s"',
             snapd=True,
             snapshot=f'interval = "3s"  full_interval = "10s"  keep = {KEPT_SNAPSHOTS}  compression = "zstd"',

@@ -181,7 +181,7 @@ class Requests(unittest.TestCase):
 class Guards(unittest.TestCase):
     def test_structures_are_protected(self):
         with (
-            Grid(segment_size="4MiB", protect_structures=True) as grid,
+            Grid(segment_size="4MiB") as grid,
             wire.Connection(grid.port(), hello=False) as node,
         ):
             grid.mcomp("dict", "put", "carts", "key", "value")

@@ -618,9 +618,7 @@ class SmallNodes(JobsCase):
 class LargeQueues(JobsCase):
     @classmethod
     def setUpClass(cls):
-        cls.grid = cls.enterClassContext(
-            Grid(nodes=2, segment_size="64MiB", server='max_message = "8MiB"', large_values=True, small_structures=True)
-        )
+        cls.grid = cls.enterClassContext(Grid(nodes=2, segment_size="64MiB", server='max_message = "8MiB"'))
 
     def test_clear(self):
         self.client.Clear(queue=self.queue)

@@ -206,9 +206,7 @@ class Names(GatewayCase):
         self.assert_refused(Status.RESOURCE_EXHAUSTED, "max_names", small.AppendLog, log="small:log", value=ONE)
 
     def test_unwritten_dictionaries_give_way(self) -> None:
-        self.grid = self.enterContext(
-            NamesGrid(USERS, nodes=2, segment_size="8MiB", small_structures=True, strict_names=True)
-        )
+        self.grid = self.enterContext(NamesGrid(USERS, nodes=2, segment_size="8MiB"))
         single = self.connect("single")
         for name in "single:first", "single:second":
             single.CreateResource(name=name, dictionary=api.DictionaryOptions())

@@ -25,9 +25,6 @@ class EmptyTestCase(unittest.TestCase):
     def start(self, nodes: int, mib: int, kind: Any = Grid, **options: Any) -> None:
         options = {
             "migration": "full",
-            "protect_structures": True,
-            "small_structures": True,
-            "strict_names": True,
             **options,
         }
         self.grid = self.enterContext(kind(nodes=nodes, segment_size=mib * MIB, **options))

@@ -290,7 +290,7 @@ class RunningClients(ShrinkTestCase):
     """Transactions across nodes, whose PREPARE never waits, and sessions that a restore has ended."""
 
     def setUp(self):
-        self.start(nodes=2, server=SOON, snapd=True, migration="compatible", small_structures=True)
+        self.start(nodes=2, server=SOON, snapd=True, migration="compatible")
         self.totals = [self.client.create_region(f"total{node}", 8, node=node).address() for node in (0, 1)]
 
     def across_nodes(self):

@@ -45,7 +45,7 @@ def encode_filler(region_id: int, slot: int) -> bytes:
 
 class DirectoryTestCase(unittest.TestCase):
     def start(self, kind: type[Grid] = Grid, **options) -> None:
-        defaults = {"nodes": 2, "segment_size": K, "migration": "full", "max_regions": LARGE, "small_structures": True}
+        defaults = {"nodes": 2, "segment_size": K, "migration": "full", "max_regions": LARGE}
         self.grid = self.enterContext(kind(**{**defaults, **options}))
         self.client = self.connect()
         self.end = self.client.size

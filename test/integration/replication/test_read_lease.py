@@ -19,9 +19,7 @@ READS = 6  # half of them must use the lease; others may have to renew it
 
 class ReadLease(unittest.TestCase):
     def test_each_kind_of_read_uses_the_lease(self) -> None:
-        servers = self.enterContext(
-            DurableGrid(nodes=1, segment_size="16MiB", tls=True, read_lease=True, small_structures=True)
-        )
+        servers = self.enterContext(DurableGrid(nodes=1, segment_size="16MiB", tls=True, read_lease=True))
         grid = self.enterContext(mcomp.Grid(servers.config, timeout=PATIENCE_S))
         gateway = self.enterContext(Client(servers))
         values = {"short": b"s" * 100, "long": b"l" * 8192}

@@ -11,7 +11,7 @@ from library_case import LibraryCase
 
 class Library(LibraryCase):
     def test_no_call_fails_or_needs_more_requests(self) -> None:
-        with Grid(nodes=2, segment_size="64MiB", migration="full", small_structures=True) as grid:
+        with Grid(nodes=2, segment_size="64MiB", migration="full") as grid:
             self.run_group(grid, "burst_user", "20000")  # more than a client may have locks
 
 

@@ -37,7 +37,7 @@ RAW_CALLS = (
 
 class ProtectionTestCase(unittest.TestCase):
     def start(self, kind=Grid, **options):
-        defaults = {"nodes": 2, "segment_size": 16 * MIB, "migration": "full", "protect_structures": True}
+        defaults = {"nodes": 2, "segment_size": 16 * MIB, "migration": "full"}
         self.grid = self.enterContext(kind(**{**defaults, **options}))
         self.client = self.connect()
         self.random = random.Random(SEED)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The setting `defaults`: what it implies, how it is hashed, and how it is written for older releases. */
+/* Safe defaults: retired settings, trusted_network, their hashes, and how they are written for older releases. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -7,25 +7,14 @@
 
 #include <cmocka.h>
 
+#include "config/exposure.h"
 #include "unit/config/parse.h"
 
 #define GRID "grid = g segment_size = 1MiB nodes = 1 node 0 { address = a:1 }\n"
-#define DEFAULTS "defaults = \"0.8\"\n"
-#define FOUR_LINES "migration = \"full\"\nlarge_values = true\nprotect_structures = true\nsmall_structures = true\n"
-#define FIVE_LINES FOUR_LINES "strict_names = true\n"
-
-/** Returns the value of migration, followed by one digit for each implied flag. The text is static. */
-static const char *implied_values(const char *text)
-{
-    static char values[16];
-    struct parsed parsed = parse_text(text);
-    assert_int_equal(parsed.status, MCOMP_OK);
-    const struct config *c = &parsed.config;
-    snprintf(values, sizeof values, "%u %d%d%d%d%d", c->migration, c->large_values, c->protect_structures,
-             c->small_structures, c->strict_names, c->snapshot.pace_writers);
-    parsed_free(&parsed);
-    return values;
-}
+#define LENIENT                                                                                              \
+    "defaults = none migration = compatible strict_names = false protect_structures = no large_values = 7\n" \
+    "small_structures = true\n"
+#define FOUR_LINES "protect_structures = true\nsmall_structures = true\nlarge_values = true\nmigration = \"full\"\n"
 
 static uint32_t hash_of(const char *text)
 {
@@ -52,65 +41,93 @@ static void assert_exported(const char *text, uint32_t minor, const char *expect
     free(written);
 }
 
-static void one_line_implies_six_settings(void **state)
+static void retired_settings_change_nothing_and_are_reported(void **state)
 {
     (void)state;
-    assert_string_equal(implied_values(GRID), "1 00000");
-    assert_string_equal(implied_values(GRID "defaults = none"), "1 00000");
-    assert_string_equal(implied_values(GRID DEFAULTS), "2 11111");
-    assert_string_equal(implied_values(GRID FIVE_LINES), "2 11110");
-}
-
-static void explicit_keys_win_in_any_order(void **state)
-{
-    (void)state;
-    assert_string_equal(implied_values(GRID "migration = off large_values = no " DEFAULTS), "0 01111");
-    assert_string_equal(implied_values(GRID DEFAULTS "strict_names = false snapshot { pace_writers = false }"),
-                        "2 11100");
-    assert_string_equal(implied_values(GRID "snapshot { pace_writers = true }"), "1 00001");
-}
-
-static void only_servers_refuse_unknown_releases(void **state)
-{
-    (void)state;
-    static const char text[] = GRID "defaults = \"0.9\"";
-    struct parsed parsed = parse_text(text);
-    assert_string_equal(parsed.said,
-                        "t.cfg:2: defaults = \"0.9\" is not one of the possible values: write none or 0.8\n");
+    static const char *const named[] = {"defaults has no effect",           "strict_names has no effect",
+                                        "protect_structures has no effect", "small_structures has no effect",
+                                        "large_values has no effect",       "migration = compatible has no effect"};
+    char advice[ERR_TEXT_BYTES];
+    struct parsed parsed = parse_text(GRID LENIENT);
+    assert_int_equal(parsed.status, MCOMP_OK);
+    assert_int_equal(parsed.config.migration, CONFIG_MIGRATION_FULL);
+    assert_true(parsed.config.snapshot.pace_writers);
+    for (size_t i = 0; i < 6; i++) {
+        assert_true(config_advice(&parsed.config, i, advice));
+        assert_non_null(strstr(advice, named[i]));
+    }
+    assert_false(config_advice(&parsed.config, 6, advice));
     parsed_free(&parsed);
-    assert_int_equal(config_parse_client(&parsed.config, "t.cfg", text, strlen(text), NULL), MCOMP_OK);
-    config_free(&parsed.config);
 }
 
-static void both_spellings_have_the_hash_of_0_7(void **state)
+static void real_choices_stay(void **state)
 {
     (void)state;
-    assert_int_equal(hash_of(GRID), 0xb1166f9a); /* as release 0.7 computes them */
-    assert_int_equal(hash_of(GRID FIVE_LINES), 0xbf6a6f4d);
-    assert_int_equal(hash_of(GRID DEFAULTS), hash_of(GRID FIVE_LINES));
-    assert_int_equal(hash_of(GRID DEFAULTS "snapshot { pace_writers = false }"), hash_of(GRID DEFAULTS));
-    assert_int_equal(hash_of(GRID "defaults = none snapshot { pace_writers = true }"), hash_of(GRID));
-    assert_int_not_equal(hash_of(GRID DEFAULTS "strict_names = false"), hash_of(GRID DEFAULTS));
+    char advice[ERR_TEXT_BYTES];
+    struct parsed parsed = parse_text(GRID "migration = off snapshot { pace_writers = false }");
+    assert_int_equal(parsed.status, MCOMP_OK);
+    assert_int_equal(parsed.config.migration, CONFIG_MIGRATION_OFF);
+    assert_false(parsed.config.snapshot.pace_writers);
+    assert_false(config_advice(&parsed.config, 0, advice));
+    parsed_free(&parsed);
 }
 
-static void the_line_is_expanded_for_older_releases(void **state)
+static void machines_may_differ_in_retired_settings_and_trust(void **state)
 {
     (void)state;
-    assert_exported(GRID DEFAULTS, 8, DEFAULTS);
-    assert_exported(GRID DEFAULTS, 7, FIVE_LINES "# without pace_writers\n");
-    assert_exported(GRID DEFAULTS, 6, FOUR_LINES "# without strict_names\n# without pace_writers\n");
-    assert_exported(GRID DEFAULTS "strict_names = no", 7, FOUR_LINES "# without pace_writers\nstrict_names = false\n");
-    assert_exported(GRID "defaults = none", 7, "");
+    assert_int_equal(hash_of(GRID), 0xb1166f9a); /* as releases 0.7 and 0.8 compute it */
+    assert_int_equal(hash_of(GRID LENIENT), hash_of(GRID));
+    assert_int_equal(hash_of(GRID "trusted_network = true"), hash_of(GRID));
+    assert_int_not_equal(hash_of(GRID "migration = off"), hash_of(GRID));
+}
+
+static void older_releases_get_the_safe_values(void **state)
+{
+    (void)state;
+    assert_exported(GRID "trusted_network = true strict_names = false", 8,
+                    "# without trusted_network\ndefaults = \"0.8\"\nstrict_names = true\n" FOUR_LINES);
+    assert_exported(GRID, 6, FOUR_LINES);
+    assert_exported(GRID "migration = off", 5, "migration = \"off\"\n");
+    assert_exported(GRID "defaults = none", 3, "");
+}
+
+/** Returns the result of exposure_check() for one node with these keys, and further settings. */
+static enum mcomp_status check_exposure(const char *node, const char *settings)
+{
+    char text[512];
+    snprintf(text, sizeof text, "grid = g segment_size = 1MiB nodes = 1 node 0 { %s } %s", node, settings);
+    struct parsed parsed = parse_text(text);
+    assert_int_equal(parsed.status, MCOMP_OK);
+    enum mcomp_status status = exposure_check(&parsed.config, NULL, NULL);
+    parsed_free(&parsed);
+    return status;
+}
+
+static void other_machines_need_tls_or_trust(void **state)
+{
+    (void)state;
+    static const char *const exposed[] = {"address = 192.0.2.1:1", "address = [2001:db8::1]:1",
+                                          "address = 127.0.0.1:1 snapshot_address = 192.0.2.1:2"};
+    for (size_t i = 0; i < sizeof exposed / sizeof *exposed; i++) {
+        assert_int_equal(check_exposure(exposed[i], ""), MCOMP_FAILED_PRECONDITION);
+        assert_int_equal(check_exposure(exposed[i], "trusted_network = false"), MCOMP_FAILED_PRECONDITION);
+        assert_int_equal(check_exposure(exposed[i], "trusted_network = true"), MCOMP_OK);
+        assert_int_equal(check_exposure(exposed[i], "security { }"), MCOMP_OK);
+    }
+    assert_int_equal(check_exposure("address = 127.0.0.2:1 snapshot_address = [::1]:2", ""), MCOMP_OK);
+    assert_int_equal(check_exposure("address = localhost:1 outside_address = 192.0.2.1:2", ""), MCOMP_OK);
+    assert_int_equal(check_exposure("address = localhost:1", "added_node 1 { address = 192.0.2.1:1 }"),
+                     MCOMP_FAILED_PRECONDITION);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(one_line_implies_six_settings),
-        cmocka_unit_test(explicit_keys_win_in_any_order),
-        cmocka_unit_test(only_servers_refuse_unknown_releases),
-        cmocka_unit_test(both_spellings_have_the_hash_of_0_7),
-        cmocka_unit_test(the_line_is_expanded_for_older_releases),
+        cmocka_unit_test(retired_settings_change_nothing_and_are_reported),
+        cmocka_unit_test(real_choices_stay),
+        cmocka_unit_test(machines_may_differ_in_retired_settings_and_trust),
+        cmocka_unit_test(older_releases_get_the_safe_values),
+        cmocka_unit_test(other_machines_need_tls_or_trust),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -200,7 +200,7 @@ static void export_keeps_the_settings_for_versions_that_know_them(void **state)
         fclose(out);
         struct parsed parsed = parse_text(text);
         assert_int_equal(parsed.status, MCOMP_OK);
-        assert_int_equal(parsed.config.hash, hash_of(minor == 4 ? SHOP : "user shop { }"));
+        assert_int_equal(parsed.config.hash, hash_of(minor == 4 ? "migration = full " SHOP : "user shop { }"));
         parsed_free(&parsed);
     }
     close(fd);

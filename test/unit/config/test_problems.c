@@ -266,9 +266,9 @@ static void unknown_names(void **state)
     (void)state;
     static const struct wrong table[] = {
         {SOUND "colour = red",
-         {{5, "unknown key \"colour\"|allowed here: grid, segment_size, nodes, defaults, state, on_loss, copies, journal, journal_directory, "
+         {{5, "unknown key \"colour\"|allowed here: grid, segment_size, nodes, trusted_network, state, on_loss, copies, journal, journal_directory, "
               "journal_size, journal_reserve, "
-              "migration, max_regions, large_values, protect_structures, small_structures, strict_names, read_lease, outside_port_offset, node, server, "
+              "migration, max_regions, read_lease, outside_port_offset, node, server, "
               "snapshot, oplog"}}},
         {SOUND "segmentsize = 1", {{5, "unknown key \"segmentsize\"|did you mean segment_size?"}}},
         {SOUND "outside_port_ofset = 1", {{5, "did you mean outside_port_offset?"}}},

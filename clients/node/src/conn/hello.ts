@@ -6,7 +6,7 @@ import {encodeRequest, toTimeout} from "../wire/frame.js";
 
 export const HELLO_ID = 1;
 const PROTOCOL_VERSION = 1;
-const LIBRARY = "mcomp-node/0.8.0"; // as servers are told
+const LIBRARY = "mcomp-node/0.9.0"; // as servers are told
 const MESSAGE_MIN = 4096n;
 
 /** Returns the first frame of a connection to `node`, or to any node if that is undefined. It is valid until the next

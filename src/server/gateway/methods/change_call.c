@@ -75,8 +75,7 @@ static void submit_change(void *arg, struct resource *resource)
 /** Returns the size of a response with the longest value and key. */
 static size_t max_response_bytes(const struct config *config)
 {
-    size_t bytes =
-        dict_long_max_bytes(config->server.max_message, config->large_values) + 2 * (size_t)DICT_KEY_BYTES_MAX;
+    size_t bytes = dict_long_max_bytes(config->server.max_message) + 2 * (size_t)DICT_KEY_BYTES_MAX;
     return bytes < GRPC_MESSAGE_BYTES_MAX ? bytes : GRPC_MESSAGE_BYTES_MAX;
 }
 

@@ -79,16 +79,12 @@ void shrinker_close(struct shrinker *shrinker)
 /* ---- sizes ---- */
 
 /** Returns how many blocks the part should have if its entries are packed into `used`. */
-static uint64_t count_kept_blocks(const struct migration_context *context, const struct migration_part *part,
-                                  const struct shrink_rule *rule, uint64_t used)
+static uint64_t count_kept_blocks(const struct migration_part *part, const struct shrink_rule *rule, uint64_t used)
 {
     uint64_t floor_bytes = part->shrink.floor_bytes, blocks = used + used * rule->headroom / 100;
     uint64_t floor = floor_bytes > part->dict.first ? (floor_bytes - part->dict.first - 1) / DICT_BLOCK_BYTES + 1 : 0;
     uint64_t least = PART_BLOCKS_MIN;
-    if (!hash_range_is_set(part->dict.range) && !context->node->config->small_structures)
-        least = DICT_SMALL_BLOCK_BYTES / DICT_BLOCK_BYTES;
-    else if (!hash_range_is_set(part->dict.range) &&
-             dict_block_offset(&part->dict, PART_BLOCKS_MIN) < DICT_SMALLEST_BYTES)
+    if (!hash_range_is_set(part->dict.range) && dict_block_offset(&part->dict, PART_BLOCKS_MIN) < DICT_SMALLEST_BYTES)
         least = (DICT_SMALLEST_BYTES - part->dict.first) / DICT_BLOCK_BYTES;
     least = floor > least ? floor : least;
     return blocks > least ? blocks : least;
@@ -99,11 +95,10 @@ static bool is_worth_shrinking(struct migration_context *context, const struct m
 {
     uint64_t max_blocks = ((uint64_t)part->dict.blocks * rule->max_length + 50) / 100;
     if (part->shrink.floor_bytes == SHRINK_FLOOR_UNKNOWN || !shrink_record_applies(&part->dict) ||
-        max_blocks >= part->dict.blocks || count_kept_blocks(context, part, rule, 0) > max_blocks)
+        max_blocks >= part->dict.blocks || count_kept_blocks(part, rule, 0) > max_blocks)
         return false;
     uint32_t max_used = (uint32_t)(max_blocks * 100 / (100 + rule->headroom)) + 1;
-    return count_kept_blocks(context, part, rule, pack_estimate_blocks(context, part, rule->fill, max_used)) <=
-           max_blocks;
+    return count_kept_blocks(part, rule, pack_estimate_blocks(context, part, rule->fill, max_used)) <= max_blocks;
 }
 
 /* ---- surveys ---- */
@@ -224,7 +219,7 @@ static enum mcomp_status trim_part(struct shrinker *shrinker)
     uint64_t old_bytes = info->bytes;
     char keys[256], before[UNITS_TEXT_BYTES], after[UNITS_TEXT_BYTES];
     enum mcomp_status status = resize_reload_part(context, part);
-    uint64_t blocks = count_kept_blocks(context, part, shrinker->rule, part->dict.used);
+    uint64_t blocks = count_kept_blocks(part, shrinker->rule, part->dict.used);
     if (status != MCOMP_OK || info->bytes != old_bytes || blocks >= part->dict.blocks)
         return status;
     status = resize_trim(context, part, (uint32_t)blocks);

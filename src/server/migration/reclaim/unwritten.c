@@ -51,8 +51,8 @@ static bool has_default_options(const struct node *node, const struct migration_
     const struct mcomp_region_info *info = &part->entry.info;
     if (info->in_place || part->is_pinned || part->dict.first < DICT_TABLE_AT)
         return false;
-    if (dict_kind(&part->dict) != DICTIONARY_PLAIN) /* Programs of 0.6 may open them to reserve their memory. */
-        return node->config->strict_names && has_word(node, part->offset + DISPOSABLE_LENGTH_AT, info->bytes);
+    if (dict_kind(&part->dict) != DICTIONARY_PLAIN)
+        return has_word(node, part->offset + DISPOSABLE_LENGTH_AT, info->bytes);
     return strncmp(info->name, REGION_DICT_PREFIX, sizeof REGION_DICT_PREFIX - 1) == 0 && !part->dict.cache &&
            part->dict.parts == 1 && !hash_range_is_set(part->dict.range) &&
            part->shrink.floor_bytes == SHRINK_FLOOR_NONE && info->bytes != DICT_SMALL_BLOCK_BYTES;

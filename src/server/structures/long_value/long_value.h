@@ -8,8 +8,7 @@
 #include "core/structures/dict_long.h"
 #include "server/structures/dict_lookup.h"
 
-/** Returns the length of the longest value that the node can return. That does not depend on large_values, so stored
- *  values stay readable when the setting is removed. */
+/** Returns the length of the longest value that the node can store and return. */
 uint64_t long_value_max_bytes(const struct node *node);
 
 /** Checks the length of a value that is to be stored. Errors: INVALID_ARGUMENT. */

@@ -79,8 +79,7 @@ static uint32_t count_entries(void)
 
 static void test_pieces_are_spread_evenly(void **state)
 {
-    uint32_t count[REGION_BYTES / DICT_BLOCK_BYTES] = {0}, pieces = dict_piece_count(DICT_LONG_COMPATIBLE_BYTES),
-                                  used = region.dict.used;
+    uint32_t count[REGION_BYTES / DICT_BLOCK_BYTES] = {0}, pieces = dict_piece_count(1u << 20), used = region.dict.used;
     (void)state;
     for (uint64_t id = 1; id < 100; id++) {
         memset(count, 0, sizeof count);

@@ -5,7 +5,7 @@
 #include "server/migration/pacing.h"
 #include "server/migration/shared.h"
 
-static struct config config = {.migration = CONFIG_MIGRATION_COMPATIBLE};
+static struct config config = {.migration = CONFIG_MIGRATION_FULL};
 static struct node node = {.config = &config};
 static struct pacer pacer;
 static uint64_t request_count;

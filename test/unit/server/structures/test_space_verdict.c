@@ -30,7 +30,7 @@ void __wrap_structure_table_count_refusal(struct structure_table *table UNUSED, 
 
 static void a_verdict_expires_only_for_later_requests(void **state UNUSED)
 {
-    static struct config config = {.migration = CONFIG_MIGRATION_COMPATIBLE};
+    static struct config config = {.migration = CONFIG_MIGRATION_FULL};
     struct node node = {.config = &config};
     node.migration = migration_shared_open(&node);
     const struct executor waiter = {.node = &node, .received_ns = clock_mono_ns()}, newcomer = {.node = &node};

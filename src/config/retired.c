@@ -1,0 +1,23 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "config/retired.h"
+
+#include <string.h>
+
+const struct retired_setting retired_settings[RETIRED_SETTINGS] = {
+    {"defaults", NULL, "every setting defaults to its safe value", "defaults = \"0.8\"", 8},
+    {"strict_names", NULL, "ambiguous names are always refused", "strict_names = true", 7},
+    {"protect_structures", NULL, "structures are always protected", "protect_structures = true", 6},
+    {"small_structures", NULL, "structures always start small", "small_structures = true", 6},
+    {"large_values", NULL, "large values are always accepted", "large_values = true", 6},
+    {"migration", "compatible", "dictionaries split, and move to added nodes", "migration = \"full\"", 4},
+};
+
+uint32_t retired_find(const char *name, const char *value)
+{
+    for (uint32_t i = 0; i < RETIRED_SETTINGS; i++) {
+        const struct retired_setting *retired = &retired_settings[i];
+        if (strcmp(name, retired->name) == 0 && (!retired->value || strcmp(value, retired->value) == 0))
+            return 1u << i;
+    }
+    return 0;
+}
