@@ -124,8 +124,6 @@ class Mcomp(Store):
     GRID_OPTIONS = {
         "nodes": SHARDS,
         "segment_size": f"{SHARD_MIB}MiB",
-        "migration": "full",
-        "protect_structures": True,
         "snapd": True,
     }
     USES_UNIX_SOCKETS = "yes"

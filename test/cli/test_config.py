@@ -13,7 +13,7 @@ from cli import run
 from lib import case
 from lib.grid import Grid
 
-GOOD = 'grid = g\nsegment_size = 1MiB\nnodes = 1\nnode 0 { address = "a:1" }\n'
+GOOD = 'grid = g\nsegment_size = 1MiB\nnodes = 1\nnode 0 { address = "a:1" } trusted_network = true\n'
 
 
 class Check(unittest.TestCase):
@@ -65,10 +65,12 @@ class Check(unittest.TestCase):
         for version in ("", "1", "0.0", "0.99", "0.1x", "0.1.x", "new"):
             self.assertEqual(run("config", "check", "--for", version, path).returncode, 2, version)
 
-    def test_defaults_are_suggested_if_missing(self):
-        line = 'defaults = "0.8"'
-        self.assertIn(f"add {line}", run("config", "check", self.write(GOOD)).stdout)
-        self.assertNotIn("hint", run("config", "check", self.write(f"{GOOD}\n{line}")).stdout)
+    def test_retired_settings_have_no_effect(self):
+        plain = run("config", "check", self.write(GOOD)).stdout
+        for line in 'defaults = "0.8"', "strict_names = false", "large_values = true", 'migration = "compatible"':
+            done = run("config", "check", self.write(f"{GOOD}\n{line}"))
+            self.assertEqual((done.returncode, done.stdout), (0, plain))
+            self.assertRegex(done.stderr, f"warning: {line.split()[0]} .*has no effect")
 
     def test_warnings(self):
         path = self.write(GOOD.replace('"a:1"', '"10.0.0.4:1" snapshot_address = "10.0.0.1:2"'))

@@ -269,17 +269,12 @@ class Data(DevCase):
             self.assertEqual(self.output(dev, "dict", "get", "runs", "count"), f"{count}\n")
         self.assertEqual((dev.stop(), dev.find_leftovers(), os.listdir(self.temporary)), (0, [], []))
 
-    def test_a_stored_grid_keeps_its_defaults(self):
-        config, line = self.data / "mcomp.cfg", 'defaults = "0.8"\n'
-        four = 'migration = "full"\nlarge_values = true\nprotect_structures = true\nsmall_structures = true\n'
-        switches = r"(?m)(?:^(?:defaults|migration|large_values|\w+_structures|strict_names) = .*\n)+"
+    def test_a_stored_grid_loses_its_retired_settings(self):
+        config = self.data / "mcomp.cfg"
         self.start(*SMALL, "--data", self.data).stop()
-        self.assertEqual(re.findall(switches, config.read_text()), [line])
-        # as versions 0.8, 0.7 and 0.6 write them, and with an explicit key
-        for lines in line, four + "strict_names = true\n", four, line + "strict_names = false\n":
-            config.write_text(re.sub(switches, lines, config.read_text()))
-            self.start("--data", self.data).stop()
-            self.assertEqual(re.findall(switches, config.read_text()), [lines])
+        config.write_text(config.read_text() + 'defaults = "0.8"\nstrict_names = false\n')
+        self.start("--data", self.data).stop()
+        self.assertNotRegex(config.read_text(), "defaults|strict_names|trusted_network")
 
     def test_journals_are_sparse_unless_reserved(self):
         def count_mib():

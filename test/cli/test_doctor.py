@@ -56,18 +56,13 @@ class Doctor(unittest.TestCase):
             text = run("doctor", config=grid.config).stdout
             self.assertRegex(text, r"(?m)^ok    servers        2 of 2 answer$")
 
-    def test_five_lines_can_become_defaults_while_the_grid_runs(self) -> None:
-        flags = dict.fromkeys(("large_values", "protect_structures", "small_structures", "strict_names"), True)
-        with Grid(nodes=2, migration="full", **flags) as grid:
-            self.wait_for_finding(grid, "defaults", '^hint .*add defaults = "0.8"')
-            config = pathlib.Path(grid.config)
-            text, removed = re.subn(rf"\b(migration|{'|'.join(flags)}) = \S+", "", config.read_text(encoding="utf-8"))
-            self.assertEqual(removed, 5)
-            config.write_text(f'defaults = "0.8"\n{text}', encoding="utf-8")
+    def test_machines_may_differ_in_retired_settings_and_trust(self) -> None:
+        with Grid(nodes=2, settings='defaults = "0.8" strict_names = true') as grid:
+            grid.settings = "trusted_network = true"
+            grid.write_config()
             grid.kill(0)
             grid.restart(0)
-            found = self.findings(grid)[1]
-            self.assertEqual(([state for state, _ in found["configuration"]], "defaults" in found), (["ok"], False))
+            self.assertEqual([state for state, _ in self.findings(grid)[1]["configuration"]], ["ok"])
 
     def test_two_copies_on_one_machine_are_not_called_safe(self):
         with ReplicatedGrid(segment_size=1 << 20) as grid:

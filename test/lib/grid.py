@@ -216,12 +216,14 @@ class Grid:
     """Options: server, snapshot and oplog are the insides of these sections of mcomp.cfg; arguments, environment and launcher (a prefix of the
     command line) go to every mcompd; snapd=True: snapshot processes too, which take snapshots on request unless `snapshot` says otherwise, and of which
     the first leads, however late its answers are, unless `snapshot` has a takeover; start=False leaves starting to the test;
-    migration, max_regions, read_lease and trusted_network are those settings."""
+    migration, max_regions, read_lease and trusted_network are those settings, and `settings` has further lines outside sections."""
 
     administrators = {}  # {file of the certificate: what makes a client use it} of all grids of this process
 
     def __init__(self, nodes=1, segment_size="1MiB", server="", oplog="", name=None, arguments=(), environment=None, launcher=(), start=True,
-                 snapd=False, snapshot="interval = 0", tls=None, migration=None, max_regions=None, read_lease=False, trusted_network=False):
+                 snapd=False, snapshot="interval = 0", tls=None, migration=None, max_regions=None, read_lease=False, trusted_network=False,
+                 settings=""):
+        self.settings = settings
         self.trusted_network = trusted_network
         self.read_lease = read_lease
         self.max_regions = max_regions
@@ -349,6 +351,7 @@ class Grid:
         lines += [f"max_regions = {self.max_regions}"] if self.max_regions else []
         lines += ["read_lease = true"] if self.read_lease else []
         lines += ["trusted_network = true"] if self.trusted_network else []
+        lines += [self.settings] if self.settings else []
         for i in range(self.nodes):
             snapshot = f'  snapshot_address = "{self.snapshot_host(i)}:{self.snapshot_port(i)}"' if self.snapd else ""
             lines.append(f'{"node" if i < self.initial_nodes else "added_node"} {i} {{ address = "127.0.0.1:{self.port(i)}"{snapshot} }}')

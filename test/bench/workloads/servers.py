@@ -22,8 +22,8 @@ from lib.wire import Connection
 SEGMENT_SIZE, CACHE_SIZE = "128MiB", "80MiB"  # The cache holds all keys, so that no server evicts any.
 CHECKPOINT_BYTES = 512 << 20  # A journal starts a checkpoint when it holds four times the segment size.
 FILLER_BYTES = 1 << 20
-# What `mcomp init` turns on, except full migration, which could spread a structure over several nodes.
-NEW_GRID_SETTINGS = {"large_values": True}
+# Makes a baseline build of 0.8 behave like later ones, which ignore the line.
+NEW_GRID_SETTINGS = {"settings": 'defaults = "0.8"'}
 Result = dict[str, float]
 
 
@@ -78,7 +78,7 @@ class Server:
 
 
 class ProductionGrid(ReplicatedGrid):
-    """As from `mcomp init --production`: two copies, a journal in `disk`, TLS and read leases."""
+    """As from `mcomp init --production --read-lease`: two copies, a journal in `disk`, TLS and read leases."""
 
     def __init__(self, disk: str, **options: object) -> None:
         super().__init__(tls=True, **{"read_lease": True, **options})
@@ -161,7 +161,7 @@ def start_mcomp(threads: int, disk: str | None, cache_size: str = CACHE_SIZE, **
         "segment_size": SEGMENT_SIZE,
         "server": f"io_threads = {threads}",
         "snapd": True,
-        "migration": "compatible",
+        "migration": "off",
         **settings,
     }
     with contextlib.ExitStack() as stack:

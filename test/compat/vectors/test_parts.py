@@ -70,7 +70,8 @@ class Parts(unittest.TestCase):
     def test_config(self):
         for one in vectors("config.json"):
             with self.subTest(one["name"]):
-                done = subprocess.run([program("mcomp"), "config", "check", HERE / one["file"], "--json"], stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+                done = subprocess.run([program("mcomp"), "config", "check", HERE / one["file"], "--json", "--listen=127.0.0.1:1"],
+                                      stdout=subprocess.PIPE, stderr=subprocess.PIPE,
                                       text=True, timeout=PATIENCE_S, check=False)
                 if "ok" in one:
                     self.assertEqual(done.returncode, 0, done.stderr)

@@ -128,14 +128,14 @@ class Cluster:
         self.config.parent.mkdir()
         options = [f"--durability={setup.durability}", f"--size={setup.segment_bytes // MIB}MiB"]
         options += ["--production=lab" if setup.has_tls else f"--output={self.config}"]
-        options += ["--read-lease" if setup.has_read_lease else "--no-read-lease"]
+        options += ["--read-lease"] if setup.has_read_lease else []
+        options += [] if setup.has_tls else ["--trusted-network"]
         self._execute([f"{self.top}/new/mcomp", "init", "--name=mixed", *options, *self.hosts])
         self.edit_config(r"^server .*", "")
         self.edit_config(r"\Z", 'server { shrink_after = "1min"  io_threads = 1 }\n')
         self.edit_config(r"\bkeep = ", 'preserve_limit = "4MiB"  keep = ')
         if setup.starts_old:
-            flags = "large_values", "protect_structures", "small_structures", "strict_names"
-            self.edit_config("^defaults .*", 'migration = "full"' + "".join(f"\n{flag} = true" for flag in flags))
+            self.edit_config(r"\Z", 'defaults = "0.8"\n')
 
     def edit_config(self, pattern: str, replacement: str) -> None:
         edited = self.config.with_suffix(".new")

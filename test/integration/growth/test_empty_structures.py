@@ -23,15 +23,11 @@ VALUE = b"v" * 3000
 
 class EmptyTestCase(unittest.TestCase):
     def start(self, nodes: int, mib: int, kind: Any = Grid, **options: Any) -> None:
-        options = {
-            "migration": "full",
-            **options,
-        }
         self.grid = self.enterContext(kind(nodes=nodes, segment_size=mib * MIB, **options))
         self.client = self.connect()
 
-    def connect(self) -> mcomp.Grid:
-        return self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S))
+    def connect(self, **options: Any) -> mcomp.Grid:
+        return self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S, **options))
 
     def connect_as(self, user: str) -> mcomp.Grid:
         with self.grid.acting_as(user):
@@ -65,7 +61,7 @@ class Sizes(EmptyTestCase):
         self.assertEqual(self.lengths(), expected)
 
     def test_restored_structures_keep_their_lengths_and_can_shrink(self) -> None:
-        self.start(1, 32, snapd=True, migration="compatible")  # without splitting
+        self.start(1, 32, snapd=True)
         self.grid.mcomp("dict", "load", "loaded", "-", stdin=b'{"key": "k", "value": 1}\n')
         self.client.dict("sized", size=MIB)["k"] = 1
         self.client.jobs("jobs").put(1)
@@ -133,8 +129,8 @@ class Unwritten(EmptyTestCase):
         return {**part, "id": node.call("open_part", part=part, **fields)["open_part"]["id"]}
 
     def test_only_unused_queues_and_logs_without_options_are_dropped(self) -> None:
-        self.start(1, 16, protect_structures=False)
-        client, node = self.client, self.enterContext(Connection(self.grid.port(0)))
+        self.start(1, 16)
+        client, node = self.connect(protect_structures=False), self.enterContext(Connection(self.grid.port(0)))
         self.look_at_missing(3)  # the first logs get their whole capacity
         client.log("written").append(1)
         client.jobs("emptied").put(1)
@@ -192,12 +188,6 @@ class Unwritten(EmptyTestCase):
             asyncio.run(cancel_takes())
         self.assertTrue(self.connect_as("shop").dict("values").put("key", 1))
 
-    def test_queues_and_logs_stay_without_strict_names(self) -> None:
-        self.start(1, 8, strict_names=False)
-        self.look_at_missing(1)
-        self.read_missing(40)
-        self.assertLessEqual({"jobs/missing:0", "log/missing:0"}, set(self.lengths()))
-
     def test_doctor_reports_that_no_structure_fits(self) -> None:
         self.start(1, 8)
         self.client.create_region("most", 7 * MIB)
@@ -208,25 +198,21 @@ class Unwritten(EmptyTestCase):
         self.assertRegex(self.grid.mcomp("doctor", check=False).stdout, b"hint +grid +the grid's memory is")
 
     def test_queues_and_logs_make_way_in_a_quota(self) -> None:
-        for small_structures in True, False:
-            self.start(
-                2, 16, NamesGrid, users={"shop": 'names = "*" quota = "4MiB"'}, small_structures=small_structures
-            )
-            self.client = self.connect_as("shop")
-            self.look_at_missing(12)
-            self.client.dict("values")["key"] = 1
+        self.start(2, 16, NamesGrid, users={"shop": 'names = "*" quota = "4MiB"'})
+        self.client = self.connect_as("shop")
+        self.look_at_missing(12)
+        self.client.dict("values")["key"] = 1
 
     def test_they_make_way_for_regions_and_growth(self) -> None:
-        for small_structures, count in (True, 26), (False, 6):
-            self.start(1, 8, small_structures=small_structures)
-            self.read_missing(count)
-            self.client.create_region("large", 6 * MIB)
-            self.client.drop_region("large")
-            values = self.client.dict("values")
-            values["first"] = 1
-            self.read_missing(count)
-            values.put_many({str(number): VALUE for number in range(1500)})
-            self.assertEqual(len(values), 1501)
+        self.start(1, 8)
+        self.read_missing(26)
+        self.client.create_region("large", 6 * MIB)
+        self.client.drop_region("large")
+        values = self.client.dict("values")
+        values["first"] = 1
+        self.read_missing(26)
+        values.put_many({str(number): VALUE for number in range(1500)})
+        self.assertEqual(len(values), 1501)
 
     def test_they_make_way_in_a_full_directory(self) -> None:
         self.start(1, 1)

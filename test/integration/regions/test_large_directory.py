@@ -140,7 +140,7 @@ class NewGrid(DirectoryTestCase):
             self.assertRaisesRegex(mcomp.FailedPrecondition, "region directory", self.connect().write, at, bytes(8))
 
     def test_released_libraries(self) -> None:
-        self.start(protect_structures=True)
+        self.start()
         self.client.create_region("first", 8)
         self.fill_slots(1200)
         self.client.dict("shared")["new"] = 1

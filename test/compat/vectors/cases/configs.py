@@ -110,7 +110,7 @@ def servers(line, *contains, client=USUAL):
 
 def good_rows():
     yield "smallest", SOUND, ok("g", 8192, 1, ONE, snapshots=[None])
-    yield "defaults", SOUND + 'defaults = "0.8"\nsnapshot { pace_writers = false }\n', ok("g", 8192, 1, ONE)
+    yield "defaults", SOUND + 'defaults = "0.8"\ntrusted_network = true\nsnapshot { pace_writers = false }\n', ok("g", 8192, 1, ONE)
     yield "production", PRODUCTION, ok("production", 64 * 2**30, 3, [("10.0.0.1", 7100), ("10.0.0.2", 7100), ("2001:db8::3", 7100)],
                                        snapshots=[("10.0.0.1", 7200), ("10.0.0.2", 7200), ("2001:db8::3", 7200)])
     yield "two_copies", TWO_COPIES, ok("production", 16 * 2**30, 3, [("10.0.0.1", 7100), ("10.0.0.2", 7100), ("10.0.0.3", 7100)],
@@ -181,7 +181,6 @@ def host_rows():
 
 def other_rows():
     """What clients ignore, and servers do not."""
-    yield "defaults_unknown", SOUND + 'defaults = "9.9"\n', servers(5, "defaults", "9.9")
     yield "unknown_key", SOUND + "colour = red\n", servers(5, "colour")
     yield "unknown_key_twice", SOUND + "colour = red\ncolour = blue\n", servers(5, "colour")
     yield "unknown_key_in_server", SOUND + "server {\n    io_thread = 1 max_message = 4KiB\n}\n", servers(6, "io_thread", client=ok("g", 8192, 1, ONE, 4096))
