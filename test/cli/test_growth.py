@@ -22,8 +22,8 @@ MIB = 1 << 20
 class GrowingGrid(Grid):
     """A grid whose last initial node exports metrics."""
 
-    def __init__(self, migration, **options):
-        super().__init__(migration=migration, **options)
+    def __init__(self, **options):
+        super().__init__(**options)
         self.metrics_port, self.old_config = Port(), None
 
     def __exit__(self, *failure):
@@ -67,7 +67,7 @@ class GrowingGrid(Grid):
 
 class AddedNodes(unittest.TestCase):
     def test_the_reason_why_a_node_has_not_joined(self):
-        with GrowingGrid("compatible", nodes=2) as grid:
+        with GrowingGrid(nodes=2) as grid:
             grid.list_node()
             status = run("status", config=grid.config)
             self.assertEqual(status.returncode, 0)
@@ -102,7 +102,7 @@ class AddedNodes(unittest.TestCase):
 
     def test_servers_see_a_replaced_file_in_a_mounted_directory(self):
         """The arrangement of docker/compose.yaml."""
-        with GrowingGrid("compatible", start=False) as grid:
+        with GrowingGrid(start=False) as grid:
             mounted = grid.path("mounted/mcomp.cfg")
             os.makedirs(mounted)
             shutil.copy(grid.config, mounted)
@@ -116,7 +116,7 @@ class AddedNodes(unittest.TestCase):
             self.assertEqual([node["state"] for node in grid.json("status", config=mounted)], ["up", "up"])
 
     def test_commands_with_the_old_file_cover_the_added_node(self):
-        with GrowingGrid("compatible", nodes=2, segment_size="4MiB", snapd=True) as grid:
+        with GrowingGrid(migration="off", nodes=2, segment_size="4MiB", snapd=True) as grid:
             grid.mcomp("dict", "put", "sessions", "ana", "here")
             with start("--json", "top", "--interval", "100ms", config=grid.config) as top:
                 try:
@@ -134,7 +134,7 @@ class AddedNodes(unittest.TestCase):
             self.assertEqual([node["node"] for node in grid.json("stats", "--each", config=old)], [0, 1, 2])
             self.assertEqual(len(grid.json("map", config=old)["nodes"]), 3)
             self.assertIn("3 of 3 answer", run("doctor", config=old).stdout)
-            self.assertRegex(grid.findings("capacity")[-1][1], 'added node 2 is empty: .* migration = "full"')
+            self.assertRegex(grid.findings("capacity")[-1][1], 'added node 2 is empty: .* remove migration = "off"')
             for arguments in (
                 ("write", at, "--text", "hello"),
                 ("add", at + 8, 1),
@@ -155,7 +155,7 @@ class AddedNodes(unittest.TestCase):
             )
 
     def test_the_page_shows_the_added_node_now_and_in_the_past(self):
-        with GrowingGrid("compatible", nodes=2, segment_size="4MiB", snapd=True) as grid, Web(grid) as web:
+        with GrowingGrid(nodes=2, segment_size="4MiB", snapd=True) as grid, Web(grid) as web:
             grid.mcomp("region", "create", "first", "4KiB")
             before = take(grid)["take_snapshot"]["file"]
             grid.add_node()
@@ -180,7 +180,7 @@ class AddedNodes(unittest.TestCase):
 class Migrations(unittest.TestCase):
     def test_a_split_dictionary_is_shown_and_served_as_one(self):
         keys = 4000
-        with GrowingGrid("full", nodes=2, segment_size="16MiB", snapd=True) as grid:
+        with GrowingGrid(nodes=2, segment_size="16MiB", snapd=True) as grid:
             grid.add_node()
             self.assertEqual(grid.load("big", range(keys)).returncode, 0)
             wait_until(
@@ -216,7 +216,7 @@ class Migrations(unittest.TestCase):
             )
 
     def test_watch_follows_a_migration(self):
-        with GrowingGrid("compatible", segment_size="16MiB") as grid:
+        with GrowingGrid(segment_size="16MiB") as grid:
             grid.mcomp("dict", "put", "moves", "a", "1")
             region = grid.json("region", "show", "dict/moves")
             grid.mcomp("region", "create", "neighbour", "4KiB", "--at", region["address"] + region["length"])
@@ -248,7 +248,7 @@ class Migrations(unittest.TestCase):
             grid.mcomp("region", "create", "replaced", "2MiB")
             grid.mcomp("dict", "put", "new", "a", "1")
 
-        with GrowingGrid("compatible", segment_size="16MiB") as grid:
+        with GrowingGrid(segment_size="16MiB") as grid:
             grid.mcomp("dict", "put", "moves", "a", "1")
             region = grid.json("region", "show", "dict/moves")
             grid.mcomp("region", "create", "neighbour", "4KiB", "--at", region["address"] + region["length"])
@@ -259,7 +259,7 @@ class Migrations(unittest.TestCase):
             self.assertIn("dict/moves has migrated meanwhile", messages)
 
     def test_doctor_warns_before_the_grid_is_full(self):
-        with GrowingGrid("full", segment_size="16MiB") as grid:
+        with GrowingGrid(segment_size="16MiB") as grid:
             grid.mcomp("dict", "put", "one", "a", "1")
             self.assertEqual([state for state, _ in grid.findings("capacity")], ["ok"])
             grid.mcomp("region", "create", "other", "12MiB")
@@ -273,7 +273,7 @@ class Migrations(unittest.TestCase):
             )
 
     def test_doctor_reports_a_full_dictionary_once(self):
-        with GrowingGrid("full", segment_size="12MiB") as grid:
+        with GrowingGrid(segment_size="12MiB") as grid:
             # The first time, another part may still grow after the refusal, and the node then forgets it.
             for _ in range(2):
                 self.assertNotEqual(grid.load("big", range(5000)).returncode, 0)
@@ -282,7 +282,7 @@ class Migrations(unittest.TestCase):
             self.assertRegex(text, r"^dict/big has a part that is \d+ % full, .* so new keys are refused: add a node")
 
     def test_doctor_says_how_to_name_raw_data(self):
-        with GrowingGrid("compatible", segment_size="16MiB") as grid:
+        with GrowingGrid(segment_size="16MiB") as grid:
             grid.mcomp("dict", "put", "one", "a", "1")
             grid.mcomp("region", "grow", "dict/one", "4MiB")  # A shorter one would migrate despite the raw data.
             region = grid.json("region", "show", "dict/one")
@@ -303,13 +303,13 @@ class Migrations(unittest.TestCase):
             )
 
     def test_doctor_lists_legacy_clients(self):
-        with GrowingGrid("compatible", nodes=2) as grid:
+        with GrowingGrid(nodes=2) as grid:
             self.assertEqual(grid.findings("old clients"), [])
             with wire.Connection(grid.port(1), hello=False) as connection:
                 self.assertEqual(grid.findings("old clients"), [])  # its version is not known yet
                 connection.call("hello", protocol_version=1, program="billing")
                 self.assertRegex(
-                    grid.findings("old clients")[0][1], 'before you set migration = "full": billing on 127.0.0.1$'
+                    grid.findings("old clients")[0][1], 'or moves to an added node: billing on 127.0.0.1$'
                 )
 
 

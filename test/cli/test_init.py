@@ -34,7 +34,7 @@ class InitCase(unittest.TestCase):
         return run(*arguments, cwd=self.directory, env={"XDG_CONFIG_HOME": self.directory, **env})
 
     def init(self, *arguments):
-        done = self.mcomp("init", *arguments)
+        done = self.mcomp("init", *arguments, *([] if "--production" in arguments else ["--trusted-network"]))
         self.assertEqual(done.returncode, 0, done.stderr)
         return done
 
@@ -63,15 +63,16 @@ class Files(InitCase):
         self.assertIn("\nread_lease   = true\n", self.init("--read-lease", *arguments).stdout)
         self.assertIn("needs two copies", self.mcomp("init", "--read-lease", "a").stderr)
 
-    def test_only_a_new_production_grid_gets_read_leases(self) -> None:
+    def test_a_production_grid_gets_read_leases_only_on_request(self) -> None:
         def init(directory: str, *arguments: str) -> tuple[bool, bool]:
             """Returns whether init mentions leases, and whether a machine's file has them."""
             printed = self.init("--production", directory, *arguments).stdout
             with open(f"{self.directory}/{directory}/machines/a/mcomp.cfg", encoding="utf-8") as file:
                 return "rely on clocks that keep running" in printed, "\nread_lease   = true\n" in file.read()
 
-        self.assertEqual(init("new", *"abc"), (True, True))
-        self.assertEqual(init("single", "--durability", "snapshots", *"abc"), (False, False))
+        self.assertEqual(init("new", *"abc"), (False, False))
+        self.assertEqual(init("with", "--read-lease", *"abc"), (True, True))
+        self.assertEqual(init("with"), (False, True))  # an existing file keeps them
         self.assertEqual(init("without", "--no-read-lease", *"abc"), (False, False))
         self.assertEqual(init("without"), (False, False))
         self.assertNotRegex(self.mcomp("-c", "without/mcomp.cfg", "config", "check").stdout, "read_lease +true")
@@ -88,10 +89,13 @@ class Files(InitCase):
         }.items():
             config = self.generate("--durability", level, "--name", "shop", "--size", "1.5GiB", "a", "b", "c")
             self.assertEqual((config["journal"], config["on_loss"], config.get("copies", 1)), expected)
-            self.assertEqual(
-                (config["grid"], config["segment_size"], config["warnings"], config["defaults"]),
-                ("shop", 3 << 29, [], "0.8"),
-            )
+            self.assertEqual((config["grid"], config["segment_size"], config["warnings"]), ("shop", 3 << 29, []))
+
+    def test_the_defaults_lose_no_write_and_trust_no_network(self) -> None:
+        self.assertEqual(self.mcomp("init", "localhost").returncode, 0)
+        config = json.loads(self.mcomp("--json", "config", "check").stdout)
+        self.assertEqual((config["journal"], config["trusted_network"]), ("always", False))
+        self.assertTrue(self.generate("10.0.0.1")["trusted_network"])
 
     def test_hosts_and_ports(self):
         config = self.generate(
@@ -162,7 +166,9 @@ class Files(InitCase):
             (["--durability", "two-copies", "a", "b", "a"], "three machines"),
             (["--durability", "two-copies", "a"], "three machines"),
             (["--size", "1GB", "a"], "multiple of 4096"),
-            (["--size", "4EiB", "a", "b"], "would be invalid"),
+            (["--size", "4EiB", "--trusted-network", "a", "b"], "would be invalid"),
+            (["10.0.0.1"], "add --production DIR for TLS or, if you trust them all, --trusted-network"),
+            (["--production", "lab", "--trusted-network", *"abc"], "omit --trusted-network"),
             (["--name", 'x" copies = "2', "a"], "not a valid grid name"),
             (["-o", "a\nb", "a"], "choose another name"),
             (["two-copies", "a", "b", "c"], "--durability two-copies"),
@@ -185,7 +191,7 @@ class Files(InitCase):
         self.init("first")
         os.symlink("missing", os.path.join(self.directory, "link"))
         for name in ("mcomp.cfg", "link"):
-            done = self.mcomp("init", "-o", name, "second")
+            done = self.mcomp("init", "-o", name, "--trusted-network", "second")
             self.assertEqual((done.returncode, done.stdout), (1, ""))
             self.assertIn("--force", done.stderr)
         self.assertIn("first:7100", self.mcomp("config", "check").stdout)

@@ -176,7 +176,7 @@ class Run(unittest.TestCase):
         (self.directory / "hosts").write_text("127.0.0.1 here\n::1 here\n")
         mcomp = self.install_fakes('#!/bin/sh\necho "arguments: $3 $4" >&2\nexec tail -f /dev/null\n')
         launcher = ("unshare", "-m", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', f"{self.directory}/hosts")
-        for more, arguments in ("", "--node 0"), ("security { }", "--listen 0.0.0.0:"):
+        for more, arguments in ("trusted_network = true", "--node 0"), ("security { }", "--listen 0.0.0.0:"):
             self.configure("here", "192.0.2.1", more=more)
             service = self.start(executable=mcomp, launcher=launcher)
             self.wait_for_log(f"arguments: {arguments}", 2)

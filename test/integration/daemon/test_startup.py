@@ -188,14 +188,23 @@ class Life(unittest.TestCase):
             for line in lines:
                 self.assertRegex(line, LOG_LINE)
 
+    def test_other_machines_are_served_only_with_tls_or_trust(self):
+        port = self.enterContext(contextlib.closing(Port("0.0.0.0"))).number
+        with Grid(start=False, snapd=True, tls=False) as grid:
+            for command in (["mcompd", "--node=0", f"--listen=0.0.0.0:{port}"], ["mcomp-snapd", "--node=0", f"--listen=0.0.0.0:{port}"],
+                            ["mcomp", "config", "check", f"--listen=*:{port}"], ["mcomp", "run", "--listen=0.0.0.0"]):
+                done = subprocess.run([program(command[0]), "--config", grid.config, *command[1:]], capture_output=True, text=True, timeout=PATIENCE_S)
+                self.assertEqual(done.returncode, 1, command)
+                self.assertRegex(done.stderr, "without TLS, every machine .* section security .* trusted_network = true")
+            self.assertEqual([name for name in os.listdir(SHARED_MEMORY) if grid.name in name], [])
+
     def test_listens_where_it_is_told_instead_of_at_the_nodes_address(self):
         server_port, snapd_port = (self.enterContext(contextlib.closing(Port("0.0.0.0"))) for _ in range(2))
-        with Grid(start=False, snapd=True) as grid:
+        with Grid(start=False, snapd=True, trusted_network=True) as grid:
             for port, launch in ((server_port, grid.launch), (snapd_port, grid.launch_snapd)):
                 daemon = launch(0, ["--listen", f"0.0.0.0:{port.number}"])
                 daemon.wait_notice("READY=1")
                 self.assertIn(f"on 0.0.0.0:{port.number}", daemon.log())
-                self.assertEqual("add a section security" in daemon.log(), not grid.tls)
             for own in (grid.port(), grid.snapshot_port()):
                 self.assertRaises(ConnectionRefusedError, socket.create_connection, ("127.0.0.1", own))
             with Connection(server_port.number) as node:

@@ -290,7 +290,7 @@ class RunningClients(ShrinkTestCase):
     """Transactions across nodes, whose PREPARE never waits, and sessions that a restore has ended."""
 
     def setUp(self):
-        self.start(nodes=2, server=SOON, snapd=True, migration="compatible")
+        self.start(nodes=2, server=SOON, snapd=True)
         self.totals = [self.client.create_region(f"total{node}", 8, node=node).address() for node in (0, 1)]
 
     def across_nodes(self):
@@ -464,7 +464,7 @@ class Gaps(ShrinkTestCase):
         self.assertEqual(values["key"], 1)
 
     def test_parts_that_must_stay_on_their_nodes_slide_out_of_the_way(self):
-        self.start(nodes=2, migration="compatible")
+        self.start(nodes=2)
         values = self.client.dict("values", size=18 * MIB, nodes="all")
         keys = fill(values, 1)
         self.client.create_region("wide", 13 * MIB)

@@ -186,7 +186,7 @@ class CacheGrowth(unittest.TestCase):
         self.assertFalse(self.is_even())
         before = len(self.cache)
         self.grid.kill()
-        self.grid.migration = "compatible"
+        self.grid.migration = "full"
         self.grid.write_config()
         self.grid.restart()
         self.assertEqual(len(self.cache), before)

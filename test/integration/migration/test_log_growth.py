@@ -103,7 +103,7 @@ class LogGrowth(unittest.TestCase):
                 self.assertGreater(state.first, 1)
 
     def test_it_grows_beside_data_outside_regions(self) -> None:
-        self.start("compatible")
+        self.start()
         self.create_small("first")
         self.client.write(20 * MIB, b"raw")
         self.assert_capacity("first", 2 * MIB)

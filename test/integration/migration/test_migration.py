@@ -506,30 +506,28 @@ class Policy(MigrationTestCase):
         self.assertEqual(self.open("dict/d")["id"], part["id"])
 
     def test_raw_data_on_all_nodes_leaves_structures_their_default_length(self):
-        for mode in ("compatible", "full"):
-            with self.subTest(mode):
-                self.start(nodes=2, size=24 * MIB, migration=mode)
-                raw = [node * self.size + offset for node in (0, 1) for offset in (0, 3 * MIB + 1, 5 * MIB - 1)]
-                for address in raw:
-                    self.call(address // self.size, "write", address=address, data=b"!")
-                self.grid.mcomp("dict", "put", "d", "0", "first")
-                # right after the dictionary, which therefore cannot grow in place
-                self.grid.mcomp("jobs", "put", "d", "first")
-                self.assertLess(self.regions()["dict/d"]["length"], 2 * MIB)
-                for _ in range(13):
-                    self.grid.mcomp("jobs", "put", "d", "x" * 120000)
-                count = self.fill("dict/d", self.open("dict/d"))
-                self.assertEqual(self.regions()["dict/d"]["length"], 4 * self.size // 16)
-                self.assert_keys("dict/d", range(count))
-                self.assertEqual({self.read(address, 1) for address in raw}, {b"!"})
-                self.assertFalse(
-                    [
-                        region
-                        for region in self.regions().values()
-                        for address in raw
-                        if 0 <= address - region["address"] < region["length"]
-                    ]
-                )
+        self.start(nodes=2, size=24 * MIB)
+        raw = [node * self.size + offset for node in (0, 1) for offset in (0, 3 * MIB + 1, 5 * MIB - 1)]
+        for address in raw:
+            self.call(address // self.size, "write", address=address, data=b"!")
+        self.grid.mcomp("dict", "put", "d", "0", "first")
+        # right after the dictionary, which therefore cannot grow in place
+        self.grid.mcomp("jobs", "put", "d", "first")
+        self.assertLess(self.regions()["dict/d"]["length"], 2 * MIB)
+        for _ in range(13):
+            self.grid.mcomp("jobs", "put", "d", "x" * 120000)
+        count = self.fill("dict/d", self.open("dict/d"))
+        self.assertEqual(self.regions()["dict/d"]["length"], 4 * self.size // 16)
+        self.assert_keys("dict/d", range(count))
+        self.assertEqual({self.read(address, 1) for address in raw}, {b"!"})
+        self.assertFalse(
+            [
+                region
+                for region in self.regions().values()
+                for address in raw
+                if 0 <= address - region["address"] < region["length"]
+            ]
+        )
 
     def test_a_target_has_the_same_rights(self):
         self.start(nodes=2, tls=True)

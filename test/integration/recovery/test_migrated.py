@@ -31,8 +31,8 @@ WAITS_FOR_A_TIMEOUT = unittest.skipIf(
 
 
 class RecoveryTestCase(unittest.TestCase):
-    def open_grid(self, migration="full", **options):
-        self.grid = self.enterContext(Grid(migration=migration, nodes=F, segment_size=K, snapd=True, **options))
+    def open_grid(self, **options):
+        self.grid = self.enterContext(Grid(nodes=F, segment_size=K, snapd=True, **options))
         self.client = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S))
 
     def snapshot(self):
@@ -103,7 +103,7 @@ class OneStructure(RecoveryTestCase):
         self.assertEqual(self.part("dict/people").length, 5 * MIB)
 
     def test_queue_and_log_get_their_snapshot_data_where_they_are_now(self):
-        self.open_grid("compatible")
+        self.open_grid()
         for name in ("jobs/mail", "log/events"):
             self.client.create_region(name, MIB, node=0, alignment=1 << 16)
         jobs, log = self.client.jobs("mail"), self.client.log("events")
@@ -151,7 +151,7 @@ class OneStructure(RecoveryTestCase):
 
     def test_automatic_recovery_follows_an_earlier_one(self):
         """Recovered nodes count as unchanged, although their directory names another address than the snapshot's."""
-        self.open_grid("compatible")
+        self.open_grid()
         self.client.create_region("dict/people", MIB, node=0, alignment=1 << 16)
         self.client.dict("people")["ana"] = 1
         self.snapshot()
@@ -179,7 +179,7 @@ class OneStructure(RecoveryTestCase):
         self.assertEqual(self.recover(), "")
 
     def test_cutover_in_doubt_does_not_block_the_recovery(self):
-        self.open_grid("compatible")
+        self.open_grid()
         self.client.create_region("dict/people", MIB, node=0, alignment=1 << 16)
         people = self.client.dict("people")
         people["ana"] = "old"
@@ -192,7 +192,7 @@ class OneStructure(RecoveryTestCase):
         self.assertEqual(people["ana"], "old")
 
     def test_forged_entry_copy_is_ignored(self):
-        self.open_grid("compatible", tls=True)
+        self.open_grid(tls=True)
         self.grid.options['user "mallory"'] = f'read = "{K}..{K + 4 * MIB}"  write = "{K}..{K + 4 * MIB}"'
         self.grid.write_config()
         self.grid.stop()

@@ -105,12 +105,10 @@ class Quotas(Case):
         self.assertRegex(refused.stderr.decode(), "user shop uses .* of its quota of 7 ?MiB")
 
     def test_a_queue(self):
-        for migration in "compatible", "full":
-            with self.subTest(migration):
-                shop = self.start(users("5MiB"), migration=migration)
-                orders = shop.jobs("shop:orders")
-                self.check_full(shop, 5 * MIB, self.fill(lambda _, orders=orders: orders.put(VALUE)), 50)
-                self.assertEqual(orders.take().data, VALUE)
+        shop = self.start(users("5MiB"))
+        orders = shop.jobs("shop:orders")
+        self.check_full(shop, 5 * MIB, self.fill(lambda _: orders.put(VALUE)), 50)
+        self.assertEqual(orders.take().data, VALUE)
 
     def test_a_split_dictionary(self):
         shop = self.start(users("13MiB"), nodes=2, migration="full")

@@ -114,7 +114,7 @@ class Bounds(unittest.TestCase):
         grid.start(1)
 
     def test_dictionary_that_raw_data_keeps_from_growing_says_so(self):
-        self.open_grid("compatible")
+        self.open_grid("full")
         self.client.create_region("dict/a", SHORT, alignment=BLOCK)
         for address in range(5 * BLOCK, K - 8 * BLOCK, 2 * BLOCK):
             self.client.write(address, b"x")

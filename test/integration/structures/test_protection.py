@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""With protect_structures, changes and locks by address are refused inside structures, and nowhere else."""
+"""Changes and locks by address are refused inside structures, and nowhere else."""
 
 import contextlib
 import json
@@ -241,21 +241,10 @@ class DeliberateUses(ProtectionTestCase):
 
 
 class Settings(ProtectionTestCase):
-    def hints(self):
-        findings = json.loads(self.grid.mcomp("doctor", "--json", check=False).stdout)
-        return [finding for finding in findings if "protect_structures" in finding["text"]]
-
-    def test_doctor_suggests_the_setting(self):
-        self.start(nodes=1, protect_structures=False)
+    def test_the_retired_setting_does_not_turn_it_off(self):
+        self.start(nodes=1, settings="protect_structures = false")
         self.create_structures()
-        self.client.fetch_add(self.info("dict/values").address, 0)
-        self.assertEqual(len(self.hints()), 1)
-        self.grid.kill(0)
-        self.grid.protect_structures = True
-        self.grid.write_config()
-        self.grid.start(0)
         self.check_all_memory()
-        self.assertEqual(self.hints(), [])
 
     def test_rights_come_first(self):
         self.start(
