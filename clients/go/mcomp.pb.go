@@ -2380,7 +2380,7 @@ type pbHello struct {
 	Library             string   `protobuf:"bytes,11,opt,name=library,proto3" json:"library,omitempty"`                                                     // name and version of the client library; at most 64 bytes
 	ProcessId           uint64   `protobuf:"varint,12,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"`                               // of the program, on its machine
 	SupportsGrowth      bool     `protobuf:"varint,13,opt,name=supports_growth,json=supportsGrowth,proto3" json:"supports_growth,omitempty"`                // the client understands added nodes, regions on them, and dictionaries with hash ranges
-	ProtectStructures   bool     `protobuf:"varint,14,opt,name=protect_structures,json=protectStructures,proto3" json:"protect_structures,omitempty"`       // if the grid has that setting: refuse changes without region_epoch inside a structure or the region directory
+	ProtectStructures   bool     `protobuf:"varint,14,opt,name=protect_structures,json=protectStructures,proto3" json:"protect_structures,omitempty"`       // refuse changes without region_epoch inside a structure or the region directory
 	Observer            bool     `protobuf:"varint,15,opt,name=observer,proto3" json:"observer,omitempty"`                                                  // a monitoring tool: its requests are counted, but left out of the latency histograms
 	OverwritesDirectory bool     `protobuf:"varint,20,opt,name=overwrites_directory,json=overwritesDirectory,proto3" json:"overwrites_directory,omitempty"` // allow such changes in the slots that max_regions has added, which are otherwise refused in any grid
 }
@@ -2553,7 +2553,7 @@ type pbHelloResult struct {
 	RegionEpoch     uint64          `protobuf:"fixed64,16,opt,name=region_epoch,json=regionEpoch,proto3" json:"region_epoch,omitempty"`       // changes when bytes of the node may belong to other regions than before; 0 = the node does not know
 	Migration       pbMigrationMode `protobuf:"varint,18,opt,name=migration,proto3,enum=mcomp.v1.MigrationMode" json:"migration,omitempty"`   // with COMPATIBLE or FULL, new dictionaries and queues may start small
 	NodeCount       uint32          `protobuf:"varint,17,opt,name=node_count,json=nodeCount,proto3" json:"node_count,omitempty"`              // `nodes` plus the added nodes that have joined; it never decreases. 0 from older servers, which means `nodes`
-	StrictNames     bool            `protobuf:"varint,30,opt,name=strict_names,json=strictNames,proto3" json:"strict_names,omitempty"`        // the server has that setting: libraries refuse a name that is the stored spelling of another
+	StrictNames     bool            `protobuf:"varint,30,opt,name=strict_names,json=strictNames,proto3" json:"strict_names,omitempty"`        // always true: tells libraries of 0.7 and 0.8 to refuse a name that is the stored spelling of another
 }
 
 func (x *pbHelloResult) Reset() {
@@ -10258,7 +10258,7 @@ type pbDictPut struct {
 	unknownFields protoimpl.UnknownFields
 
 	Key      []byte   `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	Value    *pbValue `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`                        // at most max_message - 4 KiB, and 1 MiB, or 16 MiB with the setting large_values
+	Value    *pbValue `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`                        // at most max_message - 4 KiB, and 16 MiB
 	ExpireMs uint64   `protobuf:"varint,3,opt,name=expire_ms,json=expireMs,proto3" json:"expire_ms,omitempty"` // milliseconds from now on, after which there is no such key; 0: it has no end
 	// Types that are assignable to Only:
 	//

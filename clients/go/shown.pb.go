@@ -29,7 +29,7 @@ type MigrationMode = pbMigrationMode
 const (
 	MigrationModeUnspecified MigrationMode = 0 // the server is too old
 	MigrationModeOff         MigrationMode = 1
-	MigrationModeCompatible  MigrationMode = 2
+	MigrationModeCompatible  MigrationMode = 2 // only from servers before 0.9
 	MigrationModeFull        MigrationMode = 3
 )
 
@@ -173,8 +173,8 @@ type OperationCount = pbOperationCount
 //	CouncilMembers             uint32 // the council consists of the home processes of this many first nodes; 0 = there is none, or unknown
 //	CouncilProblem             string // why this process knows no leader of the council; human-readable; empty if it knows one
 //	OldDiskMarker              string // if this process was found to have started with an old disk: the file that records it, until that is deleted
-//	UnprotectedStructures      bool // the server knows the setting protect_structures, and it is off
-//	LenientNames               bool // the server knows the setting strict_names, and it is off
+//	UnprotectedStructures      bool // no longer sent
+//	LenientNames               bool // no longer sent
 //	Runner                     string // what runs the process: "systemd", "compose", "kubernetes", "container" or "dev"; empty = unknown
 //	DiskBytes                  uint64
 //	DiskFreeBytes              uint64

@@ -112,7 +112,7 @@ type pbMigrationMode int32
 const (
 	pbMigrationMode_MIGRATION_MODE_UNSPECIFIED pbMigrationMode = 0 // the server is too old
 	pbMigrationMode_MIGRATION_MODE_OFF         pbMigrationMode = 1
-	pbMigrationMode_MIGRATION_MODE_COMPATIBLE  pbMigrationMode = 2
+	pbMigrationMode_MIGRATION_MODE_COMPATIBLE  pbMigrationMode = 2 // only from servers before 0.9
 	pbMigrationMode_MIGRATION_MODE_FULL        pbMigrationMode = 3
 )
 
@@ -616,8 +616,8 @@ type pbStatusResult struct {
 	CouncilMembers          uint32             `protobuf:"varint,131,opt,name=council_members,json=councilMembers,proto3" json:"council_members,omitempty"`                            // the council consists of the home processes of this many first nodes; 0 = there is none, or unknown
 	CouncilProblem          string             `protobuf:"bytes,132,opt,name=council_problem,json=councilProblem,proto3" json:"council_problem,omitempty"`                             // why this process knows no leader of the council; human-readable; empty if it knows one
 	OldDiskMarker           string             `protobuf:"bytes,133,opt,name=old_disk_marker,json=oldDiskMarker,proto3" json:"old_disk_marker,omitempty"`                              // if this process was found to have started with an old disk: the file that records it, until that is deleted
-	UnprotectedStructures   bool               `protobuf:"varint,134,opt,name=unprotected_structures,json=unprotectedStructures,proto3" json:"unprotected_structures,omitempty"`       // the server knows the setting protect_structures, and it is off
-	LenientNames            bool               `protobuf:"varint,135,opt,name=lenient_names,json=lenientNames,proto3" json:"lenient_names,omitempty"`                                  // the server knows the setting strict_names, and it is off
+	UnprotectedStructures   bool               `protobuf:"varint,134,opt,name=unprotected_structures,json=unprotectedStructures,proto3" json:"unprotected_structures,omitempty"`       // no longer sent
+	LenientNames            bool               `protobuf:"varint,135,opt,name=lenient_names,json=lenientNames,proto3" json:"lenient_names,omitempty"`                                  // no longer sent
 	Runner                  string             `protobuf:"bytes,150,opt,name=runner,proto3" json:"runner,omitempty"`                                                                   // what runs the process: "systemd", "compose", "kubernetes", "container" or "dev"; empty = unknown
 	// The file system with the least free space among those of the state, the journal and the snapshots, and the directory on it; disk_bytes 0 = unknown.
 	DiskBytes     uint64 `protobuf:"varint,151,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`
