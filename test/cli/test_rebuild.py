@@ -99,7 +99,9 @@ class Files(RebuildCase):
         for name in "admin ana", "user app", "node 1":
             self.mcomp("cert", *name.split(), "--replace")
         self.config.unlink()
-        self.assertIn("users, rights and revocations", self.init("--name", self.name, *NEW).stderr)
+        self.assertIn("would admit again", self.init("--name", self.name, *NEW, status=1).stderr)
+        self.assertFalse(self.config.exists())
+        self.assertIn("users, rights and revocations", self.init("--force", "--name", self.name, *NEW).stderr)
         self.assertEqual([self.is_revoked(identity) for identity in stolen], [True] * 4)
         for name in "admin-ana", "user-app", "user-prometheus", "node-1":
             self.assertFalse(self.is_revoked(self.steal(name)), name)

@@ -359,25 +359,27 @@ static enum cli_exit save_config(const struct cli *cli, const struct init_settin
     return CLI_DONE;
 }
 
-/** A new file for an existing CA admits all its certificates. So this revokes the keys that were replaced, as far as
- * they are recorded, and warns of the rest. `config` was parsed from `*text`, and is parsed again. */
-static enum mcomp_status revoke_replaced_keys(const struct cli *cli, const char *path, struct config *config,
-                                              char **text, struct err *err)
+/** A new file for an existing CA admits all its certificates, so it needs --force. This then revokes the keys that were
+ * replaced, as far as they are recorded. `config` was parsed from `*text`, and is parsed again. */
+static enum mcomp_status revoke_replaced_keys(const struct cli *cli, const struct init_settings *settings,
+                                              struct config *config, char **text, struct err *err)
 {
     uint32_t count;
     if (!config->security.on || access(config->security.ca, F_OK) != 0)
         return MCOMP_OK;
-    if (node_keys_revoke(config, true, text, &count, err) != MCOMP_OK) {
-        cli_message(cli, "warning: %s", err->text);
-        count = 0;
-    }
+    if (!settings->force)
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "%s is from an earlier grid, whose revoked certificates a new file would admit again: put that "
+                       "grid's mcomp.cfg back and use --rebuild, name a new directory, or accept that with --force",
+                       config->security.ca);
+    if (node_keys_revoke(config, true, text, &count, err) != MCOMP_OK)
+        return err->code;
     cli_message(cli,
                 "warning: %s is from an earlier grid, whose users, rights and revocations the new file lacks. It "
-                "revokes %" PRIu32 " replaced certificates, and all others are valid again. If you have that grid's "
-                "mcomp.cfg, put it back and use --rebuild",
+                "revokes %" PRIu32 " replaced certificates, and all others are valid again",
                 config->security.ca, count);
     config_free(config);
-    return config_parse(config, path, *text, strlen(*text), NULL, err);
+    return config_parse(config, settings->output, *text, strlen(*text), NULL, err);
 }
 
 static enum cli_exit create_config(const struct cli *cli, const struct init_settings *settings, struct init_plan *plan)
@@ -411,11 +413,12 @@ static enum cli_exit create_config(const struct cli *cli, const struct init_sett
     if (!text)
         return cli_quit(cli, CLI_FAILED, "out of memory");
     enum cli_exit code;
-    if (config_parse(&config, settings->output, text, strlen(text), NULL, &err) == MCOMP_OK &&
-        revoke_replaced_keys(cli, settings->output, &config, &text, &err) == MCOMP_OK)
-        code = save_config(cli, settings, plan, &config, text);
-    else
+    if (config_parse(&config, settings->output, text, strlen(text), NULL, &err) != MCOMP_OK)
         code = cli_quit(cli, CLI_USAGE, "nothing was written, because the file would be invalid: %s", err.text);
+    else if (revoke_replaced_keys(cli, settings, &config, &text, &err) != MCOMP_OK)
+        code = cli_fail_err(cli, &err);
+    else
+        code = save_config(cli, settings, plan, &config, text);
     config_free(&config);
     free(text);
     return code;
