@@ -20,6 +20,7 @@ from django.core.exceptions import ImproperlyConfigured
 
 from . import CachedDictionary, Config, Dictionary, Error, FailedPrecondition, Grid, InvalidArgument, NearCacheStats
 from ._base.hooks import report_warning
+from ._base.units import to_seconds
 from ._base.url import find_url
 from ._client.cache_breaker import CacheBreaker
 from ._structures.dict_ops import KeyConflict
@@ -159,7 +160,7 @@ class GridCache(BaseCache):  # type: ignore[misc]
     def get_backend_timeout(self, timeout: Any = DEFAULT_TIMEOUT) -> float | None:
         """Return the seconds until an entry expires: 0 if it must not be stored, and None if it never expires."""
         seconds = self.default_timeout if timeout is DEFAULT_TIMEOUT else timeout
-        return None if seconds is None or float(seconds) > SECONDS_MAX else max(0.0, float(seconds))
+        return None if seconds is None or float(seconds) > SECONDS_MAX else to_seconds(max(0.0, float(seconds)))
 
     def get(self, key: Any, default: Any = None, version: int | None = None) -> Any:
         key = self._key(key, version)

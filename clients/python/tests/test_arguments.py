@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Each usual slip in each argument causes an error or a warning, with both interfaces."""
+"""Each usual slip in each argument causes an error, with both interfaces."""
 
 from __future__ import annotations
 
@@ -12,7 +12,6 @@ import re
 import time
 import unittest
 from typing import Any
-from unittest import mock
 
 import support  # noqa: F401
 from lib import grid as real
@@ -74,6 +73,7 @@ grid.watch(NUMBER, 8).close()
 grid.array(NUMBER, 8)
 grid.lock(NAME, shared=True, name=TEXT, lease=SECONDS, lost=FUNCTION, timeout=TIMEOUT)
 grid.lock(new, shared=FLAG, wait=FLAG)
+grid.lock_at(free, shared=True, wait=FLAG, lost=FUNCTION)
 grid.watch_lock(NAME, timeout=TIMEOUT)
 grid.find_lock(NAME)
 grid.region(NAME, timeout=TIMEOUT)
@@ -101,7 +101,7 @@ entries.get_many(KEYS, timeout=TIMEOUT)
 entries.put_many(ITEMS, expire=SECONDS)
 entries.delete_many(KEYS)
 entries.scan(TEXT)
-grid.limiter(NAME, COUNT, per=PERIOD).allow(new, COUNT)
+grid.limiter(NAME, COUNT, per=PERIOD, strict=FLAG).allow(new, COUNT)
 grid.limiter("limits", 5).peek(KEY, COUNT)
 grid.jobs(NAME, SIZE, attempts=COUNT, lease=SECONDS, pause=SECONDS, max_pause=SECONDS).counts()
 queue.put(VALUE, delay=SECONDS, key=TEXT)
@@ -115,13 +115,25 @@ queue.failed_page(COUNT)
 grid.worker(NAME, grace=SECONDS)
 stopped.run(FUNCTION)
 grid.log(NAME, SIZE).append(VALUE)
-log.read(NUMBER, wait=WAIT)
+log.read(NUMBER, wait=WAIT, skip_gaps=FLAG)
 grid.transaction().put(entries, KEY, VALUE, expire=SECONDS).add(entries, new, DELTA).commit()
 grid.transaction().put(queue, VALUE, delay=SECONDS).append(log, VALUE).remove(entries, KEY).commit()
 """
 MISTAKES = """
 grid.lock(new, wait=5)
 grid.find_lock(False)
+grid.lock(free)
+grid.election(free)
+grid.membership(free)
+grid.lock_at("name")
+grid.lock_at(False)
+entries.put("token", 1, expire=time.time() + 60)
+entries.put_many([("first", 1), "ab"])
+entries.put_many({"key": key, "value": 1} for key in "ab")
+entries.put_many({"first": {"key": "a", "value": 1}}.values())
+entries.put_many([{"a", "b"}])
+entries.modify("cart", lambda items: items.append(1))
+grid.create_region(new, shape=2, dtype="(3,)f4")
 entries.put("key", 1, if_absent=True, if_present=True)
 entries.modify(new, lambda items: items.append(1), default=[])
 """
@@ -140,20 +152,20 @@ class Arguments(unittest.TestCase):
         self.numbers = itertools.count()
 
     async def complaint(self, call: str, names: dict[str, Any]) -> object:
-        """Returns the call's error or warnings."""
-        reported: list[str] = []
-        with mock.patch.multiple("mcomp._base.hooks", _warned=set(), report_warning=reported.append):
-            try:
-                await finish(eval(call, {**names, "new": f"new{next(self.numbers)}"}))
-            except (TypeError, ValueError, mcomp.OutOfRange, mcomp.StepRefused) as error:
-                return error
-        return reported
+        """Returns the call's error, or None."""
+        try:
+            await finish(eval(call, {**names, "new": f"new{next(self.numbers)}"}))
+        except (TypeError, ValueError, mcomp.OutOfRange, mcomp.StepRefused) as error:
+            return error
+        return None
 
     async def check_calls(self, grid: Any) -> None:
         page, stopped = await finish(grid.create_region("page", "1MiB")), grid.worker("queue")
         stopped.stop()
         names = {kind: valid for kind, (valid, _) in KINDS.items()}
-        names.update(mcomp=mcomp, grid=grid, page=page, at=page.address(), stopped=stopped)
+        names.update(
+            mcomp=mcomp, time=time, grid=grid, page=page, at=page.address(), free=page.address(4096), stopped=stopped
+        )
         names.update(entries=grid.dict("entries"), queue=grid.jobs("queue"), log=grid.log("log", "1MiB"))
         for call in CALLS.strip().splitlines():
             with self.subTest(call):
@@ -165,8 +177,11 @@ class Arguments(unittest.TestCase):
                         continue
                     with self.subTest(wrong, slip=slip):
                         self.assertTrue(await self.complaint(wrong, {**names, "slip": slip}))
+        await finish(names["entries"].clear())
+        await finish(names["entries"].put("cart", [1]))
         for call in MISTAKES.strip().splitlines():
             self.assertTrue(await self.complaint(call, names), call)
+        self.assertEqual(await finish(names["entries"].scan()), [("cart", [1])])
         await self.check_buffers_are_copied(page, names["entries"])
         await finish(grid.close())
 
@@ -181,11 +196,16 @@ class Arguments(unittest.TestCase):
     def test_blocking(self) -> None:
         asyncio.run(self.check_calls(mcomp.Grid(self.real.config, timeout=PATIENCE_S)))
 
+    def test_update_refuses_records(self) -> None:
+        with mcomp.Grid(self.real.config, timeout=PATIENCE_S) as grid:
+            self.assertRaisesRegex(TypeError, "not a pair", grid.dict("entries").update, [{"key": "a", "value": 1}])
+            self.assertFalse(grid.dict("entries"))
+
     def test_none_keeps_the_protection(self) -> None:
-        with real.Grid(segment_size="16MiB", protect_structures=True) as servers:
-            with mcomp.Grid(servers.config, timeout=PATIENCE_S, protect_structures=None) as grid:
-                grid.dict("entries")["key"] = 1
-                self.assertRaises(mcomp.FailedPrecondition, grid.write, grid.region("dict/entries").address(), b"x")
+        with mcomp.Grid(self.real.config, timeout=PATIENCE_S, protect_structures=None, strict_values=None) as grid:
+            grid.dict("entries")["key"] = 1
+            self.assertRaises(mcomp.FailedPrecondition, grid.write, grid.region("dict/entries").address(), b"x")
+            self.assertRaises(TypeError, grid.dict("entries").put, "key", {1: 2})
 
     def test_asyncio(self) -> None:
         asyncio.run(self.check_calls(mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S)))

@@ -93,8 +93,7 @@ ASYNC_KINDS = {
 class Bursts(unittest.IsolatedAsyncioTestCase):
     @classmethod
     def setUpClass(cls):
-        settings = {"migration": "full", "large_values": True, "small_structures": True}
-        cls.real = cls.enterClassContext(real.Grid(nodes=2, segment_size=f"{NODE_BYTES >> 20}MiB", **settings))
+        cls.real = cls.enterClassContext(real.Grid(nodes=2, segment_size=f"{NODE_BYTES >> 20}MiB"))
 
     async def open(self, **options):
         asyncio.get_running_loop().set_debug(False)

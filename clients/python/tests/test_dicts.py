@@ -5,6 +5,8 @@ manual."""
 from __future__ import annotations
 
 import asyncio
+import http
+import itertools
 import re
 import unittest
 from unittest import mock
@@ -179,20 +181,41 @@ class Dictionaries(unittest.TestCase):
         self.assertEqual({name for name in dir(dict) if not hasattr(one, name)}, set())
         self.assertIn(one, {one})
 
-    def test_values_that_json_would_alter_are_rejected_only_if_strict(self) -> None:
+    def test_values_that_json_would_alter_are_rejected(self) -> None:
         self.open()
-        lenient = self.grid.dict("lenient")
-        lenient["x"] = {17: [{None: 1, True: 2, 1.5: 1 << 63}]}
-        self.assertEqual(lenient["x"], {"17": [{"null": 1, "true": 2, "1.5": 1 << 63}]})
-        one = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S, strict_values=True)).dict("one")
-        for value in ({1: "a"}, [{"a": ({None: 1},)}], {True: 1}, {1.5: 1}, {1, 2}, [b"x"]):
-            self.assertRaises(TypeError, one.put, "x", value)
-            self.assertRaises(TypeError, one.put_many, {"x": value})
+        one, records = self.grid.dict("one"), [{"id": number, "tags": ["{"]} for number in range(600)]
+        puts = (
+            lambda value: one.put("x", value),
+            lambda value: one.put_many({"first": 1, "x": value}),
+            lambda value: one.modify("x", lambda _: value),
+            lambda value: self.grid.transaction().put(one, "x", value),
+            self.grid.jobs("one").put,
+            self.grid.log("one").append,
+        )
+        changed = [{key: 1} for key in (7, -1, 1.5, -1e-30, 1e30, True, False, None, http.HTTPStatus.OK)]
+        changed += [[{"a": ({None: 1},)}], [*records, {"a": [{1: 2}]}], {"x" * 600: 1, 2: 3}]
+        for value, put in itertools.product([*changed, {1, 2}, [b"x"]], puts):
+            self.assertRaises(TypeError, put, value)
         deep: list[Any] = []
-        for _ in range(100000):
+        for depth in range(2, 100000):
             deep = [deep]
-        self.assertRaisesRegex(mcomp.InvalidArgument, "levels of nesting", one.put, "x", deep)
+            if depth == 512:
+                deepest = deep
+            if depth in (513, 99999):
+                self.assertRaisesRegex(mcomp.InvalidArgument, "levels of nesting", one.put, "x", deep)
         self.assertFalse(one)
+        for value in {"7": {"true": '{"1":'}}, records, deepest:
+            one["x"] = value
+            self.assertEqual(one["x"], value)
+        one["x"] = (1, (2,))
+        self.assertEqual(one["x"], [1, [2]])
+
+    def test_lenient_values_are_converted(self) -> None:
+        self.open()
+        one = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S, strict_values=False)).dict("one")
+        one["x"] = {17: [{None: 1, True: 2, 1.5: 1 << 63}]}
+        one.put_many({"y": {1: 2}})
+        self.assertEqual(one, {"x": {"17": [{"null": 1, "true": 2, "1.5": 1 << 63}]}, "y": {"1": 2}})
 
     def test_invalid_arguments_are_rejected(self) -> None:
         self.open()
@@ -276,13 +299,8 @@ class Dictionaries(unittest.TestCase):
     def test_does_not_grow_onto_the_next_node(self) -> None:
         """A dictionary stays on its node, even if its region was created without a node and the next node has free
         space."""
-        self.check_stays_on_one_node("off", "on another node")
-
-    def test_does_not_migrate_across_a_node_border(self) -> None:
-        self.check_stays_on_one_node("compatible", "has no space for more")
-
-    def check_stays_on_one_node(self, migration: str, reason: str) -> None:
-        self.open(migration=migration)
+        self.open(migration="off")
+        reason = "on another node"
         self.real.mcomp("region", "create", "dict/one", 3 * MIB)
         one = self.grid.dict("one")
         with self.assertRaisesRegex(mcomp.ResourceExhausted, "one is full"):
@@ -434,19 +452,19 @@ class Dictionaries(unittest.TestCase):
 
         asyncio.run(run())
 
-    def test_strict_limiter_blocks_until_the_period_ends(self) -> None:
+    def test_limiter_blocks_until_the_period_ends(self) -> None:
         self.open(nodes=1)
-        logins = self.grid.limiter("logins", 3, per=1e6, strict=True)
+        logins = self.grid.limiter("logins", 3, per=1e6)
         self.assertEqual([logins.allow("ana", count)[:2] for count in (2, 2, 1)], [(True, 1), (False, 1), (True, 0)])
         self.assertGreater(logins.allow("ana").retry_after, 0.9e6)
 
-        async def retry_after(strict: bool) -> float:
+        async def retry_after(**options: bool) -> float:
             async with aio.Grid(self.real.config, timeout=PATIENCE_S) as grid:
-                limiter = grid.limiter("logins", 3, per=1e6, strict=strict)
-                await limiter.allow(f"{strict}", 3)
-                return (await limiter.allow(f"{strict}")).retry_after
+                limiter = grid.limiter("logins", 3, per=1e6, **options)
+                await limiter.allow(f"{options}", 3)
+                return (await limiter.allow(f"{options}")).retry_after
 
-        self.assertGreater(asyncio.run(retry_after(strict=True)), 0.9e6)
+        self.assertGreater(asyncio.run(retry_after()), 0.9e6)
         self.assertLess(asyncio.run(retry_after(strict=False)), 0.4e6)
 
     def test_default_placement_leaves_space_to_grow_without_migration(self) -> None:

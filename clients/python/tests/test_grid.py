@@ -220,7 +220,7 @@ class Transactions(Grids):
                 wait_until(lambda: len(grid._sessions) >= 9)
                 for i in range(8):
                     self.assertEqual(grid.fetch_add(4096 + 8 * i, 1), 0)
-                with grid.lock(lock):
+                with grid.lock_at(lock):
                     for one in waiting:
                         one.result()
                 wait_until(lambda: len(grid._sessions) <= 4)

@@ -34,7 +34,7 @@ CALLS = {
 
 def take_lock(grid):
     """Acquires and releases a lock. If an interrupt leaked it, the next call would block."""
-    with grid.lock(K - 64):
+    with grid.lock_at(K - 64):
         pass
 
 

@@ -16,12 +16,11 @@ import mcomp
 
 MIB = 1 << 20
 LONGEST = random.Random(1).randbytes(4 * MIB - 4096)
-NEW_GRID = {"segment_size": "64MiB", "migration": "full", "large_values": True, "small_structures": True}
 
 
 class LargeValues(unittest.TestCase):
     def start(self, kind: Any = real.Grid, **options: Any) -> None:
-        self.servers = self.enterContext(kind(**{**NEW_GRID, **options}))
+        self.servers = self.enterContext(kind(**{"segment_size": "64MiB", **options}))
         self.grid = self.enterContext(mcomp.Grid(self.servers.config, timeout=PATIENCE_S))
         self.pages, self.queue = self.grid.dict("pages"), self.grid.jobs("pages")
 
@@ -61,11 +60,10 @@ class LargeValues(unittest.TestCase):
         self.pages["k"] = LONGEST
         self.restart(server='max_message = "2MiB"')
         self.assertRaisesRegex(mcomp.FailedPrecondition, "max_message.*use 4194304", self.pages.get, "k")
-        self.servers.large_values = False
         self.restart()
         self.assert_same(self.pages["k"], LONGEST)
-        with self.assertRaisesRegex(mcomp.InvalidArgument, "large_values.*the first 2 jobs were added"):
-            self.queue.put_many([1, 2, bytes(MIB + 1)])
+        with self.assertRaisesRegex(mcomp.InvalidArgument, "max_message.*the first 2 jobs were added"):
+            self.queue.put_many([1, 2, LONGEST + b"!"])
 
     def test_restore_by_name_and_files(self) -> None:
         self.start(snapd=True)

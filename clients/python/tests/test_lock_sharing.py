@@ -37,27 +37,17 @@ def hold(lock):
 
 
 class LockCase(unittest.TestCase):
-    strict_names = True
-
     @classmethod
     def setUpClass(cls):
-        cls.real = cls.enterClassContext(real.Grid(nodes=1, segment_size="8MiB", strict_names=cls.strict_names))
+        cls.real = cls.enterClassContext(real.Grid(nodes=1, segment_size="8MiB"))
 
     def setUp(self):
         self.pool = self.enterContext(ThreadPoolExecutor(1))
         self.grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S))
         self.name = self._testMethodName
 
-    @contextlib.contextmanager
-    def risky(self, problem=REMEDY):
-        """Expects an error with strict_names, and otherwise a warning."""
-        if self.strict_names:
-            with self.assertRaisesRegex(RuntimeError, problem):
-                yield
-        else:
-            with mock.patch("mcomp._base.hooks._warned", set()), self.assertLogs("mcomp") as logs:
-                yield
-            self.assertRegex("".join(logs.output), problem)
+    def refused(self, problem=REMEDY):
+        return self.assertRaisesRegex(RuntimeError, problem)
 
     def passes(self, lock):
         try:
@@ -188,7 +178,7 @@ class Rules(LockCase):
             list(hold(lock))
             other = hold(lock)
             ticket = self.pool.submit(next, other).result()
-            with self.risky():
+            with self.refused():
                 lock.release()
             self.assertTrue(ticket.is_held)
             other.close()
@@ -198,23 +188,23 @@ class Rules(LockCase):
         first = hold(self.lock)
         for enter, leave in (first.__next__, first.close), (self.lock.__enter__, self.lock.__exit__):
             self.pool.submit(enter).result()
-            with self.risky("generator|job"):
+            with self.refused("generator|job"):
                 self.pool.submit(list, hold(self.lock)).result()
             leave()
 
     def test_generators_of_one_thread(self):
         first = hold(self.lock)
         next(first)
-        with self.risky("suspended generator"):
+        with self.refused("suspended generator"):
             list(hold(self.lock))
-        with self.risky("suspended generator"), self.lock:
+        with self.refused("suspended generator"), self.lock:
             pass
         first.close()
         with self.lock:
             self.assertEqual(list(zip(hold(self.lock), hold(self.lock))), [(self.lock._ticket,) * 2])
             for _ in hold(self.lock):
                 list(hold(self.lock))
-        with self.risky("generator"):
+        with self.refused("generator"):
             list(zip(hold(self.lock), hold(self.lock)))
 
     def test_generators_that_enter_through_wrappers(self):
@@ -228,24 +218,18 @@ class Rules(LockCase):
         for wrap in contextlib.contextmanager(hold), lambda lock: lock:
             with contextlib.closing(hold_indirectly(wrap(self.lock))) as first:
                 next(first)
-                with self.risky("generator"):
+                with self.refused("generator"):
                     list(hold_indirectly(wrap(self.lock)))
 
-    def test_helper_serves_requests_in_turn(self):
-        def request():
-            with self.lock:
-                self.assertTrue(self.pool.submit(self.passes, self.lock).result())
-
+    def test_helper_is_refused_once_several_threads_have_entered(self):
+        """It might still be working for an earlier block."""
         with ThreadPoolExecutor(1) as other:
-            other.submit(request).result()
-        request()
-        with contextlib.suppress(asyncio.CancelledError), self.lock:
-            raise asyncio.CancelledError
-        with self.risky():  # the helper might still be working for the cancelled block
-            request()
-        with self.lock, self.risky():
-            self.pool.submit(self.lock.release).result()
-            self.assertFalse(self.lock.is_held)
+            other.submit(list, hold(self.lock)).result()
+        with self.lock:
+            for use in self.passes, mcomp.Lock.release:
+                with self.refused():
+                    self.pool.submit(use, self.lock).result()
+            self.assertTrue(self.passes(self.lock))
 
     def test_helper_of_a_lost_block_does_not_get_the_next_fence(self):
         with self.lock, ThreadPoolExecutor(1) as other, contextlib.closing(hold(self.lock)) as second:
@@ -323,7 +307,7 @@ class Rules(LockCase):
         async def main():
             await asyncio.gather(enter(), enter())
 
-        with self.lock, self.risky("event loop|task of its thread"):
+        with self.lock, self.refused("event loop"):
             asyncio.run(main())
 
     def test_callback_releases_the_lost_acquisition(self):
@@ -336,10 +320,7 @@ class Rules(LockCase):
 
     def test_second_request_does_not_wait_for_itself(self):
         with self.lock:
-            if not self.strict_names:
-                self.pool.submit(wait_until, lambda: self.grid.watch_lock(self.name).waiting)
-                self.pool.submit(self.lock.release)
-            with self.risky("not re-entrant"):
+            with self.refused("not re-entrant"):
                 self.grid.lock(self.name).release()
         with self.lock, mock.patch("mcomp._base.hooks._warned", set()), self.assertLogs("mcomp"):
             self.assertRaises(mcomp.TimedOut, self.grid.lock, self.name, timeout=0.05)
@@ -354,18 +335,7 @@ class Rules(LockCase):
         with self.lock:
             context = contextvars.copy_context()
         with self.lock:
-            self.assertEqual(self.pool.submit(context.run, self.passes, self.lock).result(), not self.strict_names)
-
-
-class RulesInUpgradedGrid(Rules):
-    strict_names = False
-
-    def test_subtask_may_serve_later_blocks(self):
-        with self.lock:
-            context = contextvars.copy_context()
-        self.pool.submit(list, hold(self.lock)).result()
-        with self.lock, self.risky():
-            self.assertTrue(self.pool.submit(context.run, self.passes, self.lock).result())
+            self.assertFalse(self.pool.submit(context.run, self.passes, self.lock).result())
 
 
 if __name__ == "__main__":

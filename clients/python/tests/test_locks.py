@@ -5,12 +5,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import gc
 import os
 import subprocess
 import sys
 import threading
 import unittest
-from unittest import mock
+import weakref
 
 import support
 from lib import grid as real
@@ -38,23 +39,61 @@ class Locks(unittest.TestCase):
     def setUp(self) -> None:
         self.grid, self.other = (self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S)) for _ in range(2))
 
-    def test_discarded_lock_is_released_with_a_warning(self) -> None:
-        servers = self.enterContext(real.Grid(strict_names=True))
-        self.grid, self.other = (self.enterContext(mcomp.Grid(servers.config, timeout=PATIENCE_S)) for _ in range(2))
-        with mock.patch("mcomp._base.hooks._warned", set()):
-            with self.assertNoLogs("mcomp"):
-                self.grid.lock("leader").release()
-            with self.assertLogs("mcomp") as logs:
-                self.grid.election("leader", name="first", lease=30)
-        self.assertIn("discarded", logs.output[0])
-        self.other.lock("leader").release()
+    def assert_stays_held(self, name: str) -> None:
+        gc.collect()
+        self.assertRaises(mcomp.TimedOut, self.other.lock, name, timeout=0.05)
+
+    def test_discarded_lock_stays_held_until_the_grid_is_closed(self) -> None:
+        self.grid.election("kept", lease=30)
+        self.grid.membership("kept members", lease=30)
+        self.assert_stays_held("kept")
+        self.assert_stays_held("kept members")
+        self.grid.close()
+        self.other.lock("kept").release()
+
+    def test_discarded_lock_keeps_its_grid_and_its_callback(self) -> None:
+        grid, lost = mcomp.Grid(self.real.config, timeout=PATIENCE_S), []
+        ticket = grid.election("unassigned", lease=30, lost=lost.append)._ticket
+        reference = weakref.ref(grid)
+        del grid
+        self.assert_stays_held("unassigned")
+        ticket.locker.actions.append(lambda: ticket.locker._mark_lost(ticket))
+        wait_until(lambda: lost)
+        reference().close()
+
+    def test_discarded_lock_stays_held_with_asyncio(self) -> None:
+        async def main() -> None:
+            async with mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S) as grid:
+                await grid.election("awaited", lease=30)
+                await asyncio.sleep(0)
+                self.assert_stays_held("awaited")
+
+        asyncio.run(main())
+        self.other.lock("awaited").release()
+
+    def test_released_lock_is_not_retained(self) -> None:
+        lock = self.grid.lock("released", lease=30)
+        reference = weakref.ref(lock)
+        lock.release()
+        del lock
+        self.assertIsNone(reference())
+
+    def test_number_is_not_a_name(self) -> None:
+        region = self.grid.create_region("stock", 4096)
+        address = region.address(64)
+        for take in self.grid.lock, self.grid.election, self.grid.membership:
+            self.assertRaisesRegex(TypeError, "use lock_at", take, address)
+        with self.grid.lock(str(address), lease=30):
+            self.assertEqual(region.read(), bytes(4096))
+        with self.grid.lock_at(address, lease=30):
+            self.assertRaises(mcomp.TimedOut, self.other.lock, "stock+64", wait=False)
 
     def test_mutual_exclusion(self) -> None:
         place, count = self.grid.find_lock("counter.lock"), self.grid.create_region("counter", 8).address()
 
         def add(grid: mcomp.Grid) -> None:
             for _ in range(10):
-                with grid.lock(place, lease=30) as lock:
+                with grid.lock_at(place, lease=30) as lock:
                     seen = int.from_bytes(grid.read(count, 8), "little")
                     grid.transaction().fence(lock).write(count, seen + 1).commit()
 
@@ -88,16 +127,16 @@ class Locks(unittest.TestCase):
                 state = self.other.watch_lock("leader", seen=state)
 
     def test_lock_survives_server_restart(self) -> None:
-        with self.grid.lock(K, lease=30) as lock:
+        with self.grid.lock_at(K, lease=30) as lock:
             waiting: list[mcomp.Lock] = []
-            thread = threading.Thread(target=lambda: waiting.append(self.other.lock(K)), daemon=True)
+            thread = threading.Thread(target=lambda: waiting.append(self.other.lock_at(K)), daemon=True)
             thread.start()
             wait_until(lambda: self.grid.watch_lock(K).waiting)
             self.real.kill(1)
             self.real.start(1)
             wait_until(lambda: self.grid.watch_lock(K).waiting and not self.grid.watch_lock(K).unclaimed)
             self.assertTrue(lock.is_held and not waiting)
-            with self.grid.lock(K + 128) as another:
+            with self.grid.lock_at(K + 128) as another:
                 self.assertEqual(another._ticket.node_state.lease, 30, "the next server knows the lease")
             self.grid.transaction().fence(lock).write(K + 64, b"x").commit()
         thread.join()
@@ -108,10 +147,10 @@ class Locks(unittest.TestCase):
         order, threads = [], []
 
         def take(number: int, grid: mcomp.Grid) -> None:
-            with grid.lock(K + 256):
+            with grid.lock_at(K + 256):
                 order.append(number)
 
-        with StallMeter(os.getpid()) as stalls, self.grid.lock(K + 256, lease=30):
+        with StallMeter(os.getpid()) as stalls, self.grid.lock_at(K + 256, lease=30):
             for number in range(8):
                 grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S))
                 threads.append(threading.Thread(target=take, args=(number, grid), daemon=True))
@@ -129,11 +168,11 @@ class Locks(unittest.TestCase):
 
     def test_lost_lock_calls_back_and_fails_its_fence(self) -> None:
         lost: list[mcomp.Lock] = []
-        lock = self.grid.lock(128, lease=1, lost=lost.append)
+        lock = self.grid.lock_at(128, lease=1, lost=lost.append)
         with support.stopped(self.real.servers[0]):
             wait_until(lambda: lost)
         self.assertEqual((lost, lock.is_held), ([lock], False))
-        with self.other.lock(128), self.assertRaises(mcomp.CompareFailed):
+        with self.other.lock_at(128), self.assertRaises(mcomp.CompareFailed):
             self.grid.transaction().fence(lock).write(K + 64, b"x").commit()
         lock.release()
 
@@ -145,10 +184,10 @@ class Locks(unittest.TestCase):
         holder = self.enterContext(mcomp.Grid(config, timeout=PATIENCE_S))
 
         def attempt(_scale: int) -> None:
-            with holder.lock(192, lease=30) as lock:
+            with holder.lock_at(192, lease=30) as lock:
                 cable.cut()
                 try:
-                    self.other.lock(192, timeout=2.5).release()
+                    self.other.lock_at(192, timeout=2.5).release()
                 except mcomp.TimedOut:
                     with contextlib.suppress(mcomp.CompareFailed):
                         holder.transaction().fence(lock).write(K + 64, b"x").commit()
@@ -159,12 +198,12 @@ class Locks(unittest.TestCase):
         repeat_if_stalled(self, 0.75, attempt)
 
     def test_shorter_lease_renews_all_locks(self) -> None:
-        with self.grid.lock(1024, lease=30) as lock:
+        with self.grid.lock_at(1024, lease=30) as lock:
             waiting: list[mcomp.Lock] = []
-            thread = threading.Thread(target=lambda: waiting.append(self.other.lock(1024)), daemon=True)
+            thread = threading.Thread(target=lambda: waiting.append(self.other.lock_at(1024)), daemon=True)
             thread.start()
             wait_until(lambda: self.grid.watch_lock(1024).waiting)
-            with self.grid.lock(1032, lease=5):
+            with self.grid.lock_at(1032, lease=5):
                 node_state = lock._ticket.node_state
                 end = node_state.end
                 wait_until(lambda: node_state.end > end)  # wait for a renewal
@@ -215,24 +254,24 @@ class Locks(unittest.TestCase):
     def test_with_asyncio(self) -> None:
         async def use() -> None:
             async with mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S) as grid:
-                async with grid.lock(256, lease=30) as lock:
+                async with grid.lock_at(256, lease=30) as lock:
                     self.assertTrue(lock.is_held)
-                    waiting = asyncio.ensure_future(asyncio.wait_for(grid.lock(256), PATIENCE_S))
+                    waiting = asyncio.ensure_future(asyncio.wait_for(grid.lock_at(256), PATIENCE_S))
                     while not (await grid.watch_lock(256)).waiting:
                         pass
                     waiting.cancel()
                     while (await grid.watch_lock(256)).waiting:
                         pass
                     with self.assertRaises(mcomp.TimedOut):
-                        await grid.lock(256, timeout=0.05)
-                again = await grid.lock(256)
+                        await grid.lock_at(256, timeout=0.05)
+                again = await grid.lock_at(256)
                 self.assertGreater(again.number, lock.number)
                 again.release()
 
         asyncio.run(use())
 
     def test_forked_child_holds_no_locks(self) -> None:
-        with self.grid.lock(512, lease=30) as lock:
+        with self.grid.lock_at(512, lease=30) as lock:
             child = os.fork()
             if child == 0:
                 try:

@@ -75,8 +75,37 @@ class Logs(unittest.TestCase):
         for _ in range(5):
             self.grid.log("orders").append("new")
         self.assertRaisesRegex(mcomp.OutOfRange, "dropped or restored", next, running)
-        self.assertRaises(mcomp.OutOfRange, list, orders.read(1, wait=0))  # a polling reader detects it too
-        self.assertEqual(len(list(orders.read(1, wait=0))), 4)  # the error is raised only once
+        for skip_gaps in False, False, True:  # a polling reader detects it too, however often it tries
+            self.assertRaises(mcomp.OutOfRange, list, orders.read(1, wait=0, skip_gaps=skip_gaps))
+        self.assertEqual([len(list(orders.read(after, wait=0))) for after in (0, 1)], [5, 4])
+
+    def test_read_keeps_failing_while_a_new_log_grows_past_the_reader(self) -> None:
+        self.open()
+        orders = self.grid.log("orders")
+        for _ in range(4):
+            self.assertRaises(mcomp.OutOfRange, list, orders.read(2, wait=0))
+            orders.append("new")
+
+    def test_reader_learns_of_a_gap(self) -> None:
+        self.open()
+        orders = self.grid.log("orders", MIB)
+        orders.append("first")
+        running, skipping = orders.read(wait=0), orders.read(wait=0, skip_gaps=True)
+        self.assertEqual((next(running).number, next(skipping).number), (1, 1))
+        for _ in range(20):
+            orders.append(bytes(50000))
+        first = orders.state().first
+        for reader in running, orders.read(1, wait=0), orders.read(1, wait=0), orders.read(first - 2, wait=0):
+            self.assertRaisesRegex(mcomp.OutOfRange, f"left is {first}: pass skip_gaps=True", next, reader)
+        for reader in skipping, orders.read(1, wait=0, skip_gaps=True), orders.read(first - 1), orders.read():
+            self.assertEqual(next(reader).number, first)
+
+        async def read(**options: bool) -> list[int]:
+            async with aio.Grid(self.real.config, timeout=PATIENCE_S) as grid:
+                return [entry.number async for entry in grid.log("orders").read(1, wait=0, **options)]
+
+        self.assertRaises(mcomp.OutOfRange, asyncio.run, read())
+        self.assertEqual(asyncio.run(read(skip_gaps=True)), list(range(first, 22)))
 
     def test_full_log_discards_oldest_entries(self) -> None:
         self.open()

@@ -38,7 +38,7 @@ class Case(unittest.TestCase):
 
 class LongNames(unittest.TestCase):
     def test_listing_follows_a_structure_that_moves(self):
-        real = self.enterContext(Grid(nodes=1, segment_size="32MiB", migration="full"))
+        real = self.enterContext(Grid(nodes=1, segment_size="32MiB"))
         grid = self.enterContext(mcomp.Grid(real.config, **OPTIONS))
         name, list_regions = "é" * 60, regions.list_regions
         grid.dict(name)["k"] = 1

@@ -95,14 +95,17 @@ class Reuse(unittest.IsolatedAsyncioTestCase):
         with self.grid.lock("blocking", lease=30) as lock, self.assertRaisesRegex(RuntimeError, "event loop"):
             await asyncio.create_task(enter())
 
-    def test_finished_objects_warn(self) -> None:
+    def test_finished_objects_cannot_be_entered(self) -> None:
         queue = self.grid.jobs("finished")
         queue.put(1)
-        for subject in queue.take(), queue.schedule("key", 1, 3600), self.grid.create_region("watched", 8).watch():
-            with mock.patch("mcomp._base.hooks._warned", set()), self.assertLogs("mcomp") as logs:
-                for count in 0, 1, 1:
-                    with subject:
-                        self.assertEqual(len(logs.records), count)
+        for subject, error in (
+            (queue.take(), RuntimeError),
+            (queue.schedule("key", 1, 3600), mcomp.Closed),
+            (self.grid.create_region("watched", 8).watch(), mcomp.Closed),
+        ):
+            with subject:
+                pass
+            self.assertRaisesRegex(error, "`with` block", subject.__enter__)
 
     def test_close_waits_for_a_stopped_worker(self) -> None:
         service, is_closing = mcomp.Grid(self.real.config, timeout=PATIENCE_S), threading.Event()

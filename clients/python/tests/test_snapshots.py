@@ -120,8 +120,8 @@ class Snapshots(unittest.TestCase):
                 )
                 self.assertEqual([info.name for info in directory.regions()], ["jobs", "prices", "last"])
                 self.assertEqual(moved[: directory.begin].count(b"mcompdir"), 0)
-            self.assertWarnsRegex(
-                RuntimeWarning,
+            self.assertRaisesRegex(
+                mcomp.FailedPrecondition,
                 "space for only 0",
                 _restore.directory_patches,
                 snapshot,

@@ -65,7 +65,7 @@ class Opening(unittest.TestCase):
         for url in (f"{where}?{more}&cert={cert}&key={key}", f"{where}/{server.name}?{more}&cert={cert}&key={key}"):
             with mcomp.Grid(url) as grid:
                 grid.write(0, b"x")
-                with grid.lock(K + 64) as lock:
+                with grid.lock_at(K + 64) as lock:
                     before = grid.fetch_add(8, 1)
                     self.assertEqual(
                         grid.transaction().fence(lock).add(8, 1).read(0, 1).commit(), ([b"x"], [before + 1])

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Union
 
 from .._base.hooks import NULL_SCOPE, Hook, NullScope, HookScope, hooks, report_warning
 from .._base.portable import call_after_fork
-from .._base.units import DefaultTimeout, Duration, to_seconds, warn_unless_flags
+from .._base.units import DefaultTimeout, Duration, to_seconds, check_flags
 from .._base.url import Files, find_url
 from .._conn.endpoints import NodeHello
 from .._conn.engine import Engine, Watcher
@@ -59,13 +59,13 @@ class Options:
         same_memory: bool = False,
         retry_writes: bool = False,
         grid_hooks: Iterable[Hook] = (),
-        strict_values: bool = False,
+        strict_values: bool = True,
         wait: Duration | None = None,
         protect_structures: bool = True,
         strict_names: bool = True,
     ) -> None:
-        warn_unless_flags(same_memory=same_memory, retry_writes=retry_writes, strict_values=strict_values)
-        warn_unless_flags(protect_structures=protect_structures, strict_names=strict_names)
+        check_flags(same_memory=same_memory, retry_writes=retry_writes, strict_values=strict_values)
+        check_flags(protect_structures=protect_structures, strict_names=strict_names)
         if client_name and not isinstance(client_name, str):
             raise TypeError(f"client_name is a str, not {type(client_name).__name__}")
         url = find_url(config)
@@ -94,7 +94,8 @@ class Options:
         self.region_epochs: dict[int, int] = {}  # this and the next two fields are shared by all engines
         self.hellos: dict[int, NodeHello] = {}
         self.first_memory: dict[int, int] | None = {} if same_memory else None
-        self.retry_writes, self.strict_values = retry_writes, strict_values
+        self.retry_writes = retry_writes
+        self.strict_values = strict_values is None or bool(strict_values)
         self.protect_structures = protect_structures is None or bool(protect_structures)
         self.strict_names = strict_names is None or bool(strict_names)
         self.warnings: set[str] = set()  # those already reported

@@ -10,7 +10,6 @@ import weakref
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from .._base.hooks import warn_once
 from .._base.units import Duration, to_seconds
 from .._data.watch_state import TRANSIENT_ERRORS, Change, WatchState
 from ..errors import Closed, Error, InvalidArgument, TimedOut
@@ -42,7 +41,7 @@ class Watch:
 
     def __enter__(self) -> Watch:
         if self._closed:
-            warn_once("a closed watch reports no changes: call watch() again for each `with` block")
+            raise Closed("a closed watch reports no changes: call watch() again for each `with` block")
         return self
 
     def __exit__(self, *_: object) -> None:

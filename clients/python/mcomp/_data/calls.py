@@ -12,7 +12,7 @@ from .._base import diagnostics as look
 from .._base import wire
 from .._base.diagnostics import Diagnosis, OperationStats, WriteMap
 from .._base.status import NodeStatus, PreparedTransaction
-from .._base.units import Duration, to_seconds, warn_unless_integer
+from .._base.units import Duration, to_seconds, check_whole_number
 from .._conn.ops import NO_EPOCHS, Epochs, MultiOp, NodeOp, Op, Question, RangeOp
 from .._txn.plan import ADD, COMPARE, READ, WRITE, AddPlan, Item, Plan, check_range, check_word, find_overlap
 from .._txn.transact import Run
@@ -209,7 +209,7 @@ class Swap(NamedTuple):
 def run_plan(plan: Plan, value: Callable[[Op], T], attempts: int = 0, need_found: bool = False) -> Call[T]:
     """A transaction. The last two are those of Run."""
     if attempts:
-        warn_unless_integer(attempts, "attempts")
+        check_whole_number(attempts, "attempts")
         plan.attempts_max = attempts
     return Call(plan.changed, lambda engine, timeout: Run(engine, timeout, plan, attempts, need_found).begin(), value, None, plan)
 

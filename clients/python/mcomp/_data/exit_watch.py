@@ -7,6 +7,7 @@ reference to that has a callback written in C, which no handler interrupts."""
 
 from __future__ import annotations
 
+import dis
 import functools
 import sys
 import weakref
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
     from .locks import Ticket
 
 Method = TypeVar("Method", bound=Callable[..., Any])
+WITH_OPCODES = "SETUP_WITH", "BEFORE_WITH", "LOAD_SPECIAL"  # each starts the statement in some version of Python
 
 
 class ExitWatch(weakref.ref):  # type: ignore[type-arg]
@@ -40,6 +42,15 @@ class _ExitMethod:
 
 def _identify_line(frame: FrameType | None) -> object:
     return frame and (id(frame), frame.f_lineno)
+
+
+def is_with_expression(frame: FrameType) -> bool:
+    """Returns true if the result of the call that the frame is making goes straight to a `with` statement."""
+    code = frame.f_code.co_code
+    for at in range(frame.f_lasti + 2, len(code), 2):
+        if (name := dis.opname[code[at]]) not in ("CACHE", "COPY", "EXTENDED_ARG"):
+            return name in WITH_OPCODES
+    return False
 
 
 def watched(function: Method) -> Method:

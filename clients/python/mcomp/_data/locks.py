@@ -10,9 +10,8 @@ import weakref
 from typing import TYPE_CHECKING, Any, Callable
 
 from .._base import names, wire
-from .._base.hooks import warn_once
 from .._base.portable import boot_time as now
-from .._base.units import Duration, to_seconds, warn_unless_flags
+from .._base.units import Duration, to_seconds, check_flags
 from .._conn.ops import NodeOp
 from .._txn.plan import check_word
 from ..config import Config, _size
@@ -60,7 +59,6 @@ class Ticket:
     was_sent = False  # true if a request may have reached the node
     is_released = False  # true once the application has released the lock, as opposed to losing it
     was_lost = False  # true if the lock was already lost at that time
-    was_abandoned = False  # true if a cancellation or timeout ended its block, whose helpers may still be running
     spawn: Callable[..., None] | None = None  # under gevent, calls a function in the thread that requested the lock
     is_notified = False  # true once done() has been called with the acquired lock
     done: Callable[[Any], None]  # called with the ticket on success, or with the error
@@ -70,6 +68,7 @@ class Ticket:
     locker: Locker
     node_state: NodeLockState
     lock: weakref.ref[Lock] | None = None  # the application's handle
+    retained_lock: Lock | None = None  # the same handle, while discarding it must not release the lock
     exit_watch: Callable[[], object] | None = None  # returns None once the lock's only `with` statement has ended
 
     def __init__(
@@ -82,7 +81,6 @@ class Ticket:
         lease: float | None,
         lost: Callable[[Lock], None] | None,
     ) -> None:
-        warn_unless_flags(shared=shared)
         self.address, self.place = _split_target(config, target)
         self.shared, self.wait, self.name, self.lease, self.lost = bool(shared), wait, name, lease, lost
         self.begun = now()  # when the lock was requested, so that waiters keep their order across a server restart
@@ -106,6 +104,7 @@ class Ticket:
         """Records that the application has released the lock."""
         if not self.is_released:
             self.was_lost, self.is_released = not (self.state == HELD and now() < self.node_state.end), True
+        self.retained_lock = None
 
     def is_declined(self, error: BaseException | None) -> bool:
         """Returns true if the error means that the node does not resolve the name, so that the client must."""
@@ -162,14 +161,32 @@ def query_holders(config: Config, target: str | int, seen: int, wait: Duration) 
     return call
 
 
-def check_options(name: str | None, lease: float | None, wait: object, lost: object) -> None:
-    """Raises TypeError or InvalidArgument for an invalid holder name or lease. Warns of options that have no effect."""
+def require_name(place: object) -> str:
+    """Returns the first argument of lock(), election() or membership(). Raises TypeError if it is not a name."""
+    if not isinstance(place, str):
+        raise TypeError(
+            f'{place!r} is not the name of a lock: use a str, such as "order:7". To lock the 8 bytes at an address, '
+            "use lock_at()"
+        )
+    return place
+
+
+def require_address(address: Any) -> int:
+    """Returns the address of a lock as an int. Raises TypeError."""
+    if isinstance(address, bool) or not hasattr(address, "__index__"):
+        raise TypeError(f"{address!r} is not the address of a lock: use an int, or pass a name to lock()")
+    return operator.index(address)
+
+
+def check_options(name: str | None, lease: float | None, shared: object, wait: object, lost: object) -> None:
+    """Raises TypeError or InvalidArgument for an invalid option of a lock."""
+    check_flags(shared=shared)
     if wait and wait is not True:
-        warn_once("wait= of a lock is True or False, and does not limit the wait: use timeout=")
+        raise TypeError(f"wait={wait!r} of a lock is not True or False: to limit the wait, use timeout=")
     if lost is not None and (
         not callable(lost) or inspect.iscoroutinefunction(lost) or inspect.isgeneratorfunction(lost)
     ):
-        warn_once("lost= of a lock will never run: pass a plain function, which is called in another thread")
+        raise TypeError("lost= of a lock would never run: pass a plain function, which is called in another thread")
     if not isinstance(name, (str, type(None))):
         raise TypeError(f"the name of a lock's holder is a str, not {type(name).__name__}")
     if name is not None and len(name.encode()) > NAME_BYTES_MAX:
@@ -191,11 +208,9 @@ def check_lock(config: Config, address: int) -> int:
 def resolve_address(options: Options, target: str | int) -> driver.Steps[int]:
     """Resolves an address, a name or NAME+OFFSET to the address of a lock. Creates the region if it does not exist."""
     config = options.config
-    if isinstance(target, bool):
-        warn_once("a bool as the place of a lock counts as an address: pass the name of the lock")
     if not isinstance(target, str):
-        return check_lock(config, operator.index(target))
-    yield from strict_names.check_lock_name(options, target)
+        return check_lock(config, require_address(target))
+    strict_names.check_lock_name(options, target)
     name, plus, text = _encode_place(target).partition("+")
     try:
         offset = _size("offset", text) if plus else 0
@@ -208,7 +223,7 @@ def resolve_address(options: Options, target: str | int) -> driver.Steps[int]:
             yield from region_requests.check_visible(options, name)
             raise
         if plus and not offset:
-            yield from strict_names.check_zero_offset(options, name)
+            strict_names.check_zero_offset(options, name)
         spec = named.region_spec(config, name, LOCK_BYTES, None, None, None, None, None)
         try:
             try:  # prefer the directory's node, or the lock could outlive its name and be held twice
@@ -218,11 +233,10 @@ def resolve_address(options: Options, target: str | int) -> driver.Steps[int]:
                 info = yield from region_requests.create(options, spec, None, False)
         except AlreadyExists:  # another client has just created it
             info = yield from named.look_up(config, name)
-    may_be_lock = info.length == LOCK_BYTES and not info.dtype
-    is_lock = may_be_lock and (info.one_node or info.alignment == FALLBACK_ALIGNMENT)
+    is_lock = info.length == LOCK_BYTES and not info.dtype and (info.one_node or info.alignment == FALLBACK_ALIGNMENT)
     if plus and not offset and is_lock:
-        yield from strict_names.check_zero_offset(options, name)
-    if not plus and not (is_lock if strict_names.is_strict(options) else may_be_lock):
+        strict_names.check_zero_offset(options, name)
+    if not plus and not is_lock:
         raise InvalidArgument(
             f"region {info.name} does not hold a lock: name the lock {target}.lock, or write {name}+0 if it may take the first "
             f"{wire.WORD_BYTES} bytes"

@@ -8,13 +8,12 @@ import dataclasses
 import math
 import re
 import struct
-import warnings
 from collections.abc import Sequence
 from typing import Any, Callable, NamedTuple
 
 from .._base import names
 from .._base.names import NAME, is_name, shown_name, stored_name
-from .._base.units import warn_unless_integer
+from .._base.units import check_whole_number
 from ..config import NODES_MAX, Config
 from .calls import read
 from .driver import Steps
@@ -430,7 +429,7 @@ def region_spec(
         kind = dtype if isinstance(dtype, str) and element_size(dtype) else _type_string(dtype)
         given = (shape,) if isinstance(shape, int) else tuple(shape or ())
         for one in given:
-            warn_unless_integer(one, "each length in shape")
+            check_whole_number(one, "each length in shape")
         sizes = tuple(map(int, given))
         taken = element_size(kind) * math.prod(sizes)
         if len(sizes) > DIMENSIONS_MAX or any(one < 1 for one in sizes) or length not in (None, taken):
@@ -472,8 +471,9 @@ def _type_string(dtype: Any) -> str:
             f"a region cannot name the type {found}: keep its bytes in a region, and read them as grid.array(region.address, ...)"
         )
     if np.dtype(found.str) != found:
-        text = f"a region cannot name the type {found}, and has {found.str} instead: use a basic type, and put all dimensions into shape"
-        warnings.warn(text, RuntimeWarning, stacklevel=4)
+        raise InvalidArgument(
+            f"a region cannot name the type {found}: use a basic type, and put all dimensions into shape"
+        )
     return found.str
 
 

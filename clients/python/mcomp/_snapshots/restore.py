@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import random
 import struct
-import warnings
 from collections import deque
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple
@@ -93,7 +92,7 @@ def find_interrupted_restore(snapshot: Snapshot, nodes: Sequence[NodeStatus]) ->
 
 def directory_patches(snapshot: Snapshot, config: Config) -> list[tuple[int, bytes]]:
     """Returns the (address, bytes) patches that move the region directory when the grid's shape differs from the
-    snapshot's."""
+    snapshot's. Raises FailedPrecondition if the regions would lose their names."""
     old = snapshot.header
     if _has_same_shape(snapshot, config):
         return []
@@ -105,8 +104,10 @@ def directory_patches(snapshot: Snapshot, config: Config) -> list[tuple[int, byt
     except NotFound:
         return []
     except (DataLoss, FailedPrecondition) as error:
-        warnings.warn(f"the named regions are lost: {error}", RuntimeWarning, stacklevel=2)
-        return []
+        raise FailedPrecondition(
+            f"the regions would lose their names ({error}); nothing was changed: restore the snapshot into a grid with "
+            f"its own number of nodes and segment_size = {old.segment_size}"
+        ) from None
 
 
 def _node_chunks(snapshot: Snapshot, changed: Sequence[tuple[int, bytes]], address: int, end: int) -> Iterator[Chunk]:

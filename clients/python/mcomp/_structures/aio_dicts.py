@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Callable
 from .._base.units import Duration, Size
 from . import batches
 from .batches import Pairs
-from .dict_ops import MISSING, Allowance, DictOps, Entry, Modification, ScanRange
+from .dict_ops import MISSING, Allowance, DictOps, Entry, Modification, ScanRange, is_strict_limiter
 from .values import Serializer
 
 if TYPE_CHECKING:
@@ -162,7 +162,7 @@ class AsyncDictionary:
 class AsyncLimiter:
     """Like :class:`mcomp.Limiter`, with coroutines."""
 
-    def __init__(self, grid: Any, entries: DictOps, limit: int, per: Duration, strict: bool = False) -> None:
+    def __init__(self, grid: Any, entries: DictOps, limit: int, per: Duration, strict: bool) -> None:
         self._grid, self._entries, self._limit, self._per, self._strict = grid, entries, limit, per, strict
         self._order = entries.create_call_order()
 
@@ -219,7 +219,9 @@ class AsyncDictMixin:
         return AsyncDictionary(self, DictOps(self, name, True, size, expire, keys, nodes, serializer))
 
     def limiter(
-        self, name: str, limit: int, *, per: Duration = 1.0, nodes: int | str | None = None, strict: bool = False
+        self, name: str, limit: int, *, per: Duration = 1.0, nodes: int | str | None = None, strict: bool = True
     ) -> AsyncLimiter:
         """Like :meth:`mcomp.Grid.limiter`."""
-        return AsyncLimiter(self, DictOps(self, name, False, None, None, str, nodes), limit, per, strict)
+        return AsyncLimiter(
+            self, DictOps(self, name, False, None, None, str, nodes), limit, per, is_strict_limiter(strict)
+        )

@@ -81,7 +81,7 @@ class AsyncJob(BaseJob):
             self._block_owner.cancel()
 
     async def __aenter__(self) -> AsyncJob:
-        self._warn_if_ended()
+        self._check_not_ended()
         self._block_pid, self._block_owner = os.getpid(), asyncio.current_task()
         return self
 

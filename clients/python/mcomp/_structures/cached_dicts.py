@@ -59,7 +59,7 @@ class _CachedView:
 
     def _open_cache(self, resizes: bool = False) -> NearCache:
         cache: NearCache = self._grid._options.near_caches.open(self._entries.region, self._max_bytes, resizes)
-        self._cache = NearCache(cache.lock) if self._entries.alias else cache  # a name that may be refused gets no hits
+        self._cache = NearCache(cache.lock) if self._entries.name_problem else cache  # a refused name gets no hits
         return cache
 
     def _find(self, key: Any) -> Reading | None:

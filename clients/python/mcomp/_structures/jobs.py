@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from types import FrameType
 from typing import Any
 
-from .._base.hooks import logger, report_exception, warn_once
+from .._base.hooks import logger, report_exception
 from .._base.units import Duration, Size, to_seconds
 from .._data import driver
 from .._data.driver import Steps
@@ -136,9 +136,9 @@ class BaseJob:
             self._ended = True
             self._lease.hand_over(ending)
 
-    def _warn_if_ended(self) -> None:
+    def _check_not_ended(self) -> None:
         if self._ended:
-            warn_once("`with job` on a job that is done or returned does not hold it: use one block for each take")
+            raise RuntimeError(f"{self!r} is already done or returned: use one `with` block for each take")
 
     def _block_ending(self, error: BaseException | None) -> Ending | None:
         """Returns the step that finishes the job when its `with` block exits, or None if there is nothing to do. Logs
@@ -244,7 +244,7 @@ class Job(BaseJob):
         return KeyboardInterrupt("the worker has stopped, and its grace period is over")
 
     def __enter__(self) -> Job:
-        self._warn_if_ended()
+        self._check_not_ended()
         self._block_pid, self._block_owner = os.getpid(), threading.get_ident()
         return self
 

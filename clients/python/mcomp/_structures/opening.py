@@ -49,7 +49,7 @@ class Opener:
 
     def open(self) -> Steps[tuple[Layout, Any] | None]:
         """Returns the layout and the state, or None if a region has changed meanwhile."""
-        yield from self.structure.check_name()
+        self.structure.check_name()
         config = self.grid.config
         with contextlib.suppress(NotFound):
             directory = yield from regions.search(config, self.structure.region, regions.any_node(config))

@@ -14,8 +14,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Callable
 
 from .._base import names, wire
-from .._base.hooks import warn_once
-from .._base.units import Duration, Size, to_bytes, to_seconds, warn_unless_integer
+from .._base.units import Duration, Size, to_bytes, to_seconds, check_whole_number
 from .._data import region_requests, regions, strict_names
 from .._data.calls import result, run_plan
 from .._data.driver import Steps
@@ -66,7 +65,7 @@ def check_integer(value: int, what: str, maximum: int) -> int:
     """Returns the value. Raises InvalidArgument if it is out of range."""
     if not 0 <= value <= maximum:
         raise InvalidArgument(f"{what} {value} is out of range: use a positive integer up to {maximum}")
-    warn_unless_integer(value, what)
+    check_whole_number(value, what)
     return value
 
 
@@ -159,7 +158,7 @@ class Structure:
     nodes = 1  # number of parts for a newly created structure
     original: Structure | None = None  # the handle of another Grid from which a transaction has copied this one
     is_compared = False  # compare_options() has run. It runs only once, since the structure may grow later
-    alias = ""  # the region's name as it was given, while strict_names may refuse it
+    name_problem = ""  # the reason why each use of this handle is refused, or empty
 
     def __init__(
         self,
@@ -172,11 +171,8 @@ class Structure:
     ) -> None:
         if not isinstance(name, str):
             raise TypeError(f"the name of a dictionary, queue or log is a str, not {type(name).__name__}")
-        if not name:
-            warn_once("a dictionary, queue or log has an empty name: check the setting that the name comes from")
         self.region = regions.check_name(prefix + name)
-        if not strict_names.accept_spelling(grid._options, prefix + name):
-            self.alias = prefix + name
+        self.name_problem = strict_names.find_structure_problem(grid._options, prefix, name)
         self.label = name if names.has_label(self.region) and not names.is_plain(prefix + name) else ""
         # options are the fields for OpenPart
         self.grid, self.name, self.options = grid, self.label or self.region[len(prefix) :], options
@@ -193,7 +189,7 @@ class Structure:
     @property
     def spec(self) -> tuple[Any, ...]:
         """The name and all options that opening checks. Handles with equal specs may use each other's layouts."""
-        return self.alias or self.region, self.label, self.length
+        return self.name_problem or self.region, self.label, self.length
 
     def create_call_order(self) -> CallOrder:
         """Returns the object through which an asyncio handle runs its calls."""
@@ -206,15 +202,14 @@ class Structure:
         layout = self.layout or self.grid._options.layouts.get(self.spec)
         return None if layout is None else int(layout.part_for(key).address // self.grid.config.segment_size)
 
-    def check_name(self) -> Steps[None]:
-        """Raises InvalidArgument if strict_names refuses the name. Call it before each lookup of the region."""
-        if self.alias:
-            yield from strict_names.check_spelling(self.grid._options, self.alias)
-            self.alias = ""
+    def check_name(self) -> None:
+        """Raises InvalidArgument if the name is refused. Call it before each lookup of the region."""
+        if self.name_problem:
+            raise InvalidArgument(self.name_problem)
 
     def drop(self) -> Steps[None]:
         """Deletes the structure, if it exists."""
-        yield from self.check_name()
+        self.check_name()
         self.unshare_layout()
         with contextlib.suppress(NotFound):
             yield from region_requests.drop(self.grid._options, self.region)
@@ -345,7 +340,7 @@ class Structure:
         if layout is None:
             suspects = set(self.suspects)
             layout, state = yield from run_shared(
-                ("open", self.grid, self.alias or self.region, self.length, repr(self.options), is_read),
+                ("open", self.grid, self.name_problem or self.region, self.length, repr(self.options), is_read),
                 self._open(False, suspects, is_read),
             )
             self.suspects -= suspects  # if the shared open has skipped one of them, the next request adds it again

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple, Union
 
 from .._base import wire
-from .._base.units import Duration, Size, to_seconds, warn_unless_integer
+from .._base.units import Duration, Size, to_seconds, check_whole_number
 from .._data.driver import Steps
 from .._data.regions import JOBS_PREFIX
 from ..errors import Error, FailedPrecondition, InvalidArgument, StepRefused
@@ -298,7 +298,7 @@ class QueueOps(Structure):
     def failed_page(self, limit: int, cursor: int | None) -> Steps[tuple[list[Any], int | None]]:
         """Returns `limit` failed jobs as Job messages, and the next cursor, or fewer and None. Servers of release 0.3
         may return more."""
-        warn_unless_integer(limit, "limit")
+        check_whole_number(limit, "limit")
         if not 0 < limit < 1 << 32:
             raise InvalidArgument(f"limit {limit} is out of range: use a positive integer below 2**32")
         if cursor is not None and not 0 <= cursor < 1 << 64:

@@ -8,7 +8,7 @@ import math
 import threading
 from typing import Any, TypeVar
 
-from .._base.hooks import report_exception, warn_once
+from .._base.hooks import report_exception
 from .._data.driver import Steps
 from ..errors import Closed, Error
 from .queue_ops import QueueOps
@@ -53,7 +53,7 @@ class BaseSchedule:
 
     def __enter__(self: SelfT) -> SelfT:
         if self._is_stopped:
-            warn_once("a stopped schedule puts no jobs: call schedule() again for each `with` block")
+            raise Closed("a stopped schedule puts no jobs: call schedule() again for each `with` block")
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -1,15 +1,18 @@
 # SPDX-License-Identifier: Apache-2.0
 """Conversion between Python objects and the values of dictionaries, queues and logs.
 
-Encoding converts as the json module does, unless it is strict. Decoding never fails, so a malformed value cannot stop a
-scan or a worker. Only an application's own serializer may fail."""
+Encoding refuses keys that the json module would convert, unless it is lenient. Decoding never fails, so a malformed
+value cannot stop a scan or a worker. Only an application's own serializer may fail."""
 
 from __future__ import annotations
 
+import functools
 import importlib
 import json
+import re
 import sys
 from contextvars import ContextVar
+from itertools import chain
 from types import ModuleType
 from typing import Any, Callable, Protocol
 
@@ -17,11 +20,13 @@ from .._base import wire
 from ..errors import FailedPrecondition, InvalidArgument
 
 VALUE_BYTES_MAX = 16 << 20
-COMPATIBLE_BYTES_MAX = 1 << 20  # only the nodes know whether they accept longer values
 SHORT_BYTES_MAX = 4000  # a node stores longer values in pieces
-JSON_DEPTH_MAX = 512  # maximum nesting of arrays and objects with strict_values
+JSON_DEPTH_MAX = 512  # maximum nesting of arrays and objects
 TOO_DEEP = f"the value has more than {JSON_DEPTH_MAX} levels of nesting: flatten it"
+# a key in the json module's output that may have been a number, a bool or None
+CONVERTED_KEY = re.compile(rb'"(?:[-0-9][-+.e0-9]*|true|false|null)":')
 CONTAINERS = (dict, list, tuple)
+SCALARS = frozenset((str, int, float, bool, type(None)))
 TAGS = {"data": b"\x0a", "text": b"\x12", "json": b"\x2a"}  # protobuf tags of a Value's length-delimited fields
 DATA_TAG, TEXT_TAG = TAGS["data"][0], TAGS["text"][0]
 COPIED_BYTES_MAX = 32768  # copying a longer value into each enclosing message costs more than a Rope
@@ -56,45 +61,55 @@ _dump_json = _JsonEncoder(ensure_ascii=False, separators=(",", ":"), allow_nan=F
 def _check_length(content: bytes) -> bytes:
     if len(content) > VALUE_BYTES_MAX:
         raise InvalidArgument(
-            f"a value of {len(content)} bytes: values have up to 16 MiB, or 1 MiB without the setting large_values. Store it in parts, or in a region"
+            f"a value of {len(content)} bytes: values have up to 16 MiB. Store it in parts, or in a region"
         )
     return content
 
 
-def _check_structure(value: Any) -> None:
-    """Refuse deep nesting, and keys that the json module would silently turn into strings."""
-    level: list[Any] = [value] if isinstance(value, CONTAINERS) else []
-    for _ in range(JSON_DEPTH_MAX):
-        below = {}  # by id, so that a cycle cannot multiply the work
-        for members in level:
-            if isinstance(members, dict):
-                for key in members:
-                    if not isinstance(key, str):
-                        raise TypeError(
-                            f"the key {key!r} within the value is not a str, and JSON has no other keys: convert it with str()"
-                        )
-                members = members.values()
-            for member in members:
-                if isinstance(member, CONTAINERS):
-                    below[id(member)] = member
-        if not below:
+def _check_structure(value: Any, content: bytes) -> None:
+    """Refuses deep nesting, and keys that the json module has turned into strings. `content` is the value's JSON. Its
+    brackets limit how many containers remain to be found, so the innermost members usually need no visit."""
+    dicts_left = content.count(b"{")
+    containers_left = dicts_left + content.count(b"[")
+    level = [value] if isinstance(value, CONTAINERS) else []
+    for depth in range(1, JSON_DEPTH_MAX + 1):
+        dicts = [one for one in level if isinstance(one, dict)]
+        try:
+            "".join(chain.from_iterable(dicts))  # the fastest check that all keys are strings
+        except TypeError:
+            key = next(key for one in dicts for key in one if not isinstance(key, str))
+            raise TypeError(
+                f"the key {key!r} within the value is not a str, and JSON has no other keys: convert it with str(), "
+                "or pass strict_values=False to Grid"
+            ) from None
+        dicts_left, containers_left = dicts_left - len(dicts), containers_left - len(level)
+        if not dicts_left and depth + containers_left <= JSON_DEPTH_MAX:
             return
-        level = list(below.values())
+        members = chain.from_iterable([one.values() if isinstance(one, dict) else one for one in level])
+        level = [one for one in members if type(one) not in SCALARS and isinstance(one, CONTAINERS)]
+        if not level:
+            return
     raise InvalidArgument(TOO_DEEP)
 
 
-def _encode_json(value: Any) -> bytes:
+def _encode_json(value: Any, strict: bool) -> bytes:
     try:
         try:
-            return _check_length(_dump_json(value).encode())
+            content = _dump_json(value).encode()
         except TypeError:  # the json module has no hook for keys
             value = _convert_numpy_keys(value)
-        return _check_length(_dump_json(value).encode())
+            content = _dump_json(value).encode()
     except RecursionError:
         raise InvalidArgument(TOO_DEEP) from None
+    # A short text cannot be nested too deeply, and searching it is faster than visiting the value.
+    if len(content) > JSON_DEPTH_MAX or CONVERTED_KEY.search(content):
+        _check_length(content)
+        if strict:
+            _check_structure(value, content)
+    return content
 
 
-def encode(value: Any) -> dict[str, Any]:
+def encode(value: Any, strict: bool = True) -> dict[str, Any]:
     """Return the field of a Value message. Raises TypeError or ValueError."""
     if isinstance(value, (bytes, bytearray, memoryview)):
         return {"data": _check_length(bytes(value))}
@@ -108,17 +123,17 @@ def encode(value: Any) -> dict[str, Any]:
         return {"integer": value}
     if not isinstance(value, CONTAINERS) and (number := from_numpy(value)) is not value:
         return encode(number)
-    return {"json": _encode_json(value)}
+    return {"json": _encode_json(value, strict)}
 
 
-def pack(value: Any, copied_bytes_max: int = COPIED_BYTES_MAX) -> wire.Packed:
+def pack(value: Any, strict: bool = True, copied_bytes_max: int = COPIED_BYTES_MAX) -> wire.Packed:
     """Return a serialized Value message. Raises as encode()."""
     if type(value) is bytes:  # pylint: disable=unidiomatic-typecheck  # fast path
         kind, content = "data", value
     elif isinstance(value, str):
         kind, content = "text", value.encode()
     else:
-        ((kind, content),) = encode(value).items()
+        ((kind, content),) = encode(value, strict).items()
         if kind not in TAGS:
             return Value(**{kind: content}).SerializeToString()  # type: ignore[no-any-return]
     head = TAGS[kind] + wire.varint(len(content))
@@ -167,19 +182,19 @@ class Codec:
     """The functions encode(), pack() and decode() of one handle, which apply its serializer if it has one. `strict` is
     the grid's option strict_values."""
 
-    def __init__(self, serializer: Serializer | None, strict: bool = False) -> None:
+    def __init__(self, serializer: Serializer | None, strict: bool = True) -> None:
         self.serializer, self.strict = serializer, strict
-        self.is_plain = serializer is None and not strict  # dump() does nothing
-        self.pack: Callable[[Any], wire.Packed] = pack
-        self.encode, self.decode = encode, decode
-        if self.is_plain:
+        self.pack: Callable[[Any], wire.Packed] = pack if strict else functools.partial(pack, strict=False)
+        self.encode: Callable[[Any], dict[str, Any]] = encode if strict else functools.partial(encode, strict=False)
+        self.decode = decode
+        if serializer is None:
             return
-        if serializer is not None and not all(callable(getattr(serializer, name, None)) for name in ("dumps", "loads")):
+        if not all(callable(getattr(serializer, name, None)) for name in ("dumps", "loads")):
             raise TypeError(
                 f"serializer={serializer!r} has no functions dumps() and loads(): pass an object that has both, such as the module pickle"
             )
-        self.encode = lambda value: encode(self.dump(value))
-        self.pack = lambda value: pack(self.dump(value))
+        self.encode = lambda value: encode(self.dump(value), strict)
+        self.pack = lambda value: pack(self.dump(value), strict)
         self.decode = lambda value: self.load(decode(value))
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -188,15 +203,12 @@ class Codec:
         return Codec, (self.serializer, self.strict)
 
     def dump(self, value: Any) -> Any:
-        """Applies the serializer and the strict checks to an argument of the function encode()."""
+        """Applies the serializer to an argument of the function encode()."""
         token = is_serializing.set(True)
         try:
-            stored = value if self.serializer is None else self.serializer.dumps(value)
+            return value if self.serializer is None else self.serializer.dumps(value)
         finally:
             is_serializing.reset(token)
-        if self.strict:
-            _check_structure(stored)
-        return stored
 
     def load(self, stored: Any) -> Any:
         """Applies the serializer to a result of the function decode()."""
@@ -210,5 +222,5 @@ class Codec:
             ) from error
 
 
-def _import_codec(module: str, strict: bool = False) -> Codec:
+def _import_codec(module: str, strict: bool = True) -> Codec:
     return Codec(importlib.import_module(module), strict)

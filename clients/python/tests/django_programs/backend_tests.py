@@ -7,6 +7,7 @@ import asyncio
 import importlib
 import os
 import sys
+import time
 import warnings
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
@@ -116,8 +117,17 @@ class OwnTests(SimpleTestCase):
             cache.set_many(items)
             self.assertEqual(cache.get_many(items), items)
 
+    def test_values_that_json_lacks(self):
+        cache.set("a", {7: {1, 2}})
+        self.assertEqual(cache.get("a"), {7: {1, 2}})
+
+    def test_unix_time_as_timeout_changes_nothing(self):
+        cache.set("a", 1)
+        self.assertRaisesRegex(ValueError, "Unix time", cache.set, "a", 2, time.time() + 60)
+        self.assertEqual(cache.get("a"), 1)
+
     def test_oversized_value_leaves_no_stale_one(self):
-        large = b"x" * (1 << 20)
+        large = b"x" * (4 << 20)
         cache.set_many({"a": 1, "b": 2})
         with self.assertLogs("mcomp", "WARNING"):
             cache.set("a", large)
