@@ -146,7 +146,7 @@ class Writes(unittest.TestCase):
         )
 
     def test_lost_writes_warn(self) -> None:
-        names = {"np": np, "copy": copy, "stored": self.grid.dict("stored", serializer=pickle)}
+        names = {"np": np, "copy": copy}
         for length, (program, advice) in itertools.product(
             (4, 100_000),
             (
@@ -154,7 +154,6 @@ class Writes(unittest.TestCase):
                 ("np.asarray(a)[::-1].sort()", "edit"),
                 ("copy.copy(a)", "array itself"),
                 ("copy.deepcopy([a])", "array itself"),
-                ("stored['key'] = [a]", "no data"),
             ),
         ):
             with self.subTest(program), warnings.catch_warnings(record=True, action="always") as caught:
@@ -163,6 +162,11 @@ class Writes(unittest.TestCase):
         self.assert_like_numpy(
             np.ones(4), "x = np.array(a); x += 1", "x = np.asarray(a)", "x = np.asarray(a); x += 1; a[:] = x"
         )
+
+    def test_serializer_refuses_a_reference(self) -> None:
+        stored = self.grid.dict("stored", serializer=pickle)
+        self.assertRaisesRegex(TypeError, "no data", stored.put, "key", [self.share(np.arange(4))])
+        self.assertFalse(stored)
 
     def test_pickle_is_no_cache_key(self) -> None:
         array = self.share(np.ones(4))

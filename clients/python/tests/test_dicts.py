@@ -192,8 +192,8 @@ class Dictionaries(unittest.TestCase):
             self.grid.jobs("one").put,
             self.grid.log("one").append,
         )
-        changed = [{key: 1} for key in (7, -1, 1.5, -1e-30, 1e30, True, False, None, http.HTTPStatus.OK)]
-        changed += [[{"a": ({None: 1},)}], [*records, {"a": [{1: 2}]}], {"x" * 600: 1, 2: 3}]
+        changed = [[{key: 1}] for key in (7, -1, 1.5, -1e-30, 1e30, True, False, None, http.HTTPStatus.OK)]
+        changed += [{7: 1}, [{"a": ({None: 1},)}], [*records, {"a": [{1: 2}]}], {"x" * 2000: 1, 2: 3}]
         for value, put in itertools.product([*changed, {1, 2}, [b"x"]], puts):
             self.assertRaises(TypeError, put, value)
         deep: list[Any] = []

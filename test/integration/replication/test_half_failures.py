@@ -165,7 +165,7 @@ class HalfFailures(unittest.TestCase):
         self.counters.wait_for_progress(self.serve_s)
         with mcomp.Grid(str(self.grid.config), timeout=self.serve_s) as client:
             for node in NODES:
-                with client.lock(node * SEGMENT_BYTES + SEGMENT_BYTES // 2):
+                with client.lock_at(node * SEGMENT_BYTES + SEGMENT_BYTES // 2):
                     pass
         self.counters.wait_for_progress(deadline - time.monotonic())
         self.note("all nodes serve")

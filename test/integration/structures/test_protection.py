@@ -31,7 +31,7 @@ RAW_CALLS = (
     lambda client, at: client.compare_and_swap(at, 0, 0),
     lambda client, at: client.multi(writes=[(at, bytes(8))]),
     lambda client, at: client.transaction().read(0, 1).read(client.size - 1, 1).add(at, 0).commit(),
-    lambda client, at: client.lock(at, timeout=PATIENCE_S).release(),
+    lambda client, at: client.lock_at(at, timeout=PATIENCE_S).release(),
 )
 
 
@@ -191,13 +191,13 @@ class DeliberateUses(ProtectionTestCase):
         self.client.region("dict/values").write(0, saved)
         self.assertEqual(self.values["kept"], 1)
         self.values["kept"] = 2
-        unprotected = self.connect(protect_structures=False)
+        unprotected = self.connect(protect_structures=False, strict_names=False)
         unprotected.write(self.region.address, saved)
         self.assertEqual(self.values["kept"], 1)
-        for where in self.region.address + 8, "dict/values+8":
+        for take, where in (unprotected.lock_at, self.region.address + 8), (unprotected.lock, "dict/values+8"):
             with self.assertRaisesRegex(mcomp.FailedPrecondition, "give the lock a name"):
-                unprotected.lock(where)
-        self.client.lock(self.client.create_region("words", 64).address(8)).release()
+                take(where)
+        self.client.lock_at(self.client.create_region("words", 64).address(8)).release()
         self.client.lock("order:8").release()
 
     def test_copy_is_plain_data(self):

@@ -11,8 +11,10 @@ import importlib
 import json
 import re
 import sys
+from collections.abc import Iterable
 from contextvars import ContextVar
-from itertools import chain
+from itertools import chain, compress
+from operator import methodcaller
 from types import ModuleType
 from typing import Any, Callable, Protocol
 
@@ -26,7 +28,6 @@ TOO_DEEP = f"the value has more than {JSON_DEPTH_MAX} levels of nesting: flatten
 # a key in the json module's output that may have been a number, a bool or None
 CONVERTED_KEY = re.compile(rb'"(?:[-0-9][-+.e0-9]*|true|false|null)":')
 CONTAINERS = (dict, list, tuple)
-SCALARS = frozenset((str, int, float, bool, type(None)))
 TAGS = {"data": b"\x0a", "text": b"\x12", "json": b"\x2a"}  # protobuf tags of a Value's length-delimited fields
 DATA_TAG, TEXT_TAG = TAGS["data"][0], TAGS["text"][0]
 COPIED_BYTES_MAX = 32768  # copying a longer value into each enclosing message costs more than a Rope
@@ -66,27 +67,41 @@ def _check_length(content: bytes) -> bytes:
     return content
 
 
+def _check_keys(keys: Iterable[Any]) -> None:
+    """Refuses keys that the json module has turned into strings."""
+    try:
+        "".join(keys)  # the fastest check that all are strings
+    except TypeError:
+        key = next(key for key in keys if not isinstance(key, str))
+        raise TypeError(
+            f"the key {key!r} within the value is not a str, and JSON has no other keys: convert it with str(), or "
+            "pass strict_values=False to Grid"
+        ) from None
+
+
+def _select(items: list[Any], kinds: type | tuple[type, ...]) -> list[Any]:
+    """Returns the items that are instances of `kinds`, without a loop in Python."""
+    present = set(map(type, items))
+    matching = {kind for kind in present if issubclass(kind, kinds)}
+    if matching == present:
+        return items
+    return list(compress(items, map(matching.__contains__, map(type, items)))) if matching else []
+
+
 def _check_structure(value: Any, content: bytes) -> None:
-    """Refuses deep nesting, and keys that the json module has turned into strings. `content` is the value's JSON. Its
-    brackets limit how many containers remain to be found, so the innermost members usually need no visit."""
+    """Refuses deep nesting and converted keys. `content` is the value's JSON. Its brackets limit how many containers
+    remain to be found, so the innermost members usually need no visit."""
     dicts_left = content.count(b"{")
     containers_left = dicts_left + content.count(b"[")
-    level = [value] if isinstance(value, CONTAINERS) else []
+    level = [value]
     for depth in range(1, JSON_DEPTH_MAX + 1):
-        dicts = [one for one in level if isinstance(one, dict)]
-        try:
-            "".join(chain.from_iterable(dicts))  # the fastest check that all keys are strings
-        except TypeError:
-            key = next(key for one in dicts for key in one if not isinstance(key, str))
-            raise TypeError(
-                f"the key {key!r} within the value is not a str, and JSON has no other keys: convert it with str(), "
-                "or pass strict_values=False to Grid"
-            ) from None
+        dicts = _select(level, dict)
+        _check_keys(list(chain.from_iterable(dicts)))
         dicts_left, containers_left = dicts_left - len(dicts), containers_left - len(level)
         if not dicts_left and depth + containers_left <= JSON_DEPTH_MAX:
             return
-        members = chain.from_iterable([one.values() if isinstance(one, dict) else one for one in level])
-        level = [one for one in members if type(one) not in SCALARS and isinstance(one, CONTAINERS)]
+        members = chain(map(methodcaller("values"), dicts), _select(level, (list, tuple)))
+        level = _select(list(chain.from_iterable(members)), CONTAINERS)
         if not level:
             return
     raise InvalidArgument(TOO_DEEP)
@@ -101,11 +116,16 @@ def _encode_json(value: Any, strict: bool) -> bytes:
             content = _dump_json(value).encode()
     except RecursionError:
         raise InvalidArgument(TOO_DEEP) from None
-    # A short text cannot be nested too deeply, and searching it is faster than visiting the value.
-    if len(content) > JSON_DEPTH_MAX or CONVERTED_KEY.search(content):
+    is_short = len(content) <= 2 * JSON_DEPTH_MAX  # and so not nested too deeply
+    if not is_short:
         _check_length(content)
-        if strict:
-            _check_structure(value, content)
+    if not strict:
+        return content
+    if content.find(b"{", 1) < 0 and (is_short or content.find(b"[", 1) < 0):  # only the value itself can have keys
+        if isinstance(value, dict):
+            _check_keys(value)
+    elif not is_short or CONVERTED_KEY.search(content):
+        _check_structure(value, content)
     return content
 
 
@@ -132,6 +152,8 @@ def pack(value: Any, strict: bool = True, copied_bytes_max: int = COPIED_BYTES_M
         kind, content = "data", value
     elif isinstance(value, str):
         kind, content = "text", value.encode()
+    elif isinstance(value, CONTAINERS):
+        kind, content = "json", _encode_json(value, strict)
     else:
         ((kind, content),) = encode(value, strict).items()
         if kind not in TAGS:
