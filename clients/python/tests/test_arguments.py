@@ -112,7 +112,7 @@ queue.get(KEY)
 queue.cancel(KEY)
 queue.take(WAIT)
 queue.failed_page(COUNT)
-grid.worker(NAME, grace=SECONDS)
+grid.worker(TEXT, grace=SECONDS)
 stopped.run(FUNCTION)
 grid.log(NAME, SIZE).append(VALUE)
 log.read(NUMBER, wait=WAIT, skip_gaps=FLAG)
@@ -122,6 +122,7 @@ grid.transaction().put(queue, VALUE, delay=SECONDS).append(log, VALUE).remove(en
 MISTAKES = """
 grid.lock(new, wait=5)
 grid.find_lock(False)
+grid.worker("").run(print)
 grid.lock(free)
 grid.election(free)
 grid.membership(free)
@@ -148,7 +149,7 @@ async def finish(result: Any) -> Any:
 
 class Arguments(unittest.TestCase):
     def setUp(self) -> None:
-        self.real = self.enterContext(real.Grid(nodes=1, segment_size="64MiB"))
+        self.real = self.enterContext(real.Grid(nodes=1, segment_size="64MiB", trusted_network=True))
         self.numbers = itertools.count()
 
     async def complaint(self, call: str, names: dict[str, Any]) -> object:
@@ -200,6 +201,19 @@ class Arguments(unittest.TestCase):
         with mcomp.Grid(self.real.config, timeout=PATIENCE_S) as grid:
             self.assertRaisesRegex(TypeError, "not a pair", grid.dict("entries").update, [{"key": "a", "value": 1}])
             self.assertFalse(grid.dict("entries"))
+
+    def test_names_are_refused_without_a_server(self) -> None:
+        self.real.kill(0)
+        with mcomp.Grid(self.real.config, timeout=PATIENCE_S) as grid:
+            for call in grid.lock, grid.watch_lock, lambda name: grid.create_region(name, 8):
+                for name in "a.-b", "dict/a":
+                    self.assertRaises(mcomp.InvalidArgument, call, name)
+            for name in "a.-b", "":
+                self.assertRaisesRegex(mcomp.InvalidArgument, "strict_names=False", grid.dict(name).get, "key")
+
+    def test_empty_name_is_reachable_on_request(self) -> None:
+        with mcomp.Grid(self.real.config, timeout=PATIENCE_S, strict_names=False) as grid:
+            self.assertEqual(grid.dict("").add("key"), 1)
 
     def test_none_keeps_the_protection(self) -> None:
         with mcomp.Grid(self.real.config, timeout=PATIENCE_S, protect_structures=None, strict_values=None) as grid:

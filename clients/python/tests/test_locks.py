@@ -283,11 +283,11 @@ class Locks(unittest.TestCase):
             self.assertTrue(lock.is_held)
 
     def test_invalid_arguments_are_rejected(self) -> None:
-        self.assertRaises(mcomp.InvalidArgument, self.grid.lock, 4)
-        self.assertRaises(mcomp.InvalidArgument, self.grid.lock, 0, lease=31)
-        self.assertRaises(mcomp.InvalidArgument, self.grid.lock, 0, name="x" * 257)
-        self.assertRaises(mcomp.OutOfRange, self.grid.lock, 2 * K)
-        self.assertRaises(mcomp.InvalidArgument, self.grid.lock, "some+4")
+        self.assertRaises(mcomp.InvalidArgument, self.grid.lock_at, 4)
+        self.assertRaises(mcomp.InvalidArgument, self.grid.lock_at, 0, lease=31)
+        self.assertRaises(mcomp.InvalidArgument, self.grid.lock_at, 0, name="x" * 257)
+        self.assertRaises(mcomp.OutOfRange, self.grid.lock_at, 2 * K)
+        self.assertRaises(mcomp.InvalidArgument, self.grid.lock, "some+08")
         self.assertRaises(mcomp.NotFound, self.grid.lock, "some+64")
         self.assertNotIn("some", [region.name for region in self.grid.regions()])
         data = self.grid.create_region("data", 8)

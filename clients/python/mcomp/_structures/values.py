@@ -6,7 +6,6 @@ value cannot stop a scan or a worker. Only an application's own serializer may f
 
 from __future__ import annotations
 
-import functools
 import importlib
 import json
 import re
@@ -206,9 +205,12 @@ class Codec:
 
     def __init__(self, serializer: Serializer | None, strict: bool = True) -> None:
         self.serializer, self.strict = serializer, strict
-        self.pack: Callable[[Any], wire.Packed] = pack if strict else functools.partial(pack, strict=False)
-        self.encode: Callable[[Any], dict[str, Any]] = encode if strict else functools.partial(encode, strict=False)
+        self.pack: Callable[[Any], wire.Packed] = pack
+        self.encode: Callable[[Any], dict[str, Any]] = encode
         self.decode = decode
+        if not strict:
+            self.pack = lambda value: pack(value, False)
+            self.encode = lambda value: encode(value, False)
         if serializer is None:
             return
         if not all(callable(getattr(serializer, name, None)) for name in ("dumps", "loads")):
