@@ -18,6 +18,7 @@
 #include "config/config.h"
 #include "config/url.h"
 #include "core/regions/format.h"
+#include "nbdkit/access.h"
 #include "nbdkit/disk.h"
 #include "nbdkit/settings.h"
 
@@ -35,6 +36,7 @@ static char *config_path; /* absolute, or a connection string; NULL: there is ne
 static struct mcomp *grid; /* this and the next two: NULL before the fork */
 static struct mcomp_region *region;
 static struct disk *disk;
+static bool verifies_tls_clients;
 
 /* ---- the command line ---- */
 
@@ -69,6 +71,7 @@ static int plugin_config_complete(void)
         nbdkit_error("%s", err.text);
         return -1;
     }
+    verifies_tls_clients = access_verifies_tls_clients();
     if (!settings.has_timeout)
         settings.timeout_ms = TIMEOUT_MS_DEFAULT;
     const char *usual = config_default_path();
@@ -197,6 +200,20 @@ static void plugin_unload(void)
 
 /* ---- a client connects ---- */
 
+/** Returns true if the client may use the disk. Logs a refusal. */
+static bool admit_client(void)
+{
+    struct sockaddr_storage peer = {0};
+    if (settings.trusted_network || (verifies_tls_clients && nbdkit_is_tls() == 1))
+        return true;
+    /* With nbdkit -s, the client may be on a pipe. */
+    if (nbdkit_peer_name((struct sockaddr *)&peer, &(socklen_t){sizeof peer}) == 0 ? access_is_local(&peer) : errno == ENOTSOCK)
+        return true;
+    nbdkit_error("refused a client on another machine: authenticate clients with --tls=require and --tls-verify-peer or --tls-psk, "
+                 "or add trusted_network=true if everyone who can reach this port may use the disk");
+    return false;
+}
+
 /** Returns true if the grid has a region directory, even a damaged one. Sets *slots if it is valid. */
 static bool has_directory(uint32_t *slots)
 {
@@ -213,45 +230,46 @@ static bool has_directory(uint32_t *slots)
 }
 
 /** Give the bytes up to `end` a name, so that no region or lock is placed where the disk is zero. If a region has some of them already, or if there is no
- *  room for names, nothing needs to be done. */
-static void name_bytes(uint64_t end)
+ *  room for names or no right to create them, nothing needs to be done. Returns false after logging any other failure. */
+static bool name_bytes(uint64_t end)
 {
-    static atomic_bool told;
+    static atomic_bool was_named;
     const struct mcomp_region_options in_place = {.in_place = 1, .at = settings.offset};
     struct mcomp_error error;
     char name[MCOMP_REGION_NAME_BYTES];
     snprintf(name, sizeof name, "disk-%" PRIx64, settings.offset);
     enum mcomp_status status = mcomp_region_create(grid, name, end - settings.offset, &in_place, NULL, GREETING_MS, &error);
-    if (status != MCOMP_OK && status != MCOMP_ALREADY_EXISTS && status != MCOMP_FAILED_PRECONDITION && !atomic_exchange(&told, true))
-        nbdkit_error("new regions and locks may be placed in this disk, where it is zero, because its bytes could not get a name: %s", error.text);
+    if (status == MCOMP_OK || status == MCOMP_ALREADY_EXISTS || status == MCOMP_FAILED_PRECONDITION || status == MCOMP_PERMISSION_DENIED)
+        atomic_store(&was_named, true);
+    if (atomic_load(&was_named))
+        return true;
+    nbdkit_error("refused a client, because new regions and locks could be placed in this disk until its bytes are reserved: %s", error.text);
+    return false;
 }
 
 /** Regions and locks must not get bytes of a disk that was chosen by its address. It may even take the bytes where their names would be. Nodes let none be put
- *  there from then on; if there are some, the user is told. */
-static void keep_names_out(void)
+ *  there from then on. Returns false after logging why the disk must not be written. */
+static bool keep_names_out(void)
 {
-    static atomic_bool told;
     uint32_t slots = region_default_slots(mcomp_segment_size(grid));
     uint64_t end = settings.offset + settings.size;
     if (end + region_directory_bytes(slots) > mcomp_size(grid))
         grid_set_end_usage(grid, END_USE_OWN);
     bool exists = end + region_directory_bytes(REGION_SLOTS_MAX) > mcomp_size(grid) && has_directory(&slots);
     uint64_t directory = mcomp_size(grid) - region_directory_bytes(slots);
-    if (end > directory) {
-        if (!exists)
-            return;
-        if (!atomic_exchange(&told, true))
-            nbdkit_error("this disk covers the names of the grid's regions and locks: writing to it destroys them. To use both, make the disk a region");
-    }
-    if (settings.offset < directory)
-        name_bytes(end < directory ? end : directory);
+    if (end <= directory)
+        return name_bytes(end);
+    if (exists)
+        nbdkit_error("refused a client, because this disk covers the names of the grid's regions and locks, and writing would destroy them: "
+                     "make the disk a region, end it at address %" PRIu64 " with size=, or serve it read-only with -r", directory);
+    return !exists;
 }
 
 static void *plugin_open(int readonly)
 {
     struct mcomp_error error;
-    if (!readonly && !settings.has_region)
-        keep_names_out();
+    if (!admit_client() || (!readonly && !settings.has_region && !keep_names_out()))
+        return NULL;
     enum mcomp_status status = disk_greet(disk, settings.offset, settings.size, &error);
     if (status == MCOMP_OK && region_check_part(region, 0, 1, GREETING_MS, &error) == MCOMP_NOT_FOUND)
         status = MCOMP_NOT_FOUND;
@@ -372,7 +390,8 @@ static int plugin_flush(void *handle, uint32_t flags)
     "offset=ADDRESS    where in the grid the disk begins; default 0\n"                                   \
     "size=BYTES        how long it is; default: to the end of the grid\n"                                \
     "timeout=TIME      how long a node may leave a request unanswered before it fails;\n"                \
-    "                  default 2min, 0: no limit"
+    "                  default 2min, 0: no limit\n"                                                      \
+    "trusted_network=true  serve other machines without authentication"
 
 static struct nbdkit_plugin plugin = {
     .name = "mcomp",

@@ -47,6 +47,14 @@ static enum mcomp_status take_timeout(struct settings *settings, const char *val
     return MCOMP_OK;
 }
 
+static enum mcomp_status take_trusted_network(struct settings *settings, const char *value, struct err *err)
+{
+    settings->trusted_network = strcmp(value, "true") == 0;
+    if (settings->trusted_network || strcmp(value, "false") == 0)
+        return MCOMP_OK;
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "\"%s\" is neither true nor false", value);
+}
+
 static const struct setting {
     const char *key;
     enum mcomp_status (*take)(struct settings *settings, const char *value, struct err *err);
@@ -56,6 +64,7 @@ static const struct setting {
     {"size", take_size, offsetof(struct settings, has_size)},
     {"region", take_region, offsetof(struct settings, has_region)},
     {"timeout", take_timeout, offsetof(struct settings, has_timeout)},
+    {"trusted_network", take_trusted_network, offsetof(struct settings, has_trusted_network)},
 };
 
 enum mcomp_status settings_take(struct settings *settings, const char *key, const char *value, struct err *err)
@@ -70,7 +79,7 @@ enum mcomp_status settings_take(struct settings *settings, const char *key, cons
         enum mcomp_status status = table[i].take(settings, value, err);
         return status == MCOMP_OK ? status : err_wrap(err, status, "%s", key);
     }
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "there is no setting \"%s\"; there are config, region, offset, size and timeout", key);
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "there is no setting \"%s\"; there are config, region, offset, size, timeout and trusted_network", key);
 }
 
 enum mcomp_status settings_check(const struct settings *settings, struct err *err)

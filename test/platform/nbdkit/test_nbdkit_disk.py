@@ -13,7 +13,7 @@ from lib import case
 from lib.grid import Grid
 from lib.nbd import (DISCONNECT, FAST_ZERO, FLUSH, FUA, MULTI_CONN, PLUGIN, READ_ONLY, TRIM, WITH_FAST_ZERO, WITH_FUA, WRITE, WRITE_ZEROES,
                  Disk, Nbdkit, missing, plain_environment)
-from lib.snapshots import directory, files
+from lib.snapshots import directory, files, take
 from lib.replicated import ReplicatedGrid
 from lib.stalls import Late, with_timeout_option
 from lib.waiting import PATIENCE, PATIENCE_S, wait_until
@@ -97,8 +97,11 @@ class Plugin(Checks):
                 self.assertIn(b"disk-0 ", grid.mcomp("region", "list").stdout)
                 disk.write(0, b"disk")
                 self.assertEqual(disk.read(0, 4), b"disk")
-            with serve(grid) as nbdkit, Disk(nbdkit):
-                wait_until(lambda: "covers the names" in nbdkit.log())
+            with serve(grid) as nbdkit:
+                self.assertRaises(ConnectionError, Disk, nbdkit)
+                self.assertIn("covers the names", nbdkit.log())
+            with serve(grid, "-r") as nbdkit, Disk(nbdkit) as disk:
+                self.assertEqual(disk.read(0, 4), b"disk")
             grid.mcomp("lock", "second", "--", "true")
         with Grid(segment_size=K) as grid:
             with serve(grid) as nbdkit, Disk(nbdkit) as disk:
@@ -113,6 +116,12 @@ class Plugin(Checks):
             self.assertEqual(grid.mcomp("read", 0, "all").stdout, before)
             grid.mcomp("region", "create", "third", 64, "--over-disk")
             grid.mcomp("lock", "fourth", "--", "true")
+
+    def test_a_disk_is_not_written_before_its_bytes_are_reserved(self):
+        with Grid(nodes=2, segment_size=K) as grid, serve(grid, f"size={K}") as nbdkit:
+            grid.kill(1)
+            self.assertRaises(ConnectionError, Disk, nbdkit)
+            self.assertIn("until its bytes are reserved", nbdkit.log())
 
     def test_region_is_a_disk(self):
         with three_nodes() as grid:
@@ -138,10 +147,10 @@ class Plugin(Checks):
             older = os.path.join(directory(grid), files(directory(grid))[0][0])
             grid.mcomp("region", "drop", "prices")
             grid.mcomp("region", "create", "image", PIECE)
-            for words in (["region=image"], ["offset=0", f"size={PIECE}"], ["offset=4096", "size=4096"], ["offset=0"]):
+            for words in (["region=image"], ["offset=0", f"size={PIECE}"], ["offset=4096", "size=4096"], [f"size={K // 2}"]):
                 with self.subTest(words), serve(grid, *words) as nbdkit, Disk(nbdkit) as disk:
                     disk.write(0, b"disk")
-                    grid.mcomp("snapshot", "now")
+                    newer = take(grid)["take_snapshot"]["file"]
                     grid.mcomp("snapshot", "restore", "--yes", older)
                     for _ in range(2):
                         self.fails(errno.EIO, disk.write, 0, b"disk")
@@ -149,7 +158,7 @@ class Plugin(Checks):
                         self.fails(errno.EIO, disk.read, 0, 4)
                     self.assertRegex(nbdkit.log(), "(region image was dropped|region prices has some of these bytes now).*restart nbdkit")
                     self.assertEqual(grid.mcomp("read", "prices", 8, "--raw").stdout, b"1000EURO")
-                    grid.mcomp("snapshot", "restore", "newest", "--yes")
+                    grid.mcomp("snapshot", "restore", newer, "--yes")
                     self.assertEqual(disk.read(0, 4), b"disk")
                     disk.write(0, bytes(4))
 
@@ -194,7 +203,8 @@ class Plugin(Checks):
                                 (("offset=1", "offset=2"), "offset: it is there twice"),
                                 (("timeout=5",), 'timeout: "5" is not a time'),
                                 (("timeout=50000h",), "longer than 49 days"),
-                                (("sise=5",), 'no setting "sise"; there are config, region, offset, size and timeout'),
+                                (("sise=5",), 'no setting "sise"; there are config, region, offset, size, timeout and trusted_network'),
+                                (("trusted_network=yes",), "neither true nor false"),
                                 (("region=x", "size=1MiB"), "size: region= says where the disk is, and how long"),
                                 (("region=7\tup",), "region: "),
                                 (("config=other.cfg",), "one nbdkit serves one grid")):
@@ -212,7 +222,7 @@ class Plugin(Checks):
         with open(os.path.join(TOP, "docs", "use", "disk.md"), encoding="utf-8") as file:
             page = file.read()
         settings = re.findall(r"^(\w+)=", told, re.M)
-        self.assertEqual(settings, ["config", "region", "offset", "size", "timeout"])
+        self.assertEqual(settings, ["config", "region", "offset", "size", "timeout", "trusted_network"])
         self.assertEqual(settings, re.findall(r"^\.It Cm (\w+) Ns = ", manual, re.M))
         self.assertEqual(settings, re.findall(r"^\| `(\w+)=", page, re.M))
 
