@@ -22,6 +22,7 @@
 
 struct serve_settings {
     const char *file, *listen, *write_config;
+    bool is_public;
 };
 
 static const struct serve_settings serve_defaults = {.listen = "127.0.0.1:7300"};
@@ -30,7 +31,10 @@ static const struct arg_spec serve_options[] = {
     {.name = "listen", .letter = 'l', .kind = ARG_TEXT, .value = "HOST:PORT", .offset = offsetof(struct serve_settings, listen),
      .help = "address of node 0; the other nodes use the ports\n"
              "after it; default 127.0.0.1:7300. With a folder as\n"
-             "HOST, only you can connect"},
+             "HOST, the ports are Unix sockets in it"},
+    {.name = "public", .kind = ARG_FLAG, .offset = offsetof(struct serve_settings, is_public),
+     .help = "serve everyone who can reach the ports; by default,\n"
+             "only your own programs on this machine"},
     {.name = "write-config", .letter = 'w', .kind = ARG_FILE, .value = "PATH", .offset = offsetof(struct serve_settings, write_config),
      .help = "write an mcomp.cfg for clients to this file, or - for\n"
              "standard output, once all ports are open"},
@@ -115,7 +119,7 @@ static enum cli_exit serve_until_stopped(const struct cli *cli, const struct ser
                                          struct serve *serve, struct interrupt *interrupt)
 {
     struct err err;
-    if (serve_start(serve, &err) != MCOMP_OK)
+    if (serve_start(serve, settings->is_public, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
     if (settings->write_config && write_config(settings->write_config, serve_config_text(serve), &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
@@ -152,6 +156,8 @@ static enum cli_exit run_serve(const struct cli *cli, const void *opaque)
     struct err err;
     if (endpoint_parse_served(&first, settings.listen, &err) != MCOMP_OK)
         return cli_quit(cli, CLI_USAGE, "--listen: %s", err.text);
+    if (settings.is_public && first.host[0] == '/')
+        return cli_quit(cli, CLI_USAGE, "--public needs a network address: sockets in a folder are always private");
     enum cli_exit code = snapshot_argument_open(cli, settings.file, &argument);
     if (code != CLI_DONE)
         return code;

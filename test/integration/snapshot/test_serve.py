@@ -6,6 +6,7 @@ import os
 import random
 import shutil
 import signal
+import socket
 import stat
 import subprocess
 import tempfile
@@ -16,7 +17,7 @@ from lib.grid import Grid, neighbours, program
 from lib.python_client import mcomp
 from lib.snapshots import directory, take
 from lib.waiting import PATIENCE_S, wait_for_end
-from lib.wire import Connection
+from lib.wire import Connection, request
 
 K = 1 << 20
 NODES = 3
@@ -81,6 +82,32 @@ class Serve(unittest.TestCase):
         self.assertEqual(self.mcomp("read", BORDER, 8).stdout, self.image[BORDER:BORDER + 8])
         self.end(process)
         self.assertEqual(os.listdir(folder), [])
+
+    def is_refused(self, host, user):
+        """Says Hello through a socket that belongs to `user`."""
+        os.seteuid(user)
+        try:
+            connection = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
+        finally:
+            os.seteuid(0)
+        with connection:
+            connection.settimeout(PATIENCE_S)
+            connection.connect((host, self.ports[0].number))
+            connection.sendall(request("hello", 1, 0, protocol_version=1))
+            return b"--public" in connection.recv(4096)
+
+    @unittest.skipIf(os.geteuid() != 0, "needs root, to act as a second user")
+    def test_other_users_need_the_option_public(self):
+        hosts = [("127.0.0.1", "127.0.0.1")]
+        if os.path.exists("/proc/net/if_inet6"):
+            hosts += [("[::1]", "::1"), ("127.0.0.1", "::ffff:127.0.0.1")]
+        for listen, host in hosts:
+            self.listen = f"{listen}:{self.ports[0].number}"
+            for options in (), ("--public",):
+                process = self.serve(*options)
+                self.assertIn("read-only", process.stdout.readline())
+                self.assertEqual([self.is_refused(host, user) for user in (0, 65534)], [False, not options], host)
+                self.end(process)
 
     def end(self, process, number=signal.SIGTERM):
         process.send_signal(number)

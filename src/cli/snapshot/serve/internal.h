@@ -56,6 +56,7 @@ struct serve {
     struct serve_thread *thread; /* owned, threads */
     struct serve_node *node;     /* owned; one for each node */
     unsigned threads;
+    bool checks_user; /* Refuse clients of other users and machines. */
 };
 
 /* ---- conn.c ---- */

@@ -190,8 +190,9 @@ static enum mcomp_status start_threads(struct serve *serve, struct err *err)
     return sys_errno ? err_thread(err, sys_errno, "cannot start a thread") : MCOMP_OK;
 }
 
-enum mcomp_status serve_start(struct serve *serve, struct err *err)
+enum mcomp_status serve_start(struct serve *serve, bool is_public, struct err *err)
 {
+    serve->checks_user = !is_public && serve->config.node[0].address.host[0] != '/'; /* Unix sockets have mode 0600. */
     daemon_need_descriptors(config_node_count(&serve->config) * 2 + SERVE_CONNECTIONS_MAX + DESCRIPTORS_BESIDES,
                             "the limit of open files is low: some clients may be refused; raise it (ulimit -n)");
     for (uint32_t i = 0; i < config_node_count(&serve->config); i++) {

@@ -34,8 +34,9 @@ const struct config *serve_config(const struct serve *serve);
 const char *serve_config_text(const struct serve *serve);
 const Mcomp__Snapshot__V1__Header *serve_header(const struct serve *serve);
 
-/** Serve from now on, on threads that take no signals. At most once. Errors: those of pthread_create(3); RESOURCE_EXHAUSTED. */
-MUST_CHECK enum mcomp_status serve_start(struct serve *serve, struct err *err);
+/** Serve from now on, on threads that take no signals. At most once. Unless `is_public` is set, only this user's clients on this machine are served.
+ *  Errors: those of pthread_create(3); RESOURCE_EXHAUSTED. */
+MUST_CHECK enum mcomp_status serve_start(struct serve *serve, bool is_public, struct err *err);
 
 /** Close all connections at once, end the threads, close the file. counts may be NULL. NULL is allowed. */
 void serve_close(struct serve *serve, struct serve_counts *counts);
