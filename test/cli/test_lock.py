@@ -31,10 +31,19 @@ class LockTestCase(unittest.TestCase):
 
 
 class Names(LockTestCase):
-    def test_warns_of_the_name_of_a_structure(self) -> None:
-        for name, is_reserved in ("jobs/nightly", True), ("dict-1/a", True), ("cron/nightly", False):
+    def test_the_name_of_a_structure_is_refused(self) -> None:
+        for name, code in ("jobs/nightly", 2), ("dict-1/a", 2), ("cron/nightly", 0):
             result = self.lock(name, "--", "true")
-            self.assertEqual((result.returncode, "warning" in result.stderr), (0, is_reserved), result.stderr)
+            self.assertEqual((result.returncode, "is reserved" in result.stderr), (code, bool(code)), result.stderr)
+
+    def test_a_number_is_refused(self) -> None:
+        self.grid.mcomp("write", 4096, "--text", "12345678")
+        for number in "4096", "0x1000", "4KiB", "0", "7":
+            result = self.lock(number, "--", "echo", "ran")
+            self.assertEqual((result.returncode, result.stdout, "--at" in result.stderr), (2, "", True), number)
+        self.assertEqual(self.grid.mcomp("read", 4096, 8).stdout, b"12345678")
+        for places in (), ("name", "--at", "4096"):
+            self.assertEqual(self.lock(*places, "--", "true").returncode, 2)
 
 
 class Lock(LockTestCase):
@@ -69,6 +78,11 @@ class Lock(LockTestCase):
         first.communicate()
         self.assertEqual(second.communicate()[0], b"second\n")
         self.assertEqual((self.state("one")["total"], self.grid.mcomp("lock", "list", "one").stdout), (0, b"free\n"))
+
+    def test_lock_at_an_address(self) -> None:
+        self.hold("--at=0x200")
+        self.assertEqual([self.state(place)["total"] for place in ("512", "--at=512", "520")], [1, 1, 0])
+        self.assertEqual(self.lock("--at", "512", "--wait", "0", "--", "true").returncode, 4)
 
     def test_shared_lock(self) -> None:
         for name in ("a", "b"):
@@ -107,12 +121,12 @@ class Lock(LockTestCase):
         script = 'mcomp txn "$MCOMP_FENCE, add 0x8000 1" && mcomp write "$1" --hex 0000000000000000 && mcomp txn "$MCOMP_FENCE, add 0x8000 1"'
         mcomp = f'mcomp() {{ {program("mcomp")} -c {self.grid.config} "$@"; }}; '
         for options in ((), ("--shared",)):
-            self.assertEqual(self.lock("64", *options, "--", "sh", "-c", mcomp + script, "sh", "64").returncode, 3)
+            self.assertEqual(self.lock("--at=64", *options, "--", "sh", "-c", mcomp + script, "sh", "64").returncode, 3)
 
     def test_a_command_whose_lock_is_lost_is_stopped(self) -> None:
-        holder = self.hold("128", "--lease", "1s")
+        holder = self.hold("--at=128", "--lease", "1s")
         self.grid.mcomp("write", 128, "--hex", "00" * 8)
-        self.grid.mcomp("lock", "128", "--", "true")  # makes the node notice that the lock word was overwritten
+        self.grid.mcomp("lock", "--at=128", "--", "true")  # makes the node notice that the lock word was overwritten
         self.assertEqual(holder.wait(), 1)
 
 
@@ -223,19 +237,19 @@ class Termination(LockTestCase):
         with open(self.grid.config, encoding="utf-8") as old, open(config, "w", encoding="utf-8") as new:
             new.write(old.read().replace(f":{self.grid.port()}", f":{cable.number}"))
         process = start(
-            "lock", "256", "--", "sh", "-c", "echo running; read line", config=config, stdin=subprocess.PIPE
+            "lock", "--at=256", "--", "sh", "-c", "echo running; read line", config=config, stdin=subprocess.PIPE
         )
         assert process.stdout
         self.assertEqual(process.stdout.readline(), b"running\n")
         cable.cut()
-        self.assertEqual(self.lock("256", "--wait", "2s", "--", "true").returncode, 4)
+        self.assertEqual(self.lock("--at=256", "--wait", "2s", "--", "true").returncode, 4)
         process.communicate()
         self.assertEqual(process.returncode, 1, "the exit status of read")
 
     def test_command_that_ignores_sigterm_is_killed_when_the_lock_is_lost(self) -> None:
-        process, pids = self.start_with_child("192", "trap '' TERM", "--lease", "1s")
+        process, pids = self.start_with_child("--at=192", "trap '' TERM", "--lease", "1s")
         self.grid.mcomp("write", 192, "--hex", "00" * 8)
-        self.grid.mcomp("lock", "192", "--", "true")  # makes the node notice that the lock word was overwritten
+        self.grid.mcomp("lock", "--at=192", "--", "true")  # makes the node notice that the lock word was overwritten
         self.assertEqual(process.wait(), 1)
         self.assert_exited(pids)
 

@@ -94,7 +94,7 @@ class Terminals(unittest.TestCase):
             ("dict", "get", HOSTILE, "k"),
             ("load", "0", HOSTILE),
             ("snapshot", "verify", HOSTILE),
-            ("lock", "8", "--", HOSTILE),
+            ("lock", "--at=8", "--", HOSTILE),
         ):
             self.assertIn("]0;title", self.terminal_output(*command))
 

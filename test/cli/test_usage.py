@@ -122,7 +122,7 @@ class WrongUsage(Folder):
     def test_missing_superfluous_and_wrong_operands(self):
         self.refused("read", text="ADDR is missing")
         self.refused("read", "0", text="LEN is missing")
-        self.refused("lock", "list", text="or an address")
+        self.refused("lock", "list", text="the name of the lock or --at")
         self.refused("read", "0", "1", "2", text='unexpected argument "2"')
         self.refused("read", "0ze", "1", text='ADDR: "0ze" is not a size')
         self.refused("read", "ze_ro+1ne", "1", text='ADDR: "1ne" is not a size')

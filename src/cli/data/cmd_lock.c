@@ -29,16 +29,22 @@
 #define NAME_BYTES 96u
 
 struct lock_settings {
-    struct arg_place location;
+    struct arg_place location; /* Its address is NOT_GIVEN if the operand is missing. */
+    uint64_t at;
     bool shared;
     uint64_t wait_ns;
     uint64_t lease_ns;
     const char *name;
 };
 
-static const struct lock_settings defaults = {.wait_ns = NOT_GIVEN};
+static const struct lock_settings defaults = {.location.address = NOT_GIVEN, .at = NOT_GIVEN, .wait_ns = NOT_GIVEN};
 
 static const struct arg_spec options[] = {
+    {.name = "at",
+     .kind = ARG_BYTES,
+     .value = "ADDR",
+     .offset = offsetof(struct lock_settings, at),
+     .help = "instead of PLACE: use the 8 bytes at this address as\nthe lock, which overwrites them"},
     {.name = "shared",
      .letter = 's',
      .kind = ARG_FLAG,
@@ -65,9 +71,10 @@ static const struct arg_spec options[] = {
 static const struct arg_spec operands[] = {
     {.name = "PLACE",
      .kind = ARG_LOCK,
+     .optional = true,
      .words = "list",
      .offset = offsetof(struct lock_settings, location),
-     .help = "name of the lock; or NAME+OFFSET of a region, or an\naddress"},
+     .help = "name of the lock, or NAME+OFFSET of a region"},
 };
 
 struct lock_runner {
@@ -257,12 +264,31 @@ static enum cli_exit acquire_by_name(struct lock_runner *runner, struct mcomp *g
     return code;
 }
 
+static enum cli_exit check_place(const struct cli *cli, const struct lock_settings *settings)
+{
+    const char *name = settings->location.region;
+    const uint64_t number = settings->location.address;
+    if ((number == NOT_GIVEN) == (settings->at == NOT_GIVEN))
+        return cli_quit(cli, CLI_USAGE, "give either the name of the lock or --at ADDR");
+    if (!name && number != NOT_GIVEN)
+        return cli_quit(cli, CLI_USAGE,
+                        "a number is not the name of a lock: add a prefix, as in order:%" PRIu64
+                        ", or use --at %" PRIu64 " to overwrite the 8 bytes at that address",
+                        number, number);
+    if (name && name_has_prefix(name) && !strchr(name, '+'))
+        return cli_quit(cli, CLI_USAGE,
+                        "the name %s is reserved for a dictionary, queue or log: begin the lock's name differently",
+                        name);
+    return CLI_DONE;
+}
+
 static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *opaque)
 {
     struct lock_runner runner = {.cli = cli, .settings = opaque};
-    uint64_t address = runner.settings->location.address;
     struct mcomp_error error;
     int exit_code;
+    if (check_place(cli, runner.settings) != CLI_DONE)
+        return CLI_USAGE;
     if (!cli->line || !cli->line[0])
         return cli_quit(cli, CLI_USAGE, "no command given: add it after --, as in 'mcomp lock NAME -- COMMAND'");
     (void)gethostname(runner.name, sizeof runner.name - 24);
@@ -271,11 +297,6 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     if (!overwrite_check_lock(cli, runner.settings->location.region))
         return CLI_FAILED;
     const char *name = runner.settings->location.region;
-    if (name && name_has_prefix(name) && !strchr(name, '+'))
-        cli_message(
-            cli,
-            "warning: the lock %s keeps a dictionary, queue or log from getting this name, even after its release: begin the name differently",
-            name);
     if (!guard_fork_worker(&runner.guard, &exit_code))
         return (enum cli_exit)exit_code;
     /* The wait for the lock may be unlimited, but a grid that is down must be reported. */
@@ -283,7 +304,7 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
         return cli_fail(cli, &error, false);
     if (mcomp_queue_open(grid, &runner.queue, &error) != MCOMP_OK)
         return cli_fail(cli, &error, false);
-    enum cli_exit code = acquire_by_name(&runner, grid, address);
+    enum cli_exit code = acquire_by_name(&runner, grid, name ? runner.settings->location.address : runner.settings->at);
     if (runner.held)
         code = run_locked(&runner, cli->line);
     mcomp_queue_close(runner.queue); /* This releases the lock. */

@@ -12,12 +12,24 @@
 #define HOLDERS_MAX 1000u /* Maximum number of holders that a node reports. */
 
 struct list_settings {
-    struct arg_place location;
+    struct arg_place location; /* Its address is ARG_NOT_GIVEN if the operand is missing. */
+    uint64_t at;
+};
+
+static const struct list_settings defaults = {.location.address = ARG_NOT_GIVEN, .at = ARG_NOT_GIVEN};
+
+static const struct arg_spec options[] = {
+    {.name = "at",
+     .kind = ARG_BYTES,
+     .value = "ADDR",
+     .offset = offsetof(struct list_settings, at),
+     .help = "instead of PLACE: the lock at this address"},
 };
 
 static const struct arg_spec operands[] = {
     {.name = "PLACE",
      .kind = ARG_LOCK,
+     .optional = true,
      .offset = offsetof(struct list_settings, location),
      .help = "name of the lock; or NAME+OFFSET of a region, or an\naddress"},
 };
@@ -76,7 +88,11 @@ static json_t *state_json(uint64_t address, const struct mcomp_lock_state *state
 static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *opaque)
 {
     static struct mcomp_lock_holder holders[HOLDERS_MAX];
-    struct arg_place at = ((const struct list_settings *)opaque)->location;
+    const struct list_settings *settings = opaque;
+    if ((settings->location.address == ARG_NOT_GIVEN) == (settings->at == ARG_NOT_GIVEN))
+        return cli_quit(cli, CLI_USAGE, "give either the name of the lock or --at ADDR");
+    struct arg_place at =
+        settings->at == ARG_NOT_GIVEN ? settings->location : (struct arg_place){.address = settings->at};
     struct mcomp_lock_state state;
     struct mcomp_error error;
     struct lock_holders found = {&state, holders, HOLDERS_MAX, 0};
@@ -102,7 +118,9 @@ const struct command command_lock_list = {
     .description = "Show who holds the lock PLACE, the longest first, and how many wait for it.",
     .examples = "  mcomp lock list backup\n"
                 "  mcomp --json lock list backup | jq -r '.holders[].name'",
+    .options = ARG_TABLE(options),
     .operands = ARG_TABLE(operands),
+    .defaults = &defaults,
     .settings_bytes = sizeof(struct list_settings),
     .run_on_grid = run,
     .sessions = 1,

@@ -43,7 +43,7 @@ class LockCommand:
                 "--lease",
                 "30s",
                 *options,
-                str(location),
+                location if isinstance(location, str) else f"--at={location}",
                 "--",
                 "sh",
                 "-c",

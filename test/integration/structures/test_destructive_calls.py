@@ -55,7 +55,7 @@ class DestructiveCalls(unittest.TestCase):
     def expand(self, command: str, name: str, by_name: bool) -> list[str]:
         region = self.client.region(name)
         address, magic = region.address(), int.from_bytes(region.read(0, 8), "little")
-        at, word = (name, f"{name}+0") if by_name else (address, address)
+        at, word = (name, f"{name}+0") if by_name else (address, f"--at={address}")
         return shlex.split(command.format(at=at, word=word, address=address, magic=magic, junk=self.grid.path("junk")))
 
     def read_header(self, name: str) -> bytes:
