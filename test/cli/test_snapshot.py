@@ -517,6 +517,15 @@ class Moments(unittest.TestCase):
         self.assertEqual(done.returncode, 0)
         self.assertRegex(done.stderr, r"warning: this is the data of 2001-09-09 01:46:40.000 UTC, 30[.0]* s older than the requested time")
 
+    def test_a_moment_that_the_journals_of_several_nodes_lack_is_refused(self):
+        header = {"grid": "demo", "nodes": 2, "segment_size": K, "page_bytes": PAGE, "chunk_bytes": 256 << 10, "cut_utc_ns": 10 ** 18}
+        answers = [lambda _, end=end: {"pull": {"header": header, "next_offset": end, "complete": True}} for end in (K, 2 * K)]
+        with Actors(*answers) as actors:
+            self.assertEqual(run("snapshot", "read", "@1000000002", 0, 4, config=actors.config).stdout, "\0" * 4)
+            done = run("snapshot", "read", "@1000000030", 0, 4, config=actors.config)
+        self.assertEqual((done.returncode, done.stdout), (1, ""))
+        self.assertIn(f"use the last moment before it with @{10 ** 18} ", done.stderr)
+
     def test_a_late_year_is_not_taken_for_an_early_one(self):
         with Actors(None) as actors:
             self.assertIn("still to come", run("snapshot", "show", "@2560-01-01T00:00Z", "--timeout", "1s", config=actors.config).stderr)

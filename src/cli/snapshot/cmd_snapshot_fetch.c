@@ -70,16 +70,19 @@ static enum mcomp_status copy_bytes(int from, int to, const char *name, struct i
 
 /** A snapshot has every user's data, so it must not inherit the mode of a file that is open to all. Access for only a
  *  group is deliberate, and stays. */
-static void restrict_access(const struct cli *cli, const struct output_file *file)
+static enum mcomp_status restrict_access(const struct cli *cli, const struct output_file *file, struct err *err)
 {
     struct stat st;
     if (file->direct || stat(file->path, &st) != 0 || !(st.st_mode & S_IRWXO))
-        return;
+        return MCOMP_OK;
     /* The old file changes too, since the data may have to be copied into it. */
-    if (fchmod(file->fd, 0600) == 0 && chmod(file->path, 0600) == 0)
-        cli_message(cli, "%s was open to all users, and now has mode 600", file->path);
-    else
-        cli_message(cli, "warning: %s is open to all users: its owner should run 'chmod 600' on it", file->path);
+    if (fchmod(file->fd, 0600) != 0 || chmod(file->path, 0600) != 0)
+        return err_set(err, MCOMP_PERMISSION_DENIED,
+                       "%s is open to all users, so nothing was written: have its owner run 'chmod o=' on it, or name "
+                       "another file",
+                       file->path);
+    cli_message(cli, "%s was open to all users, and now has mode 600", file->path);
+    return MCOMP_OK;
 }
 
 /** Copies the fetched snapshot to `path`. Errors: those of copy_bytes() and of creating the file. */
@@ -90,8 +93,9 @@ static enum mcomp_status write_copy(const struct cli *cli, const struct snapshot
     enum mcomp_status status = output_file_open(&file, path, bytes, 0600, err);
     if (status != MCOMP_OK)
         return status;
-    restrict_access(cli, &file);
-    status = copy_bytes(argument->fd, file.fd, strcmp(path, "-") == 0 ? "standard output" : path, interrupt, err);
+    status = restrict_access(cli, &file, err);
+    if (status == MCOMP_OK)
+        status = copy_bytes(argument->fd, file.fd, strcmp(path, "-") == 0 ? "standard output" : path, interrupt, err);
     if (status == MCOMP_OK)
         status = output_file_sync(&file, err);
     if (status == MCOMP_OK)
@@ -144,12 +148,19 @@ static enum cli_exit save_snapshot(const struct cli *cli, const struct snapshot_
 static bool check_writable(const struct cli *cli, const char *file)
 {
     char directory[PATH_MAX];
-    struct stat st;
+    struct stat st, entry;
     struct err err;
     const char *slash = strrchr(file, '/');
     bool exists = stat(file, &st) == 0;
-    if (exists && S_ISREG(st.st_mode) && st.st_size > 0 && !strchr(slash ? slash : file, '.'))
-        cli_message(cli, "warning: this replaces the file %s: to keep each backup, name an existing directory", file);
+    /* Without an extension, the name may be that of a directory for backups that was never created. */
+    if (strcmp(file, "-") != 0 && lstat(file, &entry) == 0 && S_ISREG(entry.st_mode) && entry.st_size > 0 &&
+        !strchr(slash ? slash : file, '.')) {
+        cli_message(cli,
+                    "%s is a file, and was not replaced: to keep each backup, name an existing directory; to replace "
+                    "one file, give it an extension such as .mcsnap",
+                    file);
+        return false;
+    }
     if (strcmp(file, "-") == 0 || (exists && !S_ISDIR(st.st_mode)))
         return true;
     if (exists)

@@ -17,6 +17,7 @@
 #include "cli/snapshot/restore_part.h"
 #include "cli/snapshot/snapshot.h"
 #include "cli/snapshot/snapshot_argument.h"
+#include "mcomp_dict.h"
 #include "mcomp_look.h"
 #include "restore/restore.h"
 
@@ -193,13 +194,6 @@ static enum cli_exit fail_unchanged(const struct cli *cli, struct mcomp_error *e
     return cli_fail(cli, error, false);
 }
 
-/** Refuses a time that the journals lack. The last moment before it may be arbitrarily old. */
-static enum cli_exit refuse_missing_time(const struct cli *cli, const struct snapshot_argument *argument)
-{
-    return cli_quit(cli, CLI_FAILED, "the journals lack this moment, so nothing was changed: choose another time or a snapshot, or restore the last moment "
-                    "before it with @%" PRIu64, argument->fallback_ns);
-}
-
 /** Returns true if every node reports a journal. */
 static bool has_journals(const struct restore_plan *plan)
 {
@@ -219,8 +213,6 @@ static enum cli_exit restore(const struct cli *cli, struct restore_plan *plan, c
     struct mcomp_error error;
     struct err err;
     uint64_t id, verify_ns = 0;
-    if (argument->fallback_ns)
-        return refuse_missing_time(cli, argument);
     if (restore_probe(plan, &standing, &id, &error) != MCOMP_OK)
         return fail_unchanged(cli, &error);
     if (!yes && !is_agreed(plan))
@@ -278,7 +270,7 @@ static enum cli_exit fetch_and_restore_part(const struct cli *cli, const struct 
     warn_if_foreign(cli, grid, reader);
     struct restore_part part = {grid, reader, argument.name, settings->file, wanted.location, wanted.length, settings->yes, settings->force, users};
     place_disambiguate_in_snapshot(reader, true, &part.location);
-    code = argument.fallback_ns ? refuse_missing_time(cli, &argument) : restore_part(cli, &part);
+    code = restore_part(cli, &part);
     snapshot_reader_close(reader);
     snapshot_argument_close(&argument);
     return code;
@@ -305,6 +297,7 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     if (cli_open(cli, 0, &grid) != MCOMP_OK)
         return CLI_FAILED;
     mcomp_set_protect_structures(grid, false);
+    mcomp_set_strict_values(grid, false); /* stored values come back unchanged */
     enum cli_exit code = !settings->at.region && settings->at.address == WHOLE ? run_whole(cli, settings, grid) : run_part(cli, settings, grid);
     mcomp_close(grid);
     return code;

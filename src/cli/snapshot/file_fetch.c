@@ -237,18 +237,27 @@ static enum mcomp_status parse_time(struct fetcher *fetcher, const char *text, u
     return status;
 }
 
-static void warn_if_stale(const struct fetcher *fetcher, uint64_t requested_ns, uint64_t shown_ns)
+/** Refuses data that is much older than requested. The writes in between may be missing, unless the grid has a single
+ *  node, which needs no marks. A summary shows its own time. */
+static enum mcomp_status check_moment(const struct fetcher *fetcher, uint64_t requested_ns, uint64_t shown_ns,
+                                      struct err *err)
 {
     char shown[SNAPSHOT_TIME_BYTES], gap[UNITS_TEXT_BYTES];
     if (requested_ns <= shown_ns + JOURNAL_HOLE_NS)
-        return;
-    if (config_node_count(fetcher->config) > 1) /* a single node needs no marks, and has not changed meanwhile */
-        fetcher->file->fallback_ns = shown_ns;
+        return MCOMP_OK;
+    snapshot_format_time(shown_ns, shown);
+    units_format_duration(requested_ns - shown_ns, gap);
+    if (config_node_count(fetcher->config) > 1 && !fetcher->download.wants_summary)
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "the journals lack this moment, so nothing was changed: choose another time or a snapshot, or "
+                       "use the last moment before it with @%" PRIu64 " (%s, %s older than requested)",
+                       shown_ns, shown, gap);
     cli_message(
         fetcher->cli,
         "warning: this is the data of %s, %s older than the requested time: the journal has no moment in between, "
         "as when a node or snapshot process is down or a restore runs",
-        snapshot_format_time(shown_ns, shown), units_format_duration(requested_ns - shown_ns, gap));
+        shown, gap);
+    return MCOMP_OK;
 }
 
 /* ---- downloading ---- */
@@ -397,8 +406,10 @@ static enum mcomp_status fetch_time(struct fetcher *fetcher, const char *text, c
         *err = refusal;
         return refusal.code;
     }
-    if (status == MCOMP_OK)
-        warn_if_stale(fetcher, requested_ns, shown_ns);
+    if (status == MCOMP_OK && (status = check_moment(fetcher, requested_ns, shown_ns, err)) != MCOMP_OK) {
+        close(fetcher->file->fd);
+        fetcher->file->fd = -1;
+    }
     return status;
 }
 
@@ -406,13 +417,18 @@ static enum mcomp_status fetch_snapshot(struct fetcher *fetcher, const char *nam
                                         struct err *err)
 {
     snprintf(fetcher->download.name, sizeof fetcher->download.name, "%s", name);
-    enum mcomp_status status =
-        strcmp(name, FILE_FETCH_NEWEST) == 0 ? download_find_newest(&fetcher->download, err) : MCOMP_OK;
+    const bool is_newest = strcmp(name, FILE_FETCH_NEWEST) == 0;
+    enum mcomp_status status = is_newest ? download_find_newest(&fetcher->download, err) : MCOMP_OK;
     if (status == MCOMP_OK)
         status = download_find_copies(&fetcher->download, err);
     if (status == MCOMP_OK)
         status = download_check_age(&fetcher->download, err);
-    if (status == MCOMP_OK && fetcher->download.warning[0] && strcmp(name, FILE_FETCH_NEWEST) == 0)
+    if (status == MCOMP_OK && is_newest && fetcher->download.is_abandoned)
+        status = err_set(err, MCOMP_FAILED_PRECONDITION,
+                         "%s is abandoned, because a restore has since replaced its data: take a new snapshot with "
+                         "'mcomp snapshot now', or give this name instead of 'newest'",
+                         fetcher->download.name);
+    if (status == MCOMP_OK && is_newest && fetcher->download.warning[0])
         cli_message(fetcher->cli, "warning: %s", fetcher->download.warning);
     memcpy(fetcher->file->name, fetcher->download.name, sizeof fetcher->download.name);
     const Mcomp__Snapshot__V1__Header *header =

@@ -20,7 +20,6 @@ struct fetched_file {
     int fd;                         /* An unlinked file in $TMPDIR or /var/tmp. The caller closes it. */
     char name[SNAPSHOT_NAME_BYTES]; /* Snapshot name. Point-in-time data is named like a snapshot of round 0. */
     struct snapshot_ranges ranges;  /* Address ranges that the file contains. */
-    uint64_t fallback_ns; /* If the journals lack the requested time: the earlier time of the data. Otherwise 0. */
     struct file_summary summary;
 };
 
@@ -30,7 +29,8 @@ struct fetched_file {
  *  Blocks, shows progress on a terminal, and prints warnings. Removes the partial file if a signal terminates the
  *  process.
  *  Errors: INVALID_ARGUMENT for a bad time; NOT_FOUND if no node has the data; UNAVAILABLE or DEADLINE_EXCEEDED if a
- *  node is unreachable; DATA_LOSS; write errors. */
+ *  node is unreachable; FAILED_PRECONDITION if the newest snapshot is abandoned, or the journals lack the time;
+ * DATA_LOSS; write errors. */
 MUST_CHECK enum mcomp_status file_fetch(const struct cli *cli, const struct config *config, const char *name,
                                         const struct snapshot_part *part, uint64_t max_age_ns,
                                         struct fetched_file *file, struct err *err);

@@ -42,7 +42,6 @@ static enum mcomp_status fetch(const struct cli *cli, const struct config *confi
         return status;
     argument->fd = file.fd;
     argument->ranges = file.ranges;
-    argument->fallback_ns = file.fallback_ns;
     argument->summary = file.summary;
     snprintf(argument->path, sizeof argument->path, "/proc/self/fd/%d", argument->fd);
     snprintf(argument->name, sizeof argument->name, "%s", file.name);

@@ -17,7 +17,6 @@ struct snapshot_argument {
     char name[PATH_MAX];           /* Display name. */
     int fd;                        /* The fetched file, owned, or -1 for a local file. */
     struct snapshot_ranges ranges; /* Address ranges that the file contains, if it was fetched. */
-    uint64_t fallback_ns;          /* See struct fetched_file. */
     struct file_summary summary;
 };
 

@@ -105,7 +105,12 @@ def verify_past(run: Scenario, source: str, requested: float = 0) -> None:
     """Fetches a snapshot or the `requested` time, serves the file, and compares it with the model of its time."""
     cluster, file = run.cluster, f"{run.cluster.top}/backup{next(run.model.serials)}.mcsnap"
     run.log("fetch", source, "as", file)
-    cluster.mcomp("snapshot", "fetch", source, file)
+    done = cluster.mcomp("snapshot", "fetch", source, file, check=False)
+    if done.returncode:
+        # The error names what to fetch instead of a missing moment or an abandoned snapshot.
+        instead = re.search(r"(?<=before it with )@\d+|\S+(?= is abandoned)", done.stderr)
+        assert instead, done.stderr
+        cluster.mcomp("snapshot", "fetch", instead[0], file)
     header = cluster.query("snapshot", "show", file)
     cut, slack = header["cut_utc_ns"] / 1e9, 0.05 + header["longest_pause_ns"] / 1e9
     if requested and header["nodes"] == 1 and cluster.setup.durability == "journal-1s":

@@ -31,6 +31,13 @@ def read_at(grid: DurableGrid, time_ns: int, address: int, length: int = 5) -> t
     return done.stdout, done.stderr
 
 
+def read_at_or_before(grid: DurableGrid, time_ns: int, address: int, length: int = 5) -> bytes:
+    """If the journals lack the moment, returns the data of the one that the error names."""
+    data, messages = read_at(grid, time_ns, address, length)
+    earlier = re.search(rb"before it with @(\d+)", messages)
+    return read_at(grid, int(earlier[1]), address, length)[0] if earlier else data
+
+
 def write_and_wait_for_mark(grid: DurableGrid, text: str) -> int:
     """Writes the text to the end of node 0 and the start of node 1. Returns a time at which the past shows both."""
     wait_until(lambda: grid.mcomp("write", MIB - 5, "--text", 2 * text, check=False).returncode == 0)
@@ -92,8 +99,9 @@ class Past(unittest.TestCase):
 
             grid.kill_snapshot_process(0, SECOND)
             data, warnings = read_at(grid, moments["other"], MIB - 5, 10)
-            self.assertEqual(data, b"firstfirst", "not the last moment that all nodes have")
-            self.assertTrue(re.search(rb"closer moment cannot be read.*\n.*this is the data of", warnings), warnings)
+            self.assertEqual(data, b"")
+            self.assertRegex(warnings, rb"closer moment cannot be read.*\n.*the journals lack this moment")
+            self.assertEqual(read_at_or_before(grid, moments["other"], MIB - 5, 10), b"firstfirst")
             refused = grid.mcomp("snapshot", "restore", "--yes", f"@{moments['other']}", MIB - 5, 10, check=False)
             self.assertIn(b"the journals lack this moment", refused.stderr)
             self.assertEqual(grid.mcomp("read", MIB - 5, 10, "--raw").stdout, b"thirdthird")
@@ -174,7 +182,7 @@ class Past(unittest.TestCase):
                 )
                 grid.mcomp("write", MIB, "--text", "later")
                 wait_until(lambda: read_at(grid, time.time_ns(), MIB)[0] == b"later", what="a mark after that write")
-                self.assertEqual(read_at(grid, time.time_ns(), MIB - 5)[0], b"first")
+                self.assertEqual(read_at_or_before(grid, time.time_ns(), MIB - 5), b"first")
 
     def test_hung_disk_does_not_hang_the_reader(self) -> None:
         """A snapshot process hangs in the sync that follows the creation of its directory."""

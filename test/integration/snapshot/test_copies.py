@@ -280,7 +280,7 @@ class ByName(unittest.TestCase):
             self.assertEqual(grid.mcomp("read", 2 * K + 70000, 6).stdout, b"oneone")
             # A fetched copy has the same header as the original.
             self.mcomp(grid, "snapshot", "fetch", first)
-            self.mcomp(grid, "snapshot", "fetch", "newest", grid.path("newest.mcsnap"))
+            self.mcomp(grid, "snapshot", "fetch", second, grid.path("newest.mcsnap"))
             self.assertEqual(os.listdir(grid.path("here")), [first])
             with open(os.path.join(grid.path("here"), first), "rb") as file:
                 self.assertEqual(file.read(4096), original[:4096])

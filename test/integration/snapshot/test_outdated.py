@@ -35,7 +35,10 @@ class Newest(unittest.TestCase):
             _, good, spoilt = (snapshot(grid) for _ in range(3))
             grid.mcomp("snapshot", "restore", "--yes", good)
             for command in (("fetch", "newest", "-"), ("restore", "--yes", "newest", 0, 8)):
-                self.assertIn(f"{spoilt} is abandoned".encode(), grid.mcomp("snapshot", *command).stderr)
+                done = grid.mcomp("snapshot", *command, check=False)
+                self.assertEqual((done.returncode, done.stdout), (1, b""))
+                self.assertIn(f"{spoilt} is abandoned".encode(), done.stderr)
+            grid.mcomp("snapshot", "fetch", spoilt, "-")
             self.assert_refused(grid, "1h", b"abandoned")
             with mcomp.Grid(grid.config, timeout=PATIENCE_S) as client, self.assertLogs("mcomp", "WARNING") as logs:
                 client.fetch_snapshot(spoilt, grid.path("fetched"))
@@ -46,12 +49,12 @@ class Newest(unittest.TestCase):
             self.assertEqual([file["file"] for file in listed if file.get("abandoned")], [spoilt])
             self.assertRegex(grid.mcomp("snapshot", "list").stdout.decode(), f"{spoilt} +abandoned")
 
-    def test_a_missing_directory_for_backups_gets_a_warning(self) -> None:
+    def test_a_missing_directory_for_backups_is_refused(self) -> None:
         with Grid(snapd=True) as grid:
             snapshot(grid)
-            for name, warns in ("backup", False), ("backup", True), ("a.mcsnap", False), ("a.mcsnap", False):
-                done = grid.mcomp("snapshot", "fetch", "newest", grid.path(name))
-                self.assertEqual(b"name an existing directory" in done.stderr, warns)
+            for name, is_refused in ("backup", False), ("backup", True), ("a.mcsnap", False), ("a.mcsnap", False):
+                done = grid.mcomp("snapshot", "fetch", "newest", grid.path(name), check=False)
+                self.assertEqual((done.returncode, b"an existing directory" in done.stderr), (is_refused, is_refused))
 
     def test_max_age_of_zero_is_refused(self) -> None:
         with Grid(snapd=True, start=False) as grid:
