@@ -6,6 +6,7 @@ import json
 import os
 import signal
 import unittest
+from pathlib import Path
 
 from cli import Terminal, run, start
 from lib import case
@@ -94,6 +95,46 @@ class Refusals(unittest.TestCase):
             grid.kill(1)
             self.assertEqual(run("--timeout", "300ms", "save", 0, "all", grid.path("out"), config=grid.config).returncode, 4)
             self.assertEqual((sha256(grid.path("out")), set(os.listdir(grid.directory))), (before, files))
+
+    def test_known_formats_are_not_taken_for_raw_bytes(self):
+        header = b"{'descr': '<f8', 'fortran_order': False, 'shape': (64,)}".ljust(117) + b"\n"
+        npy = b"\x93NUMPY\1\0\x76\0" + header + b"\1" * 512
+        with Grid() as grid:
+            path, other = Path(grid.path("a.npy")), Path(grid.path("backup"))
+
+            def refused(*arguments, stdin=b""):
+                done = run(*arguments, config=grid.config, stdin=stdin)
+                self.assertEqual((done.returncode, "--raw" in done.stderr), (1, True), (arguments, done.stderr))
+
+            grid.mcomp("load", "--npy", "-", "a", stdin=npy)
+            address = json.loads(grid.mcomp("--json", "region", "show", "a").stdout)["address"]
+            for data in npy[:200], b"PK\3\4" + bytes(99), b"MCSNAP1\n":
+                other.write_bytes(data)
+                for arguments in ("load", other, "a"), ("load", "-", "a+8"), ("write", address), ("write", "a", "--file", other), ("save", "a", other):
+                    refused(*arguments, stdin=data)
+                self.assertEqual(other.read_bytes(), data)
+            refused("load", other, 8192)
+            for arguments in ("a", path), (address, 512, path), ("a", grid.path("a.NPZ")), (0, "all", grid.path("a.mcsnap")):
+                refused("save", *arguments)
+            self.assertEqual((path.exists(), grid.mcomp("save", "--npy", "a", "-").stdout[-512:]), (False, npy[-512:]))
+            grid.mcomp("load", "--raw", "-", "a", stdin=npy[:512])
+            grid.mcomp("save", "--raw", "a+8", 8, path)
+            self.assertEqual(path.read_bytes(), npy[8:16])
+            grid.mcomp("region", "create", "file", len(npy))  # A region without a type holds any file.
+            grid.mcomp("load", "-", "file", stdin=npy)
+            grid.mcomp("save", "file", path)
+            self.assertEqual(path.read_bytes(), npy)
+
+    def test_saved_files_are_private(self):
+        self.addCleanup(os.umask, os.umask(0))
+        with Grid(segment_size="16MiB") as grid:
+            grid.mcomp("dict", "put", "d", "ana", "secret")
+            for command in ("save", 0, 8), ("dict", "save", "d"):
+                path = Path(grid.path(command[0]))
+                for mode in 0o600, 0o640:  # A replaced file keeps its mode.
+                    grid.mcomp(*command, path)
+                    self.assertEqual(path.stat().st_mode & 0o777, mode)
+                    path.chmod(0o640)
 
 
 class Interrupted(unittest.TestCase):

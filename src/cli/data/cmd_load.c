@@ -11,17 +11,19 @@
 #include "cli/protection.h"
 #include "cli/snapshot/dict_image.h"
 #include "client/regions/directory_access.h"
+#include "mcomp_dict.h"
 
 struct load_settings {
     const char *file;
     struct arg_place at;
-    bool npy;
+    bool npy, raw;
     bool force;
 };
 
 static const struct arg_spec options[] = {
     {.name = "npy", .kind = ARG_FLAG, .offset = offsetof(struct load_settings, npy),
      .help = "FILE is a NumPy array: load it into a region of its\ntype and shape, which is created if needed"},
+    SOURCE_RAW_OPTION(struct load_settings),
     PROTECTION_FORCE_OPTION(struct load_settings),
 };
 
@@ -73,13 +75,17 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     struct source source;
     struct err err;
     struct mcomp *grid;
+    if (settings->npy && settings->raw)
+        return cli_quit(cli, CLI_USAGE, "--npy and --raw cannot be combined: use one of them");
     if (settings->npy && (!settings->at.region || strchr(settings->at.region, '+')))
         return cli_quit(cli, CLI_USAGE, "--npy loads an entire region: give its name, without an offset");
     if (source_open_file(&source, settings->file, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
+    source.is_raw = settings->raw;
     enum cli_exit code = CLI_FAILED;
     if (cli_open(cli, settings->npy ? 1 : 0, &grid) == MCOMP_OK) {
         mcomp_set_protect_structures(grid, !settings->force);
+        mcomp_set_strict_values(grid, false); /* a dictionary's saved values come back unchanged */
         if (settings->npy)
             code = npy_load(cli, grid, &source, settings->at);
         else if (!settings->at.region && !settings->force && !check_structures(cli, grid, &source, settings->at.address))

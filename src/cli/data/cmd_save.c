@@ -9,6 +9,7 @@
 #include "base/units.h"
 #include "cli/commands.h"
 #include "cli/data/array_region.h"
+#include "cli/data/file_format.h"
 #include "cli/data/local_file.h"
 #include "cli/data/transfer.h"
 #include "cli/output/out.h"
@@ -22,11 +23,12 @@ struct save_settings {
     struct arg_place at;
     uint64_t length;
     const char *file;
-    bool npy;
+    bool npy, raw;
 };
 
 static const struct arg_spec options[] = {
     {.name = "npy", .kind = ARG_FLAG, .offset = offsetof(struct save_settings, npy), .help = "save a region's array as a NumPy file, with its type\nand shape"},
+    {.name = "raw", .kind = ARG_FLAG, .offset = offsetof(struct save_settings, raw), .help = "write raw bytes, even if FILE is, or is named like, a\n.npy file, a .npz archive or a snapshot"},
 };
 
 static const struct arg_spec operands[] = {
@@ -177,7 +179,7 @@ static enum cli_exit refuse_spread(const struct cli *cli, struct mcomp *grid, co
 static enum cli_exit open_and_fill(const struct cli *cli, struct mcomp *grid, const struct transfer_plan *plan, const char *path, struct saver *saver)
 {
     struct err err;
-    return output_file_open(&saver->file, path, plan->length, 0666, &err) == MCOMP_OK ? fill_file(cli, grid, plan, saver) : cli_fail_err(cli, &err);
+    return output_file_open(&saver->file, path, plan->length, 0600, &err) == MCOMP_OK ? fill_file(cli, grid, plan, saver) : cli_fail_err(cli, &err);
 }
 
 /** Saves a grid with added nodes as if it had started with all of them. */
@@ -212,6 +214,28 @@ static enum cli_exit prepare_npy_header(const struct cli *cli, struct mcomp *gri
     return code;
 }
 
+/** Refuses to write a file whose readers expect a format that the range does not have. */
+static enum cli_exit check_format(const struct cli *cli, struct mcomp *grid, const char *path, const struct saver *saver, uint64_t address, uint64_t length)
+{
+    uint8_t head[FILE_FORMAT_HEAD_BYTES];
+    struct mcomp_error error;
+    const size_t bytes = length < sizeof head ? length : sizeof head;
+    const struct file_format *expected = file_format_from_output(path);
+    if (!expected)
+        return CLI_DONE;
+    enum mcomp_status status =
+        saver->region ? mcomp_region_read(saver->region, address - mcomp_region_info(saver->region)->address, head, bytes, cli_timeout_ms(cli), &error)
+                      : mcomp_read(grid, address, head, bytes, cli_timeout_ms(cli), &error);
+    if (status != MCOMP_OK)
+        return cli_fail(cli, &error, false);
+    if (file_format_from_head(head, bytes) == expected)
+        return CLI_DONE;
+    struct err err;
+    (void)err_set(&err, MCOMP_INVALID_ARGUMENT, "%s would get raw bytes, and could not be read as %s: %s, or add --raw", saver->name, expected->description,
+                  expected->save_remedy);
+    return cli_fail_err(cli, &err);
+}
+
 static enum cli_exit save_grid(const struct cli *cli, struct mcomp *grid, const struct save_settings *settings, struct saver *saver)
 {
     struct interrupt interrupt;
@@ -222,11 +246,10 @@ static enum cli_exit save_grid(const struct cli *cli, struct mcomp *grid, const 
         placed = place_open(cli, grid, &at, &length, &saver->region);
     if (placed == CLI_DONE && settings->npy)
         placed = prepare_npy_header(cli, grid, saver);
+    else if (placed == CLI_DONE && !settings->raw)
+        placed = check_format(cli, grid, settings->file, saver, at.address, length);
     if (placed != CLI_DONE)
         return placed;
-    const char *suffix = strrchr(settings->file, '.');
-    if (!settings->npy && suffix && strcmp(suffix, ".npy") == 0 && saver->region && mcomp_region_info(saver->region)->type[0])
-        cli_message(cli, "warning: %s gets only raw bytes, which NumPy cannot load: add --npy to save the array's type and shape, too", saver->name);
     struct transfer_plan plan = {
         .direction = TRANSFER_FROM_GRID,
         .region = saver->region,
@@ -256,6 +279,8 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     struct saver saver = {0};
     struct mcomp *grid;
     bool to_stdout = strcmp(settings->file, "-") == 0;
+    if (settings->npy && settings->raw)
+        return cli_quit(cli, CLI_USAGE, "--npy and --raw cannot be combined: use one of them");
     if (settings->npy && (!settings->at.region || strchr(settings->at.region, '+') || settings->length != ARG_ALL))
         return cli_quit(cli, CLI_USAGE, "--npy saves an entire region: give its name, without an offset or length");
     if (to_stdout && cli->json)

@@ -14,7 +14,7 @@
 struct write_settings {
     struct arg_place at;
     const char *text, *hex, *file;
-    bool force;
+    bool raw, force;
 };
 
 static const struct arg_spec options[] = {
@@ -23,6 +23,7 @@ static const struct arg_spec options[] = {
      .help = "store these bytes: pairs of hexadecimal digits, with\n"
              "optional spaces between them"},
     {.name = "file", .kind = ARG_FILE, .value = "FILE", .offset = offsetof(struct write_settings, file), .help = "store the contents of FILE"},
+    SOURCE_RAW_OPTION(struct write_settings),
     PROTECTION_FORCE_OPTION(struct write_settings),
 };
 
@@ -46,6 +47,7 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
                                                : source_open_file(&source, settings->file ? settings->file : "-", &err);
     if (status != MCOMP_OK)
         return cli_fail_err(cli, &err);
+    source.is_raw = settings->raw;
     enum cli_exit code = CLI_FAILED;
     if (cli_open(cli, 0, &grid) == MCOMP_OK) {
         mcomp_set_protect_structures(grid, !settings->force);

@@ -51,8 +51,7 @@ static enum cli_exit load_mapped(const struct cli *cli, struct mcomp *grid, stru
         return cli_quit(cli, CLI_FAILED, "cannot read %s: %s", source.name, strerror(errno));
     struct transposer transposer = {.array = &array, .data = file + data_at};
     source.length -= data_at;
-    memset(source.head, 0, sizeof source.head); /* the header is skipped, so it needs no warning */
-    source.has_head = true;
+    source.is_raw = true;
     source.filter = array.is_fortran_order ? transpose_piece : NULL;
     source.filter_arg = &transposer;
     enum cli_exit code = array_region_prepare(cli, grid, at.region, &array);

@@ -10,10 +10,12 @@
 
 #include "base/text.h"
 #include "base/units.h"
+#include "cli/data/file_format.h"
 #include "cli/data/local_file.h"
 #include "cli/grid_nodes.h"
 #include "cli/overwrite.h"
 #include "cli/place.h"
+#include "client/regions/directory_access.h"
 
 enum mcomp_status source_open_file(struct source *source, const char *path, struct err *err)
 {
@@ -21,10 +23,7 @@ enum mcomp_status source_open_file(struct source *source, const char *path, stru
     *source = (struct source){.fd = -1};
     bool standard = strcmp(path, "-") == 0;
     snprintf(source->name, sizeof source->name, "%s", standard ? "standard input" : text_quote(path, quoted));
-    enum mcomp_status status = input_file_open(path, &source->fd, &source->length, err);
-    if (status == MCOMP_OK && source->length != TRANSFER_UNTIL_END)
-        source->has_head = pread(source->fd, source->head, sizeof source->head, lseek(source->fd, 0, SEEK_CUR)) >= 0;
-    return status;
+    return input_file_open(path, &source->fd, &source->length, err);
 }
 
 enum mcomp_status source_open_memory(struct source *source, const void *bytes, size_t length, struct err *err)
@@ -91,9 +90,6 @@ static enum mcomp_status give_bytes(void *self, uint8_t *bytes, size_t *length, 
     struct source *source = self;
     if (source->fd >= 0) {
         int reason = transfer_read_all(source->fd, bytes, length);
-        if (reason == 0 && !source->has_head && *length >= sizeof source->head)
-            memcpy(source->head, bytes, sizeof source->head);
-        source->has_head = true;
         if (reason == 0 && source->filter)
             return source->filter(source->filter_arg, bytes, length, err);
         return reason == 0 ? MCOMP_OK : err_sys(err, reason, "cannot read %s", source->name);
@@ -138,10 +134,49 @@ static enum cli_exit run_transfer(const struct cli *cli, struct mcomp *grid, con
     return result.end == TRANSFER_DONE ? transfer_done(cli, plan, &result, what) : transfer_fail(cli, plan, &result);
 }
 
-static void warn_if_npy(const struct cli *cli, const struct source *source)
+/** The destination of a source, for checking its format. */
+struct destination {
+    const struct cli *cli;
+    struct mcomp *grid;
+    const struct mcomp_region *region; /* NULL for a plain address */
+    uint64_t address;
+    struct source *source;
+};
+
+/** Returns true if the destination is in an array, or if the region directory cannot tell. */
+static bool may_be_array(const struct destination *to)
 {
-    if (memcmp(source->head, NPY_MAGIC, NPY_MAGIC_BYTES) == 0)
-        cli_message(cli, "warning: %s is a .npy file, and its header counts as data: to load only its array, use 'mcomp load --npy'", source->name);
+    struct mcomp_error error;
+    struct region_directory directory;
+    if (to->region)
+        return mcomp_region_info(to->region)->type[0];
+    enum mcomp_status status = region_load_directory(&(struct region_call){.grid = to->grid, .timeout_ms = cli_timeout_ms(to->cli), .error = &error}, &directory);
+    if (status != MCOMP_OK)
+        return status != MCOMP_NOT_FOUND;
+    bool is_array = false;
+    for (size_t i = 0; i < directory.count; i++) {
+        const struct mcomp_region_info *info = &directory.entries[i].info;
+        is_array |= info->type[0] && to->address - info->address < info->bytes;
+    }
+    region_directory_free(&directory);
+    return is_array;
+}
+
+/** Refuses any known format in an array, and a snapshot at a plain address. Elsewhere, storing a file as it is loses nothing. */
+static enum mcomp_status check_format(const struct destination *to, const struct file_format *format, struct err *err)
+{
+    if (!format || !((format->is_snapshot && !to->region) || may_be_array(to)))
+        return MCOMP_OK;
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is %s, whose header would be stored as data: %s, or add --raw to copy the bytes as they are",
+                   to->source->name, format->description, format->load_remedy);
+}
+
+/** A filter that checks the first piece of a pipe, and then removes itself. */
+static enum mcomp_status check_first_piece(void *arg, uint8_t *bytes, size_t *length, struct err *err)
+{
+    const struct destination *to = arg;
+    to->source->filter = NULL;
+    return check_format(to, file_format_from_head(bytes, *length), err);
 }
 
 enum cli_exit source_to_grid(const struct cli *cli, struct mcomp *grid, struct source *source, struct arg_place at, uint64_t piece, const char *title)
@@ -154,15 +189,21 @@ enum cli_exit source_to_grid(const struct cli *cli, struct mcomp *grid, struct s
     struct mcomp_region *region;
     bool is_named = at.region != NULL;
     enum cli_exit placed = place_open(cli, grid, &at, &length, &region);
-    if (placed != CLI_DONE && is_named)
-        warn_if_npy(cli, source);
+    const struct file_format *format = source->is_raw || source->fd < 0 ? NULL : file_format_from_fd(source->fd);
+    if (placed != CLI_DONE && is_named && format)
+        cli_message(cli, "%s is %s: %s", source->name, format->description, format->load_remedy);
     if (placed != CLI_DONE)
         return placed;
     if (!overwrite_check_source(cli, region, at.address, source)) {
         mcomp_region_close(region);
         return CLI_FAILED;
     }
-    if (interrupt_open(&interrupt, &err) != MCOMP_OK) {
+    struct destination to = {cli, grid, region, at.address, source};
+    if (source->length == TRANSFER_UNTIL_END && !source->is_raw) {
+        source->filter = check_first_piece;
+        source->filter_arg = &to;
+    }
+    if (check_format(&to, format, &err) != MCOMP_OK || interrupt_open(&interrupt, &err) != MCOMP_OK) {
         mcomp_region_close(region);
         return cli_fail_err(cli, &err);
     }
@@ -179,8 +220,7 @@ enum cli_exit source_to_grid(const struct cli *cli, struct mcomp *grid, struct s
         .self = source,
     };
     enum cli_exit code = run_transfer(cli, grid, &plan, source);
-    if (region && mcomp_region_info(region)->type[0])
-        warn_if_npy(cli, source);
+    source->filter = source->filter == check_first_piece ? NULL : source->filter;
     interrupt_close(&interrupt);
     mcomp_region_close(region);
     return code;

@@ -3,7 +3,6 @@
 #ifndef CLI_DATA_SOURCE_H
 #define CLI_DATA_SOURCE_H
 
-#include "cli/data/npy_header.h"
 #include "cli/data/transfer.h"
 
 /** A file, a pipe, or bytes in memory. */
@@ -14,12 +13,15 @@ struct source {
     uint8_t *memory;  /* owned */
     size_t taken;     /* of memory */
     uint64_t stored;  /* bytes that source_to_grid() has stored */
-    uint8_t head[NPY_MAGIC_BYTES]; /* the first bytes of a file, or zeros; a pipe's are known after its first piece */
-    bool has_head;
+    bool is_raw;      /* Store the bytes even if they have a known file format. */
     /** Optional. Changes or shortens each piece of a file before it is stored. */
     enum mcomp_status (*filter)(void *arg, uint8_t *bytes, size_t *length, struct err *err);
     void *filter_arg;
 };
+
+/** The option --raw of a command whose settings have the type `settings`. */
+#define SOURCE_RAW_OPTION(settings) \
+    {.name = "raw", .kind = ARG_FLAG, .offset = offsetof(settings, raw), .help = "copy the bytes as they are, even of a .npy file, a zip\narchive or a snapshot"}
 
 /** Each gives a source that the caller closes, on OK only. Errors: those of the system calls, RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status source_open_file(struct source *source, const char *path, struct err *err); /* "-": standard input */
@@ -35,7 +37,7 @@ MUST_CHECK enum mcomp_status source_peek(struct source *source, uint64_t max_len
 MUST_CHECK enum mcomp_status source_check_hex(const char *digits, struct err *err);
 
 /** Store all of it from `at` on, in pieces of `piece` bytes; title: of the progress line, or NULL. Refuses what is known not to fit before
- *  a byte is written. Tells the outcome. */
+ *  a byte is written, and a file of a known format that is meant for other commands. Tells the outcome. */
 enum cli_exit source_to_grid(const struct cli *cli, struct mcomp *grid, struct source *source, struct arg_place at, uint64_t piece, const char *title);
 
 #endif

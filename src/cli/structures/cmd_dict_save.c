@@ -114,7 +114,7 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     saver->options = (struct entry_options){.format = entry_format_of(settings->format, settings->file),
                                             .verbatim = settings->verbatim};
     enum cli_exit code = dictionary_open(cli, grid, settings->name, false, &dict);
-    if (code == CLI_DONE && output_file_open(&file, settings->file, 0, 0666, &err) != MCOMP_OK)
+    if (code == CLI_DONE && output_file_open(&file, settings->file, 0, 0600, &err) != MCOMP_OK)
         code = cli_fail_err(cli, &err);
     else if (code == CLI_DONE)
         code = write_file(cli, dict, saver, &file, name);
