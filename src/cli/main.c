@@ -107,8 +107,7 @@ static enum cli_exit run_on_grid(const struct cli *cli, const struct command *co
     struct mcomp *grid;
     if (cli_open(cli, command->sessions, &grid) != MCOMP_OK)
         return CLI_FAILED;
-    structure_warn_of_prefix(cli, grid, command, settings);
-    enum cli_exit code = command->run_on_grid(cli, grid, settings);
+    enum cli_exit code = structure_check_prefix(cli, grid, command, settings) ? command->run_on_grid(cli, grid, settings) : CLI_FAILED;
     mcomp_close(grid);
     return code;
 }

@@ -97,6 +97,7 @@ class Dict(unittest.TestCase):
         )
         self.assertEqual(self.output("list", "d", "--prefix", "ot"), "other\tc\n")
         self.assert_fails(1, "did you mean d", "get", "dict/d", "other")
+        self.assert_fails(1, "did you mean d", "put", "dict/d", "other", "lost")
         self.output("renew", "d", "other", "1w2d")
         self.assert_fails(2, "has no VALUE", "put", "d", "k", "two", "words")
         self.assert_fails(2, "only one key", "put", "d", "a", 1, "b", 2, "--if-absent")
@@ -143,7 +144,7 @@ class Dict(unittest.TestCase):
             return done.returncode, done.stdout.partition(", try again in ")[0].strip()
 
         self.assertEqual(limiter("peek", "ana", 3, "100h"), (1, ""))
-        for key, *mode in (("ana",), ("bo", "--strict")):
+        for key, *mode in (("ana",), ("bo", "--strict"), ("cy", "--token-bucket")):
             limit = (key, 3, "100h", *mode)
             self.assertEqual(
                 [
@@ -165,6 +166,22 @@ class Dict(unittest.TestCase):
                     (0, "allowed, 3 left"),
                 ],
             )
+
+    def test_limiters_are_strict_by_default(self) -> None:
+        """After a burst, a bucket has a token again within a fraction of the period."""
+        for key, hours, *mode in ("ana", 100), ("bo", 25, "--token-bucket"):
+            allow = ("--json", "limiter", "allow", "logins", key, 4, "100h", *mode)
+            self.grid.mcomp(*allow, "--count", 4)
+            denied = json.loads(self.grid.mcomp(*allow, check=False).stdout)
+            self.assertEqual(round(denied["retry_after_ms"] / 3.6e6), hours)
+
+    def test_malformed_values_are_refused(self) -> None:
+        for kind, value in ("json", b"{'a': 1}"), ("json", b"[" * 600 + b"]" * 600), ("text", b"\xff\xd8"):
+            done = self.grid.mcomp("dict", "put", "d", "k", "--type", kind, "--file", "-", stdin=value, check=False)
+            self.assertNotEqual(done.returncode, 0, value)
+        self.assertIn(b"--type data", done.stderr)
+        self.grid.mcomp("dict", "put", "d", "k", "--type", "data", "--if-absent", "--file", "-", stdin=b"\xff\0")
+        self.assertEqual(json.loads(self.output("save", "d", "-")), {"key": "k", "base64": "/wA="})
 
     def test_check_reports_a_damaged_dictionary(self) -> None:
         self.grid.mcomp("region", "create", "dict/one", "1MiB")

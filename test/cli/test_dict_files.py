@@ -7,6 +7,7 @@ from __future__ import annotations
 import json
 import subprocess
 import unittest
+from pathlib import Path
 
 from cli import run, start
 from lib import case
@@ -99,6 +100,28 @@ class Files(unittest.TestCase):
             self.assertEqual(self.saved_lines(name=form), values)
         self.load("n\t-5\nm\t7\n", 2, "--format", "tsv", "--type", "integer", name="numbers")
         self.assertEqual(self.saved_lines(name="numbers"), ['{"key": "m", "value": 7}', '{"key": "n", "value": -5}'])
+
+    def test_column_names_never_become_an_entry(self) -> None:
+        path = Path(self.grid.path("table.csv"))
+        for text, problem, *options in (
+            ("key,value\nana,12\n", "line 1: .*add --header"),
+            ('\ufeff"Key";" VALUE"\r\nana;12\r\n', "line 1: .*add --header"),
+            ("value\tkey\t\n12\tana\t\n", "line 1: .*add --header"),
+            ("Report,\n\nname,value\nana,12\n", "line 3: .*column names"),
+            ("Report,\nname,price\nana,12\n", "line 1: .*title", "--header"),
+            ("Report,2027\nkey,value\nana,12\n", "line 2: .*only in the first line", "--header"),
+            ("key,value\n" + "ana,12\n" * 10000 + "key,value\n", "line 10002: .*column names", "--header"),
+            ("key,value,note\nana,12,\n", "line 1: there are 3 columns", "--header"),
+        ):
+            path.write_bytes(text.encode())
+            done = self.dict("load", "one", str(path), *options)
+            self.assertEqual(done.returncode, 1, text)
+            self.assertRegex(done.stderr, f"{problem}.*nothing was stored")
+        self.assert_load_fails("Report,\nkey,value\nana,12\n", "nothing was stored", "--format", "csv")
+        self.assertIn("there is no", self.dict("status", "one").stderr)
+        self.load("Value,Key\n12,ana\n5,bo\n", 2, "--format", "csv", "--header", "--type", "integer")
+        self.assertEqual(self.saved_lines(), ['{"key": "ana", "value": 12}', '{"key": "bo", "value": 5}'])
+        self.load("key,value\nvalue,key\n", 2, "--format", "csv", "--no-header")
 
     def test_line_endings_and_empty_cells(self) -> None:
         values = ['{"key": "a", "value": "1"}', '{"key": "b", "value": "2"}']
@@ -246,7 +269,7 @@ class Files(unittest.TestCase):
             "a,5\nb,many\n", 'line 2: the value "many" is not of the type', "--format", "csv", "--type", "integer"
         )
         self.assert_load_fails("a,5\n".encode("utf-16"), "the file is in UTF-16: save it as UTF-8", "--format", "csv")
-        self.assertEqual(self.saved_lines(), ['{"key": "a", "value": 5}'])
+        self.assertEqual(self.saved_lines(), ['{"key": "a", "value": "b"}'])
 
     def test_many_entries_load_and_the_last_duplicate_wins(self) -> None:
         """The entries exceed the dictionary's initial size, so it grows during the load."""
@@ -289,7 +312,7 @@ class Files(unittest.TestCase):
         self.assertEqual(done.returncode, 1)
         self.assertRegex(
             done.stderr,
-            r"line \d+: one is full, and its region dict/one of .* cannot grow: .*; \d+ entries were stored",
+            r"line \d+: one is full, and its region dict\S*/one of .* cannot grow: .*; \d+ entries were stored",
         )
 
 

@@ -206,9 +206,11 @@ class RoundTrip(unittest.TestCase):
 
     def test_a_table_that_a_spreadsheet_saved_again(self) -> None:
         """The spreadsheet has dropped the quotes around fields with an apostrophe."""
-        done = self.grid.mcomp("dict", "load", "to", "-", "--format", "csv", stdin=b"ana,'+49 30\r\nbo,'tis\r\n")
-        self.assertRegex(done.stderr, b"removed from 1 field: .*--verbatim")
-        self.assert_entries("to", {b"ana": ("text", b"+49 30", False), b"bo": ("text", b"'tis", False)})
+        load, table = ("dict", "load", "to", "-", "--format", "csv"), b"bo,'tis\r\nana,'+49 30\r\n"
+        done = self.grid.mcomp(*load, stdin=table, check=False)
+        self.assertRegex(done.stderr, b"line 2: an apostrophe .*--verbatim.*nothing was stored")
+        self.grid.mcomp(*load, "--verbatim", stdin=table)
+        self.assert_entries("to", {b"ana": ("text", b"'+49 30", False), b"bo": ("text", b"'tis", False)})
 
     def test_binary_values_cannot_be_saved_as_a_table(self) -> None:
         self.store("from", {b"face": ("data", b"\xff\xd8", False)})

@@ -72,7 +72,9 @@ class Work(unittest.TestCase):
                 self.assertEqual(bool(done.returncode), bool(problem))
                 self.assertEqual([state.split("\t")[3] for state in self.states()], [] if problem else ["Zoë", "Ben"])
                 self.jobs("clear", "q")
-        self.assertIn(b"warning", self.grid.mcomp("jobs", "put", "q", "--lines", "-", stdin=b"Zo\xeb\n").stderr)
+        put = ("jobs", "put", "q", "--lines", "-")
+        self.assertIn(b"--type data", self.grid.mcomp(*put, stdin=b"ok\nZo\xeb\n", check=False).stderr)
+        self.grid.mcomp(*put, "--type", "data", stdin=b"Zo\xeb\n")
         self.assertEqual(self.grid.mcomp("jobs", "take", "q").stdout, b"Zo\xeb\n")
 
     def test_queues_have_priority_and_nothing_passes_through_a_shell(self):

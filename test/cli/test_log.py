@@ -57,6 +57,17 @@ class Log(unittest.TestCase):
         state = json.loads(self.grid.mcomp("--json", "log", "status", "orders").stdout)
         self.assertEqual((state["first"], state["last"], state["first_time"]), (1, 3, lines[0]["time"]))
 
+    def test_a_gap_is_an_error(self) -> None:
+        self.grid.mcomp("region", "create", "log/orders", "256KiB")
+        for _ in range(8):
+            self.output("append", "orders", "x" * 60000)
+        first = json.loads(self.output("status", "orders", "--json"))["first"]
+        for command in "read", "list":
+            self.assert_fails(1, "--skip-gaps", command, "orders", "--after", 1)
+        everything = self.output("list", "orders")
+        self.assertEqual(everything.split("\t")[0], str(first))
+        self.assertEqual(self.output("list", "orders", "--after", 1, "--skip-gaps"), everything)
+
     def test_following(self) -> None:
         self.output("append", "orders", "old")
         reader = start("log", "read", "orders", "--follow", config=self.grid.config)

@@ -20,7 +20,7 @@ struct load_settings {
     const char *name, *file;
     uint64_t expire_ns;
     unsigned format, type;
-    bool if_absent, header, verbatim;
+    bool if_absent, header, no_header, verbatim;
 };
 
 static const struct arg_spec options[] = {
@@ -32,7 +32,11 @@ static const struct arg_spec options[] = {
     {.name = "header",
      .kind = ARG_FLAG,
      .offset = offsetof(struct load_settings, header),
-     .help = "skip the first line, which has names of columns"},
+     .help = "the first line of a table has the names of its columns"},
+    {.name = "no-header",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct load_settings, no_header),
+     .help = "all lines of a table are entries, even key,value"},
     {.name = "type",
      .kind = ARG_CHOICE,
      .value = VALUE_CHOICES,
@@ -118,11 +122,6 @@ static enum cli_exit report(const struct loader *loader, const struct entry_read
     if (status != MCOMP_OK)
         return cli_quit(cli, CLI_FAILED, "line %" PRIu64 ": %s; %s", reader->line ? reader->line : 1, err->text,
                         before);
-    if (reader->suspect_apostrophes)
-        cli_message(cli,
-                    "an apostrophe in front of = + - or @ was removed from %" PRIu64
-                    " field%s: to keep it, load the file with --verbatim",
-                    reader->suspect_apostrophes, reader->suspect_apostrophes == 1 ? "" : "s");
     if (cli->json)
         return cli_json_done(cli, output_json(json_pack("{s:o, s:o}", "stored", output_json_number(sent->stored),
                                                         "kept", output_json_number(sent->skipped))));
@@ -159,8 +158,11 @@ static enum cli_exit load_file(const struct cli *cli, struct mcomp *grid, const 
     const struct entry_options file_options = {.format = entry_format_of(settings->format, settings->file),
                                                .by_name = settings->format == ENTRY_BY_NAME,
                                                .header = settings->header,
+                                               .no_header = settings->no_header,
                                                .verbatim = settings->verbatim,
                                                .type = settings->type};
+    /* The JSON reader checks values itself. It passes only those in base64 unchecked, so that saved ones come back. */
+    mcomp_set_strict_values(grid, file_options.format != ENTRY_JSON);
     enum mcomp_status status = entry_reader_open(reader, fd, &file_options, &err);
     enum cli_exit code = status == MCOMP_OK ? load_entries(&loader, grid, reader, length)
                                             : cli_quit(cli, CLI_FAILED, "line %" PRIu64 ": %s; nothing was stored",
@@ -184,6 +186,8 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
             cli, CLI_USAGE,
             "--%s is for tables, and the file is read as JSON: leave it out, or add --format csv, csv-semicolon or tsv",
             settings->header ? "header" : "type");
+    if (settings->header && settings->no_header)
+        return cli_quit(cli, CLI_USAGE, "--header and --no-header cannot be combined: use one of them");
     if (input_file_open(settings->file, &fd, &length, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
     enum cli_exit code = load_file(cli, grid, settings, fd, length);
@@ -198,8 +202,8 @@ const struct command command_dict_load = {
                    "keys. If there is no such dictionary, it is created. FILE has an entry on each\n"
                    "line, as 'mcomp dict save' writes them, or it is one JSON object, or a table\n"
                    "with two columns: keys and values. At the first wrong line, the command stops\n"
-                   "and says what is wrong. The lines before it are stored, and some later ones if\n"
-                   "only the node refuses it. Correct the line and run the command again.",
+                   "and says what is wrong. Other lines may have been stored, but a table in a file\n"
+                   "is checked first. Correct the line and run the command again.",
     .examples = "  mcomp dict load sessions sessions.jsonl\n"
                 "  mcomp dict load prices prices.csv --header --type real\n"
                 "  jq -c '{key: .id, value: .}' users.json | mcomp dict load users -",

@@ -146,22 +146,16 @@ struct job_lines {
     size_t count;
 };
 
-/** Checks that a list is text in UTF-8. Other bytes may be meant, since programs such as find(1) print arbitrary names.
- *  A named file and carriage returns each suggest an editor's encoding instead, so either sign refuses the list. */
-static enum cli_exit check_encoding(const struct cli *cli, const char *path, const char *text, size_t bytes,
-                                    char separator)
+/** Checks that a list is text in UTF-8. */
+static enum cli_exit check_encoding(const struct cli *cli, const char *text, size_t bytes, char separator)
 {
     size_t before_nul = strlen(text), valid = before_nul < bytes ? before_nul : text_utf8_prefix(text, bytes), line = 1;
     if (valid == bytes)
         return CLI_DONE;
     for (size_t i = 0; i < valid; i++)
         line += text[i] == separator;
-    if (strcmp(path, "-") != 0 || memchr(text, '\r', bytes))
-        return cli_quit(cli, CLI_USAGE, "line %zu: %s; nothing was added", line,
-                        text[valid] ? VALUE_NOT_UTF8_TEXT : "it has a byte 0, as in UTF-16: save the file as UTF-8");
-    cli_message(cli, "warning: line %zu is not text in UTF-8, and is added as it is: iconv converts other encodings",
-                line);
-    return CLI_DONE;
+    return cli_quit(cli, CLI_USAGE, "line %zu: %s; --type data accepts any bytes; nothing was added", line,
+                    text[valid] ? VALUE_NOT_UTF8_TEXT : "it has a byte 0, as in UTF-16: save the file as UTF-8");
 }
 
 /** Splits the text in place. The caller frees the arrays of *lines, also after an error. */
@@ -175,7 +169,7 @@ static enum cli_exit parse_lines(const struct cli *cli, char *text, size_t bytes
     text += mark_bytes;
     bytes -= mark_bytes;
     const char separator = memchr(text, '\n', bytes) ? '\n' : '\r';
-    enum cli_exit code = check_encoding(cli, settings->lines, text, bytes, separator);
+    enum cli_exit code = settings->type == VALUE_DATA ? CLI_DONE : check_encoding(cli, text, bytes, separator);
     if (code != CLI_DONE)
         return code;
     for (size_t i = 0; i < bytes; i++)
@@ -189,7 +183,7 @@ static enum cli_exit parse_lines(const struct cli *cli, char *text, size_t bytes
         char *newline = memchr(text, separator, (size_t)(limit - text)), *end = newline ? newline : limit;
         size_t length = (size_t)(end - text) - (end > text && end[-1] == '\r');
         text[length] = '\0';
-        if (length > 0 && !value_parse_bytes(text, length, settings->type, &lines->values[lines->count++]))
+        if (length > 0 && !value_parse(text, length, settings->type, &lines->values[lines->count++]))
             return cli_quit(cli, CLI_USAGE, "line %zu is not of the type given by --type; nothing was added", line);
         text = end + 1;
     }

@@ -13,7 +13,7 @@
 struct limiter_settings {
     const char *name, *key;
     uint64_t limit, period_ns, count;
-    bool strict;
+    bool strict, token_bucket;
 };
 
 #define NAME_OPERAND \
@@ -33,7 +33,11 @@ static const struct arg_spec options[] = {
     {.name = "strict",
      .kind = ARG_FLAG,
      .offset = offsetof(struct limiter_settings, strict),
-     .help = "at most LIMIT in any period, instead of on average"},
+     .help = "allow at most LIMIT in any period; this is the default"},
+    {.name = "token-bucket",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct limiter_settings, token_bucket),
+     .help = "allow LIMIT per period on average, and up to twice as\nmany in one"},
 };
 static const struct arg_spec operands[] = {
     NAME_OPERAND,
@@ -72,9 +76,12 @@ static enum cli_exit ask_limiter(const struct cli *cli, struct mcomp *grid, cons
                                       .most = (uint32_t)settings->limit,
                                       .period_ms = args_ceil_ms(settings->period_ns)};
     const size_t key_bytes = strlen(settings->key);
+    const bool is_strict = !settings->token_bucket;
     struct mcomp_dict *dict = NULL;
     struct mcomp_allowance allowance;
     struct mcomp_error error;
+    if (settings->strict && settings->token_bucket)
+        return cli_quit(cli, CLI_USAGE, "--strict and --token-bucket cannot be combined: use one of them");
     if (limit.count > limit.most)
         return cli_quit(cli, CLI_USAGE, "--count is larger than LIMIT, so it would never be allowed");
     if (limit.period_ms == 0)
@@ -83,10 +90,10 @@ static enum cli_exit ask_limiter(const struct cli *cli, struct mcomp *grid, cons
     if (code != CLI_DONE)
         return code;
     enum mcomp_status status =
-        peek ? mcomp_dict_peek(dict, settings->key, key_bytes, limit, settings->strict, &allowance, cli_timeout_ms(cli),
-                               &error)
-             : (settings->strict ? mcomp_dict_allow_strict : mcomp_dict_allow)(dict, settings->key, key_bytes, limit,
-                                                                               &allowance, cli_timeout_ms(cli), &error);
+        peek
+            ? mcomp_dict_peek(dict, settings->key, key_bytes, limit, is_strict, &allowance, cli_timeout_ms(cli), &error)
+            : (is_strict ? mcomp_dict_allow_strict : mcomp_dict_allow)(dict, settings->key, key_bytes, limit,
+                                                                       &allowance, cli_timeout_ms(cli), &error);
     mcomp_dict_close(dict);
     return status == MCOMP_OK ? print_allowance(cli, &allowance) : cli_fail(cli, &error, false);
 }

@@ -9,6 +9,7 @@
 #include "cli/output/output.h"
 #include "cli/structures/value.h"
 #include "core/regions/format.h"
+#include "client/structures/log.h"
 #include "client/structures/wait.h"
 #include "mcomp_log.h"
 
@@ -20,7 +21,7 @@ struct settings {
     const char *name, *text;
     uint64_t after;
     unsigned type;
-    bool follow;
+    bool follow, skip_gaps;
 };
 
 #define NAME_OPERAND \
@@ -82,8 +83,8 @@ static enum cli_exit run_append(const struct cli *cli, struct mcomp *grid, const
     struct mcomp_value value;
     struct mcomp_error error;
     uint64_t number = 0;
-    if (!value_parse(settings->text, settings->type, &value))
-        return cli_quit(cli, CLI_USAGE, "'%s' is not of the type given by --type", settings->text);
+    if (value_from_arguments(cli, settings->text, NULL, settings->type, NULL, &value) != CLI_DONE)
+        return CLI_USAGE;
     enum cli_exit code = open_log(cli, grid, settings->name, true, &log);
     if (code == CLI_DONE && mcomp_log_append(log, value, &number, cli_timeout_ms(cli), &error) != MCOMP_OK)
         code = cli_fail(cli, &error, true);
@@ -179,8 +180,9 @@ static enum cli_exit read_log(const struct cli *cli, struct mcomp *grid, const s
     struct mcomp_log *log = settings->follow ? await_log(cli, grid, settings->name) : NULL;
     struct mcomp_error error;
     printer.code = log ? CLI_DONE : open_log(cli, grid, settings->name, false, &log);
-    if (printer.code == CLI_DONE && mcomp_log_read(log, settings->after, settings->follow ? MCOMP_NO_TIMEOUT : 0,
-                                                   print_entry, &printer, cli_timeout_ms(cli), &error) != MCOMP_OK)
+    if (printer.code == CLI_DONE && log_read(log, settings->after, settings->follow ? MCOMP_NO_TIMEOUT : 0,
+                                             settings->skip_gaps ? NULL : "--skip-gaps", print_entry, &printer,
+                                             cli_timeout_ms(cli), &error) != MCOMP_OK)
         printer.code = cli_fail(cli, &error, false);
     mcomp_log_close(log);
     return printer.code;
@@ -203,6 +205,10 @@ static const struct arg_spec read_options[] = {
      .kind = ARG_FLAG,
      .offset = offsetof(struct settings, follow),
      .help = "then wait for new ones, until interrupted"},
+    {.name = "skip-gaps",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct settings, skip_gaps),
+     .help = "if the log has dropped the next entry, continue with\nits oldest one instead of failing"},
 };
 
 const struct command command_log_read = {

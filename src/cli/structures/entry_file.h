@@ -19,11 +19,12 @@ enum entry_format entry_format_of(unsigned format, const char *path);
 /** File format options from the command line. */
 struct entry_options {
     enum entry_format format;
-    bool by_name;  /* The format was inferred from the file extension. */
-    bool header;   /* The first line of a table holds column names. */
-    bool verbatim; /* Do not protect table fields from being read as formulas. See entry_needs_apostrophe(). */
-    bool terminal; /* Output goes to a terminal, so escape control characters. */
-    unsigned type; /* Type of the values in a table, an enum value_choice. */
+    bool by_name;   /* The format was inferred from the file extension. */
+    bool header;    /* The first line of a table holds column names. */
+    bool no_header; /* All lines of a table are entries, even those that look like column names. */
+    bool verbatim;  /* Do not protect table fields from being read as formulas. See entry_needs_apostrophe(). */
+    bool terminal;  /* Output goes to a terminal, so escape control characters. */
+    unsigned type;  /* Type of the values in a table, an enum value_choice. */
 };
 
 /** Returns true if a table field needs a leading apostrophe to keep spreadsheets from evaluating it, that is, if it
@@ -39,15 +40,17 @@ struct entry_reader {
     enum entry_format format;
     /* Parser state if the file is a single JSON object. */
     enum { OBJECT_NONE, OBJECT_START, OBJECT_INSIDE, OBJECT_END } object;
-    unsigned type;                /* Type of the values in a table, an enum value_choice. */
-    int separator;                /* Column separator. */
-    bool verbatim;                /* See struct entry_options. */
-    uint64_t suspect_apostrophes; /* Apostrophes stripped from unquoted fields, which entry_write() never produces. */
-    bool separator_guessed;       /* The separator is a guess that the first line has not confirmed yet. */
-    uint64_t line;                /* Line number, from 1, on which the last entry started. */
-    uint64_t lines;               /* Number of complete lines read. */
-    uint64_t bytes_read;          /* Bytes read from the file. */
-    int sys_errno;                /* errno from the last read, or 0. */
+    unsigned type;          /* Type of the values in a table, an enum value_choice. */
+    int separator;          /* Column separator. */
+    bool verbatim;          /* See struct entry_options. */
+    bool no_header;         /* See struct entry_options. */
+    bool is_first_row;      /* The next row of a table is its first, apart from titles. */
+    bool is_value_first;    /* The header puts the values before the keys. */
+    bool separator_guessed; /* The separator is a guess that the first line has not confirmed yet. */
+    uint64_t line;          /* Line number, from 1, on which the last entry started. */
+    uint64_t lines;         /* Number of complete lines read. */
+    uint64_t bytes_read;    /* Bytes read from the file. */
+    int sys_errno;          /* errno from the last read, or 0. */
     /* Optional callback, run before the reader blocks on a pipe. Set it after entry_reader_open(). */
     void (*idle)(void *arg);
     void *idle_arg;
@@ -59,8 +62,9 @@ struct entry_reader {
     json_t *json; /* Owned. Parsed JSON that the current entry points into. */
 };
 
-/** Initializes the reader. The caller must call entry_reader_close() even on failure.
- *  Errors: INVALID_ARGUMENT if the file is not UTF-8 or its header does not have two columns; those of read(2). */
+/** Initializes the reader. Checks all rows of a table in advance, or for a pipe those that have already arrived. The
+ *  caller must call entry_reader_close() even on failure.
+ *  Errors: INVALID_ARGUMENT if the file is not UTF-8; those of entry_read(). */
 MUST_CHECK enum mcomp_status entry_reader_open(struct entry_reader *reader, int fd, const struct entry_options *options,
                                                struct err *err);
 void entry_reader_close(struct entry_reader *reader);

@@ -112,7 +112,7 @@ static const struct {
              {"integer", MCOMP_VALUE_INTEGER, VALUE_INTEGER},
              {"real", MCOMP_VALUE_REAL, VALUE_REAL},
              {"json", MCOMP_VALUE_JSON, VALUE_JSON},
-             {"data", MCOMP_VALUE_DATA, VALUE_TEXT}};
+             {"data", MCOMP_VALUE_DATA, VALUE_DATA}};
 
 /** Parses a value given as a string with an explicit type, as "mcomp --json dict list" prints it, or given in
  *  base64. */
@@ -139,7 +139,7 @@ static enum mcomp_status parse_typed_value(json_t *object, struct mcomp_value *v
         return err_set(err, MCOMP_INVALID_ARGUMENT, "\"type\": \"%s\" requires %s", name,
                        types[i].type == MCOMP_VALUE_DATA ? "\"base64\" with the bytes, as 'mcomp dict save' writes it"
                                                          : "a \"value\" in quotes");
-    if (!value_parse_bytes(json_string_value(text), json_string_length(text), types[i].choice, value))
+    if (!value_parse(json_string_value(text), json_string_length(text), types[i].choice, value))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the value %s is not of the type %s",
                        text_quote(json_string_value(text), quoted), name);
     return MCOMP_OK;

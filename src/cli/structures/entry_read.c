@@ -121,14 +121,18 @@ static enum mcomp_status read_quoted(struct entry_reader *reader, int *after, st
 }
 
 /** Strips the formula-protecting apostrophe from the last field in reader->text, which starts at `begin`. */
-static void remove_apostrophe(struct entry_reader *reader, size_t begin, bool quoted)
+static enum mcomp_status remove_apostrophe(struct entry_reader *reader, size_t begin, bool quoted, struct err *err)
 {
     char *field = reader->text + begin;
     if (reader->verbatim || *field != '\'' || !entry_needs_apostrophe(field, reader->bytes - begin))
-        return;
+        return MCOMP_OK;
+    if (!quoted) /* entry_write() quotes such fields, so this apostrophe may be data. */
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "an apostrophe in front of = + - or @ may be part of the text, or only protect it from "
+                       "spreadsheets: add --verbatim to keep it, or put the field in double quotes to drop it");
     memmove(field, field + 1, reader->bytes - begin);
     reader->bytes--;
-    reader->suspect_apostrophes += !quoted;
+    return MCOMP_OK;
 }
 
 /** Reads one field. Sets *end to its terminator: the separator, '\n' for any line ending, or END_OF_FILE. */
@@ -150,7 +154,7 @@ static enum mcomp_status read_field(struct entry_reader *reader, struct row_fiel
         status = append_text(reader, &c, 1, err);
     }
     if (status == MCOMP_OK)
-        remove_apostrophe(reader, begin, quoted);
+        status = remove_apostrophe(reader, begin, quoted, err);
     if (byte == '\r' && peek_byte(reader) == '\n')
         reader->at++;
     *end = byte == '\r' ? '\n' : byte;
@@ -251,6 +255,57 @@ static void detect_separator(struct entry_reader *reader)
     reader->separator_guessed = false;
 }
 
+/** Returns true if the field is `name`, ignoring case and surrounding spaces and quotes. */
+static bool is_column_name(const char *field, const char *name)
+{
+    static const char padding[] = " \t\"'";
+    field += strspn(field, padding);
+    size_t bytes = strlen(name);
+    return strncasecmp(field, name, bytes) == 0 && !field[bytes + strspn(field + bytes, padding)];
+}
+
+/** Returns true if the fields are the names of the columns for keys and values. Other names than "key" and "value"
+ *  count only in the first row. */
+static bool are_column_names(const struct entry_reader *reader, const char *key, const char *value)
+{
+    static const char *const key_names[] = {"key", "keys", "name", "id"}, *const value_names[] = {"value", "values",
+                                                                                                  "val"};
+    bool has_key = false, has_value = false;
+    for (size_t i = 0; i < (reader->is_first_row ? sizeof key_names / sizeof *key_names : 1); i++)
+        has_key |= is_column_name(key, key_names[i]);
+    for (size_t i = 0; i < (reader->is_first_row ? sizeof value_names / sizeof *value_names : 1); i++)
+        has_value |= is_column_name(value, value_names[i]);
+    return has_key && has_value;
+}
+
+static enum mcomp_status read_header(struct entry_reader *reader, struct err *err)
+{
+    struct row_fields fields;
+    enum mcomp_status status = read_columns(reader, &fields, err);
+    if (status != MCOMP_OK || fields.count == 0)
+        return status;
+    const char *first = reader->text, *second = reader->text + fields.begin[1];
+    if (is_column_name(second, ""))
+        return err_set(
+            err, MCOMP_INVALID_ARGUMENT,
+            "the second column has no name, so this may be a title: remove all lines above the column names");
+    reader->is_value_first = are_column_names(reader, second, first);
+    reader->is_first_row = false;
+    return MCOMP_OK;
+}
+
+/** Refuses a row of column names where an entry is expected. */
+static enum mcomp_status check_is_entry(const struct entry_reader *reader, const struct row_fields *fields,
+                                        struct err *err)
+{
+    const char *first = reader->text, *second = reader->text + fields->begin[1];
+    if (reader->no_header || !(are_column_names(reader, first, second) || are_column_names(reader, second, first)))
+        return MCOMP_OK;
+    return err_set(err, MCOMP_INVALID_ARGUMENT,
+                   "it looks like column names: %s, or use --no-header if all lines are entries",
+                   reader->is_first_row ? "add --header" : "keep them only in the first line and use --header");
+}
+
 static enum mcomp_status read_row(struct entry_reader *reader, struct mcomp_dict_entry *entry, bool *more,
                                   struct err *err)
 {
@@ -262,12 +317,43 @@ static enum mcomp_status read_row(struct entry_reader *reader, struct mcomp_dict
         return status;
     if (text_utf8_prefix(reader->text, reader->bytes) < reader->bytes)
         return err_set(err, MCOMP_INVALID_ARGUMENT, VALUE_NOT_UTF8_TEXT);
-    const char *value = reader->text + fields.begin[1];
-    *entry = (struct mcomp_dict_entry){.key = reader->text, .key_bytes = fields.begin[1] - 1};
-    if (!value_parse_bytes(value, fields.begin[2] - fields.begin[1] - 1, reader->type, &entry->value))
+    if ((status = check_is_entry(reader, &fields, err)) != MCOMP_OK)
+        return status;
+    reader->is_first_row &= !reader->text[fields.begin[1]]; /* A title has only one cell. */
+    const size_t *key_at = fields.begin + reader->is_value_first, *value_at = fields.begin + !reader->is_value_first;
+    const char *value = reader->text + value_at[0];
+    *entry = (struct mcomp_dict_entry){.key = reader->text + key_at[0], .key_bytes = key_at[1] - key_at[0] - 1};
+    if (!value_parse(value, value_at[1] - value_at[0] - 1, reader->type, &entry->value))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the value %s is not of the type given by --type",
                        text_quote(value, quoted));
     return MCOMP_OK;
+}
+
+/** Parses the rest of a table with a copy of the reader, so that a malformed row is found before any entry is used. A
+ *  pipe cannot be read twice, so only its buffered rows are checked. */
+static enum mcomp_status check_rows(struct entry_reader *reader, struct err *err)
+{
+    struct mcomp_dict_entry entry;
+    struct entry_reader *copy = malloc(sizeof *copy);
+    if (!copy)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+    const off_t offset = lseek(reader->fd, 0, SEEK_CUR);
+    *copy = *reader;
+    copy->fd = offset < 0 ? -1 : reader->fd;
+    copy->text = NULL;
+    copy->capacity = 0;
+    enum mcomp_status status = MCOMP_OK;
+    for (bool more = true; more && status == MCOMP_OK;)
+        status = read_row(copy, &entry, &more, err);
+    if (offset < 0 && copy->sys_errno) /* The buffer has ended. */
+        status = MCOMP_OK;
+    if (status != MCOMP_OK)
+        reader->line = copy->line;
+    else if (offset >= 0 && lseek(reader->fd, offset, SEEK_SET) < 0)
+        status = err_sys(err, errno, "cannot read the file");
+    free(copy->text);
+    free(copy);
+    return status;
 }
 
 /* ---- JSON lines ---- */
@@ -512,9 +598,12 @@ static enum mcomp_status read_member(struct entry_reader *reader, struct mcomp_d
 enum mcomp_status entry_reader_open(struct entry_reader *reader, int fd, const struct entry_options *options,
                                     struct err *err)
 {
-    struct row_fields names;
-    *reader = (struct entry_reader){
-        .fd = fd, .format = options->format, .type = options->type, .verbatim = options->verbatim};
+    *reader = (struct entry_reader){.fd = fd,
+                                    .format = options->format,
+                                    .type = options->type,
+                                    .verbatim = options->verbatim,
+                                    .no_header = options->no_header,
+                                    .is_first_row = true};
     while (reader->end < 3 && fill_buffer(reader)) {
     }
     if (value_find_byte_order_mark(reader->buffer, reader->end, &reader->at, err) != MCOMP_OK)
@@ -531,7 +620,8 @@ enum mcomp_status entry_reader_open(struct entry_reader *reader, int fd, const s
     parse_separator_line(reader);
     if (reader->separator_guessed)
         detect_separator(reader);
-    return options->header ? read_columns(reader, &names, err) : check_read_error(reader, err);
+    enum mcomp_status status = options->header ? read_header(reader, err) : check_read_error(reader, err);
+    return status == MCOMP_OK ? check_rows(reader, err) : status;
 }
 
 enum mcomp_status entry_read(struct entry_reader *reader, struct mcomp_dict_entry *entry, bool *more, struct err *err)

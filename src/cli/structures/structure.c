@@ -58,22 +58,35 @@ json_t *structure_json(const struct structure *structure)
                      output_json_number(structure->dropped), "damaged", structure->is_damaged);
 }
 
-void structure_warn_of_prefix(const struct cli *cli, struct mcomp *grid, const struct command *command,
-                              const void *settings)
+static enum mcomp_status find_region(const struct cli *cli, struct mcomp *grid, const char *name)
+{
+    struct mcomp_region *region = NULL;
+    enum mcomp_status status = mcomp_region_open(grid, name, &region, cli_timeout_ms(cli), NULL);
+    mcomp_region_close(region);
+    return status;
+}
+
+bool structure_check_prefix(const struct cli *cli, struct mcomp *grid, const struct command *command,
+                            const void *settings)
 {
     const struct arg_spec *operand = command->operands.specs;
     if (command->operands.count == 0 || operand->kind != ARG_TEXT)
-        return;
+        return true;
     const char *name, *group = strncmp(command->name, "limiter ", sizeof "limiter") == 0 ? "dict" : command->name;
     memcpy(&name, (const char *)settings + operand->offset, sizeof name);
     size_t length = strcspn(group, " ");
     if (!name || !region_is_structure_name(name) || strncmp(name, group, length) != 0 || name[length] != '/')
-        return;
+        return true;
     char doubled[MCOMP_FULL_NAME_BYTES];
-    struct mcomp_region *region = NULL;
     snprintf(doubled, sizeof doubled, "%.*s/%s", (int)length, group, name);
-    if (mcomp_region_open(grid, doubled, &region, cli_timeout_ms(cli), NULL) == MCOMP_NOT_FOUND)
+    if (find_region(cli, grid, doubled) != MCOMP_NOT_FOUND)
+        return true;
+    bool is_slip = find_region(cli, grid, name) == MCOMP_OK;
+    if (is_slip)
+        cli_message(cli, "%s is the name of a region, and nothing was changed: did you mean %s?", name,
+                    name + length + 1);
+    else
         cli_message(cli, "warning: the name %s stands for the region %s: did you mean %s?", name, doubled,
                     name + length + 1);
-    mcomp_region_close(region);
+    return !is_slip;
 }

@@ -76,9 +76,9 @@ const char *structure_format_summary(const struct structure *structure, char tex
 /** Returns the structure's counters as a JSON object, or JSON null for STRUCTURE_NONE. */
 json_t *structure_json(const struct structure *structure);
 
-/** Warns if the operand of a dict, limiter, jobs or log command is a region's name, such as dict/sessions, and no
- *  structure has that name. Does nothing for other commands. */
-void structure_warn_of_prefix(const struct cli *cli, struct mcomp *grid, const struct command *command,
-                              const void *settings);
+/** Checks whether the operand of a dict, limiter, jobs or log command is a region's name, such as dict/sessions, that
+ * no structure has. Reports an error and returns false if that region exists. Otherwise only warns. */
+MUST_CHECK bool structure_check_prefix(const struct cli *cli, struct mcomp *grid, const struct command *command,
+                                       const void *settings);
 
 #endif

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "base/json_check.h"
+#include "base/text.h"
 #include "cli/output/output.h"
 
 const char *value_format_real(double real, char text[VALUE_REAL_BYTES])
@@ -108,30 +109,25 @@ static bool is_json(const char *text, size_t bytes)
     return is_valid;
 }
 
-bool value_parse(const char *text, unsigned type, struct mcomp_value *value)
+bool value_parse(const char *text, size_t bytes, unsigned type, struct mcomp_value *value)
 {
     switch (type) {
     case VALUE_INTEGER:
         *value = mcomp_integer(0);
-        return value_parse_integer(text, &value->integer);
+        return strlen(text) == bytes && value_parse_integer(text, &value->integer);
     case VALUE_REAL:
         *value = mcomp_real(0);
-        return value_parse_real(text, &value->real);
+        return strlen(text) == bytes && value_parse_real(text, &value->real);
     case VALUE_JSON:
         *value = mcomp_json(text);
-        return is_json(text, value->bytes);
-    default:
-        *value = mcomp_text(text);
+        return value->bytes == bytes && is_json(text, bytes);
+    case VALUE_DATA:
+        *value = mcomp_bytes(MCOMP_VALUE_DATA, text, bytes);
         return true;
+    default:
+        *value = mcomp_bytes(MCOMP_VALUE_TEXT, text, bytes);
+        return text_utf8_prefix(text, bytes) == bytes;
     }
-}
-
-bool value_parse_bytes(const char *text, size_t bytes, unsigned type, struct mcomp_value *value)
-{
-    if (type != VALUE_TEXT)
-        return strlen(text) == bytes && value_parse(text, type, value);
-    *value = mcomp_bytes(MCOMP_VALUE_TEXT, text, bytes);
-    return true;
 }
 
 void value_put_escaped(const char *data, size_t bytes)
@@ -196,14 +192,16 @@ enum cli_exit value_read_file(const struct cli *cli, const char *path, char **te
 enum cli_exit value_from_arguments(const struct cli *cli, const char *text, const char *path, unsigned type,
                                    char **buffer, struct mcomp_value *value)
 {
-    size_t bytes;
+    size_t bytes = text ? strlen(text) : 0;
     if (text && path)
         return cli_quit(cli, CLI_USAGE, "give either VALUE or --file");
     if (!text && !path)
         return cli_quit(cli, CLI_USAGE, "VALUE is missing: give it, or --file");
     if (path && value_read_file(cli, path, buffer, &bytes) != CLI_DONE)
         return CLI_FAILED;
-    if (path ? value_parse_bytes(*buffer, bytes, type, value) : value_parse(text, type, value))
+    if (value_parse(path ? *buffer : text, bytes, type, value))
         return CLI_DONE;
+    if (type == VALUE_TEXT)
+        return cli_quit(cli, CLI_USAGE, "the value is not text in UTF-8: convert it with iconv, or use --type data");
     return cli_quit(cli, CLI_USAGE, "'%s' is not of the type given by --type", path ? path : text);
 }

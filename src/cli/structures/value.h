@@ -6,8 +6,8 @@
 #include "cli/cli.h"
 #include "mcomp_dict.h"
 
-enum value_choice { VALUE_TEXT, VALUE_INTEGER, VALUE_REAL, VALUE_JSON }; /* Same order as VALUE_CHOICES. */
-#define VALUE_CHOICES "text|integer|real|json"
+enum value_choice { VALUE_TEXT, VALUE_INTEGER, VALUE_REAL, VALUE_JSON, VALUE_DATA }; /* Same order as VALUE_CHOICES. */
+#define VALUE_CHOICES "text|integer|real|json|data"
 
 /** Formats a double with the fewest digits that round-trip. Returns `text`. */
 #define VALUE_REAL_BYTES 32u
@@ -26,10 +26,9 @@ void value_put_escaped(const char *data, size_t bytes);
 /** Prints the value as value_put_escaped() does. Returns false if out of memory. */
 bool value_put_column(const struct mcomp_value *value);
 
-/** Parses `text` as `type`, an enum value_choice. Returns false if it is invalid. The value borrows `text`. */
-bool value_parse(const char *text, unsigned type, struct mcomp_value *value);
-/** Like value_parse(), but `text` may contain NULs. It must still be NUL-terminated. */
-bool value_parse_bytes(const char *text, size_t bytes, unsigned type, struct mcomp_value *value);
+/** Parses `text` as `type`, an enum value_choice. Returns false if it is invalid. `text` may contain NULs, and must
+ * also be NUL-terminated. The value borrows it. */
+bool value_parse(const char *text, size_t bytes, unsigned type, struct mcomp_value *value);
 bool value_parse_integer(const char *text, int64_t *value);
 bool value_parse_real(const char *text, double *value);
 

@@ -320,7 +320,8 @@ static enum mcomp_status scan_log(struct row_page *page, struct mcomp_log *log, 
     uint64_t after = newest - state.first < count ? state.first - 1 : newest - count;
     if (after >= state.first)
         json_object_set_new(page->json, "next", number_text(after));
-    return mcomp_log_read(log, after, 0, visit_log_entry, &(struct log_scan){page, newest}, TIMEOUT_MS, &page->error);
+    return mcomp_log_read_skip_gaps(log, after, 0, visit_log_entry, &(struct log_scan){page, newest}, TIMEOUT_MS,
+                                    &page->error);
 }
 
 static enum mcomp_status list_log(struct row_page *page)
