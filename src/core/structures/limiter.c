@@ -24,15 +24,43 @@ static uint64_t time_until_reset(const struct dict_entry *state, uint64_t period
     return free_us > now_us ? free_us - now_us : 0;
 }
 
+/** Returns the time in which a token bucket regains `count` tokens. */
+static uint64_t refill_time_us(uint64_t period_us, uint32_t count, uint32_t limit)
+{
+    return (uint64_t)((unsigned __int128)period_us * count / limit);
+}
+
+static bool is_window(const struct dict_entry *state)
+{
+    return state && state->value.bytes > DICT_NUMBER_BYTES;
+}
+
 /* ---- token bucket ---- */
+
+/** Converts a sliding window to a token bucket, by taking the tokens of each record at its time. Returns the time until
+ *  that bucket is full, which is at most one period after the last call. */
+static __attribute__((noinline)) uint64_t replay_window(const struct dict_entry *state, uint64_t period_us,
+                                                        uint32_t limit, uint64_t now_us)
+{
+    const uint8_t *end = state->value.data + state->value.bytes;
+    uint64_t full_us = 0;
+    for (const uint8_t *at = state->value.data + DICT_NUMBER_BYTES; at < end; at += DICT_WINDOW_RECORD_BYTES) {
+        uint64_t time_us = le64_get(at), ahead_us = full_us > time_us ? full_us - time_us : 0;
+        uint32_t count = le32_get(at + sizeof(uint64_t));
+        ahead_us += refill_time_us(period_us, count < limit ? count : limit, limit);
+        full_us = time_us + (ahead_us < period_us ? ahead_us : period_us);
+    }
+    return full_us > now_us ? full_us - now_us : 0;
+}
 
 /** Token bucket, stored as the time at which it is full again. Each token taken postpones that time by period / limit.
  *  The call is allowed if the time stays at most one period ahead. */
 static void allow_by_bucket(const struct dict_step *step, const struct dict_entry *before, uint64_t now_us,
                             struct limiter_state *after, struct dict_step_result *result)
 {
-    uint64_t period_us = step->period_ms * US_PER_MS, ahead_us = time_until_reset(before, period_us, now_us);
-    uint64_t share_us = (uint64_t)((unsigned __int128)period_us * step->count / step->limit);
+    uint64_t period_us = step->period_ms * US_PER_MS, share_us = refill_time_us(period_us, step->count, step->limit);
+    uint64_t ahead_us = is_window(before) ? replay_window(before, period_us, step->limit, now_us)
+                                          : time_until_reset(before, period_us, now_us);
     result->allowed = ahead_us <= period_us && share_us <= period_us - ahead_us;
     if (result->allowed)
         ahead_us += share_us;
@@ -68,18 +96,17 @@ static void add_record(struct sliding_window *window, uint64_t time_us, uint32_t
     window->total += count;
 }
 
-/** Converts a token bucket to a sliding window. A bucket does not record when its tokens were taken, so all used tokens
- *  become one record, which leaves the window when the bucket would be full. */
+/** Converts a token bucket to a sliding window. A bucket does not record when its tokens were taken, so the missing
+ *  ones, rounded up, become one record. Its time makes replay_window() return the same bucket, so alternating callers
+ *  neither gain nor lose by the rounding. */
 static void load_bucket(struct sliding_window *window, const struct dict_entry *state, uint32_t limit)
 {
     uint64_t ahead_us = time_until_reset(state, window->period_us, window->end_us);
     ahead_us = ahead_us < window->period_us ? ahead_us : window->period_us;
     uint32_t count = (uint32_t)(((unsigned __int128)ahead_us * limit + window->period_us - 1) / window->period_us);
+    uint64_t age_us = refill_time_us(window->period_us, count, limit) - ahead_us;
     if (count > 0)
-        add_record(window,
-                   window->end_us -
-                       (window->period_us - ahead_us < window->end_us ? window->period_us - ahead_us : window->end_us),
-                   count);
+        add_record(window, age_us < window->end_us ? window->end_us - age_us : 0, count);
 }
 
 static void load_window(struct sliding_window *window, const struct dict_step *step, const struct dict_entry *state,
@@ -88,7 +115,7 @@ static void load_window(struct sliding_window *window, const struct dict_step *s
     window->period_us = step->period_ms * US_PER_MS;
     window->end_us = now_us;
     window->total = window->length = 0;
-    if (!state || state->value.bytes == DICT_NUMBER_BYTES) {
+    if (!is_window(state)) {
         load_bucket(window, state, step->limit);
         return;
     }
@@ -146,6 +173,9 @@ static void allow_by_window(const struct dict_step *step, const struct dict_entr
         if (window.length > DICT_WINDOW_RECORDS_MAX)
             merge_two_records(&window);
         store_window(&window, after);
+    } else if (!is_window(before)) { /* A denied call stores nothing, so the bucket keeps refilling. */
+        result->retry_ms = ms_rounded_up(time_until_reset(before, window.period_us, now_us) -
+                                         refill_time_us(window.period_us, step->limit - step->count, step->limit));
     } else {
         result->retry_ms = ms_rounded_up(time_when_total_drops_to(&window, step->limit - step->count) - now_us);
     }

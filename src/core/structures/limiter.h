@@ -16,8 +16,8 @@ struct limiter_state {
 };
 
 /** Decides whether the step is allowed, and sets result->allowed, remaining and retry_ms. If it is allowed, *after is
- *  the state to store. `before` is the key's entry, or NULL if it has none. Either algorithm accepts the state of the
- *  other one. */
+ *  the state to store. `before` is the key's entry, or NULL if it has none. Either algorithm converts the state of the
+ *  other one, so that callers of both together get no more than a token bucket allows. */
 void limiter_allow(const struct dict_step *step, const struct dict_entry *before, uint64_t now_us,
                    struct limiter_state *after, struct dict_step_result *result);
 

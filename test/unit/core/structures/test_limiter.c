@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The strict limiter, compared with a list of all calls that were allowed. */
+/** The strict limiter, alone and mixed with the token bucket, compared with models of the calls that were allowed. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -184,6 +184,75 @@ static void no_period_has_more_than_the_limit(void **state)
     check_random_calls(&rng, 5000, 9, PERIOD_US / 250, &now_us);
 }
 
+static void alternating_modes_share_the_whole_limit(void **state)
+{
+    (void)state;
+    for (uint32_t i = 0; i < 10; i++) {
+        assert_true(allow(i % 2 ? DICT_ALLOW : DICT_ALLOW_STRICT, 1, 10, NOW_US + i));
+        assert_int_equal(region.answer.remaining, 9 - i);
+    }
+    assert_false(allow(DICT_ALLOW, 1, 10, NOW_US + 10));
+    assert_false(allow(DICT_ALLOW_STRICT, 1, 10, NOW_US + 10));
+    assert_int_equal(region.answer.retry_ms, 6000);
+    assert_true(allow(DICT_ALLOW_STRICT, 1, 10, NOW_US + 6 * SECOND_US));
+}
+
+/** Makes random calls, and changes the mode once in `run` calls. The model is a token bucket that gets all calls that
+ *  were allowed. `limit` must divide the period. */
+static void check_mixed_calls(struct rng *rng, uint32_t limit, uint32_t count_max, uint32_t run, uint64_t *now_us)
+{
+    const uint64_t token_us = PERIOD_US / limit;
+    const uint64_t late_us = limit > DICT_WINDOW_RECORDS_MAX ? PERIOD_US / 250 : 0;
+    uint64_t full_us = 0;
+    uint32_t count = 1, denied = 0, pace = 1;
+    bool is_strict = false, was_strict = false, is_retry = false;
+    allowed_calls = 0;
+    for (uint32_t i = 0; i < CALLS; i++) {
+        uint64_t needed_us = (full_us > *now_us ? full_us - *now_us : 0) + count * token_us;
+        bool is_allowed = allow(is_strict ? DICT_ALLOW_STRICT : DICT_ALLOW, count, limit, *now_us);
+        if (is_allowed) {
+            assert_true(needed_us <= PERIOD_US);
+            full_us = *now_us + needed_us;
+            allowed[allowed_calls].time_us = *now_us;
+            allowed[allowed_calls++].count = count;
+            was_strict = is_strict;
+        } else {
+            assert_false(is_retry);
+            assert_true(region.answer.retry_ms <= PERIOD_MS + 1);
+            if (is_strict && was_strict) /* The window may start with what the bucket lacked. */
+                assert_true(allowed_since(*now_us - 2 * (PERIOD_US + late_us)) + count + 1 > limit);
+            else
+                assert_true(needed_us + late_us > PERIOD_US);
+            denied++;
+        }
+        is_retry = !is_allowed && rng_below(rng, 8) == 0;
+        if (is_retry) {
+            *now_us += region.answer.retry_ms * 1000;
+            continue;
+        }
+        pace = i % 1000 == 0 ? 1 + rng_below(rng, 3) : pace;
+        *now_us += rng_below(rng, (uint32_t)(token_us * count_max * pace / 2));
+        count = 1 + rng_below(rng, count_max);
+        is_strict ^= rng_below(rng, run) == 0;
+    }
+    assert_true(denied > 0);
+    *now_us += 2 * PERIOD_US;
+}
+
+static void mixed_callers_get_what_a_bucket_allows(void **state)
+{
+    (void)state;
+    struct rng rng = {39};
+    uint64_t now_us = NOW_US;
+    for (uint32_t run = 1; run <= 256; run *= 4) {
+        check_mixed_calls(&rng, 1, 1, run, &now_us);
+        check_mixed_calls(&rng, 10, 1, run, &now_us);
+        check_mixed_calls(&rng, 10, 10, run, &now_us);
+        check_mixed_calls(&rng, 200, 7, run, &now_us);
+        check_mixed_calls(&rng, 300, 1, run, &now_us);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -192,6 +261,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_request_with_an_older_time_frees_nothing_early, open_region, close_region),
         cmocka_unit_test_setup_teardown(changing_the_mode_forgets_no_counts, open_region, close_region),
         cmocka_unit_test_setup_teardown(a_shorter_period_applies_at_once, open_region, close_region),
+        cmocka_unit_test_setup_teardown(alternating_modes_share_the_whole_limit, open_region, close_region),
+        cmocka_unit_test_setup_teardown(mixed_callers_get_what_a_bucket_allows, open_region, close_region),
         cmocka_unit_test_setup_teardown(other_values_are_refused, open_region, close_region),
         cmocka_unit_test_setup_teardown(no_period_has_more_than_the_limit, open_region, close_region)};
     return cmocka_run_group_tests(tests, NULL, NULL);
