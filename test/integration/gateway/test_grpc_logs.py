@@ -103,11 +103,18 @@ class Logs(GatewayCase):
         self.assertIsNone(find_region(self.grid, "log/missing"))
 
     def test_a_full_log_overwrites_its_oldest_entries(self):
+        tokens = [self.reader.ReadLog(log="full").read_token]
         self.writer.AppendLog(log="full", value=ONE)
-        count = self.grid.segment_size // 16 // 60000 + 2  # beyond the default capacity
+        tokens.append(self.reader.ReadLog(log="full").read_token)
+        count = self.grid.segment_size // 16 // 60000 + 3  # beyond the default capacity
         for _ in range(count):
             self.writer.AppendLog(log="full", value=api.Value(data=bytes(60000)))
-        self.assertGreater(numbers(self.reader.ReadLog(log="full"))[0], 1)
+        first = numbers(self.reader.ReadLog(log="full"))[0]
+        for start in {"after": 1}, {"read_token": tokens[0]}, {"read_token": tokens[1]}:
+            text = f"left is {first}: use skip_gaps"
+            self.assert_refused(Status.OUT_OF_RANGE, text, self.reader.ReadLog, log="full", **start)
+            self.assertEqual(numbers(self.reader.ReadLog(log="full", skip_gaps=True, **start))[0], first)
+        self.assertEqual(numbers(self.reader.ReadLog(log="full", after=first - 1))[0], first)
         self.assertEqual(numbers(self.reader.ReadLog(log="full", after=count)), [count + 1])
 
     def test_an_append_wakes_all_readers_that_were_not_cancelled(self):

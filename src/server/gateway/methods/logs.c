@@ -15,6 +15,7 @@
 #include <string.h>
 
 #include "client/queue.h"
+#include "client/structures/log.h"
 #include "client/structures/structure_query.h"
 #include "client/structures/wait.h"
 #include "server/gateway/methods/change_call.h"
@@ -54,6 +55,7 @@ struct read_call {
     struct log_position after;
     uint64_t until_ns; /* end of the wait, as in wait.h */
     bool is_waiting;   /* the first read has found no entries */
+    bool needs_next;   /* it is a gap if the first entry does not follow `after` */
     ev_timer lookup;   /* runs between two lookups of a log that does not exist */
     uint32_t lookup_pause_ms;
     struct log_query read;
@@ -72,6 +74,7 @@ static bool parse_position(struct read_call *call)
     ProtobufCBinaryData name = request->log;
     struct token token;
     call->after.number = (uint64_t)request->after;
+    call->needs_next = request->after != 0 || request->read_token.len > 0;
     if (request->read_token.len == 0)
         return true;
     if (request->after != 0) {
@@ -156,13 +159,18 @@ static void on_page(void *arg, const struct mcomp_completion *completion)
         handle_error(call, completion);
     } else if (!page) {
         rpc_fail_no_memory(call->rpc);
+    } else if (page->count > 0 && page->entries[0].number != call->after.number + 1 && call->needs_next &&
+               !call->request->skip_gaps) {
+        struct mcomp_error error;
+        (void)log_report_gap(&error, call->after.number + 1, page->entries[0].number, "skip_gaps");
+        rpc_fail(call->rpc, error.status, "%s", error.text);
     } else if (page->count > 0) {
         respond_with_page(call, page);
     } else {
         if (!call->is_waiting && call->after.time_ms == 0)
             /* With it, the node notices if the log is replaced from now on. */
             call->after.time_ms = page->after_time_ms;
-        call->is_waiting = true;
+        call->is_waiting = call->needs_next = true;
         request_entries(call, call->resource);
     }
     free(page);
@@ -180,6 +188,7 @@ static void on_lookup_timer(struct ev_loop *loop UNUSED, ev_timer *timer, int ev
 static void handle_missing_log(struct read_call *call)
 {
     uint64_t pause_ms = earlier(call->lookup_pause_ms, wait_left_ms(call));
+    call->needs_next = true;
     if (call->after.number > 0) {
         rpc_fail(call->rpc, MCOMP_OUT_OF_RANGE,
                  "the log does not exist, so it has no entry %" PRIu64
