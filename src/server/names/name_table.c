@@ -24,7 +24,8 @@ struct name_table *name_table_create(struct region_listing *listing)
         const struct mcomp_region_info *info = &listing->region[i].entry.info;
         const char *name = patterns_strip_prefix(info->name);
         if (name && listing->region[i].grants_rights)
-            table->grant[table->grant_count++] = (struct name_grant){info->address, info->address + info->bytes, name};
+            table->grant[table->grant_count++] = (struct name_grant){info->address, info->address + info->bytes, name,
+                                                                     name != info->name && !info->type[0]};
     }
     qsort(table->grant, table->grant_count, sizeof *table->grant, compare_grants);
     return table;
@@ -39,20 +40,27 @@ void name_table_free(struct name_table *table)
     free(table);
 }
 
+size_t name_table_find_grant(const struct name_table *table, uint64_t address)
+{
+    if (!table)
+        return 0;
+    const struct name_grant *grant = table->grant;
+    for (size_t count = table->grant_count; count > 1; count -= count / 2)
+        grant += grant[count / 2].from <= address ? count / 2 : 0;
+    return (size_t)(grant - table->grant);
+}
+
 struct name_access name_table_get_access(const struct name_table *table, const struct config_user *user,
                                          uint64_t address)
 {
     if (!table || table->grant_count == 0)
         return (struct name_access){0};
-    /* binary search for the last grant that starts at or before the address */
-    const struct name_grant *grant = table->grant;
-    for (size_t count = table->grant_count; count > 1; count -= count / 2)
-        grant += grant[count / 2].from <= address ? count / 2 : 0;
+    const struct name_grant *grant = &table->grant[name_table_find_grant(table, address)];
     if (address < grant->from || address >= grant->to)
         return (struct name_access){0};
     bool may_write = patterns_match_stripped(&user->names, grant->name);
     return may_write || patterns_match_stripped(&user->read_names, grant->name)
-               ? (struct name_access){grant->from, grant->to, may_write}
+               ? (struct name_access){grant->from, grant->to, may_write, grant->is_structure && !may_write}
                : (struct name_access){0};
 }
 

@@ -14,6 +14,7 @@
 struct name_grant {
     uint64_t from, to;
     const char *name; /* without the prefix of a structure; points into the table */
+    bool is_structure;
 };
 
 struct name_table {
@@ -27,6 +28,7 @@ struct name_table {
 struct name_access {
     uint64_t from, to;
     bool may_write;
+    bool only_entries; /* the region is a structure that the user may not write; see reader_guard.h */
 };
 
 static inline bool name_access_covers(const struct name_access *access, bool write, uint64_t from, uint64_t to)
@@ -37,6 +39,9 @@ static inline bool name_access_covers(const struct name_access *access, bool wri
 /** Builds a table that takes over the listing. Returns NULL, and frees the listing, if out of memory. */
 struct name_table *name_table_create(struct region_listing *listing);
 void name_table_free(struct name_table *table); /* NULL is allowed */
+
+/** Returns the index of the last grant that starts at or before `address`, or else 0. `table` may be NULL. */
+size_t name_table_find_grant(const struct name_table *table, uint64_t address);
 
 /** Returns the user's access to the region at `address`. `table` may be NULL. */
 struct name_access name_table_get_access(const struct name_table *table, const struct config_user *user,

@@ -7,6 +7,7 @@
 #include "server/names/name_check.h"
 #include "server/names/name_fetcher.h"
 #include "server/pacing/cost.h"
+#include "server/request/reader_guard.h"
 #include "storage/segment/capture/budget.h"
 
 #define MIGRATION_WAIT_MAX_NS UINT64_C(3000000000) /* Pacing ends when a request has waited this long for space. */
@@ -78,11 +79,15 @@ static bool check_legacy(const struct wire_request *request, struct reply *reply
     }
 }
 
-static bool check_structures(const struct wire_request *request, struct reply *reply, struct admission_verdict *verdict)
+typedef enum segment_outcome guard_function(const struct executor *executor, const struct caller *caller,
+                                            const struct wire_request *request, struct err *err);
+
+/** Applies a guard that reads the headers of structures. */
+static bool check_structures(guard_function *guard, const struct wire_request *request, struct reply *reply,
+                             struct admission_verdict *verdict)
 {
     for (;;) {
-        enum segment_outcome outcome =
-            structure_guard_check(&verdict->executor, reply->caller, request, &verdict->refusal);
+        enum segment_outcome outcome = guard(&verdict->executor, reply->caller, request, &verdict->refusal);
         if (outcome == SEGMENT_DONE)
             return true;
         if (outcome == SEGMENT_UNDONE)
@@ -192,9 +197,12 @@ bool admission_check(const struct admission *admission, const struct wire_reques
     bool is_by_name = admission_is_by_name(reply->caller, &server_operations[request->op]);
     if (is_by_name && !check_names(request, reply, verdict))
         return false;
+    if (is_by_name && !verdict->executor.refusal && !check_structures(reader_guard_check, request, reply, verdict))
+        return false;
     if (admission->rules & RULE_DIRECTORY && !verdict->executor.refusal && !check_directory(request, reply, verdict))
         return false;
-    if (admission->rules & RULE_STRUCTURES && !verdict->executor.refusal && !check_structures(request, reply, verdict))
+    if (admission->rules & RULE_STRUCTURES && !verdict->executor.refusal &&
+        !check_structures(structure_guard_check, request, reply, verdict))
         return false;
     if (is_by_name)
         verdict->executor.filter =

@@ -17,7 +17,7 @@
 #include "server/request/structure_guard.h"
 
 enum admission_rule {
-    RULE_RIGHTS = 1 << 0,     /* Rights by range and by name. */
+    RULE_RIGHTS = 1 << 0,     /* Rights by range and by name, including reader_guard.h. */
     RULE_DIRECTORY = 1 << 1,  /* See directory_guard.h. */
     RULE_LEGACY = 1 << 2,     /* See legacy_guard.h. */
     RULE_STRUCTURES = 1 << 3, /* See structure_guard.h. Selected for each request, by admission_add_rules(). */
@@ -129,14 +129,16 @@ static ALWAYS_INLINE bool admission_enter_fast(struct admission *admission, cons
     return !journal_writer_refuses_changes(executor->node->journal) && admission_enter(admission, executor, caller);
 }
 
-/** Returns true if one named region, or else the caller's ranges, give it the right to all of [from, to). */
-static ALWAYS_INLINE bool admission_has_right(struct admission *admission, bool write, uint64_t from, uint64_t to)
+/** Returns true if one named region, or else the caller's ranges, give it the right to all of [from, to). Set
+ *  `is_raw` for an access to bytes, which reader_guard.h may restrict. */
+static ALWAYS_INLINE bool admission_has_right(struct admission *admission, bool write, bool is_raw, uint64_t from,
+                                              uint64_t to)
 {
     const struct caller *caller = admission->caller;
     if (caller->has_patterns) {
         if (!name_access_covers(&admission->region, write, from, to))
             admission->region = name_rights_get_access(admission->executor->node, caller, from);
-        if (name_access_covers(&admission->region, write, from, to))
+        if (name_access_covers(&admission->region, write, from, to) && !(is_raw && admission->region.only_entries))
             return true;
     }
     return rights_cover_range(caller->held_rights, write, from, to);
@@ -161,8 +163,8 @@ static ALWAYS_INLINE bool admission_allows(struct admission *admission, enum adm
         pending ^= RULE_LEGACY;
     if (!pending)
         return true;
-    if (pending & RULE_RIGHTS && admission_has_right(admission, writes, address, end) &&
-        (access != ACCESS_CHANGE_STRUCTURE || admission_has_right(admission, false, address, end)))
+    if (pending & RULE_RIGHTS && admission_has_right(admission, writes, !is_structure, address, end) &&
+        (access != ACCESS_CHANGE_STRUCTURE || admission_has_right(admission, false, false, address, end)))
         pending ^= RULE_RIGHTS;
     /* No name covers the directory, and a user who may read it by range sees it unfiltered. */
     if (pending & RULE_DIRECTORY && (access == ACCESS_READ_BYTES || !directory_guard_is_near(node, end)))

@@ -9,6 +9,7 @@
 #include "server/conn/io_thread.h"
 #include "server/conn/time_slices.h"
 #include "server/names/name_rights.h"
+#include "server/request/reader_guard.h"
 #include "server/request/execute.h"
 
 #define REPLY_BYTES (WATCH_REPLY_PAGES * (PAGE_BYTES + 32u) + WIRE_HEADER_BYTES)
@@ -260,8 +261,8 @@ static bool has_lost_rights(const struct conn *conn, struct watch *watch)
     if (!conn->caller.has_patterns || watch->checked_epoch == segment_region_epoch(node->segment))
         return false;
     watch->checked_epoch = segment_region_epoch(node->segment);
-    return !name_rights_may_read(node, conn->rights, node->base + watch->offset,
-                                 node->base + watch->offset + watch->length);
+    uint64_t from = node->base + watch->offset, to = from + watch->length;
+    return !name_rights_may_read(node, conn->rights, from, to) || reader_guard_applies(node, conn->rights, from, to);
 }
 
 void watch_poll(struct conn *conn, uint64_t now_ns, const char *closed)

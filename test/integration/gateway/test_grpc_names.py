@@ -136,7 +136,10 @@ class Names(GatewayCase):
         self.call_all(root, creations("prices"))
         root.Put(dictionary="prices", key="k", value=SECRET)
         self.call_all(shop, reads("prices"))
-        for call in changes("prices"):
+        raw = [
+            ("Read", {"region": f"{kind}/prices", "offset": 65536, "length": 4096}) for kind in ("dict", "jobs", "log")
+        ]
+        for call in changes("prices") + raw:
             with self.subTest(str(call)):
                 status, not_applied, message = self.failure(shop, *call)
                 self.assertEqual((status, not_applied), (Status.PERMISSION_DENIED, True), message)

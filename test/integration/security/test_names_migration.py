@@ -5,11 +5,12 @@
 import contextlib
 import itertools
 import random
+import re
 import struct
 import unittest
 from unittest import mock
 
-from lib import case
+from lib import case, txn
 from lib.names import NamesGrid
 from lib.python_client import mcomp
 from lib.waiting import PATIENCE_S, wait_until
@@ -268,6 +269,59 @@ class ForgedHeaders(Case):
 
 
 class Maintenance(Case):
+    def test_a_reader_gets_only_current_entries(self) -> None:
+        sections = {**users("24MiB"), "blog": 'read_names = "shop:*"'}
+        shop, secret = self.start(sections, nodes=1, segment_size=16 * MIB), b"SECRET.."
+        values, jobs, log = shop.dict("shop:d"), shop.jobs("shop:q"), shop.log("shop:l", MIB)
+        values["deleted"], values["stays"] = secret * 10, 1
+        del values["deleted"]
+        jobs.put(secret * 10)
+        jobs.take().done()
+        log.append(secret * 10)
+        blog = self.enterContext(self.grid.connect_as("blog"))
+        session, sequence = txn.Session(blog), itertools.count(1)
+        for name in "dict/shop:d", "jobs/shop:q", "log/shop:l":
+            region = shop.region(name)
+            start = region.address(0)
+            address = (start + region.read().rindex(secret)) // 8 * 8
+            span = {"address": address, "length": 8}
+            compare = txn.compare(address, secret)
+            answers = [
+                blog.call("read", **span),
+                blog.call("read", address=start, length=address + 8 - start),
+                blog.call("read", address=address // BLOCK * BLOCK, length=33),
+                blog.call("multi", reads=[txn.read(start), span]),
+                blog.call("reduce", operation=1, type=1, **span),
+                blog.call("watch", **span),
+                blog.call("holders", address=address),
+                session.execute(next(sequence), reads=[span]),
+                session.execute(next(sequence), compares=[compare]),
+                session.prepare(next(sequence), compares=[compare]),
+            ]
+            for number, answer in enumerate(answers):
+                with self.subTest(name=name, number=number):
+                    self.assertEqual(answer["status"], "PERMISSION_DENIED")
+                    self.assertIn("keeps removed entries", answer["message"])
+            self.assertEqual(blog.call("read", address=start, length=4096)["status"], "OK")
+        for command in (
+            ("region", "list"),
+            ("region", "show", "dict/shop:d"),
+            ("dict", "list", "shop:d"),
+            ("jobs", "list", "shop:q"),
+            ("dict", "status", "shop:d"),
+            ("jobs", "status", "shop:q"),
+            ("log", "status", "shop:l"),
+        ):
+            with self.subTest(command):
+                shown = [self.grid.mcomp_as(user, "--json", *command).stdout for user in ("blog", "shop")]
+                self.assertEqual(*(re.findall(rb'"entries": ?\d+', one) for one in shown))
+        reader = self.open_as("blog")
+        self.assertEqual(dict(reader.dict("shop:d").items()), {"stays": 1})
+        self.assertEqual(len(list(reader.log("shop:l").read(wait=0))), 1)
+
+        self.grid.set_users({**sections, "blog": 'read_names = "shop:*"  read = "all"'})
+        self.assertIn(secret, self.grid.mcomp_as("blog", "read", "dict/shop:d").stdout)
+
     def test_scrubbing_leaves_only_live_data(self) -> None:
         shop = self.start({**users("24MiB"), "blog": 'read_names = "shop:*"'}, nodes=2, segment_size=16 * MIB)
         secret, live = b"SECRET", {}
