@@ -16,7 +16,7 @@
  *
  *  Keys are 1 to 1024 bytes long. Python and JavaScript see keys that are not UTF-8 as bytes. Values have up to
  *  mcomp_max_message() - 4096 bytes, and at most 16 MiB.
- *  Text should be UTF-8, and JSON valid. Both are stored and returned unchanged; see mcomp_set_strict_values().
+ *  Text must be UTF-8, and JSON valid. Both are stored and returned unchanged; see mcomp_set_strict_values().
  *
  *  An operation that the servers do not know yet fails with UNIMPLEMENTED.
  *
@@ -115,8 +115,9 @@ struct mcomp_dict_options {
 
 struct mcomp_dict; /* thread-safe */
 
-/** If `strict` is 1, the grid's dictionaries, job queues and logs refuse text that is not UTF-8, and invalid JSON, with
- *  INVALID_ARGUMENT. Other languages may read such values as bytes. Call it before other threads use the grid. */
+/** Dictionaries, job queues and logs refuse text that is not UTF-8, and invalid JSON, with INVALID_ARGUMENT. Pass 0 to
+ *  store such values unchanged through this handle, and 1 to restore the default. Other languages may read them as
+ *  bytes. Call it before other threads use the grid. */
 MCOMP_API void mcomp_set_strict_values(mcomp_t *grid, int strict);
 
 /** Opens a dictionary or cache. `options` may be NULL.
@@ -324,8 +325,8 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_allow(struct mcomp_dict 
                                                               struct mcomp_allowance *allowance, uint32_t timeout_ms,
                                                               struct mcomp_error *error);
 
-/** Like mcomp_dict_allow(), but allows at most limit.most in any period (a sliding window). All callers of a key must
- *  use this function for that to hold. Errors: also UNIMPLEMENTED, from servers of version 0.3. */
+/** Like mcomp_dict_allow(), but allows at most limit.most in any period (a sliding window). If some callers of a key
+ * use mcomp_dict_allow(), only its guarantee holds. Errors: also UNIMPLEMENTED, from servers of version 0.3. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_allow_strict(struct mcomp_dict *dict, const void *key,
                                                                      size_t key_bytes, struct mcomp_limit limit,
                                                                      struct mcomp_allowance *allowance,

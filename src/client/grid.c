@@ -42,6 +42,7 @@ static enum mcomp_status take_options(struct mcomp *grid, const struct mcomp_opt
     grid->has_poll_budget = from->max_sessions == 0;
     grid->retry_writes = from->retry_writes;
     grid->protect_structures = true;
+    grid->strict_values = true;
     return MCOMP_OK;
 }
 
@@ -132,6 +133,7 @@ enum mcomp_status grid_open_as(struct mcomp **grid, const struct config *config,
         made->security = security;
         made->follows_server = true;
         made->skips_name_checks = true; /* the gateway checks names before it converts them */
+        made->strict_values = false;    /* and values before it opens their structures */
         status = complete_handle(made, options, error);
     }
     if (status == MCOMP_OK)

@@ -55,8 +55,6 @@ struct mcomp {
     _Atomic bool migrates[GRID_NODES_MAX]; /* per node: its last HelloResult reported that it migrates structures */
     _Atomic uint32_t
         connect_reasons[GRID_NODES_MAX]; /* per node: enum reason of the last failed attempt or lost connection */
-    _Atomic bool strict_names;           /* from the last HelloResult; false until a node has been contacted */
-    _Atomic bool knows_strict_names;     /* a node has been contacted */
     struct tls_context *security; /* NULL if the grid does not use TLS; owned, unless the handle has an impersonation */
     struct impersonation *impersonation; /* owned; NULL unless opened by grid_open_as() */
     uint64_t tick_ns;                    /* maximum lag of the coarse clock */

@@ -109,8 +109,6 @@ enum hello_verdict hello_validate(struct conn *conn, const struct wire_response 
     config_raise_node_count(&grid->config, result->node_count < listed ? result->node_count : listed);
     bool migrates = result->migration >= MCOMP__V1__MIGRATION_MODE__MIGRATION_MODE_COMPATIBLE;
     atomic_store_explicit(&conn->queue->grid->migrates[conn->node], migrates, memory_order_relaxed);
-    atomic_store_explicit(&conn->queue->grid->strict_names, result->strict_names, memory_order_relaxed);
-    atomic_store(&conn->queue->grid->knows_strict_names, true);
     if (result->max_message > grid->config.server.max_message)
         conn->max_message = grid->config.server.max_message;
     return check_memory(conn, result, why) == MCOMP_OK ? HELLO_ACCEPTED : HELLO_REFUSED;

@@ -136,17 +136,6 @@ enum mcomp_status region_look_up(const struct region_call *call, const char *nam
     return status == MCOMP_UNIMPLEMENTED ? region_load_directory(call, directory) : status;
 }
 
-enum mcomp_status region_probe_any_node(const struct region_call *call)
-{
-    struct race race = {.call = call, .preferred = mcomp_nodes(call->grid) - 1};
-    Mcomp__V1__LookUp request = MCOMP__V1__LOOK_UP__INIT;
-    request.probe = true;
-    for (uint32_t node = 0; node < GRID_NODES_MAX; node++)
-        race.node[node].race = &race;
-    enum mcomp_status status = run_race(&race, &request);
-    return status == MCOMP_UNIMPLEMENTED ? MCOMP_OK : status;
-}
-
 static uint32_t node_of_part(const struct mcomp *grid, const struct region_parts *parts, uint32_t index)
 {
     return (uint32_t)(parts->entry[index]->info.address / mcomp_segment_size(grid));

@@ -20,9 +20,6 @@ struct region_matches {
 MUST_CHECK enum mcomp_status region_look_up(const struct region_call *call, const char *name, uint32_t fallback,
                                             struct region_matches *matches);
 
-/** Waits until any node responds. Errors: those of a request to the directory's node. */
-MUST_CHECK enum mcomp_status region_probe_any_node(const struct region_call *call);
-
 /** Returns the index of a part whose node serves its data, preferably 0. Also returns 0 if it finds none in time. */
 uint32_t region_find_serving_part(const struct region_call *call, const struct region_parts *parts);
 

@@ -10,6 +10,7 @@ static const char alias_text[] = "this name is the stored spelling of another: u
                                  "\".-\", \"_._\" and \"_..\"";
 static const char prefix_text[] = "dict/, dict-N/, jobs/ and log/ are reserved for the regions of structures: begin "
                                   "the name differently";
+static const char empty_text[] = "the name is empty, so all programs that omit it would share their data: give a name";
 static const char suffix_text[] = ".dtype is reserved for the fields of arrays: end the name differently";
 static const char offset_text[] = "a lock's offset must be a decimal number without leading zeros. If it is part of "
                                   "the name, add text after it";
@@ -22,6 +23,8 @@ const char *strict_names_find_refusal(const char *name, enum name_use use)
     uint64_t offset = 0;
     const char *number = use >= NAME_OF_LOCK ? name_split_offset(name, region, &offset) : NULL;
     bool has_offset = number && offset % NAME_OFFSET_ALIGNMENT == 0;
+    if (use == NAME_OF_STRUCTURE && !strchr(name, '/')[1])
+        return empty_text;
     if (name_is_alias(has_offset ? region : name))
         return alias_text;
     if (use != NAME_OF_STRUCTURE && name_has_prefix(name))

@@ -12,6 +12,7 @@
 
 #include "library_user.h"
 #include "mcomp_dict.h"
+#include "mcomp_lock.h"
 #include "mcomp_region.h"
 #include "mcomp_txn.h"
 
@@ -60,6 +61,15 @@ static void test_types(void)
     EXPECT(MCOMP_OK, get(one, "x", NULL));
     EXPECT(MCOMP_INVALID_ARGUMENT, put(one, "x", mcomp_bytes(MCOMP_VALUE_DATA, longest, sizeof longest)));
     EXPECT(MCOMP_INVALID_ARGUMENT, put(one, "x", mcomp_bytes(MCOMP_VALUE_NONE, NULL, 0)));
+    const struct mcomp_value malformed[] = {mcomp_text("gr\xfcn"), mcomp_json("{'cart':3}")};
+    for (size_t i = 0; i < sizeof malformed / sizeof *malformed; i++) {
+        EXPECT(MCOMP_INVALID_ARGUMENT, put(one, "x", malformed[i]));
+        mcomp_set_strict_values(grid, 0);
+        EXPECT(MCOMP_OK, put(one, "x", malformed[i]));
+        mcomp_set_strict_values(grid, 1);
+        EXPECT(MCOMP_OK, get(one, "x", &value));
+        CHECK(value_equals(&value, malformed[i]));
+    }
     EXPECT(MCOMP_INVALID_ARGUMENT, put(one, "", mcomp_integer(1)));
     EXPECT(MCOMP_INVALID_ARGUMENT,
            mcomp_dict_put(one, longest, 1025, mcomp_integer(1), 0, MCOMP_PUT_ALWAYS, NULL, T, &error));
@@ -113,6 +123,11 @@ static void test_calls(void)
     EXPECT(MCOMP_NOT_FOUND,
            mcomp_dict_open(grid, "two", &(struct mcomp_dict_options){.must_exist = 1}, &other, T, &error));
     EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_dict_open(grid, "no\tnames", NULL, &other, T, &error));
+    EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_dict_open(grid, "", NULL, &other, T, &error));
+    EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_dict_open(grid, "a.-b", NULL, &other, T, &error));
+    EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_lock_find(grid, "4096", &(uint64_t){0}, T, &error));
+    EXPECT(MCOMP_INVALID_ARGUMENT,
+           mcomp_lock_watch_named(grid, "4096", 0, 0, &(struct mcomp_lock_state){0}, NULL, 0, &error));
     mcomp_value_free(&value);
     mcomp_dict_close(one);
 }
