@@ -119,6 +119,18 @@ class Setup(unittest.TestCase):
         override = self.top / "etc/systemd/system/mcomp.service.d/shared-snapshots.conf"
         self.assertIn(f"\nReadWritePaths=-{shared}\n", override.read_text())
 
+    def test_a_file_that_the_servers_would_refuse_is_not_installed(self) -> None:
+        self.install("lab/machines/a")
+        installed, config = self.top / "etc/mcomp/mcomp.cfg", self.top / "lab/machines/a/mcomp.cfg"
+        before = installed.read_text()
+        config.write_text(re.sub(r"(?ms)^(security|user \S+) +\{.*?\}", "", before))
+        self.assertIn("trusted_network = true", self.install("--undo", "lab/machines/a", status=1))
+        self.assertEqual(installed.read_text(), before)
+
+        installed.write_text(config.read_text())  # as a grid of 0.8 without TLS has it
+        config.write_text(before)
+        self.install("lab/machines/a")
+
     def test_a_renewed_ca_needs_none(self) -> None:
         self.install("lab/machines/a")
         self.mcomp("-c", "lab/mcomp.cfg", "cert", "renew", "--all")

@@ -24,7 +24,12 @@ FAKES = {
     "restorecon": "true",
     "groupadd": "true",
     "useradd": 'echo useradd "$@"',
-    "systemctl": 'case $1 in is-active) [ -e "$ROOT/etc/mcomp/mcomp.cfg" ] ;; *) echo systemctl "$@" ;; esac',
+    "systemctl": """case $* in
+        list-units*) [ ! -e "$ROOT/etc/mcomp/mcomp.cfg" ] || echo mcomp.service ;;
+        *ActiveState*) cat "$ROOT/state" ;;
+        show*) ;;
+        *) echo systemctl "$@" ;;
+    esac""",
 }
 
 
@@ -34,6 +39,7 @@ class Packing(unittest.TestCase):
         self.tree = self.root / "tree"
         for name in "run/systemd/system", "usr/bin":
             (self.root / name).mkdir(parents=True)
+        self.write("state", "inactive")
         for name, text in FAKES.items():
             self.write(f"fakes/{name}", f"#!/bin/sh\n{text}\n")
         for name in bundle.PROGRAMS:
@@ -73,8 +79,9 @@ class Packing(unittest.TestCase):
         self.assertEqual((self.root / "usr/bin/mcompd").stat().st_mode & 0o777, 0o755)
 
         self.unpack("second")
+        self.write("state", "active")
         self.write("etc/mcomp/mcomp.cfg", "setting_of_a_later_version = 1\n")
-        self.assertIn("nothing was changed", self.run_setup("second", status=1))
+        self.assertIn("Nothing was changed", self.run_setup("second", status=1))
         self.assertEqual(unit.read_text(), "first one")
         config = self.write("etc/mcomp/mcomp.cfg", (TOP / "mcomp.cfg").read_text())
         self.assertIn("systemctl restart", self.run_setup("second"))
@@ -88,6 +95,24 @@ class Packing(unittest.TestCase):
         self.assertTrue(config.exists())
         for name in "opt", "usr/bin", "usr/local/bin":
             self.assertEqual(os.listdir(self.root / name), [])
+
+    def test_an_upgrade_without_tls_waits_for_trusted_network(self) -> None:
+        for release in "first", "second":
+            self.unpack(release)
+        self.run_setup("first")
+        self.write("state", "active")
+        config = 'grid = "a"  segment_size = "8MiB"  nodes = 1  node 0 {{ address = "{}:7100" }}\n'
+        for host, listen in ("192.0.2.1", ""), ("127.0.0.1", "::"), ("127.0.0.1", "*"):
+            self.write("etc/mcomp/mcomp.cfg", config.format(host))
+            self.write("etc/default/mcomp", f"MCOMP_LISTEN={listen}\n")
+            output = self.run_setup("second", status=1)
+            self.assertRegex(output, "(?s)trusted_network = true.*Nothing was changed")
+            self.assertNotIn("systemctl", output)
+            self.assertEqual((self.root / "opt/mcomp/current/share/mcomp/mcomp.service").read_text(), "first")
+
+        self.write("etc/mcomp/mcomp.cfg", config.format("192.0.2.1") + "trusted_network = true\n")
+        self.write("state", "failed")  # as if the old release had been restarted with the key
+        self.assertIn("systemctl restart", self.run_setup("second"))
 
     def test_a_damaged_tree_or_an_installed_package_is_refused(self) -> None:
         self.unpack("first")

@@ -1,0 +1,113 @@
+# SPDX-License-Identifier: Apache-2.0
+# The steps of `machines` that upgrade grids of 0.8 without TLS. Each machine has that version in /packages/old.deb.
+# shellcheck shell=bash disable=SC2154
+
+old_mcomp() { "$root/packages/old/usr/bin/mcomp" --config open.cfg --timeout 4min "$@"; }
+install_old() { on "$1" dpkg -i /packages/old.deb &>log || { cat log; wrong "0.8 cannot be installed on $1"; }; }
+install_new() { on "$1" sh -c 'dpkg -i /packages/mcomp_*.deb' &>log; }
+describe_installation() {
+    on "$1" sh -c 'mcomp --version; dpkg-query --status mcomp | grep ^Status:
+        systemctl show -p InvocationID --state=active "mcomp*.service" | sort'
+}
+
+check_refusal() { # HOST UNIT
+    local before
+    before=$(describe_installation "$1")
+    ! install_new "$1" || wrong "$1 was upgraded, although $2 cannot start"
+    grep -q 'trusted_network = true' log && grep -q "refuse to start $2" log || { cat log; wrong "no remedy for $2"; }
+    [ "$(describe_installation "$1")" = "$before" ] || wrong "the refused upgrade has changed or restarted something"
+}
+
+upgrade_machine() {
+    cp "$root-$1/etc/mcomp/mcomp.cfg" before.cfg
+    install_new "$1" || { cat log; wrong "$1 cannot be upgraded"; }
+    cmp before.cfg "$root-$1/etc/mcomp/mcomp.cfg" || wrong "the upgrade has changed mcomp.cfg"
+}
+
+upgrade_one_node_grid() {
+    local host=10.0.0.1 override=$root-10.0.0.1/etc/systemd/system/mcompd.service.d
+    step "an upgrade is refused if an override or /etc/default/mcomp opens a grid without TLS to the network"
+    until_true on $host mcomp dict put sessions ana old
+    mkdir "$override"
+    printf '[Service]\nExecStart=\nExecStart=/usr/bin/mcompd --listen=${ADDRESS}:7100\n' >"$override/listen.conf"
+    printf 'ADDRESS=0.0.0.0\nMCOMP_LISTEN=*\n' >>"$root-$host/etc/default/mcomp"
+    on $host systemctl daemon-reload
+    check_refusal $host mcompd.service
+    rm -r "$override"
+    on $host systemctl daemon-reload
+    on $host mcomp-setup >/dev/null
+    check_refusal $host mcomp.service
+    on $host systemctl stop mcomp # but it is still enabled
+    check_refusal $host mcomp.service
+
+    step "a grid on loopback keeps its file and its data, also on the way back"
+    sed -i /^MCOMP_LISTEN/d "$root-$host/etc/default/mcomp"
+    upgrade_machine $host
+    [ "$(on $host mcomp --timeout 4min dict get sessions ana)" = old ] || wrong "the upgrade has lost data"
+    install_old $host
+    [ "$(on $host mcomp --timeout 4min dict get sessions ana)" = old ] || wrong "going back has lost data"
+}
+
+# The last machine has a service for each process.
+start_open_grid() {
+    printf 'grid = "open"\nsegment_size = "8MiB"\nnodes = 3\ncopies = 2\n' >open.cfg
+    for i in 0 1 2; do
+        local home=10.0.0.$((i + 1)) away=10.0.0.$(((i + 1) % 3 + 1))
+        echo "node $i { address = \"$home:7100\"  snapshot_address = \"$home:7200\""
+        echo "    second_address = \"$away:7110\"  second_snapshot_address = \"$away:7210\" }"
+    done >>open.cfg
+    for host in 10.0.0.{1,2,3}; do install -m 644 open.cfg "$root-$host/etc/mcomp/mcomp.cfg"; done
+    on 10.0.0.1 systemctl restart mcomp
+    on 10.0.0.2 mcomp-setup >/dev/null
+    on 10.0.0.3 systemctl restart mcompd mcomp-snapd
+    on 10.0.0.3 systemctl enable --quiet --now mcompd-second@1 mcomp-snapd-second@1
+    old_mcomp copies --wait 4min >/dev/null
+}
+
+# A process of 0.8 exits on each machine after the key is added. Only the supervisor `mcomp run` can then restart it.
+upgrade_open_grid() {
+    local writer count=0
+    step "a grid without TLS is upgraded once each machine has the key, and no call of a 0.8 client fails"
+    start_open_grid
+    (while [ ! -e stop ]; do
+        old_mcomp dict add counts calls 1 >/dev/null
+        echo $((++count)) >acknowledged
+    done) &
+    writer=$!
+    until_true test -s acknowledged
+    check_refusal 10.0.0.1 mcomp.service
+    check_refusal 10.0.0.3 'mcomp.*d.*service'
+    for host in 10.0.0.{1,2,3}; do
+        echo 'trusted_network = true' >>"$root-$host/etc/mcomp/mcomp.cfg"
+        case $host in
+            *.2) ! on $host systemctl restart mcomp 2>/dev/null || wrong "0.8 accepts the key" ;;
+            *.3) on $host systemctl kill --kill-who=main --signal=KILL mcompd-second@1 ;;
+        esac
+        upgrade_machine $host
+        until_true sh -c "! grep -s '/usr/bin/mcomp.*deleted' /proc/[0-9]*/maps | grep -F '$root-$host/'"
+        on $host mcomp copies --wait 4min >/dev/null
+    done
+    touch stop
+    wait $writer || wrong "a call failed"
+    [ "$(old_mcomp dict get counts calls)" = "$(<acknowledged)" ] || wrong "a write was lost or repeated"
+    ! old_mcomp --json status | grep '"server": .* 0\.8' || wrong "an old server still runs"
+}
+
+go_back() {
+    local host=10.0.0.1
+    step "a machine of the production grid goes back to 0.8"
+    on $host sh -ec "echo 'defaults = \"0.8\"' >>/etc/mcomp/mcomp.cfg"
+    install_old $host
+    wait_until_ready
+    [ "$(mcomp dict get sessions ana)" = kept ] || wrong "going back has lost data"
+}
+
+upgrade_from_0_8() {
+    go_back
+    for host in 10.0.0.{1,2,3}; do
+        on $host dpkg --purge mcomp &>log
+        install_old $host
+    done
+    upgrade_one_node_grid
+    upgrade_open_grid
+}
