@@ -17,9 +17,9 @@ size: 256MiB
 grid: ""
 # Lets the pods share a machine, and requests little CPU and memory. Losing that machine loses both copies.
 trial: false
-# Sets read_lease, so that a read needs no round trip to the second copy. It relies on clocks that keep running: see
-# docs/run/two-copies.md.
-readLease: null # true or false; unset means true for a new grid, and no change for an existing one
+# Sets read_lease, so that a read needs no round trip to the second copy. A machine that is paused can then serve stale
+# values: see docs/run/two-copies.md.
+readLease: null # true or false; unset means false for a new grid, and no change for an existing one
 
 storage:
   className: "" # default: the cluster's default class

@@ -3,7 +3,7 @@
 # Refuses a configuration that does not fit the stored data, then issues missing certificates and stores them as Secrets.
 # It keeps all existing keys, so it can be repeated after a failure.
 #
-# Finally it writes the configuration that the pods use to the ConfigMap NAME-active. That is CONFIG plus earlier revocations and defaults.
+# Finally it writes the configuration that the pods use to the ConfigMap NAME-active. That is CONFIG plus earlier revocations and settings.
 # The ConfigMap is not part of the release, so a rollback does not reset it.
 #
 # usage: setup.sh setup|renew CONFIG INSTALLED_CONFIG ACCOUNT_DIRECTORY
@@ -36,31 +36,17 @@ get_setting() { sed -n "s|^$1\t||p" "${@:2}"; }
 list_users() { sed -En 's|^user/([-a-z0-9]+)/\t$|\1|p' "$1"; }
 count_nodes() { grep -cP '^(added_)?node/\d+/\t' "$1"; }
 
-# add_line LINE: appends a setting to mcomp.cfg, unless the file has that key, or the image is too old for it.
-add_line() {
-    sed "\$a $1" mcomp.cfg >longer.cfg
-    if mcomp config check --config longer.cfg &>/dev/null; then mv longer.cfg mcomp.cfg; fi
-}
-
-# `defaults` and strict_names can break programs, so an existing grid keeps them as they are, unless the values set them.
-choose_defaults() {
-    local defaults=0.8 strict=''
-    $is_new || defaults=$(get_setting defaults current.settings) strict=$(get_setting strict_names current.settings)
-    ! $SETS_STRICT_NAMES || strict=false # the templates render only `true`
-    [ "$defaults" != 0.8 ] || add_line 'defaults = "0.8"'
-    if grep -qx 'defaults = "0.8"' mcomp.cfg; then
-        sed -Ei '/^(migration = "full"|(large_values|protect_structures|small_structures) = true)$/d' mcomp.cfg
-        [ -z "$strict" ] || add_line "strict_names = $strict"
-    elif [[ ${strict,,} =~ ^(true|yes|on)$ || (-z $strict && $defaults = 0.8) ]]; then
-        add_line 'strict_names = true'
-    fi
-}
-
-# Read leases rely on the machines' clocks, so an existing grid gets them only if the values say so.
-choose_read_lease() {
-    local lease=true
-    $is_new || lease=$(get_setting read_lease current.settings)
-    [[ ! ${lease,,} =~ ^(true|yes|on)$ ]] || add_line 'read_lease = true'
+# Keeps the lines of an existing grid that the values do not set: read_lease, and those without which a server of 0.8
+# would drop its checks. Such a server reads this file if it restarts during the upgrade, and after a rollback.
+keep_settings() {
+    local key value
+    while IFS=$'\t' read -r key value; do
+        [ -z "$(get_setting "$key" requested.settings)" ] || continue
+        case $key=${value,,} in
+            defaults=0.8 | migration=full) echo "$key = \"$value\"" ;;
+            *=true | *=yes | *=on) echo "$key = true" ;;
+        esac >>mcomp.cfg
+    done < <(grep -P '^(read_lease|defaults|migration|large_values|(protect|small)_structures|strict_names)\t' current.settings)
 }
 
 # Loads the records that access.sh describes, and writes the settings that are in effect to current.settings.
@@ -115,8 +101,7 @@ fi
 check_claims
 load_records
 keep_revocations
-choose_defaults
-choose_read_lease
+$is_new || keep_settings
 mcomp config check >/dev/null ||
     die "The configuration is invalid with the earlier revocations. List those that still matter in config.security.revoked, and set undo=$(<undo)."
 

@@ -31,14 +31,10 @@
 {{- $settings := dict
   "grid" (include "mcomp.grid" .) "segment_size" (printf "%dMiB" $size) "nodes" 3 "copies" 2 "journal" "always"
   "state" "/var/lib/mcomp" "journal_directory" "/var/lib/mcomp/journal"
-  "migration" "full" "large_values" true "protect_structures" true "small_structures" true
   "server" (dict "metrics_port" 7300 "second_metrics_port" 7310) "snapshot" $snapshot "security" dict -}}
 {{- if ge $size 256 }}{{ $_ := set $settings "max_regions" 16368 }}{{ end -}}
 {{- if kindIs "bool" .Values.readLease }}{{ $_ := set $settings "read_lease" .Values.readLease }}{{ end -}}
-{{- $settings = mergeOverwrite $settings (.Values.config | default dict) -}}
-{{- /* Only files/setup.sh knows if the grid is new, so it adds `defaults` and read_lease. It also adds strict_names = false, which servers of 0.6 refuse. */ -}}
-{{- if not $settings.strict_names }}{{ $_ := unset $settings "strict_names" }}{{ end -}}
-{{ toJson $settings }}
+{{ mergeOverwrite $settings (.Values.config | default dict) | toJson }}
 {{- end }}
 
 {{/* All users as JSON, including those of the chart's own components. */}}

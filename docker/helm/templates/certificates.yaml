@@ -39,8 +39,7 @@ a hook runs before the release's objects are created or updated.
 {{- $hookEnv := dict "RELEASE" .Release.Name "REVISION" .Release.Revision "RENDERED_FOR" $renderedFor "UNDO" (int .Values.undo)
   "COMPONENTS" (join " " $components) "DISABLED_USERS" (join " " $disabled) "KNOWN_USERS" (include "mcomp.knownUsers" .)
   "STORAGE_SIZE" (include "mcomp.needs" . | fromYaml).storage "STORAGE_CLASS" (.Values.storage.className | default "")
-  "BACKUP_SIZE" (include "mcomp.backupSize" .) "REMEDY" (include "mcomp.remedy" .) "PODS_REMEDY" (include "mcomp.podsRemedy" .)
-  "SETS_STRICT_NAMES" (hasKey (.Values.config | default dict) "strict_names") }}
+  "BACKUP_SIZE" (include "mcomp.backupSize" .) "REMEDY" (include "mcomp.remedy" .) "PODS_REMEDY" (include "mcomp.podsRemedy" .) }}
 
 {{- define "mcomp.certificateJob" -}}
 backoffLimit: {{ ternary 0 6 (eq .mode "setup") }}

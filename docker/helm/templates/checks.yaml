@@ -23,6 +23,9 @@ For fewer pods, restore a backup into a new release. If the added ones never sta
 {{- if and .Values.tls.caSecret .Values.tls.existingSecret }}
   {{- fail "Set either tls.caSecret, to have certificates issued, or tls.existingSecret, to supply them." }}
 {{- end }}
+{{- if hasKey (.Values.config | default dict) "trusted_network" }}
+  {{- fail "config.trusted_network: the chart always uses TLS, and needs no such setting. Remove it." }}
+{{- end }}
 {{- range list "grid" "segment_size" "nodes" "copies" "journal" "state" "journal_directory"
                "server.metrics_port" "server.second_metrics_port" "snapshot.directory" "snapshot.shared" }}
   {{- $path := splitList "." . }}

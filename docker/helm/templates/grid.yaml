@@ -5,7 +5,7 @@
 {{- $needs := include "mcomp.needs" . | fromYaml }}
 {{- $requests := ternary (dict "cpu" "50m" "memory" $needs.shm) (dict "cpu" "1" "memory" $needs.memory) (not (empty .Values.trial)) }}
 {{- /* Changed settings restart the pods. The servers load new nodes, users and certificates by themselves. */}}
-{{- $checksum := print (include "mcomp.settings" .) (get (.Values.config | default dict) "strict_names") | sha256sum }}
+{{- $checksum := include "mcomp.settings" . | sha256sum }}
 {{- $annotations := dict "checksum/settings" $checksum "cluster-autoscaler.kubernetes.io/safe-to-evict" "true" }}
 apiVersion: v1
 kind: ConfigMap

@@ -42,7 +42,7 @@ class Templates(ChartCase):
         for size in ("4GiB", "64MiB", "32GiB", "256GiB")[: case.scale(4, least=2)]:
             self.mcomp("", "init", "--production", size, "--name", "mcomp", "--size", size, *hosts)
             expected = self.mcomp((self.directory / size / "mcomp.cfg").read_text(), "config", "check")
-            objects = render(size=size, maxPods=3, readLease=True, config={"defaults": "0.8"})  # as the hook adds them
+            objects = render(size=size, maxPods=3)
             self.assertEqual(self.mcomp(get_config(objects), "config", "check"), expected)
 
     def test_pods_get_what_init_asks_for(self) -> None:
@@ -70,12 +70,12 @@ class Templates(ChartCase):
     def test_values_reach_the_configuration_as_written(self) -> None:
         text = 'a" } user "b" { write = all } #\\ {{ .x }} $(x)'
         users = {"app": {"enabled": False}, "shop": {"names": "shop:*", "quota": "1Gi", "max_names": 1000000}}
-        objects = render(users=users, readLease=True, config={"large_values": False})
+        objects = render(users=users, readLease=True, config={"snapshot": {"pace_writers": False}})
         printed = self.mcomp(get_config(objects), "config", "check")
         self.assertIn("names shop:*; quota 1GiB; max_names 1000000;", printed)
         self.assertNotIn("\napp ", printed)
         self.assertRegex(printed, r"read_lease +true")
-        self.assertNotRegex(printed, r"large_values +true")
+        self.assertNotRegex(printed, r"pace_writers +true")
         config = get_config(render(users={"app": {"names": text}}))
         self.assertRaisesRegex(CommandError, re.escape(json.dumps(text)), self.mcomp, config, "config", "check")
 
@@ -98,6 +98,7 @@ class Templates(ChartCase):
             ({"replicas": 5}, "replicas"),
             ({"storage": {"size": "1Gi"}}, "3 pods need 8Gi"),
             ({"config": {"journal": "off"}}, "the chart controls"),
+            ({"config": {"trusted_network": True}}, "always uses TLS"),
             ({"users": {"app": {"names": "a\n---"}}}, "not match pattern"),
         ):
             with self.subTest(values), self.assertRaisesRegex(CommandError, message):
@@ -213,46 +214,39 @@ class Cluster(ChartCase):
         self.assert_refused(render(), "not valid JSON")
 
     def deploy_switches(self, objects: Objects) -> str:
-        """Like deploy(), but returns only `defaults` and the settings that it implies, as sorted KEY=VALUE words."""
+        """Like deploy(), but returns only read_lease and the retired settings, as sorted KEY=VALUE words."""
         found = re.findall(
-            r'(?m)^ *(defaults|migration|\w+_(?:values|structures)|strict_names|pace_writers) = "?([\w.]+)',
+            r'(?m)^(read_lease|defaults|migration|\w+_(?:values|structures)|strict_names) = "?([\w.]+)',
             self.deploy(objects),
         )
         return " ".join(sorted(map("=".join, found)))
 
-    def test_a_new_grid_gets_the_defaults_unless_values_differ(self) -> None:
+    def add_active_lines(self, *lines: str) -> None:
+        self.api.objects["grid/configmaps/mcomp-active"]["data"]["mcomp.cfg"] += "\n".join(("", *lines, ""))
+
+    def test_read_leases_are_opt_in_and_an_existing_grid_keeps_them(self) -> None:
         objects = render()
         for _ in ("installation", "upgrade"):
-            self.assertEqual(self.deploy_switches(objects), "defaults=0.8")
-        config = {"large_values": False, "strict_names": False, "snapshot": {"pace_writers": False}}
+            self.assertEqual(self.deploy_switches(objects), "")
+        self.add_active_lines("read_lease = true")  # as the chart of 0.8 did
+        self.assertEqual(self.deploy_switches(objects), "read_lease=true")
+        self.assertEqual(self.deploy_switches(render(readLease=False)), "read_lease=false")
+        self.assertEqual(self.deploy_switches(objects), "")
+        self.assertEqual(self.deploy_switches(render(readLease=True)), "read_lease=true")
+
+    def test_pods_of_0_8_keep_their_checks_and_old_values_are_accepted(self) -> None:
+        self.deploy(objects := render())
+        self.add_active_lines('defaults = "0.8"', 'migration = "full"', "protect_structures = yes")
+        self.assertEqual(self.deploy_switches(objects), "defaults=0.8 migration=full protect_structures=true")
+        config = {"defaults": "none", "large_values": False, "migration": "compatible", "strict_names": False}
         self.assertEqual(
             self.deploy_switches(render(config=config)),
-            "defaults=0.8 large_values=false pace_writers=false strict_names=false",
+            "defaults=none large_values=false migration=compatible protect_structures=true strict_names=false",
         )
-        self.assertEqual(self.deploy_switches(objects), "defaults=0.8 strict_names=false")
 
-    def test_an_existing_grid_keeps_its_settings(self) -> None:
-        four = "large_values=true migration=full protect_structures=true small_structures=true"
-        objects = render()
-        self.assertIn("strict_names=true", self.deploy_switches(render(config={"defaults": "none"})))
-        active = self.api.objects["grid/configmaps/mcomp-active"]["data"]
-        active["mcomp.cfg"] = active["mcomp.cfg"].replace('defaults = "none"\n', "")  # as with the chart of 0.7
-        self.assertEqual(self.deploy_switches(objects), f"{four} strict_names=true")
-        del self.api.objects["grid/configmaps/mcomp-active"]  # as with the chart of 0.6
-        self.assertEqual(self.deploy_switches(objects), four)
-        self.assertEqual(self.deploy_switches(render(config={"defaults": "0.8"})), "defaults=0.8")
-
-    def test_only_a_new_grid_gets_read_leases(self) -> None:
-        def deploy(objects: Objects) -> list[str]:
-            return re.findall(r"(?m)^read_lease = (\w+)", self.deploy(objects))
-
-        objects = render()
-        for _ in ("installation", "upgrade"):
-            self.assertEqual(deploy(objects), ["true"])
-        self.assertEqual(deploy(render(readLease=False)), ["false"])
-        for _ in ("after false", "without the line, as with the chart of 0.7"):
-            self.assertEqual(deploy(objects), [])
-        self.assertEqual(deploy(render(readLease=True)), ["true"])
+    def test_a_configuration_that_the_image_refuses_reaches_no_pod(self) -> None:
+        self.deploy(render())
+        self.assert_refused(render(config={"no_such_setting": 1}), "unknown key.*no_such_setting")
 
     def test_old_values_undo_no_revocation(self) -> None:
         users = {"blog": {"names": "blog:*", "quota": "1MiB"}}

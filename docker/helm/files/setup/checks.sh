@@ -8,6 +8,7 @@ has_data() { get_claim "snapshots-$NAME-0" || get_claim "snapshots-$NAME-1" || g
 describe_layout() {
     grep -P '^(grid|segment_size|nodes|node/\d+/address)\t' "$1" |
         sed -E 's/\t(.*)/ = "\1"/; s|^node/([0-9]+)/(.*)|node \1 { \2 }|' >layout.cfg &&
+        echo 'security { }' >>layout.cfg &&
         mcomp config check --config layout.cfg | grep -E '^(grid|segment_size|nodes) ' | tr -s ' '
 }
 
