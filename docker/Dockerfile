@@ -48,7 +48,7 @@ ENV MCOMP_DEV_LISTEN=0.0.0.0
 ENV MCOMP_RUNNER=container
 USER 7100:7100
 WORKDIR /var/lib/mcomp
-# Servers, 7100, and snapshot processes, 7200. Without a section security in mcomp.cfg, publish them on loopback or in private networks only.
+# Servers, 7100, and snapshot processes, 7200. They start only if mcomp.cfg has a section security, or trusted_network = true.
 EXPOSE 7100 7200
 STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=5s --timeout=5s --start-period=5m --retries=3 CMD ["mcomp", "status", "--node", "self", "--timeout", "4s"]

@@ -10,7 +10,7 @@ data:
     nodes        = 3
     copies       = 2
     journal      = "always"
-    migration    = "full"
+    trusted_network = true # without TLS, all pods that the NetworkPolicy admits have full access
 
     node 0 {
       address        = "mcomp-0.mcomp:7100"  snapshot_address        = "mcomp-0.mcomp:7200"

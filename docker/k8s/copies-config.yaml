@@ -9,7 +9,7 @@ data:
     segment_size = "64MiB"
     nodes        = 3
     copies       = 2
-    migration    = "full"
+    trusted_network = true # without TLS, all pods that the NetworkPolicy admits have full access
 
     node 0 {
       address        = "mcomp-0.mcomp:7100"  snapshot_address        = "mcomp-0.mcomp:7200"

@@ -16,7 +16,7 @@ data:
     grid         = "kubernetes"
     segment_size = "64MiB"
     nodes        = 3
-    migration    = "full"
+    trusted_network = true # without TLS, all pods that the NetworkPolicy admits have full access
 
     node 0 { address = "mcomp-0.mcomp:7100"  snapshot_address = "mcomp-0.mcomp:7200" }
     node 1 { address = "mcomp-1.mcomp:7100"  snapshot_address = "mcomp-1.mcomp:7200" }

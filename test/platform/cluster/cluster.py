@@ -52,7 +52,7 @@ def power_off(*containers):
 
 def config_text(grid, k=K, nodes=NODES, options="", twofold=False, added=0):
     """Text of a mcomp.cfg for the services of compose.yaml; twofold: with those of compose.copies.yaml."""
-    lines = [f'grid = "{grid}"', f'segment_size = "{k}"', f"nodes = {nodes}", 'migration = "full"',
+    lines = [f'grid = "{grid}"', f'segment_size = "{k}"', f"nodes = {nodes}", "trusted_network = true",
              *(["copies = 2", 'journal = "always"'] if twofold else [])]
     for i in range(nodes + added):
         others = f'second_address = "second-{i}:7100" second_snapshot_address = "second-snapd-{i}:7200" ' if twofold else ""

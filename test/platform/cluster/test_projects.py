@@ -17,8 +17,6 @@ from lib.first_program import FIRST_PROGRAM
 from lib.waiting import PATIENCE, wait_until
 from project import Project
 
-RELEASE = "d98959e8"  # 0.4
-
 
 class ProjectCase(unittest.TestCase):
     def create(self, kind: str) -> Project:
@@ -100,19 +98,27 @@ class Shipped(ProjectCase):
             self.assertEqual(project.mcomp("read", "--raw", f"table+{64 * MIB - 2}", 5), "hello")
 
 
-class Conversion(ProjectCase):
-    old_image = f"mcomp-test:{os.getpid()}-{RELEASE}"
+class OldImageCase(ProjectCase):
+    """Builds `old_image`, which has the programs of the commit `release`."""
+
+    release: str
+    old_image: str
 
     @classmethod
     def setUpClass(cls) -> None:
         if not built.can_run_there():
             raise unittest.SkipTest("programs that are built here do not run in the image")
+        cls.old_image = f"mcomp-test:{os.getpid()}-{cls.release}"
         with tempfile.TemporaryDirectory(prefix="mcomp-image-") as context:
             for build in (releases.command_line, releases.server, releases.snapshot_process):
-                shutil.copy(build(RELEASE), context)
+                shutil.copy(build(cls.release), context)
             pathlib.Path(context, "Dockerfile").write_text(f"FROM {containers.ENGINE.image}\nCOPY mcomp* /usr/bin/\n")
             docker("build", "--tag", cls.old_image, context, env=dict(os.environ, DOCKER_BUILDKIT="0"))
         cls.addClassCleanup(docker, "rmi", cls.old_image, check=False)
+
+
+class Conversion(OldImageCase):
+    release = releases.COMMITS["0.4"]
 
     def convert(self, project: Project, *files: str) -> None:
         """Runs 0.4 with today's copies of its files, as after an update of the checkout, and converts it."""
@@ -127,6 +133,8 @@ class Conversion(ProjectCase):
         def mcomp(*arguments: object) -> str:
             return project.mcomp(*arguments, service="snapd-0")
 
+        for name in "../mcomp.cfg", "../copies.cfg":
+            project.edit(name, "^trusted_network.*", 'migration = "full"')
         compose("up", "--detach", "--no-build")
         self.assertIn("mcomp 0.4", mcomp("--version"))
         mcomp("copies", "--wait", PATIENCE)
@@ -153,7 +161,8 @@ class Conversion(ProjectCase):
 
     def test_two_copies(self) -> None:
         with self.create("production") as project:
-            project.edit("mcomp.cfg", "^(security|user) .*", "")
+            project.edit("mcomp.cfg", "^user .*", "")
+            project.edit("mcomp.cfg", "^security .*", "trusted_network = true")
             self.convert(project, "compose.yaml", "compose.copies.yaml")
 
     def test_two_copies_with_tls(self) -> None:

@@ -18,6 +18,7 @@ from lib.waiting import PATIENCE_S, wait_until
 CONFIG = """grid = "one"
 segment_size = "64MiB"
 nodes = 1
+trusted_network = true
 node 0 { address = "127.0.0.1:7100"  snapshot_address = "127.0.0.1:7200" }
 snapshot { interval = 0  directory = "/var/lib/mcomp/snapshots" }
 """
@@ -77,6 +78,14 @@ class ByHand(unittest.TestCase):
         self.assertIn("/dev/shm has 67108864 (64 MiB) free", text)
         self.assertIn("docker run --shm-size=88m", text)
         self.assertIn("in compose shm_size", text)
+
+    def test_the_image_never_trusts_the_network(self):
+        with open(self.config, "w", encoding="utf-8") as file:
+            file.write(CONFIG.replace("trusted_network = true\n", ""))
+        self.assertIn("trusted_network = true", self.refused("--shm-size", "128m"))
+        container = self.start("--shm-size", "128m", containers.ENGINE.image, "mcomp", "run", "--listen", "0.0.0.0")
+        wait_until(lambda: "trusted_network = true" in docker("logs", container), what="a refusal")
+        self.assertNotIn("op=ready", docker("logs", container))
 
     def test_what_it_names_is_enough(self):
         container = self.start("--shm-size", "88m", containers.ENGINE.image)

@@ -14,7 +14,7 @@ import languages
 from lib import releases
 
 TOP = Path(releases.TOP)
-RELEASE = releases.COMMITS["0.5"]
+RELEASE = releases.COMMITS["0.8"]
 CURRENT_IMAGE = "mcomp-test:current"
 RELEASED_IMAGE = "mcomp-test:released"
 CLIENT_IMAGE = "mcomp-test:clients"

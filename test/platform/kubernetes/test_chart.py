@@ -213,7 +213,7 @@ class FailedOperations(unittest.TestCase):
             grid.wait_for_grid()
             grid.helm("upgrade", "mcomp", CHART, "--reuse-values", "--set=users.blog.enabled=false")
             grid.wait_for_grid()
-            self.assertNotRegex(grid.mcomp("config", "check"), "blog|(strict_names|read_lease) +true|defaults +0")
+            self.assertNotRegex(grid.mcomp("config", "check"), "blog|read_lease +true")
             grid.helm("rollback", "mcomp", "1")
             grid.wait_for_grid()
             self.assertIn("user blog", self.refusal(grid, "upgrade", "mcomp", str(CHART), "--reset-then-reuse-values"))

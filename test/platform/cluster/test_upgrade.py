@@ -1,0 +1,73 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Upgrades containers of 0.8 without TLS by the steps of docs/run/upgrade.md."""
+
+import cluster as containers
+from cluster import MIB, docker, inspect
+from lib import releases
+from lib.waiting import PATIENCE, PATIENCE_S, wait_until
+from project import Project
+from test_projects import OldImageCase
+
+KEY = "trusted_network = true\n"
+ADDRESSES = [(64 * node + 32) * MIB for node in range(3)]
+
+
+class Upgrade(OldImageCase):
+    release = releases.COMMITS["0.8"]
+
+    def write(self, project: Project, service: str) -> None:
+        for address in ADDRESSES:
+            project.mcomp("write", address, "--text", "kept", service=service)
+
+    def check_upgraded(self, project: Project, service: str) -> None:
+        found = [project.mcomp("read", "--raw", address, 4, service=service) for address in ADDRESSES]
+        self.assertEqual(found, ["kept"] * 3)
+        self.assertEqual(inspect(project.container(service))["Image"], inspect(containers.ENGINE.image)["Id"])
+
+    def test_cluster_of_0_8(self) -> None:
+        with self.create("cluster") as project:
+            project.edit("mcomp.cfg", "^trusted_network.*", 'defaults = "0.8"')
+            project.environment["MCOMP_IMAGE"] = self.old_image
+            project.up()
+            self.write(project, "node-0")
+
+            project.environment["MCOMP_IMAGE"] = containers.ENGINE.image
+            project.compose("up", "--detach", "--no-build", "--force-recreate", "node-0")  # one step too early
+            wait_until(lambda: KEY.strip() in docker("logs", project.container("node-0")), what="the refusal")
+            project.edit("mcomp.cfg", r"\Z", KEY)
+            old = project.container("node-2")
+            wait_until(lambda: "keep the previous settings" in docker("logs", old), what="0.8 to refuse the key")
+            docker("exec", old, "sh", "-c", "kill -9 $(grep -lx mcompd /proc/[0-9]*/comm | cut -d / -f 3)")
+            for node in range(3):
+                project.compose("up", "--detach", "--no-build", "--force-recreate", f"node-{node}")
+                project.mcomp("status", service=f"node-{node}")
+            self.check_upgraded(project, "node-2")
+
+    def test_frozen_layout_without_a_journal(self) -> None:
+        with self.create("cluster") as project:
+            project.directory = project.directory.parent
+            project.environment |= {f"MCOMP_PORT_{node}": "0" for node in range(3)}
+            project.environment |= {"COMPOSE_PROJECT_NAME": project.name, "MCOMP_BASE": containers.ENGINE.base}
+            project.environment["MCOMP_IMAGE"] = self.old_image
+            project.edit("mcomp.cfg", "^trusted_network.*", "")
+            project.compose("up", "--detach", "--no-build")
+            self.write(project, "snapd-0")
+
+            project.environment["MCOMP_IMAGE"] = containers.ENGINE.image
+            project.edit("mcomp.cfg", r"\Z", KEY)
+            for node in range(3):
+                project.compose("up", "--detach", "--no-build", "--no-deps", f"mcompd-{node}", f"snapd-{node}")
+                project.mcomp("status", service=f"mcompd-{node}")
+            self.check_upgraded(project, "mcompd-2")
+
+    def test_data_of_a_local_grid_of_0_8(self) -> None:
+        volume = docker("volume", "create")
+        self.addCleanup(docker, "volume", "rm", volume, check=False)
+        for image, total in (self.old_image, "1"), (containers.ENGINE.image, "2"):
+            options = "--detach", "--network=none", f"--volume={volume}:/var/lib/mcomp"
+            container = docker("run", *options, image, "dev", "--data", "grid")
+            self.addCleanup(docker, "rm", "--force", container, check=False)
+            wait_until(lambda one=container: "Ctrl-C" in docker("logs", one), what="a grid that is ready")
+            command = "mcomp", "--timeout", PATIENCE, "dict", "add", "counts", "runs", "1"
+            self.assertEqual(docker("exec", container, *command), total)
+            docker("stop", "--time", str(PATIENCE_S), container)
