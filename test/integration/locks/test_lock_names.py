@@ -52,7 +52,7 @@ class LockNamesCase(unittest.TestCase):
             {info.name: (info.address, info.length) for info in client.regions()},
             {f"shop:{name}": (lock.address, 64) for name, lock in locks.items()},
         )
-        self.assertRaises(mcomp.TimedOut, client.lock, locks["opened"].address, wait=False)
+        self.assertRaises(mcomp.TimedOut, client.lock_at, locks["opened"].address, wait=False)
         region = client.region("shop:opened")
         region.write(8, b"note")
         self.assertEqual(region.read(0, 12), locks["opened"].guarded[1] + b"note")
@@ -90,7 +90,7 @@ class Table(LockNamesCase):
             self.assertEqual(read_state(), before)
             wait_until(lambda: list_names(self.client) == ["leader"], what="the last releases")
             self.client.transaction().fence(leader).commit()
-            self.assertRaises(mcomp.NotFound, self.client.lock, leader.address)
+            self.assertRaises(mcomp.NotFound, self.client.lock_at, leader.address)
 
     def test_names_leave_no_trace(self) -> None:
         self.check_no_trace(3 * CELLS)
@@ -165,11 +165,12 @@ class Rights(LockNamesCase):
         self.assertEqual((blog.watch_lock("shop:public").total, list_names(shop)), (0, []))
         with shop.lock("shop:secret", lease=30) as secret, shop.lock("shop:public") as public:
             self.assertEqual((list_names(blog), blog.watch_lock("shop:public").total), (["shop:public"], 1))
-            for place in ("shop:secret", "shop:unused", public.address, "shop:public"):
+            for place in ("shop:secret", "shop:unused", "shop:public"):
                 self.assertRaises(mcomp.PermissionDenied, blog.lock, place)
+            self.assertRaises(mcomp.PermissionDenied, blog.lock_at, public.address)
             for place in ("shop:secret", secret.address):
                 self.assertRaises(mcomp.PermissionDenied, blog.watch_lock, place)
-            self.assertRaises(mcomp.NotFound, blog.lock, secret.address)
+            self.assertRaises(mcomp.NotFound, blog.lock_at, secret.address)
             self.assertEqual(blog.read(secret.address, 64), bytes(64))
             self.assertRaises(mcomp.PermissionDenied, blog.read, secret.address, 65)
             self.assertRaises(mcomp.PermissionDenied, blog.write, secret.address, bytes(8))
