@@ -76,7 +76,8 @@ class Types(unittest.TestCase):
         self.assertEqual(self.grid.region("a").array().dtype, "i4,f4")
 
     def test_stale_damaged_and_missing_fields(self) -> None:
-        self.grid.create_region("a.dtype", shape=(), dtype=">S14").write(0, b"[('b', '<f8')]")
+        with mcomp.Grid(self.real.config, timeout=PATIENCE_S, strict_names=False) as lenient:
+            lenient.create_region("a.dtype", shape=(), dtype=">S14").write(0, b"[('b', '<f8')]")
         for dtype in "i4,f4", [("c", "f8")]:
             with self.assertRaisesRegex(mcomp.AlreadyExists, "a.dtype .* drop that region"):
                 self.grid.create_region("a", shape=3, dtype=dtype)
@@ -100,24 +101,6 @@ class Types(unittest.TestCase):
         self.assertEqual((array.dtype.name, array[[0, 1]].tolist()), ("bfloat16", [2.5, 2]))
         self.grid.create_region("a", shape=2, dtype=array.dtype, exist_ok=True)
         self.assertEqual(self.load(to_npy(array.read())).stderr, b"")
-
-    def test_a_forgotten_option_gives_a_warning(self) -> None:
-        def warns(*command: Any, stdin: bytes = b"") -> tuple[int, bool]:
-            done = self.real.mcomp(*command, stdin=stdin, check=False)
-            return done.returncode, b"--npy" in done.stderr
-
-        path, data = pathlib.Path(self.real.path("a.npy")), to_npy(np.ones(4))
-        path.write_bytes(data)
-        self.grid.create_region("a", len(data))
-        self.assertEqual([warns("load", path, "a"), warns("save", "a", path)], [(0, False)] * 2)
-        self.grid.drop_region("a")
-        region = self.grid.create_region("a", shape=len(data), dtype="u1")
-        for command in (("load", path, "a"), ("load", "-", "a"), ("write", "a", "--file", path), ("save", "a", path)):
-            self.assertEqual(warns(*command, stdin=data), (0, True), command)
-        self.assertEqual((region.read(), path.read_bytes()), (data, data))
-        self.assertEqual(warns("load", path, "a+8"), (1, True))  # it does not fit
-        self.assertEqual(warns("load", "--npy", "-", "a", stdin=to_npy(region.array().read())), (0, False))
-        self.assertEqual([warns("save", "a", f"{path}.bin"), warns("load", "-", "a", stdin=bytes(9))], [(0, False)] * 2)
 
     def test_npy_round_trips(self) -> None:
         cube, path = np.arange(24).reshape(2, 3, 4), pathlib.Path(self.real.path("a.npy"))

@@ -100,7 +100,9 @@ class Dictionaries(unittest.TestCase):
 
     def test_numpy_scalars_are_keys_job_numbers_and_durations(self) -> None:
         self.open()
-        jobs: Any = self.grid.jobs("numbers")
+        self.assertRaisesRegex(TypeError, "not a str", self.grid.jobs("numbers").put, {np.int64(3): 1})
+        lenient = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S, strict_values=False))
+        jobs: Any = lenient.jobs("numbers")
         number = np.int64(jobs.put([{np.int64(3): {np.bool_(True): 1}}], delay=np.timedelta64(1, "h")))
         self.assertEqual(jobs.get(number).data, [{"3": {"true": 1}}])
         self.assertIsNone(jobs.take(np.timedelta64(1000, "ns")))
@@ -231,7 +233,7 @@ class Dictionaries(unittest.TestCase):
             self.assertRaises(TypeError, call)
         for call in (
             lambda: one.put("x", 1 << 63),
-            lambda: one.put("x", "x" * ((1 << 20) + 1)),
+            lambda: one.put("x", "x" * (4 * MIB)),
             lambda: one.put("", 1),
             lambda: one.add("most", 1),
             lambda: one.put("x", 1, expire=0),

@@ -196,7 +196,7 @@ class Queues(unittest.TestCase):
         self.grid.dict("one")["x"] = 1
         mails = self.grid.jobs("mails")
         for call in (
-            lambda: mails.put("x" * ((1 << 20) + 1)),
+            lambda: mails.put("x" * (4 << 20)),
             lambda: mails.put(1, delay=-1),
             lambda: self.grid.jobs("no\tnames"),
             lambda: self.grid.jobs("short", lease=0.5).take(),

@@ -192,10 +192,9 @@ class Ranges(Case):
     def setUp(self):
         self.real = self.enterContext(NamesGrid({"old": 'read = "all"  write = "0..24MiB"'}))
 
-    def test_a_warning_is_logged(self):
-        with self.assertLogs("mcomp", "WARNING") as logs:
-            self.open_as("root").create_region("large", 16 * MIB)
-        self.assertIn("user old", "\n".join(logs.output))
+    def test_memory_that_another_user_can_access_is_refused(self):
+        root = self.open_as("root")
+        self.assertRaisesRegex(mcomp.ResourceExhausted, "another user", root.create_region, "large", 16 * MIB)
 
     def test_the_client_does_the_work_for_an_earlier_server(self):
         grid = self.open_as("root")
@@ -220,7 +219,7 @@ class WithoutTls(unittest.TestCase):
         self.grid = self.enterContext(mcomp.Grid(self.real.config, **OPTIONS))
 
     def test_colons(self):
-        grid = self.grid
+        grid = self.enterContext(mcomp.Grid(self.real.config, strict_names=False, **OPTIONS))
         for number in range(4):
             grid.dict(f"tenant:{number}")["key"] = number
             self.assertEqual(grid.dict(f"tenant.-{number}")["key"], number)

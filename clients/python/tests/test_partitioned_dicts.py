@@ -43,7 +43,7 @@ class Vectors(unittest.TestCase):
 class PartitionedDictionaries(unittest.TestCase):
     def open(self, **options: Any) -> None:
         self.real = self.enterContext(real.Grid(**{"nodes": 3, "segment_size": 8 * MIB, **options}))
-        self.grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S))
+        self.grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S, strict_names=False))
 
     def nodes(self, name: str) -> list[int]:
         """Returns the nodes that store the dictionary's regions."""

@@ -26,7 +26,7 @@ class Names(unittest.TestCase):
         """Applications may store their own data under such a name."""
         with (
             real.Grid(nodes=2, segment_size="16MiB") as servers,
-            mcomp.Grid(servers.config, timeout=PATIENCE_S) as grid,
+            mcomp.Grid(servers.config, timeout=PATIENCE_S, strict_names=False) as grid,
         ):
             grid.create_region("dict/own", 10 * K).write(0, b"own")
             self.assertEqual(grid.grow_region("dict/own", 20 * K).info.length, 20 * K)

@@ -173,7 +173,7 @@ class ReplacedWhileOpened(unittest.TestCase):
 
     def setUp(self) -> None:
         self.real = self.enterContext(real.Grid(segment_size=8 * K))
-        self.other = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S))
+        self.other = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S, strict_names=False))
 
     def blocking(self, use: Callable[[Any], Any], hook: InterleaveHook) -> None:
         with mcomp.Grid(self.real.config, timeout=PATIENCE_S, hooks=[hook]) as grid:

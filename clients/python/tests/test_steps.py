@@ -39,7 +39,7 @@ for job in grid.jobs("work", lease=1):
 class Steps(unittest.TestCase):
     def open(self, **options: Any) -> None:
         self.real = self.enterContext(real.Grid(**{"nodes": 1, "segment_size": 8 * MIB, **options}))
-        self.grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S))
+        self.grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S, strict_names=False))
 
     def test_job_completes_atomically_with_its_changes(self) -> None:
         self.open()

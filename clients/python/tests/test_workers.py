@@ -66,7 +66,7 @@ class Base(unittest.TestCase):
     def setUp(self):
         self.real = self.enterContext(real.Grid(nodes=2, segment_size=8 * MIB))
         self.options = {"config": self.real.config, "timeout": PATIENCE_S, "connect_timeout": PATIENCE_S}
-        self.grid = self.enterContext(mcomp.Grid(**self.options))
+        self.grid = self.enterContext(mcomp.Grid(**self.options, strict_names=False))
         # the region directory is on node 1
         self.high, self.low = (self.create_queue(name, node) for node, name in enumerate(("high", "low")))
 

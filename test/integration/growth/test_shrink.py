@@ -62,7 +62,7 @@ class ShrinkTestCase(unittest.TestCase):
         self.client = self.connect()
 
     def connect(self):
-        return self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S))
+        return self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S, strict_names=False))
 
     def held(self, name):
         return sum(info.length for info in self.client.regions() if info.name.endswith("/" + name))

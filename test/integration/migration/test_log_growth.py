@@ -30,7 +30,7 @@ def wait_for_startup_check(grid: Grid) -> None:
 class LogGrowth(unittest.TestCase):
     def start(self, migration: str = "full", nodes: int = 1) -> None:
         self.grid = self.enterContext(Grid(nodes=nodes, segment_size="32MiB", migration=migration))
-        self.client = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S))
+        self.client = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S, strict_names=False))
         if migration != "off":
             wait_for_startup_check(self.grid)
 

@@ -35,7 +35,7 @@ class ImageTestCase(unittest.TestCase):
         return grid
 
     def connect(self, grid):
-        return self.enterContext(mcomp.Grid(grid.config, timeout=PATIENCE_S))
+        return self.enterContext(mcomp.Grid(grid.config, timeout=PATIENCE_S, strict_names=False))
 
     def snapshot(self, grid):
         return os.path.join(directory(grid), take(grid)["take_snapshot"]["file"])

@@ -33,7 +33,7 @@ WAITS_FOR_A_TIMEOUT = unittest.skipIf(
 class RecoveryTestCase(unittest.TestCase):
     def open_grid(self, **options):
         self.grid = self.enterContext(Grid(nodes=F, segment_size=K, snapd=True, **options))
-        self.client = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S))
+        self.client = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S, strict_names=False))
 
     def snapshot(self):
         self.assertEqual(take(self.grid)["status"], "OK")

@@ -49,7 +49,7 @@ class Shrunk(unittest.TestCase):
     def start(self, nodes: int = 2, kind: type[Grid] = Automatic, **options: Any) -> None:
         options.setdefault("server", "shrink_after = 0")
         self.grid = self.enterContext(kind(nodes=nodes, segment_size=16 * MIB, migration="full", snapd=True, **options))
-        self.client = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S))
+        self.client = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S, strict_names=False))
 
     def create(self, name: str, mib: int, node: int = 0) -> Any:
         return self.client.create_region(name, mib * MIB, node=node, alignment=64 * KIB)

@@ -45,7 +45,9 @@ class Case(unittest.TestCase):
 
     def open_as(self, user):
         with self.grid.acting_as(user):
-            return self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S, connect_timeout=PATIENCE_S))
+            return self.enterContext(
+                mcomp.Grid(self.grid.config, timeout=PATIENCE_S, connect_timeout=PATIENCE_S, strict_names=False)
+            )
 
 
 class Quotas(Case):

@@ -22,7 +22,7 @@ VALUES = [f"{number:010}" * 390 for number in range(100)]
 class Bounds(unittest.TestCase):
     def open_grid(self, migration):
         self.grid = self.enterContext(Grid(segment_size=K, migration=migration))
-        self.client = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S))
+        self.client = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S, strict_names=False))
 
     def create_overrun(self, kind):
         """Fills a structure, and then shortens its region."""
@@ -102,7 +102,7 @@ class Bounds(unittest.TestCase):
 
     def test_older_structure_reuses_its_blocks_while_the_directory_is_down(self):
         grid = self.enterContext(Grid(nodes=2, segment_size=K))
-        client = self.enterContext(mcomp.Grid(grid.config, timeout=PATIENCE_S))
+        client = self.enterContext(mcomp.Grid(grid.config, timeout=PATIENCE_S, strict_names=False))
         region = client.create_region("dict/a", LONG, node=0, alignment=BLOCK)
         values = client.dict("a")
         values["key"] = ""

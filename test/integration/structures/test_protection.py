@@ -201,7 +201,7 @@ class DeliberateUses(ProtectionTestCase):
         self.client.lock("order:8").release()
 
     def test_copy_is_plain_data(self):
-        copy = self.client.create_region("log/copy", self.region.length, alignment=64 * KIB).info
+        copy = self.connect(strict_names=False).create_region("log/copy", self.region.length, alignment=64 * KIB).info
         self.client.write(copy.address, self.client.read(self.region.address, self.region.length))
         self.grid.kill(0)
         self.grid.start(0)

@@ -13,7 +13,6 @@ import time
 from typing import TYPE_CHECKING, Any
 
 from .._base import names, wire
-from .._base.hooks import logger
 from .._conn.ops import NodeOp, Piece
 from ..errors import AlreadyExists, Error, InvalidArgument, NotFound, Status
 from . import allocator, regions
@@ -54,8 +53,6 @@ def _send(options: Options, kind: int, fields: dict[str, Any], length: int = 0) 
         if error.status is Status.UNIMPLEMENTED:
             return None
         raise
-    if getattr(found, "warning", ""):
-        logger().warning("%s", found.warning)
     return found
 
 
