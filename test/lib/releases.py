@@ -70,6 +70,19 @@ def snapshot_process(commit: str) -> str:
     return _build(commit, "src/snapd/mcomp-snapd")
 
 
+def shared_library(commit: str) -> str:
+    """Like command_line(), for libmcomp."""
+    return _build(commit, "src/client/libmcomp.so")
+
+
+def node_package(commit: str) -> str:
+    """Like command_line(), for the directory of the package for Node."""
+    top = sources(commit)
+    build = os.path.join(top, "build", "release")
+    subprocess.run([f"{top}/clients/node/test/run", "--build"], env={**os.environ, "MCOMP_BUILD": build}, check=True)
+    return os.path.join(build, "clients", "node", "clients", "node")
+
+
 def start_server_0_4(grid: Grid, node: int = 0) -> None:
     """Starts version 0.4 in place of a node's server, which must have exited."""
     grid.servers[node] = grid.launch(node, launcher=_create_launcher_0_4(grid, server("d98959e8"), node))
@@ -106,7 +119,7 @@ def _build(commit: str, target: str) -> str:
                     "Ninja",
                     "-DMCOMP_TESTS=OFF",
                     "-DCMAKE_BUILD_TYPE=Release",
-                    "-DCMAKE_C_FLAGS_RELEASE=-O1",
+                    "-DCMAKE_C_FLAGS_RELEASE=-O0",
                 ],
                 stdout=subprocess.DEVNULL,
                 check=True,

@@ -16,6 +16,18 @@ mcomp_add_test(releases-rolling_upgrade ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_D
 set_tests_properties(releases-rolling_upgrade PROPERTIES TIMEOUT 3600 LABELS "compat/releases;long" SKIP_RETURN_CODE 77
   ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=3570;${python_environment}")
 
+# These build the programs of the last release.
+foreach(length short long)
+  mcomp_add_test(releases-upgrade_steps-${length} ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_upgrade_steps.py -k test_${length})
+  set_tests_properties(releases-upgrade_steps-${length} PROPERTIES TIMEOUT 3600 LABELS compat/releases SKIP_RETURN_CODE 77 COST 100
+    ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=3570;${python_environment}")
+endforeach()
+set_property(TEST releases-upgrade_steps-long APPEND PROPERTY LABELS long)
+
+mcomp_add_test(releases-shared_limiters ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_shared_limiters.py)
+set_tests_properties(releases-shared_limiters PROPERTIES TIMEOUT 900 LABELS compat/releases SKIP_RETURN_CODE 77
+  ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=870;${python_environment}")
+
 # The client tests of earlier releases, for each language that has a module here: see released_tests.py.
 file(GLOB modules CONFIGURE_DEPENDS test_released_*.py)
 foreach(module ${modules})

@@ -51,6 +51,9 @@ class Program:
             self.dicts[name] = self.grid.dict(name)
         return self.dicts[name].add(key, 1)
 
+    def allow(self, name, key, limit, per):
+        return bool(self.grid.limiter(name, limit, per=per).allow(key))
+
     def fill(self, region, first, count):
         """Stores values of 3,900 bytes in the dictionary, queue or log of a region, with the same handle each time."""
         kind, name = region.split("/")

@@ -124,11 +124,11 @@ class LegacyTests:
 
     kind = None
 
-    def open_grid(self, migration):
+    def open_grid(self):
         for release in (WITHOUT_STRUCTURES, WITH_STRUCTURES):
             releases.sources(release)
         self.grid = self.enterContext(
-            Grid(migration=migration, nodes=F, segment_size=K, snapd=True, snapshot="interval = 0 keep = 10", tls=False)
+            Grid(nodes=F, segment_size=K, snapd=True, snapshot="interval = 0 keep = 10", tls=False)
         )
         self.client = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S))
 
@@ -173,7 +173,7 @@ class LegacyTests:
                 self.assertEqual({name[:6] for name in program.names()}, {"shop.-"})
 
     def test_names_with_colons(self):
-        self.open_grid("compatible")
+        self.open_grid()
         self.grid.mcomp("region", "create", "tenant:42", 4096)
         self.grid.mcomp("dict", "create", "tenant:42:carts", "--nodes", "all")
         for release in (WITHOUT_STRUCTURES, WITH_STRUCTURES):
@@ -188,7 +188,7 @@ class LegacyTests:
             self.assertEqual(program.count("tenant.-42.-carts", key), 2)
 
     def test_programs_keep_running_while_the_grid_grows(self):
-        self.open_grid("compatible")
+        self.open_grid()
         old_file = shutil.copy(self.grid.config, self.grid.path("old.cfg"))
         self.client.create_region("source", 8, node=0)
         self.client.create_region("target", 8, node=F - 1)
@@ -228,7 +228,7 @@ class LegacyTests:
             program.try_lock("turn")
 
     def test_what_is_out_of_reach_gives_an_error(self):
-        self.open_grid("full")
+        self.open_grid()
         running = self.start(WITH_STRUCTURES)
         self.assertEqual(running.count("split", "counter"), 1)
         self.fill("split", range(1000))
@@ -255,14 +255,14 @@ class LegacyTests:
         self.assertEqual((self.client.dict("split")["counter"], len(self.client.dict("split"))), (1, 3001))
 
     def test_a_cleared_dictionary_stays_usable(self):
-        self.open_grid("compatible")
+        self.open_grid()
         running = self.start(WITH_STRUCTURES)
         for program in (running, running, self.start(WITH_STRUCTURES)):
             self.assertEqual([program.count("shared", "counter") for _ in range(2)], [1, 2])
             self.client.dict("shared").clear()
 
     def test_snapshots(self):
-        self.open_grid("compatible")
+        self.open_grid()
         self.client.create_region("near", 4096).write(0, b"1")
         before = self.snapshot()
         self.grid.add_node()
@@ -288,7 +288,7 @@ class CommandLine(LegacyTests, unittest.TestCase):
     kind = CommandLineProgram
 
     def test_saving_the_whole_grid(self):
-        self.open_grid("compatible")
+        self.open_grid()
         self.grid.add_node()
         programs = [self.start(WITHOUT_STRUCTURES), self.start(WITH_STRUCTURES)]
         for program in programs:

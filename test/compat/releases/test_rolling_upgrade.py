@@ -5,11 +5,11 @@
 import contextlib
 import random
 import signal
-import threading
+import tempfile
 import unittest
-from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+
+from running_programs import RunningPrograms
 
 from lib import case, releases
 from lib.differentials import next_snapshot
@@ -32,10 +32,10 @@ def create_old_launcher(commit: str = PREVIOUS) -> list[str]:
 
 
 class MixedGrid(DurableGrid):
-    def __init__(self) -> None:
+    def __init__(self, settings: str) -> None:
         self.old_machines, self.old_launcher = set(MACHINES), create_old_launcher()
         snapshot = 'interval = "1s" full_interval = "1h" keep = 1000'
-        super().__init__(segment_size="32MiB", migration="full", tls=True, snapd=True, snapshot=snapshot)
+        super().__init__(segment_size="32MiB", settings=settings, tls=True, snapd=True, snapshot=snapshot)
 
     def launcher_of(self, node: int, side: int) -> list[str]:
         return self.old_launcher if self.machine_of(node, side) in self.old_machines else []
@@ -52,53 +52,25 @@ class MixedGrid(DurableGrid):
 
 
 class RollingUpgrade(unittest.TestCase):
-    count = 0
-
-    def use_structures(self, grid: Grid, stop: threading.Event) -> None:
-        with mcomp.Grid(grid.config, timeout=PATIENCE_S) as client:
-            values, queue, log = client.dict("values", nodes="all"), client.jobs("work"), client.log("events")
-            while not stop.wait(0.01):
-                self.assertEqual(values.add("count", 1), self.count + 1)
-                values[f"key {self.count}"] = self.count
-                queue.put(self.count)
-                log.append(self.count)
-                self.count += 1
-
-    @contextlib.contextmanager
-    def load(self, grid: Grid) -> Iterator[None]:
-        stop = threading.Event()
-        with ThreadPoolExecutor() as pool:
-            self.client = pool.submit(self.use_structures, grid, stop)
-            try:
-                self.wait_for_calls()
-                yield
-            finally:
-                stop.set()
-            self.client.result()
-
-    def wait_for_calls(self) -> None:
-        target = self.count + 10
-        wait_until(lambda: self.count >= target or self.client.done(), what="the client's calls")
-
-    def assert_data(self, grid: Grid) -> None:
-        numbers = list(range(self.count))
-        with mcomp.Grid(grid.config, timeout=PATIENCE_S) as client:
-            self.assertEqual(client.dict("values").copy(), {"count": self.count} | {f"key {i}": i for i in numbers})
-            queue = client.jobs("work")
-            self.assertEqual([queue.take().data for _ in numbers], numbers)
-        self.assertEqual(len(grid.mcomp("log", "read", "events").stdout.splitlines()), self.count)
-
-    def test_upgrade_and_return_fail_no_call_and_lose_nothing(self) -> None:
-        with MixedGrid() as grid:
-            with self.load(grid):
+    def check_upgrade_and_return(self, settings: str) -> None:
+        """No call may fail, and nothing may be lost."""
+        programs = RunningPrograms(self, Path(self.enterContext(tempfile.TemporaryDirectory())))
+        with MixedGrid(settings) as grid:
+            with programs.run(grid.config):
                 # Each version leads the snapshots of the other, and is the primary of the other's backup.
                 for machine in (*MACHINES, *MACHINES, *reversed(MACHINES)):
                     grid.switch_version(machine)
-                    self.wait_for_calls()
+                    programs.wait_for_calls()
                     grid.mcomp("snapshot", "verify", next_snapshot(grid, differential=True)["file"])
             grid.cut_power(*MACHINES)
             grid.start_machines(*MACHINES)
-            self.assert_data(grid)
+            programs.assert_data(grid.config)
+
+    def test_with_defaults(self) -> None:
+        self.check_upgrade_and_return('defaults = "0.8"')
+
+    def test_without_defaults(self) -> None:
+        self.check_upgrade_and_return("")
 
 
 class Spool(unittest.TestCase):

@@ -30,7 +30,9 @@ class StaleHandles(unittest.TestCase):
         print(f"MCOMP_TEST_SEED={SEED}")
         self.random = random.Random(SEED)
         self.grid = self.enterContext(Grid(nodes=2, segment_size=K, snapd=True, migration=migration))
-        self.client = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S))
+        self.client = self.enterContext(
+            mcomp.Grid(self.grid.config, timeout=PATIENCE_S, protect_structures=False, strict_names=False)
+        )
         self.writers = {}
         for name, release in RELEASES.items():
             program = PythonProgram(release, self.grid.config)
@@ -122,7 +124,7 @@ class StaleHandles(unittest.TestCase):
             self.check_round(events[name], may_be_full=migration == "off")
 
     def test_servers_grow_the_structures(self):
-        self.check_history("compatible")
+        self.check_history("full")
 
     @case.only_in_full_runs
     def test_clients_grow_the_structures(self):
