@@ -164,8 +164,8 @@ static void list_excluded(struct change *change, const struct region_directory *
     size_t required = change->excluded.count;
     if (!change->overflows)
         region_rules_add_foreign_ranges(&change->excluded, &change->grant, old);
-    change->may_overflow =
-        change->excluded.count > required && (!change->grant.is_private || change->grant.basis == REGION_BY_RANGE);
+    /* Only a user's own ranges may be shared with others, because mcomp.cfg says so. */
+    change->may_overflow = change->excluded.count > required && change->grant.basis == REGION_BY_RANGE;
 }
 
 /** Adds the memory that is being vacated for other changes to change->excluded. */
@@ -657,29 +657,15 @@ static enum mcomp_status reclaim_and_retry(struct change *change)
     return status;
 }
 
-static void warn_of_overflow(struct change *change)
-{
-    const struct region_entry *old = change->request->op == WIRE_OP_GROW_REGION ? &change->old : NULL;
-    const struct mcomp_region_info *info = &change->result->entry.info;
-    const struct config_user *user = region_rules_find_foreign_user(
-        &change->grant, old, info->address + (old ? old->info.bytes : 0), info->address + info->bytes);
-    if (user)
-        snprintf(change->result->warning, sizeof change->result->warning,
-                 "user %s has rights to the memory of %s, because there was no room outside other "
-                 "users' ranges: narrow `read` and `write` in mcomp.cfg, or use `names`",
-                 user->name, info->name);
-}
-
 static void explain_lack_of_memory(struct change *change)
 {
     struct err err;
     (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "%s", change->result->error.text);
     if (change->grant.basis == REGION_BY_RANGE) {
         err_append(&err, "; only memory in the user's `read` and `write` counts");
-    } else if (change->grant.is_private &&
-               region_rules_find_foreign_user(&change->grant, NULL, 0,
+    } else if (region_rules_find_foreign_user(&change->grant, NULL, 0,
                                               region_header_address(config_grid_bytes(change->config)))) {
-        err_append(&err, "; a region that matches a pattern never gets memory in a user's `read` or `write`");
+        err_append(&err, "; it gets no memory in another user's `read` or `write`, so narrow those in mcomp.cfg");
     } else if (change->request->op == WIRE_OP_CREATE_REGION && !change->request->in_place) {
         err_append(&err, "; 'mcomp doctor' names structures that could shrink");
     }
@@ -707,9 +693,6 @@ static enum mcomp_status create_or_grow(struct change *change)
         (void)report_old_node(change->result->error.node, &err);
         return fail(change, &err);
     }
-    /* a user's range is shared because mcomp.cfg says so */
-    if (status == MCOMP_OK && change->overflows && change->grant.basis != REGION_BY_RANGE)
-        warn_of_overflow(change);
     if (lacks_room(change, status) && change->shortage == LACKS_MEMORY)
         explain_lack_of_memory(change);
     return status;

@@ -8,8 +8,6 @@
 #include "net/wire/wire.h"
 #include "server/names/region_rules.h"
 
-#define REGION_WARNING_BYTES 384u
-
 /** A validated request. It owns no memory. */
 struct region_request {
     enum wire_op op;
@@ -29,7 +27,6 @@ struct region_result {
     struct region_entry entry; /* the region after it was created or grown, or before it was dropped; otherwise zeros */
     uint32_t directory_slots;
     uint64_t expected_bytes;
-    char warning[REGION_WARNING_BYTES];
 };
 
 /** Where a change runs. */

@@ -21,7 +21,7 @@ struct region_grant {
     const char *action;          /* a verb for messages: "create" */
     uint64_t total_bytes;        /* of all nodes that have joined */
     enum region_basis basis;
-    /* a pattern matches the name, so the region gets whole pages, and avoids users' ranges even if memory is short */
+    /* a pattern matches the name, so the region gets whole pages */
     bool is_private;
 };
 

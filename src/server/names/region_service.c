@@ -93,7 +93,6 @@ static uint8_t *put_result(uint8_t *out, uint64_t id, enum wire_op op, const str
     created.slot = result->entry.slot;
     created.directory_slots = result->directory_slots;
     created.expected_bytes = result->expected_bytes;
-    created.warning = grown.warning = (char *)result->warning;
     const Mcomp__V1__Response response =
         op == WIRE_OP_CREATE_REGION ? wire_response_ok(id, MCOMP__V1__RESPONSE__RESULT_CREATE_REGION, &created)
         : op == WIRE_OP_GROW_REGION ? wire_response_ok(id, MCOMP__V1__RESPONSE__RESULT_GROW_REGION, &grown)
@@ -249,8 +248,6 @@ static void *job_main(void *arg)
         status = lock_table_set_up(&runner, &result.error);
     else
         region_change_clear_leftovers(&runner);
-    if (result.warning[0])
-        log_line(LOG_WARN, "regions", "place", "", "%s", result.warning);
     LOCK_GUARD(&service->lock);
     if (job->is_for_lock_table && status != MCOMP_OK && status != MCOMP_UNAVAILABLE &&
         status != MCOMP_DEADLINE_EXCEEDED) {

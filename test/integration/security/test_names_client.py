@@ -228,10 +228,11 @@ class Names(ClientCase):
         self.run_as("shop", "region", "drop", "dict/shop.-a.-b")
         self.assertEqual(set(self.regions()), {longest})
 
-    def test_a_warning_reaches_the_user(self) -> None:
+    def test_a_region_is_not_put_where_another_user_can_read_it(self) -> None:
         self.grid.set_users({"ana": 'read = "0..63MiB"'})
-        done = self.grid.mcomp("region", "create", "large", "2MiB")
-        self.assertRegex(done.stderr.decode(), r"^mcomp: warning: .*\bana\b")
+        done = self.grid.mcomp("region", "create", "large", "2MiB", check=False)
+        self.assertEqual(done.returncode, 1)
+        self.assertIn("no memory in another user's `read` or `write`", done.stderr.decode())
 
     def test_requests_are_repeated_after_a_lost_response(self) -> None:
         proxy = self.enterContext(LossyProxy(self.grid.port(1)))

@@ -103,7 +103,7 @@ class RegionCase(unittest.TestCase):
     def region_of(self, response):
         result = self.expect(response)["create_region"]
         region = Region(result["entry"], result["slot"])
-        region.warning, region.expected_bytes = result["warning"], result["expected_bytes"]
+        region.expected_bytes = result["expected_bytes"]
         return region
 
     def create(self, user, name, length=PAGE, **fields):
@@ -286,7 +286,6 @@ class Placement(SharedGrid):
             for node, free_from in enumerate((4 * MIB, SEGMENT + MIB)):
                 region = self.create(user, f"{name}{node}", node_plus_one=node + 1)
                 self.assertGreaterEqual(region.address, free_from)
-                self.assertEqual(region.warning, "")
         self.assertGreaterEqual(
             self.create("root", "dict/payroll", 0, structure=True, may_start_small=True).address % SEGMENT, MIB
         )
@@ -310,12 +309,12 @@ class Placement(SharedGrid):
             self.expect(attempt, DENIED, "user app may not write")
         self.create("app", "named", in_place=True, address=4 * MIB - PAGE)
 
-    def test_an_administrator_overflows_with_a_warning_but_not_with_a_users_name(self):
+    def test_no_region_overflows_into_another_users_range(self):
         self.create("root", "filler", 12 * MIB, node_plus_one=1)
-        for name in ("shop:x", "prices", "jobs/restoring-00c0ffee00c0ffee"):
-            self.expect(self.try_create("root", name, node_plus_one=1), FULL, "pattern")
+        for name in ("shop:x", "prices", "jobs/restoring-00c0ffee00c0ffee", "payroll"):
+            self.expect(self.try_create("root", name, node_plus_one=1), FULL, "another user's")
         self.expect(self.try_create("root", "shop:x", in_place=True, address=MIB), "FAILED_PRECONDITION", "user app")
-        self.assertIn("user app", self.create("root", "payroll", node_plus_one=1).warning)
+        self.expect(self.try_create("root", "payroll", in_place=True, address=MIB))
 
     def test_growth_stops_at_another_users_range(self):
         region = self.create("bank", "bank:x")
@@ -323,9 +322,7 @@ class Placement(SharedGrid):
         self.expect(self.grow("root", region, SEGMENT - region.address + 1), FULL)
         self.expect(self.drop("bank", region))
         region = self.create("root", "payroll")
-        self.assertIn(
-            "user both", self.expect(self.grow("root", region, SEGMENT - region.address + 1))["grow_region"]["warning"]
-        )
+        self.expect(self.grow("root", region, SEGMENT - region.address + 1), FULL, "another user's")
 
     def test_regions_that_match_a_pattern_get_whole_zeroed_pages(self):
         self.write(4 * MIB + PAGE + 4000, b"unnamed")
