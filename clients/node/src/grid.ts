@@ -5,6 +5,7 @@ import {mkdtemp, rm} from "node:fs/promises";
 import {basename, join} from "node:path";
 import type {Readable, Writable} from "node:stream";
 import {type CallOptions, checkTimeout, PlainCall} from "./conn/call.js";
+import {describe} from "./base/arguments.js";
 import {TimedList} from "./base/clock.js";
 import {type GridConfig, loadConfig, parseSize} from "./base/config.js";
 import {Connection} from "./conn/connection.js";
@@ -47,13 +48,12 @@ import {type Certificates, Identity} from "./conn/tls.js";
 import {SnapshotFile} from "./snapshots/snapshot.js";
 import {type SnapshotInfo, type SnapshotList, Snapshots} from "./snapshots/snapshots.js";
 import {checkRange, checkWord, findOverlap, type Integer, nodeOf, splitRange, toBigInt, toLength, toWord, WORD_BYTES} from "./base/split.js";
-import {StrictNames} from "./base/strict_names.js";
+import {checkSpelling} from "./base/strict_names.js";
 import {readStream, writeStream} from "./data/streams.js";
 import {checkBytes, Transaction, wordBytes} from "./data/transaction.js";
 import {LineLocks} from "./txn/line_locks.js";
 import {type CertificateFiles, type ConnectionString, findUrl, isUrl, parseUrl} from "./base/url.js";
 import {Watch, Watches} from "./data/watch.js";
-import {warnOnce} from "./base/warnings.js";
 import {callOptions, Retries, withDeadline} from "./conn/retries.js";
 import {Windows} from "./conn/window.js";
 import {checkOptions, OPTIONS} from "./base/options.js";
@@ -76,12 +76,12 @@ export interface GridOptions extends Certificates {
     /** {@link Grid.write}, and {@link Grid.multi} without reads, send again what was not answered when a connection is lost. What others wrote there in the
      *  meantime is then overwritten, so use it for bytes that only you write. {@link Grid.writeAtomic} needs no such option. Default: they fail. */
     retryWrites?: boolean | undefined;
-    /** Pass false to allow writes by address inside dictionaries, queues and logs, in a grid with the setting `protect_structures`. */
+    /** Pass false to allow writes by address inside dictionaries, queues and logs. */
     protectStructures?: boolean | undefined;
-    /** Pass false to allow names that can reach the data of another name, such as stored spellings, and to get no warning of them. */
+    /** Pass false to allow names that can reach the data of another name, such as stored spellings. */
     strictNames?: boolean | undefined;
-    /** Refuse values that would come back changed, such as NaN within an object, a Map, or text with an unpaired surrogate. Default: convert them as
-     *  JSON.stringify() and Buffer.from() do. */
+    /** Values and keys that would come back changed are refused, such as NaN within an object, a Map, or text with an unpaired surrogate. Pass false to
+     *  convert them as JSON.stringify() and Buffer.from() do. */
     strictValues?: boolean | undefined;
     /** Milliseconds to wait for a grid that is down when it is opened by address, in addition to the timeout. Infinity waits until it is up. Default 0. */
     waitMs?: number | undefined;
@@ -167,7 +167,7 @@ export class Grid extends EventEmitter {
         /** Name of the grid, its nodes, bytes of each. */
         readonly config: GridConfig, options: GridOptions, files: CertificateFiles = {}) {
         const {timeoutMs = TIMEOUT, connectTimeoutMs = CONNECT_TIMEOUT, clientName = "mcomp-node", sameMemory, retryWrites = false,
-            strictValues = false, protectStructures, strictNames, ...certificates} = options;
+            strictValues, protectStructures, strictNames, ...certificates} = options;
         super();
         this.#options = options;
         this.#files = files;
@@ -180,8 +180,8 @@ export class Grid extends EventEmitter {
             connectTimeoutMs: checkTimeout(connectTimeoutMs, "connectTimeoutMs"), firstMemory: sameMemory ? new Map() : undefined, retryWrites,
             segmentSize: config.segmentSize, initialSize: this.size, epochs: new Epochs(), calls: new TimedList(), attempts: new List(),
             windows: new Windows((ms) => this.context.calls.all().forEach((call) => call.postpone(ms))),
-            turns: new LineLocks(), nodes, strictValues, protectStructures: Boolean(protectStructures ?? true),
-            strictNames: new StrictNames(Boolean(strictNames ?? true)),
+            turns: new LineLocks(), nodes, strictValues: Boolean(strictValues ?? true), protectStructures: Boolean(protectStructures ?? true),
+            strictNames: Boolean(strictNames ?? true),
             get size() {
                 return nodes.addressLimit;
             },
@@ -199,8 +199,8 @@ export class Grid extends EventEmitter {
      *  there is no valid certificate. */
     static open(given?: GridOptions | string | GridConfig): Promise<Grid>;
     static async open(given: GridOptions | string | GridConfig = {}, misplaced?: unknown): Promise<Grid> {
-        if (typeof misplaced === "object")
-            warnOnce("Grid.open() ignores its second argument: pass one object, as in Grid.open({config, timeoutMs})");
+        if (typeof misplaced === "object" && misplaced !== null)
+            throw new TypeError("Grid.open() has no second argument: pass one object, as in Grid.open({config, timeoutMs})");
         const options = typeof given === "string" || "segmentSize" in given ? {config: given} : given, {config} = options;
         checkOptions("Grid.open", options, OPTIONS.open);
         const url = findUrl(config);
@@ -493,15 +493,33 @@ export class Grid extends EventEmitter {
      *  ```
      *
      *  place: as for {@link findLock}. Having a lock does not keep the process alive; waiting for one does.
-     *  Errors: DEADLINE_EXCEEDED when others have it all the time; INVALID_ARGUMENT. */
-    async lock(place: string | Integer, options: LockOptions = {}): Promise<Lock> {
+     *  Errors: DEADLINE_EXCEEDED when others have it all the time; INVALID_ARGUMENT; TypeError for a number. */
+    async lock(place: string, options: LockOptions = {}): Promise<Lock> {
         checkOptions("lock", options, OPTIONS.lock);
+        this.checkLockName(place);
+        return this.acquire(place, options);
+    }
+
+    /** Like {@link lock}, for the 8 bytes at an address that is a multiple of 8. The lock overwrites them. */
+    async lockAt(address: Integer, options: LockOptions = {}): Promise<Lock> {
+        checkOptions("lockAt", options, OPTIONS.lock);
+        return this.acquire(checkLockAddress(this.context, address), options);
+    }
+
+    private checkLockName(place: unknown): void {
+        if (typeof place !== "string")
+            throw new TypeError(`the name of a lock is ${describe(place)}: pass a string, such as "order:4096". `
+                + "For the lock at an address, use lockAt() or watchLockAt()");
+        checkSpelling(this.context, place, "lock");
+    }
+
+    /** Acquires the lock with this name, or at this address. */
+    private async acquire(place: string | bigint, options: LockOptions): Promise<Lock> {
         const {signal, timeoutMs: totalMs = Infinity} = options, retries = new Retries(this.context, withDeadline(options, Infinity), Infinity);
         const lookupMs = Math.min(this.timeoutMs, Math.max(totalMs, LOCK_LOOKUP_MIN_MS));
-        if (typeof place === "string" && !this.context.strictNames.accept(place, "lock"))
-            await this.names({timeoutMs: lookupMs, signal}).checkStrict(place, "lock");
         for (let {timeoutMs} = options, needsRegion = false; ;) {
-            const target = mayBeLockName(place) && !needsRegion ? place : await this.findLock(place, {timeoutMs: lookupMs, signal}), begun = now();
+            const isResolved = typeof place === "bigint" || (mayBeLockName(place) && !needsRegion);
+            const target = isResolved ? place : await this.findLock(place, {timeoutMs: lookupMs, signal}), begun = now();
             this.checkOpen();
             try {
                 const lock = await this.locks.acquire(target, {...options, timeoutMs}, lookupMs);
@@ -519,23 +537,33 @@ export class Grid extends EventEmitter {
     }
 
     /** Wait until we lead: who holds the lock does. {@link watchLock} tells who leads. */
-    election(place: string | Integer, options: Omit<LockOptions, "shared"> = {}): Promise<Lock> {
+    election(place: string, options: Omit<LockOptions, "shared"> = {}): Promise<Lock> {
         return this.lock(place, options);
     }
 
     /** Join a group, until the lock is released or we are gone: who shares the lock is a member. {@link watchLock} tells who is. */
-    membership(place: string | Integer, options: Omit<LockOptions, "shared"> = {}): Promise<Lock> {
+    membership(place: string, options: Omit<LockOptions, "shared"> = {}): Promise<Lock> {
         checkOptions("membership", options, OPTIONS.lock);
         return this.lock(place, {...options, shared: true});
     }
 
     /** Tells who has a lock: at once, and then whenever somebody has taken or released it, as long as the loop runs. Changes that come close together are told
      *  as one. */
-    async *watchLock(place: string | Integer, options: CallOptions = {}): AsyncGenerator<LockState, void, undefined> {
+    async *watchLock(place: string, options: CallOptions = {}): AsyncGenerator<LockState, void, undefined> {
         checkOptions("watchLock", options);
+        this.checkLockName(place);
+        yield* this.pollLock(place, options);
+    }
+
+    /** Like {@link watchLock}, for the lock of {@link lockAt}. */
+    async *watchLockAt(address: Integer, options: CallOptions = {}): AsyncGenerator<LockState, void, undefined> {
+        checkOptions("watchLockAt", options);
+        yield* this.pollLock(checkLockAddress(this.context, address), options);
+    }
+
+    /** Yields the states of the lock with this name, or at this address. */
+    private async *pollLock(place: string | bigint, options: CallOptions): AsyncGenerator<LockState, void, undefined> {
         const {timeoutMs = this.timeoutMs, signal} = options;
-        if (typeof place === "string" && !this.context.strictNames.accept(place, "lock"))
-            await this.names({timeoutMs, signal}).checkStrict(place, "lock");
         const poll = async (address: bigint, seen: bigint) => {
             const node = nodeOf(this.context, address), waitMs = seen ? LOCK_LOOK : 0;
             const value = {address, lock: encodeLockName(String(place)), seen, waitMs}, options = {timeoutMs: timeoutMs + waitMs, signal};
@@ -549,7 +577,7 @@ export class Grid extends EventEmitter {
         for (let address: bigint | undefined, seen = 0n; ;) {
             const isByName = mayBeLockName(place) && address === undefined;
             let state: LockState | undefined = isByName ? await poll(lockByNameAddress(this.context), seen).catch(ignoreDeclined) : undefined;
-            state ??= await poll(address ??= await this.findLock(place, {timeoutMs, signal}), seen);
+            state ??= await poll(address ??= typeof place === "bigint" ? place : await this.findLock(place, {timeoutMs, signal}), seen);
             if (state.version !== seen)
                 yield state;
             seen = state.version;
@@ -558,12 +586,11 @@ export class Grid extends EventEmitter {
         }
     }
 
-    /** The address of a lock: its own, a multiple of 8; or that of a name, such as "billing", or "jobs+64" for one within a region. If there is no region of
+    /** The address of the lock with a name, such as "billing", or "jobs+64" for one within a region. If there is no region of
      *  that name, one of 64 bytes is created. It stays until it is dropped; {@link lock} needs none. */
-    async findLock(place: string | Integer, options: CallOptions = {}): Promise<bigint> {
+    async findLock(place: string, options: CallOptions = {}): Promise<bigint> {
         checkOptions("findLock", options);
-        if (typeof place !== "string")
-            return checkLockAddress(this.context, place);
+        this.checkLockName(place);
         const [name, offset] = encodeLockName(place).split(/\+(.*)/s, 2) as [string, string?], bytes = parseSize(offset ?? "0");
         if (bytes === undefined)
             throw new McompError({status: "INVALID_ARGUMENT",
@@ -574,21 +601,19 @@ export class Grid extends EventEmitter {
             throw error;
         };
         options = withDeadline(callOptions(options), this.timeoutMs);
-        await this.names(options).checkStrict(place, "lock");
         const find = () => this.names(options).find(name), last = this.context.config.nodes.length - 1;
         const create = (node?: number) =>
             this.names(options).create(name, {length: LOCK_BYTES, node, alignment: node === undefined ? LOCK_ALIGNMENT : undefined});
-        const mayBeLock = (info: RegionInfo) => info.length === BigInt(LOCK_BYTES) && !info.type;
-        const isLock = (info: RegionInfo) => mayBeLock(info) && (info.oneNode || info.alignment === LOCK_ALIGNMENT);
+        const isLock = (info: RegionInfo) => info.length === BigInt(LOCK_BYTES) && !info.type && (info.oneNode || info.alignment === LOCK_ALIGNMENT);
         // On the node that has the names: a lock that outlived its name would be held when another client creates one of this name.
         const mayCreate = bytes <= LOCK_BYTES - WORD_BYTES; // else it is in a region that should exist
         const names = this.names(options), existing = mayCreate ? await names.lookUp(name) : (await find()).entry;
-        if (offset === "0" && (!existing || isLock(existing)))
-            this.context.strictNames.checkZeroOffset(name);
+        if (offset === "0" && (!existing || isLock(existing)) && this.context.strictNames)
+            throw new McompError({status: "INVALID_ARGUMENT", text: `${name}+0 is the lock ${name}: omit +0, or add text after it`});
         const region = existing ? names.open(existing) : await create(last)
             .catch(otherwise(["RESOURCE_EXHAUSTED", "PERMISSION_DENIED"], () => create()))
             .catch(otherwise(["ALREADY_EXISTS"], find)); // meanwhile
-        if (offset === undefined && !(this.context.strictNames.setting ? isLock : mayBeLock)(region.info))
+        if (offset === undefined && !isLock(region.info))
             throw new McompError({status: "INVALID_ARGUMENT", text: `region ${place} does not hold a lock: name the lock ${place}.lock, or write `
                 + `${name}+0 if it may take the first ${WORD_BYTES} bytes`});
         return checkLockAddress(this.context, region.address(bytes, WORD_BYTES));
@@ -716,10 +741,9 @@ export class Grid extends EventEmitter {
     async createRegion(name: string, wanted: NewRegion, options: CallOptions = {}): Promise<Region> {
         checkOptions("createRegion", options);
         checkOptions("createRegion", wanted, OPTIONS.region);
-        const names = this.names(options);
-        if (typeof name === "string" && !this.context.strictNames.accept(name, "newRegion"))
-            await names.checkStrict(name, "newRegion");
-        return names.create(name, wanted);
+        if (typeof name === "string")
+            checkSpelling(this.context, name, "newRegion");
+        return this.names(options).create(name, wanted);
     }
 
     /** Make a region longer, to so many bytes in all, if those behind it are free. What it holds stays where it is, and can be used meanwhile. Of an array, the
@@ -757,15 +781,15 @@ export class Grid extends EventEmitter {
         return new Dictionary(new DictionaryStore(this.access(), name, true, options));
     }
 
-    /** A rate limit for each key. The period is a second by default. With `strict: true`, no period has more than `limit`:
+    /** A rate limit for each key. The period is a second by default. No period has more than `limit` calls, unless `strict` is false:
      *
      *  ```ts
      *  const {allowed, retryAfterMs} = await grid.limiter("logins", 10, {perMs: 60000}).allow(address);
      *  ``` */
     limiter(name: string, limit: number, options: LimiterOptions = {}): Limiter {
         checkOptions("limiter", options, OPTIONS.limiter);
-        const {perMs = 1000, nodes, strict = false} = options;
-        return new Limiter(new DictionaryStore(this.access(), name, false, {nodes}), limit, perMs, strict);
+        const {perMs = 1000, nodes, strict} = options;
+        return new Limiter(new DictionaryStore(this.access(), name, false, {nodes}), limit, perMs, Boolean(strict ?? true));
     }
 
     /** The queue of this name, which is made when it is first used:

@@ -11,7 +11,7 @@ const COUNT = Number(process.env["MCOMP_BURST"] ?? 4 * CALLS_MAX);
 const NODE_BYTES = 256 << 20;
 const WORDS = NODE_BYTES / 2; // an offset in each node that no region of these tests reaches
 const VALUE = "x".repeat(3e6 / COUNT); // so that new structures grow
-const SETTINGS = {nodes: 2, segment_size: "256MiB", migration: "full", large_values: true, small_structures: true};
+const SETTINGS = {nodes: 2, segment_size: "256MiB"};
 const LOOKUPS = ["lookUp", "openPart", "createRegion", "growRegion", "status", "map"];
 
 type BurstCall = (i: number) => Promise<unknown>;

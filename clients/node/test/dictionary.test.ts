@@ -137,20 +137,20 @@ describe("dictionaries", () => {
     test(
         "enforce a token-bucket rate limit",
         shared(async (grid) => {
-            const logins = grid.limiter("logins", 3, {perMs: 1e9});
+            const logins = grid.limiter("logins", 3, {perMs: 1e9, strict: false});
             for (let left = 2; left >= 0; left--)
                 assert.deepEqual(await logins.allow("address", 1, options), {allowed: true, left, retryAfterMs: 0});
             const {allowed, retryAfterMs} = await logins.allow("address", 1, options);
-            assert.ok(!allowed && retryAfterMs > 0);
+            assert.ok(!allowed && retryAfterMs > 0 && retryAfterMs < 0.5e9, `${retryAfterMs}`);
             await grid.dict("logins").set("text", "x", options);
             assert.equal((await failure(logins.allow("text", 1, options))).status, "FAILED_PRECONDITION");
         }),
     );
 
     test(
-        "enforce a strict rate limit",
+        "enforce a strict rate limit by default",
         shared(async (grid) => {
-            const logins = grid.limiter("strict", 3, {perMs: 1e9, strict: true});
+            const logins = grid.limiter("strict", 3, {perMs: 1e9});
             assert.deepEqual(await logins.allow("address", 3, options), {allowed: true, left: 0, retryAfterMs: 0});
             const {allowed, retryAfterMs} = await logins.allow("address", 1, options);
             assert.ok(!allowed && retryAfterMs > 0.9e9, `${retryAfterMs}`);

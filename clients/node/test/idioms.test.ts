@@ -117,17 +117,14 @@ test("options are never ignored silently", (t) =>
             () => grid.transaction().put(queue, 1, {delay: 5} as never),
             () => grid.cache("c", {ttl: 5} as never),
             () => grid.limiter("logins", 1, {windowMs: 5} as never),
+            () => dict.set("a", 2, {requestId: 5} as never),
+            () => dict.get("a", "default" as never),
         ])
             await assert.rejects(async () => call(), TypeError);
         assert.equal(await dict.get("a"), 1);
+        await assert.rejects(dict.get("a", {timeout: 5} as never), /no option "timeout": use timeoutMs/);
+        await assert.rejects(dict.set("a", 2, {ttl: 5} as never), /no option "ttl": use expireMs/);
         for (const [call, expected] of [
-            [() => dict.get("a", {timeout: 5} as never), /use timeoutMs/],
-            [() => dict.set("a", 1, {requestId: 5} as never), /no option "requestId"/],
-            [() => dict.set("a", 1, {NX: false} as never), /use ifAbsent/],
-            [() => queue.put(1, {delay: 0} as never), /use delayMs/],
-            [() => dict.deleteMany(["a"], {expireMs: 5} as never), /no option "expireMs"/],
-            [() => dict.clear({requestId: 5} as never), /no option "requestId"/],
-            [() => grid.read(0, 1, 5 as never), /number in place of its options/],
             [() => grid.jobs("q", {attempts: 5}).counts(), /exists with attempts = 2/],
             [() => grid.dict("d", {nodes: 2}).count(), /exists with nodes = 1/],
             [() => grid.dict("d", {size: 2 * size}).count(), /exists with size = 1048576/],

@@ -130,9 +130,10 @@ export class TestGrid {
             return over;
         });
         return (use) => async () => {
+            const eraser = await servers.open({protectStructures: false});
+            await eraser.write(0, Buffer.alloc(Number(eraser.size))).finally(() => eraser.close());
             const grid = await servers.open();
             try {
-                await grid.write(0, Buffer.alloc(Number(grid.size)));
                 await use(grid, servers);
             } finally {
                 await grid.close();

@@ -22,7 +22,7 @@ async function waitForState(
     target: string | number,
     predicate: (state: LockState) => boolean,
 ): Promise<LockState> {
-    for await (const state of grid.watchLock(target)) {
+    for await (const state of typeof target === "string" ? grid.watchLock(target) : grid.watchLockAt(target)) {
         if (predicate(state)) return state;
     }
     return assert.fail();
@@ -46,7 +46,7 @@ async function testMutualExclusion(servers: TestGrid, grids: readonly Grid[]): P
         [0, 1, 2, 3, 4, 5].map(async (i) => {
             const grid = grids[i % 2]!;
             for (let j = 0; j < 10; j++) {
-                const lock = await grid.lock(target, {leaseMs: 30000});
+                const lock = await grid.lockAt(target, {leaseMs: 30000});
                 if (++rounds === 30) {
                     await servers.do("kill", node);
                     await servers.do("start", node);
@@ -145,10 +145,10 @@ async function testMembership(servers: TestGrid, [grid, other]: readonly Grid[])
 
 async function testOverwrittenLock(servers: TestGrid, [grid]: readonly Grid[]): Promise<void> {
     const client = await servers.open(),
-        lock = await client.lock(MIB + 64, {leaseMs: 1000}),
+        lock = await client.lockAt(MIB + 64, {leaseMs: 1000}),
         lost = once(lock.lost, "abort");
     await grid!.write(lock.address, Buffer.alloc(8));
-    const next = await grid!.lock(lock.address); // makes the node notice the overwrite
+    const next = await grid!.lockAt(lock.address); // makes the node notice the overwrite
     await lost;
     next.release();
     assert.ok(!lock.isHeld);
@@ -198,9 +198,9 @@ async function testReconnect(servers: TestGrid, [grid]: readonly Grid[]): Promis
     const nodes = [{host: "127.0.0.1", port: (relay.address() as AddressInfo).port}, ...config.nodes.slice(1)];
     const own = await servers.open({config: {...config, nodes}});
     await repeatIfStalled("lock on an idle connection", 1000, async () => {
-        const lock = await own.lock(8192, {name: "first", leaseMs: 30000}),
+        const lock = await own.lockAt(8192, {name: "first", leaseMs: 30000}),
             cancel = new AbortController();
-        const next = grid!.lock(8192, {signal: cancel.signal}).then(
+        const next = grid!.lockAt(8192, {signal: cancel.signal}).then(
                 (taken) => taken.release(),
                 () => {},
             ),
@@ -219,13 +219,13 @@ async function testReconnect(servers: TestGrid, [grid]: readonly Grid[]): Promis
 }
 
 async function testWaiterOrder(servers: TestGrid, [grid]: readonly Grid[], gapMs: number): Promise<void> {
-    const holder = await grid!.lock(16384, {leaseMs: 30000}),
+    const holder = await grid!.lockAt(16384, {leaseMs: 30000}),
         order: number[] = [],
         waiting: Promise<void>[] = [];
     for (let i = 0; i < 8; i++) {
         const [client] = await Promise.all([servers.open(), sleep(gapMs)]);
         waiting.push(
-            client.lock(16384).then((lock) => {
+            client.lockAt(16384).then((lock) => {
                 order.push(i);
                 lock.release();
                 return client.close();
@@ -264,13 +264,12 @@ async function testMovedLock([grid, other]: readonly Grid[]): Promise<void> {
 
 async function testInvalidArguments([grid]: readonly Grid[]): Promise<void> {
     const wrong = [
-        grid!.lock(4),
-        grid!.lock(0, {leaseMs: 30001}),
-        grid!.lock(0, {name: "x".repeat(257)}),
-        grid!.lock("some+4"),
+        grid!.lockAt(4),
+        grid!.lockAt(0, {leaseMs: 30001}),
+        grid!.lockAt(0, {name: "x".repeat(257)}),
         grid!.lock("some+\t"),
     ];
-    const errors = await Promise.all([...wrong, grid!.lock(2 * MIB), grid!.lock("some+64")].map(failure));
+    const errors = await Promise.all([...wrong, grid!.lockAt(2 * MIB), grid!.lock("some+64")].map(failure));
     assert.deepEqual(
         errors.map(({status}) => status),
         [...wrong.map(() => "INVALID_ARGUMENT"), "OUT_OF_RANGE", "NOT_FOUND"],

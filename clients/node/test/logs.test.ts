@@ -79,8 +79,14 @@ describe("logs", () => {
             for (let i = 0; i < 5; i++) await grid.log("orders").append("new");
             assert.equal((await failure(running.next())).status, "OUT_OF_RANGE");
             // a polling reader
-            assert.equal((await failure(collect(orders.read({after: 1, waitMs: 0})))).status, "OUT_OF_RANGE");
-            assert.equal((await collect(orders.read({after: 1, waitMs: 0}))).length, 4); // the error is reported only once
+            for (const skipGaps of [false, false, true])
+                await assert.rejects(collect(orders.read({after: 1, waitMs: 0, skipGaps})), {status: "OUT_OF_RANGE"});
+            assert.equal((await collect(orders.read({waitMs: 0}))).length, 5);
+            assert.equal((await collect(orders.read({after: 1, waitMs: 0}))).length, 4);
+            // a stored number that the new log reaches only after the first error
+            await assert.rejects(collect(orders.read({after: 6, waitMs: 0})), {status: "OUT_OF_RANGE"});
+            for (let i = 0; i < 2; i++) await orders.append("new");
+            await assert.rejects(collect(orders.read({after: 6, waitMs: 0})), /has lost or never had entry 6/);
         }),
     );
 
@@ -105,15 +111,22 @@ describe("logs", () => {
         }));
 
     test(
-        "drop the oldest entries when they are full",
+        "drop the oldest entries when they are full, and report the gap",
         shared(async (grid) => {
             const orders = grid.log("orders", {size: 1 << 20});
-            for (let i = 0; i < 40; i++) await orders.append(Buffer.alloc(50000));
+            await orders.append("seen");
+            const running = orders.read({waitMs: 0});
+            await running.next();
+            for (let i = 1; i < 40; i++) await orders.append(Buffer.alloc(50000));
             const {first, last} = await orders.state(),
-                [oldest] = await collect(orders.read({after: 1, waitMs: 0}));
+                gap = {status: "OUT_OF_RANGE", message: new RegExp(`entry 2,.* entry ${first}: pass skipGaps`)};
             assert.equal(last, 40);
             assert.ok(first > 2);
-            assert.equal(oldest?.number, first);
+            await assert.rejects(running.next(), gap);
+            for (const log of [orders, orders, grid.log("orders")])
+                await assert.rejects(log.read({after: 1}).next(), gap);
+            for (const options of [{after: 1, skipGaps: true}, {after: first - 1}, {}])
+                assert.equal((await orders.read(options).next()).value?.number, first);
         }),
     );
 });

@@ -1,11 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-// Tests that ordinary mistakes cause an error or a warning, or do what was meant.
+// Tests that ordinary mistakes cause an error, or do what was meant.
 import assert from "node:assert/strict";
 import {once} from "node:events";
-import {describe, mock, test} from "node:test";
+import {describe, test} from "node:test";
 import {inspect} from "node:util";
-import {emitted} from "../src/base/warnings.js";
-import {Grid, SnapshotFile} from "../src/index.js";
+import {Grid, parseConfig, SnapshotFile} from "../src/index.js";
 import {KeyvMcomp} from "../src/plugins/keyv.js";
 import {failure, PATIENCE, TestGrid} from "./lib.js";
 
@@ -123,6 +122,7 @@ function structureRows(grid: Grid): Row[] {
             ["false", PROMISE],
             ...["ifAbsent", "ifPresent", "keepExpiry"].map((name) => (x: never) => dict.set("v", 1, {[name]: x})),
             (x) => grid.limiter("d", 1, {strict: x}),
+            (x) => log.read({skipGaps: x, waitMs: 0}).next(),
             (x) => new KeyvMcomp(dict, {ignoreOutages: x}),
         ],
         [
@@ -169,6 +169,8 @@ async function memoryRows(grid: Grid): Promise<Row[]> {
             (x) => grid.map(x, 4096, 4096),
             (x) => grid.createReadStream(x, 1),
             (x) => grid.createWriteStream(x),
+            async (x) => (await grid.lockAt(x)).release(),
+            (x) => grid.watchLockAt(x).next(),
         ],
         [
             8,
@@ -229,28 +231,26 @@ async function memoryRows(grid: Grid): Promise<Row[]> {
     ];
 }
 
-async function isNoticed(call: () => unknown): Promise<boolean> {
-    emitted.clear();
+async function isRefused(call: () => unknown): Promise<boolean> {
     try {
         await call();
     } catch {
         return true;
     }
-    return emitted.size > 0;
+    return false;
 }
 
 describe("mistakes", () => {
     const shared = TestGrid.shared({nodes: 1, segment_size: "32MiB"});
-    mock.method(process, "emitWarning", () => {});
 
     test(
-        "a wrong argument is noticed",
+        "a wrong argument is refused",
         shared(async (grid) => {
             const problems: string[] = [];
             for (const [valid, wrong, ...calls] of [...structureRows(grid), ...(await memoryRows(grid))]) {
                 for (const call of calls) {
                     for (const value of [valid, ...wrong]) {
-                        if ((await isNoticed(() => call(value as never))) === (value === valid))
+                        if ((await isRefused(() => call(value as never))) === (value === valid))
                             problems.push(`${String(call)} with ${inspect(value)}`);
                     }
                 }
@@ -261,6 +261,104 @@ describe("mistakes", () => {
                 await assert.rejects(grid.restoreSnapshot(value as never));
             }
             assert.equal(await grid.jobs("empty").take({waitMs: "1" as never}), undefined);
+        }),
+    );
+
+    test(
+        "a slip changes nothing",
+        shared(async (grid) => {
+            const dict = grid.dict<unknown>("d"),
+                region = await grid.createRegion("r", {length: 8}),
+                missing = undefined as never;
+            await dict.setMany({n: 1, cart: [1]}, {expireMs: 3600000});
+            const read = async () => [(await dict.entry("n"))!.version, await dict.get("cart"), await dict.count()],
+                before = await read();
+            for (const [call, message] of [
+                [() => dict.set("n", 2, {ifVersion: missing}), /ifVersion is undefined/],
+                [() => dict.set("new", 2, {ifAbsent: true, ifPresent: true}), /one condition/],
+                [() => dict.set("n", 2, {expireMs: Date.now() + 60000}), /point in time/],
+                [() => dict.add("n", missing), /amount of add/],
+                [() => dict.add("n", Infinity), /finite/],
+                [() => dict.renew("n"), /needs a duration/],
+                [() => dict.update("cart", (cart) => (cart as number[]).push(2)), /new length/],
+                [() => grid.dict("d", {keys: "binary" as never}), /keys = binary/],
+                [() => region.write(missing, Buffer.from([1])), /offset in a region is undefined/],
+                [() => grid.createRegion("r", {length: 8, at: RAW, orOpen: true}), /exists already, at/],
+                [() => Reflect.apply(Grid.open, Grid, [grid.config, {}]), /no second argument/],
+            ] as const)
+                await assert.rejects(async () => call(), message);
+            assert.deepEqual([await read(), await region.read()], [before, Buffer.alloc(8)]);
+            assert.ok((await dict.ttlMs("n"))! < Infinity);
+            assert.equal(await dict.update("cart", (cart) => (cart as number[]).length), 1);
+        }),
+    );
+
+    test(
+        "values and keys that would change are refused, unless the program opts out",
+        shared(async (grid, servers) => {
+            const dict = grid.dict("d");
+            for (const value of [{a: new Map()}, [new Set()], {a: BYTES}, [NaN], "a\ud83d", {"\ud83d": 1}]) {
+                for (const call of [
+                    () => dict.set("k", value),
+                    () => dict.setMany({first: 1, k: value}),
+                    () => grid.jobs("q").put(value),
+                    () => grid.log("l").append(value),
+                ])
+                    assert.ok(await isRefused(call), `${String(call)} with ${inspect(value)}`);
+            }
+            for (const call of [() => dict.set("a\ud83d", 1), () => dict.has("a\ud83e")])
+                await assert.rejects(call, /unpaired surrogate/);
+            await dict.set("date", {at: new Date(0)});
+            const lenient = await servers.open({strictValues: false});
+            await lenient
+                .dict("d")
+                .set("k", [NaN, new Map()])
+                .finally(() => lenient.close());
+            assert.deepEqual(
+                [await dict.get("date"), await dict.get("k"), await dict.count()],
+                [{at: "1970-01-01T00:00:00.000Z"}, [null, {}], 2],
+            );
+        }),
+    );
+
+    test(
+        "a number is not the name of a lock",
+        shared(async (grid) => {
+            await grid.write(RAW, BYTES);
+            for (const id of [RAW, BigInt(RAW)] as never[]) {
+                for (const method of ["lock", "election", "membership", "findLock"] as const)
+                    await assert.rejects(grid[method](id), {name: "TypeError", message: /lockAt/});
+                await assert.rejects(grid.watchLock(id).next(), {name: "TypeError", message: /watchLockAt/});
+            }
+            assert.notEqual((await grid.lock(String(RAW))).address, BigInt(RAW));
+            assert.deepEqual(await grid.read(RAW, 8), BYTES);
+            assert.equal((await grid.lockAt(RAW)).address, BigInt(RAW));
+        }),
+    );
+
+    test("a name that could reach other data is refused without a server", async () => {
+        const config = parseConfig(`grid = g segment_size = 1MiB nodes = 1 trusted_network = true
+            node 0 { address = "127.0.0.1:1" }`);
+        const grid = await Grid.open(config);
+        grid["context"].conn = () => assert.fail("it connects");
+        for (const [call, message] of [
+            [() => grid.dict("ann_._QGV4YW1wbGUuY29t").get("card"), /stored spelling/],
+            [() => grid.log("a.-b").drop(), /stored spelling/],
+            [() => grid.lock("dict/a"), /reserved/],
+            [() => grid.lock("a+08"), /decimal number/],
+            [() => grid.createRegion("a.dtype", {length: 8}), /reserved/],
+        ] as const)
+            await assert.rejects(call, {status: "INVALID_ARGUMENT", message});
+        await grid.close();
+    });
+
+    test(
+        "a cache or limiter does not delete plain entries",
+        shared(async (grid) => {
+            await grid.dict("users").set("a", 1);
+            for (const call of [() => grid.cache("users").drop(), () => grid.limiter("users", 1).reset("a")])
+                await assert.rejects(call, {status: "FAILED_PRECONDITION"});
+            assert.equal(await grid.dict("users").get("a"), 1);
         }),
     );
 
@@ -277,11 +375,12 @@ describe("mistakes", () => {
             own.fill(5);
             await commit;
             assert.deepEqual([...(await page.read())], [1, 2, 3, 4]);
-            assert.equal(await isNoticed(() => transaction.commit()), false);
+            assert.equal(await isRefused(() => transaction.commit()), false);
             assert.deepEqual([...(await page.read())], [1, 2, 3, 5]);
             const early = page.transaction().write(0, own);
             own.fill(6);
-            assert.ok(await isNoticed(() => early.commit()));
+            for (let i = 0; i < 2; i++) assert.equal((await failure(early.commit())).status, "INVALID_ARGUMENT");
+            assert.deepEqual([...(await page.read())], [1, 2, 3, 5]);
         }),
     );
 
@@ -292,7 +391,7 @@ describe("mistakes", () => {
                 leaving = await grid.membership("group");
             const transaction = grid.transaction().fence(leaving).add(RAW, 1);
             const use = () => leaving[Symbol.dispose]();
-            assert.deepEqual([await isNoticed(use), await isNoticed(use)], [false, true]);
+            assert.deepEqual([await isRefused(use), await isRefused(use)], [false, true]);
             assert.equal((await failure(transaction.commit())).status, "ABORTED");
             assert.deepEqual((await grid.transaction().fence(staying).add(RAW, 1).commitOrThrow()).befores, [0n]);
         }),

@@ -71,7 +71,7 @@ async function checkRefusedDictionaries(admin: Grid, shop: Grid, viewer: Grid): 
 
 async function checkRegions(shop: Grid, viewer: Grid): Promise<void> {
     const spec = {type: "<u8", shape: [4], orOpen: true},
-        prices = await shop.createRegion("shop.-prices", spec);
+        prices = await shop.createRegion("shop:prices", spec);
     await shop
         .transaction()
         .fence(prices)
@@ -94,7 +94,7 @@ async function checkStructures(shop: Grid, viewer: Grid): Promise<void> {
     const lock = await shop.lock("shop:leader"),
         pages = new KeyvMcomp(shop.cache("shop:pages"));
     await shop.dict("shop:cart", {nodes: 2}).set("apples", 3);
-    assert.equal(await viewer.dict("shop.-cart").get("apples"), 3);
+    assert.equal(await viewer.dict("shop:cart").get("apples"), 3);
     await assertFails(viewer.dict("shop:cart").set("apples", 4), "PERMISSION_DENIED");
     await assertFails(viewer.lock("shop:leader"), "PERMISSION_DENIED");
     lock.release();

@@ -195,7 +195,9 @@ describe("plug-ins", () => {
                 const shop = open("shop"),
                     blog = open("blog"),
                     listed: unknown[] = [];
-                await Promise.all([shop.set("a", 1, HOUR), shop.set("b", 2), blog.set("a", 3)]);
+                const value = {bytes: Buffer.from("x"), cut: "\ud83d"};
+                await Promise.all([shop.set("a", 1, HOUR), shop.set("b", value), blog.set("a", 3)]);
+                assert.deepEqual(await shop.get("b"), value);
                 assert.deepEqual(await shop.delete(["b", "missing"]), deleted);
                 for await (const entry of shop.iterator()) listed.push(entry);
                 await shop.clear();
@@ -205,23 +207,33 @@ describe("plug-ins", () => {
     );
 
     test(
-        "Keyv 6 without a namespace leaves other namespaces alone",
+        "Keyv without a namespace cannot reach other namespaces",
         shared(async (grid) => {
             const {Keyv: Keyv6} = load("keyv6") as {Keyv: ReturnType<typeof loadKeyv>},
-                pages = grid.dict("pages");
-            const plain = new Keyv6({store: newKeyvStore(pages)}),
-                others = [Keyv6, loadKeyv()].map(
-                    (Version) => new Version({store: newKeyvStore(pages), namespace: "a"}),
-                ),
-                keys = ["::1", "b", "user::1"],
-                listed: unknown[] = [];
-            await Promise.all([...others.map((other) => other.set("b", 1)), ...keys.map((key) => plain.set(key, 2))]);
-            for await (const entry of plain.iterator()) listed.push((entry as unknown[])[0]);
-            await plain.clear();
-            assert.deepEqual(
-                [await Promise.all(others.map((other) => other.get("b"))), await pages.count(), listed.sort()],
-                [[1, 1], 2, keys],
-            );
+                pages = grid.dict("pages"),
+                other = new Keyv6({store: newKeyvStore(pages), namespace: "undefined"});
+            // Keyv 4 puts "undefined:" before each key
+            for (const [Version, foreign] of [
+                [load("keyv4") as typeof Keyv6, ":b"],
+                [loadKeyv(), "undefined::b"],
+                [Keyv6, "undefined::b"],
+            ] as const) {
+                const plain = new Version({store: newKeyvStore(pages), namespace: undefined, throwOnErrors: true}),
+                    keys = ["a:b::c", "b"],
+                    listed: unknown[] = [];
+                await Promise.all([other.set("b", "secret"), ...keys.map((key) => plain.set(key, 2))]);
+                for (const call of [
+                    () => plain.get(foreign),
+                    () => plain.get([foreign]),
+                    () => plain.set(foreign, 1),
+                    () => plain.delete([foreign, keys[0]!]),
+                ])
+                    await assert.rejects(call, /give Keyv a namespace/, String(call));
+                for await (const entry of plain.iterator()) listed.push((entry as unknown[])[1]);
+                assert.deepEqual([listed, await other.get("b")], [[2, 2], "secret"]);
+                await plain.clear();
+                assert.equal(await pages.count(), Version === Keyv6 ? 1 : 0);
+            }
         }),
     );
 
@@ -342,6 +354,7 @@ describe("plug-ins", () => {
             await call("touch", "a", lasting(4));
             await call("set", "a", await call("get", "a")); // as session.save() does
             assert.equal(await hoursLeft("a"), 4);
+            await call("set", "a", lasting(Date.now() / HOUR)); // as with maxAge: Date.now()
             await call("set", "a", lasting(-1));
             assert.deepEqual(
                 [await hoursLeft("b"), await call("get", "a"), await call("all"), await call("length")],

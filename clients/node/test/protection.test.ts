@@ -5,7 +5,7 @@ import {test} from "node:test";
 import {TestGrid} from "./lib.js";
 
 test("a write into a dictionary needs an option", () =>
-    TestGrid.withClient({nodes: 1, segment_size: "16MiB", protect_structures: true}, async (grid, servers) => {
+    TestGrid.withClient({nodes: 1, segment_size: "16MiB"}, async (grid, servers) => {
         await grid.dict("d").set("a", 1);
         await assert.rejects(grid.write(0, Buffer.from("hello")), {status: "FAILED_PRECONDITION"});
         assert.equal(await grid.dict("d").get("a"), 1);

@@ -6,16 +6,19 @@ import {runInNewContext} from "node:vm";
 import {parseValue} from "../src/structures/json_value.js";
 import {decode, encode} from "../src/structures/values.js";
 
-function roundTrip(value: unknown): unknown {
-    return decode({$typeName: "mcomp.v1.Value", value: encode(value)});
+function roundTrip(value: unknown, strict = true): unknown {
+    return decode({$typeName: "mcomp.v1.Value", value: encode(value, strict)});
 }
 
 function assertConverted(value: unknown): void {
-    assert.deepEqual([encode(value).case, encode(value).value], ["json", Buffer.from(JSON.stringify(value))]);
+    assert.deepEqual(
+        [encode(value, false).case, encode(value, false).value],
+        ["json", Buffer.from(JSON.stringify(value))],
+    );
 }
 
 describe("values", () => {
-    test("that JSON cannot represent are converted as by JSON.stringify(), or refused in strict mode", () => {
+    test("that JSON cannot represent are refused, or on request converted as by JSON.stringify()", () => {
         class Hidden {
             readonly #secret = 1;
 
@@ -44,10 +47,11 @@ describe("values", () => {
         cycle.push(cycle, cycle);
         for (const value of [[undefined], new Array(1), {a: Buffer.from("x")}, [new Uint8Array(1)], cycle])
             assert.throws(() => encode(value, true), TypeError);
-        for (const value of [cycle, undefined, new Float64Array(1)]) assert.throws(() => encode(value), TypeError);
+        for (const value of [cycle, undefined, new Float64Array(1)])
+            assert.throws(() => encode(value, false), TypeError);
         assertConverted([NaN, -Infinity, undefined, Buffer.from("x"), Object(1), Object("a"), {"\ud800": "\udc00"}]);
         assertConverted(JSON.parse("[".repeat(600) + "]".repeat(600)));
-        assert.equal(roundTrip("a\ud83d"), "a\ufffd");
+        assert.equal(roundTrip("a\ud83d", false), "a\ufffd");
         assert.throws(() => encode({a: new Map()}, true), /Map.*Object\.fromEntries/);
     });
 
@@ -61,14 +65,17 @@ describe("values", () => {
     test("store a Date as its ISO string", () => {
         const text = "1970-01-01T00:00:01.500Z";
         for (const date of [new Date(1500), runInNewContext("new Date(1500)")])
-            assert.deepEqual([date, [date], {at: date}].map(roundTrip), [text, [text], {at: text}]);
+            assert.deepEqual(
+                [date, [date], {at: date}].map((value) => roundTrip(value)),
+                [text, [text], {at: text}],
+            );
         assert.throws(() => encode({at: new Date("soon")}, true), /invalid date/);
     });
 
     test("are refused as soon as they are too long", () => {
         let doubled: unknown = 0;
         for (let i = 0; i < 100; i++) doubled = i % 2 ? [doubled, doubled] : {a: doubled, b: doubled};
-        assert.throws(() => encode(doubled), {status: "INVALID_ARGUMENT", message: /1 MiB/});
+        assert.throws(() => encode(doubled), {status: "INVALID_ARGUMENT", message: /16 MiB/});
     });
 
     test("follow JSON.stringify() for classes, toJSON() and undefined properties", () => {

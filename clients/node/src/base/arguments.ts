@@ -1,12 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-// Detects values that JavaScript would silently convert to something that the caller did not mean. Most cause only a
-// warning, because a program may work in spite of them.
+// Detects values that JavaScript would silently convert to something that the caller did not mean.
 import {types} from "node:util";
-import {warnOnce} from "./warnings.js";
 
 const YEAR_MS = 365 * 86400000;
 
-/** Describes a wrong value without its contents, so that a warning about it is emitted only once. */
+/** Describes a wrong value for an error message, without its contents. */
 export function describe(value: unknown): string {
     if (value === undefined || value === null || Number.isNaN(value)) return String(value);
     if (Number.isFinite(value) && !Number.isInteger(value)) return "a fraction";
@@ -15,8 +13,8 @@ export function describe(value: unknown): string {
     return `of type ${typeof value === "object" ? (value.constructor?.name ?? "object") : typeof value}`;
 }
 
-function warn(what: string, value: unknown, remedy: string): void {
-    warnOnce(`${what} is ${describe(value)}: ${remedy}`);
+function refuse(what: string, value: unknown, remedy: string): never {
+    throw new TypeError(`${what} is ${describe(value)}: ${remedy}`);
 }
 
 /** Returns true for a number other than NaN, or for its text, as from an environment variable. */
@@ -24,28 +22,29 @@ function isNumeric(value: unknown): boolean {
     return (typeof value === "number" || (typeof value === "string" && value !== "")) && !Number.isNaN(Number(value));
 }
 
-/** Warns about a name or key that is neither text nor a number. All calls with this mistake would share their data. */
+/** Refuses a name or key that is neither text nor a number. All calls with this mistake would share their data. */
 export function checkName(what: string, name: unknown): void {
     if (typeof name === "string" ? name === "" : typeof name !== "bigint" && !Number.isFinite(name))
-        warn(what, name, "pass a string that is not empty");
+        refuse(what, name, "pass a string that is not empty");
 }
 
-/** Warns about a duration that is not a number, or is evidently a point in time. The caller checks its range. */
+/** Refuses a duration that is not a number, or is evidently a point in time. The caller checks its range. */
 export function checkDuration(what: string, ms: unknown): void {
-    if (!isNumeric(ms)) warn(what, ms, "pass a duration in milliseconds");
-    else if (Number(ms) > 10 * YEAR_MS && Math.abs(Number(ms) - Date.now() - 2 * YEAR_MS) < 3 * YEAR_MS)
-        warnOnce(`${what} looks like a point in time, but is a duration of over 50 years: subtract Date.now()`);
+    if (types.isDate(ms)) refuse(what, ms, "pass a duration in milliseconds, such as date - Date.now()");
+    if (!isNumeric(ms)) refuse(what, ms, "pass a duration in milliseconds");
+    if (Number(ms) > 10 * YEAR_MS && Math.abs(Number(ms) - Date.now() - 2 * YEAR_MS) < 3 * YEAR_MS)
+        throw new TypeError(`${what} looks like a point in time, but must be a duration: subtract Date.now()`);
 }
 
 export function checkInteger(what: string, value: unknown): void {
-    if (!isNumeric(value) || Math.floor(Number(value)) !== Number(value)) warn(what, value, "pass an integer");
+    if (!isNumeric(value) || Math.floor(Number(value)) !== Number(value)) refuse(what, value, "pass an integer");
 }
 
 /** Checks the value of an option that the call knows. Errors: TypeError. */
 export function checkOptionValue(name: string, value: unknown): void {
     if (value === undefined) {
         if (name === "ifVersion")
-            warn(name, value, "the change is unconditional; use 0n for a missing key, or omit it");
+            refuse(name, value, "use 0n for a missing key, or omit the option for an unconditional change");
         return;
     }
     switch (name) {
@@ -54,8 +53,6 @@ export function checkOptionValue(name: string, value: unknown): void {
                 throw new TypeError(`signal is ${describe(value)}: pass an AbortSignal, such as controller.signal`);
             return;
         case "delayMs":
-            if (types.isDate(value) && value.getTime() > 10 * YEAR_MS)
-                throw new TypeError("delayMs is a Date, which would delay the job for decades: pass date - Date.now()");
             return checkDuration(name, value ?? 0);
         case "expireMs":
         case "waitMs":
@@ -69,16 +66,17 @@ export function checkOptionValue(name: string, value: unknown): void {
         case "sinceRound":
             return checkInteger(name, value);
         case "onError":
-            if (value !== null && typeof value !== "function") warn(name, value, "pass a function");
+            if (value !== null && typeof value !== "function") refuse(name, value, "pass a function");
             return;
         case "wait":
-            if (typeof value !== "boolean") warn(name, value, "pass true or false, and a time limit as timeoutMs");
+            if (typeof value !== "boolean") refuse(name, value, "pass true or false, and a time limit as timeoutMs");
             return;
         case "ifAbsent":
         case "ifPresent":
         case "keepExpiry":
         case "shared":
         case "strict":
+        case "skipGaps":
         case "orOpen":
         case "sameMemory":
         case "protectStructures":
@@ -86,6 +84,6 @@ export function checkOptionValue(name: string, value: unknown): void {
         case "retryWrites":
         case "strictValues":
         case "ignoreOutages":
-            if (value && value !== true && value !== 1) warn(name, value, "that counts as true; pass true or false");
+            if (value && value !== true && value !== 1) refuse(name, value, "pass true or false");
     }
 }

@@ -11,7 +11,6 @@ import type {Epochs} from "./epochs.js";
 import type {Why} from "./errors.js";
 import type {List} from "./lists.js";
 import type {NearCache} from "./near_cache.js";
-import type {StrictNames} from "./strict_names.js";
 import type {NodeTable} from "../conn/endpoints.js";
 import type {Identity} from "../conn/tls.js";
 import type {Shape} from "./split.js";
@@ -37,7 +36,7 @@ export interface Context extends Shape {
     /** Writes are sent again, too, when a connection is lost. */
     readonly retryWrites: boolean;
     readonly protectStructures: boolean;
-    readonly strictNames: StrictNames;
+    readonly strictNames: boolean;
     /** Values that would come back changed are refused instead of converted. */
     readonly strictValues: boolean;
     /** Calls under way, which the end of the grid ends. */

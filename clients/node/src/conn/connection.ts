@@ -390,7 +390,6 @@ export class Connection implements FrameSink, MonitoredConnection {
     private becomeReady(result: HelloResult): void {
         this.unix = "no";
         this.hello = result;
-        this.context.strictNames.setting = result.strictNames;
         recordSuccess(this.context, this.node, result);
         this.context.epochs.set(this.node, result.regionEpoch);
         this.context.nodes.recordGrowth(result.nodeCount);

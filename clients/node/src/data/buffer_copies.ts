@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The copies that a transaction keeps of its caller's buffers. A program may use one scratch buffer for several items,
 // or refill an item's own buffer and commit again.
-import {warnOnce} from "../base/warnings.js";
+import {fail} from "../base/errors.js";
 
 interface Copy {
     readonly source: Uint8Array;
@@ -32,7 +32,8 @@ export class BufferCopies {
         return bytes;
     }
 
-    /** Replaces the copies of refilled buffers. Call it at the start of each commit. */
+    /** Replaces the copies of refilled buffers. Call it at the start of each commit. Errors: INVALID_ARGUMENT if a
+     *  buffer has changed before the first commit, since either content could be meant. */
     refresh(): void {
         const {copies} = this;
         const refilled = copies.filter(
@@ -41,9 +42,10 @@ export class BufferCopies {
                 !(copy.isScratch ??= copies.some((other) => isReused(copy, other))),
         );
         if (refilled.length > 0 && !this.wasCommitted)
-            warnOnce(
-                "a buffer has changed since it was added to a transaction, and commit() uses its new contents: " +
-                    "fill it first, and pass Buffer.from(buffer) if you reuse it",
+            throw fail(
+                "INVALID_ARGUMENT",
+                "a buffer has changed between being added to a transaction and the first commit(); nothing was " +
+                    "changed: fill it first, and pass Buffer.from(buffer) if you reuse it",
             );
         for (const copy of refilled) copy.onRefill((copy.bytes = Buffer.from(copy.source)));
         this.wasCommitted = true;

@@ -10,7 +10,6 @@ import {withJSON} from "../base/json.js";
 import {encodeName, isValidName, shownName} from "../base/names.js";
 import {checkWord, type Integer, nodeOf, type Shape, toBigInt, WORD_BYTES} from "../base/split.js";
 import {parseOffset} from "../base/strict_names.js";
-import {warnOnce} from "../base/warnings.js";
 import {Admission} from "../conn/admission.js";
 import {Call, type CallOptions} from "../conn/call.js";
 import {Connection} from "../conn/connection.js";
@@ -140,12 +139,14 @@ export class Lock {
         if (this.state === "held") this.nodeLocks.release(this);
     }
 
-    /** Calls {@link release} at the end of a `using` block. The block reads this property when it starts. */
+    /** Calls {@link release} at the end of a `using` block. The block reads this property when it starts, and so
+     *  fails with ABORTED if the lock is not held. */
     get [Symbol.dispose](): () => void {
         if (this.state !== "held")
-            warnOnce(
-                "`using` got a lock that is released or lost, so its block is not protected: call grid.lock() for each block",
-            );
+            throw new McompError({
+                status: "ABORTED",
+                text: "`using` got a lock that is released or lost: call grid.lock() for each block",
+            });
         return this.release;
     }
 

@@ -3,12 +3,12 @@
 import {type SessionData, Store} from "express-session";
 import {describe} from "../base/arguments.js";
 import {checkOptions} from "../base/options.js";
-import {warnOnce} from "../base/warnings.js";
 import type {Dictionary} from "../index.js";
 import {type DictionarySource, openSource} from "./source.js";
 
 const CONCURRENT_LOADS = 256;
 const LATENCY_MS = 1000;
+const TTL_MAX_MS = 50 * 365 * 86400000; // a dictionary may take a longer duration for a point in time, and refuse it
 
 type Callback<Result = void> = (error: unknown, result?: Result) => void;
 
@@ -91,9 +91,9 @@ export class McompStore extends Store {
 
     private ttlMs(session: SessionData): number {
         if (typeof session !== "object" || session instanceof Promise)
-            warnOnce(`the session is ${describe(session)}: pass an object`);
+            throw new TypeError(`the session is ${describe(session)}: pass an object`);
         const {cookie} = session;
-        return cookie?.expires ? new Date(cookie.expires).getTime() - Date.now() : this.expireMs;
+        return cookie?.expires ? Math.min(new Date(cookie.expires).getTime() - Date.now(), TTL_MAX_MS) : this.expireMs;
     }
 
     get(id: string, callback: Callback<SessionData | null>): void {

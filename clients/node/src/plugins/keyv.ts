@@ -2,15 +2,14 @@
 // A storage adapter for Keyv, exported as "mcomp/keyv". See docs/use/keyv.md.
 import {EventEmitter} from "node:events";
 import {checkDuration, checkName} from "../base/arguments.js";
+import {fail} from "../base/errors.js";
 import {checkOptions} from "../base/options.js";
-import {warnOnce} from "../base/warnings.js";
 import {checkTimeout} from "../conn/call.js";
 import type {Dictionary} from "../index.js";
 import {Breaker, type Operation} from "./breaker.js";
 import {type DictionarySource, openSource} from "./source.js";
 
 const CLEAR_KEYS = 1000; // keys that clear() removes in one call
-const OWN_PREFIXES_MAX = 1000;
 const OUTAGE_TIMEOUT_MS = 250;
 const CENTURY_MS = 100 * 365 * 86400000; // nodes refuse a much longer expiry
 
@@ -25,9 +24,9 @@ function prefixOf(namespace: string | undefined): string {
     return namespace ? `${namespace.replace(/[%:]/g, encodeURIComponent)}::` : "";
 }
 
-/** Returns the start of a stored key if prefixOf() could have produced it. */
-function findPrefix(key: string): string | undefined {
-    return /^[^:]+::/.exec(key)?.[0];
+/** Returns true if a stored key starts with something that prefixOf() could have produced. */
+function hasPrefix(stored: string): boolean {
+    return /^[^:]+::/.test(stored);
 }
 
 /** Options of {@link KeyvMcomp}. */
@@ -47,8 +46,6 @@ export class KeyvMcomp extends EventEmitter {
     private readonly open: () => Promise<Dictionary>;
     private readonly breaker: Breaker | undefined;
     private readonly timeoutMs: number | undefined;
-    /** Prefixes that look like a namespace's, but start keys that were set here without a namespace. */
-    private readonly ownPrefixes = new Set<string>();
     private isKeyv6 = false;
 
     constructor(dictionary: DictionarySource, options: KeyvMcompOptions = {}) {
@@ -84,27 +81,12 @@ export class KeyvMcomp extends EventEmitter {
 
     private toKey(key: string): string {
         checkName("a key of Keyv", key);
-        return prefixOf(this.namespace) + key;
-    }
-
-    /** Like toKey(), for a key that is about to be set. */
-    private claimKey(key: string): string {
-        const stored = this.toKey(key),
-            prefix = this.isKeyv6 && !this.namespace && findPrefix(stored);
-        if (prefix && this.ownPrefixes.size < OWN_PREFIXES_MAX) {
-            this.ownPrefixes.add(prefix);
-            warnOnce(
-                'a key with "::" looks like one of another namespace, so clear() and iterator() may skip it in other ' +
-                    "processes: give Keyv a namespace",
+        if (!this.namespace && hasPrefix(key))
+            throw fail(
+                "INVALID_ARGUMENT",
+                'a key that starts with "NAME::" would reach the entries of the namespace NAME: give Keyv a namespace',
             );
-        }
-        return stored;
-    }
-
-    /** Returns true if a Keyv 6 without a namespace must leave this stored key to another namespace. */
-    private isForeign(stored: string): boolean {
-        const prefix = this.isKeyv6 && findPrefix(stored);
-        return !!prefix && !this.ownPrefixes.has(prefix) && this.ownPrefixes.size < OWN_PREFIXES_MAX;
+        return prefixOf(this.namespace) + key;
     }
 
     async get<Value>(key: string): Promise<Value | undefined> {
@@ -132,23 +114,22 @@ export class KeyvMcomp extends EventEmitter {
     }
 
     async set(key: string, value: unknown, ttl?: number): Promise<boolean> {
-        const stored = this.claimKey(key);
-        return await this.write([stored], (cache, options) =>
-            cache.set(stored, value, {...options, expireMs: toExpireMs(ttl)}),
-        );
+        const stored = this.toKey(key),
+            expireMs = toExpireMs(ttl);
+        return await this.write([stored], (cache, options) => cache.set(stored, value, {...options, expireMs}));
     }
 
     // eslint-disable-next-line @typescript-eslint/no-explicit-any -- Keyv declares the result as void, but returns it to its caller as boolean[]
     async setMany(entries: {key: string; value: unknown; ttl?: number | undefined}[]): Promise<any> {
-        const stored = entries.map(({key}) => this.claimKey(key)),
-            byTtl = new Map<number | undefined, Map<string, unknown>>();
+        const stored = entries.map(({key}) => this.toKey(key)),
+            byExpiry = new Map<number | undefined, Map<string, unknown>>();
         // the last entry of a key wins
-        for (const {key, value, ttl} of new Map(entries.map((entry) => [entry.key, entry])).values())
-            byTtl.set(ttl, (byTtl.get(ttl) ?? new Map<string, unknown>()).set(this.toKey(key), value));
+        for (const [key, {value, ttl}] of new Map(entries.map((entry, i) => [stored[i]!, entry]))) {
+            const expireMs = toExpireMs(ttl);
+            byExpiry.set(expireMs, (byExpiry.get(expireMs) ?? new Map<string, unknown>()).set(key, value));
+        }
         const isStored = await this.write(stored, async (cache, options) => {
-            await Promise.all(
-                [...byTtl].map(([ttl, batch]) => cache.setMany(batch, {...options, expireMs: toExpireMs(ttl)})),
-            );
+            await Promise.all([...byExpiry].map(([expireMs, batch]) => cache.setMany(batch, {...options, expireMs})));
             return true;
         });
         return entries.map(() => isStored);
@@ -162,8 +143,8 @@ export class KeyvMcomp extends EventEmitter {
     /** Returns whether each key existed to Keyv 6, and whether all did to earlier versions. */
     // eslint-disable-next-line @typescript-eslint/no-explicit-any -- no other type satisfies both versions
     async deleteMany(keys: string[]): Promise<any> {
+        const stored = [...new Set(keys)].map((key) => this.toKey(key)); // checks all keys before any is deleted
         if (this.isKeyv6) return await Promise.all(keys.map((key) => this.delete(key)));
-        const stored = [...new Set(keys)].map((key) => this.toKey(key));
         return await this.write(
             stored,
             async (cache, options) => (await cache.deleteMany(stored, options)) === stored.length,
@@ -178,7 +159,7 @@ export class KeyvMcomp extends EventEmitter {
             keys: string[] = [];
         if (!prefix && !this.isKeyv6) return await dictionary.clear();
         for await (const key of dictionary.keys({prefix})) {
-            if (!prefix && this.isForeign(key)) continue;
+            if (!prefix && hasPrefix(key)) continue;
             if (keys.push(key) === CLEAR_KEYS) await dictionary.deleteMany(keys.splice(0));
         }
         await dictionary.deleteMany(keys);
@@ -187,6 +168,6 @@ export class KeyvMcomp extends EventEmitter {
     async *iterator<Value>(namespace = this.namespace): AsyncGenerator<[string, Awaited<Value>], void> {
         const prefix = prefixOf(namespace);
         for await (const [key, value] of (await this.open()).entries({prefix}))
-            if (prefix || !this.isForeign(key)) yield [key.slice(prefix.length), value as Awaited<Value>];
+            if (prefix || !hasPrefix(key)) yield [key.slice(prefix.length), value as Awaited<Value>];
     }
 }

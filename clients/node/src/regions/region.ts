@@ -6,7 +6,6 @@ import {fail, hasStatus, ignoreStatus, McompError} from "../base/errors.js";
 import {withJSON} from "../base/json.js";
 import {checkOptions, OPTIONS} from "../base/options.js";
 import {type Integer, nodeOf, splitRange, toBigInt, toLength, WORD_BYTES} from "../base/split.js";
-import {warnOnce} from "../base/warnings.js";
 import {type CallOptions, checkTimeout, DEADLINE, type TimedOptions} from "../conn/call.js";
 import {ReadPiece, WritePiece} from "../conn/piece.js";
 import {Retries} from "../conn/retries.js";
@@ -88,7 +87,7 @@ export class Region {
     address(offset: Integer = 0n, length: Integer = 0n): bigint {
         // eslint-disable-next-line prefer-rest-params
         if (arguments.length > 0 && arguments[0] === undefined)
-            warnOnce("an offset in a region is undefined, so 0 is used: pass a number");
+            throw new TypeError("an offset in a region is undefined: pass a number");
         const from = toBigInt(offset, "offset"),
             bytes = toBigInt(length, "length"),
             {info} = this;

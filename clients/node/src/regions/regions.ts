@@ -5,7 +5,6 @@ import type {Context} from "../base/context.js";
 import {fail, hasStatus, ignoreStatus, McompError} from "../base/errors.js";
 import {encodeName} from "../base/names.js";
 import {type Integer, nodeOf, roundUp, toBigInt, toLength} from "../base/split.js";
-import type {NameUse} from "../base/strict_names.js";
 import {warnOnce} from "../base/warnings.js";
 import type {CallOptions} from "../conn/call.js";
 import {Retries} from "../conn/retries.js";
@@ -74,12 +73,8 @@ function isInUse({state}: Entry): boolean {
 }
 
 /** Returns true if a region is where the options ask for it. */
-function isPlacedAs({address}: Entry, {node, at, alignment = 1}: NewRegion, segmentSize: bigint): boolean {
-    return (
-        (node === undefined || address / segmentSize === BigInt(node)) &&
-        (at === undefined || address === BigInt(at)) &&
-        address % BigInt(alignment) === 0n
-    );
+function isPlacedAs({address}: Entry, {node, alignment = 1}: NewRegion, segmentSize: bigint): boolean {
+    return (node === undefined || address / segmentSize === BigInt(node)) && address % BigInt(alignment) === 0n;
 }
 
 /** Validates the options of a new region, and returns its directory entry without slot and id. */
@@ -234,11 +229,6 @@ export class Regions {
         return (await this.entries()).map(infoOf);
     }
 
-    /** Throws INVALID_ARGUMENT if the setting strict_names rules out a name that a program has passed. */
-    checkStrict(name: string, use: NameUse): Promise<void> {
-        return this.context.strictNames.check(name, use, () => this.service.probe(this.anyNode));
-    }
-
     /** The `fallback` that lets all known nodes answer. Not for locks. */
     get anyNode(): number[] {
         return [...this.context.nodes.listed.keys()];
@@ -359,9 +349,14 @@ export class Regions {
                 existing.type === entry.type &&
                 existing.shape.join() === entry.shape.join())
         ) {
+            if (spec.at !== undefined && existing.address !== BigInt(spec.at))
+                throw fail(
+                    "ALREADY_EXISTS",
+                    `region ${entry.name} exists already, at 0x${existing.address.toString(16)}: omit the option at, or drop the region`,
+                );
             if (!isPlacedAs(existing, spec, this.context.segmentSize))
                 warnOnce(
-                    `region ${entry.name} already exists at 0x${existing.address.toString(16)}, so the options node, at and ` +
+                    `region ${entry.name} already exists at 0x${existing.address.toString(16)}, so the options node and ` +
                         "alignment are ignored: leave them out, or drop the region",
                 );
             return this.open(existing);

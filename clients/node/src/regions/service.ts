@@ -78,11 +78,6 @@ export class RegionService {
         );
     }
 
-    /** Waits until the directory's node or one of the others responds. */
-    async probe(others: readonly number[]): Promise<void> {
-        await this.race({probe: true}, this.context.config.nodes.length - 1, others, () => true);
-    }
-
     /** Returns the index of a node that serves its data, preferably 0. */
     async findServing(nodes: readonly number[]): Promise<number> {
         if (new Set(nodes).size === 1) return 0;

@@ -6,6 +6,7 @@ import type {Context} from "../base/context.js";
 import {crc32} from "../base/crc32.js";
 import {fail, McompError} from "../base/errors.js";
 import {type Integer, roundUp, toBigInt} from "../base/split.js";
+import {findRefusal} from "../base/strict_names.js";
 import {warnOnce} from "../base/warnings.js";
 import type {CallOptions} from "../conn/call.js";
 import {Retries, withExplicitDeadline} from "../conn/retries.js";
@@ -26,8 +27,8 @@ const layouts = new WeakMap<Context, Map<string, readonly PartLocation[]>>();
 /** The regions of one structure. They are opened, or created, on first use. */
 export abstract class BackingRegions {
     readonly spec: StructureSpec;
-    /** False while strict_names may refuse the name. */
-    isNameAccepted: boolean;
+    /** Why the name is refused, or undefined. The first use of the structure reports it. */
+    readonly nameRefusal: string | undefined;
     /** The key in `layouts`: the name, and all options that opening checks. */
     private readonly layoutKey: string;
     private locations: readonly PartLocation[];
@@ -44,15 +45,13 @@ export abstract class BackingRegions {
         options: StructureSpec["options"],
         checkedOption?: number,
     ) {
-        checkName(
-            options.jobs ? "the name of a queue" : options.log ? "the name of a log" : "the name of a dictionary",
-            name,
-        );
+        const kind = options.jobs ? "queue" : options.log ? "log" : "dictionary";
+        if (name !== "" || access.context.strictNames) checkName(`the name of a ${kind}`, name);
         const length = size === undefined ? undefined : toBigInt(size, "size");
         if (length !== undefined && length < LENGTH_MIN)
             throw fail("INVALID_ARGUMENT", `${length} bytes are too few for ${name}: use 1 MiB or more`);
         this.spec = {name, region: shownName(region), length, options};
-        this.isNameAccepted = access.context.strictNames.accept(region, "structure");
+        this.nameRefusal = findRefusal(access.context, region, "structure");
         this.layoutKey = `${length} ${options.dict?.cache} ${checkedOption} ${region}`;
         this.locations = layouts.get(access.context)?.get(this.layoutKey) ?? [];
     }
@@ -102,10 +101,9 @@ export abstract class BackingRegions {
             this.warnOfOption("size", spec.length, actual);
     }
 
-    /** Throws INVALID_ARGUMENT if strict_names refuses the name. Call it before looking up the region. */
-    protected async checkSpelling(options: CallOptions): Promise<void> {
-        await this.access.regions(options).checkStrict(this.region, "structure");
-        this.isNameAccepted = true;
+    /** Throws INVALID_ARGUMENT if the name is refused. Call it before looking up the region. */
+    protected checkSpelling(): void {
+        if (this.nameRefusal) throw fail("INVALID_ARGUMENT", this.nameRefusal);
     }
 
     /** Opens or creates the structure, and returns the nodes' responses. If `count` is set, there is one for each part,
@@ -113,7 +111,7 @@ export abstract class BackingRegions {
     protected async openAll(options: CallOptions, count = false, isRead = count): Promise<Opened["results"]> {
         options = withExplicitDeadline(options);
         const retries = new Retries(this.access.context, options, this.access.defaultMs);
-        if (!this.isNameAccepted) await this.checkSpelling(options);
+        this.checkSpelling();
         for (;;) {
             const request = {
                 count,

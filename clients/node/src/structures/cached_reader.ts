@@ -70,7 +70,7 @@ export class CachedReader {
         const {store, clocks} = this,
             cache = store.nearCache(),
             reading = cache?.slots.get(typeof key === "string" ? key : slotId(key))?.reading;
-        if (!reading || !store.isNameAccepted) return undefined;
+        if (!reading || store.nameRefusal) return undefined;
         const ageMs = Math.max(clocks.monotonic() - reading.sentAt, clocks.wall() - reading.sentAtWall);
         if (ageMs >= this.maxAgeMs || ageMs >= reading.lifetimeMs || !store.order.canRead(key)) return undefined;
         store.access.checkOpen();

@@ -8,7 +8,6 @@ import {fail, hasStatus} from "../base/errors.js";
 import type {NearCacheStats, Reading} from "../base/near_cache.js";
 import {checkOptions, OPTIONS} from "../base/options.js";
 import {type Integer, toBigInt} from "../base/split.js";
-import {warnOnce} from "../base/warnings.js";
 import {type CallOptions, DEADLINE, type TimedOptions} from "../conn/call.js";
 import {withDeadline} from "../conn/retries.js";
 import {
@@ -64,8 +63,9 @@ export interface ExpireOptions extends CallOptions {
 
 /** Options of {@link Dictionary.delete}. */
 export interface DeleteOptions extends CallOptions {
-    /** Change the entry only if it has this {@link Entry.version}. 0n means that the key must not exist. */
-    readonly ifVersion?: Integer | undefined;
+    /** Change the entry only if it has this {@link Entry.version}. 0n means that the key must not exist.
+     *  `undefined` is refused, because it usually stands for the version of a missing entry. */
+    readonly ifVersion?: Integer;
 }
 
 /** Options of {@link Dictionary.set}. */
@@ -103,8 +103,8 @@ export interface Entry<Value = unknown> {
 export interface LimiterOptions {
     /** Length of a period in milliseconds. Default 1000. */
     readonly perMs?: number | undefined;
-    /** Allow at most the limit in any period. Otherwise the limiter is a token bucket: the limit is the average for a
-     *  period, and up to twice as many may be allowed within one. */
+    /** By default, at most the limit is allowed in any period. If false, the limiter is a token bucket: the limit is
+     *  the average for a period, and up to twice as many may be allowed within one. */
     readonly strict?: boolean | undefined;
     /** As in {@link DictionaryOptions}. */
     readonly nodes?: number | "all" | undefined;
@@ -163,9 +163,7 @@ function listKeys<K extends Key>(keys: Iterable<K>): K[] {
 
 function encodeDelta(delta: Integer): DictAdd["delta"] {
     if (typeof delta !== "number" && typeof delta !== "bigint") throw new TypeError(`${String(delta)} is not a number`);
-    if (delta === Infinity || delta === -Infinity)
-        warnOnce("add() was given an infinity, which would destroy a counter: check the number first");
-    if (Number.isNaN(delta))
+    if (typeof delta === "number" && !Number.isFinite(delta))
         throw fail(
             "INVALID_ARGUMENT",
             `adding ${delta} would destroy the number; nothing was changed: add a finite one`,
@@ -173,17 +171,19 @@ function encodeDelta(delta: Integer): DictAdd["delta"] {
     return encode(delta) as DictAdd["delta"];
 }
 
-/** @internal Warns if the last argument of add() is its amount, and is undefined, as from a missing property. */
+/** @internal Throws a TypeError if the last argument of add() is its amount, and is undefined, as from a missing property. */
 export function checkDeltaGiven(given: IArguments, index: number): void {
     if (given.length === index + 1 && given[index] === undefined)
-        warnOnce("the amount of add() is undefined, so 1 is added: pass a number, or omit it");
+        throw new TypeError("the amount of add() is undefined: pass a number, or omit it to add 1");
 }
 
 /** Returns the entries of any object that is not iterable, for setMany(). */
 function ownEntries(object: object): [string, unknown][] {
     const entries = Object.entries(object);
     if (entries.length === 0 && (object.constructor?.name ?? "Object") !== "Object")
-        warnOnce(`setMany() finds no entries in a value ${describe(object)}: pass a Map, pairs, or a plain object`);
+        throw new TypeError(
+            `setMany() finds no entries in a value ${describe(object)}: pass a Map, pairs, or a plain object`,
+        );
     return entries;
 }
 
@@ -198,7 +198,8 @@ function toVersion(version: Integer): bigint {
 }
 
 function toCondition({ifAbsent, ifPresent, ifVersion}: SetOptions): DictPut["only"] {
-    if (ifAbsent && ifPresent) warnOnce("set() ignores ifPresent if ifAbsent is set: use one condition");
+    if (ifAbsent && ifPresent)
+        throw fail("INVALID_ARGUMENT", "ifAbsent cannot be combined with ifPresent: use one condition");
     if (ifVersion === undefined)
         return ifAbsent
             ? {case: "ifAbsent", value: true}
@@ -211,6 +212,18 @@ function toCondition({ifAbsent, ifPresent, ifVersion}: SetOptions): DictPut["onl
     return version === 0n ? {case: "ifAbsent", value: true} : {case: "ifVersion", value: version};
 }
 
+/** Returns the result of `change`. Errors: TypeError if that is the result of push() or unshift() on the old value. */
+async function applyChange<Value>(
+    change: (value: Value | undefined) => Value | PromiseLike<Value>,
+    old: Value | undefined,
+): Promise<Value> {
+    const oldLength = Array.isArray(old) ? old.length : 0,
+        value = await change(old);
+    if (Array.isArray(old) && old.length > oldLength && value === old.length)
+        throw new TypeError("the function for update() returned the array's new length: return the array itself");
+    return value;
+}
+
 function toTtlMs({leftMs}: DictEntry): number {
     return leftMs === 0n ? Infinity : Number(leftMs);
 }
@@ -220,9 +233,9 @@ function toTtlMs({leftMs}: DictEntry): number {
 /** A key-value store in the grid, shared by clients in all languages. Open one with {@link Grid.dict} or {@link
  *  Grid.cache}. It has the methods of a `Map`, but they return promises, and {@link count} replaces `size`.
  *
- *  Values are strings, numbers, bigints, Uint8Arrays, or anything that JSON can represent, below 4 MiB. Reads return a
+ *  Values are strings, numbers, bigints, Uint8Arrays, or anything that JSON can represent, up to 16 MiB. Reads return a
  *  copy: to change a value, store it again. Integers have 64 bits; those beyond 2^53 are returned as bigints, even
- *  inside objects and arrays. Other values are converted as by JSON.stringify(); see `strictValues`.
+ *  inside objects and arrays. A Date is returned as its ISO string. Other values are refused; see `strictValues`.
  *
  *  Each single-key method is atomic and is never applied twice, even if a server is killed. Errors: McompError, whose
  *  `isOutcomeUnknown` shows whether the change may have been applied; TypeError for keys and values of other types. */
@@ -385,7 +398,7 @@ export class Dictionary<Value = unknown, K extends Key = string> {
         return await queueUpdate(this.store.access, this.store.name, encodeKey(this.store, key), timed, async () => {
             for (let attempts = 1; ; attempts++) {
                 const entry = await this.entry(key, {timeoutMs, signal}),
-                    value = await change(entry?.value);
+                    value = await applyChange(change, entry?.value);
                 if (
                     await this.set(key, value, {
                         timeoutMs,
@@ -453,8 +466,8 @@ export class Dictionary<Value = unknown, K extends Key = string> {
     ): Promise<Value | undefined> {
         checkOptions("renew", options);
         if (expireMs === undefined)
-            warnOnce("renew() without a duration removes the expiry: pass one, or use persist()");
-        else checkDuration("expireMs", expireMs);
+            throw new TypeError("renew() needs a duration: pass one, or use persist() to remove the expiry");
+        checkDuration("expireMs", expireMs);
         const renew = create(DictRenewSchema, {key: encodeKey(this.store, key), expireMs: toDurationMs(expireMs)});
         const {found, entry} = await this.applyStep(key, {case: "dictRenew", value: renew}, options);
         return found ? (decode(entry?.value) as Value) : undefined;
@@ -493,7 +506,7 @@ export class Dictionary<Value = unknown, K extends Key = string> {
     }
 
     /** Deletes the dictionary, if it exists, and frees its memory. Using it again creates an empty one.
-     *  Errors: with strict_names, FAILED_PRECONDITION for a cache whose name is that of a plain dictionary. */
+     *  Errors: FAILED_PRECONDITION for a cache whose name is that of a plain dictionary. */
     async drop(options: CallOptions = {}): Promise<void> {
         checkOptions("drop", options);
         await this.store.drop(options);

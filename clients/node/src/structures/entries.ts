@@ -4,7 +4,6 @@ import {create} from "@bufbuild/protobuf";
 import {crc32} from "../base/crc32.js";
 import {fail, hasStatus} from "../base/errors.js";
 import {storedBody} from "../base/names.js";
-import {warnOnce} from "../base/warnings.js";
 import type {CallOptions} from "../conn/call.js";
 import {Retries, withExplicitDeadline} from "../conn/retries.js";
 import {
@@ -56,7 +55,7 @@ export class DictionaryStore extends Structure {
     ) {
         const parts = countNodes(access, name, nodes ?? 1);
         super(access, name, PREFIX + name, size, {dict: {cache, parts}}, nodes === undefined ? undefined : parts);
-        if (keys !== "text" && keys !== "bytes") warnOnce(`keys = ${String(keys)} is ignored: use "text" or "bytes"`);
+        if (keys !== "text" && keys !== "bytes") throw new TypeError(`keys = ${String(keys)}: use "text" or "bytes"`);
         this.nodes = nodes === undefined ? undefined : parts;
         this.binary = keys === "bytes";
         this.expireMs = expireMs;
@@ -86,16 +85,8 @@ export class DictionaryStore extends Structure {
 
     protected override async dropRegions(options: CallOptions): Promise<void> {
         if (this.cache) {
-            try {
-                if (await this.access.regions(options).dropAs(this.region, "cache")) return;
-                await this.openAll(options); // servers before 0.7 check the kind only here
-            } catch (error) {
-                if (!hasStatus(error, "FAILED_PRECONDITION") || this.access.context.strictNames.setting !== false)
-                    throw error;
-                warnOnce(
-                    "dropping a cache deletes a plain dictionary of its name: set strict_names in mcomp.cfg to refuse that",
-                );
-            }
+            if (await this.access.regions(options).dropAs(this.region, "cache")) return;
+            await this.openAll(options); // servers before 0.7 check the kind only here
             this.unshareLayout();
         }
         await super.dropRegions(options);
@@ -115,18 +106,10 @@ export class DictionaryStore extends Structure {
         });
     }
 
-    /** Removes the key, after the earlier calls on it. With strict_names, returns false unless it is a limiter's. */
+    /** Removes the key, after the earlier calls on it. Returns false unless it is a limiter's. */
     resetLimit(key: Uint8Array, options: CallOptions): Promise<boolean> {
         const timed = withExplicitDeadline(options);
-        return this.order.run(key, false, timed, async () => {
-            if (await this.removeLimit(key, timed)) return true;
-            if (this.access.context.strictNames.setting) return false;
-            warnOnce(
-                "resetting a limiter deletes a plain entry of its dictionary: set strict_names in mcomp.cfg to refuse that",
-            );
-            await this.step({case: "dictRemove", value: create(DictRemoveSchema, {key})}, timed, false);
-            return true;
-        });
+        return this.order.run(key, false, timed, () => this.removeLimit(key, timed));
     }
 
     /** Removes the key, or returns false if it is not a limiter's. The caller has locked the key in `order`. */

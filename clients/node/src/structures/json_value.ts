@@ -1,10 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // JSON for stored values. Unlike JSON.stringify() and JSON.parse(), these functions keep large integers exact. What
-// JSON cannot represent is converted as by JSON.stringify(), or refused if `strict` is set.
+// JSON cannot represent is refused if `strict` is set, and otherwise converted as by JSON.stringify().
 import {randomUUID} from "node:crypto";
 import {types} from "node:util";
 import {fail} from "../base/errors.js";
-import {warnOnce} from "../base/warnings.js";
 
 const DEPTH_MAX = 512; // maximum nesting of arrays and objects in strict mode, in all clients
 const LENGTH_MAX = 16 << 20; // the maximum value length, so serialization can stop there
@@ -70,12 +69,6 @@ function applyToJSON(value: unknown, key: string | number, strict: boolean): unk
     return toJSON.call(value, String(key));
 }
 
-/** Reports an object whose contents JSON would lose. */
-function reportLoss(text: string, strict: boolean): void {
-    if (strict) throw new TypeError(text);
-    warnOnce(`only the enumerable properties of an object are stored, because ${text}`);
-}
-
 function formatObject(value: object, depth: number, strict: boolean): string {
     if (depth === DEPTH_MAX) {
         if (!strict) return JSON.stringify(value); // it detects cycles, and needs less stack
@@ -91,12 +84,11 @@ function formatObject(value: object, depth: number, strict: boolean): string {
         prototype = Object.getPrototypeOf(value) as object | null;
     if (!prototype && isRawJSON?.(value)) return JSON.stringify(value);
     if (typeName(value) !== "Object") {
-        if (!strict && types.isBoxedPrimitive(value)) return JSON.stringify(value);
-        if (strict || keys.length === 0) reportLoss(describeUnsupported(value), strict);
-    } else if (keys.length === 0 && prototype && Object.getPrototypeOf(prototype)) {
-        reportLoss(
+        if (strict) throw new TypeError(describeUnsupported(value));
+        if (types.isBoxedPrimitive(value)) return JSON.stringify(value);
+    } else if (strict && keys.length === 0 && prototype && Object.getPrototypeOf(prototype)) {
+        throw new TypeError(
             "an instance of a class has no public fields, and would be stored as {}: give the class a method toJSON()",
-            strict,
         );
     }
     for (const key of keys) {
@@ -135,7 +127,7 @@ export function stringifyValue(value: unknown, strict: boolean): string {
     if (text.length > LENGTH_MAX)
         throw fail(
             "INVALID_ARGUMENT",
-            "the value is too long as JSON: values have up to 16 MiB, or 1 MiB without the setting large_values. Store it in parts, or in a region",
+            "the value is too long as JSON: values have up to 16 MiB. Store it in parts, or in a region",
         );
     return text;
 }

@@ -2,10 +2,9 @@
 // Event logs. See docs/use/logs.md.
 import {create} from "@bufbuild/protobuf";
 import {now} from "../base/context.js";
-import {fail, hasStatus, ignoreStatus} from "../base/errors.js";
+import {fail, hasStatus, ignoreStatus, type McompError} from "../base/errors.js";
 import {checkOptions, OPTIONS} from "../base/options.js";
 import type {Integer} from "../base/split.js";
-import {warnOnce} from "../base/warnings.js";
 import {Admission} from "../conn/admission.js";
 import {type CallOptions, checkTimeout} from "../conn/call.js";
 import type {Window} from "../conn/window.js";
@@ -37,6 +36,8 @@ export interface ReadOptions extends CallOptions {
     /** Milliseconds to wait for a new entry at the end of the log, or 0 not to wait. The wait continues while the node
      *  is down. Default Infinity, which waits until the signal fires. */
     readonly waitMs?: number | undefined;
+    /** Continue at the oldest entry if the next one was overwritten. Default: fail with OUT_OF_RANGE. */
+    readonly skipGaps?: boolean | undefined;
 }
 
 /** An entry of a {@link Log}. */
@@ -77,8 +78,9 @@ const START: Position = {number: 0, timeMs: 0n};
 export class LogStore extends Structure {
     /** Position of the most recent reader, so that a later read that resumes there is checked too. */
     position = START;
-    /** The entry after which the last read began, if it failed with OUT_OF_RANGE. */
-    private lostNumber: number | undefined;
+    /** Numbers of entries that the log has lost. It reuses them, so resuming after one would skip the new entries up
+     *  to it. A number is removed when a reader gets its new entry. */
+    readonly lostNumbers = new Set<number>();
 
     constructor(access: GridAccess, name: string, {size}: LogOptions) {
         super(access, name, PREFIX + name, size, {log: {}});
@@ -133,22 +135,27 @@ export class LogStore extends Structure {
                 "logRead",
                 options,
             );
-            if (!result && number > 0)
-                throw fail("OUT_OF_RANGE", `${this.name} has no entry ${number}: read it again from the start`);
-            if (number === this.lostNumber)
-                warnOnce(
-                    "a read of a log was repeated after an out-of-range error, and may skip entries: restart from 0 instead",
-                );
-            this.lostNumber = undefined;
+            if (!result && number > 0) throw this.lostError(number);
             return result;
         } catch (error) {
-            // this error is reported once; the program may then read the new log from any position
-            if (hasStatus(error, "OUT_OF_RANGE")) {
-                this.position = START;
-                this.lostNumber = number;
-            }
+            if (hasStatus(error, "OUT_OF_RANGE") && number > 0) this.lostNumbers.add(number);
             throw error;
         }
+    }
+
+    /** Returns the error for a reader whose last entry the log has lost. */
+    lostError(number: number): McompError {
+        return fail("OUT_OF_RANGE", `${this.name} has lost or never had entry ${number}: read it again from the start`);
+    }
+
+    /** Throws OUT_OF_RANGE if a response starts after the entry that the reader expects. */
+    checkGap(expected: number, {entries: [first]}: LogReadResult): void {
+        if (first && first.number > expected)
+            throw fail(
+                "OUT_OF_RANGE",
+                `${this.name} has overwritten entry ${expected}, and now starts at entry ${first.number}: ` +
+                    "pass skipGaps: true to continue there, or give the log more space",
+            );
     }
 
     async state(options: CallOptions): Promise<LogStateMessage> {
@@ -187,12 +194,12 @@ export class Log<Value = unknown> {
      *      console.log(number, data);
      *  ```
      *
-     *  If the first number is not `after + 1`, the entries in between were overwritten. Iteration stops when the signal
-     *  fires, or when no entry arrives for `waitMs`. Errors: OUT_OF_RANGE if the log was dropped or restored, and no
-     *  longer has the last entry read. */
+     *  Iteration stops when the signal fires, or when no entry arrives for `waitMs`. Errors: OUT_OF_RANGE if the next
+     *  entry was overwritten, unless `skipGaps` is set; or if the log was dropped or restored, and no longer has the
+     *  last entry read. Repeating such a read fails again. */
     async *read(options: ReadOptions = {}): AsyncGenerator<LogEntry<Value>, void, undefined> {
         checkOptions("read", options, OPTIONS.read);
-        const {after = 0, waitMs = Infinity, timeoutMs = this.store.defaultMs, signal} = options;
+        const {after = 0, waitMs = Infinity, timeoutMs = this.store.defaultMs, signal, skipGaps} = options;
         if (!(Number.isSafeInteger(after) && after >= 0))
             throw new RangeError(`after = ${after}: give the number of an entry, or 0 for the oldest`);
         if (!(waitMs >= 0))
@@ -201,6 +208,8 @@ export class Log<Value = unknown> {
         const {store} = this;
         // a read that waits will get the entry of an earlier append anyway
         if (!waitMs) await store.order.awaitChanges({timeoutMs: options.timeoutMs});
+        if (store.lostNumbers.has(after)) throw store.lostError(after);
+        let expected = after > 0 ? after + 1 : Infinity; // from 0, any entry may be the first
         let last = store.position.number === after ? store.position : {number: after, timeMs: 0n};
         let needsTime = after > 0 && last.timeMs === 0n; // only a non-blocking read returns the timestamp
         for (let deadline = now() + Number(waitMs); !signal?.aborted; ) {
@@ -228,6 +237,8 @@ export class Log<Value = unknown> {
             } finally {
                 window?.leave();
             }
+            if (!skipGaps) store.checkGap(expected, batch);
+            if (expected === Infinity && batch.entries.length === 0) expected = Number(batch.next);
             if (needsTime && batch.entries.length === 0)
                 store.position = last = {number: after, timeMs: batch.afterTimeMs};
             needsTime = false;
@@ -235,6 +246,8 @@ export class Log<Value = unknown> {
             for (const {number, timeMs, value} of batch.entries) {
                 if (signal?.aborted) return;
                 store.position = last = {number: Number(number), timeMs};
+                store.lostNumbers.delete(last.number);
+                expected = last.number + 1;
                 yield {number: last.number, time: new Date(Number(timeMs)), data: decode(value) as Value};
             }
             if (batch.entries.length > 0) deadline = now() + Number(waitMs);

@@ -243,7 +243,7 @@ export abstract class Structure extends BackingRegions {
         const timed = withExplicitDeadline(options);
         try {
             await this.order.run("all", false, timed, async () => {
-                if (!this.isNameAccepted) await this.checkSpelling(timed);
+                this.checkSpelling();
                 await action(timed);
             });
         } catch (error) {

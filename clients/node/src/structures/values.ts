@@ -16,7 +16,7 @@ function checkSize<Bytes extends Content>(bytes: Bytes): Bytes {
     if (bytes.length > VALUE_BYTES_MAX)
         throw fail(
             "INVALID_ARGUMENT",
-            `a value of ${bytes.length} bytes: values have up to 16 MiB, or 1 MiB without the setting large_values. Store it in parts, or in a region`,
+            `a value of ${bytes.length} bytes: values have up to 16 MiB. Store it in parts, or in a region`,
         );
     return bytes;
 }
@@ -58,7 +58,7 @@ function encodeString(kind: "text" | "json", text: string, strict: boolean): Sto
 }
 
 /** Converts a JavaScript value to its stored form. Errors: TypeError; McompError INVALID_ARGUMENT. */
-export function encode(value: unknown, strict = false): Stored["value"] {
+export function encode(value: unknown, strict = true): Stored["value"] {
     if (typeof value === "string") return encodeString("text", value, strict);
     if (value instanceof Uint8Array) return {case: "data", value: copyBytes(checkSize(value))}; // copied, so that a retry sends the same bytes
     if (typeof value === "number" && (!Number.isSafeInteger(value) || Object.is(value, -0)))
@@ -73,7 +73,7 @@ export function encode(value: unknown, strict = false): Stored["value"] {
 }
 
 /** Like encode(), for a caller that copies the result at once. Bytes and ASCII text are returned as they are. */
-export function encodeInPlace(value: unknown, strict = false): ItemValue {
+export function encodeInPlace(value: unknown, strict = true): ItemValue {
     if (value instanceof Uint8Array) return {case: "data", value: checkSize(value)};
     if (typeof value !== "string") return encode(value, strict);
     return isAscii(value)
