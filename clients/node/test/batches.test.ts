@@ -94,7 +94,7 @@ describe("dictionaries", () => {
             ])
                 await assert.rejects(call(), TypeError);
             assert.equal((await failure(dict.setMany({new: 1, "": 2}))).status, "INVALID_ARGUMENT");
-            await assert.rejects(dict.setMany({new: 1, big: new Uint8Array((1 << 20) + 1)}), /key "big": a value of/);
+            await assert.rejects(dict.setMany({new: 1, big: new Uint8Array((16 << 20) + 1)}), /key "big": a value of/);
             assert.equal(await dict.has("new"), false);
         }),
     );

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import {describe, test} from "node:test";
 import type {Dictionary, Grid} from "../src/index.js";
-import {failure, PATIENCE, TestGrid, until} from "./lib.js";
+import {createAnyRegion, failure, PATIENCE, TestGrid, until} from "./lib.js";
 
 const MIB = 1 << 20,
     options = {timeoutMs: PATIENCE};
@@ -55,7 +55,7 @@ describe("dictionaries", () => {
             assert.equal(await dict.get("x", options), 5);
             for (const value of [undefined, () => 1, new Float64Array(1), Symbol("x")])
                 await assert.rejects(dict.set("x", value, options), TypeError);
-            for (const value of [2n ** 63n, "x".repeat((1 << 20) + 1)])
+            for (const value of [2n ** 63n, "x".repeat((16 << 20) + 1)])
                 assert.equal((await failure(dict.set("x", value, options))).status, "INVALID_ARGUMENT");
             await assert.rejects(dict.get(5 as unknown as string, options), TypeError);
             assert.equal((await failure(dict.set("", 1, options))).status, "INVALID_ARGUMENT");
@@ -113,7 +113,7 @@ describe("dictionaries", () => {
             assert.match((await failure(grid.cache("one").get("x", options))).message, /grid\.dict\(\)/);
             assert.throws(() => grid.dict("small", {size: 65536}), /1 MiB or more/);
             await grid.dropRegion("dict/one", options); // this region may occupy the middle of the grid
-            await grid.createRegion("dict/long", {length: 17 * MIB}, options);
+            await createAnyRegion(grid, "dict/long", {length: 17 * MIB});
             assert.match((await failure(grid.dict("long").get("x", options))).message, /--node/);
             assert.equal((await failure(grid.dict("no\tnames").get("x", options))).status, "INVALID_ARGUMENT");
         }),
@@ -184,7 +184,7 @@ describe("dictionaries", () => {
         "are not created in another region that reuses their address",
         shared(async (grid, servers) => {
             const length = MIB,
-                first = await grid.createRegion("dict/one", {length, node: 0}, options);
+                first = await createAnyRegion(grid, "dict/one", {length, node: 0});
             const other = await servers.open();
             beforeOpenPart(other, 2, async () => {
                 // the first request only checks for existence
@@ -206,11 +206,11 @@ describe("dictionaries", () => {
         "are not confused with another dictionary that reuses their address",
         shared(async (grid, servers) => {
             const length = MIB,
-                first = await grid.createRegion("dict/one", {length, node: 0}, options);
+                first = await createAnyRegion(grid, "dict/one", {length, node: 0});
             const other = await servers.open();
             beforeOpenPart(other, 1, async () => {
                 await grid.dropRegion("dict/one", options);
-                await grid.createRegion("dict/two", {length, node: 0}, options);
+                await createAnyRegion(grid, "dict/two", {length, node: 0});
                 await grid.dict("two").set("y", 2, options);
             });
             await other
@@ -301,7 +301,8 @@ describe("dictionaries", () => {
                 const {
                     info: {address, length},
                 } = await grid.region(lost);
-                await grid.write(address, Buffer.alloc(Number(length)), options);
+                const eraser = await servers.open({protectStructures: false});
+                await eraser.write(address, Buffer.alloc(Number(length))).finally(() => eraser.close());
                 const second = await servers.open();
                 try {
                     const left = await second.dict("one").count(options);
@@ -322,8 +323,8 @@ describe("dictionaries", () => {
                 ["dict/words", "dict-1/words"],
                 ["dict-1/words", "dict/words"],
             ] as const) {
-                await grid.createRegion(first, {length: 1000, node: 0});
-                await grid.createRegion(second, {length: 1000, node: 0});
+                await createAnyRegion(grid, first, {length: 1000, node: 0});
+                await createAnyRegion(grid, second, {length: 1000, node: 0});
                 await grid.dropRegion(first);
                 assert.deepEqual(await names(), [second]);
                 await grid.dropRegion(second);
@@ -337,7 +338,7 @@ describe("dictionaries", () => {
             const createPart = async (name: string, node: number, part: object, dict: object) => {
                 const {
                     info: {address, length},
-                } = await grid.createRegion(name, {length: MIB, alignment: 65536, node});
+                } = await createAnyRegion(grid, name, {length: MIB, alignment: 65536, node});
                 await grid["access"]().request(
                     node,
                     {case: "openPart", value: {part: {address, length, ...part}, dict}},

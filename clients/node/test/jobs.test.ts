@@ -105,7 +105,7 @@ describe("job queues", () => {
             }
             assert.deepEqual([seen, await mails.counts()], [values, {...NONE, delayed: 1}]);
             for (const call of [
-                () => mails.put("x".repeat(MIB + 1)),
+                () => mails.put("x".repeat(16 * MIB + 1)),
                 () => mails.put(1, {delayMs: -1}),
                 () => grid.jobs("no\tnames").put(1),
             ])

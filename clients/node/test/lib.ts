@@ -7,7 +7,7 @@ import {join, resolve} from "node:path";
 import {createInterface} from "node:readline";
 import {after, before} from "node:test";
 import {setTimeout as sleep} from "node:timers/promises";
-import {Grid, type GridOptions, McompError} from "../src/index.js";
+import {Grid, type GridOptions, McompError, type NewRegion, type Region} from "../src/index.js";
 
 /** Root of the source tree. */
 export const SOURCE = process.env["MCOMP_SOURCE"] ?? resolve(__dirname, "..", "..", "..", "..");
@@ -42,6 +42,11 @@ export async function failure(call: Promise<unknown>): Promise<McompError> {
 export async function until(holds: () => boolean | Promise<boolean>): Promise<void> {
     for (const end = performance.now() + PATIENCE; !await holds(); await sleep(1))
         assert.ok(performance.now() < end, `it never came true: ${String(holds)}`);
+}
+
+/** Creates a region, also with a name that is reserved for structures. */
+export function createAnyRegion(grid: Grid, name: string, spec: NewRegion): Promise<Region> {
+    return grid.names({}).create(name, spec);
 }
 
 /** Keeps the client from opening a second connection to node 0, and from replacing the first, as it does if the node stalls for two seconds. */

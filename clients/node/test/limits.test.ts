@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import {describe, test} from "node:test";
 import {Grid} from "../src/index.js";
-import {disableProbe, failure, PATIENCE, TestGrid, until} from "./lib.js";
+import {createAnyRegion, disableProbe, failure, PATIENCE, TestGrid, until} from "./lib.js";
 
 const MIB = 1 << 20;
 
@@ -14,7 +14,7 @@ describe("limits", () => {
         "oversized requests are rejected, and the connection stays open",
         shared(async (grid) => {
             for (const [node, name] of ["dict/one", "dict/two"].entries())
-                await grid.createRegion(name, {length: MIB, alignment: 65536, node});
+                await createAnyRegion(grid, name, {length: MIB, alignment: 65536, node});
             const one = grid.dict("one"),
                 two = grid.dict("two"),
                 key = "k".repeat(grid.config.maxMessage + MIB),

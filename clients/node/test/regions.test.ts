@@ -19,7 +19,7 @@ import {
 import {crc32} from "../src/base/crc32.js";
 import {findPart, listSplitParts, toggleId} from "../src/structures/parts.js";
 import {type Grid, McompError, type Region} from "../src/index.js";
-import {failure, PATIENCE, TestGrid, unhex, vectors} from "./lib.js";
+import {createAnyRegion, failure, PATIENCE, TestGrid, unhex, vectors} from "./lib.js";
 
 interface RegionJson {
     name: string;
@@ -375,10 +375,10 @@ describe("regions", () => {
 
     test("can grow onto the next node even if named like a dictionary", () =>
         TestGrid.withClient({nodes: 2, segment_size: "16MiB"}, async (grid) => {
-            await (await grid.createRegion("dict/own", {length: 10 << 20})).write(0, Buffer.from("own"));
+            await (await createAnyRegion(grid, "dict/own", {length: 10 << 20})).write(0, Buffer.from("own"));
             assert.equal((await grid.growRegion("dict/own", 20 << 20)).info.length, 20n << 20n);
             await grid.dropRegion("dict/own");
-            await grid.createRegion("dict/words", {length: 10 << 20});
+            await createAnyRegion(grid, "dict/words", {length: 10 << 20});
             await grid.dict("words").set("a", 1);
             assert.equal((await failure(grid.growRegion("dict/words", 20 << 20))).status, "RESOURCE_EXHAUSTED");
         }));

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Detects values that JavaScript would silently convert to something that the caller did not mean.
 import {types} from "node:util";
+import {fail} from "./errors.js";
 
 const YEAR_MS = 365 * 86400000;
 
@@ -17,6 +18,12 @@ function refuse(what: string, value: unknown, remedy: string): never {
     throw new TypeError(`${what} is ${describe(value)}: ${remedy}`);
 }
 
+/** Like refuse(), where a number is expected. A wrong number is INVALID_ARGUMENT, like one that is out of range. */
+function refuseNumber(what: string, value: unknown, remedy: string): never {
+    if (typeof value === "number") throw fail("INVALID_ARGUMENT", `${what} is ${describe(value)}: ${remedy}`);
+    refuse(what, value, remedy);
+}
+
 /** Returns true for a number other than NaN, or for its text, as from an environment variable. */
 function isNumeric(value: unknown): boolean {
     return (typeof value === "number" || (typeof value === "string" && value !== "")) && !Number.isNaN(Number(value));
@@ -31,16 +38,16 @@ export function checkName(what: string, name: unknown): void {
 /** Refuses a duration that is not a number, or is evidently a point in time. The caller checks its range. */
 export function checkDuration(what: string, ms: unknown): void {
     if (types.isDate(ms)) refuse(what, ms, "pass a duration in milliseconds, such as date - Date.now()");
-    if (!isNumeric(ms)) refuse(what, ms, "pass a duration in milliseconds");
+    if (!isNumeric(ms)) refuseNumber(what, ms, "pass a duration in milliseconds");
     if (Number(ms) > 10 * YEAR_MS && Math.abs(Number(ms) - Date.now() - 2 * YEAR_MS) < 3 * YEAR_MS)
-        throw new TypeError(`${what} looks like a point in time, but must be a duration: subtract Date.now()`);
+        throw fail("INVALID_ARGUMENT", `${what} looks like a point in time, but must be a duration: subtract Date.now()`);
 }
 
 export function checkInteger(what: string, value: unknown): void {
-    if (!isNumeric(value) || Math.floor(Number(value)) !== Number(value)) refuse(what, value, "pass an integer");
+    if (!isNumeric(value) || Math.floor(Number(value)) !== Number(value)) refuseNumber(what, value, "pass an integer");
 }
 
-/** Checks the value of an option that the call knows. Errors: TypeError. */
+/** Checks the value of an option that the call knows. Errors: TypeError; McompError INVALID_ARGUMENT. */
 export function checkOptionValue(name: string, value: unknown): void {
     if (value === undefined) {
         if (name === "ifVersion")

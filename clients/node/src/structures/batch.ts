@@ -30,7 +30,6 @@ const KEY_BYTES_MAX = 1024;
 const REQUEST_BYTES_MAX = 1 << 20; // a node hands much longer requests to a worker thread
 const TRANSACTION_KEYS_MAX = 100;
 const TRANSACTION_BYTES_MAX = 512 << 10; // it needs space for both the old and the new values
-const COMPATIBLE_BYTES = 1 << 20; // only the nodes know whether they accept longer values
 const SAFE_BYTES = 60000; // a request of this length fits any node's max_message
 
 /** The progress that one request has made. */
@@ -104,8 +103,6 @@ export class Batch {
     private readonly items = new BatchItems();
     /** Why a part last had to be located again. */
     private lastError: unknown;
-    /** The longest value, if it exceeds COMPATIBLE_BYTES. */
-    private longest: {readonly index: number; readonly length: number} | undefined;
 
     /** `expireMs` is that of DictPutMany. `decode` converts the response to a get into `values`. */
     constructor(
@@ -129,7 +126,6 @@ export class Batch {
         }
         const length = contentOf(value)?.length ?? 0;
         if (length > SHORT_BYTES_MAX) this.store.checkValueLength(length);
-        if (length > (this.longest?.length ?? COMPATIBLE_BYTES)) this.longest = {index: items.count, length};
         items.addItem(key, value);
     }
 
@@ -155,13 +151,6 @@ export class Batch {
     private async runLocked(options: CallOptions): Promise<void> {
         let pending: number[] = [];
         for (let index = 0; index < this.items.count; index++) pending.push(index);
-        if (this.longest) {
-            // It goes first, so that nothing is stored if the node refuses it. It replaces earlier items with its key.
-            const {index} = this.longest,
-                key = this.items.keyOf(index);
-            await this.store.step(this.stepFor(index), options, false);
-            pending = pending.filter((other) => other > index || Buffer.compare(this.items.keyOf(other), key) !== 0);
-        }
         const {context, defaultMs} = this.store.access;
         for (let retries: Retries | undefined; pending.length > 0; ) {
             const before = pending.length;
