@@ -30,13 +30,10 @@ class Dict(unittest.TestCase):
         self.assertEqual((done.returncode, done.stdout), (code, ""), arguments)
         self.assertIn(text, done.stderr)
 
-    def test_only_protected_grids_refuse_infinite_sums(self) -> None:
+    def test_infinite_sums_are_refused(self) -> None:
         self.output("add", "one", "credit", 2.5)
-        self.assertEqual(float(self.output("add", "one", "credit", "inf")), float("inf"))
-        for delta in "-inf", "nan":
+        for delta in "inf", "-inf", "nan":
             self.assert_fails(1, "not finite", "add", "one", "credit", "--", delta)
-        self.grid = self.enterContext(Grid(segment_size="4MiB"))
-        self.assert_fails(1, "not finite", "add", "one", "credit", "inf")
 
     def test_entries(self) -> None:
         self.assert_fails(1, "mcomp dict put", "get", "one", "ana")
@@ -186,7 +183,7 @@ class Dict(unittest.TestCase):
     def test_check_reports_a_damaged_dictionary(self) -> None:
         self.grid.mcomp("region", "create", "dict/one", "1MiB")
         self.output("put", "one", "ana", "x")
-        self.grid.mcomp("write", "dict/one+4096", "--hex", "ff" * 32768)
+        self.grid.mcomp("write", "dict/one+4096", "--hex", "ff" * 32768, "--force")
         self.assert_fails(1, "damaged", "check", "one")
 
 

@@ -58,7 +58,7 @@ class Model:
         self.write(self.rng.randrange(0, len(self.data), PAGE), bytes(PAGE))
 
     def fetch(self, name: str) -> str:
-        path = self.grid.path("fetched")
+        path = self.grid.path("fetched.mcsnap")
         self.grid.mcomp("snapshot", "fetch", name, path)
         return path
 

@@ -85,14 +85,9 @@ static json_t *state_json(uint64_t address, const struct mcomp_lock_state *state
                      output_json_number(state->unclaimed));
 }
 
-static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *opaque)
+static enum cli_exit list_holders(const struct cli *cli, struct mcomp *grid, struct arg_place at)
 {
     static struct mcomp_lock_holder holders[HOLDERS_MAX];
-    const struct list_settings *settings = opaque;
-    if ((settings->location.address == ARG_NOT_GIVEN) == (settings->at == ARG_NOT_GIVEN))
-        return cli_quit(cli, CLI_USAGE, "give either the name of the lock or --at ADDR");
-    struct arg_place at =
-        settings->at == ARG_NOT_GIVEN ? settings->location : (struct arg_place){.address = settings->at};
     struct mcomp_lock_state state;
     struct mcomp_error error;
     struct lock_holders found = {&state, holders, HOLDERS_MAX, 0};
@@ -112,6 +107,21 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
                      : print_holders(cli, &state, holders, count);
 }
 
+static enum cli_exit run(const struct cli *cli, const void *opaque)
+{
+    const struct list_settings *settings = opaque;
+    const bool has_place = settings->location.address != ARG_NOT_GIVEN;
+    struct mcomp *grid;
+    if (has_place == (settings->at != ARG_NOT_GIVEN))
+        return cli_quit(cli, CLI_USAGE, "give either the name of the lock or --at ADDR");
+    if (cli_open(cli, 1, &grid) != MCOMP_OK)
+        return CLI_FAILED;
+    enum cli_exit code =
+        list_holders(cli, grid, has_place ? settings->location : (struct arg_place){.address = settings->at});
+    mcomp_close(grid);
+    return code;
+}
+
 const struct command command_lock_list = {
     .name = "lock list",
     .summary = "show who holds a lock",
@@ -122,6 +132,5 @@ const struct command command_lock_list = {
     .operands = ARG_TABLE(operands),
     .defaults = &defaults,
     .settings_bytes = sizeof(struct list_settings),
-    .run_on_grid = run,
-    .sessions = 1,
+    .run = run,
 };

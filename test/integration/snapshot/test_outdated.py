@@ -62,7 +62,7 @@ class Newest(unittest.TestCase):
 
     def test_replaced_file_is_not_open_to_all(self) -> None:
         with Grid(snapd=True) as grid:
-            name, path = snapshot(grid), grid.path("fetched")
+            name, path = snapshot(grid), grid.path("fetched.mcsnap")
             grid.mcomp("snapshot", "fetch", name, path)
             for before, after in (0o644, 0o600), (0o640, 0o640):
                 os.chmod(path, before)

@@ -84,7 +84,7 @@ class Plugin(Checks):
             self.assertEqual(disk.size, 20)
             disk.write(0, b"12345678901234567890")
             self.assertEqual(grid.mcomp("read", K - 11, 22).stdout, b"(12345678901234567890)")
-            with serve(grid, f"offset={K}") as rest, Disk(rest) as second:
+            with serve(grid, f"offset={K}", "-r") as rest, Disk(rest) as second:
                 self.assertEqual((second.size, second.read(0, 10)), (2 * K, b"1234567890"))
 
     def test_names_and_the_disk_keep_out_of_each_other(self):
