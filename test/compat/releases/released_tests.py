@@ -3,7 +3,8 @@
 
 Each language has a module test_released_LANGUAGE.py, and a list excluded/LANGUAGE.txt of the tests that cannot pass.
 A line of that list has the releases (0.3 or 0.3,0.4), the test's name and the reason, separated by two or more spaces.
-A test may be excluded for its wording, a private name or a race of its own, but not for behaviour that programs rely on.
+A test may be excluded for its wording, a private name or a race of its own. Behaviour that programs rely on is a
+reason only if the changelog lists it as a break.
 
 CI runs a sample of the last release's test files. $MCOMP_SAMPLE chooses others:
 

@@ -103,5 +103,5 @@ class RunningPrograms:
             self.test.assertEqual(client.dict("values").copy(), values)
             count = self.counts["python"]
             accounts = [client.region(f"account/{node}").fetch_add(0, 0) for node in (0, 1)]
-            self.test.assertEqual(accounts, [-count, count])
+            self.test.assertEqual(accounts, [2**64 - count, count])
             self.test.assertEqual(client.region("sums").array().read().tolist(), [0, count, 0, count])

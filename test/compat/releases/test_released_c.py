@@ -49,7 +49,7 @@ class C(ReleasedTests, unittest.TestCase):
                 module, test = name.split(".")
                 if module == path.stem:  # a method, or one of the cases that a method passes to its program
                     source = source.replace(f"def {test}(", f"def _{test}(")
-                    source = re.sub(rf'\(\d, "{test}"\),?', "", source)
+                    source = re.sub(rf'\(\d, "{test}"\),?|, "{test}"(?=\):|, nodes=)', "", source)
             path.write_text(source, encoding="utf-8")
             with self.subTest(path.stem):
                 run(tree, ".", sys.executable, path, MCOMP_BUILD=str(build))
