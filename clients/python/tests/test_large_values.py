@@ -60,10 +60,10 @@ class LargeValues(unittest.TestCase):
         self.pages["k"] = LONGEST
         self.restart(server='max_message = "2MiB"')
         self.assertRaisesRegex(mcomp.FailedPrecondition, "max_message.*use 4194304", self.pages.get, "k")
+        with self.assertRaisesRegex(mcomp.InvalidArgument, "max_message.*the first 2 jobs were added"):
+            self.queue.put_many([1, 2, bytes(2 * MIB - 1024)])
         self.restart()
         self.assert_same(self.pages["k"], LONGEST)
-        with self.assertRaisesRegex(mcomp.InvalidArgument, "max_message.*the first 2 jobs were added"):
-            self.queue.put_many([1, 2, LONGEST + b"!"])
 
     def test_restore_by_name_and_files(self) -> None:
         self.start(snapd=True)

@@ -232,7 +232,7 @@ class WithoutTls(unittest.TestCase):
         self.assertRaises(mcomp.InvalidArgument, grid.dict, "a" * 54 + ":", nodes=2)
 
     def test_the_suspect_flag_is_kept(self):
-        grid = self.grid
+        grid = self.enterContext(mcomp.Grid(self.real.config, protect_structures=False, **OPTIONS))
         flags_at = grid.config.size - 4096 - 256 * (grid.create_region("doubtful", 100).info.place + 1) + 12
         grid.write(flags_at, struct.pack("<I", 16 | 4))
         grid.transaction().fence(grid.grow_region("doubtful", 200)).commit()

@@ -21,7 +21,7 @@ import mcomp
 from mcomp import aio
 
 MIB = 1 << 20
-WORD = 8 * MIB - 8 * 4096  # an address after the regions
+WORD = 7 * MIB  # an address between the regions and the directory
 
 WORKER = """
 import sys

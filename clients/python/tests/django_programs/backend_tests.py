@@ -207,7 +207,7 @@ class OwnTests(SimpleTestCase):
     def test_contention_is_no_outage(self):
         def write_too_late(change, value, write=Modification.write):
             cache.set("number", 2.5)
-            change.deadline = 0
+            change.key_lock.deadline = 0
             return write(change, value)
 
         lenient = GridCache(sys.argv[1], {"OPTIONS": {"timeout": PATIENCE_S, "IGNORE_EXCEPTIONS": True}})
