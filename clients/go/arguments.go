@@ -2,14 +2,15 @@
 
 package mcomp
 
-// Warnings about arguments that compile, but are probably mistakes. They are not errors, because a program may work in spite of them.
+// Checks of arguments that compile, but are probably mistakes. One that would give a wrong result is an error, and a harmless one causes a warning.
 
 import (
-	"bytes"
 	"fmt"
-	"reflect"
 	"time"
 )
+
+const bareDurationText = "is only %v, because a time.Duration counts nanoseconds: give it a unit, as in %d*time.Second, " +
+	"or round a computed one with Round(time.Millisecond)"
 
 // warnOnce warns unless this Grid has already warned about the subject.
 func (g *Grid) warnOnce(subject, format string, arguments ...any) {
@@ -18,38 +19,45 @@ func (g *Grid) warnOnce(subject, format string, arguments ...any) {
 	}
 }
 
-// checkUnit warns about a duration that looks like a bare number of seconds or milliseconds. Above 1 ms, only whole hours can be recognized.
-func (g *Grid) checkUnit(subject string, d time.Duration) {
-	if d > 0 && (d < time.Millisecond || d < time.Second && d%3600 == 0 && d%time.Millisecond != 0) {
-		g.warnOnce(subject, "is only %v, because a time.Duration counts nanoseconds: give it a unit, as in %d*time.Second", d, int64(d))
+// lacksUnit reports whether a duration looks like a bare number of seconds or milliseconds. Above 1 ms, only whole hours can be recognized.
+func lacksUnit(d time.Duration) bool {
+	return d > 0 && (d < time.Millisecond || d < time.Second && d%3600 == 0 && d%time.Millisecond != 0)
+}
+
+// checkUnit refuses a duration that lacks a unit.
+func checkUnit(subject string, d time.Duration) *Error {
+	if !lacksUnit(d) {
+		return nil
+	}
+	return failf(InvalidArgument, "%s "+bareDurationText, subject, d, int64(d))
+}
+
+// warnOfUnit is checkUnit for limits that may be arbitrarily short without harm, such as a wait for the time that remains until a deadline.
+func (g *Grid) warnOfUnit(subject string, d time.Duration) {
+	if lacksUnit(d) {
+		g.warnOnce(subject, bareDurationText, d, int64(d))
 	}
 }
 
-// checkStructureName warns about a structure without a name, which usually comes from a missing setting.
-func (g *Grid) checkStructureName(kind, name string) {
-	if name == "" {
-		g.warnOnce("the name of a "+kind, "is empty, so all programs that omit it share one %s: give it a name", kind)
+func checkDelay(delay time.Duration) *Error { return checkUnit("the delay of a job", delay) }
+
+// checkPlacement refuses fields of a NewRegion that have no effect by themselves.
+func checkPlacement(spec *NewRegion) *Error {
+	switch {
+	case spec.Node != 0 && !spec.OnNode:
+		return failf(InvalidArgument, "NewRegion.Node has no effect by itself: also set OnNode, or remove it")
+	case spec.At != 0 && !spec.InPlace:
+		return failf(InvalidArgument, "NewRegion.At has no effect by itself: also set InPlace, or remove it")
 	}
+	return nil
 }
 
-// checkStoredFields warns if a struct within the value has data, but its JSON text has none of it.
-func (g *Grid) checkStoredFields(value any, text []byte) {
-	if !bytes.Contains(text, []byte("{}")) {
-		return
+// firstError returns the first error that is not nil, or nil.
+func firstError(all ...*Error) *Error {
+	for _, fail := range all {
+		if fail != nil {
+			return fail
+		}
 	}
-	walk := valueWalk{onOpaque: func(t reflect.Type) {
-		g.warnOnce(t.String(), "has no exported fields, and is stored as {}: export them, convert the value, or give it a MarshalJSON method. "+
-			"If only its pointer has that method, pass a pointer")
-	}}
-	_ = walk.check(reflect.ValueOf(value), 0)
-}
-
-// checkPlacement warns about fields of a NewRegion that have no effect by themselves.
-func (g *Grid) checkPlacement(spec *NewRegion) {
-	if spec.Node != 0 && !spec.OnNode {
-		g.warnOnce("NewRegion.Node", "is ignored: also set OnNode")
-	}
-	if spec.At != 0 && !spec.InPlace {
-		g.warnOnce("NewRegion.At", "is ignored: also set InPlace")
-	}
+	return nil
 }

@@ -3,117 +3,159 @@
 package mcomp
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"math"
 	"math/big"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 )
 
-// A warningCase is a call, and a part of the one warning that it must cause. If that is empty, it must cause none.
-type warningCase struct {
-	warning string
-	call    func(g *Grid)
+// A mistakeCase is a call, and a part of the error or warning that it must cause.
+type mistakeCase struct {
+	text string
+	call func() error
 }
 
-func durationMistakes(t *testing.T, d time.Duration) []warningCase {
-	ctx := patient(t)
+// bareDurations returns calls with the duration d, whose result would be wrong if it were meant as seconds or milliseconds.
+func bareDurations(t *testing.T, g *Grid, d time.Duration) []mistakeCase {
+	ctx, dict, q := patient(t), g.Dict("d"), g.Jobs("q", nil)
 	stopped, stop := context.WithCancel(ctx)
 	stop()
-	take := func(g *Grid) *Job {
-		putJobs(t, g.Jobs("q", nil), 1)
-		job, err := g.Jobs("q", nil).Take(ctx, patience)
-		check(t, err)
-		return job
+	withJob := func(call func(*Job) error) func() error {
+		return func() error {
+			putJobs(t, g.Jobs("taken", nil), 1)
+			job, err := g.Jobs("taken", nil).Take(ctx, patience)
+			check(t, err)
+			defer job.Done(ctx)
+			return call(job)
+		}
 	}
-	return []warningCase{
-		{"Expire", func(g *Grid) { check(t, g.Dict("d").Put(ctx, "k", 1, Expire(d))) }},
-		{"Expire", func(g *Grid) { g.Dict("d", Expire(d)).Add(ctx, "k", 1) }},
-		{"Expire", func(g *Grid) { g.Dict("d").PutMany(ctx, map[string]int{"k": 1}, Expire(d)) }},
-		{"Expire", func(g *Grid) { PutEntry(g.Dict("d"), "k", 1, Expire(d)) }},
-		{"Renew", func(g *Grid) { g.Dict("d").Renew(ctx, "k", d, nil) }},
-		{"period", func(g *Grid) { g.Limiter("d", 5, d) }},
-		{"period", func(g *Grid) { g.Jobs("q", nil).PutPeriodic(ctx, "p", d, 1) }},
-		{"period", func(g *Grid) { g.Jobs("q", nil).Schedule(stopped, "p", d, 1) }},
-		{"delay", func(g *Grid) { g.Jobs("q", nil).PutAfter(ctx, d, 1) }},
-		{"delay", func(g *Grid) { g.Jobs("q", nil).PutUnique(ctx, "u", d, 1) }},
-		{"delay", func(g *Grid) { PutJob(g.Jobs("q", nil), d, 1) }},
-		{"delay", func(g *Grid) { PutUniqueJob(g.Jobs("q", nil), "u", d, 1, nil) }},
-		{"delay", func(g *Grid) { take(g).Retry(ctx, d) }},
-		{"delay", func(g *Grid) { RetryJob(take(g), d) }},
-		{"Lease", func(g *Grid) { g.Jobs("q", &JobOptions{Lease: d}) }},
-		{"Pause", func(g *Grid) { g.Jobs("q", &JobOptions{Pause: d}) }},
-		{"MaxPause", func(g *Grid) { g.Jobs("q", &JobOptions{MaxPause: d}) }},
-		{"Take", func(g *Grid) { g.Jobs("q", nil).Take(stopped, d) }},
-		{"Log.Read", func(g *Grid) { g.Log("l").Read(stopped, 0, d) }},
-		{"Wait", func(g *Grid) { g.Transact(ctx, Wait(d)) }},
-		{"Grace", func(g *Grid) {
-			worker := g.Worker(g.Jobs("q", nil))
-			worker.Grace = d
-			worker.Run(stopped, func(context.Context, *Job) error { return nil })
+	run := func(options JobOptions, grace time.Duration) error {
+		worker := g.Worker(g.Jobs("q", &options))
+		worker.Grace = grace
+		return worker.Run(stopped, func(context.Context, *Job) error { return nil })
+	}
+	var number int
+	return []mistakeCase{
+		{"Expire", func() error { return dict.Put(ctx, "k", 2, Expire(d)) }},
+		{"Expire", func() error { return errorOf(g.Dict("d", Expire(d)).Add(ctx, "new", 1)) }},
+		{"Expire", func() error { return dict.PutMany(ctx, map[string]int{"k": 2}, Expire(d)) }},
+		{"Expire", func() error { return dict.Update(ctx, "k", &number, func(bool) error { return nil }, Expire(d)) }},
+		{"Expire", func() error { return g.Transact(ctx, PutEntry(dict, "k", 2, Expire(d))) }},
+		{"Renew", func() error { return errorOf(dict.Renew(ctx, "k", d, nil)) }},
+		{"period", func() error { return errorOf(g.Limiter("d", 5, d).Allow(ctx, "ana")) }},
+		{"period", func() error { return errorOf(g.Limiter("d", 5, d).Peek(ctx, "ana")) }},
+		{"period", func() error { _, _, err := q.PutPeriodic(ctx, "p", d, 1); return err }},
+		{"delay", func() error { return errorOf(q.PutAfter(ctx, d, 1)) }},
+		{"delay", func() error { return errorOf(q.PutManyAfter(ctx, d, []int{1})) }},
+		{"delay", func() error { _, _, err := q.PutUnique(ctx, "u", d, 1); return err }},
+		{"delay", func() error { return g.Transact(ctx, PutJob(q, d, 1)) }},
+		{"delay", func() error { return g.Transact(ctx, PutUniqueJob(q, "u", d, 1, nil)) }},
+		{"delay", withJob(func(job *Job) error { return errorOf(job.Retry(ctx, d)) })},
+		{"delay", withJob(func(job *Job) error { return errorOf(job.Postpone(ctx, d)) })},
+		{"delay", withJob(func(job *Job) error { return g.Transact(ctx, RetryJob(job, d)) })},
+		{"Lease", func() error { return run(JobOptions{Lease: d}, 0) }},
+		{"Pause", func() error { return run(JobOptions{Pause: d}, 0) }},
+		{"MaxPause", func() error { return run(JobOptions{MaxPause: d}, 0) }},
+		{"Grace", func() error { return run(JobOptions{}, d) }},
+		{"Timeout", func() error {
+			config := g.Config()
+			config.Timeout, config.Lazy = d, true
+			other, err := config.Open(ctx)
+			if err == nil {
+				other.Close()
+			}
+			return err
 		}},
 	}
 }
 
-func otherMistakes(t *testing.T) []warningCase {
-	ctx := patient(t)
-	put := func(value any, options ...DictOption) func(*Grid) {
-		return func(g *Grid) { g.Dict("d").Put(ctx, "v", value, options...) }
-	}
-	type guarded struct {
-		sync.Mutex
-		count int
-	}
-	return []warningCase{
-		{"is empty", func(g *Grid) { g.Dict("") }},
-		{"is empty", func(g *Grid) { g.Cache("", 0) }},
-		{"is empty", func(g *Grid) { g.Limiter("", 1, time.Second) }},
-		{"is empty", func(g *Grid) { g.Jobs("", nil) }},
-		{"is empty", func(g *Grid) { g.Log("") }},
-		{"bytes.Buffer", put(bytes.NewBufferString("x"))},
-		{"big.Int", put(struct{ Sum big.Int }{*big.NewInt(7)})},
-		{"errorString", put([]any{[]byte("x"), errors.New("x")})},
-		{"guarded", put(&guarded{count: 1})},
-		{"DictOption", put(Expire(time.Hour))},
-		{"big.Int", func(g *Grid) { g.Jobs("q", nil).Put(ctx, *big.NewInt(7)) }},
-		{"big.Int", func(g *Grid) { g.Log("l").Append(ctx, *big.NewInt(7)) }},
-		{"", put([]any{struct{}{}, &guarded{}, big.NewInt(7), time.Now(), map[string]int{}})},
-		{"only the last", put(1, IfAbsent, IfPresent)},
-		{"DictSize", put(1, DictSize(1<<20))},
-		{"each Put", func(g *Grid) { g.Dict("d", IfAbsent) }},
-		{"ignored by Add", func(g *Grid) { g.Dict("d").Add(ctx, "k", 1, IfAbsent) }},
-		{"Limiter", func(g *Grid) { g.Limiter("d", 1, time.Second, Expire(time.Hour)) }},
-		{"Attempts", func(g *Grid) { g.Transact(ctx, Attempts(-1)) }},
-		{"OnNode", func(g *Grid) { g.CreateRegion(ctx, NewRegion{Name: "r", Length: 8, Node: 1}) }},
-		{"InPlace", func(g *Grid) { g.CreateRegion(ctx, NewRegion{Name: "r", Length: 8, At: 64}) }},
+func otherMistakes(t *testing.T, g *Grid) []mistakeCase {
+	ctx, dict := patient(t), g.Dict("d")
+	var number int
+	return []mistakeCase{
+		{"empty name", func() error { return g.Dict("").Put(ctx, "k", 2) }},
+		{"empty name", func() error { return errorOf(g.Cache("", 0).Len(ctx)) }},
+		{"empty name", func() error { return g.Limiter("", 1, time.Second).Drop(ctx) }},
+		{"empty name", func() error { return errorOf(g.Jobs("", nil).Take(ctx, patience)) }},
+		{"empty name", func() error { return g.Log("").Drop(ctx) }},
+		{"big.Int", func() error { return dict.Put(ctx, "k", *big.NewInt(7)) }},
+		{"big.Int", func() error { return errorOf(g.Jobs("q", nil).Put(ctx, *big.NewInt(7))) }},
+		{"big.Int", func() error { return errorOf(g.Log("l").Append(ctx, *big.NewInt(7))) }},
+		{"one condition", func() error { return dict.Put(ctx, "k", 2, IfAbsent, IfPresent) }},
+		{"one condition", func() error { return dict.Put(ctx, "new", 2, IfVersion(7), IfVersion(0)) }},
+		{"Update", func() error { return dict.Update(ctx, "new", &number, func(bool) error { return nil }, IfPresent) }},
+		{"Update", func() error { return dict.Update(ctx, "new", &number, func(bool) error { return nil }, IfVersion(7)) }},
+		{"each Put", func() error { return g.Dict("d", IfAbsent).Put(ctx, "k", 2) }},
+		{"each Put", func() error { return g.Dict("d", KeepExpiry).PutMany(ctx, map[string]int{"k": 2}) }},
+		{"IfAbsent", func() error { return errorOf(dict.Add(ctx, "k", 1, IfAbsent)) }},
+		{"TokenBucket", func() error { return errorOf(g.Limiter("d", 1, time.Hour, StrictLimit, TokenBucket).Allow(ctx, "ana")) }},
+		{"OnNode", func() error { return errorOf(g.CreateRegion(ctx, NewRegion{Name: "r", Length: 8, Node: 1})) }},
+		{"InPlace", func() error { return errorOf(g.CreateRegion(ctx, NewRegion{Name: "r", Length: 8, At: 64})) }},
+		{"LockAt", func() error { return errorOf(g.Lock(ctx, "4096", nil)) }},
+		{"LockAt", func() error { return errorOf(g.Election(ctx, "0x1000", nil)) }},
+		{"LockAt", func() error { return errorOf(g.FindLock(ctx, "4096")) }},
+		{"WatchLockAt", func() (err error) {
+			g.WatchLock(ctx, "4KiB")(func(_ *LockState, reason error) bool { err = reason; return false })
+			return err
+		}},
 	}
 }
 
 func TestMistakes(t *testing.T) {
 	s, g := serve(t, 1, "32MiB")
-	t.Run("warnings", func(t *testing.T) { testWarnings(t, s) })
+	t.Run("refusals", func(t *testing.T) { testRefusals(t, g) })
+	t.Run("warnings", func(t *testing.T) { testWarnings(t, open(t, s.Config)) })
 	t.Run("errors", func(t *testing.T) { testInvalidArguments(t, g) })
 	t.Run("released lock", func(t *testing.T) { testFenceOfReleasedLock(t, g) })
 }
 
-func testWarnings(t *testing.T, s *servers) {
-	mistakes := append(append(otherMistakes(t), durationMistakes(t, 60)...), durationMistakes(t, 3600000)...)
-	for _, m := range durationMistakes(t, 9*time.Millisecond) {
-		mistakes = append(mistakes, warningCase{"", m.call})
-	}
-	for i, m := range mistakes {
-		g, warnings := open(t, s.Config), []string(nil)
-		g.AddHook(Hook{Warning: func(text string) { warnings = append(warnings, text) }})
-		m.call(g)
-		m.call(g)
-		if text := strings.Join(warnings, ""); len(warnings) > 1 || !strings.Contains(text, m.warning) || (text == "") != (m.warning == "") {
-			t.Errorf("row %d: got %q, want %q", i, warnings, m.warning)
+func testRefusals(t *testing.T, g *Grid) {
+	ctx := patient(t)
+	check(t, g.Dict("d").Put(ctx, "k", 1))
+	before, _, err := g.Dict("d").Entry(ctx, "k")
+	check(t, err)
+	for i, m := range append(append(otherMistakes(t, g), bareDurations(t, g, 3600)...), bareDurations(t, g, 3600000)...) {
+		err, fail := m.call(), new(Error)
+		if !errors.As(err, &fail) || fail.Status != InvalidArgument || !fail.Unchanged() || !strings.Contains(fail.Text, m.text) {
+			t.Errorf("row %d: got %v, want %q", i, err, m.text)
 		}
-		g.Close()
+	}
+	after, _, err := g.Dict("d").Entry(ctx, "k")
+	keys, lenErr := g.Dict("d").Len(ctx)
+	jobs, countErr := g.Jobs("q", nil).Counts(ctx)
+	check(t, err, lenErr, countErr)
+	if after.Version != before.Version || after.Left != 0 || keys != 1 || jobs != (JobCounts{}) {
+		t.Error(after, keys, jobs)
+	}
+	for i, m := range bareDurations(t, g, 9*time.Second) {
+		if err := m.call(); err != nil {
+			t.Errorf("row %d with a unit: %v", i, err)
+		}
+	}
+}
+
+// A harmless mistake causes one warning, and the call works.
+func testWarnings(t *testing.T, g *Grid) {
+	ctx := patient(t)
+	var warnings []string
+	g.AddHook(Hook{Warning: func(text string) { warnings = append(warnings, text) }})
+	for _, m := range []mistakeCase{
+		{"Log.Read", func() error { return errorOf(g.Log("l").Read(ctx, 0, 60)) }},
+		{"Wait", func() error { return g.Transact(ctx, Wait(60)) }},
+		{"maxAge", func() error { return errorOf(g.Dict("d").Cached(60, 0).Get(ctx, "k", nil)) }},
+		{"DictSize", func() error { return g.Dict("d").Put(ctx, "k", 1, DictSize(1<<20)) }},
+		{"Limiter", func() error { return errorOf(g.Limiter("d", 1, time.Second, Expire(time.Hour)).Peek(ctx, "bo")) }},
+		{"Attempts", func() error { return g.Transact(ctx, Attempts(-1)) }},
+		{"Take", func() error { putJobs(t, g.Jobs("w", nil), 1); return errorOf(g.Jobs("w", nil).Take(ctx, 60)) }},
+	} {
+		warnings = nil
+		check(t, m.call(), m.call())
+		if len(warnings) != 1 || !strings.Contains(warnings[0], m.text) {
+			t.Errorf("got %q, want %q", warnings, m.text)
+		}
 	}
 }
 
@@ -151,6 +193,11 @@ func testInvalidArguments(t *testing.T, g *Grid) {
 		if !errors.Is(err, InvalidArgument) {
 			t.Errorf("row %d: %v", i, err)
 		}
+	}
+	placed, err := g.CreateRegion(ctx, NewRegion{Name: "placed", Length: 8})
+	check(t, err)
+	if _, err = g.CreateRegion(ctx, NewRegion{Name: "placed", Length: 8, InPlace: true, At: placed.Address + 64, OrOpen: true}); !errors.Is(err, AlreadyExists) {
+		t.Error(err)
 	}
 	sum, err := d.Add(ctx, "sum", 1)
 	check(t, err)

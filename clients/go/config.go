@@ -63,15 +63,17 @@ type Config struct {
 	// else writes meanwhile: a repetition may undo what others have written since, and the first one may still happen after it.
 	RetryWrites bool
 
-	// UnprotectStructures allows writes by address inside dictionaries, queues and logs, in a grid with the setting protect_structures.
+	// UnprotectStructures allows writes by address inside dictionaries, queues and logs.
 	UnprotectStructures bool `json:",omitempty"`
 
-	// LenientNames allows names that can reach the data of another name, such as stored spellings, in a grid with the setting strict_names. In other grids,
-	// it turns off the warning about them.
+	// LenientNames allows names that can reach the data of another name, such as stored spellings.
 	LenientNames bool `json:",omitempty"`
 
-	// With StrictValues, dictionaries, queues and logs refuse a value that would not be read back unchanged in every language, such as a string that is not
-	// UTF-8, or a struct without exported fields. Otherwise values are converted as by encoding/json.
+	// Dictionaries, queues and logs refuse a value that would not be read back unchanged in every language, such as a string that is not UTF-8, or a struct
+	// without exported fields. With LenientValues, they convert it as encoding/json does.
+	LenientValues bool `json:",omitempty"`
+
+	// Deprecated: StrictValues has no effect. Values are strict unless LenientValues is set.
 	StrictValues bool `json:",omitempty"`
 
 	// With Lazy, Open does not wait for a node, so a program can start during an outage. It still waits if SegmentSize is 0, as with a connection string.

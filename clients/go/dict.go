@@ -21,7 +21,8 @@ import (
 //
 // Each single-key call is atomic and is applied exactly once, even if a server is killed. If a call fails and Unchanged returns false, it may have been
 // applied. Keys are 1 to 1024 bytes long; Python and JavaScript see keys that are not UTF-8 as bytes. Values are typed and below 4 MiB: strings, []byte,
-// integers and floats are stored natively, and everything else is encoded with encoding/json. See also Config.StrictValues.
+// integers and floats are stored natively, and everything else is encoded with encoding/json.
+// A value that would come back changed is refused: see Config.LenientValues.
 type Dict struct{ dictBase }
 
 // A DictOption overrides a default of Dict, Cache, Put or Add.
@@ -30,6 +31,7 @@ type DictOption struct {
 	size       uint64
 	nodes      int
 	strict     bool
+	bucket     bool
 	only       pbRefusal // condition that makes a Put fail
 	version    uint64    // required version, if `only` is REFUSAL_VERSION
 	keepExpiry bool
@@ -56,8 +58,13 @@ var (
 // KeepExpiry makes Put leave the expiry of an existing entry as it is. Expire then applies only to a new entry.
 var KeepExpiry = DictOption{keepExpiry: true}
 
-// StrictLimit makes a Limiter allow at most its limit in any period. Servers of version 0.3 return Unimplemented.
-var StrictLimit = DictOption{strict: true}
+// Modes of a Limiter.
+var (
+	// StrictLimit, the default, allows at most the limit in any period.
+	StrictLimit = DictOption{strict: true}
+	// TokenBucket allows the limit on average, and up to twice as many events in a single period. It needs less memory.
+	TokenBucket = DictOption{bucket: true}
+)
 
 // Dict returns the named dictionary, which is created on first use.
 func (g *Grid) Dict(name string, options ...DictOption) *Dict {
@@ -198,15 +205,14 @@ func (d *Dict) newAddStep(add *pbDictAdd, options []DictOption) (*pbStep, *Error
 	case pbRefusal_REFUSAL_VERSION:
 		fail = failf(InvalidArgument, "Add does not accept IfVersion: use Put or Update")
 	case pbRefusal_REFUSAL_PRESENT:
-		d.grid.warnOnce("IfAbsent", "is ignored by Add: use Put")
+		fail = failf(InvalidArgument, "Add does not accept IfAbsent: use Put")
 	}
 	return &pbStep{Step: &pbStep_DictAdd{DictAdd: add}}, fail
 }
 
 // Renew resets an entry's time to live, and decodes its value as Get does.
 func (d *Dict) Renew(ctx context.Context, key string, expire time.Duration, into any) (found bool, err error) {
-	d.grid.checkUnit("the expiry of Renew", expire)
-	expireMs, fail := ttlMilliseconds(expire)
+	expireMs, fail := ttlMilliseconds("the expiry of Renew", expire)
 	if fail != nil {
 		return false, fail.of("dict_renew", nil, nil)
 	}
@@ -349,18 +355,20 @@ type Allowance struct {
 	RetryAfter time.Duration // time until the request would be allowed, unless other clients use up the limit first
 }
 
-// Limiter returns a per-key rate limiter. By default it is a token bucket: limit is the average per period, and a single period may allow up to twice as many
-// events. Options: StrictLimit, DictSize, DictNodes.
+// Limiter returns a per-key rate limiter. It allows at most `limit` events in any period. Options: TokenBucket, DictSize, DictNodes.
 //
 //	answer, err := grid.Limiter("logins", 10, time.Minute).Allow(ctx, address)
 func (g *Grid) Limiter(name string, limit uint32, per time.Duration, options ...DictOption) *Limiter {
-	g.checkUnit("the period of a Limiter", per)
-	l := &Limiter{dictBase: newDictBase(g, name, false, 0, options), limit: limit, per: per}
+	l := &Limiter{dictBase: newDictBase(g, name, false, 0, options), limit: limit, per: per, strict: true}
+	wantsStrict := false
 	for _, o := range options {
-		l.strict = l.strict || o.strict
+		l.strict, wantsStrict = l.strict && !o.bucket, wantsStrict || o.strict
 		if o.expire != nil {
 			g.warnOnce("Expire", "is ignored by a Limiter, whose keys expire by themselves: remove it")
 		}
+	}
+	if wantsStrict && !l.strict {
+		l.invalid = failf(InvalidArgument, "a Limiter cannot have both StrictLimit and TokenBucket: pass one of them")
 	}
 	return l
 }
@@ -405,7 +413,7 @@ func (l *Limiter) PeekN(ctx context.Context, key string, count uint32) (Allowanc
 }
 
 func (l *Limiter) newAllow(key string, count uint32) (*pbDictAllow, *Error) {
-	periodMs, fail := ttlMilliseconds(l.per)
+	periodMs, fail := ttlMilliseconds("the period of a Limiter", l.per)
 	return &pbDictAllow{Key: []byte(key), Count: count, Limit: l.limit, PeriodMs: periodMs}, fail
 }
 
@@ -422,15 +430,14 @@ type dictBase struct {
 }
 
 func newDictBase(g *Grid, name string, cache bool, size uint64, options []DictOption) dictBase {
-	g.checkStructureName("dictionary", name)
-	e := dictBase{structure: structure{grid: g, name: name, region: shownName(dictPrefix + name), size: size, dict: &pbDictOptions{Cache: cache},
-		cache: new(partCache)}}
+	e := dictBase{structure: g.newStructure(dictPrefix, name)}
+	e.size, e.dict = size, &pbDictOptions{Cache: cache}
 	for _, o := range options {
 		if o.expire != nil {
 			e.expire = o.expire
 		}
 		if o.only != 0 || o.keepExpiry {
-			g.warnOnce("a condition or KeepExpiry", "is ignored by Dict, Cache and Limiter: pass it to each Put")
+			e.invalid = failf(InvalidArgument, "Dict, Cache and Limiter do not accept a condition or KeepExpiry: pass it to each Put")
 		}
 		if o.size > 0 {
 			e.size = o.size
@@ -445,11 +452,12 @@ func newDictBase(g *Grid, name string, cache bool, size uint64, options []DictOp
 	return e
 }
 
-func ttlMilliseconds(after time.Duration) (uint64, *Error) {
+// ttlMilliseconds converts a duration that must be positive. subject names it in an error.
+func ttlMilliseconds(subject string, after time.Duration) (uint64, *Error) {
 	if after <= 0 {
 		return 0, failf(InvalidArgument, "%v is not a valid expiry duration", after)
 	}
-	return uint64((after-1)/time.Millisecond) + 1, nil
+	return uint64((after-1)/time.Millisecond) + 1, checkUnit(subject, after)
 }
 
 // callOptions are the combined options of one call.
@@ -466,20 +474,19 @@ func (e *dictBase) resolveOptions(options []DictOption) (resolved callOptions, f
 		if o.expire != nil {
 			expire = o.expire
 		}
-		if o.size != 0 || o.nodes != 0 || o.strict {
-			e.grid.warnOnce("DictSize, DictNodes or StrictLimit", "is ignored by a call on keys: pass it to Dict, Cache or Limiter")
+		if o.size != 0 || o.nodes != 0 || o.strict || o.bucket {
+			e.grid.warnOnce("DictSize, DictNodes, StrictLimit or TokenBucket", "is ignored by a call on keys: pass it to Dict, Cache or Limiter")
 		}
 		if o.only != 0 {
-			if resolved.only != 0 && resolved.only != o.only {
-				e.grid.warnOnce("a condition", "is ignored: Put and Add obey only the last one, and Update none")
+			if resolved.only != 0 && (resolved.only != o.only || resolved.version != o.version) {
+				return resolved, failf(InvalidArgument, "a call can have only one condition: pass one of IfAbsent, IfPresent and IfVersion")
 			}
 			resolved.only, resolved.version = o.only, o.version
 		}
 		resolved.keepExpiry = resolved.keepExpiry || o.keepExpiry
 	}
 	if expire != nil {
-		e.grid.checkUnit("the duration of Expire", *expire)
-		resolved.expireMs, fail = ttlMilliseconds(*expire)
+		resolved.expireMs, fail = ttlMilliseconds("the duration of Expire", *expire)
 	}
 	return resolved, fail
 }

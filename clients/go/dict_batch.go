@@ -56,9 +56,6 @@ func (d *Dict) PutMany(ctx context.Context, entries any, options ...DictOption) 
 		return fail.of(b.op, nil, nil)
 	}
 	b.expireMs = resolved.expireMs
-	if err := b.putLongestFirst(ctx); err != nil {
-		return err
-	}
 	return b.run(ctx)
 }
 
@@ -203,14 +200,14 @@ func (b *batch) addEntries(entries any) (fail *Error) {
 }
 
 func (b *batch) addText(key, text string) *Error {
-	if b.dict.grid.config.StrictValues && !utf8.ValidString(text) {
-		return b.addValue(key, text) // which refuses it
+	if !b.dict.grid.config.LenientValues && !utf8.ValidString(text) {
+		return failf(InvalidArgument, "key %q: %s", key, unstorable(errNotUTF8).Text)
 	}
 	return b.addEntry(key, valueTextField, bytesOf(text))
 }
 
 func (b *batch) addValue(key string, value any) *Error {
-	if text, is := value.(string); is && !b.dict.grid.config.StrictValues && len(text) <= valueBytesMax {
+	if text, is := value.(string); is {
 		return b.addText(key, text)
 	}
 	encoded, fail := b.dict.grid.encodeValue(value)

@@ -59,21 +59,6 @@ func (b *batch) runStep(ctx context.Context, item *batchItem) error {
 	return err
 }
 
-// putLongestFirst stores the longest value if the nodes may refuse it, so that a refusal leaves the dictionary unchanged.
-func (b *batch) putLongestFirst(ctx context.Context) error {
-	var longest *batchItem
-	for i, bytes := 0, valueBytesCompatible; i < len(b.items); i++ {
-		if item := &b.items[i]; item.long != nil && valueBytes(item.long) > bytes {
-			longest, bytes = item, valueBytes(item.long)
-		}
-	}
-	if longest == nil {
-		return nil
-	}
-	longest.done = true
-	return b.runStep(ctx, longest)
-}
-
 // countTransactionItems returns how many of the first items fit into a transaction, or 0 if none of those has a long value.
 func countTransactionItems(items []*batchItem, maxMessage uint64) int {
 	count, size, hasLong := 0, 0, false

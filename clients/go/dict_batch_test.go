@@ -41,16 +41,18 @@ func TestBatches(t *testing.T) {
 	_, g := serve(t, 2, "16MiB")
 	ctx, d := patient(t), g.Dict("d", DictNodes(AllNodes))
 	expectRoundTrip(t, d, map[string][]byte{"a": {0, 255}, "\xff": {}, "long": make([]byte, batchValueMax+1), "limit": make([]byte, batchValueMax)})
+	g.config.LenientValues = true
 	expectRoundTrip(t, d, map[string]string{"a": "grün", "cut": "\xff", strings.Repeat("k", dictKeyMax): ""})
 	expectRoundTrip(t, d, map[named]int{"a": 0, "b": -7})
 	expectRoundTrip(t, d, map[string]cart{"a": {[]int{3, 7}}, "b": {[]int{1}}, "c": {}})
 	expectRoundTrip(t, d, map[string]any{"a": 0.5, "b": "x", "c": nil})
 	var texts map[string]string
-	g.config.StrictValues = true
+	g.config.LenientValues = false
 	check(t, d.Clear(ctx), d.Put(ctx, "number", 1))
 	for i, err := range []error{
 		d.GetMany(ctx, []string{"number"}, &texts), d.GetMany(ctx, nil, texts), d.GetMany(ctx, nil, nil), d.GetMany(ctx, nil, new(map[int]int)),
 		d.PutMany(ctx, nil), d.PutMany(ctx, []string{"a"}), d.PutMany(ctx, map[string]string{"a": "x", "b": "\xff"}),
+		d.PutMany(ctx, map[string]any{"a": "x", "b": "\xff"}),
 		d.PutMany(ctx, map[string][]byte{"a": nil, "b": make([]byte, valueBytesMax+1)}), d.PutMany(ctx, map[string]int{"a": 1, "": 2}),
 		d.PutMany(ctx, map[string]int{"a": 1}, IfAbsent), d.PutMany(ctx, map[string]int{"a": 1}, KeepExpiry), d.PutMany(ctx, map[string]int{"a": 1}, Expire(0)),
 	} {
@@ -117,7 +119,7 @@ func TestLongValuesShareTransaction(t *testing.T) {
 
 // The dictionary outgrows its node during a batch. A second handle still has the old parts when it reads, and a third when it clears.
 func TestBatchesFollowSplits(t *testing.T) {
-	_, g := serveWith(t, `{"nodes": 3, "segment_size": "8MiB", "migration": "full"}`)
+	_, g := serveWith(t, `{"nodes": 3, "segment_size": "8MiB"}`)
 	ctx, writer, reader, clearer := patient(t), g.Dict("d"), g.Dict("d"), g.Dict("d")
 	check(t, reader.Clear(ctx), clearer.Clear(ctx))
 	keys, entries := numberedEntries(2800, 3000)

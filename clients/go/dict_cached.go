@@ -5,7 +5,6 @@ package mcomp
 import (
 	"context"
 	"math"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -18,7 +17,6 @@ type CachedDict struct {
 	maxAge   time.Duration
 	maxBytes uint64
 	now      func() time.Time
-	isAlias  bool // the name is the stored spelling of another
 }
 
 // Cached returns a view that serves repeated reads from this process's memory. A result was current at most maxAge ago, and reflects all writes that have
@@ -27,19 +25,19 @@ type CachedDict struct {
 // All views of a dictionary on one Grid share one near cache, so it is fine to call Cached for each request. Unless maxBytes is 0, it sets the size of that
 // cache, which is 16 MiB at first.
 func (d *Dict) Cached(maxAge time.Duration, maxBytes uint64) *CachedDict {
-	d.grid.checkUnit("the maxAge of Cached", maxAge)
+	d.grid.warnOfUnit("the maxAge of Cached", maxAge)
 	if maxAge < 0 {
 		d.grid.warnOnce("the maxAge of Cached", "is negative, so each read goes to the grid: use a positive duration")
 	}
 	if maxBytes > 0 {
 		d.grid.near.resize(d.region, maxBytes)
 	}
-	return &CachedDict{d, maxAge, maxBytes, time.Now, strings.Contains(d.name, ".") && isAlias(d.givenRegion())}
+	return &CachedDict{d, maxAge, maxBytes, time.Now}
 }
 
-// usableAge returns the age up to which a cached result counts. A name that may be refused gets no hits.
+// usableAge returns the age up to which a cached result counts. An invalid handle gets no hits.
 func (c *CachedDict) usableAge() time.Duration {
-	if c.isAlias && !c.grid.acceptsAliases() {
+	if c.invalid != nil {
 		return math.MinInt64
 	}
 	return c.maxAge

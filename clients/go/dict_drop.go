@@ -11,7 +11,7 @@ import (
 const anyLimiter uint64 = 1 << 63
 
 // Drop deletes the dictionary, if it exists, and frees its memory. Using it again creates an empty one. A cache returns FailedPrecondition if its name is that
-// of a plain dictionary, in a grid with strict_names.
+// of a plain dictionary.
 func (d *Dict) Drop(ctx context.Context) error {
 	if d.dict.GetCache() {
 		err := d.dropChecked(ctx)
@@ -21,9 +21,7 @@ func (d *Dict) Drop(ctx context.Context) error {
 		if errors.Is(err, errNoRegionService) {
 			_, err = d.open(ctx, false) // servers before 0.7 check the kind only here
 		}
-		if errors.Is(err, FailedPrecondition) && d.grid.lacksStrictNames() {
-			d.grid.warnOnce("dropping a cache", "deletes a plain dictionary of its name: set strict_names in mcomp.cfg to refuse that")
-		} else if err != nil {
+		if err != nil {
 			return err
 		}
 	}
@@ -47,13 +45,10 @@ func (l *Limiter) Drop(ctx context.Context) error {
 }
 
 // Reset forgets the events of a key, so that its whole limit is available again.
-// In a grid with strict_names, it returns FailedPrecondition if the key holds another type of value.
+// It returns FailedPrecondition if the key holds another type of value.
 func (l *Limiter) Reset(ctx context.Context, key string) error {
 	holdsData, err := l.remove(ctx, key)
-	if holdsData && l.grid.lacksStrictNames() {
-		l.grid.warnOnce("resetting a limiter", "deletes a plain entry of its dictionary: set strict_names in mcomp.cfg to refuse that")
-		_, err = (&Dict{l.dictBase}).Delete(ctx, key)
-	} else if holdsData {
+	if holdsData {
 		fail := failf(FailedPrecondition, "the value of %q does not belong to a limiter; nothing was changed: to delete it, use a Dict", key)
 		return fail.of("dict_remove", nil, nil)
 	}
@@ -63,8 +58,8 @@ func (l *Limiter) Reset(ctx context.Context, key string) error {
 // dropChecked drops a cache or limiter, if it exists. It returns FailedPrecondition if the dictionary holds other data, and errNoRegionService if the server is
 // too old to check that.
 func (e *dictBase) dropChecked(ctx context.Context) error {
-	if err := e.grid.checkSpelling(ctx, "drop region", e.givenRegion()); err != nil {
-		return err
+	if e.invalid != nil {
+		return e.invalid.of("drop region", nil, nil)
 	}
 	e.unshareLayout()
 	defer e.grid.near.invalidateRegion(e.region)

@@ -179,7 +179,7 @@ func TestRegionsNamedLikeParts(t *testing.T) {
 	ctx := patient(t)
 	for _, names := range [][2]string{{"dict/words", "dict-1/words"}, {"dict-1/words", "dict/words"}} {
 		for node, name := range names {
-			if _, err := g.CreateRegion(ctx, NewRegion{Name: name, Length: 1000, OnNode: true, Node: node}); err != nil {
+			if _, err := g.createWithAnyName(ctx, NewRegion{Name: name, Length: 1000, OnNode: true, Node: node}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -277,7 +277,7 @@ func TestDictIsOpenedWhileItGrows(t *testing.T) {
 func TestDictIsNotCreatedInAnotherRegion(t *testing.T) {
 	s, g := serve(t, 1, "8MiB")
 	ctx, created := patient(t), NewRegion{Name: "dict/one", Length: 1 << 20, OnNode: true}
-	first, err := g.CreateRegion(ctx, created)
+	first, err := g.createWithAnyName(ctx, created)
 	check(t, err)
 	var instead *Region
 	other, requested := open(t, s.Config), 0
@@ -288,7 +288,7 @@ func TestDictIsNotCreatedInAnotherRegion(t *testing.T) {
 		if call.Op == "open_part" && requested == 2 { // the first request only checked for existence
 			created.Name = "data"
 			check(t, g.DropRegion(ctx, "dict/one"))
-			instead, err = g.CreateRegion(ctx, created)
+			instead, err = g.createWithAnyName(ctx, created)
 			check(t, err)
 		}
 		return next(ctx)
@@ -306,7 +306,7 @@ func TestDictIsNotCreatedInAnotherRegion(t *testing.T) {
 func TestDictIsNotMistakenForAnother(t *testing.T) {
 	s, g := serve(t, 1, "8MiB")
 	ctx, created := patient(t), NewRegion{Name: "dict/one", Length: 1 << 20, OnNode: true}
-	first, err := g.CreateRegion(ctx, created)
+	first, err := g.createWithAnyName(ctx, created)
 	check(t, err)
 	var instead *Region
 	other := open(t, s.Config)
@@ -314,7 +314,7 @@ func TestDictIsNotMistakenForAnother(t *testing.T) {
 		if call.Op == "open_part" && instead == nil {
 			created.Name = "dict/two"
 			check(t, g.DropRegion(ctx, "dict/one"))
-			instead, err = g.CreateRegion(ctx, created)
+			instead, err = g.createWithAnyName(ctx, created)
 			check(t, err)
 			check(t, g.Dict("two").Put(ctx, "y", 2))
 		}

@@ -67,7 +67,7 @@ func TestDictValues(t *testing.T) {
 	if found, err := one.Get(ctx, "x", &real); !found || err != nil || real != 300 {
 		t.Error(found, err, real)
 	}
-	for _, bad := range []any{uint64(math.MaxUint64), strings.Repeat("x", 1<<20+1), make(chan int), json.RawMessage("[")} {
+	for _, bad := range []any{uint64(math.MaxUint64), strings.Repeat("x", valueBytesMax+1), make(chan int), json.RawMessage("[")} {
 		if err := one.Put(ctx, "x", bad); !errors.Is(err, InvalidArgument) {
 			t.Errorf("%T: %v", bad, err)
 		}
@@ -97,7 +97,7 @@ func TestDictValuesThatDoNotFit(t *testing.T) {
 func TestDictCalls(t *testing.T) {
 	_, g := serve(t, 2, "8MiB")
 	ctx, one := patient(t), g.Dict("one")
-	_, err := g.CreateRegion(ctx, NewRegion{Name: "dict/long", Length: 9 << 20})
+	_, err := g.createWithAnyName(ctx, NewRegion{Name: "dict/long", Length: 9 << 20})
 	check(t, err)
 	value := "before"
 	if found, err := one.Get(ctx, "ana", &value); found || err != nil || value != "before" {
@@ -163,14 +163,20 @@ func TestDictCalls(t *testing.T) {
 	}
 }
 
-func TestStrictLimiter(t *testing.T) {
+// A token bucket returns one call after a third of the period, and a strict limiter only after all of it.
+func TestLimiterModes(t *testing.T) {
 	_, g := serve(t, 1, "8MiB")
-	ctx, logins := patient(t), g.Limiter("logins", 3, 100*time.Hour, StrictLimit)
-	if a, err := logins.AllowN(ctx, "ana", 3); err != nil || !a.Allowed || a.Left != 0 {
-		t.Error(a, err)
-	}
-	if a, err := logins.Allow(ctx, "ana"); err != nil || a.Allowed || a.RetryAfter < 99*time.Hour {
-		t.Error(a, err)
+	ctx := patient(t)
+	for key, options := range map[string][]DictOption{"default": nil, "strict": {StrictLimit}, "bucket": {TokenBucket}} {
+		logins := g.Limiter("logins", 3, 100*time.Hour, options...)
+		if a, err := logins.AllowN(ctx, key, 3); err != nil || !a.Allowed || a.Left != 0 {
+			t.Error(key, a, err)
+		}
+		for _, call := range []func(context.Context, string) (Allowance, error){logins.Peek, logins.Allow} {
+			if a, err := call(ctx, key); err != nil || a.Allowed || (a.RetryAfter < 34*time.Hour) != (key == "bucket") {
+				t.Error(key, a, err)
+			}
+		}
 	}
 }
 

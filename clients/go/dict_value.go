@@ -12,10 +12,7 @@ import (
 	"unsafe"
 )
 
-const (
-	valueBytesMax        = 16 << 20
-	valueBytesCompatible = 1 << 20 // only the nodes know whether they accept longer values
-)
+const valueBytesMax = 16 << 20
 
 // bytesOf returns the bytes of a string without copying them. They must not be modified.
 func bytesOf(text string) []byte { return unsafe.Slice(*(**byte)(unsafe.Pointer(&text)), len(text)) }
@@ -23,44 +20,21 @@ func bytesOf(text string) []byte { return unsafe.Slice(*(**byte)(unsafe.Pointer(
 // stringOf converts Value.text without copying it. Each decoded Value has its own bytes, which are never modified.
 func stringOf(text []byte) string { return *(*string)(unsafe.Pointer(&text)) }
 
-// encodeValue converts a Go value to the typed representation that all clients share.
-func encodeValue(value any) (*pbValue, *Error) {
-	encoded, err := encodeAny(value)
+// encodeValue converts a Go value to the typed representation that all clients share. It obeys Config.LenientValues.
+func (g *Grid) encodeValue(value any) (*pbValue, *Error) {
+	encoded, fail := encodeAny(value, !g.config.LenientValues)
 	if n := valueBytes(encoded); n > valueBytesMax {
 		return nil, valueTooLong(n)
 	}
-	return encoded, err
-}
-
-// encodeValue is like the function of that name, but obeys Config.StrictValues.
-func (g *Grid) encodeValue(value any) (*pbValue, *Error) {
-	encoded, fail := encodeValue(value)
-	if fail == nil && g.config.StrictValues {
-		if err := checkExact(value, encoded); err != nil {
-			return nil, failf(InvalidArgument, "the value cannot be stored: %v", err)
-		}
-	}
-	g.checkStoredFields(value, encoded.GetJson())
 	return encoded, fail
 }
 
-// checkExact returns an error if encoding has lost a part of the value, or if another language would not read it unchanged.
-func checkExact(value any, encoded *pbValue) error {
-	if !utf8.Valid(encoded.GetText()) {
-		return errNotUTF8
-	}
-	if encoded.GetJson() == nil {
-		return nil
-	}
-	if err := new(valueWalk).check(reflect.ValueOf(&value).Elem(), 0); err != nil {
-		return err
-	}
-	return scanJSON(encoded.GetJson(), nil)
+func valueTooLong(bytes int) *Error {
+	return failf(InvalidArgument, "a value of %d bytes: values have up to 16 MiB. Store it in parts, or in a region", bytes)
 }
 
-func valueTooLong(bytes int) *Error {
-	return failf(InvalidArgument,
-		"a value of %d bytes: values have up to 16 MiB, or 1 MiB without the setting large_values. Store it in parts, or in a region", bytes)
+func unstorable(reason error) *Error {
+	return failf(InvalidArgument, "the value cannot be stored: %v", reason)
 }
 
 // checkValueBytes returns an error if a value is too long for this grid.
@@ -86,19 +60,25 @@ func valueBytes(value *pbValue) int {
 	return len(value.GetData()) + len(value.GetText()) + len(value.GetJson())
 }
 
-func encodeAny(value any) (*pbValue, *Error) {
+// encodeAny encodes a value of any length. If isStrict is set, it refuses one that some language would not read back unchanged.
+func encodeAny(value any, isStrict bool) (*pbValue, *Error) {
 	switch v := value.(type) {
 	case json.RawMessage:
 		if !json.Valid(v) {
 			return nil, failf(InvalidArgument, "the json.RawMessage is no JSON")
 		}
+		if isStrict {
+			if err := scanJSON(v, nil); err != nil {
+				return nil, unstorable(err)
+			}
+		}
 		return &pbValue{Value: &pbValue_Json{Json: v}}, nil
 	case json.Number:
-		if encoded, fail := encodeJSON(value); fail == nil && v != "" { // otherwise it is just a string
-			return encoded, nil
+		if _, err := json.Marshal(v); err == nil && v != "" { // otherwise it is just a string
+			return encodeJSON(value, isStrict)
 		}
 	case json.Marshaler, encoding.TextMarshaler:
-		return encodeJSON(value)
+		return encodeJSON(value, isStrict)
 	case []byte:
 		data := new(struct {
 			value pbValue
@@ -110,9 +90,12 @@ func encodeAny(value any) (*pbValue, *Error) {
 	switch v := reflect.ValueOf(value); v.Kind() {
 	case reflect.Slice, reflect.Pointer:
 		if v = reflect.Indirect(v); isByteSlice(v) {
-			return encodeAny(v.Bytes())
+			return encodeAny(v.Bytes(), isStrict)
 		}
 	case reflect.String:
+		if isStrict && !utf8.ValidString(v.String()) {
+			return nil, unstorable(errNotUTF8)
+		}
 		return &pbValue{Value: &pbValue_Text{Text: bytesOf(v.String())}}, nil
 	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
 		return &pbValue{Value: &pbValue_Integer{Integer: v.Int()}}, nil
@@ -124,13 +107,13 @@ func encodeAny(value any) (*pbValue, *Error) {
 	case reflect.Float32, reflect.Float64:
 		return &pbValue{Value: &pbValue_Real{Real: v.Float()}}, nil
 	}
-	return encodeJSON(value)
+	return encodeJSON(value, isStrict)
 }
 
-func encodeJSON(value any) (*pbValue, *Error) {
-	text, err := marshalValue(value)
+func encodeJSON(value any, isStrict bool) (*pbValue, *Error) {
+	text, err := marshalValue(value, isStrict)
 	if err != nil {
-		return nil, failf(InvalidArgument, "the value cannot be stored: %v", err)
+		return nil, unstorable(err)
 	}
 	return &pbValue{Value: &pbValue_Json{Json: text}}, nil
 }

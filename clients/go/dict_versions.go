@@ -81,6 +81,13 @@ func (d *Dict) Update(ctx context.Context, key string, into any, change func(fou
 	if err := checkVariable("dict_put", into); err != nil {
 		return err
 	}
+	resolved, fail := d.resolveOptions(options)
+	if fail == nil && resolved.only != 0 {
+		fail = failf(InvalidArgument, "Update does not accept a condition: check `found` in its function, and return an error to store nothing")
+	}
+	if fail != nil {
+		return fail.of("dict_put", nil, nil)
+	}
 	ctx, unlock, err := d.lockKey(ctx, key)
 	if err != nil {
 		return err

@@ -38,8 +38,6 @@ type Grid struct {
 	layouts    layoutTable
 	warned     sync.Map // the subjects of warnOnce
 
-	strictNames atomic.Pointer[bool] // the setting in the last HelloResult, or nil until a node has been contacted
-
 	mu      sync.Mutex
 	closing bool
 	closed  bool                  // the nodes are being closed, so new ones start closed
@@ -69,6 +67,9 @@ func Open(ctx context.Context, path string) (*Grid, error) {
 
 // Open is for configurations that do not come from a file, or were changed since. One without SegmentSize is completed by the nodes, as Connect tells.
 func (c *Config) Open(ctx context.Context) (*Grid, error) {
+	if fail := firstError(checkUnit("Config.Timeout", c.Timeout), checkUnit("Config.ConnectTimeout", c.ConnectTimeout)); fail != nil {
+		return nil, fail.of("open", nil, nil)
+	}
 	config := *c
 	config.Nodes = append([]string(nil), c.Nodes...)
 	config.SnapshotAddresses = append([]string(nil), c.SnapshotAddresses...)
@@ -102,8 +103,6 @@ func (c *Config) Open(ctx context.Context) (*Grid, error) {
 	for _, hook := range config.Hooks {
 		g.AddHook(hook)
 	}
-	g.checkUnit("Config.Timeout", config.Timeout)
-	g.checkUnit("Config.ConnectTimeout", config.ConnectTimeout)
 	if config.Lazy {
 		return g, nil
 	}

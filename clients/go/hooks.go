@@ -22,8 +22,8 @@ type Hook struct {
 	// Disconnected is called with the error when a connection is lost or cannot be established. It must not block.
 	Disconnected func(node int, address string, reason error)
 
-	// Warning is called with a warning about a call that has succeeded, such as an ignored option, or a region that another user can access. If no hook has
-	// this function, warnings are logged with package log.
+	// Warning is called with a warning about a call that has succeeded, such as an ignored option. If no hook has this function,
+	// warnings are logged with package log.
 	Warning func(text string)
 }
 

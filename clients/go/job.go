@@ -98,14 +98,18 @@ func (j *Job) Retry(ctx context.Context, delay time.Duration) (found bool, err e
 
 // RetryWithError is like Retry. If this was the last attempt, the failed job keeps the first 1000 bytes of the reason's text.
 func (j *Job) RetryWithError(ctx context.Context, delay time.Duration, reason error) (found bool, err error) {
-	j.hold.queue.grid.checkUnit("the delay of a job", delay)
+	if fail := checkDelay(delay); fail != nil {
+		return false, fail.of("job_retry", nil, nil)
+	}
 	j.hold.isDone.Store(false)
 	return j.finish(func() (bool, error) { return j.hold.queue.updateJob(ctx, "job_retry", j.newRetryStep(delay, reason)) })
 }
 
 // Postpone returns the job to the queue without using an attempt, to become available after delay. found has the same meaning as for Done.
 func (j *Job) Postpone(ctx context.Context, delay time.Duration) (found bool, err error) {
-	j.hold.queue.grid.checkUnit("the delay of a job", delay)
+	if fail := checkDelay(delay); fail != nil {
+		return false, fail.of("job_retry", nil, nil)
+	}
 	j.hold.isDone.Store(false)
 	step := j.newRetryStep(delay, nil)
 	step.GetJobRetry().Unused = true

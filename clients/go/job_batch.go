@@ -25,9 +25,8 @@ func (q *Queue) PutMany(ctx context.Context, values any) (numbers []uint64, err 
 
 // PutManyAfter is like PutMany, for jobs that become available after delay.
 func (q *Queue) PutManyAfter(ctx context.Context, delay time.Duration, values any) (numbers []uint64, err error) {
-	q.grid.checkUnit("the delay of a job", delay)
 	encoded, fail := q.encodeValues(values)
-	if fail != nil {
+	if fail = firstError(fail, checkDelay(delay)); fail != nil {
 		return nil, fail.of("job_put", nil, nil)
 	}
 	record := func(result *pbStepResult) { numbers = append(numbers, result.Number) }

@@ -19,11 +19,8 @@ func checkJobKey(key string) *Error {
 }
 
 func (q *Queue) newPutUniqueStep(key string, delay time.Duration, periodMs uint64, value any) (*pbStep, *Error) {
-	q.grid.checkUnit("the delay of a job", delay)
 	encoded, fail := q.grid.encodeValue(value)
-	if fail == nil {
-		fail = checkJobKey(key)
-	}
+	fail = firstError(fail, checkJobKey(key), checkDelay(delay))
 	put := &pbJobPutUnique{Value: encoded, DelayMs: delayMs(delay), Key: []byte(key), PeriodMs: periodMs}
 	return &pbStep{Step: &pbStep_JobPutUnique{JobPutUnique: put}}, fail
 }
@@ -45,7 +42,9 @@ func (q *Queue) PutUnique(ctx context.Context, key string, delay time.Duration, 
 
 // PutPeriodic adds a job unless one with this key was added in the current period. It also returns the time until the next period starts.
 func (q *Queue) PutPeriodic(ctx context.Context, key string, every time.Duration, value any) (added bool, next time.Duration, err error) {
-	q.grid.checkUnit("the period of a job", every)
+	if fail := checkUnit("the period of a job", every); fail != nil {
+		return false, 0, fail.of("job_put", nil, nil)
+	}
 	if every <= 0 {
 		return false, 0, failf(InvalidArgument, "%v is not a valid period: it must be positive", every).of("job_put", nil, nil)
 	}

@@ -77,12 +77,8 @@ func (g *Grid) Jobs(name string, options *JobOptions) *Queue {
 	if options == nil {
 		options = new(JobOptions)
 	}
-	q := &Queue{structure{grid: g, name: name, region: shownName(jobsPrefix + name), size: options.Size, jobs: &pbJobOptions{Attempts: options.Attempts},
-		cache: new(partCache)}, options.Lease, options.Pause, options.MaxPause, options.Backoff, options.Failed}
-	g.checkStructureName("queue", name)
-	g.checkUnit("JobOptions.Lease", options.Lease)
-	g.checkUnit("JobOptions.Pause", options.Pause)
-	g.checkUnit("JobOptions.MaxPause", options.MaxPause)
+	q := &Queue{g.newStructure(jobsPrefix, name), options.Lease, options.Pause, options.MaxPause, options.Backoff, options.Failed}
+	q.size, q.jobs = options.Size, &pbJobOptions{Attempts: options.Attempts}
 	if q.lease == 0 {
 		q.lease = jobLease
 	}
@@ -110,9 +106,8 @@ func (q *Queue) Put(ctx context.Context, value any) (number uint64, err error) {
 
 // PutAfter adds a job that becomes available after delay, and returns its number.
 func (q *Queue) PutAfter(ctx context.Context, delay time.Duration, value any) (number uint64, err error) {
-	q.grid.checkUnit("the delay of a job", delay)
 	encoded, fail := q.grid.encodeValue(value)
-	if fail != nil {
+	if fail = firstError(fail, checkDelay(delay)); fail != nil {
 		return 0, fail.of("job_put", nil, nil)
 	}
 	result, err := q.step(ctx, "job_put", partSelector{}, &pbStep{Step: &pbStep_JobPut{JobPut: &pbJobPut{Value: encoded, DelayMs: delayMs(delay)}}}, nil)
@@ -129,7 +124,7 @@ func (q *Queue) Counts(ctx context.Context) (JobCounts, error) {
 // Take returns the next job, waiting up to `wait` for one, or fails with NotFound. The job's lease is renewed until Done or Retry is called. If the node is
 // down, Take keeps trying for the whole wait, even beyond Config.Timeout. Most workers should use Work instead.
 func (q *Queue) Take(ctx context.Context, wait time.Duration) (*Job, error) {
-	q.grid.checkUnit("the wait of Take", wait)
+	q.grid.warnOfUnit("the wait of Take", wait)
 	return q.grid.takeUnlessClosed(ctx, func(ctx context.Context) (*Job, error) { return q.take(ctx, wait, &q.grid.taking) })
 }
 
@@ -140,9 +135,7 @@ func takeCancelled(ctx context.Context) error {
 // checkTakeOptions validates the options that only a worker needs, and returns the lease in milliseconds.
 func (q *Queue) checkTakeOptions() (uint32, error) {
 	leaseMs, fail := q.leaseMs()
-	if fail == nil {
-		fail = q.checkBackoff()
-	}
+	fail = firstError(fail, checkUnit("JobOptions.Pause", q.pause), checkUnit("JobOptions.MaxPause", q.maxPause), q.checkBackoff())
 	if fail != nil {
 		return 0, fail.of("job_take", nil, nil)
 	}
@@ -303,7 +296,7 @@ func newUnusedStep(number, token uint64) *pbStep {
 }
 
 func (q *Queue) leaseMs() (uint32, *Error) {
-	ms, fail := ttlMilliseconds(q.lease)
+	ms, fail := ttlMilliseconds("JobOptions.Lease", q.lease)
 	if ms > math.MaxUint32 {
 		ms = math.MaxUint32 // the node will reject this value
 	}

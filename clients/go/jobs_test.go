@@ -80,7 +80,7 @@ func TestJobs(t *testing.T) {
 	for _, bad := range []struct {
 		queue *Queue
 		value any
-	}{{mails, strings.Repeat("x", 1<<20+1)}, {mails, make(chan int)}, {g.Jobs("no\tnames", nil), 1}, {g.Jobs("many", &JobOptions{Attempts: 10001}), 1}} {
+	}{{mails, strings.Repeat("x", valueBytesMax+1)}, {mails, make(chan int)}, {g.Jobs("no\tnames", nil), 1}, {g.Jobs("many", &JobOptions{Attempts: 10001}), 1}} {
 		if _, err := bad.queue.Put(ctx, bad.value); !errors.Is(err, InvalidArgument) {
 			t.Error(bad.queue, err)
 		}

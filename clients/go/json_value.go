@@ -3,7 +3,7 @@
 package mcomp
 
 // JSON for stored values. encoding/json silently replaces invalid UTF-8, and rounds large integers that it decodes into an interface. The functions here
-// keep integers exact, and find the other changes for Config.StrictValues.
+// keep integers exact, and find the other changes, which are refused unless Config.LenientValues is set.
 
 import (
 	"bytes"
@@ -15,12 +15,13 @@ import (
 	"reflect"
 	"strconv"
 	"strings"
+	"time"
 	"unicode/utf16"
 	"unicode/utf8"
 )
 
 const (
-	jsonDepthMax    = 512     // maximum nesting of arrays and objects with Config.StrictValues
+	jsonDepthMax    = 512     // maximum nesting of arrays and objects
 	exactIntegerMax = 1 << 53 // a float64 represents all integers up to this value exactly
 )
 
@@ -28,6 +29,7 @@ var (
 	errNotUTF8    = errors.New("it has a string that is not valid UTF-8: repair it with strings.ToValidUTF8, or store it as []byte")
 	errTooDeep    = fmt.Errorf("it has more than %d levels of nesting: flatten it", jsonDepthMax)
 	jsonMarshaler = reflect.TypeOf((*json.Marshaler)(nil)).Elem()
+	numberType    = reflect.TypeOf(json.Number(""))
 	textMarshaler = reflect.TypeOf((*encoding.TextMarshaler)(nil)).Elem()
 )
 
@@ -105,14 +107,22 @@ func escapedUnit(text []byte) rune {
 
 // ---- encoding ----
 
-// marshalValue is json.Marshal, but writes large floats so that other languages do not take them for integers.
-func marshalValue(value any) ([]byte, error) {
+// marshalValue is json.Marshal, but writes large floats so that other languages do not take them for integers. If isStrict is set, it refuses a value that
+// some language would not read back unchanged.
+func marshalValue(value any, isStrict bool) ([]byte, error) {
 	text, err := json.Marshal(value) // marshal first, because json.Marshal detects cycles
 	if err != nil {
 		return nil, err
 	}
-	var walk valueWalk
-	if walk.check(reflect.ValueOf(&value).Elem(), 0) != nil || walk.floats == nil {
+	walk := valueWalk{findsOpaque: isStrict && bytes.Contains(text, []byte("{}"))}
+	err = walk.check(reflect.ValueOf(&value).Elem(), 0)
+	if isStrict && err == nil && walk.needsScan {
+		err = scanJSON(text, nil)
+	}
+	if isStrict && err != nil {
+		return nil, err
+	}
+	if err != nil || walk.floats == nil {
 		return text, nil
 	}
 	var marked []byte
@@ -133,8 +143,10 @@ func marshalValue(value any) ([]byte, error) {
 type valueWalk struct {
 	// Literals of large numbers, and of negative zero. json.Marshal writes such floats like integers, with digits that other languages would take as exact.
 	floats, integers map[string]bool
-	// If set, onOpaque is called for each struct whose data is all omitted, and the walk continues past other changes.
-	onOpaque func(reflect.Type)
+	// If findsOpaque is set, a struct whose data is all omitted is an error. The check is slow, and needed only if the text contains {}.
+	findsOpaque bool
+	// needsScan is set by the walk if it cannot vouch for the text, because a part supplies its own or is deeply nested.
+	needsScan bool
 }
 
 func addLiteral(set *map[string]bool, literal string) {
@@ -164,7 +176,11 @@ func isEncoded(field reflect.StructField) bool {
 // hasExportedFields reports whether a struct has exported fields other than embedded structs, such as a mutex.
 func hasExportedFields(t reflect.Type) bool {
 	for _, field := range reflect.VisibleFields(t) {
-		if field.IsExported() && (!field.Anonymous || field.Type.Kind() != reflect.Struct) {
+		of := field.Type
+		if of.Kind() == reflect.Pointer {
+			of = of.Elem()
+		}
+		if field.IsExported() && (!field.Anonymous || of.Kind() != reflect.Struct) {
 			return true
 		}
 	}
@@ -187,7 +203,12 @@ func checkDynamic(v reflect.Value) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%s has no exported fields, and would become {}: export them, or convert it", v.Type())
+	return opaqueError(v.Type())
+}
+
+func opaqueError(t reflect.Type) error {
+	return fmt.Errorf("%s has no exported fields, and would become {}: export them, convert the value, or give it a MarshalJSON method. "+
+		"If only its pointer has that method, pass a pointer", t)
 }
 
 func (w *valueWalk) recordNumber(v reflect.Value) {
@@ -205,19 +226,25 @@ func (w *valueWalk) recordNumber(v reflect.Value) {
 
 // check returns an error if json.Marshal changes a part of v. depth counts calls: a cycle may pass through fields that json.Marshal ignores.
 func (w *valueWalk) check(v reflect.Value, depth int) (err error) {
-	if !v.IsValid() || v.Kind() != reflect.Interface && marshalsItself(v) {
+	if !v.IsValid() {
+		return nil
+	}
+	if v.Kind() != reflect.Interface && marshalsItself(v) {
+		w.needsScan = w.needsScan || v.Type() != reflect.TypeOf(time.Time{})
 		return nil
 	}
 	if depth++; depth > 8*jsonDepthMax {
 		return errTooDeep
 	}
+	w.needsScan = w.needsScan || depth > jsonDepthMax
 	switch v.Kind() {
 	case reflect.String:
-		if w.onOpaque == nil && !utf8.ValidString(v.String()) {
+		w.needsScan = w.needsScan || v.Type() == numberType
+		if !utf8.ValidString(v.String()) {
 			err = errNotUTF8
 		}
 	case reflect.Interface:
-		if err = checkDynamic(v.Elem()); err == nil || w.onOpaque != nil {
+		if err = checkDynamic(v.Elem()); err == nil {
 			err = w.check(v.Elem(), depth)
 		}
 	case reflect.Pointer:
@@ -231,23 +258,35 @@ func (w *valueWalk) check(v reflect.Value, depth int) (err error) {
 		}
 	case reflect.Map:
 		for entry := v.MapRange(); err == nil && entry.Next(); {
-			if key := entry.Key(); w.onOpaque == nil && key.Kind() == reflect.String && !utf8.ValidString(key.String()) {
+			if key := entry.Key(); key.Kind() == reflect.String && !utf8.ValidString(key.String()) {
 				return errNotUTF8
 			}
 			err = w.check(entry.Value(), depth)
 		}
 	case reflect.Struct:
-		if w.onOpaque != nil && !hasExportedFields(v.Type()) && v.Type().PkgPath() != "sync" && !v.IsZero() {
-			w.onOpaque(v.Type())
-			return nil
+		if w.findsOpaque && !hasExportedFields(v.Type()) && v.Type().PkgPath() != "sync" && !v.IsZero() {
+			return opaqueError(v.Type())
 		}
-		for i := 0; err == nil && i < v.NumField(); i++ {
-			if isEncoded(v.Type().Field(i)) {
-				err = w.check(v.Field(i), depth)
-			}
-		}
+		err = w.checkFields(v, depth)
 	default:
 		w.recordNumber(v)
+	}
+	return err
+}
+
+// checkFields checks the encoded fields of a struct. Those of an embedded struct count as its own, so that one need not have any.
+func (w *valueWalk) checkFields(v reflect.Value, depth int) (err error) {
+	if depth > 8*jsonDepthMax {
+		return errTooDeep
+	}
+	for i := 0; err == nil && i < v.NumField(); i++ {
+		switch field, value := v.Type().Field(i), v.Field(i); {
+		case !isEncoded(field):
+		case field.Anonymous && field.Tag.Get("json") == "" && reflect.Indirect(value).Kind() == reflect.Struct:
+			err = w.checkFields(reflect.Indirect(value), depth+1)
+		default:
+			err = w.check(value, depth)
+		}
 	}
 	return err
 }

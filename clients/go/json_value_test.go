@@ -3,11 +3,13 @@
 package mcomp
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"math"
 	"math/big"
 	"reflect"
+	"sync"
 	"testing"
 	"time"
 )
@@ -20,11 +22,23 @@ type attachment struct {
 	private string
 }
 
-func TestOnlyStrictValuesRefusesWhatJSONChanges(t *testing.T) {
-	strict, lenient := &Grid{config: Config{StrictValues: true}}, new(Grid)
+// guarded has data, but only in a private field.
+type guarded struct {
+	sync.Mutex
+	count int
+}
+
+func TestValuesThatJSONChangesAreRefused(t *testing.T) {
+	strict, lenient := new(Grid), &Grid{config: Config{LenientValues: true}}
 	cut := "Grüße"[:3]
+	var deep any = 1
+	for i := 0; i <= jsonDepthMax; i++ {
+		deep = []any{deep}
+	}
 	for _, value := range []any{cut, named(cut), &cut, []string{cut}, map[string]int{cut: 1}, attachment{Name: cut}, &attachment{Extra: []any{cut}},
-		map[string]any{"a": []byte{1}}, errors.New("x"), *big.NewInt(1), []json.Number{"1e999"},
+		map[string]any{"a": []byte{1}}, errors.New("x"), *big.NewInt(1), []json.Number{"1e999"}, json.Number("1e999"), deep,
+		bytes.NewBufferString("x"), struct{ Sum big.Int }{*big.NewInt(7)}, &guarded{count: 1}, []*guarded{{count: 1}}, Expire(time.Hour),
+		struct{ *bytes.Buffer }{bytes.NewBufferString("x")}, map[string]error{"a": errors.New("x")},
 		json.RawMessage(`"\ud800"`), json.RawMessage(`"\ud800\u0041"`), json.RawMessage(`"` + cut + `"`), []json.RawMessage{[]byte(`"\udc00"`)}} {
 		if encoded, err := strict.encodeValue(value); err == nil || err.Status != InvalidArgument {
 			t.Errorf("%#v is stored as %v (%v)", value, encoded, err)
@@ -46,10 +60,15 @@ func TestJSONEncoding(t *testing.T) {
 		{[]any{1e18, int64(1e18), math.Copysign(0, -1)}, `[1000000000000000000,1000000000000000000,-0.0]`},
 		{[]any{big.NewInt(7), time.Unix(0, 0).UTC(), struct{}{}, nil, (*cart)(nil)}, `[7,"1970-01-01T00:00:00Z",{},null,null]`},
 		{json.RawMessage(`"\ud83d\ude00 \\ud800"`), `"\ud83d\ude00 \\ud800"`},
+		{struct {
+			*guarded
+			Tags map[string]int
+			Idle *guarded
+		}{&guarded{count: 1}, map[string]int{}, new(guarded)}, `{"Tags":{},"Idle":{}}`},
 		{(*[]byte)(nil), "null"},
 		{json.Number("123456789012345678901234567890"), "123456789012345678901234567890"},
 	} {
-		if encoded, err := encodeValue(c.value); err != nil || string(encoded.GetJson()) != c.json {
+		if encoded, err := new(Grid).encodeValue(c.value); err != nil || string(encoded.GetJson()) != c.json {
 			t.Errorf("%#v is stored as %s (%v)", c.value, encoded.GetJson(), err)
 		}
 	}
@@ -58,7 +77,7 @@ func TestJSONEncoding(t *testing.T) {
 func TestNamedByteSlicesAreStoredAsBytes(t *testing.T) {
 	type blob []byte
 	for _, value := range []any{blob{7}, &[]byte{7}} {
-		if encoded, err := encodeValue(value); err != nil || string(encoded.GetData()) != "\x07" {
+		if encoded, err := new(Grid).encodeValue(value); err != nil || string(encoded.GetData()) != "\x07" {
 			t.Errorf("%T is stored as %v (%v)", value, encoded, err)
 		}
 	}

@@ -50,15 +50,11 @@ type LockOptions struct {
 }
 
 // Lock acquires a named lock, such as "billing", waiting in FIFO order. A name that nobody holds or awaits costs nothing. "jobs+64" denotes a lock
-// within a region, and "0x1000" a lock at an address, for which a grid with strict_names requires LockAt; zero bytes are a free lock.
+// within a region; zero bytes are a free lock. A number is refused: write "order:4096", or pass an address to LockAt.
 // options may be nil. The caller must call Release.
 func (g *Grid) Lock(ctx context.Context, place string, options *LockOptions) (*Lock, error) {
-	err := g.checkLockName(ctx, "lock", place)
-	if err == nil && isAddress(place) {
-		err = g.checkLockAddress(ctx, place)
-	}
-	if err != nil {
-		return nil, err
+	if fail := g.checkLockName(place); fail != nil {
+		return nil, fail.of("lock", nil, nil)
 	}
 	stored := encodeLockName(place)
 	for {
@@ -162,11 +158,8 @@ func (g *Grid) Membership(ctx context.Context, place string, options *LockOption
 
 // FindLock resolves a lock name, in the syntax of Lock, to the address of the lock's 8 bytes. The name then has a region until that is dropped.
 func (g *Grid) FindLock(ctx context.Context, place string) (uint64, error) {
-	if fail := checkRegionName(place); fail != nil {
+	if fail := firstError(checkRegionName(place), g.checkLockName(place)); fail != nil {
 		return 0, fail.of("lock", nil, nil)
-	}
-	if err := g.checkLockName(ctx, "lock", place); err != nil {
-		return 0, err
 	}
 	name, offset, inRegion := strings.Cut(encodeLockName(place), "+")
 	if !isPlainName(name) {
@@ -181,7 +174,7 @@ func (g *Grid) FindLock(ctx context.Context, place string) (uint64, error) {
 	}
 	if name != "" {
 		region, err := g.lockRegion(ctx, name, address, inRegion)
-		if err == nil && !inRegion && !g.acceptsLock(&region.RegionInfo) {
+		if err == nil && !inRegion && !isNamedLock(&region.RegionInfo) {
 			return 0, failf(InvalidArgument, "region %s does not hold a lock: name the lock %s.lock, or write %s+0 if it may take the first %d bytes",
 				region.Name, place, name, wordBytes).of("lock", nil, nil)
 		}
@@ -204,11 +197,13 @@ func (g *Grid) lockRegion(ctx context.Context, name string, offset uint64, hasOf
 		return g.openRegion(ctx, name)
 	}
 	there, err := g.lookUpRegion(ctx, name)
-	if err == nil && hasOffset && offset == 0 {
-		err = g.checkZeroOffset(ctx, name, there)
-	}
 	if err != nil {
 		return nil, err
+	}
+	if hasOffset && offset == 0 {
+		if fail := g.checkZeroOffset(name, there); fail != nil {
+			return nil, fail.of("lock", nil, nil)
+		}
 	}
 	if there != nil {
 		return g.regionOf(there), nil
@@ -295,43 +290,47 @@ type LockHolder struct {
 // WatchLock returns an iterator, like that of Watch, that yields the state of a lock immediately and after each acquisition or release. place is as for Lock.
 // Changes in quick succession are coalesced.
 func (g *Grid) WatchLock(ctx context.Context, place string) func(yield func(*LockState, error) bool) {
+	return watchHolders(func(last *pbHoldersResult) (*pbHoldersResult, error) { return g.pollLock(ctx, place, last) })
+}
+
+// WatchLockAt is like WatchLock, but takes an address.
+func (g *Grid) WatchLockAt(ctx context.Context, address uint64) func(yield func(*LockState, error) bool) {
+	return watchHolders(func(last *pbHoldersResult) (*pbHoldersResult, error) {
+		if fail := g.checkLock(address); fail != nil {
+			return nil, fail.of("watch_lock", nil, nil)
+		}
+		return g.pollHolders(ctx, "", address, last.GetVersion())
+	})
+}
+
+// watchHolders returns an iterator over the states that poll finds. poll gets its previous result, at first nil.
+func watchHolders(poll func(last *pbHoldersResult) (*pbHoldersResult, error)) func(yield func(*LockState, error) bool) {
 	return func(yield func(*LockState, error) bool) {
-		var address, seen uint64
-		for held := false; ; {
-			found, err := g.pollLock(ctx, place, address, seen, held)
+		for last := (*pbHoldersResult)(nil); ; {
+			found, err := poll(last)
 			if err != nil {
 				yield(nil, err)
 				return
 			}
-			if found.Version != seen && !yield(lockState(found), nil) {
+			if found.Version != last.GetVersion() && !yield(lockState(found), nil) {
 				return
 			}
-			address, seen, held = found.Address, found.Version, found.Total > 0
+			last = found
 		}
 	}
 }
 
-// pollLock waits until a lock's version differs from seen. address and held are from the previous result, whose Address is the one that was requested.
-func (g *Grid) pollLock(ctx context.Context, place string, address, seen uint64, held bool) (*pbHoldersResult, error) {
-	if err := g.checkLockName(ctx, "watch_lock", place); err != nil {
-		return nil, err
+// pollLock waits until a named lock's version differs from that of the previous result, which may be nil.
+func (g *Grid) pollLock(ctx context.Context, place string, last *pbHoldersResult) (*pbHoldersResult, error) {
+	if fail := g.checkLockName(place); fail != nil {
+		return nil, fail.of("watch_lock", nil, nil)
 	}
-	stored := encodeLockName(place)
-	ask := func(address uint64) (*pbHoldersResult, error) {
-		query := &pbHolders{Address: address, Lock: stored, Seen: seen, WaitMs: uint32(lockPollWait.Milliseconds())}
-		response, fail := g.nodeAt(address).ask(ctx, &pbRequest{Op: &pbRequest_Holders{Holders: query}},
-			func(r *pbResponse) bool { return r.GetHolders() != nil })
-		if fail != nil {
-			return nil, fail.within(ctx).of("watch_lock", nil, nil)
-		}
-		response.GetHolders().Address = address
-		return response.GetHolders(), nil
-	}
-	if held && address != g.lockByNameAddress() { // a free lock's name may resolve to another address by now, as after a restore
-		return ask(address)
+	stored, seen := encodeLockName(place), last.GetVersion()
+	if last.GetTotal() > 0 && last.Address != g.lockByNameAddress() { // a free lock's name may resolve to another address by now, as after a restore
+		return g.pollHolders(ctx, stored, last.Address, seen)
 	}
 	if isLockName(stored) {
-		if found, err := ask(g.lockByNameAddress()); !errors.Is(err, InvalidArgument) {
+		if found, err := g.pollHolders(ctx, stored, g.lockByNameAddress(), seen); !errors.Is(err, InvalidArgument) {
 			return found, err
 		}
 	}
@@ -339,7 +338,19 @@ func (g *Grid) pollLock(ctx context.Context, place string, address, seen uint64,
 	if err != nil {
 		return nil, err
 	}
-	return ask(address)
+	return g.pollHolders(ctx, stored, address, seen)
+}
+
+// pollHolders waits until a lock's version differs from seen. The result's Address is the one that was requested.
+func (g *Grid) pollHolders(ctx context.Context, name string, address, seen uint64) (*pbHoldersResult, error) {
+	query := &pbHolders{Address: address, Lock: name, Seen: seen, WaitMs: uint32(lockPollWait.Milliseconds())}
+	response, fail := g.nodeAt(address).ask(ctx, &pbRequest{Op: &pbRequest_Holders{Holders: query}},
+		func(r *pbResponse) bool { return r.GetHolders() != nil })
+	if fail != nil {
+		return nil, fail.within(ctx).of("watch_lock", nil, nil)
+	}
+	response.GetHolders().Address = address
+	return response.GetHolders(), nil
 }
 
 func lockState(from *pbHoldersResult) *LockState {

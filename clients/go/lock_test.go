@@ -79,10 +79,10 @@ func TestLock(t *testing.T) {
 // Shared holders are reported as members, and a waiter can cancel.
 func TestMembers(t *testing.T) {
 	ctx, one, two := patient(t), open(t, ""), open(t, "")
-	const place = "0x2000"
-	if err := one.Write(ctx, 0x2000, make([]byte, 8)); err != nil {
-		t.Fatal(err)
-	}
+	const place = "members+0"
+	region, err := one.CreateRegion(ctx, NewRegion{Name: "members", Length: 8})
+	check(t, err)
+	defer one.DropRegion(ctx, "members")
 	member, err := one.Membership(ctx, place, &LockOptions{Name: "first"})
 	if err != nil {
 		t.Fatal(err)
@@ -106,7 +106,7 @@ func TestMembers(t *testing.T) {
 			}
 			waiting, cancel := context.WithCancel(ctx)
 			go func() {
-				until(func() bool { return one.nodes[0].lockOwner().waiting() > 0 })
+				until(func() bool { return one.nodeAt(member.Address()).lockOwner().waiting() > 0 })
 				cancel()
 			}()
 			if _, err = one.Lock(waiting, place, nil); !errors.Is(err, context.Canceled) {
@@ -126,11 +126,11 @@ func TestMembers(t *testing.T) {
 	if second.Held() {
 		t.Error("held by a client that was closed")
 	}
-	lock, err := one.LockAt(ctx, 0x2000, nil)
+	lock, err := one.LockAt(ctx, region.Address, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err = one.Write(ctx, 0x2000, make([]byte, 8)); err != nil { // makes the holder lose the lock
+	if err = one.Write(ctx, region.Address, make([]byte, 8)); err != nil { // makes the holder lose the lock
 		t.Fatal(err)
 	}
 	if err = one.Transact(ctx, lock.Fence()); !errors.Is(err, Aborted) {
@@ -148,12 +148,25 @@ func TestMembers(t *testing.T) {
 	if at, err := one.FindLock(ctx, "data+0"); err != nil || at != data.Address {
 		t.Errorf("%#x, %v", at, err)
 	}
-	for place, want := range map[string]Status{"data": InvalidArgument, "0x2001": InvalidArgument, "a\tlock": InvalidArgument, "0x7fffffff0": OutOfRange,
-		"some+4": InvalidArgument, "some+64": NotFound} {
+	for place, want := range map[string]Status{"data": InvalidArgument, "a\tlock": InvalidArgument, "some+08": InvalidArgument, "some+64": NotFound} {
 		if _, err = one.Lock(ctx, place, nil); !errors.Is(err, want) {
 			t.Errorf("%s: %v, want %v", place, err, want)
 		}
 	}
+	for address, want := range map[uint64]Status{0x2001: InvalidArgument, 0x7fffffff0: OutOfRange} {
+		if _, err = one.LockAt(ctx, address, nil); !errors.Is(err, want) {
+			t.Errorf("%#x: %v, want %v", address, err, want)
+		}
+	}
+	held, err := one.Lock(ctx, "data+0", &LockOptions{Lease: leaseMax})
+	check(t, err)
+	defer held.Release()
+	one.WatchLockAt(ctx, data.Address)(func(state *LockState, err error) bool {
+		if err != nil || state.Total != 1 || state.Holders[0].ID != held.HolderID() {
+			t.Error(state, err)
+		}
+		return false
+	})
 }
 
 // A named lock needs no directory entry, but can be opened and dropped as a region.
@@ -238,16 +251,16 @@ func (k *lockOwner) waiting() int {
 
 // A stopped holder loses the lock and changes nothing when it resumes. A killed holder also loses the lock.
 func TestLockHolderStoppedOrKilled(t *testing.T) {
-	const place, word = "0x2040", 0x2040 + 8
+	const address, word = 0x2040, 0x2040 + 8
 	if config := os.Getenv("MCOMP_TEST_HOLDER"); config != "" {
 		g := open(t, config)
-		lock, err := g.Lock(patient(t), place, &LockOptions{Lease: time.Second})
+		lock, err := g.LockAt(patient(t), address, &LockOptions{Lease: time.Second})
 		fmt.Println("has it:", err == nil)
 		<-lock.Lost()
 		err = g.Transact(patient(t), lock.Fence(), Add(word, 1, nil))
 		fmt.Println("refused:", errors.Is(err, Aborted), lock.Held())
 		lock.Release()
-		_, err = g.Lock(patient(t), place, nil)
+		_, err = g.LockAt(patient(t), address, nil)
 		fmt.Println("has it:", err == nil)
 		select {}
 	}
@@ -271,7 +284,7 @@ func TestLockHolderStoppedOrKilled(t *testing.T) {
 	}
 	expect("has it: true")
 	holder.Process.Signal(syscall.SIGSTOP)
-	first, err := g.Lock(patient(t), place, nil)
+	first, err := g.LockAt(patient(t), address, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -280,7 +293,7 @@ func TestLockHolderStoppedOrKilled(t *testing.T) {
 	first.Release()
 	expect("has it: true")
 	holder.Process.Kill()
-	second, err := g.Lock(patient(t), place, nil)
+	second, err := g.LockAt(patient(t), address, nil)
 	if err != nil || second.Number() <= first.Number() {
 		t.Fatal(err)
 	}

@@ -33,13 +33,14 @@ const logWait = 20 * time.Second // maximum wait for an entry in a single reques
 // When a log is full, its oldest entries are overwritten. An entry's value has the same types as in a Dict, and is limited to 60000 bytes.
 type Log struct {
 	structure
-	last *atomic.Pointer[logPosition] // position of the latest read, used to validate a read that resumes there
+	last      *atomic.Pointer[logPosition] // position of the latest read, used to validate a read that resumes there
+	lost      *atomic.Uint64               // number of a reader's last entry that a drop or restore has removed, or 0. A new entry with it is another one
+	skipsGaps bool
 }
 
 // A logPosition is the entry that a reader has seen last. The node compares its time, to detect a log that was replaced or restored.
 type logPosition struct {
 	number, timeMs uint64 // timeMs is 0 if it is unknown
-	isLost         bool   // the last read from here returned OutOfRange
 }
 
 // A LogEntry is an entry read from a Log.
@@ -58,17 +59,27 @@ type LogState struct {
 }
 
 // A LogOption overrides a default of Grid.Log.
-type LogOption struct{ size uint64 }
+type LogOption struct {
+	size      uint64
+	skipsGaps bool
+}
 
 // LogSize sets the size of a new log in bytes. The default is a sixteenth of its node's free memory, between 1 and 256 MiB.
-func LogSize(bytes uint64) LogOption { return LogOption{bytes} }
+func LogSize(bytes uint64) LogOption { return LogOption{size: bytes} }
+
+// SkipGaps makes Read and Follow continue at the oldest entry if the next one has been overwritten, instead of failing.
+var SkipGaps = LogOption{skipsGaps: true}
 
 // Log returns the named log, which is created on first use.
 func (g *Grid) Log(name string, options ...LogOption) *Log {
-	g.checkStructureName("log", name)
-	l := &Log{structure{grid: g, name: name, region: shownName(logPrefix + name), log: new(pbLogOptions), cache: new(partCache)}, new(atomic.Pointer[logPosition])}
+	l := &Log{structure: g.newStructure(logPrefix, name), last: new(atomic.Pointer[logPosition]), lost: new(atomic.Uint64)}
+	l.log = new(pbLogOptions)
 	for _, option := range options {
-		l.size = option.size
+		if option.skipsGaps {
+			l.skipsGaps = true
+		} else {
+			l.size = option.size
+		}
 	}
 	return l
 }
@@ -86,10 +97,12 @@ func (l *Log) Append(ctx context.Context, value any) (number uint64, err error) 
 }
 
 // Read returns the entries that follow entry number `after`, oldest first, as many as fit in one response. Pass 0 to start at the oldest entry. If there are
-// none, Read waits up to `wait` and may return an empty slice. If the first entry is not after + 1, the missing ones were overwritten. OutOfRange means that
-// the log was dropped or restored and no longer has the last entry read. If the node is down, Read keeps trying for the whole wait, even beyond Config.Timeout.
+// none, Read waits up to `wait` and may return an empty slice. If the node is down, Read keeps trying for the whole wait, even beyond Config.Timeout.
+//
+// OutOfRange means that entry after + 1 has been overwritten, which SkipGaps accepts, or that the log was dropped or restored and no longer has entry `after`.
+// Repeating the read fails again. In the second case it does so until this Log has read the new entry with that number.
 func (l *Log) Read(ctx context.Context, after uint64, wait time.Duration) ([]*LogEntry, error) {
-	l.grid.checkUnit("the wait of Log.Read", wait)
+	l.grid.warnOfUnit("the wait of Log.Read", wait)
 	entries, err := l.read(ctx, l.position(after), wait)
 	if len(entries) > 0 {
 		l.advance(entries[len(entries)-1])
@@ -120,7 +133,11 @@ func (l *Log) enterReaders(ctx context.Context, at logPosition, limit waitLimit)
 }
 
 func (l *Log) read(ctx context.Context, at logPosition, wait time.Duration) ([]*LogEntry, error) {
+	if at.number > 0 && at.number == l.lost.Load() {
+		return nil, l.lostEntry(at.number)
+	}
 	needsTime := at.number > 0 && at.timeMs == 0 // only a non-blocking request returns the time
+	acceptsGap := l.skipsGaps || at.number == 0
 	for begin := time.Now(); ; {
 		var window *callWindow
 		if !needsTime && time.Since(begin) < wait {
@@ -152,10 +169,10 @@ func (l *Log) read(ctx context.Context, at logPosition, wait time.Duration) ([]*
 			continue
 		}
 		if isMissing(err) {
-			err = failf(OutOfRange, "%s has no entry %d: read it again from the start", l.name, at.number).of("log_read", nil, nil)
+			err = l.lostEntry(at.number)
 		}
-		if errors.Is(err, OutOfRange) { // after this error, the caller may read the new log from any position
-			l.last.Store(&logPosition{number: at.number, isLost: true})
+		if errors.Is(err, OutOfRange) { // the node may not notice it again, once the new log has reached this number
+			l.lost.Store(at.number)
 		}
 		if err != nil && time.Since(begin) < wait && awaitRetry(ctx, err) {
 			continue
@@ -163,25 +180,36 @@ func (l *Log) read(ctx context.Context, at logPosition, wait time.Duration) ([]*
 		if err != nil {
 			return nil, err
 		}
-		if at.isLost {
-			l.grid.warnOnce("a read of a log", "was repeated after an out-of-range error, and may skip entries: restart from 0 instead")
-		}
 		var entries []*LogEntry
 		for _, one := range response.GetLogRead().Entries {
 			entries = append(entries, &LogEntry{one.Number, time.UnixMilli(int64(one.TimeMs)), l.name, one.Value})
+			l.lost.CompareAndSwap(one.Number, 0)
 		}
 		if needsTime && len(entries) == 0 {
 			at.timeMs, needsTime = response.GetLogRead().AfterTimeMs, false
 			l.last.Store(&logPosition{number: at.number, timeMs: at.timeMs})
 		}
+		if len(entries) > 0 && entries[0].Number != at.number+1 && !acceptsGap {
+			return nil, l.gapError(at.number+1, entries[0].Number)
+		}
 		if len(entries) > 0 || left <= part {
 			return entries, nil
 		}
+		acceptsGap = l.skipsGaps // a reader that has found the log empty expects entry 1
 	}
 }
 
+func (l *Log) lostEntry(number uint64) error {
+	return failf(OutOfRange, "%s has no entry %d: read it again from the start", l.name, number).of("log_read", nil, nil)
+}
+
+func (l *Log) gapError(next, first uint64) error {
+	return failf(OutOfRange, "entry %d of %s was overwritten, and the first entry that is left is %d: pass SkipGaps to Grid.Log to continue there, "+
+		"or give the log a larger size", next, l.name, first).of("log_read", nil, nil)
+}
+
 // Follow returns an iterator over the entries after number `after`, including new ones as they arrive. It yields an error and stops when ctx is done or the log
-// cannot be read. Before Go 1.23, call the returned function with a callback that returns false to stop.
+// cannot be read, as after a gap: see Read. Before Go 1.23, call the returned function with a callback that returns false to stop.
 func (l *Log) Follow(ctx context.Context, after uint64) func(yield func(*LogEntry, error) bool) {
 	return func(yield func(*LogEntry, error) bool) {
 		for last := l.position(after); ; {

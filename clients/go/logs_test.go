@@ -5,6 +5,7 @@ package mcomp
 import (
 	"context"
 	"errors"
+	"fmt"
 	"reflect"
 	"strings"
 	"testing"
@@ -109,10 +110,45 @@ func TestFollowingALog(t *testing.T) {
 	}
 	state, err := orders.State(ctx)
 	check(t, err)
-	entries, err := orders.Read(ctx, 3, 0)
-	check(t, err)
-	if state.Last != 43 || state.First < 5 || entries[0].Number != state.First {
-		t.Errorf("%+v, and a reader gets %v", state, entries[0])
+	if state.Last != 43 || state.First < 5 {
+		t.Errorf("%+v", state)
+	}
+	t.Run("gap at the start", func(t *testing.T) { testGapAtStart(t, orders, state.First) })
+	t.Run("gap in the middle", func(t *testing.T) { testGapWhileFollowing(t, orders) })
+}
+
+func testGapAtStart(t *testing.T, orders *Log, first uint64) {
+	ctx := patient(t)
+	for _, after := range []uint64{3, 3, first - 2} {
+		_, err := orders.Read(ctx, after, patience)
+		if !errors.Is(err, OutOfRange) || !strings.Contains(err.Error(), fmt.Sprintf("that is left is %d:", first)) {
+			t.Error(after, err)
+		}
+	}
+	for after, reader := range map[uint64]*Log{0: orders, first - 1: orders, 3: orders.grid.Log("orders", SkipGaps)} {
+		if entries, err := reader.Read(ctx, after, 0); err != nil || entries[0].Number != first {
+			t.Error(after, entries, err)
+		}
+	}
+}
+
+func testGapWhileFollowing(t *testing.T, orders *Log) {
+	ctx := patient(t)
+	for _, reader := range []*Log{orders, orders.grid.Log("orders", SkipGaps)} {
+		last := uint64(0)
+		reader.Follow(ctx, 0)(func(entry *LogEntry, err error) bool {
+			for i := 0; last == 0 && i < 40; i++ {
+				check(t, errorOf(orders.Append(ctx, make([]byte, 50000))))
+			}
+			if err == nil && (last == 0 || entry.Number == last+1) {
+				last = entry.Number
+				return true
+			}
+			if errors.Is(err, OutOfRange) != (reader == orders) {
+				t.Error(last, entry, err)
+			}
+			return false
+		})
 	}
 }
 
@@ -138,10 +174,20 @@ func TestReadersOfAReplacedLog(t *testing.T) {
 	if !errors.Is(err, OutOfRange) {
 		t.Error("a follower gets", err)
 	}
-	if _, err = polled.Read(ctx, 1, 0); !errors.Is(err, OutOfRange) {
-		t.Error("a reader that polls gets", err)
+	ahead := g.Log("orders", SkipGaps)
+	for attempt := 0; attempt < 3; attempt++ { // the new log passes number 6 meanwhile
+		if _, err = polled.Read(ctx, 1, 0); !errors.Is(err, OutOfRange) {
+			t.Error("a reader that polls gets", err)
+		}
+		if _, err = ahead.Read(ctx, 6, 0); !errors.Is(err, OutOfRange) {
+			t.Error("a reader with a stored number gets", err)
+		}
+		check(t, errorOf(polled.Append(ctx, "new")))
 	}
-	if entries, err := polled.Read(ctx, 1, 0); len(entries) != 4 { // the error is reported only once
+	if entries, err := polled.Read(ctx, 0, 0); len(entries) != 8 {
+		t.Error(entries, err)
+	}
+	if entries, err := polled.Read(ctx, 1, 0); len(entries) != 7 {
 		t.Error(entries, err)
 	}
 }

@@ -181,13 +181,10 @@ func checkStructuresByName(t *testing.T, shop, viewer *Grid) {
 	expectError(t, errorOf(shop.Region(ctx, "dict-1/shop:cart")), NotFound, "no region")
 }
 
-func TestPlacementWarning(t *testing.T) {
+func TestRegionIsNotPlacedInAnotherUsersRange(t *testing.T) {
 	_, admin := serveUsers(t, 1, map[string]string{"ana": `write = "0..31MiB"`})
-	var warnings []string
-	admin.AddHook(Hook{Warning: func(text string) { warnings = append(warnings, text) }})
-	expectOK(t, errorOf(admin.CreateRegion(patient(t), NewRegion{Name: "payroll", Length: 2 << 20})))
-	if len(warnings) != 1 || !strings.Contains(warnings[0], "payroll") {
-		t.Error(warnings)
+	if _, err := admin.CreateRegion(patient(t), NewRegion{Name: "payroll", Length: 2 << 20}); !errors.Is(err, ResourceExhausted) {
+		t.Error(err)
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 )
 
 func TestProtectedStructures(t *testing.T) {
-	s, g := serveWith(t, `{"nodes": 1, "segment_size": "16MiB", "protect_structures": true}`)
+	s, g := serve(t, 1, "16MiB")
 	ctx := patient(t)
 	check(t, g.Dict("d").Put(ctx, "a", 1))
 	err := g.Write(ctx, 0, []byte("hello"))

@@ -149,7 +149,6 @@ func (g *Grid) sendCreate(ctx context.Context, create *pbCreateRegion) (*Region,
 		return nil, 0, err
 	}
 	result := response.GetCreateRegion()
-	g.warn(result.Warning)
 	d := g.decodeCreated(result)
 	if err = g.learnNodes(ctx, d); err != nil {
 		return nil, 0, err
@@ -165,14 +164,13 @@ func (g *Grid) decodeCreated(result *pbCreateRegionResult) *directory {
 // requestGrowth asks the directory's node to extend a region in place. It returns errMoved if the entry no longer exists.
 func (g *Grid) requestGrowth(ctx context.Context, e *regionEntry, length uint64) (*Region, error) {
 	request := &pbRequest{Op: &pbRequest_GrowRegion{GrowRegion: &pbGrowRegion{Region: e.key(), Length: length}}}
-	response, err := g.requestChange(ctx, "grow region", length-e.Length, request, func(r *pbResponse) bool { return r.GetGrowRegion() != nil })
+	_, err := g.requestChange(ctx, "grow region", length-e.Length, request, func(r *pbResponse) bool { return r.GetGrowRegion() != nil })
 	if errors.Is(err, NotFound) {
 		return nil, errMoved
 	}
 	if err != nil {
 		return nil, err
 	}
-	g.warn(response.GetGrowRegion().Warning)
 	return g.openRegion(ctx, e.Name)
 }
 

@@ -116,15 +116,19 @@ func (g *Grid) listRegions(ctx context.Context) (all []RegionInfo, err error) {
 // CreateRegion allocates and names a range of unnamed, zero bytes. Errors: AlreadyExists, InvalidArgument, and ResourceExhausted if there is no space or
 // the user's quota is used up.
 func (g *Grid) CreateRegion(ctx context.Context, spec NewRegion) (*Region, error) {
-	if err := g.checkNewRegionName(ctx, spec.Name); err != nil {
-		return nil, err
+	if fail := firstError(g.checkNewRegionName(spec.Name), checkPlacement(&spec)); fail != nil {
+		return nil, fail.of("create region", nil, nil)
 	}
-	return g.createWithAnyName(ctx, spec)
+	region, err := g.createWithAnyName(ctx, spec)
+	if err == nil && spec.InPlace && region.Address != spec.At {
+		return nil, failf(AlreadyExists, "region %s exists already, but at %#x: drop it, or omit InPlace and use its own address", region.Name,
+			region.Address).of("create region", nil, nil)
+	}
+	return region, err
 }
 
-// createWithAnyName is like CreateRegion, without the checks of strict_names.
+// createWithAnyName is like CreateRegion, but also accepts reserved names and stored spellings.
 func (g *Grid) createWithAnyName(ctx context.Context, spec NewRegion) (*Region, error) {
-	g.checkPlacement(&spec)
 	e, fail := g.newEntry(&spec)
 	if fail != nil {
 		return nil, fail.of("create region", nil, nil)

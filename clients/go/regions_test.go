@@ -462,7 +462,7 @@ func TestRacingCreators(t *testing.T) {
 func TestRegionNamedLikeDict(t *testing.T) {
 	_, g := serveWith(t, `{"nodes": 2, "segment_size": "16MiB"}`)
 	ctx := patient(t)
-	own, err := g.CreateRegion(ctx, NewRegion{Name: "dict/own", Length: 10 << 20})
+	own, err := g.createWithAnyName(ctx, NewRegion{Name: "dict/own", Length: 10 << 20})
 	if err == nil {
 		err = own.Write(ctx, 0, []byte("own"))
 	}
@@ -473,7 +473,7 @@ func TestRegionNamedLikeDict(t *testing.T) {
 		err = g.DropRegion(ctx, "dict/own")
 	}
 	if err == nil {
-		_, err = g.CreateRegion(ctx, NewRegion{Name: "dict/words", Length: 10 << 20})
+		_, err = g.createWithAnyName(ctx, NewRegion{Name: "dict/words", Length: 10 << 20})
 	}
 	if err == nil {
 		err = g.Dict("words").Put(ctx, "a", 1)

@@ -98,8 +98,8 @@ func CheckEntry(d *Dict, key string, version uint64) Item {
 
 // PutJob is Queue.PutAfter as an item of Transact. With a delay of 0, the job is available immediately.
 func PutJob(q *Queue, delay time.Duration, value any) Item {
-	q.grid.checkUnit("the delay of a job", delay)
 	encoded, fail := q.grid.encodeValue(value)
+	fail = firstError(fail, checkDelay(delay))
 	put := &pbJobPut{Value: encoded, DelayMs: delayMs(delay)}
 	return (&stepItem{target: &q.structure, step: &pbStep{Step: &pbStep_JobPut{JobPut: put}}, fail: fail, text: q.name}).item()
 }
@@ -133,8 +133,9 @@ func RetryJob(job *Job, delay time.Duration) Item { return RetryJobWithError(job
 
 // RetryJobWithError is Job.RetryWithError as an item of Transact.
 func RetryJobWithError(job *Job, delay time.Duration, reason error) Item {
-	job.hold.queue.grid.checkUnit("the delay of a job", delay)
-	return job.item(job.newRetryStep(delay, reason))
+	item := job.item(job.newRetryStep(delay, reason))
+	item.step.fail = checkDelay(delay)
+	return item
 }
 
 func (j *Job) item(step *pbStep) Item {

@@ -118,7 +118,7 @@ func TestJobsCountOnceDespiteKills(t *testing.T) {
 // twoDicts returns two dictionaries on different nodes.
 func twoDicts(t *testing.T, g *Grid) (north, south *Dict) {
 	for node, name := range []string{"dict/north", "dict/south"} {
-		_, err := g.CreateRegion(patient(t), NewRegion{Name: name, Length: 1 << 20, OnNode: true, Node: node})
+		_, err := g.createWithAnyName(patient(t), NewRegion{Name: name, Length: 1 << 20, OnNode: true, Node: node})
 		check(t, err)
 	}
 	return g.Dict("north"), g.Dict("south")
@@ -127,7 +127,7 @@ func twoDicts(t *testing.T, g *Grid) (north, south *Dict) {
 func TestStepsOnSeveralNodes(t *testing.T) {
 	_, g := serve(t, 2, "8MiB")
 	north, south := twoDicts(t, g)
-	_, err := g.CreateRegion(patient(t), NewRegion{Name: "jobs/mails", Length: 1 << 20, OnNode: true, Node: 1})
+	_, err := g.createWithAnyName(patient(t), NewRegion{Name: "jobs/mails", Length: 1 << 20, OnNode: true, Node: 1})
 	check(t, err)
 	ctx, mails, history := patient(t), g.Jobs("mails", nil), g.Log("history")
 	const word = 4 << 20

@@ -101,8 +101,8 @@ func (s *structure) stepInRegion(ctx context.Context, op string, at partSelector
 
 // Drop deletes the dictionary, queue or log, if it exists, and frees its memory. Using it again creates an empty one.
 func (s *structure) Drop(ctx context.Context) error {
-	if err := s.grid.checkSpelling(ctx, "drop region", s.givenRegion()); err != nil {
-		return err
+	if s.invalid != nil {
+		return s.invalid.of("drop region", nil, nil)
 	}
 	s.unshareLayout()
 	if err := s.grid.DropRegion(ctx, s.region); !errors.Is(err, NotFound) {

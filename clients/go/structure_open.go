@@ -77,8 +77,8 @@ func (s *structure) open(ctx context.Context, count bool) (*pbOpenPartResult, er
 }
 
 func (o *opener) openAll(ctx context.Context) (all []*partRegion, found *pbOpenPartResult, err error) {
-	if err = o.grid.checkSpelling(ctx, "open_part", o.givenRegion()); err != nil {
-		return nil, nil, err
+	if o.invalid != nil {
+		return nil, nil, o.invalid.of("open_part", nil, nil)
 	}
 	if o.directory, err = o.grid.search(ctx, o.region, o.grid.anyNode()...); errors.Is(err, NotFound) { // the grid has no regions yet
 		o.directory, err = new(directory), nil

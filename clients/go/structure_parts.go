@@ -14,14 +14,20 @@ import (
 
 // A structure is a dictionary, queue or log. Each of its parts is a region on one node, and only dictionaries have several. They are looked up on first use.
 type structure struct {
-	grid   *Grid
-	name   string
-	region string         // region name of the first part
-	size   uint64         // initial size in bytes, or 0 for the default
-	dict   *pbDictOptions // set for a dictionary
-	jobs   *pbJobOptions  // set for a queue
-	log    *pbLogOptions  // set for a log
-	cache  *partCache
+	grid    *Grid
+	name    string
+	region  string         // region name of the first part
+	size    uint64         // initial size in bytes, or 0 for the default
+	dict    *pbDictOptions // set for a dictionary
+	jobs    *pbJobOptions  // set for a queue
+	log     *pbLogOptions  // set for a log
+	cache   *partCache
+	invalid *Error // why the handle's name or options are refused, or nil. Every call returns it
+}
+
+// newStructure returns a handle for the structure whose region has this prefix. The caller sets dict, jobs or log.
+func (g *Grid) newStructure(prefix, name string) structure {
+	return structure{grid: g, name: name, region: shownName(prefix + name), cache: new(partCache), invalid: g.checkStructureName(prefix, name)}
 }
 
 // A partCache caches the regions of a structure. Copies of a Dict or Queue share it.
@@ -115,6 +121,9 @@ func (s *structure) partRegionFor(ctx context.Context, at partSelector, forRead 
 // partRegions returns the regions of all parts, opening the structure if it is not cached. Concurrent calls share one attempt, since they would
 // otherwise all compete to create the same regions.
 func (s *structure) partRegions(ctx context.Context, forRead bool) ([]*partRegion, error) {
+	if s.invalid != nil {
+		return nil, s.invalid.of("open_part", nil, nil)
+	}
 	for {
 		s.cache.mu.Lock()
 		if s.cache.parts == nil && len(s.cache.suspects) == 0 {

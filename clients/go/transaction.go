@@ -124,7 +124,7 @@ func (g *Grid) transactItems(ctx context.Context, op string, items []Item, epoch
 			}
 		}
 		if item.kind == wait {
-			g.checkUnit("the duration of Wait", time.Duration(item.delta))
+			g.warnOfUnit("the duration of Wait", time.Duration(item.delta))
 			waitMs = uint32(delayMs(time.Duration(item.delta)))
 		}
 		if item.lock != nil && item.lock.isOver() {

@@ -330,6 +330,11 @@ func TestSnapshotVectors(t *testing.T) {
 	}
 }
 
+func TestSettingsOfServersAreIgnored(t *testing.T) {
+	_, err := parseConfig(`grid = "g"  segment_size = "1MiB"  nodes = 1  trusted_network = true  node 0 { address = "127.0.0.1:7100" }`)
+	check(t, err)
+}
+
 func TestNoConfiguration(t *testing.T) {
 	if _, err := os.Stat("/etc/mcomp/mcomp.cfg"); err == nil {
 		t.Skip("there is an /etc/mcomp/mcomp.cfg")

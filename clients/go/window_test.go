@@ -41,7 +41,7 @@ func TestBursts(t *testing.T) {
 	if size, err := strconv.Atoi(os.Getenv("MCOMP_TEST_BURST")); err == nil {
 		count = size
 	}
-	_, g := serveWith(t, `{"nodes": 2, "segment_size": "64MiB", "migration": "full", "small_structures": true}`)
+	_, g := serve(t, 2, "64MiB")
 	ctx, long := patient(t), strings.Repeat("x", 3<<20/count) // the values outgrow a new structure
 	region, err := g.CreateRegion(ctx, NewRegion{Name: "words", Length: uint64(8 * count), OnNode: true})
 	check(t, err)

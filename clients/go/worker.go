@@ -55,7 +55,9 @@ func (w *Worker) Run(ctx context.Context, do func(ctx context.Context, job *Job)
 			return err
 		}
 	}
-	w.grid.checkUnit("Worker.Grace", w.Grace)
+	if fail := checkUnit("Worker.Grace", w.Grace); fail != nil {
+		return fail.of("job_take", nil, nil)
+	}
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	grace := w.Grace
