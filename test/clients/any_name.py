@@ -58,9 +58,6 @@ class AnyName(unittest.TestCase):
                 users,
                 nodes=2,
                 segment_size="128MiB",
-                migration="full",
-                small_structures=True,
-                protect_structures=True,
                 snapd=True,
             )
         )

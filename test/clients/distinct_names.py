@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""With strict_names, two names share nothing, or one is refused. MCOMP_TEST_SEED chooses other names.
+"""Two names share nothing, or one is refused. MCOMP_TEST_SEED chooses other names.
 
 Each program in distinct_names/ takes "strict" or "lenient" for its client's option, and then pairs of a kind and a
 name. It uses each name, keeps all locks, and prints the error, "shared" if it found earlier data, or "ok".
@@ -8,10 +8,10 @@ name. It uses each name, keeps all locks, and prints the error, "shared" if it f
 
 from __future__ import annotations
 
-import json
 import os
 import pickle
 import random
+import re
 import subprocess
 import unittest
 
@@ -30,6 +30,9 @@ NAME, STORED = "ann@example.com", "ann_._QGV4YW1wbGUuY29t"
 PIECES = [*"aZ9:/_ @é😀", "_._!", ".-!", "y" * 30]
 PREFIXES = ["dict/", "jobs/", "log/", "dict-1/"]
 OFFSETS = ["+0", "+00", "+8", "+08", "+0x8", "+15", "+015", "+8+0"]
+REFUSAL = re.compile(
+    r"is the stored spelling|reserved for|must be a decimal number|\+0 is the lock|is not the name of a lock"
+)
 
 
 def spell(name: str, prefix: str) -> list[str]:
@@ -89,21 +92,12 @@ class DistinctNames(unittest.TestCase):
     def setUpClass(cls) -> None:
         cls.commands = {**programs("distinct_names"), "c": [program("distinct_names")]}
 
-    def start(self, strict_names: bool = True) -> None:
-        self.grid = self.enterContext(
-            Grid(segment_size="64MiB", tls=False, migration="full", small_structures=True, strict_names=strict_names)
-        )
+    def start(self) -> None:
+        self.grid = self.enterContext(Grid(segment_size="64MiB", tls=False))
         self.client = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S))
 
-    def use(
-        self,
-        language: str,
-        uses: list[Use],
-        option: str = "strict",
-        warnings: int = 0,
-        topic: bytes = b"stored spelling",
-    ) -> list[str]:
-        """Returns the result of each use, with "refused" for the errors of strict_names."""
+    def use(self, language: str, uses: list[Use], option: str = "strict") -> list[str]:
+        """Returns the result of each use, with "refused" for the errors about names."""
         if language == "grpc":
             with Client(self.grid) as client:
                 lines = [use_with_grpc(client, *use) for use in uses]
@@ -111,13 +105,9 @@ class DistinctNames(unittest.TestCase):
             command = [*self.commands[language], option, *(word for use in uses for word in use)]
             env = {**environment(self.grid.config), "PYTHONUTF8": "1"}
             done = subprocess.run(command, env=env, capture_output=True, timeout=2 * PATIENCE_S, check=False)
-            self.assertEqual((done.returncode, done.stderr.count(topic)), (0, warnings), done.stderr)
+            self.assertEqual((done.returncode, done.stderr.count(b"stored spelling")), (0, 0), done.stderr)
             lines = done.stdout.decode().splitlines()
-        return ["refused" if "strict_names re" in line else line for line in lines]
-
-    def get_hints(self) -> list[str]:
-        findings = json.loads(self.grid.mcomp("--json", "doctor", check=False).stdout)
-        return [finding["text"] for finding in findings if "strict_names" in finding["text"]]
+        return ["refused" if REFUSAL.search(line) else line for line in lines]
 
     def test_random_names(self) -> None:
         valid, derived = draw_uses()
@@ -148,24 +138,20 @@ class DistinctNames(unittest.TestCase):
                     self.assertIn(f"lock {NAME} is held", results[1])
                     self.assertIn("is held", results[2])
                     uses = [("find", "stripes+0"), ("find", f"{language} é"), ("lock", str(8 * len(language)))]
-                    self.assertEqual(
-                        self.use(language, uses), ["ok", "ok", "refused" if language in ("c", "go") else "ok"]
-                    )
-        self.assertEqual(self.get_hints(), [])
+                    uses.append(("find", str(4096 * len(language))))
+                    number = "refused" if language in ("c", "go") else "ok"
+                    self.assertEqual(self.use(language, uses), ["ok", "ok", number, number])
 
     def test_lock_spares_a_region_of_its_size(self) -> None:
-        for is_strict in True, False:
-            self.start(is_strict)
-            for language in *self.commands, "grpc":
-                with self.subTest(language, is_strict=is_strict):
-                    region = self.client.create_region(language, 64)
-                    [result] = self.use(language, [("lock", language)])
-                    self.assertRegex(result, "does not hold a lock" if is_strict else "^ok$")
-                    self.assertEqual(region.read(0, 64) == bytes(64), is_strict)
-            self.assertEqual(any("NAME+0" in hint and "python" in hint for hint in self.get_hints()), not is_strict)
+        self.start()
+        for language in *self.commands, "grpc":
+            with self.subTest(language):
+                region = self.client.create_region(language, 64)
+                self.assertIn("does not hold a lock", self.use(language, [("lock", language)])[0])
+                self.assertEqual(region.read(0, 64), bytes(64))
 
     def test_lock_when_the_directory_node_is_full(self) -> None:
-        self.grid = self.enterContext(Grid(nodes=2, segment_size="1MiB", tls=False, strict_names=True))
+        self.grid = self.enterContext(Grid(nodes=2, segment_size="1MiB", tls=False))
         with mcomp.Grid(self.grid.config, timeout=PATIENCE_S) as client:
             client.create_region("filler", 15 << 16, node=1)
             for language in *self.commands, "grpc":
@@ -198,28 +184,10 @@ class DistinctNames(unittest.TestCase):
         self.assertEqual(pickle.loads(pickle.dumps(client.dict(NAME))).copy(), {"k": 1})
         self.assertEqual(client.create_region("é" * 99, dtype=[("x", "u1")], shape=1).array().dtype.names, ("x",))
 
-    def test_other_grids_only_warn(self) -> None:
-        self.start(strict_names=False)
-        self.client.dict(NAME)["uses"] = 1
-        uses = [("dict", STORED), ("find", "a.-b"), ("find", "a+0"), ("find", "a+0x8"), ("lock", "a+4")]
-        for language in *self.commands, "grpc":
-            with self.subTest(language):
-                *results, unaligned = self.use(language, uses, warnings=1)
-                self.assertEqual(results, ["shared", "ok", "ok", "ok"])
-                self.assertIn("multiple of 8", unaligned)
-        self.assertIn(STORED, "".join(self.get_hints()))
-        for language, address in ("c", 1 << 25), ("go", 3 << 24):
-            if language in self.commands:
-                self.assertEqual(
-                    self.use(language, [("lock", str(address))], warnings=1, topic=b"is an address"), ["ok"]
-                )
-        self.client.create_region("records", dtype=[("x", "u1")], shape=1)
-        for name in "log/raw", "z.dtype":
-            self.client.create_region(name, 8)
-        _, colons, reserved = self.get_hints()
-        self.assertIn("names with a colon (1 in all)", colons)
-        self.assertEqual(set(reserved.rpartition(": ")[2].split(", ")), {"log/raw", "z.dtype"})
-        self.client.lock("jobs/nightly").release()
+    def test_lock_with_the_name_of_a_structure(self) -> None:
+        self.start()
+        with mcomp.Grid(self.grid.config, timeout=PATIENCE_S, strict_names=False) as lenient:
+            lenient.lock("jobs/nightly").release()
         self.assertRaisesRegex(mcomp.InvalidArgument, "a lock has its name", self.client.jobs("nightly").put, 1)
         self.client.drop_region("jobs/nightly")
         self.client.jobs("nightly").put(1)

@@ -143,7 +143,7 @@ class Growth(unittest.TestCase):
 
     def test_dictionary_grows_over_all_nodes(self) -> None:
         """It is split under load. Then a part moves to a node that the idle handles have never heard of."""
-        self.start(Grid(nodes=3, segment_size=K, migration="full"))
+        self.start(Grid(nodes=3, segment_size=K))
         self.run_all("touch")
         self.assertLess(self.parts()[0].length, 2 * MIB)
         self.run_all("fill", 700)
@@ -156,7 +156,7 @@ class Growth(unittest.TestCase):
         self.assertEqual(len(self.admin.dict("d")), 0)
 
     def test_each_client_creates_and_drops_a_split_dictionary(self) -> None:
-        self.start(Grid(nodes=2, segment_size=K, migration="full"))
+        self.start(Grid(nodes=2, segment_size=K))
         lengths = set()
         for program, other in zip(self.programs, self.programs[1:] + self.programs):
             program.run("touch")
@@ -172,7 +172,7 @@ class Growth(unittest.TestCase):
     @case.only_in_full_runs
     def test_lost_parts_are_created_again(self) -> None:
         """The first part is among them. The keys of the other parts stay."""
-        self.start(Grid(nodes=3, segment_size=K, migration="full"))
+        self.start(Grid(nodes=3, segment_size=K))
         self.admin.dict("d", nodes=3).get("absent")
         self.run_all("fill", 600)
         wait_until(lambda: len(self.parts()) > 3, what="a split")
@@ -186,7 +186,7 @@ class Growth(unittest.TestCase):
             self.admin.dict("d").update(stored)
 
     def test_full_grid(self) -> None:
-        self.start(Grid(nodes=1, segment_size=4 * MIB, migration="full"))
+        self.start(Grid(nodes=1, segment_size=4 * MIB))
         for program in self.programs:
             self.assertRegex(program.run("overflow"), "d is full.*add a node")
         self.programs[-1].run("clear")
@@ -220,7 +220,7 @@ class Growth(unittest.TestCase):
     def test_leases_follow(self) -> None:
         """Each worker holds a job and blocks its event loop, while its queue moves to a node that it has never heard
         of."""
-        self.start(Grid(nodes=1, segment_size=K, migration="full"))
+        self.start(Grid(nodes=1, segment_size=K))
         self.publish(1)
         self.run_all("hold")
         self.grid.add_node()
@@ -277,7 +277,7 @@ class Growth(unittest.TestCase):
     @case.only_in_full_runs
     def test_snapshots(self) -> None:
         """Each client restores a snapshot from before the join and the splits, and one from after them."""
-        self.start(Grid(nodes=2, segment_size=K, migration="full", snapd=True))
+        self.start(Grid(nodes=2, segment_size=K, snapd=True))
         self.run_all("touch")
         early, late = self.grid.path("early.mcsnap"), self.grid.path("late.mcsnap")
         self.programs[0].run("fetch", take(self.grid)["take_snapshot"]["file"], early)

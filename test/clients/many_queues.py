@@ -32,7 +32,7 @@ from lib.wire import Connection
 
 NODES, QUEUES, FEW, MIB = 3, 200, 12, 1 << 20
 NEW_THREADS_MAX = 16
-OPTIONS = {"segment_size": "64MiB", "migration": "full", "small_structures": True}
+OPTIONS = {"segment_size": "64MiB"}
 JOB_REQUESTS = {"steps", "job-select", "job-wait", "open-part", "look-up"}
 
 
@@ -223,7 +223,7 @@ class SmallGrid(Base):
     @classmethod
     def setUpClass(cls) -> None:
         options = {**OPTIONS, "segment_size": "8MiB"}
-        cls.servers = cls.enterClassContext(Grid(nodes=1, tls=False, strict_names=True, **options))
+        cls.servers = cls.enterClassContext(Grid(nodes=1, tls=False, **options))
         cls.open_queues(0)
         cls.names = [f"shop:{rank}" for rank in range(40)]
         cls.queues = [cls.grid.jobs(name) for name in cls.names]

@@ -155,9 +155,7 @@ class NoSpace(unittest.TestCase):
 
 class LargeValues(unittest.TestCase):
     def test_new_structures_grow_for_them(self) -> None:
-        grid = self.enterContext(
-            Grid(nodes=1, segment_size="64MiB", tls=False, migration="full", large_values=True, small_structures=True)
-        )
+        grid = self.enterContext(Grid(nodes=1, segment_size="64MiB", tls=False))
         longest, long, call = b"ab" * ((2 << 20) - 2048), "x" * (1 << 20) + "y", scenario.operation
         steps = [
             (call("put")("d", "k", longest), True),
@@ -191,47 +189,11 @@ class LargeValues(unittest.TestCase):
                     self.assertEqual("max_message" in runner.message, isinstance(result, Failure), runner.message)
 
 
-class UpgradedGrid(unittest.TestCase):
-    def test_risky_calls_work_and_warn_once(self) -> None:
-        grid, call = self.enterContext(Grid(nodes=1, segment_size="16MiB", tls=False)), scenario.operation
-        steps = [
-            (call("put")("c", "page", 1, cache=True), True),
-            (call("drop_dict")("c", cache=True), None),
-            (call("put")("c", "k", 1), True),
-            (call("reset_limit")("c", "k", limit=1, per_ms=1000), None),
-            (call("put")("c", "k", 1), True),
-            (call("drop_dict")("c", cache=True), None),
-            (call("read")("l", after=1), Failure("OUT_OF_RANGE")),
-            (call("append")("l", "new"), 1),
-            (call("read")("l", after=1), []),
-            (call("drop_log")("l"), None),
-        ]
-        for name, command in runner_commands().items():
-            with (
-                self.subTest(name),
-                subprocess.Popen(
-                    [*command, *[grid.config] * 3],
-                    env=environment(grid.config),
-                    text=True,
-                    stdin=subprocess.PIPE,
-                    stdout=subprocess.PIPE,
-                    stderr=subprocess.PIPE,
-                ) as process,
-            ):
-                runner = Runner(name, process)
-                for step, expected in steps * 2:
-                    self.assertEqual(runner.run(step), expected, f"{step['op']}: {runner.message}")
-                warnings = process.communicate()[1]
-                for text in "resetting a limiter", "dropping a cache":
-                    self.assertEqual(warnings.count(text), 1, warnings)
-                self.assertEqual(warnings.count("may skip entries"), int(name.lower() != "c"), warnings)
-
-
 class NodeDown(unittest.TestCase):
     """New clients read a dictionary while the node of its first part, or of the directory, is down."""
 
     def setUp(self) -> None:
-        self.grid = self.enterContext(Grid(nodes=3, segment_size="16MiB", tls=False, migration="full"))
+        self.grid = self.enterContext(Grid(nodes=3, segment_size="16MiB", tls=False))
         self.admin = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S))
 
     def read_keys(self, name: str, keys: list[str]) -> list[Any]:
@@ -286,7 +248,7 @@ class Scenarios(unittest.TestCase):
     @classmethod
     def setUpClass(cls) -> None:
         commands = runner_commands()
-        cls.grid = cls.enterClassContext(Grid(nodes=2, segment_size="64MiB", tls=False, strict_names=True))
+        cls.grid = cls.enterClassContext(Grid(nodes=2, segment_size="64MiB", tls=False))
         foreign = cls.enterClassContext(Grid(nodes=3, segment_size="64MiB", server='max_message = "256KiB"', tls=False))
         foreign.write_config(server="")
         cls.grid.write_config(server='max_message = "256KiB"')
@@ -368,6 +330,20 @@ class Scenarios(unittest.TestCase):
                 zlib.crc32(region.name.partition("/")[2].encode()) % 2,
                 region.name,
             )
+
+    def test_gap_in_a_log(self) -> None:
+        self.addCleanup(self.reset, *self.runners.values())
+        log, read = self.admin.log("l", "1MiB"), scenario.operation("read")
+        for _ in range(40):
+            log.append(bytes(50000))
+        first = log.state().first
+        for name, runner in self.runners.items():
+            with self.subTest(name):
+                for after in 1, 1, first - 2:
+                    self.assertEqual(runner.run(read("l", after=after)), Failure("OUT_OF_RANGE"))
+                    self.assertRegex(runner.message, rf"(?i)\b{first}\b.*skip_?gaps")
+                for step in read("l"), read("l", after=first - 1), read("l", after=1, skip_gaps=True):
+                    self.assertEqual([number for number, _ in runner.run(step)], [*range(first, 41)], step)
 
     def test_shell(self) -> None:
         """The command line has only some of the operations, so it has no runner."""

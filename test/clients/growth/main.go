@@ -57,7 +57,7 @@ type handles struct {
 
 func open() handles {
 	g := must(mcomp.Open(ctx, os.Args[2]))
-	return handles{g, g.Dict("d"), g.Limiter("d", limit, 1e6*time.Hour), g.Jobs(name, &mcomp.JobOptions{Lease: 3 * time.Second}), g.Log("l")}
+	return handles{g, g.Dict("d"), g.Limiter("d", limit, 1000*time.Hour), g.Jobs(name, &mcomp.JobOptions{Lease: 3 * time.Second}), g.Log("l")}
 }
 
 func keyOf(number int) string { return fmt.Sprint(name, "/", number) }

@@ -17,7 +17,7 @@ async function open() {
     return {
         grid,
         entries: grid.dict("d"),
-        limiter: grid.limiter("d", LIMIT, {perMs: 3600e9}),
+        limiter: grid.limiter("d", LIMIT, {perMs: 3600e6}),
         queue: grid.jobs(name, {leaseMs: 3000}),
         log: grid.log("l"),
     };

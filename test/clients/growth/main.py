@@ -45,7 +45,7 @@ def value_of(key):
 class Handles:
     def __init__(self):
         self.grid = (mcomp if MODE == "blocking" else mcomp.aio).Grid(CONFIG, timeout=300)
-        self.entries, self.limiter = self.grid.dict("d"), self.grid.limiter("d", LIMIT, per=3600e6)
+        self.entries, self.limiter = self.grid.dict("d"), self.grid.limiter("d", LIMIT, per=3600e3)
         self.queue, self.log = self.grid.jobs(NAME, lease=3), self.grid.log("l")
 
 

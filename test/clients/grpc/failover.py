@@ -154,7 +154,7 @@ def check_slow_takeover(test: unittest.TestCase, command: list[str]) -> None:
 
 
 def check_full_grid(test: unittest.TestCase, command: list[str]) -> None:
-    with Grid(nodes=1, segment_size="8MiB", small_structures=True) as grid, Client(grid) as client:
+    with Grid(nodes=1, segment_size="8MiB") as grid, Client(grid) as client:
         for _ in range(DRAINED_JOBS // 500):
             client.Batch(operations=[{"put_job": {"queue": "work", "value": {"integer": 1}}}] * 500)
         for first in range(0, OLD_OUTCOMES, 500):

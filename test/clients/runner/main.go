@@ -22,7 +22,8 @@ type step struct {
 	Key, Value, Prefix, Error any
 	Keys, Values              []any
 	Grid, Nodes, Page         int
-	Cache, Strict             bool
+	Cache                     bool
+	Strict                    *bool // nil: the default mode
 	Attempts, Limit, Count    uint32
 	After                     uint64
 	Steps                     []step
@@ -30,6 +31,7 @@ type step struct {
 	IfPresent                 bool `json:"if_present"`
 	KeepExpiry                bool `json:"keep_expiry"`
 	IfVersion                 bool `json:"if_version"`
+	SkipGaps                  bool `json:"skip_gaps"`
 	PeriodMs                  int  `json:"period_ms"`
 	ExpireMs                  int  `json:"expire_ms"`
 	DelayMs                   int  `json:"delay_ms"`
@@ -66,7 +68,13 @@ func (s step) queue() *mcomp.Queue {
 	return open(s, grids[s.Grid].Jobs(s.Name, &mcomp.JobOptions{Attempts: s.Attempts, Lease: timeout}))
 }
 
-func (s step) log() *mcomp.Log      { return open(s, grids[s.Grid].Log(s.Name)) }
+func (s step) log() *mcomp.Log {
+	if s.SkipGaps {
+		return grids[s.Grid].Log(s.Name, mcomp.SkipGaps)
+	}
+	return open(s, grids[s.Grid].Log(s.Name))
+}
+
 func (s step) key() string          { return text(s.Key) }
 func (s step) delay() time.Duration { return milliseconds(s.DelayMs) }
 
@@ -105,8 +113,10 @@ func (s step) options() (options []mcomp.DictOption) {
 	if s.IfVersion {
 		options = append(options, mcomp.IfVersion(version))
 	}
-	if s.Strict {
+	if s.Strict != nil && *s.Strict {
 		options = append(options, mcomp.StrictLimit)
+	} else if s.Strict != nil {
+		options = append(options, mcomp.TokenBucket)
 	}
 	return options
 }
@@ -410,9 +420,7 @@ func run(s step) (any, error) {
 
 func main() {
 	for _, config := range os.Args[1:] {
-		strict := must(mcomp.ReadConfig(config))
-		strict.StrictValues = true
-		grids = append(grids, must(strict.Open(ctx)))
+		grids = append(grids, must(mcomp.Open(ctx, config)))
 	}
 	in := json.NewDecoder(os.Stdin)
 	for s := (step{Count: 1}); in.Decode(&s) == nil; s = (step{Count: 1}) {

@@ -6,9 +6,7 @@ import {createInterface} from "node:readline";
 const {Grid, McompError} = createRequire(import.meta.url)(process.env.MCOMP_CLIENT),
     TIMEOUT_MS = 300000;
 const grids = await Promise.all(
-    process.argv
-        .slice(2)
-        .map((config) => Grid.open({config, strictValues: true, timeoutMs: TIMEOUT_MS, connectTimeoutMs: TIMEOUT_MS})),
+    process.argv.slice(2).map((config) => Grid.open({config, timeoutMs: TIMEOUT_MS, connectTimeoutMs: TIMEOUT_MS})),
 );
 const handles = new Map(),
     jobs = new Map(); // jobs: the job most recently taken from each queue
@@ -51,7 +49,7 @@ function open({grid, name}, kind, options) {
 const dict = (step) => open(step, step.cache ? "cache" : "dict", {nodes: step.nodes});
 const queue = (step) => open(step, "jobs", {attempts: step.attempts, leaseMs: TIMEOUT_MS});
 const limiter = (step) => grids[step.grid].limiter(step.name, step.limit, {perMs: step.per_ms, strict: step.strict});
-const ifVersion = (step) => (step.if_version ? last.get("version") : undefined);
+const condition = (step) => (step.if_version ? {ifVersion: last.get("version")} : {});
 const numberOrKey = (step) => ("key" in step ? untag(step.key) : last.get("number"));
 const log = (step) => open(step, "log", {});
 
@@ -78,12 +76,12 @@ const OPERATIONS = {
             expireMs: step.expire_ms,
             ifAbsent: step.if_absent,
             ifPresent: step.if_present,
-            ifVersion: ifVersion(step),
+            ...condition(step),
             keepExpiry: step.keep_expiry,
         }),
     get: async (step) => required(await dict(step).get(untag(step.key))),
     pop: async (step) => required(await dict(step).pop(untag(step.key))),
-    remove: (step, txn) => call(txn, dict(step), "delete", untag(step.key), {ifVersion: ifVersion(step)}),
+    remove: (step, txn) => call(txn, dict(step), "delete", untag(step.key), condition(step)),
     check: (step, txn) => txn.check(dict(step), untag(step.key), last.get("version")),
     add: async (step, txn) =>
         required(
@@ -194,7 +192,9 @@ const OPERATIONS = {
     remove_failed: (step) => queue(step).removeFailed(),
     append: (step, txn) => call(txn, log(step), "append", untag(step.value)),
     read: async (step) =>
-        (await collect(log(step).read({after: step.after, waitMs: 0}))).map(({number, data}) => [number, data]),
+        (await collect(log(step).read({after: step.after, skipGaps: step.skip_gaps, waitMs: 0}))).map(
+            ({number, data}) => [number, data],
+        ),
     state: (step) =>
         log(step)
             .state()

@@ -77,9 +77,8 @@ class Runner:
         )
 
     def limiter(self, step: Step) -> Any:
-        return self.grids[step["grid"]].limiter(
-            step["name"], step["limit"], per=seconds(step, "per_ms"), strict=step.get("strict", False)
-        )
+        mode = {"strict": step["strict"]} if "strict" in step else {}
+        return self.grids[step["grid"]].limiter(step["name"], step["limit"], per=seconds(step, "per_ms"), **mode)
 
     def if_version(self, step: Step) -> Any:
         return self.version if step.get("if_version") else None
@@ -294,9 +293,8 @@ class Runner:
         return self.call(txn, self.log(step), "append", untag(step["value"]))
 
     async def op_read(self, step: Step) -> Any:
-        return [
-            [entry.number, entry.data] for entry in await resolve(self.log(step).read(step.get("after", 0), wait=0))
-        ]
+        options = {name: step[name] for name in ("after", "skip_gaps") if name in step}
+        return [[entry.number, entry.data] for entry in await resolve(self.log(step).read(wait=0, **options))]
 
     async def op_state(self, step: Step) -> Any:
         state = await resolve(self.log(step).state())
@@ -325,9 +323,7 @@ class Runner:
 
 async def main(mode: str, *configs: str) -> None:
     grids: list[Any] = [
-        (mcomp.aio.Grid if mode == "asyncio" else mcomp.Grid)(
-            config, strict_values=True, timeout=TIMEOUT_S, connect_timeout=TIMEOUT_S
-        )
+        (mcomp.aio.Grid if mode == "asyncio" else mcomp.Grid)(config, timeout=TIMEOUT_S, connect_timeout=TIMEOUT_S)
         for config in configs
     ]
     runner = Runner(grids)

@@ -303,10 +303,16 @@ static struct mcomp_limit limit_option(const struct call *call)
                                 (uint32_t)option(call, "limit"), option(call, "per_ms")};
 }
 
+/** C has no default mode for limiters, so this supplies that of the other clients. */
+static int is_strict(const struct call *call)
+{
+    return !json_is_false(json_object_get(call->step, "strict"));
+}
+
 static enum mcomp_status run_allow(struct call *call)
 {
     struct mcomp_allowance answer = {0};
-    enum mcomp_status status = (option(call, "strict") ? mcomp_dict_allow_strict : mcomp_dict_allow)(
+    enum mcomp_status status = (is_strict(call) ? mcomp_dict_allow_strict : mcomp_dict_allow)(
         DICT_KEY, limit_option(call), &answer, LAST_ARGUMENTS);
     call->result = json_pack("[bo]", answer.allowed, tag_count(answer.left));
     return status;
@@ -315,8 +321,7 @@ static enum mcomp_status run_allow(struct call *call)
 static enum mcomp_status run_peek(struct call *call)
 {
     struct mcomp_allowance answer = {0};
-    enum mcomp_status status =
-        mcomp_dict_peek(DICT_KEY, limit_option(call), (int)option(call, "strict"), &answer, LAST_ARGUMENTS);
+    enum mcomp_status status = mcomp_dict_peek(DICT_KEY, limit_option(call), is_strict(call), &answer, LAST_ARGUMENTS);
     call->result = json_pack("[bo]", answer.allowed, tag_count(answer.left));
     return status;
 }
@@ -545,8 +550,8 @@ static int collect_log_entry(void *all, const struct mcomp_log_entry *entry)
 
 static enum mcomp_status run_read(struct call *call)
 {
-    return mcomp_log_read(call->handle->log, option(call, "after"), 0, collect_log_entry, call->result = json_array(),
-                          LAST_ARGUMENTS);
+    return (option(call, "skip_gaps") ? mcomp_log_read_skip_gaps : mcomp_log_read)(
+        call->handle->log, option(call, "after"), 0, collect_log_entry, call->result = json_array(), LAST_ARGUMENTS);
 }
 
 static enum mcomp_status run_state(struct call *call)
@@ -703,8 +708,6 @@ int main(int argc, char **argv)
     for (unsigned i = 0; i < GRIDS; i++)
         if (argc != GRIDS + 1 || mcomp_open(&grids[i], argv[i + 1], NULL, &error) != MCOMP_OK)
             return 1;
-    for (unsigned i = 0; i < GRIDS; i++)
-        mcomp_set_strict_values(grids[i], 1);
     for (json_t *step; (step = json_loadf(stdin, JSON_DISABLE_EOF_CHECK, NULL)); json_decref(step)) {
         json_t *reply = json_object();
         enum mcomp_status status = run_step(step, NULL, reply);

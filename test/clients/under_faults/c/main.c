@@ -60,7 +60,8 @@ static void limiter(struct mcomp *grid, const char *name, int count)
     (void)name;
     succeeded(mcomp_dict_open(grid, "logins", NULL, &logins, T, &error));
     for (int i = 0; i < count; i++) {
-        succeeded(mcomp_dict_allow(logins, "ana", 3, (struct mcomp_limit){1, 100, 3600000000}, &answer, T, &error));
+        succeeded(
+            mcomp_dict_allow_strict(logins, "ana", 3, (struct mcomp_limit){1, 100, 3600000000}, &answer, T, &error));
         if (answer.allowed)
             puts("allowed");
     }
