@@ -131,9 +131,8 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_open(mcomp_t **grid, const ch
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_connect(mcomp_t **grid, const char *addresses, const struct mcomp_options *options,
                                                            struct mcomp_error *error);
 
-/** In a grid with the setting protect_structures, a change by address inside a dictionary, queue, log or the region directory fails with
- *  FAILED_PRECONDITION. Pass 0 to allow such changes through this handle, and 1 to restore the default. No call on the handle may be running, and all its
- *  queues must be closed. */
+/** A change by address inside a dictionary, queue, log or the region directory fails with FAILED_PRECONDITION. Pass 0 to allow such changes through this
+ *  handle, and 1 to restore the default. No call on the handle may be running, and all its queues must be closed. */
 MCOMP_API void mcomp_set_protect_structures(mcomp_t *grid, int protect);
 
 /** A structure, lock or new region whose name could reach the data of another name, such as a stored spelling, is refused with INVALID_ARGUMENT. Pass 0 to

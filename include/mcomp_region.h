@@ -21,8 +21,7 @@
  *  Calls on its handle then fail with NOT_FOUND and change nothing.
  *
  *  `timeout_ms` applies to each request; a call that scans a large range makes many requests. With TLS, a node creates,
- *  grows and drops regions for the caller, and the timeout applies to each GiB. If the node warns that another user can
- *  access the new memory, the library prints that on standard error. */
+ *  grows and drops regions for the caller, and the timeout applies to each GiB. */
 #ifndef MCOMP_REGION_H
 #define MCOMP_REGION_H
 

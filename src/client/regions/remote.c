@@ -1,13 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "client/regions/remote.h"
 
-#include <stdio.h>
 #include <string.h>
 #include <sys/random.h>
 #include <time.h>
 
 #include "base/clock.h"
-#include "base/text.h"
 #include "client/call.h"
 
 #define BYTES_PER_TIMEOUT (UINT64_C(1) << 30)
@@ -49,17 +47,6 @@ static Mcomp__V1__RegionKey make_key(const struct mcomp_region_info *region)
     return key;
 }
 
-/** Prints a node's warning on standard error, since it says that another user can access the region, and a successful
- *  call has no other way to report it. A gateway has no terminal of its caller to print on. */
-static void print_warning(const struct mcomp *grid, const char *warning)
-{
-    char shown[MCOMP_ERROR_TEXT_BYTES];
-    if (!*warning || grid->impersonation)
-        return;
-    text_show(shown, sizeof shown, warning, strlen(warning));
-    fprintf(stderr, "mcomp: warning: %s\n", shown);
-}
-
 /* ---- creating ---- */
 
 /** Returns the current time, with random digits below the clock's resolution. The node takes two requests with the same
@@ -96,7 +83,6 @@ static bool take_created_entry(const struct query *query, const Mcomp__V1__Respo
         entry->state != REGION_IN_USE || strcmp(entry->info.name, creation->name) != 0)
         return false;
     creation->expected_bytes = result->expected_bytes;
-    print_warning(creation->grid, result->warning);
     return true;
 }
 
@@ -152,12 +138,6 @@ enum mcomp_status region_remote_create_part(const struct region_call *call, cons
 
 /* ---- existing regions ---- */
 
-static bool take_growth_warning(const struct query *query, const Mcomp__V1__Response *response)
-{
-    print_warning(query->arg, response->grow_region->warning);
-    return true;
-}
-
 enum mcomp_status region_remote_grow(const struct region_call *call, const struct mcomp_region_info *region,
                                      uint64_t bytes)
 {
@@ -166,7 +146,7 @@ enum mcomp_status region_remote_grow(const struct region_call *call, const struc
     request.region = &key;
     request.length = bytes;
     return call_directory_node(call, WIRE_OP_GROW_REGION, &request, bytes > region->bytes ? bytes - region->bytes : 0,
-                               take_growth_warning, call->grid);
+                               NULL, NULL);
 }
 
 enum mcomp_status region_remote_drop(const struct region_call *call, const struct mcomp_region_info *region,

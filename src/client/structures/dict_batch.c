@@ -355,31 +355,6 @@ static enum mcomp_status check_items(const struct batch_call *call, size_t count
     return MCOMP_OK;
 }
 
-/** Only the nodes know whether they accept values over 1 MiB. Such a value is therefore stored first, so that its
- * refusal leaves the dictionary unchanged. Removes it from the list that starts at *first, with the items that it
- * replaces. */
-static void put_longest_first(struct batch_call *call, size_t count, size_t *first)
-{
-    size_t longest = NO_KEY, bytes = 1u << 20;
-    for (size_t i = 0; i < count; i++) {
-        if (value_bytes(call, i) > bytes) {
-            longest = i;
-            bytes = value_bytes(call, i);
-        }
-    }
-    if (longest == NO_KEY)
-        return;
-    const struct mcomp_key key = call->keys[longest];
-    call->status = mcomp_dict_put(call->dict, key.data, key.bytes, call->values[longest], call->expire_ms,
-                                  MCOMP_PUT_ALWAYS, NULL, region_io_remaining_ms(call->deadline_ns), call->error);
-    for (size_t i = 0, *link = first; i <= longest; i++) {
-        if (call->keys[i].bytes == key.bytes && memcmp(call->keys[i].data, key.data, key.bytes) == 0)
-            *link = call->next[i];
-        else
-            link = &call->next[i];
-    }
-}
-
 static void run_rounds(struct batch_call *call)
 {
     while (call->status == MCOMP_OK && advance_groups(call) && call->status == MCOMP_OK) {
@@ -405,8 +380,6 @@ static enum mcomp_status run_batch(struct batch_call call, size_t count, size_t 
         for (size_t i = 0; call.next && i < count; i++)
             call.next[i] = i + 1 < count ? i + 1 : NO_KEY;
         struct batch_group all = {.first = 0};
-        if (call.next && call.values)
-            put_longest_first(&call, count, &all.first);
         if (call.next)
             group_keys(&call, &all, 1);
         else

@@ -38,7 +38,7 @@ static enum mcomp_status get(struct mcomp_dict *dict, const char *key, struct mc
 static void test_types(void)
 {
     struct mcomp_dict *one = open_dict("one", NULL);
-    static char longest[(1 << 20) + 1];
+    static char longest[(16 << 20) + 1];
     struct mcomp_value value = {0};
     const struct mcomp_value all[] = {
         mcomp_text("gr\xc3\xbcn"),

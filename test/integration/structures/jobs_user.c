@@ -43,7 +43,7 @@ static bool has_counts(struct mcomp_jobs *jobs, uint64_t waiting, uint64_t delay
 static void test_types(void)
 {
     struct mcomp_jobs *one = open_jobs("one", NULL);
-    static char longest[(1 << 20) + 1];
+    static char longest[(16 << 20) + 1];
     struct mcomp_job job = {0};
     const struct mcomp_value all[] = {
         mcomp_text("gr\xc3\xbcn"),
