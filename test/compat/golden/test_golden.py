@@ -25,8 +25,8 @@ class Reader:
     """Has a method for each section of contents.json. It takes a name and its record, and returns what the grid has in
     the same form. Reading uses up jobs and limits."""
 
-    def __init__(self, client: mcomp.Grid) -> None:
-        self.client = client
+    def __init__(self, client: mcomp.Grid, release: str) -> None:
+        self.client, self.release = client, release
 
     def addresses(self, address: str, record: list[Any]) -> object:
         return [record[0], fingerprint(self.client.read(int(address), record[0]))]
@@ -45,6 +45,9 @@ class Reader:
         return [array.dtype.str, array.tolist()]
 
     def locks(self, name: str, last_number: int) -> object:
+        if not is_at_least(self.release, "0.5"):  # its region looks like any other, so the bare name is refused
+            unittest.TestCase().assertRaises(mcomp.InvalidArgument, self.client.lock, name)
+            name += "+0"
         with self.client.lock(name, timeout=PATIENCE_S) as lock:
             return min(lock.number - 1, last_number)  # numbers may skip, but never go back
 
@@ -118,7 +121,7 @@ class GoldenTests:
     def assert_contents(self, grid: FrozenGrid, contents: dict[str, dict[str, object]]) -> None:
         with mcomp.Grid(grid.config, timeout=PATIENCE_S) as client:
             for section, records in sorted(contents.items()):  # "waiting jobs" is last, since it removes the jobs
-                read = getattr(Reader(client), section.replace(" ", "_"))
+                read = getattr(Reader(client, self.release), section.replace(" ", "_"))
                 self.assertEqual({name: read(name, record) for name, record in records.items()}, records, section)
 
     def check_snapshots(self, name: str, since: str) -> None:
