@@ -20,7 +20,6 @@
 #include "server/join/count_file.h"
 #include "server/join/joiner.h"
 #include "server/join/membership.h"
-#include "server/journal/comparison.h"
 #include "server/journal/salvage.h"
 #include "server/journal/startup.h"
 #include "server/monitor/machine_status.h"
@@ -104,7 +103,6 @@ static int serve_node(const struct config *config, uint32_t node, const struct d
         code = config->copies > 1 ? failover_run(&role, &err) : standalone_run(&single, &err);
     gateway_stop();
     joiner_stop();
-    comparison_stop();
     bool in_time = code != MCOMP_ABORTED || !signals_stop_pending();
     if (code != MCOMP_OK && in_time) {
         log_err(LOG_ERROR, "main", "start", "", &err);
@@ -116,18 +114,18 @@ static int serve_node(const struct config *config, uint32_t node, const struct d
 
 /* ---- other things to do ---- */
 
-/** Warns if this machine has snapshots of the grid, since a reset does not exclude them from later recoveries. */
-static void warn_of_snapshots(const struct config *config)
+/** Returns true if this machine has a state directory, or snapshots that a new server would take for its own. */
+static bool has_files(const struct config *config)
 {
     struct snapshot_entry *entries;
     size_t count;
-    struct err ignored; /* the warning is only advice */
+    struct err ignored; /* a server could not use these snapshots either */
+    if (access(config->state, F_OK) == 0)
+        return true;
     if (snapshot_list(config->snapshot.directory, config->grid, &entries, &count, &ignored) != MCOMP_OK)
-        return;
+        return false;
     free(entries);
-    if (count > 0)
-        log_line(LOG_WARN, "main", "reset", "", "the snapshots in %s remain, and a loss of memory before the next one would bring the old data back: run "
-                 "'mcomp snapshot now' once the grid is up again", config->snapshot.directory);
+    return count > 0;
 }
 
 static enum mcomp_status reset(const struct config *config, uint32_t node, bool second, struct err *err)
@@ -142,11 +140,9 @@ static enum mcomp_status reset(const struct config *config, uint32_t node, bool 
         return err_wrap(err, err->code, "the %s is deleted, but not the record that the node had data: the next server will report lost memory", which);
     if (count_file_remove(config, node, second, err) != MCOMP_OK)
         return err->code;
-    if (state_file_record_reset(config, node | (second ? STATE_FILE_SECOND : 0), err) != MCOMP_OK)
-        log_line(LOG_WARN, "main", "reset", "", "%s: if there are snapshots of the grid, the next server will report lost memory", err->text);
+    if (has_files(config) && state_file_record_reset(config, node | (second ? STATE_FILE_SECOND : 0), err) != MCOMP_OK)
+        return err_wrap(err, err->code, "the %s is deleted, but the next server would restore it from a snapshot: repeat the reset", which);
     log_line(LOG_INFO, "main", "reset", "", "the %s of node %u of grid \"%s\" is deleted", which, node, config->grid);
-    if (!second)
-        warn_of_snapshots(config);
     return council_files_reset(config, node, second ? COUNCIL_SECOND : COUNCIL_HOME, err);
 }
 

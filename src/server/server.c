@@ -320,10 +320,12 @@ static void keep_note(struct server *server)
     empty = empty && !partial_restore_rebuilds_directory(&server->config, server->node.number);
     if (empty)
         log_line(LOG_WARN, "segment", "create", "", "on_loss = \"empty\": the node begins with zeros");
+    node_state_track_first_write(&server->node.lost->state, server->node.segment);
     if (lost && !empty)
         return;
     if (info.created)
         segment_restored(server->node.segment); /* all of it is zero, and is to be, or is that of a snapshot */
+    node_state_start_after_reset(&server->node.lost->state, server->node.segment);
     node_state_sync_rollback(&server->node.lost->state, server->node.segment);
     if (!is_first_start_with_journal(server))
         node_state_save(&server->node.lost->state, info.id);

@@ -16,6 +16,7 @@
 #include "server/journal/replicated.h"
 #include "server/journal/writer.h"
 #include "server/names/name_fetcher.h"
+#include "server/recovery/lost_memory.h"
 #include "server/recovery/restore_gate.h"
 #include "server/request/feed.h"
 #include "server/request/node.h"
@@ -64,8 +65,10 @@ static void send_answer(struct snapshot_agent *agent, const struct segment_comma
 /** Applies the effects to the segment. Call it before send_answer(), which reports them as done. */
 static void apply_effects(struct snapshot_agent *agent, const struct freeze_effects *effects)
 {
-    if (effects->store_max_round)
+    if (effects->store_max_round) {
         segment_set_max_round(agent->node->segment, agent->freeze.max_round);
+        node_state_begin_round(&agent->node->lost->state, agent->freeze.max_round);
+    }
     if (effects->close_gate)
         segment_freeze(agent->node->segment);
     if (effects->end_capture)

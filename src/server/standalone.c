@@ -13,6 +13,7 @@
 #include "net/daemon/notify.h"
 #include "server/conn/listeners.h"
 #include "server/join/lobby.h"
+#include "server/journal/comparison.h"
 #include "server/process.h"
 #include "server/recovery/lost_memory.h"
 
@@ -29,6 +30,8 @@ struct standalone {
     bool exposed;           /* listeners_are_exposed() */
     bool was_replayed;      /* The memory was rebuilt from the journal, and no server has used it yet. */
     ev_async restart;       /* Requests a restart of the server. */
+    ev_async found_old;     /* The journal has proved to be old while the node was serving. */
+    ev_timer rescue_timer;  /* Checks for deleted files of the memory. */
     enum mcomp_status code; /* Exit status. */
     struct err *err;        /* borrowed */
 };
@@ -99,25 +102,52 @@ static void stop_server(struct standalone *self)
 }
 
 /** Restarts the server. New connections wait meanwhile. A signal aborts the journal replay and stops the process. */
-static void restart_cb(struct ev_loop *loop, ev_async *watcher UNUSED, int events UNUSED)
+static void restart_server(struct standalone *self, const char *reason)
 {
-    struct standalone *self = watcher->data;
     sigset_t before;
-    log_line(LOG_INFO, "main", "again", "", "recovery has chosen the node's data: the server restarts");
+    log_line(LOG_INFO, "main", "again", "", "%s: the server restarts", reason);
     signals_block(&before);
     notify_long_work(true);
     metrics_expect_long_work(self->listeners.metrics);
     deadline_begin_change();
     stop_server(self);
     deadline_enter_work("starting the server");
-    enum mcomp_status code = start_server(self, self->err);
+    self->code = start_server(self, self->err);
     deadline_end_change();
     notify_long_work(false);
     pthread_sigmask(SIG_SETMASK, &before, NULL);
-    if (code == MCOMP_OK)
-        return;
-    self->code = code;
-    ev_break(loop, EVBREAK_ALL);
+    if (self->code != MCOMP_OK)
+        ev_break(self->loop, EVBREAK_ALL);
+}
+
+static void restart_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
+{
+    struct standalone *self = watcher->data;
+    if (self->server)
+        restart_server(self, "recovery has chosen the node's data");
+}
+
+/** Closes and reopens memory whose files were deleted, which creates them again. */
+static void rescue_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
+{
+    struct standalone *self = watcher->data;
+    if (self->server && !self->process.is_stopping && segment_needs_rescue(self->server->node.segment))
+        restart_server(self, "files in /dev/shm were deleted");
+}
+
+/** Makes run_loop() refuse requests. */
+static void found_old_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
+{
+    const struct standalone *self = watcher->data;
+    if (self->server && !self->process.is_stopping)
+        ev_break(loop, EVBREAK_ALL);
+}
+
+/** Called on the comparison's thread. */
+static void report_old(void *arg)
+{
+    struct standalone *self = arg;
+    ev_async_send(self->loop, &self->found_old);
 }
 
 /** Requests a restart of the server. Thread-safe. */
@@ -134,6 +164,33 @@ static void stop_cb(void *arg)
 
 /* ---- startup and shutdown ---- */
 
+static enum mcomp_status start_listener(struct standalone *self, struct err *err)
+{
+    const struct listener_calls calls = {.serve = serve_cb, .admit = rights_admit, .refuse = refuse_cb, .arg = self};
+    return listener_start(&self->listeners.listener, &calls, self->loop, err);
+}
+
+/** Stops the server, whose journal has proved to be old, and starts it again once an operator has accepted that. */
+static enum mcomp_status refuse_until_accepted(struct standalone *self, struct err *err)
+{
+    const struct standalone_options *options = &self->options;
+    const struct segment_options segment = server_segment_options(options->config, options->node, COUNCIL_HOME);
+    if (!comparison_is_required())
+        return MCOMP_OK;
+    ev_io_stop(self->loop, &self->process.signals.watcher); /* the lobby checks for pending signals */
+    listener_stop(&self->listeners.listener);
+    deadline_begin_change();
+    stop_server(self);
+    node_journal_mark_old(options->config, &segment);
+    deadline_end_change();
+    enum mcomp_status code = lobby_wait_for_comparison(&self->listeners, self->loop, err);
+    if (code != MCOMP_OK)
+        return code;
+    restart_server(self, "the journal was accepted");
+    ev_io_start(self->loop, &self->process.signals.watcher);
+    return self->code == MCOMP_OK ? start_listener(self, err) : self->code;
+}
+
 /** Runs the main loop until a signal stops it. */
 static void run_loop(struct standalone *self)
 {
@@ -144,7 +201,15 @@ static void run_loop(struct standalone *self)
     self->exposed = listeners_are_exposed(&self->listeners);
     atomic_store(&self->server->exposed, self->exposed);
     notify_ready();
-    ev_run(self->loop, 0);
+    ev_timer_init(&self->rescue_timer, rescue_cb, SEGMENT_RESCUE_POLL_S, SEGMENT_RESCUE_POLL_S);
+    self->rescue_timer.data = self;
+    ev_timer_start(self->loop, &self->rescue_timer);
+    while (self->code == MCOMP_OK && !self->process.is_stopping) {
+        ev_run(self->loop, 0);
+        if (self->code == MCOMP_OK && !self->process.is_stopping)
+            self->code = refuse_until_accepted(self, self->err);
+    }
+    ev_timer_stop(self->loop, &self->rescue_timer);
     process_stop(&self->process);
     if (self->server)
         segment_close_soon(self->server->node.segment);
@@ -164,7 +229,6 @@ static enum mcomp_status load_journal(struct standalone *self, struct err *err)
 static enum mcomp_status start_components(struct standalone *self, struct err *err)
 {
     const struct standalone_options *options = &self->options;
-    const struct listener_calls calls = {.serve = serve_cb, .admit = rights_admit, .refuse = refuse_cb, .arg = self};
     /* a journal replay is slow, so /alive must answer early; without one, an open port means that the node is ready */
     bool may_replay = options->config->journal.mode != CONFIG_JOURNAL_OFF;
     enum mcomp_status code =
@@ -175,7 +239,7 @@ static enum mcomp_status start_components(struct standalone *self, struct err *e
         code = start_server(self, err);
     if (code == MCOMP_OK && !may_replay)
         code = metrics_start(self->listeners.metrics, options->config, options->node, self->loop, err);
-    return code == MCOMP_OK ? listener_start(&self->listeners.listener, &calls, self->loop, err) : code;
+    return code == MCOMP_OK ? start_listener(self, err) : code;
 }
 
 enum mcomp_status standalone_run(const struct standalone_options *options, struct err *err)
@@ -196,6 +260,10 @@ enum mcomp_status standalone_run(const struct standalone_options *options, struc
     ev_async_init(&self.restart, restart_cb);
     self.restart.data = &self;
     ev_async_start(self.loop, &self.restart);
+    ev_async_init(&self.found_old, found_old_cb);
+    self.found_old.data = &self;
+    ev_async_start(self.loop, &self.found_old);
+    comparison_init(options->config, options->node, false, report_old, &self);
     code = deadline_start(err);
     if (code == MCOMP_OK)
         code = lobby_wait(&self.listeners, self.loop, err);
@@ -215,6 +283,7 @@ enum mcomp_status standalone_run(const struct standalone_options *options, struc
     deadline_enter_wait("closing the ports");
     listeners_close(&self.listeners);
     deadline_enter_wait("stopping recovery");
+    comparison_stop();
     lost_memory_stop(&self.lost); /* stop the recovery thread first, since it uses the server */
     stop_server(&self);
     deadline_enter_wait("writing the state file");

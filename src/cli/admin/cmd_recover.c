@@ -10,7 +10,6 @@
 #include <unistd.h>
 
 #include "base/clock.h"
-#include "base/journal_point.h"
 #include "base/limits.h"
 #include "base/units.h"
 #include "cli/admin/council.h"
@@ -664,8 +663,8 @@ static enum cli_exit accept_journals(struct grid_state *state, const char *refus
     fflush(stdout);
     if (!is_confirmed && !(may_ask && confirm_choice(MCOMP_RECOVER_JOURNAL)))
         return cli_quit(cli, CLI_FAILED,
-                        JOURNALS_DIFFER_TEXT
-                        ", and nothing was changed: to continue, run 'mcomp recover --yes journal'");
+                        "the journals may lack changes, and nothing was changed: to continue, run 'mcomp recover --yes "
+                        "journal'");
     journal_times_accept(cli, state->grid, cli_timeout_ms(cli));
     if (journal_times_find_refusal(cli, state->grid, again))
         return cli_quit(cli, CLI_FAILED, "not all processes were reached: run this command again");
@@ -750,12 +749,12 @@ const struct command command_recover = {
     .timeout_note = "10s to begin the recovery",
     .summary = "choose how nodes that lost their memory continue",
     .description = "A reboot clears a node's memory. If all nodes lost theirs, the grid restores its\n"
-                   "newest snapshot by itself. If only some did, and the others have changed since,\n"
+                   "newest snapshot by itself. If there is none, or other nodes have changed since,\n"
                    "continuing either mixes data of two moments or loses recent writes, so these\n"
                    "nodes refuse requests until you choose:\n"
                    "  journal   these nodes get all that is in their journals (journal = \"1s\"),\n"
                    "            or with two copies, in those of their other processes.\n"
-                   "            It also accepts journals that are of different times\n"
+                   "            It also accepts journals that are old, or copies of open files\n"
                    "  rewind    all nodes go back to the newest snapshot\n"
                    "  snapshot  only the nodes that lost their memory do; the others keep their data\n"
                    "  empty     these nodes start with zeros; the others keep their data\n"

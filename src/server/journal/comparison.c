@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/lock_guard.h"
 #include "base/log.h"
 #include "net/link/dialler.h"
 #include "net/wire/wire.h"
@@ -21,16 +22,24 @@
 #define TICK_MS 20
 #define RETRIES 2u /* rounds that are repeated because a process was cut off */
 #define NO_NODE UINT32_MAX
+#define REMEDY_TEXT "Put the right files back, or accept the data with 'mcomp recover journal'"
 
 static struct {
-    const struct config *config; /* borrowed; this and the next two are set before `is_required` */
+    const struct config *config; /* borrowed; this and the next four are constant after comparison_init() */
     uint32_t node;
     bool second;
+    void (*found_old)(void *arg);
+    void *arg;
     _Atomic bool is_required, is_stopping;
     _Atomic uint32_t old_node; /* the node whose journal is proven to be old, or NO_NODE */
-    pthread_t thread;          /* this and the next are used only on the main thread */
+    _Atomic enum journal_doubt doubt;
+    pthread_mutex_t lock; /* guards the fields below */
+    pthread_cond_t changed;
+    pthread_t thread;
     bool is_started;
-} self = {.old_node = NO_NODE};
+    bool must_compare; /* the process waits for its first comparison */
+    bool was_queried;  /* another process has sent a query since the thread last woke */
+} self = {.old_node = NO_NODE, .lock = PTHREAD_MUTEX_INITIALIZER, .changed = PTHREAD_COND_INITIALIZER};
 
 /* ---- asking the other processes ---- */
 
@@ -48,11 +57,17 @@ struct side {
     struct report of[GRID_NODES_MAX];
 };
 
+/** The processes that a round queries. */
+enum scope { SCOPE_ALL, SCOPE_UNHEARD, SCOPE_OWN_NODE };
+
 struct round {
     struct ev_loop *loop; /* owned */
     struct side sides[2];
+    enum scope scope;
     uint32_t pending;
-    bool was_cut_off; /* a process closed its connection without a response, as it does when it starts to serve */
+    uint32_t reports;   /* number of responses with evidence in this round */
+    bool lacks_partner; /* the node's other process did not respond to the last recheck() */
+    bool was_cut_off;   /* a process closed its connection without a response, as it does when it starts to serve */
 };
 
 static bool is_over(void)
@@ -106,6 +121,7 @@ static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes
         memcpy(&report->end, response->recover->journal_end.data, sizeof report->end);
         if (!report->has_responded)
             memcpy(report->seen, response->recover->journal_seen.data, sizeof report->seen);
+        side->round->reports++;
         report->has_responded = true;
     }
     finish_query(side, node, response && response->status == MCOMP__V1__STATUS__STATUS_UNAVAILABLE);
@@ -140,7 +156,10 @@ static void query_side(struct round *round, bool second)
             report->end = (struct journal_point){0};
         if (is_self && evidence_get_end(&report->end))
             memcpy(report->seen, evidence_get().seen, sizeof report->seen);
-        struct outgoing *query = is_open && !is_self && is_neighbour(node) ? build_query() : NULL;
+        bool is_in_scope = round->scope == SCOPE_OWN_NODE
+                               ? node == self.node
+                               : is_neighbour(node) && (round->scope == SCOPE_ALL || !report->has_responded);
+        struct outgoing *query = is_open && !is_self && is_in_scope ? build_query() : NULL;
         report->is_pending = query != NULL;
         round->pending += report->is_pending;
         if (query)
@@ -148,17 +167,19 @@ static void query_side(struct round *round, bool second)
     }
 }
 
-static void query_all(struct round *round, uint64_t deadline_ns)
+static void run_round(struct round *round, enum scope scope, uint64_t deadline_ns)
 {
     ev_timer tick;
-    round->pending = 0;
+    round->scope = scope;
+    round->pending = round->reports = 0;
     round->was_cut_off = false;
     ev_now_update(round->loop);
     for (uint32_t side = 0; side < self.config->copies; side++)
         query_side(round, side);
     ev_timer_init(&tick, tick_cb, TICK_MS / 1e3, TICK_MS / 1e3);
     ev_timer_start(round->loop, &tick);
-    while (round->pending && !is_over() && clock_mono_ns() < deadline_ns)
+    while (round->pending && !(scope == SCOPE_ALL ? is_over() : atomic_load(&self.is_stopping)) &&
+           clock_mono_ns() < deadline_ns)
         ev_run(round->loop, EVRUN_ONCE);
     ev_timer_stop(round->loop, &tick);
 }
@@ -177,16 +198,20 @@ static bool has_seen_beyond(const struct round *round, struct journal_point end)
     return false;
 }
 
-/** Returns a node whose journals all lack records that had been durable, or NO_NODE. */
+/** Returns true if all journals of the node lack records that had been durable. */
+static bool is_old(const struct round *round, uint32_t node)
+{
+    struct journal_point home = round->sides[0].of[node].end,
+                         other = round->sides[self.config->copies > 1].of[node].end;
+    return home.stream && home.stream == other.stream &&
+           has_seen_beyond(round, home.position > other.position ? home : other);
+}
+
 static uint32_t find_old_node(const struct round *round)
 {
-    for (uint32_t node = 0; node < config_node_count(self.config); node++) {
-        struct journal_point home = round->sides[0].of[node].end,
-                             other = round->sides[self.config->copies > 1].of[node].end;
-        if (home.stream && home.stream == other.stream &&
-            has_seen_beyond(round, home.position > other.position ? home : other))
+    for (uint32_t node = 0; node < config_node_count(self.config); node++)
+        if (is_old(round, node))
             return node;
-    }
     return NO_NODE;
 }
 
@@ -203,7 +228,7 @@ static void compare(struct round *round)
     char text[ERR_TEXT_BYTES];
     uint64_t deadline_ns = clock_mono_ns() + TIMEOUT_NS;
     for (uint32_t suspect = NO_NODE, retries = 0; !is_over();) {
-        query_all(round, deadline_ns);
+        run_round(round, SCOPE_ALL, deadline_ns);
         uint32_t found = find_old_node(round);
         if (found == NO_NODE && (!round->was_cut_off || retries++ == RETRIES || clock_mono_ns() >= deadline_ns))
             return;
@@ -218,62 +243,143 @@ static void compare(struct round *round)
     }
 }
 
+/** Returns true if no proof against this process is possible any more, as after a mark or an operator's consent. */
+static bool has_no_end(void)
+{
+    struct journal_point end;
+    return !evidence_get_end(&end) || !end.stream;
+}
+
+/** Looks for a proof against this node among the processes that have started since. Each is queried until it has
+ *  responded once, so that the queries of two processes do not prompt each other for ever. */
+static void recheck(struct round *round)
+{
+    uint32_t retries = 0;
+    atomic_store(&self.old_node, NO_NODE);
+    run_round(round, SCOPE_UNHEARD, clock_mono_ns() + TIMEOUT_NS);
+    if (!round->reports && !round->lacks_partner)
+        return;
+    do /* the ends must be newer than the points */
+        run_round(round, SCOPE_OWN_NODE, clock_mono_ns() + TIMEOUT_NS);
+    while (round->was_cut_off && retries++ < RETRIES);
+    round->lacks_partner = self.config->copies > 1 && !round->reports;
+    if (!is_old(round, self.node))
+        return;
+    comparison_set_doubt(JOURNAL_DOUBT_OLD);
+    if (has_no_end()) /* an operator has accepted the journals meanwhile */
+        comparison_set_doubt(JOURNAL_DOUBT_NONE);
+    else
+        self.found_old(self.arg);
+}
+
+/** Returns false if the thread is to stop. Otherwise sets *must_compare, unless the reason to wake is a query. */
+static bool wait_for_work(bool *must_compare)
+{
+    LOCK_GUARD(&self.lock);
+    while (!self.must_compare && !self.was_queried && !atomic_load(&self.is_stopping))
+        pthread_cond_wait(&self.changed, &self.lock);
+    *must_compare = self.must_compare;
+    if (self.must_compare)
+        self.must_compare = false;
+    else
+        self.was_queried = false;
+    return !atomic_load(&self.is_stopping);
+}
+
 static void *comparison_main(void *arg UNUSED)
 {
     (void)pthread_setname_np(pthread_self(), "comparison");
     struct round *round = calloc(1, sizeof *round);
-    if (round && (round->loop = ev_loop_new(EVFLAG_AUTO)))
-        compare(round);
-    if (!atomic_load(&self.is_stopping)) /* first, because closing may wait for a name server */
-        comparison_waive();
-    if (round && round->loop) {
-        dialler_close(&round->sides[0].dialler);
-        dialler_close(&round->sides[1].dialler);
-        ev_loop_destroy(round->loop);
+    for (bool must_compare; wait_for_work(&must_compare);) {
+        bool is_open = round && (round->loop = ev_loop_new(EVFLAG_AUTO));
+        if (is_open && must_compare) /* which does nothing unless it is still required */
+            compare(round);
+        else if (is_open && !comparison_is_required() && !has_no_end())
+            recheck(round);
+        if (must_compare && !atomic_load(&self.is_stopping)) /* first, because closing may wait for a name server */
+            atomic_store(&self.is_required, false);
+        if (is_open) {
+            dialler_close(&round->sides[0].dialler);
+            dialler_close(&round->sides[1].dialler);
+            ev_loop_destroy(round->loop);
+        }
     }
     free(round);
     return NULL;
 }
 
+/** Sets one of the thread's reasons to wake, and starts the thread if necessary. Returns false if that fails. */
+static bool wake_thread(bool *reason)
+{
+    LOCK_GUARD(&self.lock);
+    *reason = true;
+    if (!self.is_started && !atomic_load(&self.is_stopping))
+        self.is_started = pthread_create(&self.thread, NULL, comparison_main, NULL) == 0;
+    pthread_cond_signal(&self.changed);
+    return self.is_started;
+}
+
 /* ---- public functions ---- */
 
-void comparison_require(const struct config *config, uint32_t node, bool second)
+void comparison_init(const struct config *config, uint32_t node, bool second, void (*found_old)(void *arg), void *arg)
 {
     self.config = config;
     self.node = node;
     self.second = second;
-    atomic_store(&self.is_required, config_node_count(config) > 1);
+    self.found_old = found_old;
+    self.arg = arg;
+}
+
+void comparison_require(void)
+{
+    atomic_store(&self.is_required, config_node_count(self.config) > 1);
 }
 
 void comparison_waive(void)
 {
+    enum journal_doubt copy = JOURNAL_DOUBT_COPY;
+    (void)atomic_compare_exchange_strong(&self.doubt, &copy, JOURNAL_DOUBT_NONE);
     atomic_store(&self.is_required, false);
+}
+
+void comparison_set_doubt(enum journal_doubt doubt)
+{
+    char text[ERR_TEXT_BYTES];
+    if (atomic_exchange(&self.doubt, doubt) != doubt && doubt)
+        log_line(LOG_ERROR, "journal", "compare", "", "%s", comparison_copy_refusal(text));
+}
+
+enum journal_doubt comparison_get_doubt(void)
+{
+    return atomic_load(&self.doubt);
 }
 
 bool comparison_is_required(void)
 {
-    return atomic_load(&self.is_required);
+    return atomic_load(&self.is_required) || comparison_get_doubt();
 }
 
 bool comparison_allows_serving(void)
 {
-    if (atomic_load(&self.is_required) && !self.is_started) {
-        self.is_started = pthread_create(&self.thread, NULL, comparison_main, NULL) == 0;
-        if (!self.is_started)
-            comparison_waive();
-    }
-    return !atomic_load(&self.is_required);
+    if (atomic_load(&self.is_required) && !wake_thread(&self.must_compare))
+        atomic_store(&self.is_required, false);
+    return !comparison_is_required();
 }
 
 const char *comparison_copy_refusal(char text[ERR_TEXT_BYTES])
 {
-    uint32_t node = atomic_load(&self.old_node);
+    enum journal_doubt doubt = comparison_get_doubt();
+    uint32_t node = atomic_load(&self.is_required) ? atomic_load(&self.old_node) : NO_NODE;
     text[0] = 0;
-    if (node != NO_NODE && atomic_load(&self.is_required))
+    if (node != NO_NODE || doubt == JOURNAL_DOUBT_OLD)
         snprintf(text, ERR_TEXT_BYTES,
-                 JOURNALS_DIFFER_TEXT ": node %" PRIu32 " lacks changes that it had stored. Put the right files back, "
-                                      "or accept the data with 'mcomp recover journal'",
-                 node);
+                 JOURNALS_DIFFER_TEXT ": node %" PRIu32 " lacks changes that it had stored. " REMEDY_TEXT,
+                 node != NO_NODE ? node : self.node);
+    else if (doubt)
+        snprintf(text, ERR_TEXT_BYTES,
+                 "the journal of node %" PRIu32
+                 " is a copy of a file that was not closed cleanly, and may lack changes. " REMEDY_TEXT,
+                 self.node);
     return text;
 }
 
@@ -284,14 +390,18 @@ void comparison_handle(const Mcomp__V1__Recover *request, Mcomp__V1__RecoverResu
     bool is_loaded = evidence_get_end(&report.end);
     if (request->accept_journals && is_loaded) {
         if (comparison_copy_refusal(refusal)[0])
-            log_line(LOG_WARN, "recover", "done", "", "as chosen, the node continues with journals of different times");
+            log_line(LOG_WARN, "recover", "done", "",
+                     "as chosen, the node continues with a journal that may lack changes");
         evidence_void();
+        comparison_set_doubt(JOURNAL_DOUBT_NONE);
         comparison_waive();
     } else if (request->compare_journals && is_loaded) {
         memcpy(report.seen, evidence_get().seen, sizeof report.seen);
         result->journal_end = (ProtobufCBinaryData){sizeof report.end, (uint8_t *)&report.end};
         result->journal_seen = (ProtobufCBinaryData){sizeof report.seen, (uint8_t *)report.seen};
         result->journal_refusal = (char *)comparison_copy_refusal(refusal);
+        if (report.end.stream && config_node_count(self.config) > 1)
+            (void)wake_thread(&self.was_queried);
     }
 }
 
@@ -309,8 +419,11 @@ struct outgoing *comparison_respond(const Mcomp__V1__Request *request, const str
 
 void comparison_stop(void)
 {
+    pthread_mutex_lock(&self.lock);
+    bool is_started = self.is_started;
     atomic_store(&self.is_stopping, true);
-    if (self.is_started)
+    pthread_cond_signal(&self.changed);
+    pthread_mutex_unlock(&self.lock);
+    if (is_started)
         pthread_join(self.thread, NULL);
-    self.is_started = false;
 }

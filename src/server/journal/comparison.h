@@ -3,7 +3,8 @@
  *
  *  A thread queries the other processes for their evidence (evidence.h). It finds a proof if one journal has seen a
  * durable point of a node that none of that node's journals reaches. Whatever is unknown or does not respond proves
- * nothing. docs/internals/journal.md has the argument. */
+ * nothing. A process that serves already looks for a proof against its own node whenever another process queries it.
+ * docs/internals/journal.md has the argument. */
 #ifndef SERVER_JOURNAL_COMPARISON_H
 #define SERVER_JOURNAL_COMPARISON_H
 
@@ -12,14 +13,24 @@
 #include "mcomp.pb-c.h"
 #include "net/link/outgoing.h"
 #include "net/tls/identity.h"
+#include "storage/journal/journal.h"
 
-/** Makes the process compare the journals before it first serves. `config` is borrowed. Any thread. */
-void comparison_require(const struct config *config, uint32_t node, bool second);
+/** Call it first. `config` is borrowed. `found_old` is called on another thread if the node's journal proves to be old
+ *  after the process was allowed to serve. */
+void comparison_init(const struct config *config, uint32_t node, bool second, void (*found_old)(void *arg), void *arg);
 
-/** Lifts that requirement, because the process gets its data from the node's primary. */
+/** Makes the process compare the journals before it first serves. Any thread. */
+void comparison_require(void);
+
+/** Lifts that requirement and the doubt about a copied file, because the process gets its data from the node's
+ *  primary. */
 void comparison_waive(void);
 
-/** Returns true from comparison_require() until the process may serve. Any thread. */
+/** Set and get the reason why the process refuses to serve until an operator accepts its journal. Any thread. */
+void comparison_set_doubt(enum journal_doubt doubt);
+enum journal_doubt comparison_get_doubt(void);
+
+/** Returns true until the process may serve. Any thread. */
 bool comparison_is_required(void);
 
 /** Returns true if the process may serve. Otherwise starts the comparison if necessary, which takes up to 2 s unless it
@@ -36,7 +47,7 @@ void comparison_handle(const Mcomp__V1__Recover *request, Mcomp__V1__RecoverResu
  *  requests, or if out of memory. */
 struct outgoing *comparison_respond(const Mcomp__V1__Request *request, const struct identity *caller);
 
-/** Stops and joins the thread, if it was started. */
+/** Stops and joins the thread, if it was started. Call it once. */
 void comparison_stop(void);
 
 #endif

@@ -19,7 +19,7 @@ static uint32_t flags_of(const struct journal_info *info)
 {
     return (info->replicated ? JOURNAL_FLAG_REPLICATED : 0u) | (info->stale ? JOURNAL_FLAG_STALE : 0u) |
            (info->grown ? JOURNAL_FLAG_GROWN : 0u) | (info->fork.history ? JOURNAL_FLAG_FORKED : 0u) |
-           (info->salvaged ? JOURNAL_FLAG_SALVAGED : 0u);
+           (info->salvaged ? JOURNAL_FLAG_SALVAGED : 0u) | (info->doubt ? JOURNAL_FLAG_DOUBTED : 0u);
 }
 
 void writer_init_flags(struct journal_writer *writer)
@@ -40,6 +40,8 @@ void writer_store_flags(struct journal_writer *writer)
     info.stale = flags & JOURNAL_FLAG_STALE;
     info.salvaged = flags & JOURNAL_FLAG_SALVAGED;
     info.grown = flags & JOURNAL_FLAG_GROWN;
+    if (!(flags & JOURNAL_FLAG_DOUBTED))
+        info.doubt = JOURNAL_DOUBT_NONE;
     if (!(flags & JOURNAL_FLAG_FORKED))
         info.fork = (struct journal_fork){0};
     if (writer_write_header(writer, &info, &err) == MCOMP_OK)

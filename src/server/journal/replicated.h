@@ -15,7 +15,8 @@ enum journal_flag {
     JOURNAL_FLAG_STALE = 2,      /* journal_info.stale */
     JOURNAL_FLAG_GROWN = 4,      /* journal_info.grown */
     JOURNAL_FLAG_FORKED = 8,     /* journal_info.fork is set; this flag can only be cleared */
-    JOURNAL_FLAG_SALVAGED = 16   /* journal_info.salvaged */
+    JOURNAL_FLAG_SALVAGED = 16,  /* journal_info.salvaged */
+    JOURNAL_FLAG_DOUBTED = 32    /* journal_info.doubt is set; this flag can only be cleared */
 };
 
 /** Has the writer store a flag. Returns true once that value is on disk; poll until then. */

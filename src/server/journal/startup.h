@@ -85,6 +85,10 @@ MUST_CHECK enum mcomp_status node_journal_open(struct node_journal *self, const 
 /** Releases the journal. Safe on a zeroed or partly initialised one. */
 void node_journal_close(struct node_journal *self);
 
+/** Records that the closed journal has proved to be old, so that later starts refuse it too, and replay the file that
+ *  an operator puts in its place. The segment must be closed. Logs a failure. */
+void node_journal_mark_old(const struct config *config, const struct segment_options *options);
+
 /** Deletes the journal. `node` may include JOURNAL_SECOND. Errors: those of unlink(2). */
 MUST_CHECK enum mcomp_status node_journal_remove(const struct config *config, uint32_t node, struct err *err);
 

@@ -91,12 +91,26 @@ static struct decision choose_snapshot(const struct decide_node *nodes, uint32_t
     return (struct decision){DECIDE_START_EMPTY, 0, 0};
 }
 
-/** Converts a result of choose_snapshot() into the action that this node must take. */
-static struct decision step_for_self(struct decision decision, uint32_t self)
+static bool had_data(const struct decide_node *node)
 {
+    return node->unchanged_since != DECIDE_UNCHANGED_ALWAYS;
+}
+
+/** Returns the step for node `self` when only a snapshot can replace the memory of all nodes. */
+static struct decision choose_restore(const struct decide_node *nodes, uint32_t count, uint32_t self)
+{
+    struct decision decision = choose_snapshot(nodes, count);
+    uint32_t found = find_node(nodes, count, had_data);
+    if (decision.step == DECIDE_START_EMPTY && found < count)
+        return (struct decision){DECIDE_NO_SNAPSHOT, found, 0};
     return decision.step == DECIDE_STUCK || decision.step == DECIDE_MISSING
                ? decision
                : assign_step(decision.step, decision.node, self);
+}
+
+struct decision decide_accept_loss(struct decision decision, uint32_t self)
+{
+    return decision.step == DECIDE_NO_SNAPSHOT ? assign_step(DECIDE_START_EMPTY, 0, self) : decision;
 }
 
 struct decision decide_for_lost_nodes(const struct decide_node *nodes, uint32_t count)
@@ -196,7 +210,7 @@ static struct decision choose_mark(const struct decide_node *nodes, uint32_t cou
     uint64_t later_ns = 0, time_ns = find_common_time(nodes, count, &nodes[reference], &later_ns);
     uint32_t actor = 0;
     if (!time_ns && journals_are_new(nodes, count))
-        return step_for_self(choose_snapshot(nodes, count), self);
+        return choose_restore(nodes, count, self);
     if (!time_ns || later_ns > MAX_ROLLBACK_NS)
         return (struct decision){DECIDE_DIVERGED, reference, 0};
     while (decide_is_at_mark(&nodes[actor], time_ns))
@@ -236,5 +250,5 @@ struct decision decide(const struct decide_node *nodes, uint32_t count, uint32_t
         return (struct decision){DECIDE_ASK_OPERATOR, found, 0};
     if ((found = find_node(nodes, count, has_journal)) < count)
         return choose_mark(nodes, count, found, self);
-    return step_for_self(choose_snapshot(nodes, count), self);
+    return choose_restore(nodes, count, self);
 }

@@ -25,7 +25,7 @@ struct decide_mark {
     uint64_t later_ns; /* time span of the changes that follow in the node's journal */
 };
 #define DECIDE_MARKS 16u
-#define DECIDE_UNCHANGED_ALWAYS UINT32_MAX /* value of unchanged_since for an added node that was never written */
+#define DECIDE_UNCHANGED_ALWAYS UINT32_MAX /* unchanged_since of an added or lost node that was never written */
 
 /** One node's recovery state, as reported by that node. */
 struct decide_node {
@@ -58,11 +58,12 @@ enum decide_step {
     DECIDE_ASK_OPERATOR, /* `node` is serving; the operator must choose, unless decide_all_unchanged() holds */
     DECIDE_MANUAL,       /* no memory was lost; the operator must rerun an interrupted manual restore */
     DECIDE_STUCK,        /* all memory is lost and no snapshot on `node` is usable; needs the operator */
+    DECIDE_NO_SNAPSHOT,  /* all memory is lost, some of it had data, and there is no snapshot; needs the operator */
     DECIDE_FINISH,       /* all nodes completed the same restore; tell the remaining ones to serve */
     DECIDE_DIVERGED,     /* all memory is lost and the journals share no recent mark; needs the operator */
     DECIDE_ROLL_BACK,    /* this node rolls all nodes back to time_ns, their newest common mark */
     DECIDE_RESTORE,      /* this node restores its newest snapshot to all nodes */
-    DECIDE_START_EMPTY   /* no snapshot ever existed; this node starts all nodes empty */
+    DECIDE_START_EMPTY   /* no node ever had data; this node starts all nodes empty */
 };
 
 struct decision {
@@ -79,6 +80,9 @@ static inline bool decide_is_at_mark(const struct decide_node *node, uint64_t ti
 
 /** Returns the next step for node `self`, given the reports of all `count` nodes, including its own. */
 struct decision decide(const struct decide_node *nodes, uint32_t count, uint32_t self);
+
+/** Replaces DECIDE_NO_SNAPSHOT with the step for node `self` if the configuration accepts the loss. */
+struct decision decide_accept_loss(struct decision decision, uint32_t self);
 
 /** Chooses the data for the lost nodes when the configuration lets the other nodes keep theirs. Returns RESTORE with
  *  the node that has the snapshot, ZEROS if there never was one, WAIT or MISSING if an unresponsive node or process may

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define ABANDONED "a restore has abandoned the earlier snapshots"
+#define ABANDONED "a restore or reset has abandoned the earlier snapshots"
 
 static const char *base_name(const char *path)
 {

@@ -7,7 +7,9 @@
 #include "base/crc32c.h"
 #include "base/log.h"
 #include "base/text.h"
+#include "core/snapshot/number.h"
 #include "server/monitor/process_status.h"
+#include "storage/segment/node_count.h"
 
 /* Maximum of lock numbers reserved per file write. A server that has lost its memory skips the unused ones, while one
  * without this file starts from the clock. So reservations start small, to keep the numbers from passing the clock. */
@@ -26,6 +28,7 @@ void node_state_open(struct persistent_state *state, const struct config *config
     state->loss = state->contents.loss;
     state->loss_ns = state->contents.loss_ns;
     state->was_reset = state->file_status == STATE_FILE_NONE && state_file_was_reset(config, node);
+    state->has_reset_marker = state->file_status == STATE_FILE_NONE && state_file_has_reset_marker(config, node);
     if (state->file_status == STATE_FILE_DAMAGED)
         log_line(LOG_WARN, "memory", "note", "", "%s: the node assumes that it had data", err.text);
 }
@@ -121,6 +124,7 @@ void node_state_save(struct persistent_state *state, uint64_t segment_id)
     bool is_current = state->written && !state->problem[0] && state->contents.segment_id == segment_id;
     state->contents.segment_id = segment_id;
     state->served = state->written = true;
+    state->has_reset_marker = false;
     if (!is_current)
         write_locked(state);
 }
@@ -130,6 +134,100 @@ void node_state_save(struct persistent_state *state, uint64_t segment_id)
 static bool has_valid_file(const struct persistent_state *state)
 {
     return state->file_status == STATE_FILE_VALID || state->served;
+}
+
+static void first_write_cb(void *arg)
+{
+    node_state_set_written(arg);
+}
+
+static bool has_data(struct segment *segment)
+{
+    struct segment_writes writes;
+    segment_get_writes(segment, 0, segment_size(segment), 0, &writes);
+    return writes.written > 0;
+}
+
+void node_state_track_first_write(struct persistent_state *state, struct segment *segment)
+{
+    LOCK_GUARD(&state->lock);
+    bool is_unwritten =
+        state->contents.is_unwritten ? !has_data(segment) : !node_state_had_data(state) && segment_is_pristine(segment);
+    state->written &= is_unwritten == state->contents.is_unwritten;
+    state->contents.is_unwritten = is_unwritten;
+    if (is_unwritten)
+        segment_hook_first_write(segment, first_write_cb, state);
+}
+
+void node_state_set_written(struct persistent_state *state)
+{
+    LOCK_GUARD(&state->lock);
+    state->contents.is_unwritten = false;
+    if (has_valid_file(state))
+        write_unless_hung_locked(state);
+}
+
+enum data_record node_state_data_record(struct persistent_state *state)
+{
+    LOCK_GUARD(&state->lock);
+    if (state->contents.is_unwritten)
+        return DATA_RECORD_UNWRITTEN;
+    return node_state_had_data(state) ? DATA_RECORD_WRITTEN : DATA_RECORD_NONE;
+}
+
+void node_state_follow(struct persistent_state *state, struct segment *segment)
+{
+    LOCK_GUARD(&state->lock);
+    if (state->has_reset_marker)
+        state_file_remove_reset_marker(state->config->state, state->config->grid, state->node);
+    state->has_reset_marker = false;
+    bool is_unwritten = state->contents.is_unwritten && !has_data(segment);
+    if (is_unwritten == state->contents.is_unwritten && !state->contents.awaits_snapshot)
+        return;
+    state->contents.is_unwritten = is_unwritten;
+    state->contents.awaits_snapshot = false; /* only the primary sees the next round */
+    if (has_valid_file(state))
+        request_write_locked(state);
+}
+
+bool node_state_apply_reset(struct persistent_state *state)
+{
+    LOCK_GUARD(&state->lock);
+    state->contents.awaits_snapshot |= state->has_reset_marker;
+    return state->has_reset_marker;
+}
+
+bool node_state_abandon_erased(struct persistent_state *state, uint32_t round)
+{
+    LOCK_GUARD(&state->lock);
+    if (!state->contents.awaits_snapshot)
+        return false;
+    /* A new number also overrides an earlier rollback, whose file would otherwise stay in use. */
+    uint32_t known = (uint32_t)state->contents.rollback.round;
+    state->contents.rollback = (struct rollback){0, round_number_after(round > known ? round : known, 0)};
+    if (has_valid_file(state))
+        request_write_locked(state);
+    return true;
+}
+
+void node_state_start_after_reset(struct persistent_state *state, struct segment *segment)
+{
+    uint32_t round = segment_max_round(segment);
+    if (state->has_reset_marker && segment_is_pristine(segment) && node_state_apply_reset(state) && round &&
+        node_state_abandon_erased(state, round))
+        segment_raise_max_round(segment, (uint32_t)node_state_rollback(state).round);
+}
+
+void node_state_begin_round(struct persistent_state *state, uint32_t round)
+{
+    LOCK_GUARD(&state->lock);
+    if (!state->contents.awaits_snapshot)
+        return;
+    state->contents.awaits_snapshot = false;
+    if (round - 1 > state->contents.rollback.round)
+        state->contents.rollback = (struct rollback){0, round - 1};
+    if (has_valid_file(state))
+        request_write_locked(state);
 }
 
 void node_state_set_journal(struct persistent_state *state, uint64_t journal)
@@ -235,6 +333,8 @@ void node_state_set_rollback(struct persistent_state *state, uint64_t file, uint
 {
     LOCK_GUARD(&state->lock);
     state->contents.rollback = (struct rollback){file, round};
+    state->contents.awaits_snapshot &= !file;
+    state->contents.is_unwritten &= !file;
     state->loss = state->contents.loss = JOURNAL_LOSS_NONE;
     state->replayed_ns = 0;
     state->contents.empty_start_ns = 0;

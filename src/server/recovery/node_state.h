@@ -29,6 +29,7 @@ struct persistent_state {
     bool served;                   /* this process has called node_state_save() */
     bool is_damaged;               /* the file on disk is still the damaged one found at startup */
     bool was_reset;                /* there is no file because the operator reset the node */
+    bool has_reset_marker;         /* the same for any shape of the grid; cleared once the process has new data */
     bool file_is_lost;             /* there is no file, but snapshots show that the node had data */
     /* readable without the lock; the node started empty although snapshots have data for it */
     _Atomic bool hides_old_data;
@@ -54,6 +55,35 @@ static inline bool node_state_had_data(const struct persistent_state *state)
 /** Records that the node is serving, or is about to serve, this segment. Writes the file only if something changed.
  *  Thread-safe. */
 void node_state_save(struct persistent_state *state, uint64_t segment_id);
+
+/** Records whether the node has ever held data. If it has not, the segment's first write updates the file before it
+ *  takes effect. Call it before the segment is in use, and node_state_save() afterwards. */
+void node_state_track_first_write(struct persistent_state *state, struct segment *segment);
+
+/** Records that the node holds data, and waits for the disk unless it hangs. Thread-safe. */
+void node_state_set_written(struct persistent_state *state);
+
+/** Returns whether the node has ever held data, as far as this process knows. Thread-safe. */
+enum data_record node_state_data_record(struct persistent_state *state);
+
+/** Updates the state of a backup whose segment is a complete copy of the node's data. Does not wait for the disk. */
+void node_state_follow(struct persistent_state *state, struct segment *segment);
+
+/** If this process was reset, makes that apply to the node: all snapshots so far have erased data. Returns true if so.
+ *  Thread-safe. */
+bool node_state_apply_reset(struct persistent_state *state);
+
+/** If the node has taken part in no snapshot since a reset, abandons the snapshots up to `round` and returns true.
+ *  Thread-safe. */
+bool node_state_abandon_erased(struct persistent_state *state, uint32_t round);
+
+/** If this process was reset and serves zeros, applies the reset, and abandons the snapshots that the segment knows.
+ *  Call it before the segment is in use, and node_state_save() afterwards. */
+void node_state_start_after_reset(struct persistent_state *state, struct segment *segment);
+
+/** Records that the node takes part in a snapshot round. The first one after a reset abandons all earlier rounds.
+ *  Thread-safe, and does not wait for the disk. */
+void node_state_begin_round(struct persistent_state *state, uint32_t round);
 
 /** Sets the id of the node's journal, or 0 for none. If a state file exists, it is updated before this returns. */
 void node_state_set_journal(struct persistent_state *state, uint64_t journal);

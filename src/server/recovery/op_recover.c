@@ -21,10 +21,19 @@ uint64_t recover_reply_size(const struct wire_request *request UNUSED)
     return REPLY_SMALL_BYTES + TEXTS_BYTES;
 }
 
-/** Returns RecoverResult.unchanged_since. An added node that has never held data equals every snapshot, including those
- *  from before it joined. */
-static uint32_t find_unchanged_round(const struct node *node)
+/** Returns true if one of a node's processes knows that it has never held data, and the other does not disagree. */
+static bool is_unwritten(enum data_record own, enum data_record other)
 {
+    return own != DATA_RECORD_WRITTEN && other != DATA_RECORD_WRITTEN &&
+           (own == DATA_RECORD_UNWRITTEN || other == DATA_RECORD_UNWRITTEN);
+}
+
+/** Returns RecoverResult.unchanged_since. An added node that has never held data equals every snapshot, including those
+ *  from before it joined. A lost node gives the same value if it had no data to lose. */
+static uint32_t find_unchanged_round(const struct node *node, const struct recovery_source *source)
+{
+    if (segment_lost_s(node->segment) && is_unwritten(node_state_data_record(&node->lost->state), source->other_record))
+        return DECIDE_UNCHANGED_ALWAYS;
     if (node->number >= node->config->nodes && !node_state_empty_start_ns(&node->lost->state) &&
         segment_is_pristine(node->segment))
         return DECIDE_UNCHANGED_ALWAYS;
@@ -52,7 +61,10 @@ enum execute_result run_recover(const struct executor *executor, const struct wi
         result.journal_round = segment_max_round(node->segment);
     }
     result.restoring = restore_gate_has_active_restore(node->gate);
-    result.unchanged_since = request->full->recover->look ? find_unchanged_round(node) : 0;
+    result.unchanged_since = request->full->recover->look ? find_unchanged_round(node, &buffers.source) : 0;
+    /* A reset of only one of two processes replaces a copy, and does not erase the node. */
+    if (request->full->recover->look && status.lost_ns && buffers.source.other_record == DATA_RECORD_NONE)
+        (void)node_state_apply_reset(&node->lost->state);
     oplog_problem(node->oplog, oplog);
     text_show(oplog_shown, sizeof oplog_shown, oplog, strlen(oplog)); /* may contain an arbitrary path */
     result.oplog_problem = oplog_shown;

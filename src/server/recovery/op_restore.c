@@ -34,6 +34,11 @@ enum execute_result run_restore_begin(const struct executor *executor, const str
     bool lost = request->full->op_case == MCOMP__V1__REQUEST__OP_RESTORE_LOST;
     Mcomp__V1__RestoreBeginResult result = MCOMP__V1__RESTORE_BEGIN_RESULT__INIT;
     struct err err;
+    /* A node that was reset may not have known this snapshot. The sender's next poll shows it as abandoned. */
+    if (lost && params.round && node_state_abandon_erased(&node->lost->state, params.round))
+        return reply_fail(
+            node, request, reply, MCOMP_FAILED_PRECONDITION,
+            "the node was reset after this snapshot: to use it anyway, run 'mcomp snapshot restore FILE'");
     enum mcomp_status code = restore_gate_begin(node->gate, &params, lost, &err);
     if (code != MCOMP_OK)
         return reply_fail(node, request, reply, code, err.text);
@@ -120,6 +125,8 @@ static enum mcomp_status start_serving(const struct node *node, uint32_t writer,
         enum mcomp_status journal_code = update_journal(node, &restore, err);
         if (journal_code != MCOMP_OK)
             return journal_code;
+        if (restore.file && node_state_data_record(&node->lost->state) == DATA_RECORD_UNWRITTEN)
+            node_state_set_written(&node->lost->state);
         lock_service_revoke_all(node->locks, writer);
         migration_forget_verdicts(node->migration);
         name_fetcher_discard(node->names);

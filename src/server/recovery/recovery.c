@@ -138,7 +138,7 @@ static void find_local_snapshot(struct recovery *recovery, struct recovery_sourc
     struct bad_snapshots bad = recovery->bad;
     pthread_mutex_unlock(&recovery->lock);
     struct rollback rollback = recovery->options.get_rollback(recovery->options.arg);
-    *source = (struct recovery_source){0};
+    *source = (struct recovery_source){.other_record = DATA_RECORD_NONE};
     local_snapshots_find(recovery->options.config, &bad, &rollback, snapshot);
     if (recovery->options.had_snapshot(recovery->options.arg, snapshot->round != 0) && !snapshot->round &&
         !snapshot->problem[0])
@@ -407,6 +407,10 @@ static void apply_decision(struct recovery *recovery, struct mcomp *grid, const 
                    decision.node, survey->problem);
         require_operator(recovery);
         break;
+    case DECIDE_NO_SNAPSHOT:
+        log_status(recovery, "all nodes lost their memory, and there is no snapshot: run 'mcomp recover'");
+        require_operator(recovery);
+        break;
     case DECIDE_DIVERGED:
         log_status(
             recovery,
@@ -621,12 +625,15 @@ static void poll_and_decide(struct recovery *recovery, struct mcomp *grid)
     survey_query_all(&survey, false, &recovery->stopping);
     recovery->options.merge_rollback(recovery->options.arg, &survey.rollback);
     struct decision decision = decide(survey.nodes, survey.count, recovery->options.node);
-    bool chooses = decision.step == DECIDE_START_EMPTY ||
+    bool chooses = decision.step == DECIDE_NO_SNAPSHOT || decision.step == DECIDE_START_EMPTY ||
                    (decision.step == DECIDE_FINISH && survey.nodes[decision.node].journal_round);
     if (chooses || (decision.step == DECIDE_WATCH && !survey.nodes[decision.node].restoring)) {
         survey_query_after_total_loss(&survey, recovery->options.config, &recovery->stopping);
         decision = decide(survey.nodes, survey.count, recovery->options.node);
     }
+    if (recovery->options.config->on_loss == CONFIG_ON_LOSS_SNAPSHOT ||
+        recovery->options.config->on_loss == CONFIG_ON_LOSS_EMPTY)
+        decision = decide_accept_loss(decision, recovery->options.node);
     recovery->is_at_mark = survey.nodes[recovery->options.node].journal_round != 0;
     bool handled = decision.step == DECIDE_ASK_OPERATOR &&
                    (apply_loss_policy(recovery, grid, &survey) || try_auto_restore(recovery, grid, &survey));
@@ -912,6 +919,7 @@ void recovery_find_snapshot(struct recovery *recovery, struct recovery_source *s
     if (other_process_query(&recovery->other, &rollback, &report, &error) != MCOMP_OK) {
         other_process_describe(&recovery->other, source->missing, sizeof source->missing);
         source->has_other_copy = other_process_has_journal(recovery->options.config);
+        source->other_record = DATA_RECORD_WRITTEN;
         return;
     }
     if (report.back_round > rollback.round) { /* only the primary of that time has recorded it */
@@ -920,6 +928,8 @@ void recovery_find_snapshot(struct recovery *recovery, struct recovery_source *s
         find_local_snapshot(recovery, source);
     }
     source->has_other_copy = report.has_other_copy;
+    source->other_record =
+        report.unchanged_since <= DATA_RECORD_UNWRITTEN ? report.unchanged_since : DATA_RECORD_WRITTEN;
     source->can_use_other_copy = report.has_other_copy && report.has_journal && is_closed(recovery);
     source->other_copy_ns = report.other_copy_ns;
     source->on_other_process = other_process_merge_snapshot(&report, &source->snapshot);

@@ -99,7 +99,8 @@ struct recovery_source {
      * time of its last change. */
     bool has_other_copy, can_use_other_copy;
     uint64_t other_copy_ns;
-    char missing[160]; /* describes the other process if it does not respond; else empty */
+    enum data_record other_record; /* of the node's other process; WRITTEN if it does not respond, NONE with one copy */
+    char missing[160];             /* describes the other process if it does not respond; else empty */
 };
 
 /** Finds the newest usable snapshot. The process that serves the node also queries the other process. Blocks on file

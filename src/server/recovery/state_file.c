@@ -47,6 +47,8 @@ const char *state_file_names_path(char path[STATE_PATH_BYTES], const char *dir, 
 #define STARTED "\nstarted_with "
 #define BACK "\nback_to "
 #define SNAPSHOTS "\nsnapshots 1\n"
+#define UNWRITTEN "\nunwritten 1\n"
+#define AWAITS_SNAPSHOT "\nawaits_snapshot 1\n"
 #define ZEROS "\nzeros "
 #define JOURNAL "\njournal "
 #define LOSS "\nloss "
@@ -58,6 +60,8 @@ static void parse_fields(struct state_file *contents, const char *text)
     const char *at = strstr(text, SEGMENT);
     contents->segment_id = at ? strtoull(at + sizeof SEGMENT - 1, NULL, 16) : 0;
     contents->snapshots = strstr(text, SNAPSHOTS) != NULL;
+    contents->is_unwritten = strstr(text, UNWRITTEN) != NULL;
+    contents->awaits_snapshot = strstr(text, AWAITS_SNAPSHOT) != NULL;
     at = strstr(text, ZEROS);
     contents->empty_start_ns = at ? strtoull(at + sizeof ZEROS - 1, NULL, 16) : 0;
     at = strstr(text, JOURNAL);
@@ -142,6 +146,10 @@ enum mcomp_status state_file_write(const char *dir, const char *grid, uint32_t n
     char path[STATE_PATH_BYTES], text[1024];
     int body = snprintf(text, sizeof text, FIRST_LINE "segment %016" PRIx64 "%s", contents->segment_id,
                         contents->snapshots ? SNAPSHOTS : "\n");
+    if (contents->is_unwritten)
+        body += snprintf(text + body, sizeof text - (size_t)body, "unwritten 1\n");
+    if (contents->awaits_snapshot)
+        body += snprintf(text + body, sizeof text - (size_t)body, "awaits_snapshot 1\n");
     if (contents->empty_start_ns)
         body += snprintf(text + body, sizeof text - (size_t)body, "zeros %016" PRIx64 "\n", contents->empty_start_ns);
     if (contents->journal)
@@ -166,7 +174,7 @@ enum mcomp_status state_file_write(const char *dir, const char *grid, uint32_t n
     state_file_path(path, dir, grid, node);
     enum mcomp_status code = durable_file_write(dir, strrchr(path, '/') + 1, text, (size_t)body + (size_t)end, err);
     if (code == MCOMP_OK)
-        (void)unlink(format_path(path, dir, grid, node, RESET)); /* the state file supersedes the reset marker */
+        state_file_remove_reset_marker(dir, grid, node); /* the state file supersedes it */
     return code;
 }
 
@@ -197,10 +205,20 @@ static size_t format_shape(char text[SHAPE_BYTES], const struct config *config)
 enum mcomp_status state_file_record_reset(const struct config *config, uint32_t node, struct err *err)
 {
     char path[STATE_PATH_BYTES], text[SHAPE_BYTES];
-    if (access(config->state, F_OK) != 0)
-        return MCOMP_OK;
     format_path(path, config->state, config->grid, node, RESET);
     return durable_file_write(config->state, strrchr(path, '/') + 1, text, format_shape(text, config), err);
+}
+
+bool state_file_has_reset_marker(const struct config *config, uint32_t node)
+{
+    char path[STATE_PATH_BYTES];
+    return access(format_path(path, config->state, config->grid, node, RESET), F_OK) == 0;
+}
+
+void state_file_remove_reset_marker(const char *dir, const char *grid, uint32_t node)
+{
+    char path[STATE_PATH_BYTES];
+    (void)unlink(format_path(path, dir, grid, node, RESET));
 }
 
 bool state_file_was_reset(const struct config *config, uint32_t node)

@@ -24,7 +24,7 @@ struct start_snapshot {
     uint64_t path; /* hash of the path that was given */
 };
 
-/** A manual rollback to a snapshot. It abandons all other snapshots taken before the rollback. */
+/** A manual rollback to a snapshot, or a start with zeros after a reset. It abandons all other earlier snapshots. */
 struct rollback {
     uint64_t file;  /* the snapshot's identity, or 0 if none was used */
     uint64_t round; /* last round before the rollback, or 0 if there was no rollback */
@@ -44,6 +44,16 @@ struct state_file {
     uint64_t lock_number;      /* upper bound on the lock numbers issued, or 0 if none were */
     uint64_t lock_segment;     /* id of the segment that has the exact number */
     struct start_snapshot start[STATE_STARTS_MAX]; /* most recent first */
+    bool is_unwritten;                             /* the node has never held data, so a reboot loses nothing */
+    bool awaits_snapshot;                          /* the node has taken part in no snapshot since it was reset */
+};
+
+/** What a process knows about the node's past. A process that does not serve sends this as
+ *  RecoverResult.unchanged_since, which older versions leave 0. */
+enum data_record {
+    DATA_RECORD_WRITTEN,  /* the node has held data, or may have */
+    DATA_RECORD_NONE,     /* the process has no state file */
+    DATA_RECORD_UNWRITTEN /* the node had never held data while this process had a role */
 };
 
 enum state_file_status {
@@ -70,10 +80,15 @@ void state_file_preserve_damaged(const char *directory, const char *grid, uint32
 MUST_CHECK enum mcomp_status state_file_remove(const char *directory, const char *grid, uint32_t node, struct err *err);
 
 /** Records that the operator deliberately deleted the node's data, by creating GRID.NODE.reset for the grid's current
- *  shape. The next state file removes that marker. Does nothing if the directory is missing. Errors: see
- *  state_file_write(). */
+ *  shape. The next state file removes that marker. Errors: see state_file_write(). */
 MUST_CHECK enum mcomp_status state_file_record_reset(const struct config *config, uint32_t node, struct err *err);
 bool state_file_was_reset(const struct config *config, uint32_t node);
+
+/** Like state_file_was_reset(), for any shape of the grid. */
+bool state_file_has_reset_marker(const struct config *config, uint32_t node);
+
+/** Removes the marker of a reset, if there is one. Best effort. */
+void state_file_remove_reset_marker(const char *directory, const char *grid, uint32_t node);
 
 /** Formats the path of the saved region directory (name_saver.h) into `path` and returns it. */
 const char *state_file_names_path(char path[STATE_PATH_BYTES], const char *directory, const char *grid, uint32_t node);

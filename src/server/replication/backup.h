@@ -60,8 +60,9 @@ struct backup {
     ev_timer sweep;                               /* Frees closed and idle connections. */
     uint32_t sweeps_without_primary;              /* Sweeps without a connection from the primary. */
     uint64_t sweep_due_ns;
-    struct delay delay;   /* How late the recent sweeps were. */
-    ev_idle spin_watcher; /* Busy-polls while the primary's next message is expected soon. */
+    uint64_t checked_position; /* One more than the applied position when the state file was last checked, or 0. */
+    struct delay delay;        /* How late the recent sweeps were. */
+    ev_idle spin_watcher;      /* Busy-polls while the primary's next message is expected soon. */
     struct spin spin;
     struct backup_query query[BACKUP_QUERIES_MAX];
     ev_async answered;

@@ -6,6 +6,7 @@
 
 #include "base/clock.h"
 #include "base/test_defects.h"
+#include "server/journal/comparison.h"
 #include "server/journal/follower.h"
 #include "server/journal/evidence.h"
 #include "server/monitor/metrics.h"
@@ -133,6 +134,7 @@ enum mcomp_status backup_journal_receive(struct backup_journal *self, const Mcom
         struct journal_evidence evidence;
         memcpy(&evidence, records->evidence.data, sizeof evidence);
         evidence_follow(&evidence);
+        comparison_set_doubt(JOURNAL_DOUBT_NONE); /* the primary was accepted, or has taken part in a mark */
     }
     if (records->anew)
         attach(self, JOURNAL_FOLLOWER_RESYNC, records->reign, records->first);

@@ -72,7 +72,8 @@ struct failover {
     ev_async failback_now; /* Requests an immediate failback, because copies are being switched off. */
     ev_async resign;       /* The server's disk fails, hangs or has recovered. */
     ev_async hand_over;    /* The node's data is lost, and an operator has chosen the other process's older copy. */
-    ev_timer failback_timer, switch_timer, report_timer;
+    ev_async found_old;    /* The node's journals have proved to be old after this process was allowed to serve. */
+    ev_timer failback_timer, switch_timer, report_timer, rescue_timer;
     struct partner_address partner;
     enum address_state partner_state;
     ev_timer address_timer; /* Runs in a second process until the partner's address is settled. */
@@ -95,6 +96,8 @@ static void exit_loop(struct failover *failover, enum mcomp_status code)
     ev_async_stop(failover->loop, &failover->loader_changed);
     ev_async_stop(failover->loop, &failover->resign);
     ev_async_stop(failover->loop, &failover->hand_over);
+    ev_async_stop(failover->loop, &failover->found_old);
+    ev_timer_stop(failover->loop, &failover->rescue_timer);
     ev_timer_stop(failover->loop, &failover->failback_timer);
     ev_timer_stop(failover->loop, &failover->switch_timer);
     ev_timer_stop(failover->loop, &failover->stop_timer);
@@ -515,6 +518,36 @@ static void hand_over_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int eve
     start_timer(failover, &failover->switch_timer, SWITCH_TIMEOUT_S);
 }
 
+/** Gives up the role of a process whose journal has proved to be old. awaits_comparison() keeps it from serving
+ *  again. */
+static void found_old_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
+{
+    struct failover *failover = watcher->data;
+    const struct failover_options *options = &failover->options;
+    const struct segment_options segment = server_segment_options(options->config, options->node, options->side);
+    if (!comparison_get_doubt() || failover->loader.started)
+        return;
+    if (failover->server)
+        stop_serving(failover);
+    rejoin_council(failover);
+    node_journal_mark_old(options->config, &segment);
+}
+
+/** Closes memory whose files were deleted, which creates them again, and then takes a new role. */
+static void rescue_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
+{
+    struct failover *failover = watcher->data;
+    struct server *server = failover->server;
+    if (failover->stopping || failover->switching ||
+        !segment_needs_rescue(server ? server->node.segment : failover->backup.segment))
+        return;
+    log_line(LOG_WARN, "copies", "switch", "", "files in /dev/shm were deleted: this process rejoins with new ones");
+    if (server)
+        switch_over(failover);
+    else
+        rejoin_council(failover);
+}
+
 /** Handles a timeout of the council: exits if stopping, otherwise rejoins as if after a restart. */
 static void switch_timeout_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
 {
@@ -735,6 +768,12 @@ static void init_watchers(struct failover *failover)
     start_async(failover, &failover->loader_changed, loader_changed_cb);
     start_async(failover, &failover->resign, resign_cb);
     start_async(failover, &failover->hand_over, hand_over_cb);
+    start_async(failover, &failover->found_old, found_old_cb);
+    comparison_init(failover->options.config, failover->options.node, failover->options.side == COUNCIL_SECOND, wake_cb,
+                    &failover->found_old);
+    ev_timer_init(&failover->rescue_timer, rescue_cb, SEGMENT_RESCUE_POLL_S, SEGMENT_RESCUE_POLL_S);
+    failover->rescue_timer.data = failover;
+    ev_timer_start(failover->loop, &failover->rescue_timer);
     failover->lost.hand_over = wake_cb;
     failover->lost.hand_over_arg = &failover->hand_over;
 }
@@ -789,6 +828,7 @@ enum mcomp_status failover_run(const struct failover_options *options, struct er
     deadline_enter_wait("loading the journal");
     journal_loader_stop(&failover.loader);
     deadline_enter_wait("stopping recovery");
+    comparison_stop();
     lost_memory_stop(&failover.lost); /* stop the recovery thread first, since it uses the server */
     if (failover.server)
         stop_serving(&failover);

@@ -50,9 +50,10 @@ bool outdated_check_file(struct snapd *snapd, const char *name, char warning[ERR
     bool is_newest = entry && entry == entries;
     bool is_abandoned = entry && outdated_is_abandoned(outdated_find_abandoned(snapd, entries, count), entry->round);
     if (is_newest && is_abandoned)
-        snprintf(warning, ERR_TEXT_BYTES,
-                 "%s is abandoned: a restore has since replaced its data. 'mcomp snapshot now' saves the current data",
-                 entry->name);
+        snprintf(
+            warning, ERR_TEXT_BYTES,
+            "%s is abandoned: a restore or reset has since replaced its data. 'mcomp snapshot now' saves the current data",
+            entry->name);
     else if (is_newest)
         check_age(snapd, entry, warning);
     free(entries);

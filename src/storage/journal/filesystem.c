@@ -25,6 +25,39 @@ static uint32_t filesystem_type(int fd)
     return fstatfs(fd, &info) == 0 ? (uint32_t)info.f_type : 0;
 }
 
+/** Returns true if the file system keeps a file's birth time through crashes, repairs and resizes. */
+static bool keeps_birth_time(uint32_t type)
+{
+    return type == EXT4_SUPER_MAGIC || type == XFS_SUPER_MAGIC;
+}
+
+/** Returns true if the file system never renumbers an inode. Replaying its log may still lose the birth time. */
+static bool keeps_inode(uint32_t type)
+{
+    return type == BTRFS_SUPER_MAGIC || type == ZFS_MAGIC;
+}
+
+struct journal_file_id journal_get_file_id(const struct journal *journal)
+{
+    struct statx file;
+    uint32_t type = filesystem_type(journal->fd);
+    if (statx(journal->fd, "", AT_EMPTY_PATH, STATX_INO | STATX_BTIME, &file) != 0)
+        return (struct journal_file_id){.inode = UINT64_MAX};
+    /* Overlay, network and FUSE file systems may show the same file with another identity after each mount. */
+    bool is_stable = file.stx_mask & STATX_BTIME && (keeps_birth_time(type) || keeps_inode(type));
+    return (struct journal_file_id){
+        .inode = file.stx_ino,
+        .birth_ns = is_stable ? (uint64_t)file.stx_btime.tv_sec * 1000000000u + file.stx_btime.tv_nsec : 0};
+}
+
+bool journal_is_unclean_copy(const struct journal *journal)
+{
+    const struct journal_file_id before = journal->info.opened_as, now = journal_get_file_id(journal);
+    /* An equal inode number alone proves nothing, since a restored file often reuses that of the deleted one. */
+    return before.birth_ns && now.birth_ns && before.birth_ns != now.birth_ns &&
+           (before.inode != now.inode || keeps_birth_time(filesystem_type(journal->fd)));
+}
+
 bool journal_filesystem_is_volatile(const char *directory)
 {
     char path[JOURNAL_PATH_BYTES];

@@ -126,6 +126,8 @@ enum mcomp_status journal_copy_usable(struct journal_scan *scan, const char *dir
     info.base = (struct journal_location){.offset = JOURNAL_FIRST_BLOCK_AT, .position = scan->start.base.position};
     info.base_end = scan->start.end;
     info.outdated = false;
+    info.opened_as = (struct journal_file_id){0};
+    info.doubt = JOURNAL_DOUBT_NONE;
     info.may_lag = info.salvaged = true;
     /* Move the readable history to now. Otherwise a read at a time within the lost changes would return older data. */
     for (uint32_t i = 0; i < JOURNAL_CHECKPOINTS; i++)

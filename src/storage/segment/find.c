@@ -49,6 +49,21 @@ bool segment_is_served(const char *grid, uint32_t node)
     return served;
 }
 
+enum mcomp_status segment_mark_fresh_replay(const char *grid, uint32_t node, struct err *err)
+{
+    char name[OBJECT_NAME_BYTES];
+    uint64_t last;
+    object_name(name, grid, node, "");
+    int fd = shm_open(name, O_RDWR | O_CLOEXEC, 0);
+    if (fd < 0)
+        return object_error(name, errno, "open shared memory", err);
+    bool is_done = pread(fd, &last, sizeof last, offsetof(struct layout_header, copy.log_last)) == sizeof last &&
+                   pwrite(fd, &last, sizeof last, offsetof(struct layout_header, replay_last)) == sizeof last;
+    enum mcomp_status code = is_done ? MCOMP_OK : err_sys(err, errno, "update shared memory %s", name);
+    close(fd);
+    return code;
+}
+
 enum mcomp_status segment_find(const char *grid, uint32_t node, struct segment_found *found, struct err *err)
 {
     char name[OBJECT_NAME_BYTES];

@@ -121,6 +121,29 @@ void gate_end_recording(struct gate *gate)
     atomic_fetch_and_explicit(&gate->closed, ~GATE_RECORDING, memory_order_seq_cst);
 }
 
+void gate_set_hook(struct gate *gate, void (*hook)(void *arg), void *arg)
+{
+    gate->hook = hook;
+    gate->hook_arg = arg;
+    atomic_fetch_or(&gate->closed, GATE_HOOKED);
+}
+
+uint32_t gate_reenter(struct gate *gate, uint32_t writer, uint32_t closed)
+{
+    gate_leave(gate, writer, atomic_load_explicit(&gate->pass[writer].count, memory_order_relaxed));
+    if (atomic_load(&gate->closed) & GATE_HOOKED) {
+        gate->hook(gate->hook_arg);
+        atomic_fetch_and(&gate->closed, ~GATE_HOOKED);
+    }
+    if (atomic_load(&gate->closed) & closed)
+        return 0;
+    uint32_t ticket = gate_enter_decided(gate, writer);
+    if (!(atomic_load(&gate->closed) & closed))
+        return ticket;
+    gate_leave(gate, writer, ticket);
+    return 0;
+}
+
 void gate_call(struct gate *gate)
 {
     futex_call(gate->calls);

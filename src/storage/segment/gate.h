@@ -25,6 +25,7 @@ struct gate_pass {
 
 #define GATE_CLOSED 1u    /* for all */
 #define GATE_RECORDING 2u /* for those who do not record */
+#define GATE_HOOKED 4u    /* writers call the hook before they enter */
 
 /** Constant after gate_init, except closed and what only the agent uses. */
 struct gate {
@@ -35,12 +36,17 @@ struct gate {
     _Atomic uint32_t *calls;  /* borrowed; futex that the agent sleeps on */
     uint32_t seen_outside;    /* agent: writers below it were seen outside since the gate was closed */
     uint32_t passed;          /* agent: writers below it were seen outside since the grace period began */
+    void (*hook)(void *arg);  /* see gate_set_hook() */
+    void *hook_arg;
 };
 
 /** Open gate for `writers` writers. calls: futex_call()ed when a writer leaves a closed gate. use_membarrier false: never use it.
  *  Errors: RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status gate_init(struct gate *gate, uint32_t writers, _Atomic uint32_t *calls, bool use_membarrier, struct err *err);
 void gate_free(struct gate *gate);
+
+/** Keeps all writers out until a call of `hook` has returned. Each writer that arrives before then calls it. No writer may be running. */
+void gate_set_hook(struct gate *gate, void (*hook)(void *arg), void *arg);
 
 /* ---- the agent: one thread ---- */
 
@@ -92,15 +98,17 @@ static inline void gate_leave(struct gate *gate, uint32_t writer, uint32_t ticke
         gate_call(gate);
 }
 
+/** The slow path of gate_enter_unless(): leaves the gate, calls the hook if one is set, and tries once more. */
+__attribute__((cold)) uint32_t gate_reenter(struct gate *gate, uint32_t writer, uint32_t closed);
+
 static inline uint32_t gate_enter_unless(struct gate *gate, uint32_t writer, uint32_t closed)
 {
     struct gate_pass *pass = &gate->pass[writer];
     uint32_t ticket = atomic_load_explicit(&pass->count, memory_order_relaxed) + 1;
     gate_store(gate, pass, ticket);
-    if (__builtin_expect(!(atomic_load_explicit(&gate->closed, memory_order_seq_cst) & closed), 1))
+    if (__builtin_expect(!(atomic_load_explicit(&gate->closed, memory_order_seq_cst) & (closed | GATE_HOOKED)), 1))
         return ticket;
-    gate_leave(gate, writer, ticket);
-    return 0;
+    return gate_reenter(gate, writer, closed);
 }
 
 /** A ticket for gate_leave; 0 when the gate is closed: then nothing was entered. */

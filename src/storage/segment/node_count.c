@@ -69,3 +69,8 @@ bool segment_is_pristine(struct segment *segment)
     segment_get_writes(segment, 0, segment->size, 0, &writes);
     return writes.written == 0;
 }
+
+void segment_hook_first_write(struct segment *segment, void (*hook)(void *arg), void *arg)
+{
+    gate_set_hook(&segment->gate, hook, arg);
+}

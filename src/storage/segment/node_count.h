@@ -35,4 +35,8 @@ enum segment_capturer segment_find_capturer(const char *grid, uint32_t node);
  *  counters of all pages. Thread-safe. */
 bool segment_is_pristine(struct segment *segment);
 
+/** Makes the first write wait for a call of `hook`, on the writer's thread. Concurrent writes may each call it.
+ * Restores and a primary's records do not. No writer may be running. */
+void segment_hook_first_write(struct segment *segment, void (*hook)(void *arg), void *arg);
+
 #endif

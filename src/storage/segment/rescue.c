@@ -12,6 +12,7 @@
 #include "storage/segment/internal.h"
 
 #define SHARED_MEMORY "/dev/shm"
+#define PROBE_SUFFIX ".probe"
 #define STEP_BYTES ((off_t)2 << 20) /* a huge page */
 
 bool rescue_is_needed(int fd)
@@ -40,17 +41,39 @@ static bool move_contents(int from, int to, off_t size)
     return errno == ENXIO;
 }
 
+static bool link_file(int fd, const char *path)
+{
+    char self[32];
+    snprintf(self, sizeof self, "/proc/self/fd/%d", fd);
+    return linkat(AT_FDCWD, self, AT_FDCWD, path, AT_SYMLINK_FOLLOW) == 0;
+}
+
+bool rescue_is_possible(int fd, const char *name)
+{
+    char path[sizeof SHARED_MEMORY + OBJECT_NAME_BYTES + sizeof PROBE_SUFFIX];
+    snprintf(path, sizeof path, SHARED_MEMORY "%s", name);
+    if (rescue_is_needed(fd) && access(path, F_OK) == 0)
+        return false;
+    snprintf(path, sizeof path, SHARED_MEMORY "%s" PROBE_SUFFIX, name);
+    (void)unlink(path);
+    int probe = open(SHARED_MEMORY, O_TMPFILE | O_WRONLY | O_CLOEXEC, 0600);
+    if (probe < 0)
+        return false;
+    bool works = fallocate(probe, 0, 0, 2 * STEP_BYTES) == 0 && link_file(probe, path);
+    (void)unlink(path);
+    close(probe);
+    return works;
+}
+
 /** Returns false and sets errno on failure. The new file gets its name last, so that it is never found incomplete. */
 static bool fill_and_link(int from, int to, const char *path)
 {
-    char self[32];
     struct stat st;
-    snprintf(self, sizeof self, "/proc/self/fd/%d", to);
     if (fstat(from, &st) != 0 || ftruncate(to, st.st_size) != 0)
         return false;
     if (fchown(to, (uid_t)-1, st.st_gid) == 0) /* an operator may have let a group read it */
         (void)fchmod(to, st.st_mode & 0777);
-    return move_contents(from, to, st.st_size) && linkat(AT_FDCWD, self, AT_FDCWD, path, AT_SYMLINK_FOLLOW) == 0;
+    return move_contents(from, to, st.st_size) && link_file(to, path);
 }
 
 void rescue_file(int fd, const char *name)

@@ -8,6 +8,10 @@
 /** Returns true if the open file has no name any more. Returns false if `fd` is negative. */
 bool rescue_is_needed(int fd);
 
+/** Returns false if rescue_file() would fail for a segment's file or its companions: /dev/shm is full or lacks a
+ *  feature, or another file has taken the segment's `name`. */
+bool rescue_is_possible(int fd, const char *name);
+
 /** Moves the contents of such a file into a new one under its old `name`, which linkat(2) cannot restore. Needs
  *  little additional memory, and leaves only the first page in the old file. Nothing may change that meanwhile. Logs
  *  the result. */

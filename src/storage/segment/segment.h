@@ -161,6 +161,13 @@ void segment_close_soon(struct segment *segment);
 /** Returns true if a file of the segment was deleted from /dev/shm. The lock file does not count, since the segment has locks too. Any thread. */
 bool segment_has_deleted_file(struct segment *segment);
 
+/** Returns true if a file was deleted, and segment_close() could create it again. Accepts NULL. Any thread. */
+bool segment_needs_rescue(struct segment *segment);
+#define SEGMENT_RESCUE_POLL_S 1. /* interval at which servers call it */
+
+/** Sets segment_found.is_fresh_replay for a closed segment whose journal has all its data. Errors: those of shm_open(3). */
+MUST_CHECK enum mcomp_status segment_mark_fresh_replay(const char *grid, uint32_t node, struct err *err);
+
 /** Detach; the memory stays, and is copied into new files if they were deleted. No operation may be running. NULL is allowed. */
 void segment_close(struct segment *segment);
 

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""A grid that starts from journals of different times refuses to serve until an operator accepts them."""
+"""A grid that starts from journals of different times, or from copies of open ones, refuses to serve until an operator
+accepts them."""
 
 from __future__ import annotations
 
@@ -20,6 +21,7 @@ from lib.waiting import wait_until
 
 K = 1 << 20
 REFUSAL = "the journals are of different times: node 0 lacks changes"
+COPY_REFUSAL = "is a copy of a file that was not closed cleanly"
 SEEN_AT, POINTS = 168, 20  # journal_header.evidence.seen
 
 
@@ -76,6 +78,24 @@ def put_back(*paths, suffix="old"):
         subprocess.run(["cp", "--sparse=always", f"{path}.{suffix}", path], check=True)
 
 
+def replace_with_copy(*paths):
+    """Makes each path another file with the same contents. Skips the test if the file system cannot show that."""
+    kind = subprocess.run(["stat", "-f", "-c", "%T", paths[0]], check=True, capture_output=True, text=True).stdout
+    if kind.strip() not in ("ext2/ext3", "xfs", "btrfs", "zfs"):
+        raise unittest.SkipTest("the file system has no stable birth times")
+    save(*paths, suffix="copy")
+    for path in paths:
+        pathlib.Path(f"{path}.copy").replace(path)
+
+
+def wait_for_refusal(grid, node, text):
+    wait_until(lambda: text in grid.mcomp("--timeout", "1s", "read", node * K, 8, check=False).stderr.decode())
+
+
+def accept(grid):
+    grid.mcomp("--timeout", "1s", "recover", "--yes", "journal", check=False)
+
+
 def recorded_position(state_file):
     found = re.search(r"^journal_position (\w+)", state_file.read_text(), re.MULTILINE)
     return int(found[1], 16) if found else 0
@@ -112,12 +132,14 @@ class OneCopy(unittest.TestCase):
             before = contents(grid.journal(1))
             grid.start(0)  # alone, it has no proof
             self.assertEqual(values(grid, 1), [0])
-            for _ in range(2):  # a restart accepts nothing
-                grid.start(1)
-                self.assertIn(REFUSAL, grid.mcomp("--timeout", "1s", "read", K, 8, check=False).stderr.decode())
-                grid.kill(1)
             grid.start(1)
-            self.assertEqual(causes(grid), ["journals_differ"])
+            for node in 1, 0:
+                wait_for_refusal(grid, node, REFUSAL)
+            for node in 1, 0:  # a restart accepts nothing
+                grid.kill(node)
+                grid.start(node)
+                self.assertIn(REFUSAL, grid.mcomp("--timeout", "1s", "read", node * K, 8, check=False).stderr.decode())
+            self.assertEqual(set(causes(grid)), {"journals_differ"})
             for arguments in [], ["--yes", "empty"]:
                 refused = grid.mcomp("--timeout", "1s", "recover", *arguments, check=False)
                 self.assertIn("mcomp recover --yes journal", refused.stderr.decode())
@@ -127,6 +149,57 @@ class OneCopy(unittest.TestCase):
             grid.cut_power(0, 1)
             grid.start()
             self.assertEqual(values(grid, 2), [0, 1])
+
+    def test_node_that_has_served_an_old_journal_refuses_until_accepted_or_replaced(self):
+        with self.make_grid() as grid:
+            self.tear(grid)
+            save(grid.journal(1), suffix="right")
+            for is_accepted in True, False:
+                grid.start(0)
+                grid.mcomp("add", 0, 10)
+                grid.start(1)
+                wait_for_refusal(grid, 0, REFUSAL)
+                if is_accepted:
+                    accept(grid)
+                    self.assertEqual(values(grid, 2), [10, 1])
+                    grid.cut_power(0, 1)
+                    put_back(grid.journal(0))
+                    put_back(grid.journal(1), suffix="right")
+                    forget_positions(grid)
+            self.assertEqual(grid.kill(0, signal.SIGTERM), 0)
+            put_back(grid.journal(0), suffix="right")
+            grid.start(0)
+            self.assertEqual(values(grid, 2), [1, 1])
+
+    def test_copy_is_refused_only_if_the_journal_was_open_and_the_memory_is_lost(self):
+        for root, nodes in ('journal = "always"', 1), ('journal = "1s"\non_loss = "journal"', 2):
+            with self.subTest(root), Journaled(nodes=nodes, root=f"{root}\njournal_reserve = false") as grid:
+                grid.mcomp("add", 0, 1)
+                grid.kill(0)
+                replace_with_copy(grid.journal(0))
+                grid.start(0)
+                self.assertEqual(values(grid, 1), [1])
+
+                self.assertEqual(grid.kill(0, signal.SIGTERM), 0)
+                grid.forget_memory(0)
+                replace_with_copy(grid.journal(0))
+                grid.start(0)
+                self.assertEqual(values(grid, 1), [1])
+
+                grid.cut_power(0)
+                replace_with_copy(grid.journal(0))
+                before = contents(grid.journal(0))
+                for _ in range(2):  # a restart accepts nothing
+                    grid.start(0)
+                    wait_for_refusal(grid, 0, COPY_REFUSAL)
+                    grid.kill(0)
+                self.assertTrue(contents(grid.journal(0)) == before)
+                grid.start(0)
+                accept(grid)
+                self.assertEqual(values(grid, 1), [1])
+                grid.cut_power(0)
+                grid.start(0)
+                self.assertEqual(values(grid, 1), [1])
 
     def test_right_file_can_be_put_back(self):
         with self.make_grid('journal = "1s"\non_loss = "journal"') as grid:
@@ -173,6 +246,48 @@ class TwoCopies(unittest.TestCase):
             grid.wait_for_two_copies()
             start_from()
             self.assertEqual(values(grid, 3), [0, 1, 1])
+
+    def test_copies_of_open_journals_are_refused_by_both_processes(self):
+        machines = 0, 1, 2
+        with DurableGrid(root='journal = "always"\njournal_reserve = false') as grid:
+            grid.mcomp("add", 0, 1)
+            grid.cut_power(*machines)
+            replace_with_copy(*(grid.journal(0, side) for side in (HOME, SECOND)))
+            grid.start_processes(*grid.all_processes())
+            wait_for_refusal(grid, 0, COPY_REFUSAL)
+            wait_until(lambda: any("keeps a copy" in grid.processes[0, side].log() for side in (HOME, SECOND)))
+            grid.cut_power(*machines)  # the backup has opened its journal, which must not clear the doubt
+            grid.start_processes(*grid.all_processes())
+            wait_until(lambda: all(COPY_REFUSAL in grid.processes[0, side].log() for side in (HOME, SECOND)))
+            accept(grid)
+            self.assertEqual(values(grid, 1), [1])
+            grid.wait_for_two_copies()
+            grid.cut_power(*machines)
+            grid.start_processes(*grid.all_processes())
+            self.assertEqual(values(grid, 1), [1])
+            self.assertFalse(any(COPY_REFUSAL in grid.processes[0, side].log() for side in (HOME, SECOND)))
+
+    def test_node_that_serves_two_old_journals_stops_when_a_witness_starts(self):
+        with DurableGrid(root='journal = "always"\njournal_reserve = false', snapd=True) as grid:
+            pair = [grid.journal(0, side) for side in (HOME, SECOND)]
+            witnesses = [grid.journal(1, side) for side in (HOME, SECOND)]
+            grid.cut_power(0, 1, 2)  # before any mark, so that only the journals of node 1 will have a point
+            others = [grid.journal(2, side) for side in (HOME, SECOND)]
+            save(*pair, *others)
+            grid.start_machines(0, 1, 2)
+            grid.wait_for_two_copies()
+            grid.mcomp("add", 0, 1)
+            change_until_seen(grid, 3, *witnesses)
+            grid.cut_power(0, 1, 2)
+            put_back(*pair, *others)
+            forget_positions(grid)
+            grid.start_processes(*(process for process in grid.all_processes() if process[0] != 1))
+            self.assertEqual(values(grid, 1), [0])
+            grid.start_processes((1, HOME), (1, SECOND))
+            wait_for_refusal(grid, 0, REFUSAL)
+            wait_until(lambda: all(REFUSAL in grid.processes[0, side].log() for side in (HOME, SECOND)))
+            accept(grid)
+            self.assertEqual(values(grid, 1), [0])
 
     def test_journal_that_is_older_than_its_state_file_is_compared_too(self):
         with DurableGrid(root='journal = "always"\njournal_reserve = false', snapd=True) as grid:

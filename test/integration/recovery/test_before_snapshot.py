@@ -7,10 +7,12 @@ from __future__ import annotations
 import json
 import os
 import unittest
+from pathlib import Path
 
 from lib import case
 from lib.grid import Grid
 from lib.memory_loss import lose_memory, start_on_new_machine
+from lib.replicated import ReplicatedGrid
 from lib.snapshots import directory, take
 from lib.waiting import wait_until
 
@@ -91,6 +93,29 @@ class BeforeNextSnapshot(unittest.TestCase):
             grid.start()
             self.assertEqual(read_image(grid), expected)
 
+    def assert_snapshots_are_abandoned(self, grid: Grid) -> None:
+        read = ("--timeout", "1s", "read", 0, 8)
+        wait_until(lambda: b"a restore or reset has abandoned" in grid.mcomp(*read, check=False).stderr)
+
+    def test_snapshot_from_before_a_reset_is_restored_only_by_name(self) -> None:
+        with Grid(nodes=1, segment_size=K, snapd=True) as grid:
+            old = fill(grid, b"old")
+            file = snapshot(grid)
+            for size in K, 2 * K:  # also after a resize, and after the file was chosen once
+                grid.kill_snapd(0)
+                grid.kill(0)
+                self.assertEqual(grid.run("--reset").returncode, 0)
+                grid.write_config(segment_size=size)
+                grid.start()
+                lose_memory(grid, 0)
+                grid.start()
+                self.assert_snapshots_are_abandoned(grid)
+                grid.mcomp("snapshot", "restore", "--yes", file)
+                lose_memory(grid, 0)
+                grid.start()
+                self.assertEqual(read_image(grid)[:K], old)
+                grid.start_snapd()
+
     def test_snapshot_after_a_reset_replaces_the_old_ones(self) -> None:
         with Grid(nodes=1, segment_size=K, snapd=True) as grid:
             fill(grid, b"old")
@@ -98,14 +123,43 @@ class BeforeNextSnapshot(unittest.TestCase):
                 snapshot(grid)
             grid.kill_snapd(0)
             grid.kill(0)
-            self.assertIn("would bring the old data back", str(grid.run("--reset").stderr))
+            self.assertEqual(grid.run("--reset").returncode, 0)
             grid.start()
             grid.start_snapd()
             expected = fill(grid, b"new")
             snapshot(grid)
+            wait_until(lambda: "awaits_snapshot" not in Path(grid.path(f"state/{grid.name}.0.memory")).read_text())
             lose_memory(grid, 0)
             grid.start()
             self.assertEqual(read_image(grid), expected)
+
+    def test_reset_abandons_snapshots_that_the_node_has_not_seen(self) -> None:
+        with Grid(nodes=2, segment_size=K, snapd=True) as grid:
+            fill(grid, b"old")
+            snapshot(grid)
+            lose_memory(grid, 1)
+            self.assertEqual(grid.run("--reset", node=1).returncode, 0)
+            os.rename(directory(grid), grid.path("elsewhere"))
+            grid.start(1)
+            lose_memory(grid, 0, 1)
+            os.rename(grid.path("elsewhere"), directory(grid))
+            grid.start()
+            self.assert_snapshots_are_abandoned(grid)
+
+    def test_with_two_copies_only_a_reset_of_both_processes_abandons_snapshots(self) -> None:
+        with ReplicatedGrid(segment_size=K, snapd=True) as grid:
+            expected = fill(grid, b"old")
+            grid.mcomp("snapshot", "now")
+            grid.cut_power(0, 1, 2)
+            self.assertEqual(grid.run("--second", "--reset", node=1).returncode, 0)
+            grid.start_processes(*grid.all_processes())
+            self.assertEqual(read_image(grid), expected)
+            grid.wait_for_two_copies()
+            grid.cut_power(0, 1, 2)
+            for side in [], ["--second"]:
+                self.assertEqual(grid.run(*side, "--reset", node=1).returncode, 0)
+            grid.start_processes(*grid.all_processes())
+            self.assert_snapshots_are_abandoned(grid)
 
     def test_doctor_asks_for_a_snapshot_after_a_resize(self) -> None:
         with Grid(nodes=2, segment_size=2 * K, snapd=True) as grid:

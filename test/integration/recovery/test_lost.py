@@ -25,6 +25,7 @@ from lib import case
 from lib.clock import DAY_NS, ClockGrid
 from lib.grid import Grid, Port, program
 from lib.memory_loss import lose_memory, start_on_new_machine
+from lib.replicated import HOME, ReplicatedGrid
 from lib.snapshots import Exchange, begin_collection, directory, files, take
 from lib.stalls import assert_answered, with_timeout_option
 from lib.waiting import idle, wait_until
@@ -34,6 +35,7 @@ K = 1 << 20
 NODES = 3
 SERVES, LOST = 0, 4
 ACCOUNTS, LINE = 64, 64
+NO_SNAPSHOT = "all nodes lost their memory, and there is no snapshot: run 'mcomp recover'"
 
 
 def read_image(grid: Grid) -> bytes:
@@ -161,17 +163,43 @@ class AllNodesLost(MemoryLossTestCase):
             grid.start(2)
             self.assertEqual(read_image(grid), expected)
 
-    def test_without_a_snapshot_the_grid_starts_empty_and_logs_it(self) -> None:
+    def test_without_a_snapshot_only_a_grid_that_never_had_data_starts_empty(self) -> None:
         with Grid(nodes=2, segment_size=K) as grid:
-            self.fill(grid, b"gone")
-            lose_memory(grid, 0, 1)
-            grid.start()
-            self.assertEqual(read_image(grid), bytes(2 * K))
-            self.assertIn("have no snapshot, and get zeros", grid.servers[0].log())
-            grid.mcomp("write", 0, "--text", "again")
-            grid.kill(0)
-            grid.start(0)
-            self.assertEqual(read_image(grid)[:5], b"again")
+            for _ in range(2):
+                lose_memory(grid, 0, 1)
+                grid.start()
+                self.assertEqual(read_image(grid), bytes(2 * K))
+            for node in 1, 0:
+                with Connection(grid.port(node)) as connection:
+                    self.assertEqual(connection.call("write", address=node * K, data=b"gone")["status"], "OK")
+                    lose_memory(grid, 0, 1)
+                grid.start()
+                wait_until(lambda: all(NO_SNAPSHOT in refusal(grid, lost) for lost in (0, 1)))
+                grid.mcomp("recover", "--yes", "empty")
+                self.assertEqual(read_image(grid), bytes(2 * K))
+
+    def test_without_a_snapshot_on_loss_decides(self) -> None:
+        for choice in "snapshot", "empty":
+            with self.subTest(choice), Grid(nodes=2, segment_size=K, start=False) as grid:
+                with open(grid.config, "a", encoding="utf-8") as config:
+                    config.write(f'on_loss = "{choice}"\n')
+                grid.start()
+                self.fill(grid, b"gone")
+                lose_memory(grid, 0, 1)
+                grid.start()
+                self.assertEqual(read_image(grid), bytes(2 * K))
+
+    def test_two_copies_without_a_snapshot_start_empty_only_if_they_never_had_data(self) -> None:
+        with ReplicatedGrid(segment_size=K) as grid:
+            grid.cut_power(0, 1, 2)
+            grid.start_processes(*grid.all_processes())
+            self.assertEqual(read_image(grid), bytes(NODES * K))
+            grid.wait_for_two_copies()
+            grid.kill_process(1, HOME)  # so that only the second process sees the write
+            grid.mcomp("write", K, stdin=b"gone")
+            grid.cut_power(0, 1, 2)
+            grid.start_processes(*grid.all_processes())
+            wait_until(lambda: NO_SNAPSHOT.encode() in grid.mcomp("--timeout", "1s", "read", K, 4, check=False).stderr)
 
     def test_damaged_newest_file_is_skipped(self) -> None:
         with Grid(nodes=2, segment_size=K, snapd=True) as grid:
@@ -261,7 +289,7 @@ class AllNodesLost(MemoryLossTestCase):
             os.unlink(newest)
             os.unlink(file)
             grid.start()
-            wait_until(lambda: "a restore has abandoned the earlier snapshots" in refusal(grid, 1))
+            wait_until(lambda: "has abandoned the earlier snapshots" in refusal(grid, 1))
 
     def test_new_snapshots_are_used_after_all_older_files_are_deleted(self) -> None:
         with Grid(nodes=1, segment_size=K, snapd=True) as grid:
@@ -272,8 +300,7 @@ class AllNodesLost(MemoryLossTestCase):
             lose_memory(grid, 0)
             shutil.rmtree(directory(grid))
             grid.start()
-            # fails if the node had not seen any snapshot, and started empty by itself
-            grid.mcomp("recover", "--yes", "empty", check=False)
+            grid.mcomp("recover", "--yes", "empty")
             self.assertEqual(read_image(grid), bytes(K))
             grid.start_snapd()
             expected = self.fill(grid, b"later")

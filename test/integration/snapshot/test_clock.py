@@ -170,7 +170,8 @@ class Clock(unittest.TestCase):
             wait_until(is_notified, what="the notice")
 
     def take_lock(self, grid):
-        """Returns the lock's number."""
+        """Returns the lock's number. A node that has lost its memory first starts empty."""
+        grid.mcomp("recover", "--yes", "empty")
         wait_until(lambda: grid.mcomp("read", 0, 1, check=False).returncode == 0)
         with Connection(grid.port()) as node:
             taken = node.call("take", address=8, owner=os.urandom(16), ticket=1, wait_ms=PATIENCE_S * 1000)["take"]

@@ -11,6 +11,7 @@
 
 #define SERVED {.answered = true}
 #define LOST(...) {.answered = true, .lost = true, .data_state = DECIDE_PARTIAL, __VA_ARGS__}
+#define UNWRITTEN LOST(.unchanged_since = DECIDE_UNCHANGED_ALWAYS)
 #define DONE(id) {.answered = true, .lost = true, .data_state = DECIDE_COMPLETE, .restore_id = (id)}
 
 #define CHECK(self, expected_step, expected_node, ...)                                \
@@ -59,8 +60,13 @@ static void snapshot_choice_waits_for_all_processes(void **state)
 static void zeros_only_if_there_never_was_a_snapshot(void **state)
 {
     (void)state;
-    CHECK(0, DECIDE_START_EMPTY, 0, LOST(), LOST());
-    CHECK(1, DECIDE_WATCH, 0, LOST(), LOST());
+    CHECK(0, DECIDE_START_EMPTY, 0, UNWRITTEN, UNWRITTEN);
+    CHECK(1, DECIDE_WATCH, 0, UNWRITTEN, UNWRITTEN);
+    CHECK(0, DECIDE_NO_SNAPSHOT, 1, UNWRITTEN, LOST());
+    CHECK(1, DECIDE_NO_SNAPSHOT, 0, LOST(), LOST());
+    assert_int_equal(decide_accept_loss((struct decision){.step = DECIDE_NO_SNAPSHOT}, 0).step, DECIDE_START_EMPTY);
+    assert_int_equal(decide_accept_loss((struct decision){.step = DECIDE_NO_SNAPSHOT}, 1).step, DECIDE_WATCH);
+    assert_int_equal(decide_accept_loss((struct decision){.step = DECIDE_STUCK}, 0).step, DECIDE_STUCK);
     CHECK(0, DECIDE_STUCK, 1, LOST(), LOST(.has_snapshot_problem = true));
 }
 
@@ -213,7 +219,7 @@ static void operator_decides_if_journals_diverge(void **state)
     (void)state;
     CHECK(0, DECIDE_DIVERGED, 0, OLD_JOURNAL({50, 50, 0}), MARKS({40, 40, 0}));
     /* the journals are too new to have a common mark */
-    CHECK(0, DECIDE_START_EMPTY, 0, MARKS({50, 50, 0}), MARKS({40, 40, 0}));
+    CHECK(0, DECIDE_NO_SNAPSHOT, 0, MARKS({50, 50, 0}), MARKS({40, 40, 0}));
     /* one journal is lost, and the others may be newer than the snapshot */
     CHECK(0, DECIDE_DIVERGED, 1, LOST(.snapshot_round = 3), MARKS({40, 40, 0}));
     /* node 0 kept running while node 1 was down */
@@ -227,7 +233,7 @@ static void fully_loaded_restore_is_finished(void **state)
     (void)state;
     CHECK(1, DECIDE_FINISH, 1, {.answered = true, .restore_id = 7}, DONE(7), DONE(7));
     CHECK(2, DECIDE_WATCH, 1, {.answered = true, .restore_id = 7}, DONE(7), DONE(7));
-    CHECK(0, DECIDE_START_EMPTY, 0, DONE(7), LOST(.restore_id = 7));
+    CHECK(0, DECIDE_NO_SNAPSHOT, 0, DONE(7), LOST(.restore_id = 7));
 }
 
 static void restore_in_progress_is_not_disturbed(void **state)

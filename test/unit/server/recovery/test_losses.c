@@ -189,7 +189,7 @@ static void poll_next_node(struct grid *grid, uint32_t self)
     driver->seen[driver->at].has_snapshot_problem = problem;
     if (++driver->at < grid->count)
         return;
-    struct decision decision = decide(driver->seen, grid->count, self);
+    struct decision decision = decide_accept_loss(decide(driver->seen, grid->count, self), self);
     uint64_t id = driver->seen[self].restore_id;
     struct recovery_thread before = *driver;
     *driver = (struct recovery_thread){0};
