@@ -244,9 +244,9 @@ class CouncilFaults(unittest.TestCase):
             idle(5)  # the voters learn of the write within a second
             self.assertFalse(grid.status(3, HOME).get("old_disk_marker"))
             grid.cut_power(3)
-            for disk, image in disks.items():
-                shutil.rmtree(disk)
-                shutil.copytree(image, disk)
+            shutil.rmtree(grid.disk(3, ""))
+            for disk, image in disks.items():  # overwrites the journals in place, since an image keeps their identity
+                shutil.copytree(image, disk, dirs_exist_ok=True)
             grid.start_machines(3)
             marker = wait_until(lambda: grid.status(3, HOME).get("old_disk_marker"), what="the warning")
             grid.start_processes((3, SECOND))
