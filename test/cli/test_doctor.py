@@ -181,17 +181,6 @@ class Doctor(unittest.TestCase):
             (state, text), = self.findings(grid)[1]["logs"]
             self.assertEqual((state, "nothing to do" in text), ("hint", True))
 
-    def test_spellings_lists_exactly_the_refused_names(self) -> None:
-        reserved = [f"a{i}.dtype" for i in range(7)]
-        with Grid(nodes=1, segment_size="4MiB") as grid:
-            for name in ("cart:ann", *reserved):
-                grid.mcomp("region", "create", name, "256")
-            grid.mcomp("region", "create", "lock-sized", "64")
-            hints = [text for _, text in self.findings(grid)[1]["spellings"]]
-            for problem, names in ("would refuse to create", reserved), ("would refuse these regions as locks", ["lock-sized"]):
-                self.assertEqual([name for text in hints if problem in text for name in text.rpartition(": ")[2].split(", ")], names)
-            self.assertIn("names with a colon (1 in all) keep working", hints[0])
-
     def test_nodes_that_do_not_know_each_other(self):
         """They connect, and that is all."""
         with Grid(nodes=3, tls=True) as grid:

@@ -129,7 +129,9 @@ class Structures(unittest.TestCase):
         )
         self.assertIn("15 entries, 98 % full", run("region", "show", "log/orders", config=self.grid.config).stdout)
         self.assertEqual(self.findings(), {"logs": [("ok", "1, undamaged")]})
-        self.grid.mcomp("write", "log/orders+" + str(5 * 65536), "--hex", "ff" * 24)  # damages the newest block
+        self.grid.mcomp(
+            "write", "--force", "log/orders+" + str(5 * 65536), "--hex", "ff" * 24
+        )  # damages the newest block
         ((state, text),) = self.findings()["logs"]
         self.assertEqual((state, "log/orders is damaged at 0x50000" in text), ("bad", True))
 
@@ -186,8 +188,8 @@ class Structures(unittest.TestCase):
     def test_damage(self) -> None:
         self.open("dict/one", 0, dict={})
         self.open("jobs/mails", MIB, jobs={})
-        self.grid.mcomp("write", "dict/one+65536", "--hex", "ff" * 64)
-        self.grid.mcomp("write", "jobs/mails+36", "--hex", "ff" * 8)
+        self.grid.mcomp("write", "--force", "dict/one+65536", "--hex", "ff" * 64)
+        self.grid.mcomp("write", "--force", "jobs/mails+36", "--hex", "ff" * 8)
         found = self.findings()
         self.assertEqual(
             [
@@ -202,7 +204,7 @@ class Structures(unittest.TestCase):
         )
         self.assertIn("damaged at 0x10000", run("region", "list", config=self.grid.config).stdout)
         self.assertEqual(run("doctor", config=self.grid.config).returncode, 1)
-        self.grid.mcomp("write", "jobs/mails", "--text", "other")
+        self.grid.mcomp("write", "--force", "jobs/mails", "--text", "other")
         ((state, text),) = self.findings()["queues"]
         self.assertEqual((state, "jobs/mails holds something other" in text), ("hint", True))
 
@@ -210,7 +212,7 @@ class Structures(unittest.TestCase):
         self.grid.mcomp("dict", "put", "sessions", "ana", "1")
         take(self.grid)
         for offset in (0, 36, 65536):  # the magic number, a field of the header, a block
-            self.grid.mcomp("write", f"dict/sessions+{offset}", "--hex", "ff" * 64)
+            self.grid.mcomp("write", "--force", f"dict/sessions+{offset}", "--hex", "ff" * 64)
             done = run("snapshot", "restore", "--yes", "newest", "dict/sessions", config=self.grid.config)
             self.assertEqual(done.returncode, 1, offset)
             self.assertIn("run 'mcomp region drop dict/sessions'", done.stderr)

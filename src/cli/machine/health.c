@@ -320,8 +320,8 @@ static void check_files(struct grid_view *view, uint32_t index)
                   (int)strcspn(refusal, "."), refusal);
     if (process->memory_deleted)
         add_cause(view, CAUSE_MEMORY_DELETED, machine,
-                  "stop its servers cleanly, which keeps the data, and start them again; if a logout did this, set "
-                  "RemoveIPC=no in /etc/systemd/logind.conf",
+                  "its servers create them again: if this lasts, free space in /dev/shm before you stop them. If a "
+                  "logout did this, set RemoveIPC=no in /etc/systemd/logind.conf",
                   "the grid's files in /dev/shm were deleted on machine %s", view->machines.host[machine]);
 }
 

@@ -199,6 +199,9 @@ class Splitting(SplitTestCase):
     def add_nodes_under_load(self, grid):
         """Returns the node of each region after the rebalancing."""
         add_tenants(grid, 9)
+        for number in range(9):  # the smallest structures are not worth moving
+            for kind in "dict", "jobs":
+                grid.mcomp("region", "grow", f"{kind}/tenant{number}", MIB + (64 << 10))
         grid.mcomp("dict", "create", "cache", "3MiB", "--cache", "--nodes", "all")
         grid.mcomp("dict", "put", "cache", "key", "value")
         with growing(grid, "large", keys=4000, check=1) as grower:
@@ -278,7 +281,8 @@ class Splitting(SplitTestCase):
         wait_until_compacted(grid, "holed")
         self.assertEqual(snapshots.take(grid)["status"], "OK")
         last = parts_of(grid, "holed")[-1]
-        grid.mcomp("write", slot_address(grid, last.slot) + 248, "--hex", struct.pack("<I", last.hashes[0] + 1).hex())
+        first = struct.pack("<I", last.hashes[0] + 1)
+        grid.mcomp("write", "--force", slot_address(grid, last.slot) + 248, "--hex", first.hex())
         doctor = grid.mcomp("doctor", check=False)
         self.assertEqual(doctor.returncode, 1)
         self.assertRegex(
@@ -313,7 +317,7 @@ class Splitting(SplitTestCase):
             grid.mcomp("region", "create", f"dict/old{node}", "2MiB", "--node", node)
             grow(grid, f"old{node}", keys=100)
             # Without a stored length, as from version 0.4, a structure gets no new name.
-            grid.mcomp("write", f"dict/old{node}+4032", "--hex", "00" * 16)
+            grid.mcomp("write", "--force", f"dict/old{node}+4032", "--hex", "00" * 16)
         lose_memory(grid, 2)
         with open(grid.path(f"state/{grid.name}.2.names"), "wb") as saved_names:
             saved_names.write(b"damaged" * 1000)

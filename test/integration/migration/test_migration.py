@@ -11,8 +11,9 @@ import unittest
 from lib import case, txn, wire
 from lib.grid import Grid
 from lib.names import RELOADED
+from lib.python_client import mcomp
 from lib.snapshots import crc32c, directory, files, take
-from lib.waiting import idle, wait_until
+from lib.waiting import PATIENCE_S, idle, wait_until
 
 KIB, MIB = 1 << 10, 1 << 20
 SIZE = 16 * MIB
@@ -21,6 +22,7 @@ SEAL_AT, ENTRY_COPY_AT = 56, 1024
 ENTRY_BYTES, STATE_AT, DROPPED = 256, 8, 2  # in the region directory
 LOOK_AGAIN = ("NOT_FOUND", "ABORTED")
 VALUE = {"data": bytes(range(250)) * 12}
+UNSPLIT = "dict/" + "d" * 56  # its name is too long for further parts, so it can only migrate
 LONG_VALUE = {"data": bytes(range(250)) * 80}
 
 
@@ -66,7 +68,7 @@ class MigrationTestCase(unittest.TestCase):
         self.grid.mcomp("region", "create", name, str(length), "--node", "0", "--align", "64KiB")
         part = self.open(name, **{name.split("/")[0]: {}})
         if blocked:
-            self.grid.mcomp("region", "create", f"behind-{name}", "64", "--at", str(part["address"] + length))
+            self.grid.mcomp("region", "create", f"behind-{name[:20]}", "64", "--at", str(part["address"] + length))
         return part
 
     def fill_node(self, node, start):
@@ -280,17 +282,17 @@ class Interruptions(MigrationTestCase):
 
     def test_a_restore_takes_a_migration_back(self):
         self.start(snapd=True)
-        old = self.put_keys("dict/d", self.create("dict/d"), range(50))
+        old = self.put_keys(UNSPLIT, self.create(UNSPLIT), range(50))
         take(self.grid)
         file = os.path.join(directory(self.grid), files(directory(self.grid))[0][0])
-        new = self.put_keys("dict/d", old, range(50, 500))
+        new = self.put_keys(UNSPLIT, old, range(50, 500))
         self.assertNotEqual(new["address"], old["address"])
         self.wait_for_clean_up()
         self.grid.mcomp("snapshot", "restore", "--yes", file)
         self.assertEqual(self.step(new, "dict_remove", key=b"0")["status"], "NOT_FOUND")
-        self.assert_keys("dict/d", range(50))
-        self.put_keys("dict/d", old, range(50, 500))
-        self.assert_keys("dict/d", range(500))
+        self.assert_keys(UNSPLIT, range(50))
+        self.put_keys(UNSPLIT, old, range(50, 500))
+        self.assert_keys(UNSPLIT, range(500))
 
     def test_a_refusal_does_not_outlast_a_restore(self):
         """The node remembers a refusal for a second, which is enough for a restore."""
@@ -449,19 +451,19 @@ class Following(MigrationTestCase):
 class Policy(MigrationTestCase):
     def test_a_full_grid_says_so_and_loses_nothing(self):
         self.start(nodes=2, size=8 * MIB)
-        count = self.fill("dict/d", self.create("dict/d"))
-        self.assertGreater(count * len(VALUE["data"]), 5 * MIB)
-        self.assert_keys("dict/d", range(count))
-        puts = (self.grid.mcomp("dict", "put", "d", f"long-{i}", "x" * 120000, check=False) for i in range(100))
-        refused = next(put for put in puts if put.returncode != 0)
-        self.assertIn(b"add a node", refused.stderr)
-        self.assertIn("add a node", self.status(self.open("dict/d")["address"] // self.size)["migration"]["problem"])
-        part = self.open("dict/d")
-        self.assertEqual(
-            {txn.said(self.step(part, "dict_remove", key=b"%d" % number)) for number in range(count // 2)},
-            {"COMMITTED"},
-        )
-        self.put_keys("dict/d", part, range(count // 4))
+        self.create("dict/d")
+        with mcomp.Grid(self.grid.config, timeout=PATIENCE_S) as client:
+            values, count = client.dict("d"), 0
+            with self.assertRaisesRegex(mcomp.ResourceExhausted, "add a node"):
+                while True:
+                    values[str(count)] = VALUE["data"]
+                    count += 1
+            self.assertGreater(count * len(VALUE["data"]), 5 * MIB)
+            self.assertEqual(sorted(map(int, values)), list(range(count)))
+            for number in range(count // 2):
+                del values[str(number)]
+            for number in range(count // 4):
+                values[str(number)] = VALUE["data"]
 
     def test_nothing_migrates_if_it_is_off(self):
         self.start(migration="off")
@@ -581,7 +583,7 @@ class Policy(MigrationTestCase):
 
     def test_memory_that_is_still_being_zeroed_counts_as_space(self):
         self.start(nodes=2)
-        part = self.create("dict/d")
+        part = self.create(UNSPLIT)
         self.fill_node(0, MIB + 64)
         self.fill_node(1, 0)
         self.call(1, "write", address=self.size, data=b"old data")
@@ -591,8 +593,8 @@ class Policy(MigrationTestCase):
         self.assertEqual(
             self.call(1, "write", address=entry + STATE_AT, data=struct.pack("<I", DROPPED))["status"], "OK"
         )
-        self.assertEqual(self.put_keys("dict/d", part, range(500))["address"] // self.size, 1)
-        self.assert_keys("dict/d", range(500))
+        self.assertEqual(self.put_keys(UNSPLIT, part, range(500))["address"] // self.size, 1)
+        self.assert_keys(UNSPLIT, range(500))
 
 
 if __name__ == "__main__":

@@ -325,8 +325,8 @@ class Structures(Scraped):
         self.grid.kill(0)
         self.grid.restart(0)
         self.expect(**counts)  # though no program has used them since
-        self.grid.mcomp("write", "dict/plain+65536", "--hex", "ff" * 64)
-        self.grid.mcomp("write", "dict/pages", "--hex", "00" * 64)
+        self.grid.mcomp("write", "--force", "dict/plain+65536", "--hex", "ff" * 64)
+        self.grid.mcomp("write", "--force", "dict/pages", "--hex", "00" * 64)
         self.expect(structure_damaged__0__dictionary=1, structure_entries__1__cache=None)
 
 

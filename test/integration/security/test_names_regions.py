@@ -295,7 +295,7 @@ class Placement(SharedGrid):
             self.assertLessEqual(
                 self.create("app", name, 0, structure=True, may_start_small=name != "log/mine").end, 4 * MIB
             )
-        self.expect(self.try_create("app", "large", 2 * MIB), FULL, "`write`")
+        self.expect(self.try_create("app", "large", 3 * MIB), FULL, "`write`")
         region = self.create("both", "plain")
         self.assertEqual(region.address, SEGMENT)
         self.expect(self.grow("both", region, MIB))
@@ -384,8 +384,8 @@ class Quotas(SharedGrid):
     def test_a_default_length_is_a_sixteenth_of_the_quota(self):
         for user, name in (("shop", "dict/shop:a"), ("shop", "log/shop:a"), ("root", "jobs/shop:a")):
             region = self.create(user, name, 0, structure=True, may_start_small=name != "log/shop:a")
-            self.assertEqual((region.length, region.alignment), (512 * KIB, 64 * KIB))
-            self.assertEqual(region.expected_bytes, region.length if name == "log/shop:a" else 0)
+            length = 512 * KIB if name == "log/shop:a" else 256 * KIB  # the others start small
+            self.assertEqual((region.length, region.alignment, region.expected_bytes), (length, 64 * KIB, 512 * KIB))
         self.assertEqual(self.create("both", "dict/both:a", 0, structure=True).length, 256 * KIB)
         self.assertEqual(
             self.create("bank", "dict/bank:a", 0, structure=True, may_start_small=True).expected_bytes, MIB

@@ -152,7 +152,7 @@ class Operators(Tools):
 
         flags_at = 2 * SEGMENT - PAGE - ENTRY + 12  # of the first entry
         flags = self.grid.mcomp("read", flags_at, 1, "--raw").stdout[0]
-        self.grid.mcomp("write", flags_at, "--hex", f"{flags | 16 | 4:02x}")
+        self.grid.mcomp("write", "--force", flags_at, "--hex", f"{flags | 16 | 4:02x}")
         ((state, text),) = self.findings("root", "directory")
         self.assertTrue(state == "bad" and "'mcomp region trust shop:a'" in text, text)
 

@@ -238,7 +238,7 @@ static int mark_seen(void *arg, const struct mcomp_dict_entry *entry)
     return 0;
 }
 
-/** Lists the grid's regions, which all belong to the dictionary "one". Returns their number. */
+/** Lists the grid's regions, which belong to the dictionary "one" or its migrations. Returns their number. */
 static size_t list_regions(struct mcomp_region_info *list, size_t capacity)
 {
     size_t count_by_calls;
@@ -252,10 +252,10 @@ static void test_sharding(void)
     static uint8_t seen[SPREAD_KEYS];
     struct mcomp_dict *one = open_dict("one", &(struct mcomp_dict_options){.bytes = 3 * MIB, .nodes = MCOMP_ALL_NODES}),
                       *other = open_dict("one", NULL);
-    struct mcomp_region_info regions[4];
+    struct mcomp_region_info regions[32];
     struct mcomp_dict_state state;
     char key[24];
-    for (int i = 0; i < SPREAD_KEYS; i++) { /* each part grows */
+    for (int i = 0; i < SPREAD_KEYS; i++) { /* each part grows or splits */
         snprintf(key, sizeof key, "%d", i);
         EXPECT(MCOMP_OK, put(i % 2 ? one : other, key, mcomp_bytes(MCOMP_VALUE_DATA, bytes, sizeof bytes)));
     }
@@ -267,18 +267,18 @@ static void test_sharding(void)
     for (int i = 0; i < SPREAD_KEYS; i++)
         CHECK(seen[i] == 1);
     EXPECT(MCOMP_OK, mcomp_dict_status(other, &state, T, &error));
-    CHECK(state.entries == SPREAD_KEYS && state.parts == 3);
-    CHECK(list_regions(regions, 4) == 3);
+    CHECK(state.entries == SPREAD_KEYS && state.parts >= 3);
+    size_t count = list_regions(regions, 32);
+    CHECK(count >= 3 && count <= 32);
     uint64_t segment = mcomp_segment_size(grid), nodes = 0;
-    for (int i = 0; i < 3; i++) {
-        CHECK(regions[i].bytes > MIB);
+    for (size_t i = 0; i < count; i++)
         nodes |= UINT64_C(1) << regions[i].address / segment;
-    }
     CHECK(nodes == 7);
 
     EXPECT(MCOMP_FAILED_PRECONDITION, mcomp_region_drop(grid, "dict-2/one", T, &error));
     EXPECT(MCOMP_OK, mcomp_region_drop(grid, "dict/one", T, &error));
-    CHECK(list_regions(regions, 4) == 0);
+    for (size_t i = list_regions(regions, 32); i-- > 0;) /* a cancelled split may not have freed its target yet */
+        CHECK(strncmp(regions[i].name, "dict", 4) != 0);
     /* keys now hash to different parts */
     struct mcomp_dict *later = open_dict("one", &(struct mcomp_dict_options){.nodes = 2});
     for (int i = 0; i < 100; i++) {

@@ -101,6 +101,7 @@ static void test_calls(void)
 static struct mcomp_dict *open_dict_on_node(const char *region, uint32_t node)
 {
     struct mcomp_region *created;
+    mcomp_set_strict_names(grid, 0);
     enum mcomp_status status = mcomp_region_create(
         grid, region, 1 << 20, &(struct mcomp_region_options){.on_node = 1, .node = node}, &created, T, &error);
     CHECK(status == MCOMP_OK || status == MCOMP_ALREADY_EXISTS);
