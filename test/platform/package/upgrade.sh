@@ -64,7 +64,7 @@ start_open_grid() {
     old_mcomp copies --wait 4min >/dev/null
 }
 
-# A process of 0.8 exits on each machine after the key is added. Only the supervisor `mcomp run` can then restart it.
+# On two machines, a process of 0.8 exits after the key is added, and cannot start again.
 upgrade_open_grid() {
     local writer count=0
     step "a grid without TLS is upgraded once each machine has the key, and no call of a 0.8 client fails"
@@ -84,13 +84,12 @@ upgrade_open_grid() {
             *.3) on $host systemctl kill --kill-who=main --signal=KILL mcompd-second@1 ;;
         esac
         upgrade_machine $host
-        until_true sh -c "! grep -s '/usr/bin/mcomp.*deleted' /proc/[0-9]*/maps | grep -F '$root-$host/'"
+        until_true on $host sh -c '! ls -l /proc/[0-9]*/exe | grep "mcomp.*deleted"' # no old program still runs
         on $host mcomp copies --wait 4min >/dev/null
     done
     touch stop
     wait $writer || wrong "a call failed"
     [ "$(old_mcomp dict get counts calls)" = "$(<acknowledged)" ] || wrong "a write was lost or repeated"
-    ! old_mcomp --json status | grep '"server": .* 0\.8' || wrong "an old server still runs"
 }
 
 go_back() {
