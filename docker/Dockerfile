@@ -10,7 +10,11 @@ FROM ${BASE} AS build
 COPY scripts/common.sh scripts/install-deps /mcomp/scripts/
 RUN /mcomp/scripts/install-deps build package
 COPY . /mcomp
-RUN /mcomp/scripts/package /packages
+# mcomp.new only checks upgrades of the package, and would enlarge the image.
+RUN /mcomp/scripts/package /packages \
+    && dpkg-deb --raw-extract /packages/mcomp_*.deb /tmp/mcomp \
+    && rm /tmp/mcomp/DEBIAN/mcomp.new \
+    && dpkg-deb --root-owner-group --build /tmp/mcomp /packages/mcomp_*.deb
 
 FROM ${BASE}
 # The number is fixed: it owns the segment in shared memory and the snapshots, also for the next image.
