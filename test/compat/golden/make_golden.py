@@ -87,7 +87,7 @@ class Recorder:
         client = os.path.join(releases.sources(releases.COMMITS[self.release]), "clients", "python")
         script = Path(__file__).with_name("write_contents.py")
         command = [sys.executable, script, self.grid.config, self.contents, str(self.stage), *features]
-        subprocess.run(command, env={**os.environ, "PYTHONPATH": client}, check=True)
+        subprocess.run(command, env={**os.environ, "PYTHONPATH": f"{client}:{releases.TOP}/test"}, check=True)
         self.stage += 1
 
     def record_snapshot(self, name: str) -> None:

@@ -9,13 +9,15 @@ from __future__ import annotations
 import collections
 import json
 import os
+import re
 import sys
-import time
 from pathlib import Path
 from typing import Any
 
 import mcomp
 from fingerprint import fingerprint
+
+from lib.waiting import PATIENCE_S, wait_until
 
 CENTURY_S = 100 * 365 * 86400  # for whatever must not expire while the files are in use
 KIB = 1024
@@ -51,6 +53,13 @@ class Writer:
     def write_region(self, name: str, data: bytes, **options: object) -> None:
         self.grid.create_region(name, len(data), exist_ok=True, **options).write(0, data)
         self.contents["regions"][name] = fingerprint(data)
+
+    def try_to_create(self, name: str) -> bool:
+        try:
+            self.grid.create_region(name, 64)
+        except mcomp.ResourceExhausted:
+            return False
+        return True
 
     def addresses(self) -> None:
         boundary = self.grid.config.segment_size
@@ -88,8 +97,7 @@ class Writer:
         values.add("counter", 2)
         self.contents["dict"]["values"]["counter"] = fingerprint(2 * self.stage + 2)
         values.put("expired", 1, expire=0.001)
-        while "expired" in values:
-            time.sleep(0.001)
+        wait_until(lambda: "expired" not in values)
         values.put("expiring", self.stage, expire=CENTURY_S)
         self.contents["dict"]["values"]["expiring"] = fingerprint(self.stage)
         self.contents["expiring"]["values"] = ["expiring"]
@@ -146,7 +154,7 @@ class Writer:
     def split_dictionaries(self) -> None:
         if self.stage == 0:
             self.put("split", {str(i): pattern(i, 1000) * 3 for i in range(1000)})
-            assert any(region.name.startswith("dict-") and "split" in region.name for region in self.grid.regions())
+            wait_until(lambda: any(re.fullmatch(r"dict-\d+/split", one.name) for one in self.grid.regions()))
         self.put("split", {str(i): self.stage for i in range(10)})
 
     def long_values(self) -> None:
@@ -156,7 +164,7 @@ class Writer:
     def large_directory(self) -> None:
         if self.stage == 0:
             for i in range(1010):
-                self.grid.create_region(f"many/{i}", 64)
+                wait_until(lambda i=i: self.try_to_create(f"many/{i}"))  # the servers enlarge it in the background
             self.write_region("last of many", pattern("last", 64))
             self.contents["region counts"]["many/"] = 1010
 
@@ -166,7 +174,7 @@ class Writer:
 
 def main() -> None:
     config, path, stage, *features = sys.argv[1:]
-    writer = Writer(mcomp.Grid(config, timeout=240), json.loads(Path(path).read_text()), int(stage))
+    writer = Writer(mcomp.Grid(config, timeout=PATIENCE_S), json.loads(Path(path).read_text()), int(stage))
     for feature in features:
         getattr(writer, feature)()
     Path(path).write_text(json.dumps(writer.contents))

@@ -73,6 +73,15 @@ class ReleasedTests:
         self.check("0.8")
 
 
+def upgrade_source(path: Path, source: str, steps: list[tuple[str, str, str]]) -> str:
+    """Adapts a test file to the changelog's breaks, so that the rest of each test still runs. A step has regular
+    expressions for the start of the file's name and for the text, and the replacement."""
+    for files, old, new in steps:
+        if re.match(files, path.name):
+            source = re.sub(old, new, source)
+    return source
+
+
 def excluded(language: str, release: str) -> list[str]:
     """Returns the names of a release's excluded tests."""
     path = Path(__file__).parent / "excluded" / f"{language}.txt"

@@ -9,7 +9,7 @@ import re
 import shutil
 import unittest
 
-from released_tests import TOP, ReleasedTests, checkout, excluded, run
+from released_tests import TOP, ReleasedTests, checkout, excluded, run, upgrade_source
 
 from lib import case
 
@@ -17,6 +17,14 @@ GO_TEST = ("go", "test", "-v", "-count=1", "-vet=off", "-timeout=1700s")
 
 # Private names with which tests of the public API shorten or extend a timeout.
 RENAMED = {"watchPatience": "watchTimeout", "snapdLook": "snapdPollInterval"}
+
+UPGRADE_STEPS = [
+    ("", r"(?<![.\w])encodeValue\(", "new(Grid).encodeValue("),  # a private name
+    ("", r'"x", 1<<20\+1\)', '"x", valueBytesMax+1)'),  # the first is not too long now
+    # These create the regions of structures themselves.
+    ("(?!names_)", r'\.CreateRegion(?=\([\w()]+, NewRegion\{Name: "dict[-/])', ".createWithAnyName"),
+    ("dict_sharded_|step_items_", r"\bg\.CreateRegion\(", "g.createWithAnyName("),
+]
 
 
 def without_functions(source: str, names: list[str]) -> str:
@@ -39,7 +47,9 @@ class Go(ReleasedTests, unittest.TestCase):
         shutil.rmtree(package)
         shutil.copytree(TOP / "clients" / "go", package, symlinks=True, ignore=shutil.ignore_patterns("*_test.go"))
         for path, source in tests.items():
-            renamed = re.sub("|".join(RENAMED), lambda match: RENAMED[match[0]], source)
+            renamed = re.sub(
+                "|".join(RENAMED), lambda match: RENAMED[match[0]], upgrade_source(path, source, UPGRADE_STEPS)
+            )
             path.write_text(without_functions(renamed, excluded("go", release)), encoding="utf-8")
         selection = [".", "./examples", "./otelmcomp"]
         if files:

@@ -8,7 +8,7 @@ import re
 import shutil
 import unittest
 
-from released_tests import BUILD, TOP, ReleasedTests, checkout, excluded, run
+from released_tests import BUILD, TOP, ReleasedTests, checkout, excluded, run, upgrade_source
 
 from lib import case
 
@@ -37,6 +37,23 @@ RENAMED = {
     r"(server of node 0 is of an earlier release\.\*upgrade) it": r"\1",
 }
 
+CREATE_ANY_REGION = "((name, spec) => grid.names({}).create(name, spec))("
+UPGRADE_STEPS = [
+    ("", r"\.lock\((?=\d|MIB\b|lock\.address|(target|place), \{leaseMs: 30000)", ".lockAt("),
+    ("locks", r"\.watchLock\((target|place)\)", r'[typeof \1 === "string" ? "watchLock" : "watchLockAt"](\1)'),
+    ("locks", r'grid!\.lock\("some\+4"\),', ""),  # a name now
+    ("", r"repeat\(\(1 << 20\) \+ 1\)", "repeat((16 << 20) + 1)"),  # the first is not too long now
+    ("dictionary", r"(3, \{perMs: 1e9)\}", r"\1, strict: false}"),
+    # These create the regions of structures themselves, or erase them.
+    ("(?!names)", r'grid\.createRegion\((?="dict/)', CREATE_ANY_REGION),
+    ("dictionary", r"grid\.createRegion\((?=first|second|name)", CREATE_ANY_REGION),
+    (
+        "lib|dictionary",
+        r"await grid\.write(\(\w+, Buffer\.alloc\(Number\([\w.]+\)\).*\));",
+        r"await servers.open({protectStructures: false}).then((own) => own.write\1.finally(() => own.close()));",
+    ),
+]
+
 
 def with_current_names(source: str) -> str:
     """Replaces the private names of 0.3, which had all its modules in one directory."""
@@ -59,7 +76,7 @@ class JavaScript(ReleasedTests, unittest.TestCase):
         names = excluded("javascript", release)
         sources = [path for path in package.glob("test/*.ts") if path.name not in names]
         for path in sources:
-            source = re.sub(NOW_ACCEPTED, "", path.read_text(encoding="utf-8"))
+            source = re.sub(NOW_ACCEPTED, "", upgrade_source(path, path.read_text(encoding="utf-8"), UPGRADE_STEPS))
             for name in names:
                 source = re.sub(rf'\b(t\.)?test\((?=\s*["`]{re.escape(name)})', "test.skip(", source)
             path.write_text(with_current_names(source) if release == "0.3" else source, encoding="utf-8")

@@ -4,13 +4,12 @@
 
 from __future__ import annotations
 
-import re
 import shutil
 import sys
 import unittest
 from pathlib import Path
 
-from released_tests import TOP, ReleasedTests, checkout, excluded, run
+from released_tests import TOP, ReleasedTests, checkout, excluded, run, upgrade_source
 
 from lib import case
 
@@ -65,22 +64,20 @@ RETRIED = {
     "file = retry_if_late(lambda: self.grid.take_snapshot(timeout=PATIENCE_S))",
 }
 
-# Assertions that demand an error for a value or a name that only the retired settings allowed.
-ACCEPTED_SINCE_0_9 = {'"x" * ((1 << 20) + 1))': '"x" * (4 << 20))', 'lock, "some+4")': 'lock, "some+08")'}
-
 # A kept record warns where its values differ from those of 0.5.
 WARNED = {"for one in caught], [])": 'for one in caught if "shows the new values" not in str(one.message)], [])'}
 
 # The clock that one test of every release replaces.
 MOVED_IN_0_8 = {"mcomp._data.regions.time": "mcomp._data.driver.time"}
 
-# The upgrade steps of 0.9, as regular expressions. With them, the rest of each test still runs.
-UPGRADE_STEPS = {
-    r"\.lock(\(|, )(?=\d|K\b|place\b|address\b)": r".lock_at\1",
+UPGRADE_STEPS = [
+    ("", r"\.lock(\(|, )(?=\d|K\b|place\b|address\b)", r".lock_at\1"),
+    ("", r'lock, "some\+4"\)', 'lock, "some+08")'),  # the first is a name now
+    ("", r'"x" \* \(\(1 << 20\) \+ 1\)\)', '"x" * (4 << 20))'),  # the first is not too long now
     # These create the regions of structures themselves.
-    r"(mcomp\.Grid\(\*\*self\.options)(\)\)\n +# the region directory)": r"\1, strict_names=False\2",
-    r'(PATIENCE_S)(\) as grid,?\s*\)?:\s+grid\.create_region\("dict/own")': r"\1, strict_names=False\2",
-}
+    ("test_workers", r"(self\.grid = .*\*\*self\.options)\)", r"\1, strict_names=False)"),
+    ("test_regions", r'(?=\) as grid,?\s*\)?:\s+grid\.create_region\("dict/own")', ", strict_names=False"),
+]
 
 REPLACEMENTS = {
     "0.3": NOW_ACCEPTED | RENAMED,
@@ -103,10 +100,9 @@ class Python(ReleasedTests, unittest.TestCase):
         shutil.copytree(TOP / "clients" / "python" / "mcomp", client / "mcomp")
         for path in client.glob("tests/test_*.py"):
             source = path.read_text(encoding="utf-8")
-            for old, new in (REPLACEMENTS[release] | MOVED_IN_0_8 | ACCEPTED_SINCE_0_9).items():
+            for old, new in (REPLACEMENTS[release] | MOVED_IN_0_8).items():
                 source = source.replace(old, new)
-            for old, new in UPGRADE_STEPS.items():
-                source = re.sub(old, new, source)
+            source = upgrade_source(path, source, UPGRADE_STEPS)
             source += "".join(
                 f"{name.partition('.')[2]} = None\n" for name in names if name.startswith(f"{path.stem}.")
             )
