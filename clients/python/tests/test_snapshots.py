@@ -48,7 +48,7 @@ class Snapshots(unittest.TestCase):
         cls.real = cls.enterClassContext(real.Grid(nodes=2, snapd=True))
 
     def setUp(self) -> None:
-        self.grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S))
+        self.grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S, protect_structures=False))
 
     def path(self, file: mcomp.SnapshotFile) -> str:
         return os.path.join(self.real.directory, "snapshots", file.name)
