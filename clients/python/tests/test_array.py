@@ -332,7 +332,8 @@ class Arrays(unittest.TestCase):
             with self.subTest(way), real.Grid(nodes=2, segment_size="64KiB") as servers, mcomp.Grid(servers.config, timeout=PATIENCE_S) as grid:
                 grid.array(0, K)[:4] = 1  # which leaves room
                 grid.create_region("jobs", 64)
-                grid.write(0, bytes(2 * K))
+                with mcomp.Grid(servers.config, timeout=PATIENCE_S, protect_structures=False) as unprotected:
+                    unprotected.write(0, bytes(2 * K))
                 if way == "plain":
                     grid.array(0, 2 * K)[5:7] = 3
                 else:

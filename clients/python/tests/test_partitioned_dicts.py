@@ -50,7 +50,7 @@ class PartitionedDictionaries(unittest.TestCase):
         return sorted(info.address // (8 * MIB) for info in self.grid.regions() if info.name.endswith(f"/{name}"))
 
     def test_other_clients_discover_the_partitioning(self) -> None:
-        self.open()
+        self.open(migration="off")  # so that no part is split
         one = self.grid.dict("one", 3 * MIB, nodes="all")
         values = {str(number): "x" * 1000 for number in range(5000)}  # enough to make each part grow
         one.update(values)
@@ -127,7 +127,8 @@ class PartitionedDictionaries(unittest.TestCase):
         for part, command in ((0, False), (0, True), (1, False)):
             self.grid.dict("one", 3 * MIB, nodes=3).update(values)
             info = self.grid.region(f"dict-{part}/one" if part else "dict/one").info
-            self.grid.write(info.address, bytes(info.length))
+            with mcomp.Grid(self.real.config, timeout=PATIENCE_S, protect_structures=False) as unprotected:
+                unprotected.write(info.address, bytes(info.length))
             if command:
                 self.assertEqual(json.loads(self.real.mcomp("--json", "dict", "status", "one").stdout)["parts"], 3)
             with mcomp.Grid(self.real.config, timeout=PATIENCE_S) as grid:
@@ -148,7 +149,7 @@ class PartitionedDictionaries(unittest.TestCase):
 
     def test_invalid_arguments_are_rejected(self) -> None:
         self.open()
-        for nodes in (0, 4, "some", 1.5):
+        for nodes in (0, 4, "some", 1.5, True):
             self.assertRaisesRegex(mcomp.InvalidArgument, "use 1 to 3", self.grid.dict, "one", nodes=nodes)
         self.assertRaisesRegex(mcomp.InvalidArgument, "up to 55 characters", self.grid.dict, "n" * 56, nodes=2)
 
