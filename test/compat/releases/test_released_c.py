@@ -10,13 +10,14 @@ import sys
 import unittest
 from pathlib import Path
 
-from released_tests import BUILD, ReleasedTests, checkout, excluded, run
+from released_tests import BUILD, ReleasedTests, checkout, excluded, run, upgrade_source
 
 from lib import case
 
 PROGRAMS = ("*_user.c", "dict_reader.c", "lock_steps.c", "transfers.c")
 TESTS = ("test_*_library.py", "test_open_regions.py", "test_locks.py", "test_transfers.py")
 WORDING_CHECK = re.compile(r'!?strstr\(error\.text, "[^"\\]*"\)')  # messages may change, unlike statuses
+UPGRADE_STEPS = [("", r"longest\[\(1 << 20\) \+ 1\]", "longest[(16 << 20) + 1]")]  # the first is not too long now
 
 
 def find(tree: Path, patterns: tuple[str, ...]) -> list[Path]:
@@ -32,7 +33,8 @@ def build_programs(tree: Path) -> Path:
         (build / name).symlink_to(BUILD / name)
     flags = ["-D_GNU_SOURCE", "-Iinclude", "-pthread", f"-L{library}", f"-Wl,-rpath,{library}", "-lmcomp"]
     for source in find(tree, PROGRAMS):
-        source.write_text(WORDING_CHECK.sub("1", source.read_text(encoding="utf-8")), encoding="utf-8")
+        text = upgrade_source(source, source.read_text(encoding="utf-8"), UPGRADE_STEPS)
+        source.write_text(WORDING_CHECK.sub("1", text), encoding="utf-8")
         run(tree, ".", "cc", source, "-o", programs / source.stem, *flags)
     return build
 
