@@ -9,7 +9,6 @@
 #include "base/text.h"
 #include "config/internal.h"
 #include "config/patterns.h"
-#include "config/retired.h"
 
 #define VOTERS_MAX 5u                             /* maximum number of Raft voters; must match consensus_voters() */
 #define OVERLAPS_MAX 20u                          /* maximum number of warnings about overlapping names */

@@ -9,7 +9,6 @@
 #include "config/addresses.h"
 #include "config/endpoint.h"
 #include "config/internal.h"
-#include "config/retired.h"
 
 #define LABEL_BYTES 96u
 

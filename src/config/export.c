@@ -9,7 +9,6 @@
 #include "base/units.h"
 #include "config/endpoint.h"
 #include "config/internal.h"
-#include "config/retired.h"
 
 struct quantity_unit {
     uint64_t size;

@@ -109,6 +109,24 @@ const struct schema_key *schema_find_key(enum schema_section section, const char
  *  there. Returns buf. */
 const char *schema_suggest(enum schema_section section, const char *name, bool is_section, char *buf, size_t buf_bytes);
 
+/* ---- retired settings ---- */
+
+/** A setting that has no effect, because its safe value is the only behaviour. A file may still have it, with any value: a server that refused its file
+ *  would not come back from an upgrade. */
+struct retired_setting {
+    const char *name;      /* a top-level key */
+    const char *value;     /* the only retired value of a key that still exists, or NULL */
+    const char *behaviour; /* what happens regardless */
+    const char *safe_line; /* selects that behaviour in the releases that have the choice */
+    uint32_t since;        /* version 0.N that introduced the key */
+};
+
+#define RETIRED_SETTINGS 6u
+extern const struct retired_setting retired_settings[RETIRED_SETTINGS];
+
+/** Returns the bit of config->retired for a top-level setting, or 0 if it is not retired. */
+uint32_t retired_find(const char *name, const char *value);
+
 /* ---- lexer ---- */
 
 enum token_kind { TOKEN_END, TOKEN_WORD, TOKEN_STRING, TOKEN_EQUAL, TOKEN_OPEN, TOKEN_CLOSE };

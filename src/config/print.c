@@ -8,7 +8,6 @@
 #include "config/first_nodes.h"
 #include "config/internal.h"
 #include "config/patterns.h"
-#include "config/retired.h"
 
 /** "60 s", "1500 ms": exact, unlike units_format_duration(). */
 static void print_time(FILE *out, uint64_t nanoseconds)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "config/retired.h"
-
 #include <string.h>
+
+#include "config/internal.h"
 
 const struct retired_setting retired_settings[RETIRED_SETTINGS] = {
     {"defaults", NULL, "every setting defaults to its safe value", "defaults = \"0.8\"", 8},

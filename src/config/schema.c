@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The keys of mcomp.cfg. Files written once stay valid: keys are added or retired (retired.h), never renamed.
+/* The keys of mcomp.cfg. Files written once stay valid: keys are added or retired (retired.c), never renamed.
  * docs/reference/configuration.md has the same list. */
 #include <string.h>
 

@@ -263,7 +263,7 @@ class Dictionaries(SharedGridCase):
             ("Put", "value is required", {}),
             ("Put", "value is required", {"value": api.Value()}),
             ("Put", "not valid JSON", {"value": api.Value(json="{")}),
-            ("Put", "1048577 bytes", {"value": api.Value(data=bytes(MIB + 1))}),
+            ("Put", "4190209 bytes", {"value": api.Value(data=bytes(4 * MIB - 4095))}),
             ("Put", "^ttl_ms", {"value": ONE, "ttl_ms": 2**62}),
             ("Put", "name", {"value": ONE, "dictionary": ""}),
             ("Put", "name", {"value": ONE, "dictionary": "invalid\0x"}),

@@ -314,7 +314,7 @@ class Methods(JobsCase):
             ("PutJob", {"queue": queue}, "value is required"),
             ("PutJob", {**put, "queue": ""}, "queue"),
             ("PutJob", {**put, "value": api.Value(json="{")}, "not valid JSON"),
-            ("PutJob", {**put, "value": api.Value(data=bytes(MIB + 1))}, "a value of 1048577 bytes"),
+            ("PutJob", {**put, "value": api.Value(data=bytes(4 * MIB - 4095))}, "a value of 4190209 bytes"),
             ("PutJob", {**put, "dedup_key": "k" * 257}, "dedup_key has 257 bytes"),
             ("PutJob", {**put, "dedup_key": "k", "binary_dedup_key": b"k"}, "both set"),
             ("PutJob", {**put, "delay_ms": forever}, "delay_ms .* hundred years"),

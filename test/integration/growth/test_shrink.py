@@ -216,7 +216,7 @@ class Rules(ShrinkTestCase):
         self.assertEqual([self.held(name) // MIB for name in names], [6, 3, 3, 3])
         self.assertRegex(self.hints(), "'mcomp region shrink dict/sized'.*'mcomp region shrink'")
         self.grid.mcomp("region", "shrink")
-        self.assertEqual([self.held(name) // MIB for name in names], [6, 1, 3, 3])
+        self.assertEqual([self.held(name) // MIB for name in names], [6, 0, 3, 3])
         self.assertIn(b"down from 6 MiB", self.grid.mcomp("region", "shrink", "dict/sized").stdout)
         self.assertNotIn("shrink", self.hints())
         self.client.create_region("raw", 4 * MIB)

@@ -12,6 +12,7 @@
  *      names N                               Takes and releases N distinct names, and prints the last status.
  *      held                                  1 if the library believes that it holds the lock, otherwise 0.
  *      release                               "released" */
+#include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -31,7 +32,10 @@ static void take_lock(const char *location, const char *flags)
                                          .no_wait = strstr(flags, "now") != NULL};
     options.lease_ms = strstr(flags, "short") ? 1000 : strstr(flags, "5s") ? 5000 : 30000;
     struct mcomp_lock *previous = lock;
-    enum mcomp_status status = mcomp_lock_take_named(grid, location, &options, &lock, MCOMP_NO_TIMEOUT, &error);
+    enum mcomp_status status =
+        isdigit((unsigned char)*location)
+            ? mcomp_lock_take(grid, strtoull(location, NULL, 0), &options, &lock, MCOMP_NO_TIMEOUT, &error)
+            : mcomp_lock_take_named(grid, location, &options, &lock, MCOMP_NO_TIMEOUT, &error);
     if (strstr(flags, "swap"))
         mcomp_lock_release(previous);
     if (status == MCOMP_OK)

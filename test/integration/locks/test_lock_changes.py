@@ -241,7 +241,7 @@ class ReplacedMemory(LockTestCase):
         grid.mcomp("write", "money", stdin=MONEY)
         file = take(grid)["take_snapshot"]["file"]
         grid.mcomp("region", "drop", "money")
-        grid.mcomp("region", "create", "leader", 64)
+        grid.mcomp("region", "create", "leader", 64, "--node", 0)
         line = self.queue_up(grid, "leader", 3)
         self.assertIn(" 0x00000000 ", grid.mcomp("region", "list").stdout.decode())
         return os.path.join(directory(grid), file), line

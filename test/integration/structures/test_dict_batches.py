@@ -154,7 +154,7 @@ class Batches(DictionaryTestCase):
         for bad in (
             {"value": VALUES[0]},
             {"key": b"k"},
-            {"key": b"k", "value": {"data": bytes(MIB + 1)}},
+            {"key": b"k", "value": {"data": bytes(4 * MIB - 4095)}},
             {"key": b"k", "value": {"limited_until": 1}},
         ):
             self.assertEqual(status("dict_put_many", items=[good, bad]), "INVALID_ARGUMENT", bad)

@@ -304,7 +304,7 @@ class InvalidRequests(DictionaryTestCase):
             {"key": b"k" * 1025, "value": {"integer": 1}},
             {"key": b"x"},
             {"key": b"x", "value": {}},
-            {"key": b"x", "value": {"data": bytes(MIB + 1)}},
+            {"key": b"x", "value": {"data": bytes(4 * MIB - 4095)}},
             {"key": b"x", "value": {"limited_until": 1}},
             {"key": b"x", "value": {"integer": 1}, "expire_ms": 1 << 43},
         ):

@@ -393,7 +393,7 @@ class InvalidRequests(JobQueueTestCase):
         self.open()
         for kind, fields in (
             ("job_put", {}),
-            ("job_put", {"value": {"data": bytes(MIB + 1)}}),
+            ("job_put", {"value": {"data": bytes(4 * MIB - 4095)}}),
             ("job_put", {"value": {"integer": 1}, "delay_ms": 1 << 43}),
             ("job_take", {"lease_ms": 999}),
             ("job_take", {"lease_ms": 86400001}),
