@@ -301,8 +301,7 @@ describe("dictionaries", () => {
                 const {
                     info: {address, length},
                 } = await grid.region(lost);
-                const eraser = await servers.open({protectStructures: false});
-                await eraser.write(address, Buffer.alloc(Number(length))).finally(() => eraser.close());
+                await servers.overwrite(address, Buffer.alloc(Number(length)));
                 const second = await servers.open();
                 try {
                     const left = await second.dict("one").count(options);

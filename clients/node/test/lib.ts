@@ -135,10 +135,9 @@ export class TestGrid {
             return over;
         });
         return (use) => async () => {
-            const eraser = await servers.open({protectStructures: false});
-            await eraser.write(0, Buffer.alloc(Number(eraser.size))).finally(() => eraser.close());
             const grid = await servers.open();
             try {
+                await servers.overwrite(0, Buffer.alloc(Number(grid.size)));
                 await use(grid, servers);
             } finally {
                 await grid.close();
@@ -148,6 +147,12 @@ export class TestGrid {
 
     open(options: GridOptions = {}): Promise<Grid> {
         return Grid.open({config: this.config, timeoutMs: PATIENCE, connectTimeoutMs: PATIENCE, ...options});
+    }
+
+    /** Writes bytes, also over structures and the region directory. */
+    async overwrite(address: number | bigint, data: Uint8Array): Promise<void> {
+        const grid = await this.open({protectStructures: false});
+        await grid.write(address, data).finally(() => grid.close());
     }
 
     /** Gives later clients and child processes the certificate of one of the grid's `users`. */

@@ -2,7 +2,6 @@
 // Tests users with rights by name, and the requests with which a client asks the directory's node to create, grow and
 // drop regions.
 import assert from "node:assert/strict";
-import {once} from "node:events";
 import {test} from "node:test";
 import {type Grid, McompError, type StatusName} from "../src/index.js";
 import {KeyvMcomp} from "../src/plugins/keyv.js";
@@ -182,13 +181,6 @@ test("unwritten dictionaries give way", () =>
             }
         },
     ));
-
-test("a region in a user's range causes a warning", () =>
-    TestGrid.withClient({segment_size: 32 * MIB, users: {ana: `write = "0..31MiB"`}}, async (admin) => {
-        const warned = once(process, "warning");
-        await admin.createRegion("payroll", {length: 2 * MIB});
-        assert.match(String((await warned)[0]), /mcomp: .*payroll/);
-    }));
 
 test("an entry keeps the flag SUSPECT", () => {
     const data = encodeEntry({

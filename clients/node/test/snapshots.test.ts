@@ -94,7 +94,7 @@ async function testForeignSnapshot(grid: Grid): Promise<void> {
 /** Regions keep their names, and the directory is placed where the command line places it. */
 async function testRegionNames(grid: Grid, servers: TestGrid): Promise<void> {
     const path = join(SOURCE, "test", "compat", "golden", "snapshot-regions.mcsnap");
-    await grid.write(0, randomBytes(2 * MIB));
+    await servers.overwrite(0, randomBytes(2 * MIB));
     assert.equal((await grid.restoreSnapshot(path)).regionsLost, undefined);
     assert.deepEqual(
         (await grid.regions()).map(({name}) => name),
@@ -107,7 +107,7 @@ async function testRegionNames(grid: Grid, servers: TestGrid): Promise<void> {
     const file = await SnapshotFile.open(path);
     assert.match((await restoreToFakeGrid(file, 1, 64)).regionsLost!, /space for only 0/);
     await file.close();
-    await grid.write(0, Buffer.alloc(2 * MIB));
+    await servers.overwrite(0, Buffer.alloc(2 * MIB));
 }
 
 async function assertSplitRestore(file: SnapshotFile, pages: number): Promise<void> {

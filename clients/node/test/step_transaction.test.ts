@@ -3,10 +3,10 @@
 import assert from "node:assert/strict";
 import {describe, test} from "node:test";
 import type {Job, Queue} from "../src/index.js";
-import {failure, PATIENCE, TestGrid, until} from "./lib.js";
+import {createAnyRegion, failure, PATIENCE, TestGrid, until} from "./lib.js";
 
 const MIB = 1 << 20,
-    WORD = 8 * MIB - (1 << 17),
+    WORD = 8 * MIB - (1 << 19), // below the region directory
     NONE = {waiting: 0, delayed: 0, taken: 0, failed: 0};
 
 async function take<Value>(queue: Queue<Value>): Promise<Job<Value>> {
@@ -105,7 +105,7 @@ describe("transactions with steps on several nodes", () => {
         "apply all changes or none",
         shared(async (grid) => {
             for (const [node, name] of ["dict/stock", "dict/orders", "jobs/mails", "log/events"].entries())
-                await grid.createRegion(name, {length: MIB, alignment: 65536, node: node % 3});
+                await createAnyRegion(grid, name, {length: MIB, alignment: 65536, node: node % 3});
             const stock = grid.dict<number>("stock"),
                 orders = grid.dict("orders"),
                 mails = grid.jobs<string>("mails");
@@ -159,7 +159,7 @@ describe("transactions with steps on several nodes", () => {
         "all commit when hundreds use the same keys",
         shared(async (grid) => {
             for (const [node, name] of ["dict/one", "dict/two"].entries())
-                await grid.createRegion(name, {length: MIB, alignment: 65536, node});
+                await createAnyRegion(grid, name, {length: MIB, alignment: 65536, node});
             const one = grid.dict<number>("one"),
                 two = grid.dict<number>("two"),
                 count = 300;

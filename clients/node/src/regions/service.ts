@@ -50,10 +50,6 @@ export function keyOfEntry({name, id, createdNs}: Entry): {name: string; id: big
     return {name: storedName(name), id, createdNs};
 }
 
-function reportWarning(text: string | undefined): void {
-    if (text) process.emitWarning(`mcomp: ${text}`);
-}
-
 /** The requests that the directory's node executes for a client. */
 export class RegionService {
     constructor(
@@ -127,30 +123,27 @@ export class RegionService {
 
     /** Creates a region. Returns undefined if the client must do that itself. */
     async create(name: string, fields: CreateFields): Promise<Created | undefined> {
-        const created = await this.send(
+        return await this.send(
             {case: "createRegion", value: {...fields, name: storedName(name)}},
             "createRegion",
             fields.length ?? 0n,
             (result) => {
                 const entry = this.decodeListed(result.directorySlots, [result])?.entries[0];
-                return entry && {entry, expectedBytes: result.expectedBytes, warning: result.warning};
+                return entry && {entry, expectedBytes: result.expectedBytes};
             },
         );
-        reportWarning(created?.warning);
-        return created;
     }
 
     /** Extends a region in place. Returns false if the client must do that itself. Errors: NOT_FOUND if the entry no
      *  longer exists. */
     async grow(entry: Entry, length: bigint): Promise<boolean> {
-        const warning = await this.send(
+        const isGrown = await this.send(
             {case: "growRegion", value: {region: keyOfEntry(entry), length}},
             "growRegion",
             length - entry.length,
-            (result) => result.warning,
+            () => true,
         );
-        reportWarning(warning);
-        return warning !== undefined;
+        return isGrown ?? false;
     }
 
     /** Drops a region, which has `bytes` together with its other parts. Returns false if the client must do that
