@@ -604,7 +604,8 @@ export class Grid extends EventEmitter {
         const find = () => this.names(options).find(name), last = this.context.config.nodes.length - 1;
         const create = (node?: number) =>
             this.names(options).create(name, {length: LOCK_BYTES, node, alignment: node === undefined ? LOCK_ALIGNMENT : undefined});
-        const isLock = (info: RegionInfo) => info.length === BigInt(LOCK_BYTES) && !info.type && (info.oneNode || info.alignment === LOCK_ALIGNMENT);
+        const mayBeLock = (info: RegionInfo) => info.length === BigInt(LOCK_BYTES) && !info.type;
+        const isLock = (info: RegionInfo) => mayBeLock(info) && (info.oneNode || info.alignment === LOCK_ALIGNMENT);
         // On the node that has the names: a lock that outlived its name would be held when another client creates one of this name.
         const mayCreate = bytes <= LOCK_BYTES - WORD_BYTES; // else it is in a region that should exist
         const names = this.names(options), existing = mayCreate ? await names.lookUp(name) : (await find()).entry;
@@ -613,7 +614,7 @@ export class Grid extends EventEmitter {
         const region = existing ? names.open(existing) : await create(last)
             .catch(otherwise(["RESOURCE_EXHAUSTED", "PERMISSION_DENIED"], () => create()))
             .catch(otherwise(["ALREADY_EXISTS"], find)); // meanwhile
-        if (offset === undefined && !isLock(region.info))
+        if (offset === undefined && !(this.context.strictNames ? isLock : mayBeLock)(region.info))
             throw new McompError({status: "INVALID_ARGUMENT", text: `region ${place} does not hold a lock: name the lock ${place}.lock, or write `
                 + `${name}+0 if it may take the first ${WORD_BYTES} bytes`});
         return checkLockAddress(this.context, region.address(bytes, WORD_BYTES));

@@ -347,8 +347,7 @@ describe("dictionaries", () => {
             };
             await createPart("dict/half", 1, {}, {parts: 2});
             await grid.dict("half").set("a", 1, options);
-            // 1 MiB of blocks, after the header and the slot table
-            assert.equal((await grid.region("dict-1/half")).info.length, (1n << 20n) + 65536n);
+            assert.equal((await grid.region("dict-1/half")).info.length, 256n << 10n); // the default size of a part
             await createPart("dict-1/left", 1, {id: 5n}, {});
             const left = grid.dict("left", {nodes: 2});
             assert.match(

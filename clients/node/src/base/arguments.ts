@@ -40,7 +40,10 @@ export function checkDuration(what: string, ms: unknown): void {
     if (types.isDate(ms)) refuse(what, ms, "pass a duration in milliseconds, such as date - Date.now()");
     if (!isNumeric(ms)) refuseNumber(what, ms, "pass a duration in milliseconds");
     if (Number(ms) > 10 * YEAR_MS && Math.abs(Number(ms) - Date.now() - 2 * YEAR_MS) < 3 * YEAR_MS)
-        throw fail("INVALID_ARGUMENT", `${what} looks like a point in time, but must be a duration: subtract Date.now()`);
+        throw fail(
+            "INVALID_ARGUMENT",
+            `${what} looks like a point in time, but must be a duration: subtract Date.now()`,
+        );
 }
 
 export function checkInteger(what: string, value: unknown): void {
