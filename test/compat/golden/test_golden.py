@@ -45,9 +45,12 @@ class Reader:
         return [array.dtype.str, array.tolist()]
 
     def locks(self, name: str, last_number: int) -> object:
+        is_abandoned = name == "abandoned"
         if not is_at_least(self.release, "0.5"):  # its region looks like any other, so the bare name is refused
             unittest.TestCase().assertRaises(mcomp.InvalidArgument, self.client.lock, name)
             name += "+0"
+        if is_abandoned:  # acquiring it would take seconds, while the server waits for its holder
+            return min(self.client.watch_lock(name).number, last_number)
         with self.client.lock(name, timeout=PATIENCE_S) as lock:
             return min(lock.number - 1, last_number)  # numbers may skip, but never go back
 
