@@ -9,9 +9,9 @@
 #include "base/units.h"
 #include "cli/commands.h"
 #include "cli/data/array_region.h"
-#include "cli/data/file_format.h"
 #include "cli/data/local_file.h"
 #include "cli/data/transfer.h"
+#include "cli/file_format.h"
 #include "cli/output/out.h"
 #include "cli/output/output.h"
 #include "cli/place.h"
@@ -28,7 +28,8 @@ struct save_settings {
 
 static const struct arg_spec options[] = {
     {.name = "npy", .kind = ARG_FLAG, .offset = offsetof(struct save_settings, npy), .help = "save a region's array as a NumPy file, with its type\nand shape"},
-    {.name = "raw", .kind = ARG_FLAG, .offset = offsetof(struct save_settings, raw), .help = "write raw bytes, even if FILE is, or is named like, a\n.npy file, a .npz archive or a snapshot"},
+    {.name = "raw", .kind = ARG_FLAG, .offset = offsetof(struct save_settings, raw),
+     .help = "write raw bytes, even if FILE is, or is named like, a\n.npy file, a .npz archive or a snapshot"},
 };
 
 static const struct arg_spec operands[] = {

@@ -10,8 +10,8 @@
 
 #include "base/text.h"
 #include "base/units.h"
-#include "cli/data/file_format.h"
 #include "cli/data/local_file.h"
+#include "cli/file_format.h"
 #include "cli/grid_nodes.h"
 #include "cli/overwrite.h"
 #include "cli/place.h"
@@ -150,7 +150,8 @@ static bool may_be_array(const struct destination *to)
     struct region_directory directory;
     if (to->region)
         return mcomp_region_info(to->region)->type[0];
-    enum mcomp_status status = region_load_directory(&(struct region_call){.grid = to->grid, .timeout_ms = cli_timeout_ms(to->cli), .error = &error}, &directory);
+    const struct region_call call = {.grid = to->grid, .timeout_ms = cli_timeout_ms(to->cli), .error = &error};
+    enum mcomp_status status = region_load_directory(&call, &directory);
     if (status != MCOMP_OK)
         return status != MCOMP_NOT_FOUND;
     bool is_array = false;

@@ -21,7 +21,8 @@ struct source {
 
 /** The option --raw of a command whose settings have the type `settings`. */
 #define SOURCE_RAW_OPTION(settings) \
-    {.name = "raw", .kind = ARG_FLAG, .offset = offsetof(settings, raw), .help = "copy the bytes as they are, even of a .npy file, a zip\narchive or a snapshot"}
+    {.name = "raw", .kind = ARG_FLAG, .offset = offsetof(settings, raw), \
+     .help = "copy the bytes as they are, even of a .npy file, a zip\narchive or a snapshot"}
 
 /** Each gives a source that the caller closes, on OK only. Errors: those of the system calls, RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status source_open_file(struct source *source, const char *path, struct err *err); /* "-": standard input */

@@ -195,7 +195,7 @@ static const struct arg_spec put_options[] = {
     IF_VERSION_OPTION(put_settings),
     {.name = "type",
      .kind = ARG_CHOICE,
-     .value = "text|integer|real|json",
+     .value = VALUE_CHOICES,
      .offset = offsetof(struct put_settings, type),
      .help = "what programs get: default text"},
     VALUE_FILE_OPTION(put_settings),

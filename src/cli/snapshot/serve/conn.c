@@ -101,7 +101,8 @@ const struct listener_refusal *serve_conn_open(void *arg, struct channel *channe
     node->accepted++;
     if (node->thread->serve->checks_user && !peer_is_same_user(conn->stream.channel.fd)) {
         struct err err;
-        (void)err_set(&err, MCOMP_PERMISSION_DENIED, "'mcomp serve' serves only the user who started it, on the same machine: start it with --public to share the snapshot");
+        (void)err_set(&err, MCOMP_PERMISSION_DENIED,
+                      "'mcomp serve' serves only the user who started it, on the same machine: start it with --public to share the snapshot");
         bad_cb(conn, &err);
     }
     return NULL;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Recognizes file formats that must not be confused with the raw bytes of a region. */
-#ifndef CLI_DATA_FILE_FORMAT_H
-#define CLI_DATA_FILE_FORMAT_H
+#ifndef CLI_FILE_FORMAT_H
+#define CLI_FILE_FORMAT_H
 
 #include <stdbool.h>
 #include <stddef.h>

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cli/data/file_format.h"
+#include "cli/file_format.h"
 
 #include <fcntl.h>
 #include <limits.h>
