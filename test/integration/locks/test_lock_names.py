@@ -102,7 +102,7 @@ class Table(LockNamesCase):
     def test_use_as_regions(self) -> None:
         self.check_use_as_regions(self.client)
         wait_until(lambda: self.grid.mcomp("region", "drop", "mcomp/locks", check=False).returncode == 0)
-        self.client.create_region("first", 64, at=0)
+        self.client.create_region("first", 64, at=0, node=0)
         with self.client.lock("first") as lock:
             self.assertEqual(lock.address, 0)
         self.assertRegex(self.grid.mcomp("lock", "first", "--", "printenv", "MCOMP_FENCE").stdout, rb" 0(x0+)? ")

@@ -22,7 +22,9 @@ VALUES = [f"{number:010}" * 390 for number in range(100)]
 class Bounds(unittest.TestCase):
     def open_grid(self, migration):
         self.grid = self.enterContext(Grid(segment_size=K, migration=migration))
-        self.client = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S, strict_names=False))
+        self.client = self.enterContext(
+            mcomp.Grid(self.grid.config, timeout=PATIENCE_S, strict_names=False, protect_structures=False)
+        )
 
     def create_overrun(self, kind):
         """Fills a structure, and then shortens its region."""
