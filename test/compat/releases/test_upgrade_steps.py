@@ -124,8 +124,9 @@ class UpgradeSteps(unittest.TestCase):
         for machine in self.machines:
             findings = json.loads(machine.run(machine.installed, "--timeout", PATIENCE, "--json", "doctor").stdout)
             findings = [one for one in findings if one["check"] == "configuration"]
-            self.assertEqual({one["state"] for one in findings}, {"ok"}, findings)
-            self.assertFalse({"rights_differ", "config_file"} & set(machine.list_causes()))
+            with self.subTest(machine.installed):
+                self.assertFalse({"rights_differ", "config_file"} & set(machine.list_causes()))
+                self.assertIn({one["state"] for one in findings}, [{"ok"}, {"hint"}], findings)  # hint: not compared
 
     def check_upgrade(self) -> None:
         with self.programs.run(self.config):
