@@ -26,6 +26,7 @@ import {
     type StepResult,
 } from "../gen/mcomp_pb.js";
 import {Run} from "../txn/run.js";
+import {longestValue} from "../wire/batches.js";
 import type {GridAccess} from "./access.js";
 import type {Job} from "./job.js";
 import {Lease, type LeaseQueue, renewalIntervalMs} from "./leases.js";
@@ -49,7 +50,6 @@ const EXIT_TIMEOUT_MS = 1000; // time to release a job when the program exits
 const KEY_BYTES_MAX = 256,
     ERROR_BYTES_MAX = 1000;
 const ATTEMPTS = 5;
-const MESSAGE_OVERHEAD_BYTES = 4096; // what a node needs of max_message besides the value
 const BULK_JOBS = 64; // failed jobs that are retried or removed concurrently
 
 /** Options of {@link Grid.jobs}. */
@@ -246,7 +246,7 @@ export class QueueStore extends Structure implements LeaseQueue {
 
     /** Executes puts in order, and returns the numbers of their jobs. */
     async putMany(steps: readonly StepOp[], options: CallOptions): Promise<number[]> {
-        const limit = this.context.config.maxMessage - MESSAGE_OVERHEAD_BYTES,
+        const limit = longestValue(this.context.config.maxMessage),
             tooLong = steps.findIndex((step) => valueBytes(step) > limit);
         if (tooLong >= 0)
             throw fail(

@@ -19,6 +19,7 @@ import {
 } from "../gen/mcomp_pb.js";
 import {Share, Work} from "../txn/plan.js";
 import {Run} from "../txn/run.js";
+import {longestValue} from "../wire/batches.js";
 import type {Op, ResultKind} from "../wire/frame.js";
 import type {TxnId} from "../wire/packer.js";
 import {parseStepResults} from "../wire/steps.js";
@@ -262,13 +263,13 @@ export abstract class Structure extends BackingRegions {
         return (await this.openAll(options, true).catch(ignoreMissing))?.[0];
     }
 
-    /** Throws INVALID_ARGUMENT if a value of this length does not fit into a message. */
+    /** Throws INVALID_ARGUMENT if the nodes would refuse a value of this length. */
     checkValueLength(length: number): void {
-        const {maxMessage} = this.access.context.config;
-        if (length > maxMessage)
+        const limit = longestValue(this.access.context.config.maxMessage);
+        if (length > limit)
             throw fail(
                 "INVALID_ARGUMENT",
-                `a value of ${length} bytes: server.max_message = ${maxMessage} is too small. Raise it, or store the value in parts`,
+                `a value of ${length} bytes: server.max_message allows ${limit}. Raise it, or store the value in parts`,
             );
     }
 

@@ -27,6 +27,12 @@ const PENDING_MAX = 1 << 20; // characters, far below the longest string that V8
 const GROWTH_MAX = 1 << 26; // bytes by which the buffer grows at once
 /** Longer values go into transactions. */
 export const SHORT_BYTES_MAX = 4000;
+const MESSAGE_OVERHEAD_BYTES = 4096; // what a node needs of max_message besides a long value
+
+/** Returns the length of the longest value that fits into a message of a node with this max_message. */
+export function longestValue(maxMessage: number): number {
+    return Math.max(maxMessage - MESSAGE_OVERHEAD_BYTES, SHORT_BYTES_MAX);
+}
 
 /** A value to be stored: as in the message Value, but text may be an ASCII string. */
 export type ItemValue = Value["value"] | {readonly case: "text"; readonly value: string};

@@ -18,7 +18,7 @@ from ..errors import Error, FailedPrecondition, InvalidArgument, StepRefused
 from .job_messages import pack_change, pack_put, pack_take
 from .layout import Layout
 from .parts import JOB_LOST, NO_JOB, SECONDS_MAX, Refused, Structure, check_integer
-from .values import SHORT_BYTES_MAX, Serializer, from_numpy
+from .values import SHORT_BYTES_MAX, Serializer, from_numpy, check_value_length
 from .waits import Missing
 
 ATTEMPTS, LEASE_S, PAUSE_S, MAX_PAUSE_S = 5, 30.0, 10.0, 3600.0  # defaults of Grid.jobs()
@@ -26,7 +26,6 @@ ATTEMPTS_MAX, LEASE_MAX_S = 10000, 86400
 KEY_BYTES_MAX, ERROR_BYTES_MAX = 256, 1000
 BATCH_JOBS = 100  # jobs that one transaction changes: a node accepts no more steps
 BATCH_BYTES = 128 << 10  # fits into the max_message of any node that has queues
-MESSAGE_OVERHEAD_BYTES = 4096  # what a node needs of max_message besides the value
 TAKEN, FAILED = 2, 3  # enum JobPhase
 ABSENT, JOB_TAKEN = 2, 9  # enum Refusal
 Key = Union[str, bytes]
@@ -191,16 +190,16 @@ class QueueOps(Structure):
         """Validates and encodes all values now, and returns the steps that add them."""
         if isinstance(values, (str, bytes, bytearray, memoryview, Mapping)):
             raise TypeError(f"a {type(values).__name__} is a single job: pass a list of values, or use put()")
-        delay_ms, limit = milliseconds(delay, "delay"), self.grid.config.max_message - MESSAGE_OVERHEAD_BYTES
+        delay_ms = milliseconds(delay, "delay")
         batches: list[list[Any]] = []
         total, was_long = 0, None
         for index, value in enumerate(map(self.codec.encode, values)):
             (content,) = value.values()
             size = len(content) if isinstance(content, bytes) else 0
-            if size > limit:
-                raise InvalidArgument(
-                    f"item {index}: a value of {size} bytes: server.max_message allows {limit}. Raise it, or store the value in parts"
-                )
+            try:
+                check_value_length(self.grid.config.max_message, size)
+            except InvalidArgument as error:
+                raise InvalidArgument(f"item {index}: {error}") from None
             is_long = size > SHORT_BYTES_MAX  # servers of 0.5 would number long jobs before short ones
             if is_long != was_long or len(batches[-1]) == BATCH_JOBS or total + size > BATCH_BYTES:
                 batches.append([])

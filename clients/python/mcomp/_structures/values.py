@@ -21,6 +21,7 @@ from .._base import wire
 from ..errors import FailedPrecondition, InvalidArgument
 
 VALUE_BYTES_MAX = 16 << 20
+MESSAGE_OVERHEAD_BYTES = 4096  # what a node needs of max_message besides a long value
 SHORT_BYTES_MAX = 4000  # a node stores longer values in pieces
 JSON_DEPTH_MAX = 512  # maximum nesting of arrays and objects
 TOO_DEEP = f"the value has more than {JSON_DEPTH_MAX} levels of nesting: flatten it"
@@ -248,3 +249,12 @@ class Codec:
 
 def _import_codec(module: str, strict: bool = True) -> Codec:
     return Codec(importlib.import_module(module), strict)
+
+
+def check_value_length(max_message: int, length: int) -> None:
+    """Raises InvalidArgument if nodes with this max_message refuse a value of this many bytes."""
+    limit = max(max_message - MESSAGE_OVERHEAD_BYTES, SHORT_BYTES_MAX)
+    if length > limit:
+        raise InvalidArgument(
+            f"a value of {length} bytes: server.max_message allows {limit}. Raise it, or store the value in parts"
+        )
