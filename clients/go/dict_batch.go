@@ -230,6 +230,10 @@ func (b *batch) addEntry(key string, field protowire.Number, data []byte) *Error
 		return failf(fail.Status, "key %q: %s", key, fail.Text)
 	}
 	if len(data) > batchValueMax {
+		if limit := b.dict.grid.config.MaxMessage - valueOverhead; uint64(len(data)) > limit { // the node would refuse it after other keys were stored
+			return failf(InvalidArgument, "key %q: a value of %d bytes: server.max_message allows %d. Raise it, or store the value in parts",
+				key, len(data), limit)
+		}
 		b.addItem(key, b.encoded, newPayloadValue(field, data))
 		return nil
 	}
