@@ -111,7 +111,7 @@ func TestDictCalls(t *testing.T) {
 		t.Error(err)
 	}
 	check(t, one.Put(ctx, "ana", "y", IfPresent, Expire(time.Hour)))
-	if found, err := one.Renew(ctx, "ana", time.Nanosecond, &value); !found || err != nil || value != "y" {
+	if found, err := one.Renew(ctx, "ana", time.Millisecond, &value); !found || err != nil || value != "y" {
 		t.Error(found, err, value)
 	}
 	until(func() bool { // expiry follows the node's clock

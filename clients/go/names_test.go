@@ -129,7 +129,7 @@ func checkRefusedDictionaries(t *testing.T, admin, shop, viewer *Grid) {
 }
 
 func checkRegionByName(t *testing.T, shop, viewer *Grid) {
-	ctx, spec, found := patient(t), NewRegion{Name: "shop.-prices", Type: "<u8", Shape: []uint64{4}, OrOpen: true}, make([]byte, 1)
+	ctx, spec, found := patient(t), NewRegion{Name: "shop:prices", Type: "<u8", Shape: []uint64{4}, OrOpen: true}, make([]byte, 1)
 	prices, err := shop.CreateRegion(ctx, spec)
 	expectOK(t, err)
 	expectOK(t, shop.Transact(ctx, append(prices.Fence(), Write(prices.Address, []byte{7}))...))
@@ -157,7 +157,7 @@ func checkStructuresByName(t *testing.T, shop, viewer *Grid) {
 	expectOK(t, err)
 	defer lock.Release()
 	expectOK(t, cart.Put(ctx, "apples", 3))
-	if found, err := viewer.Dict("shop.-cart").Get(ctx, "apples", &count); err != nil || !found || count != 3 {
+	if found, err := viewer.Dict("shop:cart").Get(ctx, "apples", &count); err != nil || !found || count != 3 {
 		t.Fatal(found, count, err)
 	}
 	expectError(t, viewer.Dict("shop:cart").Put(ctx, "apples", 4), PermissionDenied, "")

@@ -34,7 +34,7 @@ func takeSnapshot(t *testing.T, g *Grid) *SnapshotFile {
 
 // A snapshot is taken, listed, fetched and restored, as on the command line.
 func TestSnapshots(t *testing.T) {
-	g := open(t, "")
+	g := openUnprotected(t)
 	ctx, k := patient(t), g.config.SegmentSize
 	pages := bytes.Repeat([]byte("a"), 3*pageBytes)
 	copy(pages[pageBytes:], make([]byte, pageBytes))
@@ -108,7 +108,7 @@ func TestSnapshots(t *testing.T) {
 
 // Regions restored from a grid of another shape keep their names, and the directory ends up where the command line puts it.
 func TestRestoreRegionsOfAnotherGrid(t *testing.T) {
-	g := open(t, "")
+	g := openUnprotected(t)
 	ctx := patient(t)
 	path, err := filepath.Abs("../../test/compat/golden/snapshot-regions.mcsnap")
 	if err != nil {

@@ -33,7 +33,7 @@ func TestSection(t *testing.T) {
 
 // Names of regions and locks, and a section of the whole grid, keep out of each other's bytes.
 func TestSectionOfTheWholeGrid(t *testing.T) {
-	g := open(t, "")
+	g := openUnprotected(t)
 	ctx := patient(t)
 	clear := func() {
 		if err := g.Write(ctx, 0, make([]byte, g.Size())); err != nil {

@@ -142,6 +142,17 @@ func open(t testing.TB, config string) *Grid {
 	return g
 }
 
+// openUnprotected returns a client of the shared grid that may overwrite all of its bytes.
+func openUnprotected(t testing.TB) *Grid {
+	config, err := ReadConfig(shared.Config)
+	check(t, err)
+	config.UnprotectStructures = true
+	g, err := config.Open(patient(t))
+	check(t, err)
+	t.Cleanup(func() { g.Close() })
+	return g
+}
+
 // shared is the grid that Open(ctx, "") is a client of.
 var shared *servers
 

@@ -16,7 +16,7 @@ import (
 func TestStepsInTransactions(t *testing.T) {
 	_, g := serve(t, 1, "8MiB")
 	ctx, mails, sent, counts := patient(t), g.Jobs("mails", nil), g.Dict("sent"), g.Dict("counts")
-	const word = 8<<20 - 1<<17
+	const word = 4 << 20
 	_, err := mails.Put(ctx, "ana")
 	check(t, err)
 	job, before, sum, real := take(t, mails), uint64(1), int64(0), 0.0

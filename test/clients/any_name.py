@@ -63,9 +63,9 @@ class AnyName(unittest.TestCase):
         )
         self.admin = self.open_as("root")
 
-    def open_as(self, user: str) -> mcomp.Grid:
+    def open_as(self, user: str, strict_names: bool = True) -> mcomp.Grid:
         with self.grid.acting_as(user):
-            return self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S))
+            return self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S, strict_names=strict_names))
 
     def run_command(self, *arguments: object) -> str:
         return self.grid.mcomp(*arguments).stdout.decode()
@@ -94,10 +94,10 @@ class AnyName(unittest.TestCase):
                 self.assertLessEqual({"ann@example.com", *(f"dict/{name}" for name in names)}, set(lines))
                 for denied in "ann@example.com", LONG:
                     self.assertIn(f"dict/{denied}", self.run_program(command, [denied], "colon")[1])
-        gateway = self.enterContext(Client(self.grid))
+        gateway, lenient = self.enterContext(Client(self.grid)), self.open_as("root", strict_names=False)
         for name in names:
             gateway.Increment(dictionary=name, key="uses", integer=1)
-            self.assertEqual(self.admin.dict(stored[f"dict/{name}"][len("dict/") :])["uses"], len(commands) + 2, name)
+            self.assertEqual(lenient.dict(stored[f"dict/{name}"][len("dict/") :])["uses"], len(commands) + 2, name)
         for name in held:
             self.assertEqual(len(gateway.WatchLock(lock=name).holders), 1, name)
         for name in "ann@example.com", "sms:+14155550104", "é+15", "ann_._QGV4YW1wbGUuY29t":

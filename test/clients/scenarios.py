@@ -77,7 +77,7 @@ def runner_commands() -> dict[str, list[str]]:
 
 class RightsByName(unittest.TestCase):
     def test_names(self) -> None:
-        """All clients share one user's structures, under both spellings of a colon, and are refused another user's."""
+        """All clients share one user's structures, and are refused another user's."""
         commands = runner_commands()
         grid = self.enterContext(
             NamesGrid({user: f'names = "{user}:*"  quota = "16MiB"' for user in ("shop", "bank")}, nodes=2)
@@ -96,7 +96,7 @@ class RightsByName(unittest.TestCase):
             ):
                 runner, call = Runner(name, process), scenario.operation
                 self.assertEqual(runner.run(call("put")(f"shop:{name}", "k", count)), True, runner.message)
-                self.assertEqual(runner.run(call("get")(f"shop.-{name}", "k")), count, runner.message)
+                self.assertEqual(runner.run(call("get")(f"shop:{name}", "k")), count, runner.message)
                 self.assertEqual(runner.run(call("append")("shop:events", name)), count, runner.message)
                 runner.run(call("push")("shop:mails", name))
                 self.assertEqual(runner.run(call("counts")("shop:mails")), [count, 0, 0, 0], runner.message)
@@ -362,9 +362,8 @@ class Scenarios(unittest.TestCase):
                     self.grid.mcomp("dict", "get", "d", name).stdout.decode().replace(" ", ""), text + "\n"
                 )
         for command in (("dict", "put", "d", "x"), ("jobs", "put", "q"), ("log", "append", "l")):
-            self.grid.mcomp(*command, "Gr\udcc3")
-            self.grid.mcomp(*command, "[" * 600 + "]" * 600, "--type", "json")
-            self.assertNotEqual(self.grid.mcomp(*command, '"\\ud800"', "--type", "json", check=False).returncode, 0)
+            for value in ["Gr\udcc3"], ["[" * 600 + "]" * 600, "--type", "json"], ['"\\ud800"', "--type", "json"]:
+                self.assertNotEqual(self.grid.mcomp(*command, *value, check=False).returncode, 0, value)
 
 
 def add_tests() -> None:
