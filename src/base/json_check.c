@@ -18,12 +18,19 @@ static bool fail(struct json_scanner *in, const char *problem)
     return false;
 }
 
+/** Returns the next character, or 0 at the end. */
+static uint8_t peek_char(const struct json_scanner *in)
+{
+    return __builtin_expect(in->at < in->end, 1) ? (uint8_t)*in->at : 0;
+}
+
 /** Consumes the next character if it is `expected`. */
 static bool accept_char(struct json_scanner *in, char expected)
 {
-    bool found = in->at < in->end && *in->at == expected;
-    in->at += found;
-    return found;
+    if (peek_char(in) != expected)
+        return false;
+    in->at++;
+    return true;
 }
 
 static bool accept_word(struct json_scanner *in, const char *word)
@@ -34,10 +41,14 @@ static bool accept_word(struct json_scanner *in, const char *word)
     return found;
 }
 
-static void skip_space(struct json_scanner *in)
+/** Skips white space, and returns the next character like peek_char(). */
+static uint8_t skip_space(struct json_scanner *in)
 {
-    while (in->at < in->end && (*in->at == ' ' || *in->at == '\n' || *in->at == '\t' || *in->at == '\r'))
+    uint8_t next;
+    while (__builtin_expect((next = peek_char(in)) <= ' ', 0) &&
+           (next == ' ' || next == '\n' || next == '\t' || next == '\r'))
         in->at++;
+    return next;
 }
 
 /** Returns the number of digits consumed. */
@@ -80,21 +91,34 @@ static bool scan_escape(struct json_scanner *in)
     return (low >= 0xdc00 && low <= 0xdfff) || fail(in, "unpaired surrogate");
 }
 
+/** Skips ASCII characters that stand for themselves in a string. */
+static void skip_plain_chars(struct json_scanner *in)
+{
+    static const bool is_plain[256] = {[' ' ... '!'] = true, ['#' ... '['] = true, [']' ... 0x7f] = true};
+    while (in->at < in->end && is_plain[(uint8_t)*in->at])
+        in->at++;
+}
+
+/** Consumes what follows an opening quote. */
 static bool scan_string(struct json_scanner *in)
 {
-    if (!accept_char(in, '"'))
-        return fail(in, "expected a string in double quotes");
-    while (in->at < in->end) {
-        char next = *in->at;
-        if ((uint8_t)next < ' ')
+    for (skip_plain_chars(in); __builtin_expect(!accept_char(in, '"'), 0); skip_plain_chars(in)) {
+        uint32_t code;
+        if (in->at == in->end)
+            return fail(in, "unterminated string");
+        if (peek_char(in) < ' ')
             return fail(in, "unescaped control character");
-        in->at++;
-        if (next == '"')
-            return true;
-        if (next == '\\' && !scan_escape(in))
-            return false;
+        if (accept_char(in, '\\')) {
+            if (!scan_escape(in))
+                return false;
+            continue;
+        }
+        size_t bytes = text_decode(in->at, (size_t)(in->end - in->at), &code);
+        if (bytes == 0)
+            return fail(in, "invalid UTF-8");
+        in->at += bytes;
     }
-    return fail(in, "unterminated string");
+    return true;
 }
 
 /* ---- numbers ---- */
@@ -138,72 +162,86 @@ static bool scan_number(struct json_scanner *in)
     int64_t exponent = 0;
     if (whole == 0)
         return fail(in, "expected a value");
+    if (peek_char(in) != '.' && (peek_char(in) | 0x20) != 'e') /* Integers may have any length. */
+        return true;
     if (accept_char(in, '.') && skip_digits(in) == 0)
         return fail(in, "expected a digit");
     const char *digits_end = in->at;
     if ((accept_char(in, 'e') || accept_char(in, 'E')) && !scan_exponent(in, &exponent))
         return fail(in, "expected a digit");
-    bool is_integer = in->at == digits + whole;
-    return is_integer || !overflows_double(digits, digits_end, whole, exponent) ||
-           fail(in, "number too large for a double");
+    return !overflows_double(digits, digits_end, whole, exponent) || fail(in, "number too large for a double");
 }
 
 /* ---- arrays and objects ---- */
 
-static bool scan_scalar(struct json_scanner *in)
+static bool scan_scalar(struct json_scanner *in, uint8_t first)
 {
-    if (in->at < in->end && *in->at == '"')
+    if (first == '"') {
+        in->at++;
         return scan_string(in);
-    return accept_word(in, "true") || accept_word(in, "false") || accept_word(in, "null") || scan_number(in);
+    }
+    if (first <= '9')
+        return scan_number(in);
+    return accept_word(in, "true") || accept_word(in, "false") || accept_word(in, "null") ||
+           fail(in, "expected a value");
 }
 
 /** Consumes the name of an object's member, and the colon. */
 static bool scan_name(struct json_scanner *in)
 {
+    if (skip_space(in) != '"')
+        return fail(in, "expected a string in double quotes");
+    in->at++;
     if (!scan_string(in))
         return false;
-    skip_space(in);
-    return accept_char(in, ':') || fail(in, "expected a colon");
+    if (skip_space(in) != ':')
+        return fail(in, "expected a colon");
+    in->at++;
+    return true;
 }
 
 static bool scan_document(struct json_scanner *in)
 {
-    char closers[JSON_DEPTH_MAX]; /* the closing bracket of each open array or object */
+    uint8_t outer[JSON_DEPTH_MAX]; /* the values of `closer` at the lower depths */
+    uint8_t closer = 0;            /* the closing bracket of the innermost array or object */
     size_t depth = 0;
     for (;;) {
-        skip_space(in);
-        if (depth > 0 && closers[depth - 1] == '}' && !scan_name(in))
+        if (closer == '}' && !scan_name(in))
             return false;
-        skip_space(in);
-        if (accept_char(in, '[') || accept_char(in, '{')) {
+        uint8_t next = skip_space(in);
+        if (next == '[' || next == '{') {
+            in->at++;
             if (depth == JSON_DEPTH_MAX)
                 return fail(in, "more than 512 levels of nesting");
-            closers[depth++] = in->at[-1] == '[' ? ']' : '}';
-            skip_space(in);
-            if (in->at == in->end || *in->at != closers[depth - 1])
+            outer[depth++] = closer;
+            closer = next == '[' ? ']' : '}';
+            if (skip_space(in) != closer)
                 continue;
-        } else if (!scan_scalar(in)) {
+        } else if (!scan_scalar(in, next)) {
             return false;
         }
-        for (skip_space(in); depth > 0 && accept_char(in, closers[depth - 1]); skip_space(in))
-            depth--;
+        for (; (next = skip_space(in)) == closer && depth > 0; in->at++)
+            closer = outer[--depth];
         if (depth == 0)
             return in->at == in->end || fail(in, "extra text after the value");
-        if (!accept_char(in, ','))
+        if (next != ',')
             return fail(in, "expected a comma or a closing bracket");
+        in->at++;
     }
 }
 
-const char *json_check(const char *text, size_t bytes, size_t *offset)
+/* Flattening keeps the scanner in registers. Each put of a JSON value pays for this function. */
+__attribute__((flatten)) const char *json_check(const char *text, size_t bytes, size_t *offset)
 {
-    *offset = text_utf8_prefix(text, bytes);
-    if (*offset < bytes)
-        return "invalid UTF-8";
+    *offset = 0;
     if (bytes == 0)
         return "expected a value";
     struct json_scanner in = {.at = text, .end = text + bytes};
     if (scan_document(&in))
         return NULL;
+    *offset = text_utf8_prefix(text, bytes);
+    if (*offset < bytes)
+        return "invalid UTF-8";
     *offset = (size_t)(in.at - text);
     return in.problem;
 }

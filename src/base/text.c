@@ -83,6 +83,17 @@ size_t text_whole(const char *text, size_t bytes)
 size_t text_utf8_prefix(const char *text, size_t bytes)
 {
     size_t at = 0;
+    if (bytes >= sizeof(uint64_t)) { /* Most text is ASCII. The last word may overlap the one before it. */
+        uint64_t word, last;
+        memcpy(&last, text + bytes - sizeof last, sizeof last);
+        for (; at < bytes - sizeof word; at += sizeof word) {
+            memcpy(&word, text + at, sizeof word);
+            if (word & UINT64_C(0x8080808080808080))
+                break;
+        }
+        if (at >= bytes - sizeof word && !(last & UINT64_C(0x8080808080808080)))
+            return bytes;
+    }
     while (at < bytes) {
         uint64_t word = UINT64_MAX;
         uint32_t code;
