@@ -5,7 +5,6 @@ package mcomp
 import (
 	"context"
 	"reflect"
-	"unicode/utf8"
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
@@ -200,7 +199,7 @@ func (b *batch) addEntries(entries any) (fail *Error) {
 }
 
 func (b *batch) addText(key, text string) *Error {
-	if !b.dict.grid.config.LenientValues && !utf8.ValidString(text) {
+	if !b.dict.grid.config.LenientValues && !isUTF8(text) {
 		return failf(InvalidArgument, "key %q: %s", key, unstorable(errNotUTF8).Text)
 	}
 	return b.addEntry(key, valueTextField, bytesOf(text))
@@ -223,13 +222,13 @@ func (b *batch) addValue(key string, value any) *Error {
 
 // addEntry encodes a DictItem whose Value has `data` in the given field. If the field is 0, data is the encoded Value.
 func (b *batch) addEntry(key string, field protowire.Number, data []byte) *Error {
-	if fail := checkKey(key); fail != nil {
-		return fail
-	}
-	if fail := b.dict.grid.checkValueBytes(len(data)); fail != nil {
-		return failf(fail.Status, "key %q: %s", key, fail.Text)
+	if len(key) == 0 || len(key) > dictKeyMax { // checkKey is too large to be inlined
+		return checkKey(key)
 	}
 	if len(data) > batchValueMax {
+		if fail := b.dict.grid.checkValueBytes(len(data)); fail != nil {
+			return failf(fail.Status, "key %q: %s", key, fail.Text)
+		}
 		if limit := b.dict.grid.config.MaxMessage - valueOverhead; uint64(len(data)) > limit { // the node would refuse it after other keys were stored
 			return failf(InvalidArgument, "key %q: a value of %d bytes: server.max_message allows %d. Raise it, or store the value in parts",
 				key, len(data), limit)
