@@ -35,8 +35,9 @@ func TestSection(t *testing.T) {
 func TestSectionOfTheWholeGrid(t *testing.T) {
 	g := openUnprotected(t)
 	ctx := patient(t)
+	eraser := g
 	clear := func() {
-		if err := g.Write(ctx, 0, make([]byte, g.Size())); err != nil {
+		if err := eraser.Write(ctx, 0, make([]byte, eraser.Size())); err != nil {
 			t.Fatal(err)
 		}
 	}

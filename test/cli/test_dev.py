@@ -382,7 +382,16 @@ class Data(DevCase):
         self.assertEqual(done.returncode, 1, done)
         return done.stderr
 
-    def follow_advice(self, errors, value):
+    def accept_zeros(self):
+        """Starts a grid that must ask for a decision, and lets the nodes that lost their data start empty."""
+        dev = Dev(self, "--free-ports", "--data", self.data)
+        wait_until(lambda: re.search(r"^  mcomp --config .* recover$", dev.read_errors(), re.M), what="the advice")
+        done = run("--config", self.data / "mcomp.cfg", "--timeout", PATIENCE, "recover", "--yes", "empty")
+        self.assertEqual(done.returncode, 0, done)
+        self.assertIn("is ready", dev.process.stdout.readline())
+        return dev
+
+    def follow_advice(self, errors, value, must_decide=False):
         """Runs the printed server commands in a shell, and checks the first word of the grid that starts then."""
         commands = re.findall(r"^  (.* --node .*)", errors, re.M)
         self.assertTrue(commands, errors)
@@ -391,6 +400,8 @@ class Data(DevCase):
                 ["bash", "-c", command], env=environment(), capture_output=True, text=True, check=False
             )
             self.assertEqual(done.returncode, 0, done)
+        if must_decide:
+            self.assertEqual(self.accept_zeros().stop(), 0)
         for _ in range(2):  # the second start has only the new journal
             dev = self.start("--data", self.data)
             self.assertEqual(self.output(dev, "add", 0, 0), f"{value}\n")
@@ -452,7 +463,7 @@ class Data(DevCase):
         self.delete("journal/*")
         errors = self.refuse_start()
         self.assertNotIn("'mcompd --salvage-journal'", errors)
-        self.follow_advice(errors, 0)
+        self.follow_advice(errors, 0, must_decide=True)
 
     def test_two_copies_survive_a_lost_journal(self):
         dev = self.start("--copies", 2, "--size", "4MiB", "--data", self.data)
@@ -477,13 +488,8 @@ class Data(DevCase):
         self.delete("journal/*.1.*")
         salvage = re.search(r"^  (.* --salvage-journal)$", self.refuse_start(), re.M).group(1)
         subprocess.run(["bash", "-c", salvage], env=environment(), capture_output=True, check=True)
-        dev = Dev(self, "--free-ports", "--data", self.data)
-        wait_until(lambda: re.search(r"^  mcomp --config .* recover$", dev.read_errors(), re.M), what="the advice")
-        options = ("--config", self.data / "mcomp.cfg", "--timeout", PATIENCE)
-        done = run(*options, "recover", "--yes", "empty")
-        self.assertEqual(done.returncode, 0, done)
-        self.assertIn("is ready", dev.process.stdout.readline())
-        self.assertEqual(run(*options, "add", 0, 0).stdout, "7\n")
+        self.accept_zeros()
+        self.assertEqual(run("--config", self.data / "mcomp.cfg", "--timeout", PATIENCE, "add", 0, 0).stdout, "7\n")
 
 
 class Isolated(DevCase):

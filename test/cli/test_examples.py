@@ -237,6 +237,8 @@ class Examples(unittest.TestCase):
         self.grid.mcomp("write", "64MiB", "--hex", "00" * 8)
         self.create_regions(where)
         self.create_certificates(where)
+        if any("newest" in line for line in lines):  # an earlier example may have abandoned it
+            self.grid.mcomp("snapshot", "now")
         serving: Terminal | None = None
         for line in lines:
             tools = re.findall(r"\b(jq|zstd|less|sha256sum)\b", line)

@@ -262,7 +262,7 @@ class Migrations(unittest.TestCase):
         with GrowingGrid(segment_size="16MiB") as grid:
             grid.mcomp("dict", "put", "one", "a", "1")
             self.assertEqual([state for state, _ in grid.findings("capacity")], ["ok"])
-            grid.mcomp("region", "create", "other", "12MiB")
+            grid.mcomp("region", "create", "other", "13MiB")
             ((state, text),) = grid.findings("capacity")
             self.assertEqual(state, "hint")
             self.assertRegex(text, r"^only [\d.]+ [KM]iB of 16 MiB is free .* add a node")
@@ -308,9 +308,7 @@ class Migrations(unittest.TestCase):
             with wire.Connection(grid.port(1), hello=False) as connection:
                 self.assertEqual(grid.findings("old clients"), [])  # its version is not known yet
                 connection.call("hello", protocol_version=1, program="billing")
-                self.assertRegex(
-                    grid.findings("old clients")[0][1], 'or moves to an added node: billing on 127.0.0.1$'
-                )
+                self.assertRegex(grid.findings("old clients")[0][1], "or moves to an added node: billing on 127.0.0.1$")
 
 
 if __name__ == "__main__":

@@ -51,7 +51,7 @@ class ChangeCase(unittest.TestCase):
         return str(done.stderr if status else done.stdout)
 
     def init(self, durability: str, *hosts: str, tls: bool = False) -> str:
-        target = ("--production", "my lab") if tls else ("--output", self.config)
+        target = ("--production", "my lab") if tls else ("--trusted-network", "--output", self.config)
         return self.mcomp(
             "init", "--force", *target, "--name", self.name, "--size", "8MiB", "--durability", durability, *hosts
         )

@@ -231,7 +231,7 @@ class Run(unittest.TestCase):
         self.wait_for_log("cannot start mcompd-1: creating this machine's segments needs 128")
 
     def test_a_host_selects_its_processes(self) -> None:
-        self.configure("pod-1.grid.invalid", "pod-10.grid.invalid", "192.0.2.1")
+        self.configure("pod-1.grid.invalid", "pod-10.grid.invalid", "192.0.2.1", more="trusted_network = true")
         for host, node in (("pod-1", 0), ("POD-10.grid.invalid", 1), ("192.0.2.1", 2)):
             listed = json.loads(self.mcomp("--json", "run", "--host", host, "--list").stdout)
             self.assertEqual([daemon["name"] for daemon in listed], [f"mcompd-{node}", f"mcomp-snapd-{node}"])

@@ -167,7 +167,7 @@ class Growth(unittest.TestCase):
             self.assertEqual(self.parts(), [])
             for name in (f"jobs/{program.name}", "log/l"):
                 program.run("drop", name)
-        self.assertEqual(lengths, {MIB + (64 << 10)})
+        self.assertEqual(lengths, {256 << 10})
 
     @case.only_in_full_runs
     def test_lost_parts_are_created_again(self) -> None:

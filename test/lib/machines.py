@@ -23,7 +23,7 @@ DISK_BYTES = 4 << 20
 
 class Machines(ReplicatedGrid):
     def __init__(self, **options) -> None:
-        super().__init__(nodes=NODES, **options)
+        super().__init__(nodes=NODES, trusted_network=True, **options)
 
     def __enter__(self) -> "Machines":
         self.network = Network(self.nodes)

@@ -153,7 +153,7 @@ class NetworkGrid(Grid):
     """A grid whose snapshot processes are in a Network. Servers are where the test is."""
 
     def __enter__(self):
-        self.network = Network(self.nodes)
+        self.network, self.trusted_network = Network(self.nodes), True
         return super().__enter__()
 
     def _clean(self, failed):

@@ -8,7 +8,7 @@
 #include "cli/commands.h"
 #include "cli/output/output.h"
 #include "cli/structures/dictionary.h"
-#include "client/structures/dict_drop.h"
+#include "client/structures/open.h"
 
 struct limiter_settings {
     const char *name, *key;

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "client/structures/dict_drop.h"
-
+/** Drops structures and resets limiters, without harming other data under the same name. */
 #include "client/handle.h"
 #include "client/regions/region_io.h"
 #include "client/regions/remote.h"
+#include "client/structures/open.h"
 
 /** Errors: as region_remote_drop(). */
 static enum mcomp_status drop_if_kind(struct mcomp_dict *dict, enum region_drop_kind kind, uint32_t timeout_ms,

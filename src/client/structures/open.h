@@ -74,4 +74,7 @@ struct mcomp_dict *log_structure(struct mcomp_log *log);
 /** Checks that a value fits into a log entry. Errors: INVALID_ARGUMENT. */
 MUST_CHECK enum mcomp_status log_check_entry_size(const struct wire_value *value, struct err *err);
 
+/** Removes all entries of limiters, and drops a plain dictionary that holds nothing else. */
+MUST_CHECK enum mcomp_status dict_drop_limiter(struct mcomp_dict *dict, uint32_t timeout_ms, struct mcomp_error *error);
+
 #endif

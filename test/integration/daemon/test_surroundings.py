@@ -85,7 +85,7 @@ class Names(unittest.TestCase):
     def run_inside(self, ipv6, script, nodes=2, options=""):
         """Runs a shell script next to a grid whose nodes are at localhost, which resolves to an IPv4 and an IPv6
         address."""
-        with Grid(nodes=nodes, start=False) as grid:
+        with Grid(nodes=nodes, start=False, trusted_network=True) as grid:
             with open(grid.config, encoding="utf-8") as file:
                 text = file.read().replace("127.0.0.1:", "localhost:")
             with open(grid.config, "w", encoding="utf-8") as file:

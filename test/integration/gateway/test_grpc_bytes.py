@@ -320,7 +320,7 @@ class Resources(SharedGrid):
         for name in ("dict/x", "jobs/x", "log/x", "dict-1/x"):
             self.assert_refused(
                 Status.INVALID_ARGUMENT,
-                f"{name[:-1]} are reserved",
+                "are reserved",
                 self.client.CreateResource,
                 name=name,
                 size_bytes=64,
@@ -489,7 +489,7 @@ class Settings(GatewayCase):
                 Client(grid, certificate=certificate) as bo,
                 Client(grid, certificate=authority.certificate("node-1")) as node,
             ):
-                admin.CreateResource(name="secret", size_bytes=64, region={"node": 0})
+                admin.CreateResource(name="secret", size_bytes=64, region={"node": 1})
                 admin.Write(region="secret", data=b"cached")
                 self.assert_refused(Status.PERMISSION_DENIED, "directory", bo.Read, region="secret", length=6)
                 self.assert_refused(Status.PERMISSION_DENIED, "bo", bo.Write, address=MIB - 1, data=b"xy")

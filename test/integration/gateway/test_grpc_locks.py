@@ -285,7 +285,7 @@ class Methods(GatewayCase):
                 refuse("not a valid name", method, lock=name)
             for name in ("dict/x", "jobs/x", "log/x+8", "dict-1/x"):
                 refuse("are reserved", method, lock=name)
-            refuse("multiple of 8", method, lock="a+4")
+            refuse("without leading zeros", method, lock="a+08")
             self.assert_refused(Status.NOT_FOUND, "missing", method, lock="missing+4096")
         refuse("holder has 257 bytes", self.a.AcquireLock, lock="a", holder="x" * 257)
         refuse("holder contains a NUL", self.a.AcquireLock, lock="a", holder="x\0")

@@ -50,7 +50,7 @@ def changes(name):
         ("TakeJob", {"queue": name}),
         ("AppendLog", {"log": name, "value": ONE}),
         ("Write", {"region": name, "data": b"x"}),
-        ("AcquireLock", {"lock": f"{name}+0"}),
+        ("AcquireLock", {"lock": f"{name}+8"}),
         ("Transact", {"operations": [api.Operation(put=api.PutRequest(**key, value=ONE))]}),
         *(("DropResource", {kind: name}) for kind in KINDS),
     ]
@@ -97,22 +97,19 @@ class Names(GatewayCase):
             self.assert_refused(Status.NOT_FOUND, "shop:all", shop.DescribeResource, **{kind: "shop:all"})
         self.assertFalse(shop.Get(dictionary="shop:all", key="k").HasField("entry"))
 
-    def test_both_spellings_are_one_name(self):
+    def test_a_stored_spelling_is_refused(self):
         shop, colon, stored = self.connect("shop"), "shop:a:b", "shop.-a.-b"
         operations = [
-            api.Operation(increment=api.IncrementRequest(dictionary=name, key=name, integer=1))
+            api.Operation(increment=api.IncrementRequest(dictionary=name, key="k", integer=1))
             for name in (colon, stored)
         ]
-        self.assertTrue(shop.Transact(operations=operations).committed)
-        self.assertEqual(shop.DescribeResource(dictionary=stored).dictionary.entry_count, 2)
+        self.assert_refused(Status.INVALID_ARGUMENT, "stored spelling", shop.Transact, operations=operations)
+        self.assertEqual(shop.Increment(dictionary=colon, key="k", integer=1).integer, 1)
         shop.PutJob(queue=colon, value=ONE)
-        job = shop.TakeJob(queue=stored, lease_ms=3600000).job
+        job = shop.TakeJob(queue=colon, lease_ms=3600000).job
         self.assertEqual(job.queue, colon)
         self.connect("shop", 1).FinishJob(job_token=job.job_token)
         self.assertFalse(shop.ListJobs(queue=colon).jobs)
-        shop.AppendLog(log=colon, value=ONE)
-        self.assertFalse(shop.ReadLog(log=colon, read_token=shop.ReadLog(log=stored).read_token).entries)
-        self.assertTrue(shop.DropResource(log=stored).dropped)
         longest = "shop:" + "x" * 250
         shop.Put(dictionary=longest, key="k", value=ONE)
         self.assert_refused(
@@ -290,11 +287,15 @@ class OneNode(GatewayCase):
 
             wait_until(is_refused, what="a waiting TakeJob to be refused")
 
-    def test_a_placement_in_a_users_range_is_logged(self):
+    def test_no_region_is_placed_in_a_users_range(self):
         with NamesGrid({"app": 'read = "0..31MiB"'}) as grid, Client(grid) as root:
-            root.CreateResource(name="large", size_bytes=4 * MIB, region=api.RegionOptions())
-            wait_until(
-                lambda: "user app has rights to the memory of large" in grid.servers[0].log(), what="the warning"
+            self.assert_refused(
+                Status.RESOURCE_EXHAUSTED,
+                "another user's",
+                root.CreateResource,
+                name="large",
+                size_bytes=4 * MIB,
+                region=api.RegionOptions(),
             )
 
 

@@ -22,7 +22,7 @@ SEAL_AT, ENTRY_COPY_AT = 56, 1024
 ENTRY_BYTES, STATE_AT, DROPPED = 256, 8, 2  # in the region directory
 LOOK_AGAIN = ("NOT_FOUND", "ABORTED")
 VALUE = {"data": bytes(range(250)) * 12}
-UNSPLIT = "dict/" + "d" * 56  # its name is too long for further parts, so it can only migrate
+UNSPLIT = "dict/" + "d" * 58  # its name is too long for further parts, so it can only migrate
 LONG_VALUE = {"data": bytes(range(250)) * 80}
 
 

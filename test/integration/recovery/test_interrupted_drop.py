@@ -21,7 +21,7 @@ OVERDUE_S, OUTAGE_S = 2, 0.4  # see src/server/names/name_fetcher.c
 class InterruptedDrop(unittest.TestCase):
     def setUp(self) -> None:
         self.grid = self.enterContext(Grid(nodes=2, segment_size=SEGMENT_BYTES, snapd=True, migration="full"))
-        self.client = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S))
+        self.client = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S, protect_structures=False))
         self.old_handle = self.client.dict("carts")
         self.old_handle["ana"] = 1
         self.address = self.client.region("dict/carts").address()
@@ -73,7 +73,7 @@ class MissedDrop(unittest.TestCase):
 
     def start(self, migration: str) -> None:
         self.grid = self.enterContext(Grid(nodes=3, segment_size=SEGMENT_BYTES, migration=migration))
-        self.client = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S))
+        self.client = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S, protect_structures=False))
         self.name = next(name for name in map(str, range(100)) if zlib.crc32(name.encode()) % 3 == 1)
         self.old_handle = self.client.dict(self.name)
         self.old_handle["old"] = 1

@@ -79,7 +79,7 @@ class RecoveryTestCase(unittest.TestCase):
 
 class OneStructure(RecoveryTestCase):
     def test_dictionary_that_has_grown_in_place_opens_after_the_directory_is_recovered(self):
-        self.open_grid("off")
+        self.open_grid(migration="off")
         self.client.create_region("dict/people", MIB, node=0, alignment=1 << 16)
         people = self.client.dict("people")
         self.fill(people, range(10))
@@ -93,7 +93,7 @@ class OneStructure(RecoveryTestCase):
         self.assertEqual(len(people), 900)
 
     def test_length_that_was_given_explicitly_survives_the_directory(self):
-        self.open_grid("off")
+        self.open_grid(migration="off")
         self.client.create_region("dict/people", MIB, node=0, alignment=1 << 16)
         self.client.dict("people")["ana"] = 1
         self.snapshot()

@@ -292,7 +292,7 @@ class RecreatedRegion(unittest.TestCase):
             self.snapshot_and_drop(f"{kind}/texts")
             self.grid.mcomp(kind, store, "texts", "valid?")
             offset = self.grid.mcomp("read", f"{kind}/texts", "--raw").stdout.index(b"valid?")
-            self.grid.mcomp("write", f"{kind}/texts+{offset + 5}", stdin=b"\xff")
+            self.grid.mcomp("write", "--force", f"{kind}/texts+{offset + 5}", stdin=b"\xff")
             self.assertEqual(self.restore(f"{kind}/texts")["merged"], 1)
             self.assertIn(b"valid\xff", self.grid.mcomp("read", f"{kind}/texts", "--raw").stdout)
 

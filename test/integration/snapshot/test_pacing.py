@@ -25,7 +25,7 @@ PREPARED, ADD, INT64 = 2, 1, 4
 
 
 class Pacing(JobQueueTestCase):
-    def start(self, setting="pace_writers = true"):
+    def start(self, setting=""):
         self.metrics = self.enterContext(contextlib.closing(Port()))
         settings = f"interval = 0 preserve_limit = {SLOTS * PAGE} {setting}"
         self.open(segment_size=K, snapd=True, snapshot=settings, arguments=[f"--metrics-port={self.metrics.number}"])
@@ -177,8 +177,8 @@ class Pacing(JobQueueTestCase):
         with opener.open(f"http://127.0.0.1:{self.metrics.number}/metrics") as response:
             self.assertRegex(response.read(), rb"\nmcomp_paced_requests_total [1-9]")
 
-    def test_without_the_setting_nothing_waits(self):
-        self.start("")
+    def test_without_pacing_nothing_waits(self):
+        self.start("pace_writers = false")
         self.cut()
         for address in range(DATA, DATA + 2 * SLOTS * PAGE, PAGE):
             self.call_ok("write", address=address, data=b"x")

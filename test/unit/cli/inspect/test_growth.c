@@ -34,9 +34,12 @@ static void json_has_what_the_page_shows(void **state)
     json_t *copied, *total, *five = output_json_number(5), *eight = output_json_number(8);
     int node;
     json_t *object = json_object();
-    growth_add_json(
-        object, &(struct node_growth){
-                    .has_migration = true, .region = "dict/a", .target_node = 3, .copied_bytes = 5, .total_bytes = 8});
+    growth_add_json(object, &(struct node_growth){.has_migration = true,
+                                                  .mode_name = "full",
+                                                  .region = "dict/a",
+                                                  .target_node = 3,
+                                                  .copied_bytes = 5,
+                                                  .total_bytes = 8});
     assert_int_equal(json_unpack(object, "{s:{s:{s:s, s:i, s:o, s:o}}}", "migration", "running", "region", &region,
                                  "node", &node, "copied_bytes", &copied, "total_bytes", &total),
                      0);

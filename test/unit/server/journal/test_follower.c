@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "server/journal/comparison.h"
 #include "server/journal/follower.h"
 #include "server/recovery/node_state.h"
 #include "server/replication/backup_journal.h"
@@ -101,6 +102,7 @@ static void start_follower(struct env *env, bool is_equal)
 {
     struct journal_replay_progress progress = {0};
     struct node_journal loaded = {.replay = &progress};
+    comparison_init(&env->config, 1, true, NULL, NULL);
     node_state_open(&env->state, &env->config, 1 | STATE_FILE_SECOND);
     CHECK(node_journal_load(&loaded, &env->config, &env->options, &env->state, &env->err));
     CHECK(backup_journal_prepare(&env->journal, &env->options, &env->err));
