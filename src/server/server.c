@@ -596,15 +596,15 @@ void server_refuse(void *arg, struct channel *channel, enum mcomp_status code, c
     server_tell_refused(&server->node, channel, code, why); /* last, since it may take the channel */
 }
 
-/** On a grid with two copies, connections above the limit may be for the council. conn_admit.c looks whether they are. */
-static bool has_room(struct server *server, const struct tenant *tenant, bool moving)
+/** Connections above the limit may come from servers: for the council, or without TLS for any work. They get *is_excess, and conn_admit.c checks them. */
+static bool has_room(struct server *server, const struct tenant *tenant, bool moving, bool *is_excess)
 {
-    uint32_t more = moving ? MOVING_MAX : council_member_connections_max(&server->config);
-    if (!tenants_are_full(&server->tenants, tenant, 0))
+    uint32_t council = council_member_connections_max(&server->config), more = council + (server->config.security.on ? 0 : TENANTS_RESERVED);
+    if (!tenants_are_full(&server->tenants, tenant, 0) || (!moving && council == 0 && tenants_evict_for(&server->tenants, tenant)))
         return true;
-    if (more > 0)
-        return atomic_load(&server->tenants.connections) < server->config.server.max_connections + more + atomic_load(&server->tenants.evicting);
-    return tenants_evict_for(&server->tenants, tenant);
+    *is_excess = !moving;
+    more += moving ? MOVING_MAX : 0;
+    return atomic_load(&server->tenants.connections) < server->config.server.max_connections + more + atomic_load(&server->tenants.evicting);
 }
 
 const struct listener_refusal *server_serve(void *arg, struct channel *channel)
@@ -613,7 +613,7 @@ const struct listener_refusal *server_serve(void *arg, struct channel *channel)
     bool moving = is_unix_socket(channel->fd); /* who comes to the Unix socket was accepted as a TCP connection, which is just being closed */
     struct conn *conn = calloc(1, sizeof *conn);
     struct tenant *tenant = conn ? tenants_acquire(&server->tenants, channel) : NULL;
-    if (!tenant || !has_room(server, tenant, moving)) {
+    if (!tenant || !has_room(server, tenant, moving, &conn->excess)) {
         free(conn);
         if (tenant)
             tenants_release(&server->tenants, tenant);

@@ -72,7 +72,7 @@ struct conn {
     bool parked_request; /* HELD_PARKED, and what waits is a request that wants to be in flight */
     bool large;      /* pending holds the beginning of a large frame; linked in io->large */
     bool had_large;  /* the last frame was large */
-    bool excess;     /* above max_connections: only another server that wants to talk to the council may stay */
+    bool excess;     /* above max_connections: only a server may stay */
     bool unproven;   /* on a Unix socket: the client has not sent the key yet */
     bool is_fresh;   /* it may be for the gateway: it is TCP, and its input so far is the start of the HTTP/2 preface */
     bool has_sessions; /* it has named sessions as their client */

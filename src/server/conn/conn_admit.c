@@ -1,10 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Admission checks for requests that arrive before Hello, above max_connections, or during shutdown. */
 
+#include <string.h>
+
 #include "copies.pb-c.h"
 #include "server/conn/conn.h"
 #include "server/conn/io_thread.h"
 #include "server/join/responder.h"
+#include "server/recovery/survey.h"
 #include "server/request/admission.h"
 
 #define REFUSAL_PAUSE_NS 2000000u /* Requests closer together than this count as one pipelined batch. */
@@ -26,6 +29,14 @@ static bool is_from_peer(const struct request *request)
                              found->op_case == MCOMP__COPIES__V1__REQUEST__OP_JOIN_NODE);
     mcomp__copies__v1__request__free_unpacked(found, NULL);
     return matches;
+}
+
+/** Returns true for the Hello of a server's own client, such as the region service. With TLS, its certificate has
+ *  already given it a reserved connection. */
+static bool is_from_server(const struct conn *conn, const struct request *request)
+{
+    return !conn->rights && request->is_valid && request->message.op == WIRE_OP_HELLO &&
+           strncmp(request->message.full->hello->client, SURVEY_CLIENT_PREFIX, strlen(SURVEY_CLIENT_PREFIX)) == 0;
 }
 
 static bool close_with_error(struct conn *conn, const struct request *request, enum mcomp_status status,
@@ -70,8 +81,9 @@ bool conn_admit(struct conn *conn, const struct request *request)
 {
     if (conn->unproven && !check_unix_key(conn, request))
         return false;
-    if (conn->excess && !is_from_peer(request)) /* an ordinary client, so max_connections applies */
-        conn->excess = !tenants_evict_for(&conn->io->server->tenants, conn->caller.tenant);
+    if (conn->excess && !is_from_peer(request)) /* max_connections applies to ordinary clients */
+        conn->excess =
+            !is_from_server(conn, request) && !tenants_evict_for(&conn->io->server->tenants, conn->caller.tenant);
     if (conn->excess && !is_from_peer(request)) {
         atomic_fetch_add(&conn->io->server->refused, 1);
         return close_with_error(conn, request, MCOMP_RESOURCE_EXHAUSTED, SERVER_FULL_TEXT);

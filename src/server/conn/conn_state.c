@@ -161,8 +161,6 @@ void conn_open(struct io_thread *io, struct conn *conn)
     conn->is_fresh = !conn->unproven && gateway_is_started();
     if (conn->unproven)
         unix_enlarge_send_buffer(fd);
-    conn->excess =
-        io->server->council && !conn->unproven && tenants_are_full(&io->server->tenants, conn->caller.tenant, 1);
     conn_note_unusual(conn);
     if (conn->rights) {
         conn->caller.client.who = connected_users_assign_number(&conn->rights->identity);

@@ -6,12 +6,10 @@
 #include <string.h>
 
 #include "server/conn/conn.h"
-#include "server/conn/io_thread.h"
 #include "server/names/drop_check.h"
 #include "server/names/local_directory.h"
 #include "server/names/region_service.h"
 #include "server/request/execute.h"
-#include "server/server.h"
 
 /* ---- parsing ---- */
 
@@ -120,10 +118,6 @@ static enum mcomp_status submit(const struct node *node, const struct caller *ca
                                 const struct wire_request *request, const struct region_request *parsed,
                                 struct err *err)
 {
-    /* The service is a client of this node, and only TLS reserves connections for nodes. */
-    if (!caller->held_rights && tenants_are_full(&caller->conn->io->server->tenants, caller->tenant, 0))
-        return err_set(err, MCOMP_UNIMPLEMENTED,
-                       "the node has reached max_connections: change the region directory in the client");
     const struct request args = {.message = *request};
     struct retained_request *retained = request_retain(caller->conn, &args, NULL, false);
     if (!retained)

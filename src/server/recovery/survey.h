@@ -12,6 +12,8 @@
 #include "server/recovery/decide.h"
 #include "server/recovery/state_file.h"
 
+#define SURVEY_CLIENT_PREFIX "mcompd/" /* Hello.client of these handles, before the version */
+
 /** Connects to the grid using the server's loaded configuration, regardless of later edits to the file. The calling
  *  process reaches itself at `listen_at`; `second` is true if it is the second process of node `self`. The caller must
  *  close *grid with mcomp_close(). On failure *grid is NULL. */

@@ -95,6 +95,17 @@ class Connections(unittest.TestCase):
             # both users now have the same number of connections
             self.assertIn("max_connections", users.connect("poor", hello=False).receive()["message"])
 
+    def test_without_security_a_full_node_still_changes_regions(self) -> None:
+        with (
+            Grid(nodes=2, segment_size="8MiB", tls=False, server=f"max_connections = {FULL}") as grid,
+            contextlib.ExitStack() as stack,
+        ):
+            clients = [stack.enter_context(Connection(grid.port(node), tls=False)) for node in (0, 1) * FULL]
+            with Connection(grid.port(1), tls=False, hello=False) as excess:
+                self.assertIn("max_connections", excess.call("hello", protocol_version=1)["message"])
+            response = clients[1].call("create_region", name="r", length=4096, node_plus_one=1, created_ns=1)
+            self.assertEqual(response["status"], "OK", response)
+
     def test_without_security_address_with_most_connections_is_evicted(self) -> None:
         with Grid(tls=False, server=f"max_connections = {FULL}") as grid, contextlib.ExitStack() as stack:
             clients = [stack.enter_context(Connection(grid.port(), tls=False, source=HERE)) for _ in range(FULL)]
