@@ -146,7 +146,7 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_drop(struct mcomp_dict *
 
 struct mcomp_dict_state {
     int cache;
-    uint64_t entries; /* excludes expired entries, except on servers of version 0.3 */
+    uint64_t entries; /* excludes expired entries */
     uint64_t used_bytes, room_bytes;
     uint64_t dropped; /* entries that the cache evicted before they expired */
     uint32_t parts;   /* number of parts; each is a region on one node */
@@ -298,8 +298,7 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_remove_many(struct mcomp
                                                                     size_t *removed, uint32_t timeout_ms,
                                                                     struct mcomp_error *error);
 
-/** Removes all entries. Each part is cleared atomically. On servers of version 0.3, it removes them one by one, and
- *  `timeout_ms` applies to each request. */
+/** Removes all entries. Each part is cleared atomically. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_clear(struct mcomp_dict *dict, uint32_t timeout_ms,
                                                               struct mcomp_error *error);
 
@@ -326,7 +325,7 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_allow(struct mcomp_dict 
                                                               struct mcomp_error *error);
 
 /** Like mcomp_dict_allow(), but allows at most limit.most in any period (a sliding window). If some callers of a key
- * use mcomp_dict_allow(), only its guarantee holds. Errors: also UNIMPLEMENTED, from servers of version 0.3. */
+ * use mcomp_dict_allow(), only its guarantee holds. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_allow_strict(struct mcomp_dict *dict, const void *key,
                                                                      size_t key_bytes, struct mcomp_limit limit,
                                                                      struct mcomp_allowance *allowance,

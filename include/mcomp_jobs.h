@@ -66,7 +66,7 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_drop(struct mcomp_jobs *
                                                              struct mcomp_error *error);
 
 /** Removes all jobs, including taken and failed ones. It is not atomic, so jobs that are put meanwhile may stay.
- *  `timeout_ms` applies to each request. Errors: UNIMPLEMENTED, from servers of version 0.5 or earlier. */
+ *  `timeout_ms` applies to each request. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_clear(struct mcomp_jobs *jobs, uint32_t timeout_ms,
                                                               struct mcomp_error *error);
 
@@ -162,8 +162,7 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_postpone(struct mcomp_jo
 #define MCOMP_JOB_ERROR_MAX 1000u /* maximum length of a failed job's error text */
 
 /** Like mcomp_jobs_retry(), and records why the attempt failed. If it was the last attempt, the failed job keeps
- *  `reason`, which is cut to MCOMP_JOB_ERROR_MAX bytes; bytes that are not UTF-8 become '?'. Servers of version 0.3
- *  ignore it. */
+ *  `reason`, which is cut to MCOMP_JOB_ERROR_MAX bytes; bytes that are not UTF-8 become '?'. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_retry_with_error(struct mcomp_jobs *jobs,
                                                                          const struct mcomp_job *job, uint64_t delay_ms,
                                                                          const char *reason, uint32_t timeout_ms,
@@ -182,8 +181,7 @@ MCOMP_API uint64_t mcomp_backoff_ms(const struct mcomp_backoff *backoff, uint32_
 
 /* ---- keys, lookups and cancellation ----
  *
- * A key has 1 to MCOMP_JOB_KEY_MAX bytes. Output pointers may be NULL. Errors: UNIMPLEMENTED, from servers of version
- * 0.3. */
+ * A key has 1 to MCOMP_JOB_KEY_MAX bytes. Output pointers may be NULL. */
 
 /** Adds a job unless its key is in use, which it is until the earlier job is done, is cancelled or has failed. *added
  *  receives whether the job was added, and *number its number or that of the earlier job. */
@@ -247,8 +245,8 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_scan(struct mcomp_jobs *
 typedef void (*mcomp_job_info_visitor)(void *arg, const struct mcomp_job_info *info);
 
 /** Visits one page of all jobs, or of the failed ones, like mcomp_jobs_scan(). Start with *cursor = 0; it receives the
- *  cursor of the next page, or 0 after the last, which may be empty. Every other page has `limit` jobs; servers of
- *  version 0.3 may return more. If `limit` is 0, one page has all jobs. */
+ *  cursor of the next page, or 0 after the last, which may be empty. Every other page has `limit` jobs.
+ *  If `limit` is 0, one page has all jobs. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_list(struct mcomp_jobs *jobs, int only_failed, uint32_t limit,
                                                              uint64_t *cursor, mcomp_job_info_visitor visitor,
                                                              void *arg, uint32_t timeout_ms, struct mcomp_error *error);
@@ -296,8 +294,7 @@ MCOMP_API void mcomp_worker_close(struct mcomp_worker *worker);
  *  the job there. A queue whose node is down does not hold up the others.
  *  Errors: CANCELLED      the worker was stopped; a job that arrived just then was returned without counting the
  *                         attempt
- *          NOT_FOUND      no job was available
- *          UNIMPLEMENTED  servers of version 0.3 cannot wait for several queues */
+ *          NOT_FOUND      no job was available */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_worker_take(struct mcomp_worker *worker, uint32_t wait_ms,
                                                                struct mcomp_job *job, size_t *queue,
                                                                uint32_t timeout_ms, struct mcomp_error *error);

@@ -48,7 +48,6 @@ struct mcomp_lock_options {
  *  Errors: DEADLINE_EXCEEDED  the lock was held throughout the timeout or, with no_wait, is held now
  *          INVALID_ARGUMENT   the address is not a multiple of 8, or an option is invalid
  *          NOT_FOUND          a restore or a program has overwritten the lock: call mcomp_lock_find() again
- *          UNIMPLEMENTED      the node's server is older than 0.2
  *          OUT_OF_RANGE, PERMISSION_DENIED, UNAVAILABLE and others as in mcomp.h */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_lock_take(mcomp_t *grid, uint64_t address,
                                                              const struct mcomp_lock_options *options,

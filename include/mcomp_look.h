@@ -84,7 +84,7 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_diagnose(mcomp_t *grid, 
                                                                  struct mcomp_error *error);
 
 /** *delay_ns: the longest time, in the last ten seconds, for which a thread of the server that had something to do did not get the processor. Latencies do not
- *  show it, since they begin when the server receives a request. 0 also from a server of an earlier release. Errors: as mcomp_node_status(). */
+ *  show it, since they begin when the server receives a request. Errors: as mcomp_node_status(). */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_delay(mcomp_t *grid, uint32_t node, uint64_t *delay_ns, uint32_t timeout_ms,
                                                               struct mcomp_error *error);
 
@@ -132,8 +132,7 @@ struct mcomp_client {
 };
 
 /** Ask one node. Fills list[0 …] (room for `capacity`) and *count with connections whose number is above `after`, in the order of their numbers: begin
- *  with 0, and go on from the last one's number until *count is 0. Errors: as mcomp_node_status(); PERMISSION_DENIED; UNIMPLEMENTED by a server of an
- *  earlier release. */
+ *  with 0, and go on from the last one's number until *count is 0. Errors: as mcomp_node_status(); PERMISSION_DENIED. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_clients(mcomp_t *grid, uint32_t node, uint64_t after, struct mcomp_client *list, size_t capacity,
                                                                 size_t *count, uint32_t timeout_ms, struct mcomp_error *error);
 
@@ -176,7 +175,7 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_open_processes(mcomp_t **grid
 
 /** Switch off the second copy of a node, as `mcomp copies 1` does: the home process gets the node, then the second process is left out, and home's memory is
  *  that of a node with one copy. Takes one step and returns at once: call it again and again until *done is 1. waits: what it waits for meanwhile, for people.
- *  Errors: as mcomp_node_status(); FAILED_PRECONDITION the node has lost its memory; UNIMPLEMENTED by a server of an earlier release. */
+ *  Errors: as mcomp_node_status(); FAILED_PRECONDITION the node has lost its memory. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_end_copies(mcomp_t *grid, uint32_t node, int *done, char waits[256], uint32_t timeout_ms,
                                                                    struct mcomp_error *error);
 

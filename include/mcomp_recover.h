@@ -50,7 +50,7 @@ struct mcomp_recovery {
     /* while rolled back to a mark and not yet serving: the last snapshot round before the mark; otherwise 0 */
     uint32_t mark_round;
     uint32_t journal_round; /* in the same state: the last snapshot round in its entire journal; otherwise 0 */
-    /* round of the snapshot that history_ns refers to; always 0 from servers of version 0.3 or older */
+    /* round of the snapshot that history_ns refers to */
     uint32_t history_round;
     /* With `look`, two copies and a journal: nonzero if the node's other process has a copy on its disk, or may have.
      * If has_journal is set too, MCOMP_RECOVER_JOURNAL continues with that copy. other_copy_ns is the time of its last
@@ -61,7 +61,7 @@ struct mcomp_recovery {
 };
 
 /** Queries a node's recovery state. If `look` is nonzero, the node also checks its snapshot directory. Errors: those of
- *  mcomp_node_status(); UNIMPLEMENTED from an older server. */
+ *  mcomp_node_status(). */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_recovery(mcomp_t *grid, uint32_t node, int look,
                                                                  struct mcomp_recovery *recovery, uint32_t timeout_ms,
                                                                  struct mcomp_error *error);

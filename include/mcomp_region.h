@@ -210,7 +210,7 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_fence(const struct mco
  * The nodes compute, so the stored elements are not transferred. The region must be an array of little-endian 32- or
  * 64-bit integers or floating-point numbers. A row is what one index of its first dimension selects.
  * Errors of both calls: INVALID_ARGUMENT for another type or operation; OUT_OF_RANGE if a row does not exist (nothing
- * is sent); UNIMPLEMENTED from servers before 0.8; those of mcomp_region_read(). */
+ * is sent); those of mcomp_region_read(). */
 
 enum mcomp_update {
     MCOMP_UPDATE_ADD = 1, /* this and the next also for float16 and bfloat16 */

@@ -2379,7 +2379,7 @@ type pbHello struct {
 	Program             string   `protobuf:"bytes,10,opt,name=program,proto3" json:"program,omitempty"`                                                     // this and the next two are for ClientsResult: what the user called the program, or the name of its file; at most 64 bytes
 	Library             string   `protobuf:"bytes,11,opt,name=library,proto3" json:"library,omitempty"`                                                     // name and version of the client library; at most 64 bytes
 	ProcessId           uint64   `protobuf:"varint,12,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"`                               // of the program, on its machine
-	SupportsGrowth      bool     `protobuf:"varint,13,opt,name=supports_growth,json=supportsGrowth,proto3" json:"supports_growth,omitempty"`                // the client understands added nodes, regions on them, and dictionaries with hash ranges
+	SupportsGrowth      bool     `protobuf:"varint,13,opt,name=supports_growth,json=supportsGrowth,proto3" json:"supports_growth,omitempty"`                // required: the client understands added nodes, regions on them, and dictionaries with hash ranges
 	ProtectStructures   bool     `protobuf:"varint,14,opt,name=protect_structures,json=protectStructures,proto3" json:"protect_structures,omitempty"`       // refuse changes without region_epoch inside a structure or the region directory
 	Observer            bool     `protobuf:"varint,15,opt,name=observer,proto3" json:"observer,omitempty"`                                                  // a monitoring tool: its requests are counted, but left out of the latency histograms
 	OverwritesDirectory bool     `protobuf:"varint,20,opt,name=overwrites_directory,json=overwritesDirectory,proto3" json:"overwrites_directory,omitempty"` // allow such changes in the slots that max_regions has added, which are otherwise refused in any grid
@@ -2547,13 +2547,13 @@ type pbHelloResult struct {
 	UnixSocket      uint64          `protobuf:"varint,11,opt,name=unix_socket,json=unixSocket,proto3" json:"unix_socket,omitempty"`           // the node also listens at the abstract Unix socket "mcomp." and this number as 16 hexadecimal digits; 0 = it does not
 	UnixKey         uint64          `protobuf:"varint,12,opt,name=unix_key,json=unixKey,proto3" json:"unix_key,omitempty"`                    // what Hello has to say there
 	ClientPort      uint32          `protobuf:"varint,13,opt,name=client_port,json=clientPort,proto3" json:"client_port,omitempty"`           // with unix_socket: where the node sees this TCP connection come from; another port than the client's own: through a proxy
-	Address         string          `protobuf:"bytes,14,opt,name=address,proto3" json:"address,omitempty"`                                    // host:port of the node's home process. Servers before 0.5 send it only with copies = 2
+	Address         string          `protobuf:"bytes,14,opt,name=address,proto3" json:"address,omitempty"`                                    // host:port of the node's home process
 	SecondAddress   string          `protobuf:"bytes,15,opt,name=second_address,json=secondAddress,proto3" json:"second_address,omitempty"`   // and of its second process, if any. One of the two serves the node, the other one answers Hello with UNAVAILABLE
-	AddressesHash   uint32          `protobuf:"fixed32,24,opt,name=addresses_hash,json=addressesHash,proto3" json:"addresses_hash,omitempty"` // as in NodeLocation; 0 from servers before 0.5
+	AddressesHash   uint32          `protobuf:"fixed32,24,opt,name=addresses_hash,json=addressesHash,proto3" json:"addresses_hash,omitempty"` // as in NodeLocation
 	RegionEpoch     uint64          `protobuf:"fixed64,16,opt,name=region_epoch,json=regionEpoch,proto3" json:"region_epoch,omitempty"`       // changes when bytes of the node may belong to other regions than before; 0 = the node does not know
 	Migration       pbMigrationMode `protobuf:"varint,18,opt,name=migration,proto3,enum=mcomp.v1.MigrationMode" json:"migration,omitempty"`   // with COMPATIBLE or FULL, new dictionaries and queues may start small
-	NodeCount       uint32          `protobuf:"varint,17,opt,name=node_count,json=nodeCount,proto3" json:"node_count,omitempty"`              // `nodes` plus the added nodes that have joined; it never decreases. 0 from older servers, which means `nodes`
-	StrictNames     bool            `protobuf:"varint,30,opt,name=strict_names,json=strictNames,proto3" json:"strict_names,omitempty"`        // always true: tells libraries of 0.7 and 0.8 to refuse a name that is the stored spelling of another
+	NodeCount       uint32          `protobuf:"varint,17,opt,name=node_count,json=nodeCount,proto3" json:"node_count,omitempty"`              // `nodes` plus the added nodes that have joined; it never decreases
+	StrictNames     bool            `protobuf:"varint,30,opt,name=strict_names,json=strictNames,proto3" json:"strict_names,omitempty"`        // always true: tells libraries of 0.8 to refuse a name that is the stored spelling of another
 }
 
 func (x *pbHelloResult) Reset() {
@@ -2839,7 +2839,7 @@ type pbNewRegionEpoch struct {
 	unknownFields protoimpl.UnknownFields
 
 	Address uint64 `protobuf:"varint,1,opt,name=address,proto3" json:"address,omitempty"` // grid address of the bytes; they may extend to other nodes. Older epochs stay valid for other pages
-	Length  uint64 `protobuf:"varint,2,opt,name=length,proto3" json:"length,omitempty"`   // bytes; 0 = the whole node, which nodes before 0.5 always assume
+	Length  uint64 `protobuf:"varint,2,opt,name=length,proto3" json:"length,omitempty"`   // bytes; 0 = the whole node
 }
 
 func (x *pbNewRegionEpoch) Reset() {
@@ -3281,7 +3281,7 @@ type pbCreateRegionResult struct {
 	Slot           uint32 `protobuf:"varint,2,opt,name=slot,proto3" json:"slot,omitempty"`                                           // of the entry
 	DirectorySlots uint32 `protobuf:"varint,3,opt,name=directory_slots,json=directorySlots,proto3" json:"directory_slots,omitempty"` // as in the directory's header; needed to validate the entry
 	ExpectedBytes  uint64 `protobuf:"varint,4,opt,name=expected_bytes,json=expectedBytes,proto3" json:"expected_bytes,omitempty"`    // for OpenPart: not 0 if the part starts small, or is a log of the default length
-	Warning        string `protobuf:"bytes,5,opt,name=warning,proto3" json:"warning,omitempty"`                                      // for people: the region is in a range that another user can access; usually empty
+	Warning        string `protobuf:"bytes,5,opt,name=warning,proto3" json:"warning,omitempty"`                                      // always empty
 }
 
 func (x *pbCreateRegionResult) Reset() {
@@ -3456,7 +3456,7 @@ func (x *pbGrowRegionResult) GetWarning() string {
 }
 
 // Drops a region, with all other parts if it is part 0 of a dictionary, and zeroes the memory. OK if it no longer exists.
-// Exactly one field is set. Servers before 0.7 know only `region`, and answer INVALID_ARGUMENT without it.
+// Exactly one field is set.
 type pbDropRegion struct {
 	state         protoimpl.MessageState
 	sizeCache     protoimpl.SizeCache
@@ -4020,7 +4020,7 @@ type pbListRegionsResult struct {
 	Regions        []*pbListedRegion `protobuf:"bytes,3,rep,name=regions,proto3" json:"regions,omitempty"`
 	NextSlot       uint32            `protobuf:"varint,4,opt,name=next_slot,json=nextSlot,proto3" json:"next_slot,omitempty"`                   // not 0 if further entries did not fit
 	DirectorySlots uint32            `protobuf:"varint,5,opt,name=directory_slots,json=directorySlots,proto3" json:"directory_slots,omitempty"` // as in the directory's header; 0 = there is no directory
-	WithParts      bool              `protobuf:"varint,6,opt,name=with_parts,json=withParts,proto3" json:"with_parts,omitempty"`                // as in the request; false before 0.5
+	WithParts      bool              `protobuf:"varint,6,opt,name=with_parts,json=withParts,proto3" json:"with_parts,omitempty"`                // as in the request
 }
 
 func (x *pbListRegionsResult) Reset() {
@@ -4699,10 +4699,9 @@ type pbReclaim struct {
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	Ticket   uint64 `protobuf:"varint,1,opt,name=ticket,proto3" json:"ticket,omitempty"`                     // 0 starts the work. Otherwise the other fields are ignored
-	Tight    bool   `protobuf:"varint,2,opt,name=tight,proto3" json:"tight,omitempty"`                       // also shrink parts that are half full, and leave them no spare blocks
-	GapBytes uint64 `protobuf:"varint,3,opt,name=gap_bytes,json=gapBytes,proto3" json:"gap_bytes,omitempty"` // then move structures until the node has a gap of this length, if that is possible
-	// Servers before 0.6 ignore the remaining fields.
+	Ticket        uint64 `protobuf:"varint,1,opt,name=ticket,proto3" json:"ticket,omitempty"`                           // 0 starts the work. Otherwise the other fields are ignored
+	Tight         bool   `protobuf:"varint,2,opt,name=tight,proto3" json:"tight,omitempty"`                             // also shrink parts that are half full, and leave them no spare blocks
+	GapBytes      uint64 `protobuf:"varint,3,opt,name=gap_bytes,json=gapBytes,proto3" json:"gap_bytes,omitempty"`       // then move structures until the node has a gap of this length, if that is possible
 	User          string `protobuf:"bytes,4,opt,name=user,proto3" json:"user,omitempty"`                                // shrink only what matches this user's `names`, or is in its `write` ranges; empty = everything
 	VacateFrom    uint64 `protobuf:"varint,5,opt,name=vacate_from,json=vacateFrom,proto3" json:"vacate_from,omitempty"` // if this range of grid addresses is not empty, shrink nothing, but move structures out of it
 	VacateTo      uint64 `protobuf:"varint,6,opt,name=vacate_to,json=vacateTo,proto3" json:"vacate_to,omitempty"`
@@ -7966,7 +7965,7 @@ func (x *pbStatsResult) GetOperations() []*pbOperationStats {
 	return nil
 }
 
-// Since the server started. Latency is the time from the arrival of a request until its response may be sent. Since version 0.6, it includes waits for the
+// Since the server started. Latency is the time from the arrival of a request until its response may be sent. It includes waits for the
 // journal and the backup, but not those for a job, lock or event.
 type pbOperationStats struct {
 	state         protoimpl.MessageState
@@ -8055,8 +8054,8 @@ type pbDiagnose struct {
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	Peers  []uint32 `protobuf:"varint,1,rep,packed,name=peers,proto3" json:"peers,omitempty"` // probe only these nodes; empty = all. Unknown numbers are skipped. Nodes before version 0.5 always probe all
-	Layout bool     `protobuf:"varint,2,opt,name=layout,proto3" json:"layout,omitempty"`      // report only `hosts` and `free_bytes`. Nodes before version 0.6 ignore this
+	Peers  []uint32 `protobuf:"varint,1,rep,packed,name=peers,proto3" json:"peers,omitempty"` // probe only these nodes; empty = all. Unknown numbers are skipped
+	Layout bool     `protobuf:"varint,2,opt,name=layout,proto3" json:"layout,omitempty"`      // report only `hosts` and `free_bytes`
 }
 
 func (x *pbDiagnose) Reset() {
@@ -9212,10 +9211,10 @@ type pbOpenPart struct {
 	// If above part.length: the node extends or migrates the part until it has this length, and then answers NOT_FOUND. FAILED_PRECONDITION says why it cannot.
 	// Takes the right to write. A node that does not migrate ignores it.
 	MinBytes    uint64         `protobuf:"varint,7,opt,name=min_bytes,json=minBytes,proto3" json:"min_bytes,omitempty"`
-	Maintenance *pbMaintenance `protobuf:"bytes,8,opt,name=maintenance,proto3" json:"maintenance,omitempty"` // takes the right to write. A node before 0.5 ignores it, and its result has no `maintenance`
+	Maintenance *pbMaintenance `protobuf:"bytes,8,opt,name=maintenance,proto3" json:"maintenance,omitempty"` // takes the right to write
 	// The name without its prefix, if the directory has only its hash; at most 255 bytes. The node keeps it for listings, if the user may write the part.
 	FullName string `protobuf:"bytes,12,opt,name=full_name,json=fullName,proto3" json:"full_name,omitempty"`
-	Keep     bool   `protobuf:"varint,16,opt,name=keep,proto3" json:"keep,omitempty"` // the node never drops the structure for being unwritten. Ignored without the right to write, and by nodes before 0.7
+	Keep     bool   `protobuf:"varint,16,opt,name=keep,proto3" json:"keep,omitempty"` // the node never drops the structure for being unwritten. Ignored without the right to write
 }
 
 func (x *pbOpenPart) Reset() {
@@ -9325,11 +9324,11 @@ type pbMaintenance struct {
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	Unpin          bool   `protobuf:"varint,1,opt,name=unpin,proto3" json:"unpin,omitempty"`                                           // the part may be split and use added nodes, until a client without Hello.supports_growth opens it again
+	Unpin          bool   `protobuf:"varint,1,opt,name=unpin,proto3" json:"unpin,omitempty"`                                           // ignored
 	Scrub          bool   `protobuf:"varint,2,opt,name=scrub,proto3" json:"scrub,omitempty"`                                           // overwrite removed data with zeros, in some blocks from `block` on
 	Block          uint32 `protobuf:"varint,3,opt,name=block,proto3" json:"block,omitempty"`                                           // 0 at first, and then next_block
 	FloorBytes     uint64 `protobuf:"varint,4,opt,name=floor_bytes,json=floorBytes,proto3" json:"floor_bytes,omitempty"`               // if not 0, the part may shrink by itself from now on, but not below this length
-	OnlyFirstFloor bool   `protobuf:"varint,5,opt,name=only_first_floor,json=onlyFirstFloor,proto3" json:"only_first_floor,omitempty"` // ignore floor_bytes if the part has a floor, as all do that a server of 0.5 or later has created
+	OnlyFirstFloor bool   `protobuf:"varint,5,opt,name=only_first_floor,json=onlyFirstFloor,proto3" json:"only_first_floor,omitempty"` // ignore floor_bytes if the part has a floor
 }
 
 func (x *pbMaintenance) Reset() {
@@ -9684,7 +9683,7 @@ func (x *pbOpenPartResult) GetMaintenance() *pbMaintenanceResult {
 	return nil
 }
 
-// Counts, only with OpenPart.count. entries: not expired ones, unlike in 0.3. used, room: by and for entries. dropped: by the cache, before their end.
+// Counts, only with OpenPart.count. entries: not expired ones. used, room: by and for entries. dropped: by the cache, before their end.
 type pbDictState struct {
 	state         protoimpl.MessageState
 	sizeCache     protoimpl.SizeCache
@@ -10380,7 +10379,7 @@ func (*pbDictPut_IfPresent) ispbDictPut_Only() {}
 func (*pbDictPut_IfVersion) ispbDictPut_Only() {}
 
 // The key may be absent. if_version, if not 0: else the step is refused. want_before: as in DictPut.
-// No entry has the version 2^63. From 0.7 on, that value matches any entry of a limiter, and an absent key.
+// No entry has the version 2^63. That value matches any entry of a limiter, and an absent key.
 type pbDictRemove struct {
 	state         protoimpl.MessageState
 	sizeCache     protoimpl.SizeCache
@@ -11201,7 +11200,7 @@ func (x *pbJobDone) GetToken() uint64 {
 
 // Let the job be taken again, after a delay in milliseconds. If it was taken for the last time that the queue allows, it has failed. A failed job begins anew.
 // unused: the worker has done nothing with it, so this attempt does not count.
-// error: why the attempt failed, in UTF-8. The node keeps up to 1000 bytes of it if the job has now failed. Nodes of version 0.3 ignore it.
+// error: why the attempt failed, in UTF-8. The node keeps up to 1000 bytes of it if the job has now failed.
 type pbJobRetry struct {
 	state         protoimpl.MessageState
 	sizeCache     protoimpl.SizeCache
@@ -11669,7 +11668,7 @@ func (x *pbDictGetResult) GetEntry() *pbDictEntry {
 }
 
 // All entries, in several answers. Each key that is there from the first request to the last is told exactly once. from: 0, then `next` of the result before.
-// prefix: only keys that start with these bytes; a result may then be empty although `next` is not 0. Nodes of version 0.3 ignore it, so clients check it, too.
+// prefix: only keys that start with these bytes; a result may then be empty although `next` is not 0.
 type pbDictScan struct {
 	state         protoimpl.MessageState
 	sizeCache     protoimpl.SizeCache
@@ -12564,7 +12563,7 @@ func (x *pbJobWaitResult) GetReady() bool {
 	return false
 }
 
-// JobWait for 1 to 1024 queues of one node, in order of priority. Requires the rights of JobTake for each. Nodes before 0.7 answer UNIMPLEMENTED.
+// JobWait for 1 to 1024 queues of one node, in order of priority. Requires the rights of JobTake for each.
 type pbJobSelect struct {
 	state         protoimpl.MessageState
 	sizeCache     protoimpl.SizeCache
@@ -12691,7 +12690,7 @@ func (x *pbJobSelectResult) GetWaitedUs() uint64 {
 	return 0
 }
 
-// As DictScan, in no order. only_failed: skip all other jobs. limit: at most this many jobs; 0: any number. Nodes of version 0.3 ignore both.
+// As DictScan, in no order. only_failed: skip all other jobs. limit: at most this many jobs; 0: any number.
 type pbJobScan struct {
 	state         protoimpl.MessageState
 	sizeCache     protoimpl.SizeCache

@@ -185,7 +185,7 @@ type OperationCount = pbOperationCount
 //	DiskHangs                  bool // that write has not returned
 //	UnreachablePeers           []uint32
 //	UnresolvedPeers            []uint32
-//	AccessHash                 uint32 // of the revocations and users' rights in effect; 0 without TLS, and before 0.7
+//	AccessHash                 uint32 // of the revocations and users' rights in effect; 0 without TLS
 //	StalledPeers               []uint32
 //	UntrustedPeers             []uint32
 //	ConfigProblem              string
@@ -193,7 +193,7 @@ type OperationCount = pbOperationCount
 //	FileAccessHash             uint32 // hash of the rights in the last usable mcomp.cfg on the disk, and of the CAs in effect
 //	AccessAgeMs                uint64 // time since either hash changed, or the process started
 //	Revocations                uint32 // the number of revoked certificates, in effect or on the disk, whichever is lower
-//	MaxRegions                 uint32 // the directory slots that this process's settings ask for; 0 before 0.6, or if `partial`
+//	MaxRegions                 uint32 // the directory slots that this process's settings ask for; 0 if `partial`
 //	DirectoryProblem           string // from the directory's node: why the directory has fewer slots, with the remedy; human-readable
 //	MemoryDeleted              bool // a file of this process was deleted from /dev/shm: snapshots fail, and a crash loses the memory
 //	CopyReason                 ReasonCode
@@ -218,7 +218,7 @@ type StatusResult = pbStatusResult
 //	Problem        string // why the last part that needed space got none, with the remedy; empty again once one has grown
 //	ReclaimedBytes uint64 // memory that dictionaries and queues have returned to the grid
 //	Reason         ReasonCode // for `problem`
-//	GrowsLogs      bool // a log on this node may start small. False before 0.5, and if the node does not migrate
+//	GrowsLogs      bool // the node migrates, so a structure on it may start small
 type MigrationStatus = pbMigrationStatus
 
 // A ConnectedUser is a user of a secured grid, and where it connects from. Its fields:

@@ -2092,7 +2092,7 @@ type snapRoundStatus struct {
 	Newest             *snapHeader           `protobuf:"bytes,20,opt,name=newest,proto3" json:"newest,omitempty"`
 	FilesWithoutCopy   uint32                `protobuf:"varint,21,opt,name=files_without_copy,json=filesWithoutCopy,proto3" json:"files_without_copy,omitempty"` // of a leader: files that fewer nodes have than are to have them; nodes that share a folder have no copies to make
 	CopyProblem        string                `protobuf:"bytes,22,opt,name=copy_problem,json=copyProblem,proto3" json:"copy_problem,omitempty"`                   // why the last attempt to have one copied failed; empty: it did not
-	ClockUtcNs         uint64                `protobuf:"varint,23,opt,name=clock_utc_ns,json=clockUtcNs,proto3" json:"clock_utc_ns,omitempty"`                   // the machine's wall clock, nanoseconds since 1970 UTC; 0 from versions up to 0.3
+	ClockUtcNs         uint64                `protobuf:"varint,23,opt,name=clock_utc_ns,json=clockUtcNs,proto3" json:"clock_utc_ns,omitempty"`                   // the machine's wall clock, nanoseconds since 1970 UTC
 	DamagedFile        string                `protobuf:"bytes,24,opt,name=damaged_file,json=damagedFile,proto3" json:"damaged_file,omitempty"`                   // if the newest file was asked for: the file with the highest round, if it cannot be opened; otherwise empty
 	DamagedFiles       uint32                `protobuf:"varint,25,opt,name=damaged_files,json=damagedFiles,proto3" json:"damaged_files,omitempty"`               // if the newest file was asked for: files that cannot be opened, or in whose data damage was found
 	IntervalNs         uint64                `protobuf:"varint,26,opt,name=interval_ns,json=intervalNs,proto3" json:"interval_ns,omitempty"`                     // the settings of this process
@@ -2856,12 +2856,11 @@ type snapPullFile struct {
 	Header  bool   `protobuf:"varint,3,opt,name=header,proto3" json:"header,omitempty"`   // answer with the file's header instead: who writes the same file needs it
 	// Only the windows that overlap these ranges of addresses are wanted; without ranges, all are. Range i is [range_start[i], range_end[i]). There are
 	// at most 32, none empty, ascending and disjoint. For a time, the node rebuilds only these windows, so repeat the same ranges in each request.
-	// Versions up to 0.3 ignore both fields, and send all windows from `address` on.
 	RangeStart []uint64 `protobuf:"varint,4,rep,packed,name=range_start,json=rangeStart,proto3" json:"range_start,omitempty"`
 	RangeEnd   []uint64 `protobuf:"varint,5,rep,packed,name=range_end,json=rangeEnd,proto3" json:"range_end,omitempty"`
-	// The time was computed as "so long ago". The node then counts back from now, even if the clock was stepped in between. Versions up to 0.3 ignore it.
+	// The time was computed as "so long ago". The node then counts back from now, even if the clock was stepped in between.
 	Relative bool `protobuf:"varint,6,opt,name=relative,proto3" json:"relative,omitempty"`
-	Summary  bool `protobuf:"varint,7,opt,name=summary,proto3" json:"summary,omitempty"`   // with `header`: also report file_chunks and file_bytes. No chunks will be requested. Versions up to 0.4 ignore it
+	Summary  bool `protobuf:"varint,7,opt,name=summary,proto3" json:"summary,omitempty"`   // with `header`: also report file_chunks and file_bytes. No chunks will be requested
 	Unmerged bool `protobuf:"varint,8,opt,name=unmerged,proto3" json:"unmerged,omitempty"` // if the file is a differential, send its own chunks
 }
 

@@ -630,7 +630,7 @@ type pbStatusResult struct {
 	// The processes that this one cannot connect to, and those whose host names it cannot resolve. Each is 2 * node, plus 1 for a second process.
 	UnreachablePeers []uint32 `protobuf:"varint,158,rep,packed,name=unreachable_peers,json=unreachablePeers,proto3" json:"unreachable_peers,omitempty"`
 	UnresolvedPeers  []uint32 `protobuf:"varint,159,rep,packed,name=unresolved_peers,json=unresolvedPeers,proto3" json:"unresolved_peers,omitempty"`
-	AccessHash       uint32   `protobuf:"varint,160,opt,name=access_hash,json=accessHash,proto3" json:"access_hash,omitempty"` // of the revocations and users' rights in effect; 0 without TLS, and before 0.7
+	AccessHash       uint32   `protobuf:"varint,160,opt,name=access_hash,json=accessHash,proto3" json:"access_hash,omitempty"` // of the revocations and users' rights in effect; 0 without TLS
 	// Like unreachable_peers: the processes with which TCP connects but a message of a full packet fails, and those with which authentication fails.
 	StalledPeers   []uint32 `protobuf:"varint,200,rep,packed,name=stalled_peers,json=stalledPeers,proto3" json:"stalled_peers,omitempty"`
 	UntrustedPeers []uint32 `protobuf:"varint,201,rep,packed,name=untrusted_peers,json=untrustedPeers,proto3" json:"untrusted_peers,omitempty"`
@@ -641,7 +641,7 @@ type pbStatusResult struct {
 	FileAccessHash   uint32 `protobuf:"varint,204,opt,name=file_access_hash,json=fileAccessHash,proto3" json:"file_access_hash,omitempty"`    // hash of the rights in the last usable mcomp.cfg on the disk, and of the CAs in effect
 	AccessAgeMs      uint64 `protobuf:"varint,205,opt,name=access_age_ms,json=accessAgeMs,proto3" json:"access_age_ms,omitempty"`             // time since either hash changed, or the process started
 	Revocations      uint32 `protobuf:"varint,206,opt,name=revocations,proto3" json:"revocations,omitempty"`                                  // the number of revoked certificates, in effect or on the disk, whichever is lower
-	MaxRegions       uint32 `protobuf:"varint,180,opt,name=max_regions,json=maxRegions,proto3" json:"max_regions,omitempty"`                  // the directory slots that this process's settings ask for; 0 before 0.6, or if `partial`
+	MaxRegions       uint32 `protobuf:"varint,180,opt,name=max_regions,json=maxRegions,proto3" json:"max_regions,omitempty"`                  // the directory slots that this process's settings ask for; 0 if `partial`
 	DirectoryProblem string `protobuf:"bytes,181,opt,name=directory_problem,json=directoryProblem,proto3" json:"directory_problem,omitempty"` // from the directory's node: why the directory has fewer slots, with the remedy; human-readable
 	MemoryDeleted    bool   `protobuf:"varint,170,opt,name=memory_deleted,json=memoryDeleted,proto3" json:"memory_deleted,omitempty"`         // a file of this process was deleted from /dev/shm: snapshots fail, and a crash loses the memory
 	// The codes for copy_text, council_problem, journal_text and disk_problem.
@@ -1494,7 +1494,7 @@ type pbMigrationStatus struct {
 	Problem        string          `protobuf:"bytes,10,opt,name=problem,proto3" json:"problem,omitempty"`                                      // why the last part that needed space got none, with the remedy; empty again once one has grown
 	ReclaimedBytes uint64          `protobuf:"varint,11,opt,name=reclaimed_bytes,json=reclaimedBytes,proto3" json:"reclaimed_bytes,omitempty"` // memory that dictionaries and queues have returned to the grid
 	Reason         pbReasonCode    `protobuf:"varint,12,opt,name=reason,proto3,enum=mcomp.v1.ReasonCode" json:"reason,omitempty"`              // for `problem`
-	GrowsLogs      bool            `protobuf:"varint,20,opt,name=grows_logs,json=growsLogs,proto3" json:"grows_logs,omitempty"`                // a log on this node may start small. False before 0.5, and if the node does not migrate
+	GrowsLogs      bool            `protobuf:"varint,20,opt,name=grows_logs,json=growsLogs,proto3" json:"grows_logs,omitempty"`                // the node migrates, so a structure on it may start small
 }
 
 func (x *pbMigrationStatus) Reset() {

@@ -378,7 +378,6 @@ struct conn {
     bool answered; /* something other than Hello was answered on this connection */
     bool in_receive; /* conn_receive_responses() is running */
     bool farewell; /* the node stops, and has begun nothing that it has not answered */
-    bool alone;    /* the node knows of one decision in a request, and was told of more */
     uint32_t epoch; /* counts disconnections */
 
     struct pieces line;       /* WAITING */

@@ -12,10 +12,6 @@
 
 #define IMPERSONATION_URI_BYTES (GRID_NAME_BYTES_MAX + IDENTITY_NAME_BYTES_MAX + 16u)
 
-/** The format of the error for a process that answers Impersonate with UNIMPLEMENTED. Its argument is the node's
- *  number. */
-#define IMPERSONATION_OLD_NODE_FORMAT "node %u runs an older version: upgrade the servers first"
-
 /** The fields of the Impersonate request, for servers and snapshot processes alike. They are empty without TLS.
  *  Constant. */
 struct impersonation {

@@ -125,16 +125,12 @@ static enum mcomp_status plan_placement(const struct restore_plan *plan, struct 
     if (plan->load_table)
         return adjust_with_tables(plan, input, image, err);
     enum mcomp_status status = placement_adjust(&input, &image->overlay, image->problem, err);
-    bool is_skipped = plan->skips_silent_nodes && is_unreachable(live.status);
-    /* Only servers before 0.4 deny reads to other nodes, and nothing migrates in a grid that has one. */
-    if (!is_skipped && live.status != MCOMP_PERMISSION_DENIED)
+    if (!plan->skips_silent_nodes || !is_unreachable(live.status))
         return status;
-    if (is_skipped)
-        snprintf(image->problem, sizeof image->problem,
-                 "node %" PRIu64
-                 " did not respond: if it comes back with its memory, restore by name the dictionaries, "
-                 "queues and logs that have migrated since the snapshot",
-                 live.node);
+    snprintf(image->problem, sizeof image->problem,
+             "node %" PRIu64 " did not respond: if it comes back with its memory, restore by name the dictionaries, "
+             "queues and logs that have migrated since the snapshot",
+             live.node);
     overlay_free(&image->overlay);
     changes->count = 0;
     return MCOMP_OK;

@@ -7,7 +7,6 @@
 #include <string.h>
 
 #include "core/regions/entry_copy.h"
-#include "core/structures/dict_pin.h"
 #include "core/structures/stored_length.h"
 
 #define FIRST_CAPACITY 16u
@@ -68,7 +67,6 @@ enum mcomp_status part_read(const struct region_source *source, const struct reg
     if (!*found)
         return status;
     memcpy(part->header, page, sizeof part->header);
-    part->is_pinned = dict_is_pinned(&part->dict, page);
     /* The copy in an extended region may name the placeholder's address from before the directory was enlarged. */
     uint64_t start = address < directory->grid_bytes ? region_directory_start(directory)
                                                      : region_header_address(directory->grid_bytes);

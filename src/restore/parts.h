@@ -19,7 +19,6 @@ struct part {
     struct dict dict;
     struct hash_range keys; /* the keys that the part owns, even if it has no explicit range; unset if unknown */
     bool has_copy;          /* its first page has an entry copy that names its address */
-    bool is_pinned;         /* see core/structures/dict_pin.h */
     bool has_outgrown;      /* it is longer than its last known entry */
     uint64_t shortenings;   /* as in struct shrink_record */
     uint64_t stored_bytes;  /* its stored length, or 0 */
@@ -110,12 +109,11 @@ static inline uint64_t part_least_bytes(const struct part *part)
     return shrink_record_applies(&part->dict) && used < part->entry.info.bytes ? used : part->entry.info.bytes;
 }
 
-/** Returns true if the region's clients can follow it to an added node. `source` is its data, or NULL. */
+/** Returns true if the region may be put on an added node. `source` is its data, or NULL. */
 static inline bool part_may_use_added_nodes(const struct placement *placement, const struct region_entry *entry,
                                             const struct part *source)
 {
-    return entry->is_extended || hash_range_is_set(entry->range) ||
-           (placement->input->uses_added_nodes && source && !source->is_pinned);
+    return entry->is_extended || hash_range_is_set(entry->range) || (placement->input->uses_added_nodes && source);
 }
 
 /** Returns the length up to which the part's node lets it take blocks without asking the directory. */

@@ -34,7 +34,6 @@
 
 struct own_options {
     bool reset;
-    bool downgrade;
     bool salvage;
     bool second;
     const char *restore_path; /* NULL: none */
@@ -46,8 +45,6 @@ static int take_option(void *arg, char letter, const char *value)
     struct own_options *own = arg;
     if (letter == 'r')
         own->reset = true;
-    else if (letter == 'd')
-        own->downgrade = true;
     else if (letter == 'j')
         own->salvage = true;
     else if (letter == 's')
@@ -146,31 +143,20 @@ static enum mcomp_status reset(const struct config *config, uint32_t node, bool 
     return council_files_reset(config, node, second ? COUNCIL_SECOND : COUNCIL_HOME, err);
 }
 
-static enum mcomp_status downgrade(const struct config *config, uint32_t node, struct err *err)
-{
-    const struct segment_options options = {.grid = config->grid, .node = node, .nodes = config->nodes, .size = config->segment_size};
-    enum mcomp_status code = segment_downgrade(&options, err);
-    if (code == MCOMP_OK)
-        log_line(LOG_INFO, "main", "downgrade", "", "the segment of node %u of grid \"%s\" is ready for a server of version 0.1", node, config->grid);
-    return code;
-}
-
 static int change_files(const struct config *config, uint32_t node, const struct own_options *own)
 {
     struct err err;
-    enum mcomp_status code = own->reset     ? reset(config, node, own->second, &err)
-                             : own->salvage ? journal_salvage(config, node | (own->second ? JOURNAL_SECOND : 0), stdout, &err)
-                                            : downgrade(config, node, &err);
+    enum mcomp_status code = own->reset ? reset(config, node, own->second, &err)
+                                        : journal_salvage(config, node | (own->second ? JOURNAL_SECOND : 0), stdout, &err);
     if (code == MCOMP_OK)
         return DAEMON_EXIT_OK;
-    log_err(LOG_ERROR, "main", own->reset ? "reset" : own->salvage ? "salvage" : "downgrade", "", &err);
+    log_err(LOG_ERROR, "main", own->reset ? "reset" : "salvage", "", &err);
     return DAEMON_EXIT_FAILED;
 }
 
 int main(int argc, char **argv)
 {
     static const struct daemon_option options[] = {{"reset", "", 'r', "delete this node's segment with all its data, and exit"},
-                                                   {"downgrade", "", 'd', "prepare this node's segment for version 0.1, and exit"},
                                                    {"salvage-journal", "", 'j', "keep the usable part of a damaged journal, say what is lost, and exit"},
                                                    {"restore", "=SNAPSHOT", 'R', "replace all data with that of a snapshot file, then serve"},
                                                    {"metrics-port", "=PORT", 'm', "serve GET /metrics on this port instead of metrics_port"},
@@ -194,14 +180,12 @@ int main(int argc, char **argv)
     int code = daemon_parse(&program, argc, argv, &given);
     if (code != DAEMON_GO_ON)
         return code;
-    if (own.second && (own.downgrade || own.restore_path))
-        return daemon_usage_error(&program, "--second cannot be combined with --downgrade or --restore, which are for the home process");
+    if (own.second && own.restore_path)
+        return daemon_usage_error(&program, "--second cannot be combined with --restore, which is for the home process");
     if (own.second && !given.has_node)
         return daemon_usage_error(&program, "--second needs --node: this machine has the home process of another node, too");
-    if (own.reset + own.downgrade + (own.restore_path != NULL) > 1)
-        return daemon_usage_error(&program, "--reset, --downgrade and --restore cannot be combined");
-    if (own.salvage && (own.reset || own.downgrade || own.restore_path))
-        return daemon_usage_error(&program, "--salvage-journal cannot be combined with --reset, --downgrade or --restore");
+    if (own.reset + own.salvage + (own.restore_path != NULL) > 1)
+        return daemon_usage_error(&program, "--reset, --restore and --salvage-journal cannot be combined");
     signal(SIGPIPE, SIG_IGN);
     signal(SIGXFSZ, SIG_IGN); /* a log file at its limit costs lines, not the server */
     struct config config;
@@ -215,7 +199,7 @@ int main(int argc, char **argv)
     }
     if (own.second && config.copies < 2)
         code = daemon_usage_error(&program, "--second is for grids with copies = 2, and %s has one copy of each byte", config.path);
-    else if (own.reset || own.downgrade || own.salvage)
+    else if (own.reset || own.salvage)
         code = change_files(&config, node, &own);
     else if (daemon_secure(&config, node) != MCOMP_OK)
         code = DAEMON_EXIT_FAILED;

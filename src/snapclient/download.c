@@ -233,8 +233,7 @@ enum mcomp_status download_find_copies(struct download *download, struct err *er
                     "on node %" PRIu32 ", the file of this name holds another snapshot: round %08" PRIx32, i,
                     header->round);
         else
-            err_set(&node->err, MCOMP_UNIMPLEMENTED,
-                    "node %" PRIu32 " runs a version that gives files to other nodes only", i);
+            err_set(&node->err, MCOMP_INTERNAL, "node %" PRIu32 " sent the file without its header", i);
         node_query_reset(node, 1);
     }
     if (count_responses(download) == 0)

@@ -11,7 +11,6 @@
 
 #include "base/clock.h"
 #include "config/addresses.h"
-#include "core/snapshot/advice.h"
 #include "net/link/resolver.h"
 #include "net/tls/files.h"
 #include "net/wire/wire.h"
@@ -77,8 +76,6 @@ static enum mcomp_status impersonate(struct exchange *exchange, uint64_t deadlin
         return MCOMP_OK;
     channel_close(&exchange->channel);
     exchange->input.used = 0;
-    if (status == MCOMP_UNIMPLEMENTED)
-        err_set(err, status, "the snapshot process of node %" PRIu32 " runs an older version: upgrade the servers first", exchange->node);
     return status;
 }
 
@@ -126,18 +123,11 @@ static enum mcomp_status open_either(struct exchange *exchange, struct tls_conte
     uint64_t begin_ns = clock_mono_ns(), left_ns = deadline_ns > begin_ns ? deadline_ns - begin_ns : 0;
     uint64_t patience_ns = left_ns / 2 < CHANGING_NS ? left_ns / 2 : CHANGING_NS, each_ns = patience_ns / 2;
     bool answered[2];
-    struct err refusal = {.code = MCOMP_OK};
     do {
         for (int second = 0; second < 2; second++) {
             exchange->second = second;
             if (open_acting(exchange, context, clock_mono_ns() + each_ns, &answered[second], err) == MCOMP_OK)
                 return MCOMP_OK;
-            if (exchange->proxy && err->code == MCOMP_UNIMPLEMENTED)
-                refusal = *err;
-        }
-        if (refusal.code != MCOMP_OK) { /* an older process that does not act would have answered UNAVAILABLE */
-            *err = refusal;
-            return err->code;
         }
     } while ((answered[0] || answered[1]) && exchange_pause(exchange->proxy, PAUSE_MS) && clock_mono_ns() < begin_ns + patience_ns);
     exchange->second = answered[1] && !answered[0];
@@ -197,15 +187,6 @@ enum mcomp_status exchange_send(struct exchange *exchange, exchange_request *req
     return status == MCOMP_OK ? MCOMP_OK : wrap(exchange, err);
 }
 
-static void correct_advice(exchange_response *response)
-{
-    snapshot_correct_advice(response->message);
-    if (response->result_case != MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_ROUND_STATUS)
-        return;
-    snapshot_correct_advice(response->round_status->last_error);
-    snapshot_correct_advice(response->round_status->copy_problem);
-}
-
 enum mcomp_status exchange_receive(struct exchange *exchange, uint64_t deadline_ns, exchange_response **response, struct err *err)
 {
     for (;;) {
@@ -221,7 +202,6 @@ enum mcomp_status exchange_receive(struct exchange *exchange, uint64_t deadline_
             (void)err_set(err, MCOMP_DATA_LOSS, "malformed response");
             return wrap(exchange, err);
         }
-        correct_advice(*response);
         /* One that refuses the connection has seen no request, and answers id 0. */
         if ((*response)->id == exchange->id || (*response)->id == 0)
             return MCOMP_OK;

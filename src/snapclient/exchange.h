@@ -47,7 +47,7 @@ struct exchange {
 
 /** Connect to a node's snapshot process until deadline_ns (monotonic).
  *  Errors: UNAVAILABLE, DEADLINE_EXCEEDED naming node and address; FAILED_PRECONDITION the node has no snapshot_address; those of tls_files_open_client();
- *  UNAUTHENTICATED. With a proxy: UNIMPLEMENTED if the process is too old for it; its refusal of the user. */
+ *  UNAUTHENTICATED. With a proxy: its refusal of the user. */
 MUST_CHECK enum mcomp_status exchange_open(struct exchange *exchange, const struct config *config, const struct exchange_proxy *proxy, uint32_t node,
                                            uint64_t deadline_ns, struct err *err);
 /** Like exchange_open(), but for a node with two snapshot processes, connects to the given one, whether or not it acts for the node. */

@@ -101,9 +101,6 @@ enum mcomp_status quota_report_fetch(struct mcomp *grid, const char *user, struc
         if (pager.is_out_of_memory)
             status = error_set(error, MCOMP_RESOURCE_EXHAUSTED, 0, MCOMP_NO_NODE, "out of memory");
     }
-    if (status == MCOMP_UNIMPLEMENTED)
-        (void)error_set(error, status, 0, node,
-                        "the server of node %" PRIu32 " is too old for rights by name: upgrade all servers", node);
     if (status != MCOMP_OK)
         quota_report_free(report);
     return status;
@@ -121,7 +118,7 @@ enum mcomp_status quota_report_fetch_own(struct mcomp *grid, struct quota_report
     enum mcomp_status status = quota_report_fetch(grid, self.name, report, timeout_ms, error);
     if (status == MCOMP_OK && report->count > 0 && !user_quota_has_patterns(&report->users[0]))
         quota_report_free(report);
-    return status == MCOMP_UNIMPLEMENTED ? MCOMP_OK : status;
+    return status;
 }
 
 void quota_report_free(struct quota_report *report)
@@ -135,12 +132,4 @@ void quota_report_free(struct quota_report *report)
     free(report->users);
     free(report->warnings);
     *report = (struct quota_report){0};
-}
-
-bool quota_is_unimplemented(struct mcomp *grid, uint32_t node, uint32_t timeout_ms)
-{
-    Mcomp__V1__CheckName request = MCOMP__V1__CHECK_NAME__INIT; /* unlike QuotaQuery, any node accepts it */
-    struct mcomp_error ignored;
-    request.name = (char *)(uintptr_t)"any";
-    return call_node(grid, WIRE_OP_CHECK_NAME, node, &request, NULL, NULL, timeout_ms, &ignored) == MCOMP_UNIMPLEMENTED;
 }

@@ -23,21 +23,17 @@ struct quota_report {
 
 /** Fetches the quota of `user`, or if that is NULL, of all users with patterns that the caller may see. Call
  *  quota_report_free() afterwards.
- *  Errors: NOT_FOUND if there is no such user; PERMISSION_DENIED; FAILED_PRECONDITION without TLS; UNIMPLEMENTED if the
- *  server is too old.
+ *  Errors: NOT_FOUND if there is no such user; PERMISSION_DENIED; FAILED_PRECONDITION without TLS.
  *  The report is then empty. */
 MUST_CHECK enum mcomp_status quota_report_fetch(struct mcomp *grid, const char *user, struct quota_report *report,
                                                 uint32_t timeout_ms, struct mcomp_error *error);
 
 /** Like quota_report_fetch(), for the user in the handle's certificate. The report is empty if the caller has no rights
- *  by name, which includes administrators, grids without TLS, and old servers. */
+ *  by name, which includes administrators and grids without TLS. */
 MUST_CHECK enum mcomp_status quota_report_fetch_own(struct mcomp *grid, struct quota_report *report,
                                                     uint32_t timeout_ms, struct mcomp_error *error);
 
 void quota_report_free(struct quota_report *report);
-
-/** Returns true if the node's server reports that it does not implement rights by name. */
-bool quota_is_unimplemented(struct mcomp *grid, uint32_t node, uint32_t timeout_ms);
 
 static inline bool user_quota_has_patterns(const struct user_quota *quota)
 {

@@ -94,7 +94,7 @@ void conn_disconnect(struct conn *conn)
     channel_close(&conn->socket);
     conn->epoch++;
     conn->state = CONN_DOWN;
-    conn->connecting.moving = conn->connecting.impersonating = conn->blocked = conn->broken = conn->alone = conn->farewell = false;
+    conn->connecting.moving = conn->connecting.impersonating = conn->blocked = conn->broken = conn->farewell = false;
     conn->connecting.expects_switch = false;
     conn->refusals = 0;
     conn->connecting.unix_offer = 0;

@@ -26,13 +26,9 @@ static bool handle_status(const struct query *query, const Mcomp__V1__Response *
     struct config *config = discovery->config;
     if (discovery->is_done)
         return true;
+    if (result->n_snapshot_addresses != config->nodes || result->n_second_snapshot_addresses != config->nodes)
+        return false;
     discovery->is_done = true;
-    if (result->n_snapshot_addresses != config->nodes || result->n_second_snapshot_addresses != config->nodes) {
-        discovery->status = error_set(
-            discovery->error, MCOMP_UNIMPLEMENTED, 0, MCOMP_NO_NODE,
-            "servers before version 0.4 do not report their snapshot processes: name the file mcomp.cfg with --config");
-        return true;
-    }
     discovery->status = MCOMP_OK;
     discovery->source = identify_parse_status(result);
     for (uint32_t i = 0; i < config->nodes; i++) {

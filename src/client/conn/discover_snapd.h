@@ -8,8 +8,7 @@
 #include "mcomp.h"
 
 /** Queries all nodes of `grid` in parallel, and stores the snapshot addresses from the first response in `config`,
- *  which describes the same grid. Blocks. Errors: UNIMPLEMENTED if the node is too old to report them; the first error
- *  of a node if none responds. */
+ *  which describes the same grid. Blocks. Errors: the first error of a node if none responds. */
 MUST_CHECK enum mcomp_status discover_snapd_addresses(struct mcomp *grid, struct config *config,
                                                       struct mcomp_error *error);
 

@@ -136,9 +136,6 @@ enum hello_verdict hello_validate_impersonate(struct conn *conn, const struct wi
     }
     if (response->status == MCOMP_OK)
         return HELLO_ACCEPTED;
-    if (response->status == MCOMP_UNIMPLEMENTED)
-        err_set(&conn->fault, MCOMP_UNIMPLEMENTED, IMPERSONATION_OLD_NODE_FORMAT, (unsigned)conn->node);
-    else
-        conn_response_error(response, &conn->fault);
+    conn_response_error(response, &conn->fault);
     return response->status == MCOMP_RESOURCE_EXHAUSTED || response->status == MCOMP_UNAVAILABLE ? HELLO_RETRY_LATER : HELLO_REFUSED;
 }

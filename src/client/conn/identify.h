@@ -18,7 +18,6 @@ struct identified_process {
     uint32_t node;
     enum config_process process;
     uint64_t segment_id;
-    /* The rest is zero for servers before 0.5. */
     uint32_t addresses_hash;
     struct config_endpoint own_address;
     struct config_node reported; /* addresses of the requested node; zero if the process does not know it */

@@ -113,13 +113,6 @@ static bool may_be_done(enum mcomp_status status)
            status == MCOMP_INTERNAL;
 }
 
-/** Returns true for requests that servers of version 0.3 do not know, or that may carry a step that they do not know. */
-static bool may_need_newer_server(const struct piece *piece)
-{
-    return piece->kind == WIRE_OP_EXECUTE || piece->kind == WIRE_OP_EXECUTE_STEPS || piece->kind == WIRE_OP_PREPARE ||
-           (piece->kind >= WIRE_OP_DICT_GET_MANY && piece->kind < WIRE_OP_COUNT);
-}
-
 static void take_failure(struct conn *conn, struct piece *piece, const struct wire_response *response)
 {
     struct err why;
@@ -131,7 +124,7 @@ static void take_failure(struct conn *conn, struct piece *piece, const struct wi
         return;
     }
     conn_response_error(response, &why);
-    if (response->status == MCOMP_UNIMPLEMENTED && may_need_newer_server(piece))
+    if (response->status == MCOMP_UNIMPLEMENTED && piece->kind != WIRE_OP_LOOK_UP)
         err_wrap(&why, why.code, "upgrade the servers first");
     if (conn->queue->grid->discovery)
         (void)conn->queue->grid->on_discovery_response(conn, response, &why);
@@ -199,12 +192,8 @@ static bool answer_joined(struct conn *conn, struct piece *piece, const struct w
     struct wire_txn_result result = {0};
     struct wire_response own = *response;
     bool told = response->txn && i < response->txn->more.bytes;
-    if (response->status == MCOMP_OK && !told && piece->state == PIECE_SENT) { /* an older node, which takes one decision in a request: repeat this one */
-        conn->alone = true;
-        leave(conn, piece);
-        conn_append_decide(conn, piece);
-        return true;
-    }
+    if (response->status == MCOMP_OK && !told && piece->state == PIECE_SENT)
+        return conn_set_fault(conn, "response does not match its request");
     if (told)
         result.outcome = response->txn->more.data[i];
     own.txn = &result;

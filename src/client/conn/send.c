@@ -53,7 +53,7 @@ static void join(struct conn *conn, struct piece *first)
 {
     struct piece **end = &first->txn.joined, *piece;
     *end = NULL;
-    for (uint32_t i = 0; i < JOINED_MAX && !conn->alone; i++) {
+    for (uint32_t i = 0; i < JOINED_MAX; i++) {
         piece = TAILQ_NEXT(first, line);
         if (!piece || !operations[first->kind].joins(first, piece))
             return;

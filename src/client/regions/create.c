@@ -321,12 +321,11 @@ static enum mcomp_status try_create(struct create_context *context, struct regio
     return status == MCOMP_OK && !*again ? region_new_handle(&context->call, entry, region) : status;
 }
 
-/** Has the directory's node create the region. Looks it up first, since opening needs fewer rights. Errors:
- *  UNIMPLEMENTED as in remote.h. */
+/** Has the directory's node create the region. Looks it up first, since opening needs fewer rights. */
 static enum mcomp_status create_remotely(struct create_context *context, const struct mcomp_region_options *options,
                                          struct mcomp_region **region)
 {
-    enum mcomp_status status = region_remote_is_used(context->call.grid) ? MCOMP_ALREADY_EXISTS : MCOMP_UNIMPLEMENTED;
+    enum mcomp_status status = MCOMP_ALREADY_EXISTS;
     for (unsigned attempts = context->or_open ? OPEN_ATTEMPTS : 1; status == MCOMP_ALREADY_EXISTS && attempts > 0;
          attempts--) {
         struct region_entry existing;
@@ -350,12 +349,8 @@ static enum mcomp_status create(struct create_context *context, const char *name
         status = mcomp_refresh_nodes(grid, context->call.timeout_ms, context->call.error);
     if (status == MCOMP_OK && apply_options(context, name, bytes, options, &err) != MCOMP_OK)
         return region_set_error(&context->call, &err);
-    if (status == MCOMP_OK && !context->first && !context->entry.is_protected && !context->call.policy) {
-        status = create_remotely(context, options, region);
-        if (status != MCOMP_UNIMPLEMENTED)
-            return status;
-        status = MCOMP_OK;
-    }
+    if (status == MCOMP_OK && region_remote_is_used(grid) && !context->entry.is_protected)
+        return create_remotely(context, options, region);
     for (bool again = true; again && status == MCOMP_OK;) {
         struct region_directory directory;
         again = false;
@@ -416,16 +411,16 @@ enum mcomp_status mcomp_region_create(struct mcomp *grid, const char *name, uint
         return status;
     char stored[MCOMP_REGION_NAME_BYTES];
     name = name_encode_if_valid(name, stored);
-    return region_create_part(grid, name, bytes, options, NULL, region, timeout_ms, error);
+    return region_create_stored(grid, name, bytes, options, region, timeout_ms, error);
 }
 
-enum mcomp_status region_create_part(struct mcomp *grid, const char *name, uint64_t bytes,
-                                     const struct mcomp_region_options *options, const struct mcomp_region_info *first,
-                                     struct mcomp_region **region, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status region_create_stored(struct mcomp *grid, const char *name, uint64_t bytes,
+                                       const struct mcomp_region_options *options, struct mcomp_region **region,
+                                       uint32_t timeout_ms, struct mcomp_error *error)
 {
     static const struct mcomp_region_options defaults = {0};
     struct mcomp_error local_error;
     struct create_context context = {
-        .call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error}, .first = first};
+        .call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error}};
     return create(&context, name, bytes, options ? options : &defaults, region);
 }

@@ -109,12 +109,11 @@ MUST_CHECK enum mcomp_status region_store_entries(const struct region_call *call
 MUST_CHECK enum mcomp_status region_store_slots(const struct region_call *call,
                                                 const struct region_directory *directory, uint32_t slots);
 
-/** Like mcomp_region_create(), for an additional part of a multi-node dictionary whose part 0 is `first`. Errors:
- *  ABORTED if `first` no longer exists. */
-MUST_CHECK enum mcomp_status region_create_part(struct mcomp *grid, const char *name, uint64_t bytes,
-                                                const struct mcomp_region_options *options,
-                                                const struct mcomp_region_info *first, struct mcomp_region **region,
-                                                uint32_t timeout_ms, struct mcomp_error *error);
+/** Like mcomp_region_create(), for a stored name, which is not checked for aliases. */
+MUST_CHECK enum mcomp_status region_create_stored(struct mcomp *grid, const char *name, uint64_t bytes,
+                                                  const struct mcomp_region_options *options,
+                                                  struct mcomp_region **region, uint32_t timeout_ms,
+                                                  struct mcomp_error *error);
 
 /** Call after the first `bytes` of the grid were loaded from a grid of another size: moves that grid's directory to the
  *  end of this one.

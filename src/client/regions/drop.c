@@ -296,8 +296,8 @@ enum mcomp_status region_drop_remotely(const struct region_call *call, const cha
     size_t count = 0;
     uint64_t bytes = 0;
     struct err err;
-    if (!region_remote_is_used(call->grid) || region_check_name(name, &err) != MCOMP_OK)
-        return MCOMP_UNIMPLEMENTED;
+    if (region_check_name(name, &err) != MCOMP_OK)
+        return region_set_error(call, &err);
     enum mcomp_status status = region_look_up(call, name, MCOMP_NO_NODE, &matches);
     if (status == MCOMP_OK && select_entries(&matches.directory, name, selected, &count, &err) != MCOMP_OK)
         status = region_set_error(call, &err);
@@ -323,14 +323,5 @@ enum mcomp_status mcomp_region_drop(struct mcomp *grid, const char *name, uint32
     struct mcomp_error local_error;
     struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
     enum mcomp_status status = region_drop_remotely(&call, name, REGION_DROP_ANY);
-    for (bool again = status == MCOMP_UNIMPLEMENTED; again;) {
-        struct region_directory directory;
-        again = false;
-        status = region_load_directory(&call, &directory);
-        if (status == MCOMP_OK) {
-            status = try_drop(&call, &directory, name, NULL, 0, &again);
-            region_directory_free(&directory);
-        }
-    }
     return status == MCOMP_NOT_FOUND ? region_explain_missing(&call, name) : status;
 }

@@ -4,31 +4,15 @@
 #include "client/call.h"
 #include "client/regions/directory_access.h"
 
-bool region_node_migrates(const struct mcomp *grid, uint32_t node)
-{
-    return atomic_load_explicit(&grid->migrates[node], memory_order_relaxed);
-}
-
-static bool take_migration_support(const struct query *query, const Mcomp__V1__Response *response)
-{
-    *(bool *)query->arg = response->node_status->migration != NULL;
-    return true;
-}
-
-enum mcomp_status region_query_migration_support(const struct region_call *call, uint32_t node, bool *is_supported)
-{
-    return node_status_query(call->grid, node, take_migration_support, is_supported, call->timeout_ms, call->error);
-}
-
-static bool take_log_growth(const struct query *query, const Mcomp__V1__Response *response)
+static bool take_migration(const struct query *query, const Mcomp__V1__Response *response)
 {
     *(bool *)query->arg = response->node_status->migration && response->node_status->migration->grows_logs;
     return true;
 }
 
-enum mcomp_status region_query_log_growth(const struct region_call *call, uint32_t node, bool *is_supported)
+enum mcomp_status region_query_migration(const struct region_call *call, uint32_t node, bool *migrates)
 {
-    return node_status_query(call->grid, node, take_log_growth, is_supported, call->timeout_ms, call->error);
+    return node_status_query(call->grid, node, take_migration, migrates, call->timeout_ms, call->error);
 }
 
 enum mcomp_status region_request_length(const struct region_call *call, const struct mcomp_region_info *info,
@@ -38,7 +22,7 @@ enum mcomp_status region_request_length(const struct region_call *call, const st
     Mcomp__V1__Part part = MCOMP__V1__PART__INIT;
     uint32_t node = (uint32_t)(info->address / mcomp_segment_size(call->grid));
     struct mcomp_error error;
-    if (!region_node_migrates(call->grid, node))
+    if (!atomic_load_explicit(&call->grid->migrates[node], memory_order_relaxed))
         return MCOMP_RESOURCE_EXHAUSTED;
     part.address = info->address;
     part.length = info->bytes;

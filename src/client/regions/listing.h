@@ -32,7 +32,7 @@ struct region_listing_query {
 
 /** Fetches a consistent listing. Owns: on OK the caller calls region_listing_free().
  *  Errors: NOT_FOUND if `cached` is set and the node has no table; FAILED_PRECONDITION while the directory's node is
- *  lost or being restored; UNIMPLEMENTED from an older server; those of the connection. */
+ *  lost or being restored; those of the connection. */
 MUST_CHECK enum mcomp_status region_listing_fetch(struct mcomp *grid, const struct region_listing_query *query,
                                                   struct region_listing *listing, uint32_t timeout_ms,
                                                   struct mcomp_error *error);

@@ -37,12 +37,11 @@ static enum mcomp_status open_lock_region(const struct region_call *call, const 
         return status;
     if (offset > LOCK_REGION_BYTES - WORD_BYTES)
         return region_explain_missing(call, name);
-    status =
-        region_create_part(call->grid, name, LOCK_REGION_BYTES, &options, NULL, region, call->timeout_ms, call->error);
+    status = region_create_stored(call->grid, name, LOCK_REGION_BYTES, &options, region, call->timeout_ms, call->error);
     options = (struct mcomp_region_options){.alignment = LOCK_FALLBACK_ALIGNMENT};
     if (status == MCOMP_RESOURCE_EXHAUSTED || status == MCOMP_PERMISSION_DENIED)
-        status = region_create_part(call->grid, name, LOCK_REGION_BYTES, &options, NULL, region, call->timeout_ms,
-                                    call->error);
+        status =
+            region_create_stored(call->grid, name, LOCK_REGION_BYTES, &options, region, call->timeout_ms, call->error);
     return status;
 }
 

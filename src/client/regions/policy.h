@@ -43,7 +43,8 @@ MUST_CHECK enum mcomp_status region_check_progress(const struct region_call *cal
 /** Returns the length that a region occupies under these limits. */
 uint64_t region_occupied_bytes(const struct region_limits *limits, uint64_t bytes);
 
-/** Like region_create_part(), and returns the new entry. An existing region with the name and `created_ns` of `key`
+/** Like region_create_stored(), and returns the new entry. For a further part of a dictionary, `first` is part 0, and
+ *  the call fails with ABORTED if that no longer exists. An existing region with the name and `created_ns` of `key`
  *  counts as created.
  *  Does not clear dropped regions to make room: which of them a user should wait for is the caller's decision. */
 MUST_CHECK enum mcomp_status region_create_for_user(const struct region_call *call, const struct region_key *key,

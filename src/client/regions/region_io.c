@@ -53,11 +53,8 @@ enum mcomp_status region_io_renew_epoch(struct mcomp *grid, uint32_t node, uint6
     Mcomp__V1__NewRegionEpoch request = MCOMP__V1__NEW_REGION_EPOCH__INIT;
     request.address = address;
     request.length = bytes;
-    enum mcomp_status status = call_node(grid, WIRE_OP_NEW_REGION_EPOCH, node, &request, handle_new_epoch,
-                                         &grid->region_epochs[node], timeout_ms, error);
-    /* Older nodes have no epochs. A per-user client also gets UNIMPLEMENTED from a node that has them, but does not
-     * know Impersonate. */
-    return status == MCOMP_UNIMPLEMENTED && !grid->impersonation ? MCOMP_OK : status;
+    return call_node(grid, WIRE_OP_NEW_REGION_EPOCH, node, &request, handle_new_epoch, &grid->region_epochs[node],
+                     timeout_ms, error);
 }
 
 enum mcomp_status mcomp_region_doubt(struct mcomp *grid, uint32_t node, uint32_t timeout_ms, struct mcomp_error *error)

@@ -16,26 +16,18 @@ bool region_remote_is_used(const struct mcomp *grid)
     return !grid->follows_server || grid->impersonation;
 }
 
-/** Sends a request to the directory's node, which may have to go through `bytes` of memory. Leaves call->error alone if
- *  it returns UNIMPLEMENTED. */
+/** Sends a request to the directory's node, which may have to go through `bytes` of memory. */
 static enum mcomp_status call_directory_node(const struct region_call *call, enum wire_op kind, void *message,
                                              uint64_t bytes, query_taker *take, void *arg)
 {
     struct mcomp *grid = call->grid;
-    struct mcomp_error error;
-    if (!region_remote_is_used(grid))
-        return MCOMP_UNIMPLEMENTED;
     uint64_t timeout_ms = call->timeout_ms == MCOMP_TIMEOUT_DEFAULT ? grid->timeout_ms : call->timeout_ms,
              total_bytes = mcomp_total_size(grid);
     if (__builtin_mul_overflow(timeout_ms, 1 + (bytes < total_bytes ? bytes : total_bytes) / BYTES_PER_TIMEOUT,
                                &timeout_ms) ||
         timeout_ms > MCOMP_NO_TIMEOUT)
         timeout_ms = MCOMP_NO_TIMEOUT;
-    enum mcomp_status status =
-        call_node(grid, kind, mcomp_nodes(grid) - 1, message, take, arg, (uint32_t)timeout_ms, &error);
-    if (status != MCOMP_OK && status != MCOMP_UNIMPLEMENTED)
-        *call->error = error;
-    return status;
+    return call_node(grid, kind, mcomp_nodes(grid) - 1, message, take, arg, (uint32_t)timeout_ms, call->error);
 }
 
 static Mcomp__V1__RegionKey make_key(const struct mcomp_region_info *region)
@@ -157,17 +149,17 @@ enum mcomp_status region_remote_drop(const struct region_call *call, const struc
     request.region = kind == REGION_DROP_ANY ? &key : NULL;
     request.cache = kind == REGION_DROP_CACHE ? &key : NULL;
     request.limiter = kind == REGION_DROP_LIMITER ? &key : NULL;
-    enum mcomp_status status = call_directory_node(call, WIRE_OP_DROP_REGION, &request, bytes, NULL, NULL);
-    return status == MCOMP_INVALID_ARGUMENT && !request.region ? MCOMP_UNIMPLEMENTED : status;
+    return call_directory_node(call, WIRE_OP_DROP_REGION, &request, bytes, NULL, NULL);
 }
 
 enum mcomp_status region_remote_confirm_missing(const struct region_call *call, const char *name)
 {
     Mcomp__V1__CheckName request = MCOMP__V1__CHECK_NAME__INIT;
     struct err ignored;
-    if (!call->grid->security || region_check_name(name, &ignored) != MCOMP_OK) /* it cannot be hidden */
+    if (!call->grid->security || !region_remote_is_used(call->grid) ||
+        region_check_name(name, &ignored) != MCOMP_OK) /* it cannot be hidden */
         return MCOMP_NOT_FOUND;
     request.name = (char *)name;
     enum mcomp_status status = call_directory_node(call, WIRE_OP_CHECK_NAME, &request, 0, NULL, NULL);
-    return status == MCOMP_OK || status == MCOMP_UNIMPLEMENTED ? MCOMP_NOT_FOUND : status;
+    return status == MCOMP_OK ? MCOMP_NOT_FOUND : status;
 }

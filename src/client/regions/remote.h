@@ -2,15 +2,13 @@
 /** Asks the directory's node to create, grow and drop regions. Only that node knows which names and how much memory a
  *  user may have.
  *
- *  The functions that change something return UNIMPLEMENTED if the caller must change the directory itself: the handle
- *  belongs to a server, or the server is of an earlier release. Their timeout applies to each GiB, because the node may
- *  have to read or zero all of the memory. */
+ *  The timeout of a change applies to each GiB, because the node may have to read or zero all of the memory. */
 #ifndef CLIENT_REGIONS_REMOTE_H
 #define CLIENT_REGIONS_REMOTE_H
 
 #include "client/regions/directory_access.h"
 
-/** Returns true if this handle sends these requests. */
+/** Returns false for a server's own handle, which reads and changes the directory itself. */
 bool region_remote_is_used(const struct mcomp *grid);
 
 /** Creates the region that `entry` describes, and replaces *entry with the new one. `options` controls the placement.

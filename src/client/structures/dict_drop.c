@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Drops structures and resets limiters, without harming other data under the same name. */
 #include "client/handle.h"
-#include "client/regions/region_io.h"
 #include "client/regions/remote.h"
 #include "client/structures/open.h"
 
@@ -19,41 +18,19 @@ static enum mcomp_status drop_if_kind(struct mcomp_dict *dict, enum region_drop_
 
 enum mcomp_status mcomp_dict_drop(struct mcomp_dict *dict, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    enum mcomp_status status = MCOMP_OK;
-    if (dict->cache) {
-        status = drop_if_kind(dict, REGION_DROP_CACHE, timeout_ms, error);
-        if (status == MCOMP_OK)
-            return status;
-        if (status == MCOMP_UNIMPLEMENTED) /* Servers before 0.7 check the kind only when a dictionary is opened. */
-            status = structure_locate(dict, &(struct open_part_args){0}, timeout_ms, error);
-    }
-    if (status == MCOMP_OK)
-        status = mcomp_region_drop(dict->grid, dict->region, timeout_ms, error);
+    if (dict->cache)
+        return drop_if_kind(dict, REGION_DROP_CACHE, timeout_ms, error);
+    enum mcomp_status status = mcomp_region_drop(dict->grid, dict->region, timeout_ms, error);
     return status == MCOMP_NOT_FOUND ? MCOMP_OK : status;
 }
 
-/** Removes the key if it is a limiter's. Returns ALREADY_EXISTS, without setting *error, if it holds another value. */
+/** Removes the key if it is a limiter's. Returns ALREADY_EXISTS if it holds another value. */
 static enum mcomp_status remove_limit(struct mcomp_dict *dict, const void *key, size_t key_bytes, uint32_t timeout_ms,
                                       struct mcomp_error *error)
 {
-    uint64_t deadline_ns = region_io_deadline_ns(dict->grid, timeout_ms), version = DICT_VERSION_ANY_LIMITER;
-    for (;;) { /* Servers before 0.7 need the exact version. */
-        struct mcomp_value value = {0};
-        enum mcomp_status status =
-            mcomp_dict_remove_if_version(dict, key, key_bytes, version, region_io_remaining_ms(deadline_ns), error);
-        if (status != MCOMP_ABORTED)
-            return status == MCOMP_NOT_FOUND ? MCOMP_OK : status;
-        status = mcomp_dict_get_entry(dict, key, key_bytes, &value, &version, NULL, region_io_remaining_ms(deadline_ns),
-                                      error);
-        if (status != MCOMP_OK)
-            return status == MCOMP_NOT_FOUND ? MCOMP_OK : status;
-        bool is_limit = value.type == MCOMP_VALUE_LIMIT;
-        mcomp_value_free(&value);
-        status =
-            is_limit ? region_io_check_retry(deadline_ns, "others kept changing the key", error) : MCOMP_ALREADY_EXISTS;
-        if (status != MCOMP_OK)
-            return status;
-    }
+    enum mcomp_status status =
+        mcomp_dict_remove_if_version(dict, key, key_bytes, DICT_VERSION_ANY_LIMITER, timeout_ms, error);
+    return status == MCOMP_ABORTED ? MCOMP_ALREADY_EXISTS : status == MCOMP_NOT_FOUND ? MCOMP_OK : status;
 }
 
 enum mcomp_status mcomp_dict_reset(struct mcomp_dict *dict, const void *key, size_t key_bytes, uint32_t timeout_ms,
@@ -89,7 +66,7 @@ enum mcomp_status dict_drop_limiter(struct mcomp_dict *dict, uint32_t timeout_ms
 {
     struct limit_removal removal = {dict, timeout_ms, MCOMP_OK, error};
     enum mcomp_status status = drop_if_kind(dict, REGION_DROP_LIMITER, timeout_ms, error);
-    if (status != MCOMP_FAILED_PRECONDITION && status != MCOMP_UNIMPLEMENTED)
+    if (status != MCOMP_FAILED_PRECONDITION)
         return status;
     status = mcomp_dict_scan(dict, 0, remove_if_limit, &removal, timeout_ms, error);
     return status == MCOMP_OK ? removal.status : status;

@@ -87,13 +87,6 @@ enum mcomp_status dict_scan_submit(struct mcomp_queue *queue, struct mcomp_dict 
     return status == MCOMP_OK ? submit_async(queue, &submission, timeout_ms, callback, arg, error) : status;
 }
 
-/** Checks the prefix again, because servers of version 0.3 ignore it. */
-static bool has_prefix(const struct mcomp_dict_entry *entry, const struct mcomp_key *prefix)
-{
-    return prefix->bytes == 0 ||
-           (entry->key_bytes >= prefix->bytes && memcmp(entry->key, prefix->data, prefix->bytes) == 0);
-}
-
 struct dict_page *dict_scan_take_page(struct mcomp_dict *dict, struct dict_scan *scan, enum mcomp_status status)
 {
     struct dict_page *page = scan->page;
@@ -106,8 +99,7 @@ struct dict_page *dict_scan_take_page(struct mcomp_dict *dict, struct dict_scan 
     size_t count = 0;
     for (size_t i = 0; i < page->count; i++) {
         const struct mcomp_dict_entry *entry = &page->entries[i].entry;
-        if (has_prefix(entry, &scan->prefix) &&
-            (is_whole_part || hash_range_contains(top->range, location_hash_key(entry->key, entry->key_bytes))))
+        if (is_whole_part || hash_range_contains(top->range, location_hash_key(entry->key, entry->key_bytes)))
             page->entries[count++] = page->entries[i];
     }
     page->count = count;
@@ -170,29 +162,6 @@ enum mcomp_status mcomp_dict_scan(struct mcomp_dict *dict, int only_keys, mcomp_
 
 /* ---- clearing ---- */
 
-struct removal {
-    struct mcomp_dict *dict;
-    uint32_t timeout_ms;
-    enum mcomp_status status;
-    struct mcomp_error *error;
-};
-
-static int remove_entry(void *arg, const struct mcomp_dict_entry *entry)
-{
-    struct removal *removal = arg;
-    enum mcomp_status status =
-        mcomp_dict_remove(removal->dict, entry->key, entry->key_bytes, NULL, removal->timeout_ms, removal->error);
-    removal->status = status == MCOMP_NOT_FOUND ? MCOMP_OK : status;
-    return removal->status != MCOMP_OK;
-}
-
-static enum mcomp_status clear_key_by_key(struct mcomp_dict *dict, uint32_t timeout_ms, struct mcomp_error *error)
-{
-    struct removal removal = {dict, timeout_ms, MCOMP_OK, error};
-    enum mcomp_status status = mcomp_dict_scan(dict, 1, remove_entry, &removal, timeout_ms, error);
-    return status == MCOMP_OK ? removal.status : status;
-}
-
 enum mcomp_status mcomp_dict_clear(struct mcomp_dict *dict, uint32_t timeout_ms, struct mcomp_error *error)
 {
     uint64_t deadline_ns = region_io_deadline_ns(dict->grid, timeout_ms);
@@ -207,5 +176,5 @@ enum mcomp_status mcomp_dict_clear(struct mcomp_dict *dict, uint32_t timeout_ms,
         else if (status == MCOMP_ABORTED && dict_has_moved(dict, &part.part))
             status = structure_prepare_retry(dict, deadline_ns, error);
     }
-    return status == MCOMP_UNIMPLEMENTED ? clear_key_by_key(dict, timeout_ms, error) : status;
+    return status;
 }

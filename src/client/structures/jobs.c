@@ -244,16 +244,12 @@ enum mcomp_status mcomp_jobs_put(struct mcomp_jobs *jobs, struct mcomp_value val
     return execute_sync(jobs, build_put_step(&value, delay_ms, number), 0, timeout_ms, error);
 }
 
-/** Returns how many of the values go into one transaction. Servers of 0.5 would number long jobs before short ones. */
+/** Returns how many of the values go into one transaction. */
 static size_t count_batch(const struct mcomp_value *values, size_t count)
 {
     size_t taken = 1, total = dict_value_to_wire(values).bytes;
-    for (bool is_long = total > WIRE_BATCH_VALUE_BYTES_MAX; taken < count && taken < BATCH_JOBS; taken++) {
-        size_t bytes = dict_value_to_wire(&values[taken]).bytes;
-        total += bytes;
-        if (total > BATCH_BYTES || (bytes > WIRE_BATCH_VALUE_BYTES_MAX) != is_long)
-            break;
-    }
+    while (taken < count && taken < BATCH_JOBS && (total += dict_value_to_wire(&values[taken]).bytes) <= BATCH_BYTES)
+        taken++;
     return taken;
 }
 
@@ -297,15 +293,11 @@ enum mcomp_status mcomp_jobs_put_many(struct mcomp_jobs *jobs, const struct mcom
 enum mcomp_status mcomp_jobs_clear(struct mcomp_jobs *jobs, uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct jobs_step step = {.kind = JOBS_CLEAR, .results.number = &step.number};
-    struct err err;
     enum mcomp_status status;
     do
         status = execute_sync(jobs, step, 0, timeout_ms, error);
     while (status == MCOMP_OK && step.number != 0);
-    if (status != MCOMP_UNIMPLEMENTED)
-        return status;
-    (void)err_set(&err, status, JOBS_CANNOT_CLEAR_TEXT);
-    return set_error(error, &err);
+    return status;
 }
 
 enum mcomp_status mcomp_jobs_put_unique(struct mcomp_jobs *jobs, const void *key, size_t key_bytes,

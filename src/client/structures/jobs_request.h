@@ -18,9 +18,6 @@ enum jobs_step_kind { /* field numbers in message Step */
                       JOBS_CLEAR = 20 /* `number` is the cursor */
 };
 
-#define JOBS_CANNOT_CLEAR_TEXT \
-    "the queue's server is of an earlier release, which cannot clear it: upgrade the servers first"
-
 /** Where to store the results of a step. Each pointer may be NULL. */
 struct jobs_results {
     uint64_t *number;      /* receives the number of the job that a PUT created */

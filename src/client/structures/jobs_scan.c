@@ -55,17 +55,7 @@ static void fill_info(struct mcomp_job_info *info, const struct listed_job *list
 static bool handle_scan_result(const struct query *query, const Mcomp__V1__Response *response)
 {
     struct jobs_query *scan = query->arg;
-    if (!build_page(&scan->page, response->job_scan->jobs, response->job_scan->n_jobs, response->job_scan->next))
-        return false;
-    struct jobs_page *page = scan->page;
-    if (!page || !scan->scan.only_failed)
-        return true;
-    size_t kept = 0;
-    for (size_t i = 0; i < page->count; i++) /* servers of version 0.3 ignore `only_failed` */
-        if (page->jobs[i].job.state == MCOMP_JOB_FAILED)
-            page->jobs[kept++] = page->jobs[i];
-    page->count = kept;
-    return true;
+    return build_page(&scan->page, response->job_scan->jobs, response->job_scan->n_jobs, response->job_scan->next);
 }
 
 void jobs_query_page(struct jobs_query *query, uint64_t cursor, bool only_failed, uint32_t limit)

@@ -34,8 +34,7 @@ struct jobs_query {
 void jobs_query_by_number(struct jobs_query *query, uint64_t number);
 void jobs_query_by_key(struct jobs_query *query, const void *key, size_t key_bytes);
 
-/** Builds the query for the page at a cursor, with at most `limit` jobs (0: as many as fit). Servers of version 0.3
- *  ignore `limit`. */
+/** Builds the query for the page at a cursor, with at most `limit` jobs (0: as many as fit). */
 void jobs_query_page(struct jobs_query *query, uint64_t cursor, bool only_failed, uint32_t limit);
 
 #endif

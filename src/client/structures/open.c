@@ -12,7 +12,6 @@
 #include "client/handle.h"
 #include "client/regions/directory_access.h"
 #include "client/regions/epochs.h"
-#include "client/regions/grow_structure.h"
 #include "client/regions/handle.h"
 #include "client/regions/look_up.h"
 #include "client/regions/region_io.h"
@@ -41,16 +40,6 @@ static enum mcomp_status set_error(struct mcomp_error *error, const struct err *
 
 /* ---- creating the region ---- */
 
-/** Returns the alignment of a new region. Other structures are aligned likewise, which leaves a gap for each to grow
- *  into. A region with an explicit size needs no gap. */
-static uint64_t growth_alignment(const struct mcomp_dict *dict, uint64_t bytes)
-{
-    uint64_t alignment = ALIGNMENT;
-    while (!dict->bytes && alignment < DICT_GROWTH_FACTOR * bytes)
-        alignment *= 2;
-    return alignment;
-}
-
 /** Result of looking up one part. */
 struct part_lookup {
     uint32_t number;
@@ -71,76 +60,11 @@ static uint64_t requested_part_bytes(const struct mcomp_dict *dict)
     return nodes == 1 ? dict->bytes : dict->bytes && bytes < STRUCTURE_BYTES_MIN ? STRUCTURE_BYTES_MIN : bytes;
 }
 
-static enum mcomp_status report_old_server(const struct mcomp *grid, struct mcomp_error *error, uint64_t node)
-{
-    struct err err;
-    if (grid->impersonation) /* the error already says that the node does not know Impersonate */
-        return MCOMP_UNIMPLEMENTED;
-    return FAIL(error, MCOMP_UNIMPLEMENTED,
-                "the server of node %" PRIu64
-                " is of an earlier release, which has no dictionaries, queues and logs: upgrade it",
-                node);
-}
-
-/** Checks that the node supports structures, so that no unusable region is created on it. Sends an OpenPart without a
- *  region, which such a node rejects as invalid. */
-static enum mcomp_status check_server_support(struct mcomp *grid, uint32_t node, uint64_t deadline_ns,
-                                              struct mcomp_error *error)
-{
-    struct wire_part none = {.address = node * mcomp_segment_size(grid)};
-    struct open_part_args args = {0};
-    enum mcomp_status status = dict_open_part(grid, &none, &args, region_io_remaining_ms(deadline_ns), error);
-    return status == MCOMP_INVALID_ARGUMENT ? MCOMP_OK
-           : status == MCOMP_UNIMPLEMENTED  ? report_old_server(grid, error, node)
-                                            : status;
-}
-
 /** Returns true if a new structure starts small on a node that gives it more space when it needs it. The size of a
  *  cache or log is its capacity, so they never do. */
 static bool may_start_small(const struct mcomp_dict *dict)
 {
     return !dict->bytes && !dict->cache && dict->location.kind != LOCATION_LOG;
-}
-
-/** Creates the region of a part by changing the directory. The node is derived from the name and part number, to spread
- *  the load; if it is full, the next is tried, and the added nodes last. */
-static enum mcomp_status place_region(const struct mcomp_dict *dict, const char *name, const struct part_lookup *first,
-                                      struct part_lookup *part, struct mcomp_region **region, uint64_t deadline_ns,
-                                      struct mcomp_error *error)
-{
-    struct region_call call = {.grid = dict->grid, .timeout_ms = region_io_remaining_ms(deadline_ns), .error = error};
-    struct region_directory directory;
-    const struct mcomp_region_info *first_region = first ? &first->region : NULL;
-    enum mcomp_status status = region_load_or_create_directory(&call, &directory);
-    if (status != MCOMP_OK)
-        return status;
-    uint32_t nodes = mcomp_nodes(dict->grid), preferred = region_preferred_node(name, nodes);
-    status = MCOMP_RESOURCE_EXHAUSTED;
-    for (uint32_t i = 0; status == MCOMP_RESOURCE_EXHAUSTED && (i < nodes || region_has_node(&call, &directory, i));
-         i++) {
-        struct mcomp_region_options options = {
-            .alignment = ALIGNMENT, .on_node = 1, .node = i < nodes ? (preferred + i) % nodes : i};
-        uint64_t bytes =
-            dict->bytes ? requested_part_bytes(dict) : dict_default_length(region_free_bytes(&directory, options.node));
-        options.alignment = growth_alignment(dict, bytes);
-        status = check_server_support(dict->grid, options.node, deadline_ns, error);
-        if (status != MCOMP_OK)
-            break;
-        part->expected_bytes = may_start_small(dict) && region_node_migrates(dict->grid, options.node) ? bytes : 0;
-        if (part->expected_bytes) {
-            bytes = dict_small_length(bytes, dict->location.kind == LOCATION_JOBS);
-            options.alignment = ALIGNMENT;
-        }
-        status = region_create_part(dict->grid, name, bytes, &options, first_region, region,
-                                    region_io_remaining_ms(deadline_ns), error);
-        if (status != MCOMP_RESOURCE_EXHAUSTED || options.alignment == ALIGNMENT)
-            continue;
-        options.alignment = ALIGNMENT;
-        status = region_create_part(dict->grid, name, bytes, &options, first_region, region,
-                                    region_io_remaining_ms(deadline_ns), error);
-    }
-    region_directory_free(&directory);
-    return status;
 }
 
 /** Creates the region of a part, or opens it if another client created it first. `first` is part 0, or NULL when
@@ -161,8 +85,6 @@ static enum mcomp_status create_region(const struct mcomp_dict *dict, const char
     enum mcomp_status status = region_remote_create_part(&call, &spec, &entry, &part->expected_bytes);
     if (status == MCOMP_OK)
         return region_new_handle(&call, &entry, region);
-    if (status == MCOMP_UNIMPLEMENTED)
-        status = place_region(dict, name, first, part, region, deadline_ns, error);
     /* part 0 stays, since another client may complete and use the dictionary */
     if (status == MCOMP_RESOURCE_EXHAUSTED && first) {
         size_t length = strlen(error->text);
@@ -286,8 +208,6 @@ static enum mcomp_status open_part(const struct mcomp_dict *dict, bool may_creat
         if (status == MCOMP_OK)
             status = dict_open_part(dict->grid, &found->part, args, region_io_remaining_ms(deadline_ns), error);
     }
-    if (status == MCOMP_UNIMPLEMENTED)
-        return report_old_server(dict->grid, error, found->part.address / mcomp_segment_size(dict->grid));
     return status;
 }
 

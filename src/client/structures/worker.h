@@ -46,8 +46,7 @@ struct mcomp_worker {
     int watchdog_fd; /* eventfd that is signalled on each stop, and read by the watchdog of mcomp_worker_run() */
     bool has_event;  /* a response has arrived that calls for another look at the queues */
     bool was_idle;   /* the last job ended a long sleep */
-    struct job_group *groups;          /* owned; a list */
-    bool lacks_select[GRID_NODES_MAX]; /* per node: its server does not know JobSelect */
+    struct job_group *groups; /* owned; a list */
     uint64_t jobs_taken;
     size_t count;
     struct job_source sources[]; /* in order of priority */

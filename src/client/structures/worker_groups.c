@@ -34,8 +34,7 @@ static void record_failure(struct job_group *group, enum mcomp_status status, co
     struct job_source *first = group->member[0].source;
     group->worker->has_event |= !group->is_down || !long_wait_is_outage(status);
     group->is_down = long_wait_is_outage(status);
-    if (status == MCOMP_UNIMPLEMENTED || status == MCOMP_NOT_FOUND || status == MCOMP_PERMISSION_DENIED) {
-        group->worker->lacks_select[group->node] = status == MCOMP_UNIMPLEMENTED;
+    if (status == MCOMP_NOT_FOUND || status == MCOMP_PERMISSION_DENIED) {
         for (size_t i = 0; i < group->count; i++)
             group->member[i].source->needs_take = true;
         return;
@@ -89,8 +88,7 @@ static uint32_t node_of(const struct mcomp_worker *worker, const struct wire_par
 static struct wire_part get_groupable_part(struct job_source *source)
 {
     const struct wire_part part = dict_first_part(&source->jobs->structure);
-    bool is_alone = source->is_down || source->is_taking || source->has_moved || source->needs_take ||
-                    source->worker->lacks_select[node_of(source->worker, &part)];
+    bool is_alone = source->is_down || source->is_taking || source->has_moved || source->needs_take;
     return is_alone ? (struct wire_part){0} : part;
 }
 

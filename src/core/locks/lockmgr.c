@@ -207,7 +207,7 @@ static void ticket_on_timer(struct lockmgr *manager, struct lockmgr_ticket *tick
 static bool is_same_memory(const struct lockmgr *manager, const struct lock_owner *owner,
                            const struct lockmgr_request *request)
 {
-    return request->memory_id == memory_id_for(manager, owner) || (manager->options.never_restored && !owner->detached);
+    return request->memory_id == memory_id_for(manager, owner);
 }
 
 /** Returns true if a client's claim to hold the lock with this value can be valid. The lock word must be cached. */
@@ -628,7 +628,6 @@ static void mark_replaced(struct lockmgr *manager, uint64_t now_ns)
 void lockmgr_on_restore(struct lockmgr *manager, uint64_t memory, uint64_t now_ns)
 {
     manager->options.memory_id = memory;
-    manager->options.never_restored = false;
     mark_replaced(manager, now_ns);
     for_each_lock(manager, lock_reset, now_ns);
 }

@@ -107,8 +107,6 @@ struct lockmgr_callbacks {
 struct lockmgr_options {
     struct lockmgr_callbacks callbacks;
     uint64_t memory_id; /* ID of the node's memory contents. A restore changes it. */
-    /* The memory was never restored, so a claim needs only the lock's number, and its memory ID is not compared. */
-    bool never_restored;
     /* Current time. Lock numbers derive from it, so that they exceed those issued before memory was lost. */
     uint64_t utc_ns;
     /* How long held locks may be reclaimed, or 0 if the memory does not come from an earlier server. */

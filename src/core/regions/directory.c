@@ -235,7 +235,7 @@ bool region_set_address(const struct region_directory *directory, struct region_
     const struct region_entry *placeholder = is_extended ? region_find_placeholder(directory) : NULL;
     if (is_extended && !placeholder)
         return false;
-    if (entry->is_extended && !is_extended) /* Legacy clients can use the region again, unless it has a hash range. */
+    if (entry->is_extended && !is_extended) /* A hash range still implies the flag. */
         entry->is_protected = hash_range_is_set(entry->range);
     entry->info.address = address;
     entry->is_extended = is_extended;

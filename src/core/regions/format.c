@@ -147,11 +147,6 @@ static bool is_location_valid(const struct region_entry *entry, uint64_t limit)
     return info->address < limit && info->bytes <= limit - info->address;
 }
 
-bool region_entry_is_protected(const uint8_t *bytes)
-{
-    return le32_get(bytes + FLAGS_AT) & PROTECTED;
-}
-
 enum mcomp_status region_entry_decode(const uint8_t bytes[REGION_ENTRY_BYTES], uint64_t limit,
                                       struct region_entry *entry, struct err *err)
 {
@@ -206,7 +201,7 @@ void region_entry_encode(const struct region_entry *entry, uint8_t bytes[REGION_
     le32_put(bytes + FLAGS_AT, (info->in_place ? IN_PLACE : 0u) | (info->one_node ? ONE_NODE : 0u) |
                                    (is_protected ? PROTECTED : 0u) | (entry->is_extended ? EXTENDED : 0u) |
                                    (entry->is_suspect ? SUSPECT : 0u));
-    if (entry->is_extended) { /* Legacy clients see a region of one byte, inside the placeholder. */
+    if (entry->is_extended) { /* The basic fields describe one byte inside the placeholder. */
         le64_put(bytes + ADDRESS_AT, entry->placeholder);
         le64_put(bytes + BYTES_AT, 1);
     }

@@ -29,11 +29,9 @@
 #define REGION_LARGE_SEGMENT_BYTES (256u << 20)    /* new grids with nodes of this size get REGION_SLOTS_MAX */
 #define REGION_SLOTS_RESERVED 16u       /* slots at the end of a full-size directory that only migrations use */
 #define REGION_EXTENDED_ADDRESS_AT 208u /* offset of the address in an extended entry */
-/* the region that extended entries point to in the fields that legacy clients read */
+/* the region that extended entries name in their basic address and length fields */
 #define REGION_PLACEHOLDER_NAME "mcomp/placeholder"
 #define REGION_PLACEHOLDER_BYTES 64u
-/* for legacy clients */
-#define REGION_NEEDS_NEWER_TEXT "this region needs a newer mcomp: upgrade this program to version 0.4 or later"
 /* Format of the error for a user whose region is suspect. Takes the region's name twice. */
 #define REGION_SUSPECT_FORMAT \
     "region %s is suspect, because a recovery could not verify whose data it holds: an administrator must drop it, or run 'mcomp region trust %s'"
@@ -79,15 +77,12 @@ struct region_entry {
     uint32_t slot;
     struct mcomp_region_info info;
     struct hash_range range; /* for a part of a dictionary whose header has a hash range: that range */
-    bool is_protected; /* legacy clients may not change the entry; implied by `range`, `is_extended` and `is_suspect` */
-    bool is_extended;  /* the region is on added nodes, after the directory */
+    bool is_protected;       /* the stored flag 4; implied by `range`, `is_extended` and `is_suspect` */
+    bool is_extended;        /* the region is on added nodes, after the directory */
     /* a recovery could not verify that the memory belongs to this name, so the entry grants no rights by name */
     bool is_suspect;
     uint64_t placeholder; /* with is_extended: the address of the placeholder */
 };
-
-/** Returns true if an encoded entry is protected. Needs only its first REGION_ADDRESS_PREFIX_BYTES. */
-bool region_entry_is_protected(const uint8_t *bytes);
 
 /** Returns an entry for the placeholder, without address and slot. */
 static inline struct region_entry region_placeholder_entry(uint64_t id)

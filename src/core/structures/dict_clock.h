@@ -16,7 +16,7 @@
 
 #define DICT_CLOCK_AT 72u       /* Offset of struct dict_clock in the region. Logs have no clock. */
 #define DICT_CLOCK_SAVED_AT 80u /* Offset of its member `saved`. */
-#define DICT_CLOCK_END 112u
+#define DICT_CLOCK_END 112u     /* The next 4 bytes are reserved: stored parts may have any value there. */
 #define DICT_CLOCK_UNUSED UINT64_C(1)
 #define DICT_CLOCK_SAVE_INTERVAL_US UINT64_C(1000000)
 /* Upper limit of the clock (the year 6536). Keeps an expiry time within its 48 bits, even if the stored clock is

@@ -271,7 +271,7 @@ static bool detect_tls(struct handshake *handshake)
         err_set(
             &reason, MCOMP_UNAUTHENTICATED,
             "this grid accepts only connections with TLS. Copy the section security of the servers' mcomp.cfg to the "
-            "client's, or add ca= to its connection string, and make a certificate with 'mcomp cert user NAME'. Clients of version 0.1 do not support TLS");
+            "client's, or add ca= to its connection string, and make a certificate with 'mcomp cert user NAME'");
         reject_peer(handshake, &reason);
         return false;
     }

@@ -39,9 +39,9 @@ enum mcomp_status wire_check_hello(const struct config *config, uint32_t node, c
         return err_set(err, MCOMP_FAILED_PRECONDITION, "nodes: yours is %" PRIu32 ", this node's is %" PRIu32, hello->nodes, config->nodes);
     if (hello->node_plus_one && hello->node_plus_one - 1 != node)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "you mean to reach node %" PRIu32 ", this is node %" PRIu32, hello->node_plus_one - 1, node);
-    if (node >= config->nodes && !hello->supports_growth) /* UNAVAILABLE makes discovery try another address */
-        return err_set(err, MCOMP_UNAVAILABLE, "node %" PRIu32 " was added to the grid, and needs a newer mcomp: upgrade the client, or use one of the first %"
-                       PRIu32 " nodes", node, config->nodes);
+    if (!hello->supports_growth)
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "this client does not set Hello.supports_growth, so it would misread split dictionaries and "
+                       "regions on added nodes: upgrade its mcomp library, or see docs/reference/writing-a-client.md");
     return MCOMP_OK;
 }
 

@@ -109,7 +109,6 @@ void connected_users_set_hello(struct connected_user *user, const Mcomp__V1__Hel
     text_show(user->program, sizeof user->program, hello->program, strlen(hello->program));
     text_show(user->library, sizeof user->library, library, strlen(library));
     user->process_id = hello->process_id;
-    user->supports_growth = hello->supports_growth;
 }
 
 void connected_users_add_traffic(struct connected_user *user, const struct traffic *traffic)

@@ -27,7 +27,6 @@ struct connected_user {
     uint64_t since_ns;   /* monotonic */
     char program[CLIENT_TEXT_BYTES], library[CLIENT_TEXT_BYTES]; /* Escaped. Empty if the client did not send them. */
     uint64_t process_id;
-    bool supports_growth;
     bool is_grpc;          /* A caller of the gateway. Set it before connected_users_add(). */
     stat_counter requests; /* Requests waiting or in progress. Updated once a second. */
     struct traffic traffic;

@@ -94,10 +94,7 @@ static enum mcomp_status explain_refusal(const Mcomp__Copies__V1__Response *resp
     text_show(text, sizeof text, response->message, strlen(response->message));
     if (response->status == wire_status_put(MCOMP_FAILED_PRECONDITION) ||
         response->status == wire_status_put(MCOMP_UNIMPLEMENTED))
-        return err_set(err, MCOMP_UNIMPLEMENTED,
-                       "it runs an older version, or is not an mcompd: upgrade it, or correct the address");
-    if (response->status == wire_status_put(MCOMP_UNAVAILABLE))
-        return err_set(err, MCOMP_UNAVAILABLE, "it is stopping, or runs an older version (%s)", text);
+        return err_set(err, MCOMP_UNIMPLEMENTED, "it is not an mcompd: correct the address");
     return err_set(err, MCOMP_UNAVAILABLE, "%s", text);
 }
 

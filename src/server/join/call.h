@@ -37,7 +37,7 @@ MUST_CHECK enum mcomp_status join_send(struct channel *channel, const ProtobufCM
 
 /** Sends the request to the target, and checks that the response is really from that process. The error text does not
  *  name the target.
- *  Errors: UNIMPLEMENTED if it runs a release that cannot add nodes; FAILED_PRECONDITION if another process responds;
+ *  Errors: UNIMPLEMENTED if it is not an mcompd; FAILED_PRECONDITION if another process responds;
  *  those of join_connect(). */
 MUST_CHECK enum mcomp_status join_call(const struct join_target *target, Mcomp__Copies__V1__JoinNode *join, int stop_fd,
                                        struct join_answer *answer, struct err *err);

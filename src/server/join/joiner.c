@@ -68,8 +68,6 @@ static void ask_process(struct tally *tally, Mcomp__Copies__V1__JoinNode *join, 
     struct err err;
     char name[JOIN_TARGET_BYTES];
     enum mcomp_status code = join_call(target, join, joiner.stop_fd, &answer, &err);
-    if (code == MCOMP_UNIMPLEMENTED) /* an older server refuses the segment of a grown grid */
-        answer.node_count = self->config->nodes;
     tally->silent_homes += code != MCOMP_OK && !target->second;
     tally->node_count = answer.node_count > tally->node_count ? answer.node_count : tally->node_count;
     tally->joined_ns = target->node == self->node ? answer.joined_ns : tally->joined_ns;

@@ -65,18 +65,13 @@ static enum mcomp_status check_snapshot_process(const struct config_endpoint *en
 static enum mcomp_status check_snapshots(const struct config_node *addresses, uint32_t node, struct err *err)
 {
     const struct member *self = membership_self();
-    enum segment_capturer capturer =
-        segment_find_capturer(self->config->grid, self->node | (self->second ? SEGMENT_SECOND : 0));
+    bool is_attached = segment_has_capturer(self->config->grid, self->node | (self->second ? SEGMENT_SECOND : 0));
     const struct config_node *own = config_addresses(self->config, self->node);
     const struct config_endpoint *own_snapd = self->second ? &own->second_snapshot_address : &own->snapshot_address;
     struct err ignored;
     /* A snapshot process that started before its server attaches only for the first snapshot. */
-    if (capturer == SEGMENT_CAPTURER_NONE &&
-        (!own_snapd->port || check_snapshot_process(own_snapd, self->node, &ignored) != MCOMP_OK))
+    if (!is_attached && (!own_snapd->port || check_snapshot_process(own_snapd, self->node, &ignored) != MCOMP_OK))
         return MCOMP_OK;
-    if (capturer == SEGMENT_CAPTURER_OLD)
-        return err_set(err, MCOMP_FAILED_PRECONDITION,
-                       "the mcomp-snapd of node %" PRIu32 " runs an older version: upgrade and restart it", self->node);
     if (!addresses->snapshot_address.port)
         return err_set(err, MCOMP_FAILED_PRECONDITION,
                        "added_node %" PRIu32 " has no snapshot_address in %s of node %" PRIu32

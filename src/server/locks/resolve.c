@@ -8,7 +8,6 @@
 #include "server/journal/writer.h"
 #include "server/locks/lock_rights.h"
 #include "server/names/name_rights.h"
-#include "server/replication/partner_version.h"
 
 /** A parsed "NAME" or "NAME+OFFSET". */
 struct lock_place {
@@ -102,7 +101,7 @@ static enum mcomp_status bind_name(struct lock_cells *cells, const struct execut
     (void)cells_get_span(cells, &table);
     if (table.from == table.to)
         return cells_request_table(cells) ? report_busy(err) : refer_to_region(err);
-    if (partner_is_outdated() || journal_writer_refuses_changes(node->journal))
+    if (journal_writer_refuses_changes(node->journal))
         return refer_to_region(err);
     enum bind_result result = cells_bind(cells, executor->writer, binding, address);
     if (result == BIND_DONE)

@@ -83,7 +83,7 @@ static size_t list_groups(struct migration_context *context, struct group *group
     for (const struct region_entry *entry = directory->entries; entry < directory->entries + directory->count;
          entry++) {
         struct migration_part part;
-        if (!is_structure(entry) || migration_read_part(context, entry, &part) != MCOMP_OK || part.is_pinned)
+        if (!is_structure(entry) || migration_read_part(context, entry, &part) != MCOMP_OK)
             continue;
         size_t i = name_index_first(index, count, entry->info.name);
         while (i < count && (groups[i].count == GROUP_MAX || !have_same_name(groups[i].name[0], entry->info.name)))

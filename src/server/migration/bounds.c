@@ -134,9 +134,7 @@ enum space_verdict bounds_verify_claim(struct migration_context *context, const 
         region_directory_free(&directory);
         return is_owned ? SPACE_CHANGED : SPACE_REFUSED;
     }
-    /* The grid has no regions; or, in a rolling upgrade, the directory's node is older than 0.4 and denies other nodes
-     * access. */
-    if (status == MCOMP_NOT_FOUND || status == MCOMP_PERMISSION_DENIED)
+    if (status == MCOMP_NOT_FOUND) /* the grid has no regions */
         return SPACE_CHANGED;
     return status == MCOMP_DATA_LOSS ? SPACE_REFUSED : SPACE_PENDING;
 }

@@ -16,7 +16,6 @@
 #include "client/regions/policy.h"
 #include "core/regions/entry_copy.h"
 #include "core/structures/dict_layout.h"
-#include "core/structures/dict_pin.h"
 #include "server/migration/bounds.h"
 #include "server/migration/copy.h"
 #include "server/migration/peers.h"
@@ -304,9 +303,6 @@ static enum mcomp_status plan_cutover(struct migration *migration)
     const struct region_entry *target = migration_find_unchanged(&context->directory, &migration->target);
     if (!source || !target)
         return migration_fail(context, MCOMP_ABORTED, "it or its target was dropped or changed during its migration");
-    if ((plan->is_split || target->is_extended) && !source->is_extended &&
-        dict_is_pinned(&migration->part->dict, migration->sealed_page))
-        return migration_fail(context, MCOMP_ABORTED, "an older program opened it during its migration");
     if (!migration_keeps_rights(migration->part, plan->address, plan->bytes))
         return migration_fail(context, MCOMP_ABORTED, "the users' rights changed during its migration");
     if ((plan->is_split || plan->bytes > source->info.bytes) &&
@@ -481,9 +477,6 @@ static enum mcomp_status copy_and_cut_over(struct migration *migration)
 enum mcomp_status migration_run(struct migration_context *context, const struct migration_part *part,
                                 const struct migration_plan *plan)
 {
-    enum mcomp_status status = peers_check_support(context);
-    if (status != MCOMP_OK)
-        return status;
     struct migration *migration = malloc(sizeof *migration);
     if (!migration)
         return migration_fail(context, MCOMP_UNAVAILABLE, "the node is out of memory");
@@ -492,7 +485,7 @@ enum mcomp_status migration_run(struct migration_context *context, const struct 
                                     .plan = plan,
                                     .restore_id = migration_restore_id(context->node),
                                     .seal_ns = SEAL_NS_MIN};
-    status = part_copy_open(&migration->copy, context, part, plan, random_nonzero());
+    enum mcomp_status status = part_copy_open(&migration->copy, context, part, plan, random_nonzero());
     if (status == MCOMP_OK)
         status = create_target(migration);
     if (status == MCOMP_OK)

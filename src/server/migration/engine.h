@@ -30,8 +30,7 @@ struct migration_context {
     uint32_t node_count;               /* the node count that call.grid knows */
     struct region_call call;           /* a client of the grid; call.error has the reason for the last failure */
     struct region_directory directory; /* as of the last migration_load_directory() */
-    uint64_t *zero_writes;     /* for each stripe of the segment, its write count when it was last found to be zero */
-    uint64_t peers_checked_ns; /* when all servers were last found to support migration, or 0 */
+    uint64_t *zero_writes; /* for each stripe of the segment, its write count when it was last found to be zero */
     struct peer_silence {
         /* the node counts as down until retry_ns; pause_ns is 0 if it responded last time */
         uint64_t retry_ns, pause_ns;
@@ -57,7 +56,6 @@ struct migration_part {
     uint8_t header[DICT_HEADER_BYTES];
     struct dict dict;
     struct shrink_record shrink;
-    bool is_pinned; /* it must stay within reach of legacy clients (core/structures/dict_pin.h) */
 };
 
 /** The writes of a cutover. The engine fills them in for a move, in which the part keeps its entry and the old region
@@ -121,7 +119,7 @@ MUST_CHECK enum mcomp_status migration_check_no_raw_data(struct migration_contex
 bool migration_siblings_allow(const struct migration_context *context, const struct migration_part *part,
                               uint32_t node);
 
-/** Returns the number of nodes that the part may use. Older clients cannot reach added nodes. */
+/** Returns the number of nodes that the part may use. */
 uint32_t migration_count_usable_nodes(const struct migration_context *context, const struct migration_part *part);
 
 /** Returns the current entry of a region that is still what and where it was, or NULL. */

@@ -3,7 +3,6 @@
 
 #include "base/name.h"
 #include "core/regions/entry_copy.h"
-#include "core/structures/dict_pin.h"
 #include "core/structures/shrink_record.h"
 #include "server/structures/dict_lookup.h"
 
@@ -38,21 +37,6 @@ static enum segment_outcome store_field(const struct executor *executor, struct 
     struct segment_items items = {.step = &step};
     struct lane_view view;
     return segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
-}
-
-enum segment_outcome pin_store(const struct executor *executor, const struct structure_ref *structure,
-                               const struct dict *dict, bool is_pinned, struct err *err)
-{
-    struct segment *segment = executor->node->segment;
-    uint8_t start[DICT_PIN_END];
-    if (!dict_can_be_pinned(dict))
-        return SEGMENT_DONE;
-    enum segment_outcome outcome = segment_read(segment, structure->offset, sizeof start, start, executor->may_sleep);
-    if (outcome != SEGMENT_DONE || dict_is_pinned(dict, start) == is_pinned)
-        return outcome;
-    uint32_t pin = is_pinned ? DICT_PIN_SET : DICT_PIN_REMOVED;
-    return store_field(executor,
-                       &(struct pin_context){structure, err, {structure->offset + DICT_PIN_AT, sizeof pin, &pin}});
 }
 
 enum segment_outcome pin_store_floor(const struct executor *executor, const struct structure_ref *structure,

@@ -10,7 +10,6 @@
 #include "core/regions/reserve.h"
 #include "core/structures/dict_layout.h"
 #include "core/structures/dict_long.h"
-#include "core/structures/dict_pin.h"
 #include "core/structures/log_capacity.h"
 #include "mcomp_dict.h"
 #include "net/daemon/rights.h"
@@ -41,7 +40,7 @@ struct growth {
 /** Returns true if the part may split, and move to added nodes. */
 static bool may_spread(const struct growth *growth)
 {
-    return growth->context->node->config->migration == CONFIG_MIGRATION_FULL && !growth->part->is_pinned;
+    return growth->context->node->config->migration == CONFIG_MIGRATION_FULL;
 }
 
 /** Returns true if the structure may gain this many bytes. Records a refusal. */
@@ -369,10 +368,6 @@ static enum mcomp_status report_no_space(struct growth *growth, uint64_t request
                                                        "addresses in mcomp.cfg, or remove entries",
                               size);
     }
-    if (growth->part->is_pinned)
-        return migration_fail(
-            context, MCOMP_RESOURCE_EXHAUSTED,
-            "no initial node has space for more than its %s, and " DICT_PINNED_TEXT ". Nothing stored is lost", size);
     /* Only a user asks for this much. By themselves, clients at most double a part, and never grow a cache. */
     if (requested_bytes > (growth->part->dict.cache ? 0 : 2 * info->bytes))
         return migration_fail(

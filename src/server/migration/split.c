@@ -213,19 +213,15 @@ static enum mcomp_status assign_ranges(struct migration_context *context, const 
 enum mcomp_status split_assign_ranges(struct migration_context *context, const struct migration_part *part)
 {
     char base_name[MCOMP_REGION_NAME_BYTES], keys[2 * MCOMP_REGION_NAME_BYTES];
-    enum mcomp_status status = peers_check_support(context);
-    if (status != MCOMP_OK)
-        return status;
     struct assignment *assignment = malloc(sizeof *assignment);
     if (!assignment)
         return migration_fail(context, MCOMP_UNAVAILABLE, "the node is out of memory");
     find_base_name(part, base_name);
-    status = assign_ranges(context, part, base_name, assignment);
+    enum mcomp_status status = assign_ranges(context, part, base_name, assignment);
     free(assignment);
     (void)snprintf(keys, sizeof keys, "region=%s", base_name);
     if (status == MCOMP_OK)
-        log_line(LOG_INFO, "migration", "ranges", keys,
-                 "the parts of %s have hash ranges now, so programs need mcomp 0.4 or later to use it", base_name);
+        log_line(LOG_INFO, "migration", "ranges", keys, "the parts of %s have hash ranges now", base_name);
     return status;
 }
 

@@ -26,8 +26,7 @@ bool split_needs_ranges(const struct migration_part *part);
 
 /** Gives all parts of the dictionary their hash ranges in one transaction. Afterwards `part` and context->directory are
  *  out of date.
- *  Errors: RESOURCE_EXHAUSTED if a part is missing or does not belong to the dictionary; ABORTED if one has changed;
- *  those of peers_check_support(). */
+ *  Errors: RESOURCE_EXHAUSTED if a part is missing or does not belong to the dictionary; ABORTED if one has changed. */
 MUST_CHECK enum mcomp_status split_assign_ranges(struct migration_context *context, const struct migration_part *part);
 
 /** Returns true if the dictionary can get no more parts only because their names would be too long. */

@@ -7,7 +7,6 @@
 #include "base/test_defects.h"
 #include "base/units.h"
 #include "client/regions/epochs.h"
-#include "core/structures/dict_pin.h"
 #include "net/daemon/rights.h"
 #include "server/migration/peers.h"
 #include "server/migration/quotas.h"
@@ -62,7 +61,6 @@ enum mcomp_status migration_read_part(struct migration_context *context, const s
         return migration_fail(context, MCOMP_NOT_FOUND, "region %s: %.300s", info->name, err.text);
     memcpy(part->header, header, sizeof part->header);
     memcpy(&part->shrink, header + SHRINK_RECORD_AT, sizeof part->shrink);
-    part->is_pinned = !entry->is_extended && dict_is_pinned(&part->dict, header);
     return MCOMP_OK;
 }
 
@@ -195,7 +193,7 @@ bool migration_keeps_rights(const struct migration_part *part, uint64_t address,
 uint32_t migration_count_usable_nodes(const struct migration_context *context, const struct migration_part *part)
 {
     const struct config *config = context->node->config;
-    bool may_use_added = (config->migration == CONFIG_MIGRATION_FULL && !part->is_pinned) || part->entry.is_extended;
+    bool may_use_added = config->migration == CONFIG_MIGRATION_FULL || part->entry.is_extended;
     return config->nodes + (may_use_added ? context->directory.added_nodes : 0);
 }
 

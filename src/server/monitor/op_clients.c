@@ -64,7 +64,7 @@ static bool add_client(struct connected_user *user, void *arg)
     client->program = memcpy(entry->program, user->program, sizeof entry->program);
     client->library = memcpy(entry->library, user->library, sizeof entry->library);
     client->process_id = user->process_id;
-    client->supports_growth = user->supports_growth;
+    client->supports_growth = true; /* Hello requires it */
     client->grpc = user->is_grpc;
     client->via = (char *)(uintptr_t)via_text(user->client.via, entry->via);
     client->connected_ms = (listing->now_ns - user->since_ns) / 1000000u;

@@ -16,7 +16,6 @@ struct change {
     const struct executor *executor;
     const struct rights *rights;
     const struct directory_view *view;
-    bool is_legacy;                         /* the client may not renew epochs */
     const struct txn_item *compare, *write; /* of the header, or NULL */
     /* the header now, and as the change must write it; all zero without a directory */
     struct region_header current, next;
@@ -73,20 +72,6 @@ static bool is_same_region(const struct region_entry *a, const struct region_ent
            a->info.address == b->info.address && strcmp(a->info.name, b->info.name) == 0;
 }
 
-/** Checks that a legacy client takes no memory away from a name that matches a pattern. It may not renew the epochs, by
- *  which nodes learn of that. */
-static bool check_legacy_entry(struct change *change, const struct region_entry *before,
-                               const struct region_entry *after)
-{
-    if (before->state == REGION_FREE || !matches_any_user(change->rights->config, before->info.name, true) ||
-        (is_same_region(before, after) && after->state == before->state && after->info.bytes >= before->info.bytes))
-        return true;
-    (void)err_set(change->err, MCOMP_FAILED_PRECONDITION,
-                  "users have rights to this region by its name, so only a newer mcomp can drop or replace it: "
-                  "upgrade this program");
-    return false;
-}
-
 static bool covers_region(const struct config_ranges *ranges, const struct region_entry *entry)
 {
     return entry->state == REGION_FREE ||
@@ -137,12 +122,11 @@ static bool check_user_entry(struct change *change, const struct region_entry *b
 static bool check_entry(struct change *change, const struct txn_item *item)
 {
     const struct directory_view *view = change->view;
-    bool is_trusted = change->rights->writes_all;
     uint8_t stored[REGION_ENTRY_BYTES];
     struct err ignored;
     if (item->kind != TXN_ITEM_WRITE || item->length != REGION_ENTRY_BYTES || item->address % REGION_ENTRY_BYTES ||
         item->address >= view->header)
-        return is_trusted || deny_malformed(change);
+        return deny_malformed(change);
     struct region_entry before = {.slot = (uint32_t)((view->header - item->address) / REGION_ENTRY_BYTES) - 1},
                         after = before;
     if (!read_bytes(change, item->address, stored, sizeof stored))
@@ -150,9 +134,8 @@ static bool check_entry(struct change *change, const struct txn_item *item)
     if ((before.slot < change->current.used &&
          region_entry_decode(stored, view->filter.from, &before, &ignored) != MCOMP_OK) ||
         region_entry_decode(item->data, view->filter.from, &after, &ignored) != MCOMP_OK)
-        return is_trusted || deny_malformed(change);
-    return (is_trusted || check_user_entry(change, &before, &after)) &&
-           (!change->is_legacy || check_legacy_entry(change, &before, &after));
+        return deny_malformed(change);
+    return check_user_entry(change, &before, &after);
 }
 
 /* ---- the transaction ---- */
@@ -194,8 +177,6 @@ static bool check_items(struct change *change, const struct wire_txn *txn)
             return false;
         entries++;
     }
-    if (change->rights->writes_all)
-        return true;
     if (entries == 0 && !is_valid_creation(change))
         return deny_malformed(change);
     region_header_encode(&change->next, expected);
@@ -211,18 +192,17 @@ static bool has_current_header(struct change *change)
         return false;
     if (region_header_decode(header, change->executor->node->size, &change->current, &ignored) != MCOMP_OK)
         change->current = (struct region_header){0};
-    return !change->compare || memcmp(change->compare->data, header, sizeof header) == 0;
+    return memcmp(change->compare->data, header, sizeof header) == 0;
 }
 
-enum segment_outcome directory_change_check(const struct executor *executor, const struct caller *caller,
-                                            const struct wire_txn *txn, struct directory_view *view, struct err *err)
+enum segment_outcome directory_change_check(const struct executor *executor, const struct wire_txn *txn,
+                                            struct directory_view *view, struct err *err)
 {
-    struct change change = {
-        .executor = executor, .rights = view->rights, .view = view, .is_legacy = !caller->supports_growth, .err = err};
-    if (change.rights->writes_all && !change.is_legacy)
+    struct change change = {.executor = executor, .rights = view->rights, .view = view, .err = err};
+    if (change.rights->writes_all)
         return SEGMENT_DONE;
     find_header_items(&change, txn);
-    if (!change.rights->writes_all && (!change.compare || !change.write))
+    if (!change.compare || !change.write)
         return directory_change_deny(view, err);
     if (has_current_header(&change)) {
         if (check_items(&change, txn))

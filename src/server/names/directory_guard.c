@@ -114,9 +114,8 @@ static bool has_part_in_directory(const struct node *node, const struct wire_req
     return false;
 }
 
-static enum segment_outcome check_transaction(const struct executor *executor, const struct caller *caller,
-                                              const struct wire_request *request, struct directory_view *view,
-                                              struct err *err)
+static enum segment_outcome check_transaction(const struct executor *executor, const struct wire_request *request,
+                                              struct directory_view *view, struct err *err)
 {
     const struct wire_txn *txn = request->txn;
     bool has_changes = false;
@@ -146,7 +145,7 @@ static enum segment_outcome check_transaction(const struct executor *executor, c
     if (!has_changes)
         return SEGMENT_DONE;
     if (request->op == WIRE_OP_EXECUTE || request->op == WIRE_OP_PREPARE)
-        return directory_change_check(executor, caller, txn, view, err);
+        return directory_change_check(executor, txn, view, err);
     return view->rights->writes_all ? SEGMENT_DONE : directory_change_deny(view, err);
 }
 
@@ -160,7 +159,7 @@ enum segment_outcome directory_guard_check(const struct executor *executor, cons
                                     .rights = rights,
                                     .header = node->base + node->size - REGION_PAGE_BYTES};
     if (request->txn && server_operations[request->op].right != RIGHT_TO_CONNECT)
-        return check_transaction(executor, caller, request, view, err);
+        return check_transaction(executor, request, view, err);
     switch (server_operations[request->op].right) {
     case RIGHT_TO_READ:
         view->is_needed = touches_directory(node, view, request->address, request->length) &&

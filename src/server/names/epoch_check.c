@@ -10,11 +10,9 @@ static bool range_accepts_epoch(const struct node *node, uint64_t region_epoch, 
     return page_epochs_accept(restore_gate_epochs(node->gate), region_epoch, offset, length);
 }
 
-bool epoch_check_accepts_old(const struct node *node, const struct caller *caller, const struct wire_request *request)
+bool epoch_check_accepts_old(const struct node *node, const struct wire_request *request)
 {
     const struct wire_txn *txn = request->txn;
-    if (request->op == WIRE_OP_READ && caller->needs_exact_epoch)
-        return false;
     if (!txn)
         return range_accepts_epoch(node, request->region_epoch, request->address, request->length);
     /* Steps need no check, since they name their parts by id. */

@@ -11,16 +11,14 @@
     "the region may have been dropped, or the node was restored, since the client looked it up: look it up again"
 
 /** The slow path of has_stale_region_epoch(), for an epoch that is not the current one. */
-bool epoch_check_accepts_old(const struct node *node, const struct caller *caller, const struct wire_request *request);
+bool epoch_check_accepts_old(const struct node *node, const struct wire_request *request);
 
 /** Returns true if the memory of a validated request may have been reallocated since the client looked its region up.
  *  Call it inside the restore gate. */
-static inline bool has_stale_region_epoch(const struct node *node, const struct caller *caller,
-                                          const struct wire_request *request)
+static inline bool has_stale_region_epoch(const struct node *node, const struct wire_request *request)
 {
     return __builtin_expect(request->region_epoch != 0, 0) &&
-           request->region_epoch != segment_region_epoch(node->segment) &&
-           !epoch_check_accepts_old(node, caller, request);
+           request->region_epoch != segment_region_epoch(node->segment) && !epoch_check_accepts_old(node, request);
 }
 
 #endif

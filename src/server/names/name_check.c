@@ -124,9 +124,7 @@ static enum name_verdict check_open_part_writes(struct name_rights *check, const
                                                 struct reply *reply, struct err *err)
 {
     const Mcomp__V1__OpenPart *open = request->full->open_part;
-    bool may_pin = !reply->caller->supports_growth;
-    if (!reply->grow ||
-        !(open->dict || open->jobs || open->log || open->min_bytes || open->maintenance || open->keep || may_pin))
+    if (!reply->grow || !(open->dict || open->jobs || open->log || open->min_bytes || open->maintenance || open->keep))
         return NAME_ALLOWED;
     bool may_write =
         rights_check(&check->rights, true, request->address, request->address + request->length, err) == MCOMP_OK;

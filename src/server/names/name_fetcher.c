@@ -183,18 +183,13 @@ static enum mcomp_status fetch_listing(struct name_fetcher *fetcher, uint64_t kn
                                                  options->is_second, options->listen_at, error);
         if (fetcher->grid)
             status = region_listing_fetch(fetcher->grid, &query, listing, attempt * TIMEOUT_MS, error);
-        if (status == MCOMP_OK || status == MCOMP_FAILED_PRECONDITION || status == MCOMP_UNIMPLEMENTED ||
-            status == MCOMP_CANCELLED)
+        if (status == MCOMP_OK || status == MCOMP_FAILED_PRECONDITION || status == MCOMP_CANCELLED)
             break;
         /* let a slow handshake finish */
         if (attempt == 2 || (status != MCOMP_DEADLINE_EXCEEDED && status != MCOMP_UNAVAILABLE))
             disconnect(fetcher);
     }
-    if (status != MCOMP_UNIMPLEMENTED)
-        return status;
-    /* An older server does not guard the directory, so no entry can be trusted. */
-    *listing = (struct region_listing){.is_unchanged = fetcher->table && !fetcher->table->listing.version};
-    return MCOMP_OK;
+    return status;
 }
 
 /** Like name_table_create(), for a listing that may have parts on other nodes. */

@@ -19,7 +19,6 @@
 #include "server/names/log_budget.h"
 #include "server/names/quota.h"
 
-#define PROBE_TIMEOUT_DIVISOR 16u  /* the query for a node's version may take this fraction of a request's timeout */
 #define REFRESH_TIMEOUT_DIVISOR 4u /* the refresh of a name table may take this fraction of a request's timeout */
 
 #define RECLAIM_RETRY_NS UINT64_C(500000000)
@@ -47,10 +46,9 @@ struct change {
     bool has_whole_log;                   /* the last attempt gave a log its capacity, although it could start small */
     bool overflows;                       /* other users' ranges are no longer avoided */
     bool may_overflow;                    /* the last admission excluded such ranges, and the region could use them */
-    bool avoids_reserved;           /* an admission of this attempt excluded memory that another change has reserved */
-    bool ignores_reserved;          /* the region fits nowhere else */
-    struct region_entry old;        /* the region before it grows */
-    bool is_probed[GRID_NODES_MAX]; /* the node was asked for its version */
+    bool avoids_reserved;    /* an admission of this attempt excluded memory that another change has reserved */
+    bool ignores_reserved;   /* the region fits nowhere else */
+    struct region_entry old; /* the region before it grows */
 };
 
 static enum mcomp_status fail(struct change *change, const struct err *err)
@@ -62,36 +60,6 @@ static enum mcomp_status fail(struct change *change, const struct err *err)
 static bool lacks_room(const struct change *change, enum mcomp_status status)
 {
     return status == MCOMP_RESOURCE_EXHAUSTED && change->result->error.node == MCOMP_NO_NODE;
-}
-
-/* ---- rolling upgrades ----
- * Servers before 0.4 give other nodes no access to their memory. They know no patterns either, so until they are
- * upgraded, the client does the work itself. */
-
-static enum mcomp_status report_old_node(uint32_t node, struct err *err)
-{
-    return err_set(err, MCOMP_UNIMPLEMENTED, "node %" PRIu32 " runs an older version: upgrade the servers first", node);
-}
-
-/** Checks the nodes of a region before it is dropped, since the client could not take over afterwards. A node that does
- *  not respond in time passes. */
-static enum mcomp_status check_node_versions(struct change *change, const struct mcomp_region_info *info,
-                                             struct err *err)
-{
-    struct mcomp_error ignored;
-    const struct region_call call = {.grid = change->call.grid,
-                                     .timeout_ms = 1 + change->call.timeout_ms / PROBE_TIMEOUT_DIVISOR,
-                                     .error = &ignored};
-    uint64_t segment = mcomp_segment_size(call.grid), end = info->address + info->bytes;
-    for (uint32_t node = (uint32_t)(info->address / segment); node + 1 < change->config->nodes && node * segment < end;
-         node++) {
-        bool is_current;
-        if (!change->is_probed[node] && region_query_migration_support(&call, node, &is_current) == MCOMP_OK &&
-            !is_current)
-            return report_old_node(node, err);
-        change->is_probed[node] = true;
-    }
-    return MCOMP_OK;
 }
 
 /* ---- the policy ---- */
@@ -198,9 +166,6 @@ static enum mcomp_status admit(void *arg, const struct region_directory *directo
             exclude_reserved(change);
         limits->whole_pages = change->grant.is_private;
     }
-    if (old && !changed && !config_has_patterns(change->config) &&
-        check_node_versions(change, &old->info, err) != MCOMP_OK)
-        return err->code;
     if (old && strcmp(old->info.name, change->grant.name) == 0)
         change->old = *old;
     limits->excluded = change->excluded.item;
@@ -250,7 +215,7 @@ static enum mcomp_status choose_default_length(struct change *change, const stru
     uint64_t expected = dict_default_length(free_bytes) < most ? dict_default_length(free_bytes) : most;
     bool is_log = region_is_log_name(change->grant.name);
     uint64_t small = is_log ? LOG_SMALL_BYTES : DICT_SMALLEST_BYTES;
-    bool is_supported;
+    bool migrates;
     *bytes = expected;
     change->result->expected_bytes = 0;
     change->has_whole_log = false;
@@ -260,10 +225,9 @@ static enum mcomp_status choose_default_length(struct change *change, const stru
     if (!may_start_small || small > most || small > free_bytes)
         return MCOMP_OK;
     enum mcomp_status status = region_check_progress(&change->call, node * directory->segment_bytes, 1);
-    if (status == MCOMP_OK) /* connects, after which the client knows whether that node migrates */
-        status =
-            (is_log ? region_query_log_growth : region_query_migration_support)(&change->call, node, &is_supported);
-    if (status != MCOMP_OK || !is_supported || !region_node_migrates(change->call.grid, node))
+    if (status == MCOMP_OK)
+        status = region_query_migration(&change->call, node, &migrates);
+    if (status != MCOMP_OK || !migrates)
         return status;
     change->has_whole_log =
         is_log && may_reserve && log_budget_allows(change->config, directory, node, change->grant.name);
@@ -308,7 +272,7 @@ static enum mcomp_status create_part_on(struct change *change, const struct regi
     return region_create_for_user(&change->call, &request->key, bytes, &options, first, &change->result->entry);
 }
 
-/** Tries the nodes in the order that clients use with older servers: first the one that the name and part number
+/** Tries the nodes in this order: first the one that the name and part number
  * select, and the added nodes last. */
 static enum mcomp_status create_part(struct change *change, struct region_directory *directory,
                                      const struct mcomp_region_info *first)
@@ -686,12 +650,6 @@ static enum mcomp_status create_or_grow(struct change *change)
     if (change->request->op == WIRE_OP_GROW_REGION) {
         change->result->entry = change->old;
         change->result->entry.info.bytes = change->request->length;
-    }
-    if (status == MCOMP_PERMISSION_DENIED && change->result->error.node != MCOMP_NO_NODE &&
-        !config_has_patterns(change->config)) {
-        struct err err;
-        (void)report_old_node(change->result->error.node, &err);
-        return fail(change, &err);
     }
     if (lacks_room(change, status) && change->shortage == LACKS_MEMORY)
         explain_lack_of_memory(change);

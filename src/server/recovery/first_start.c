@@ -103,7 +103,7 @@ static void handle_response(struct snapshot_query *survey, uint32_t node, const 
     }
     if (response->result_case == MCOMP__V1__RESPONSE__RESULT_RECOVER)
         keep_newest(evidence, response->recover->saved_round, response->recover->saved_cut_ns);
-    /* An older server that cannot report snapshots counts as a response. One that is still starting does not. */
+    /* A server that is still starting does not count as a response. */
     finish_node(survey, node, response->status != MCOMP__V1__STATUS__STATUS_UNAVAILABLE);
 }
 

@@ -11,7 +11,6 @@
 #include "server/recovery/lost_memory.h"
 #include "server/request/execute.h"
 #include "server/request/feed.h"
-#include "server/request/legacy_guard.h"
 #include "server/request/lock_service.h"
 #include "server/request/structure_map.h"
 #include "storage/segment/changes/journaled.h"
@@ -88,7 +87,6 @@ enum execute_result run_new_region_epoch(const struct executor *executor, const 
     if (reply->caller->awaited_fetch &&
         name_fetcher_get_result(node->names, reply->caller->awaited_fetch, NAME_FETCH_FOR_REUSE, &err) != MCOMP_OK)
         return reply_fail(node, request, reply, err.code, err.text);
-    legacy_guard_stop_direct_reads(node); /* a client renews the epoch just before it creates the placeholder */
     const Mcomp__V1__NewRegionEpoch *range = request->full->new_region_epoch;
     uint64_t offset, length = node_clip_range(node, range->address, range->length, &offset);
     /* A client that drops a structure zeroes it next. */

@@ -37,7 +37,7 @@ static enum mcomp_status load_table(const struct restore_plan *plan, uint32_t no
     enum mcomp_status status = region_listing_fetch(
         plan->grid, &(struct region_listing_query){.node = node, .cached = true}, &listing, call.timeout_ms, error);
     if (status != MCOMP_OK)
-        return status == MCOMP_UNIMPLEMENTED ? MCOMP_NOT_FOUND : status;
+        return status;
     /* A table without a directory contradicts nothing: the directory's node may have started with zeros before it
      * noticed its loss. */
     if (listing.directory_slots == 0)

@@ -19,7 +19,7 @@
 #define STALL_NS UINT64_C(10000000000)
 #define RETRY_MS 100
 #define SCAN_TIMEOUT_MS 10000u /* for queries that scan the snapshot directory */
-#define CLIENT_NAME "mcompd/" MCOMP_VERSION
+#define CLIENT_NAME SURVEY_CLIENT_PREFIX MCOMP_VERSION
 
 /* ---- connecting ---- */
 
@@ -193,23 +193,6 @@ static void set_problem(struct survey *survey, const char *problem)
         snprintf(survey->problem, sizeof survey->problem, "%s", problem);
 }
 
-/** Queries a release 0.1 server. It does not detect lost memory or report its snapshots, so assume that it may have
- *  some. */
-static enum mcomp_status query_old_server(struct survey *survey, uint32_t node, bool scan)
-{
-    struct mcomp_node_status report;
-    enum mcomp_status status = mcomp_node_status(survey->grid, node, &report, REPLY_TIMEOUT_MS, &survey->error);
-    if (status == MCOMP_OK)
-        survey->nodes[node] = (struct decide_node){.answered = true,
-                                                   .restoring = report.restore_state == MCOMP_RESTORE_STATE_BEGUN,
-                                                   .has_snapshot_problem = scan,
-                                                   .data_state = to_data_state(report.restore_state),
-                                                   .restore_id = report.restore_id};
-    if (status == MCOMP_OK && scan)
-        set_problem(survey, "a server of an earlier version does not report its snapshots: upgrade it");
-    return status;
-}
-
 /** Fetches the marks that the node can roll back to. Returns false if it does not respond. */
 static bool query_marks(struct survey *survey, uint32_t node)
 {
@@ -232,8 +215,6 @@ static bool query_node(struct survey *survey, uint32_t node, bool scan)
         scan ? mcomp_node_recovery_back(survey->grid, node, survey->rollback.file, (uint32_t)survey->rollback.round,
                                         &report, SCAN_TIMEOUT_MS, &survey->error)
              : mcomp_node_recovery(survey->grid, node, 0, &report, REPLY_TIMEOUT_MS, &survey->error);
-    if (status == MCOMP_UNIMPLEMENTED)
-        return query_old_server(survey, node, scan) == MCOMP_OK;
     if (status != MCOMP_OK)
         return false;
     survey->nodes[node] = (struct decide_node){.answered = true,

@@ -2,7 +2,6 @@
 #include "server/request/admission.h"
 
 #include "base/clock.h"
-#include "core/regions/format.h"
 #include "server/locks/cells.h"
 #include "server/names/name_check.h"
 #include "server/names/name_fetcher.h"
@@ -64,19 +63,6 @@ static bool check_directory(const struct wire_request *request, struct reply *re
     if (verdict->view.is_needed)
         verdict->executor.filter = &verdict->view.filter;
     return true;
-}
-
-static bool check_legacy(const struct wire_request *request, struct reply *reply, struct admission_verdict *verdict)
-{
-    for (;;) {
-        enum segment_outcome outcome = legacy_guard_check(&verdict->executor, request);
-        if (outcome == SEGMENT_DONE)
-            return true;
-        if (outcome == SEGMENT_UNDONE)
-            return deny(request, reply, verdict, MCOMP_FAILED_PRECONDITION, REGION_NEEDS_NEWER_TEXT);
-        if (try_defer(reply, verdict, outcome))
-            return false;
-    }
 }
 
 typedef enum segment_outcome guard_function(const struct executor *executor, const struct caller *caller,
@@ -207,8 +193,6 @@ bool admission_check(const struct admission *admission, const struct wire_reques
     if (is_by_name)
         verdict->executor.filter =
             lock_rights_filter(&verdict->locks, reply->caller->held_rights, request, verdict->executor.filter);
-    if (admission->rules & RULE_LEGACY && !check_legacy(request, reply, verdict))
-        return false;
     if (admission->rules & RULE_DROPS && !verdict->executor.refusal && !check_drops(request, reply, verdict))
         return false;
     return !(admission->rules & RULE_PACING) || verdict->executor.refusal || check_pacing(request, reply, verdict);

@@ -12,17 +12,15 @@
 #include "server/names/directory_guard.h"
 #include "server/names/name_rights.h"
 #include "server/request/execute.h"
-#include "server/request/legacy_guard.h"
 #include "server/pacing/pacing.h"
 #include "server/request/structure_guard.h"
 
 enum admission_rule {
     RULE_RIGHTS = 1 << 0,     /* Rights by range and by name, including reader_guard.h. */
     RULE_DIRECTORY = 1 << 1,  /* See directory_guard.h. */
-    RULE_LEGACY = 1 << 2,     /* See legacy_guard.h. */
-    RULE_STRUCTURES = 1 << 3, /* See structure_guard.h. Selected for each request, by admission_add_rules(). */
-    RULE_PACING = 1 << 4,     /* See pacing.h. */
-    RULE_DROPS = 1 << 5       /* The node may have missed a drop. See name_fetcher_hold_changes(). */
+    RULE_STRUCTURES = 1 << 2, /* See structure_guard.h. Selected for each request, by admission_add_rules(). */
+    RULE_PACING = 1 << 3,     /* See pacing.h. */
+    RULE_DROPS = 1 << 4       /* The node may have missed a drop. See name_fetcher_hold_changes(). */
 };
 
 /** The admission of one request, or of one batch on a fast path. */
@@ -43,8 +41,6 @@ static ALWAYS_INLINE void admission_init(struct admission *admission, const stru
         admission->rules |= RULE_RIGHTS;
     if (directory_guard_applies(executor->node, caller))
         admission->rules |= RULE_DIRECTORY;
-    if (legacy_guard_applies(executor->node, caller))
-        admission->rules |= RULE_LEGACY;
     if (__builtin_expect(pacing_round(executor->node), 0))
         admission->rules |= RULE_PACING;
 }
@@ -159,10 +155,6 @@ static ALWAYS_INLINE bool admission_allows(struct admission *admission, enum adm
     bool is_structure = access == ACCESS_READ_STRUCTURE || access == ACCESS_CHANGE_STRUCTURE;
     bool writes = access == ACCESS_WRITE_BYTES || access == ACCESS_CHANGE_STRUCTURE;
     uint64_t end = address + length;
-    if (pending & RULE_LEGACY && (is_structure || !legacy_guard_may_deny(node, address, length, writes)))
-        pending ^= RULE_LEGACY;
-    if (!pending)
-        return true;
     if (pending & RULE_RIGHTS && admission_has_right(admission, writes, !is_structure, address, end) &&
         (access != ACCESS_CHANGE_STRUCTURE || admission_has_right(admission, false, false, address, end)))
         pending ^= RULE_RIGHTS;

@@ -16,7 +16,6 @@
 #include "server/names/local_directory.h"
 #include "server/names/region_service.h"
 #include "server/recovery/lost_memory.h"
-#include "server/replication/partner_version.h"
 #include "server/request/structure_guard.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/changes/journaled.h"
@@ -274,10 +273,9 @@ static bool may_hold_cb(void *arg, const struct lockmgr_conn *lock_conn, uint64_
     return lock_may_hold(locks->cells, locks->node, conn->rights, address);
 }
 
-/** After a takeover, an older server would ignore the table, and let clients create a second lock of each name. */
 static bool request_table_cb(const struct node *node)
 {
-    return partner_is_current(node->config) && region_service_request_lock_table(node->regions);
+    return region_service_request_lock_table(node->regions);
 }
 
 /* ---- request handlers ---- */
@@ -544,18 +542,6 @@ static uint64_t memory_id_of(const struct segment *segment)
     return id ^ (last.id * UINT64_C(0x9e3779b97f4a7c15)) ^ (segment_start_file(segment) * UINT64_C(0xd6e8feb86659fd93));
 }
 
-/** Returns true if the segment is one of two copies, and its bytes never came from a snapshot.
- *
- *  Servers of release 0.2 derive TakeResult.memory from the id of their own segment, which the node's other process
- *  does not know. A lock that they granted can therefore be claimed here only by its number. That is safe unless a
- *  restore has brought back an old number. */
-static bool is_unrestored_copy(const struct segment *segment)
-{
-    struct segment_restore last;
-    return segment_restore_get(segment, &last) == SEGMENT_RESTORE_NONE && last.id == 0 && last.file == 0 &&
-           segment_start_file(segment) == 0 && segment_source_id(segment) != 0;
-}
-
 void lock_service_revoke_all(struct lock_service *locks, uint32_t writer)
 {
     acquire_service(locks, writer);
@@ -598,8 +584,6 @@ enum mcomp_status lock_service_start(struct lock_service **out, const struct nod
                                                           .may_hold = may_hold_cb,
                                                           .arg = locks},
                                             .memory_id = memory_id_of(node->segment),
-                                            .never_restored =
-                                                memory == LOCK_MEMORY_KEPT && is_unrestored_copy(node->segment),
                                             .utc_ns = clock_utc_ns(),
                                             .grace_ns = memory == LOCK_MEMORY_KEPT ? GRACE_NS : 0,
                                             .replaced = memory == LOCK_MEMORY_REPLACED,

@@ -277,7 +277,7 @@ void watch_poll(struct conn *conn, uint64_t now_ns, const char *closed)
         bool expired = now_ns >= watch->until_ns;
         if (closed) {
             conn_answer_error(conn, &request, MCOMP_UNAVAILABLE, closed);
-        } else if (has_stale_region_epoch(node, &conn->caller, &request)) {
+        } else if (has_stale_region_epoch(node, &request)) {
             conn_answer_error(conn, &request, MCOMP_ABORTED, OLD_EPOCH_TEXT);
         } else if (has_lost_rights(conn, watch)) {
             put_reply(conn, watch, NULL, 0, 0); /* the client's next Watch gets the reason */

@@ -77,9 +77,6 @@ enum mcomp_status check_open_part(const struct node *node, const struct wire_req
                        open->dict->parts, DICT_PARTS_MAX);
     if (open->dict && !hash_range_is_valid((struct hash_range){open->dict->hash_first, open->dict->hash_last}))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "hash_first must be less than hash_last, unless both are 0");
-    /* Legacy clients see extended regions as 1 byte. */
-    if (open->part && open->part->length == 1 && config_node_count(node->config) > node->config->nodes)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, REGION_NEEDS_NEWER_TEXT);
     return dict_check_part(node, open->part, err);
 }
 
@@ -253,7 +250,7 @@ static enum execute_result request_length(const struct executor *executor, const
     return EXECUTED_WAIT;
 }
 
-/** Pins the part for a legacy client, stores its full name, and runs OpenPart.keep and maintenance. */
+/** Stores the part's full name, and runs OpenPart.keep and maintenance. */
 static enum segment_outcome maintain_part(const struct executor *executor, const Mcomp__V1__OpenPart *open,
                                           struct reply *reply, const struct dict *dict, uint32_t *next_block,
                                           struct err *err)
@@ -267,17 +264,10 @@ static enum segment_outcome maintain_part(const struct executor *executor, const
     structure.kind = DICTIONARY_ANY;
     if (maintenance && !reply->caller->may_create) {
         (void)err_set(err, MCOMP_PERMISSION_DENIED,
-                      "scrubbing, shrinking or unpinning a structure takes the right to write its region: "
-                      "ask an administrator");
+                      "scrubbing or shrinking a structure takes the right to write its region: ask an administrator");
         return SEGMENT_UNDONE;
     }
-    if (maintenance && maintenance->unpin)
-        outcome = pin_store(executor, &structure, dict, false, err);
-    else if (!reply->caller->supports_growth && reply->caller->may_create &&
-             !journal_writer_refuses_changes(node->journal))
-        outcome = pin_store(executor, &structure, dict, true, err);
-    if (outcome == SEGMENT_DONE && open->full_name[0] && reply->caller->may_create &&
-        !journal_writer_refuses_changes(node->journal))
+    if (open->full_name[0] && reply->caller->may_create && !journal_writer_refuses_changes(node->journal))
         outcome = pin_store_label(executor, &structure, dict, open->full_name, err);
     if (outcome == SEGMENT_DONE && open->keep && reply->caller->may_create)
         outcome = pin_keep(executor, &structure, dict, err);
@@ -334,16 +324,12 @@ enum execute_result run_open_part(const struct executor *executor, const struct 
     enum segment_outcome outcome = open_or_create(executor, &structure, open, reply->caller, &dict, &err);
     if (outcome == SEGMENT_DONE)
         structure_map_add(executor->node, structure.offset, structure.length);
-    /* A legacy client gets this error also if the id differs: after NOT_FOUND, it would advise dropping the region. */
-    if (hash_range_is_set(dict.range) && !reply->caller->supports_growth && !DEFECT(LEGACY_OPENS_SPLIT_PART))
-        return reply_fail(executor->node, request, reply, MCOMP_FAILED_PRECONDITION, REGION_NEEDS_NEWER_TEXT);
     if (outcome == SEGMENT_UNDONE && err.code == MCOMP_PERMISSION_DENIED && reply->caller->has_patterns)
         (void)err_set(
             &err, err.code,
             "the region is empty, and only a user whose  names  match it may create a dictionary, queue or log there");
     Mcomp__V1__MaintenanceResult maintained = MCOMP__V1__MAINTENANCE_RESULT__INIT;
-    if (outcome == SEGMENT_DONE &&
-        (open->maintenance || open->keep || open->full_name[0] || !reply->caller->supports_growth))
+    if (outcome == SEGMENT_DONE && (open->maintenance || open->keep || open->full_name[0]))
         outcome = maintain_part(executor, open, reply, &dict, &maintained.next_block, &err);
     if (outcome == SEGMENT_UNDONE && err.code == MCOMP_NOT_FOUND)
         outcome = report_tombstone(executor, &structure, &err);

@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "core/structures/dict_pin.h"
+#include "core/structures/dict_clock.h"
 #include "net/daemon/rights.h"
 #include "server/journal/writer.h"
 #include "server/request/feed.h"
@@ -58,11 +58,6 @@ static enum step_result run_save(struct segment_step *step, const uint8_t *bytes
         return STEP_DONE;
     if (structure_is_sealed(context->structure, bytes))
         return STEP_SEALED;
-    if (dict_is_pinned(&dict, region)) { /* The pin may be implied by the clock that is about to be replaced. */
-        static const uint32_t pin = DICT_PIN_SET;
-        step->store[step->store_count++] =
-            (struct step_store){context->structure->offset + DICT_PIN_AT, sizeof pin, &pin};
-    }
     memcpy(&context->clock, region + DICT_CLOCK_AT, sizeof context->clock);
     const struct system_time now = system_time_now();
     context->clock.saved = dict_clock_save(&context->clock, &now);
@@ -75,10 +70,10 @@ enum segment_outcome structure_clock_save(const struct executor *executor, const
                                           struct structure_time *time, struct err *err)
 {
     struct save_context context = {.structure = structure, .err = err};
-    uint64_t length = structure->length < DICT_PIN_END ? structure->length : DICT_PIN_END;
+    uint64_t length = structure->length < DICT_CLOCK_END ? structure->length : DICT_CLOCK_END;
     struct segment_step step = {.span = {{structure->offset, length, true}},
                                 .span_count = 1,
-                                .store_bytes = DICT_PIN_END - DICT_CLOCK_SAVED_AT,
+                                .store_bytes = DICT_CLOCK_END - DICT_CLOCK_SAVED_AT,
                                 .run = run_save,
                                 .arg = &context};
     struct segment_items items = {.step = &step};
@@ -111,7 +106,7 @@ static bool sync_clock(const struct executor *executor, const struct structure_r
     struct err err;
     /* A reader's request can register a header that it has forged at the end of its own region. The clock would then be
      * in the next user's page. */
-    if (rights_use_patterns() && record->offset % PAGE_BYTES + DICT_PIN_END > PAGE_BYTES)
+    if (rights_use_patterns() && record->offset % PAGE_BYTES + DICT_CLOCK_END > PAGE_BYTES)
         return false;
     if (dictionary_read_header(executor, &structure, &dict, &err) != SEGMENT_DONE || dict.is_log ||
         load_clock(executor, &structure, &clock) != SEGMENT_DONE)

@@ -236,10 +236,6 @@ void offer_on_response(struct files *files, const struct exchange_response *resp
 {
     struct err err;
     files->offer.id = 0;
-    if (response->status == MCOMP_UNIMPLEMENTED) {
-        finish_offer(files, COPIES_UNSUPPORTED, NULL, now_ns);
-        return;
-    }
     CopyResult *result = NULL;
     if (response->status == MCOMP_OK && response->result == MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_COPY)
         result = mcomp__snapshot__v1__copy_result__unpack(NULL, response->bytes, response->data);

@@ -11,7 +11,6 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/priority.h"
-#include "core/snapshot/advice.h"
 #include "snapd/files/files.h"
 #include "snapd/round/member.h"
 #include "snapd/round/yield.h"
@@ -376,7 +375,6 @@ void runner_on_answer(struct runner *runner, uint32_t node, const struct peer_ca
         err_set(&err, MCOMP_INTERNAL, "its answer does not match the request");
     } else {
         err_set(&err, response->status, "%.*s", (int)response->text_bytes, response->text);
-        snapshot_correct_advice(err.text);
     }
     if (current)
         fail(runner, node, &err, now_ns);

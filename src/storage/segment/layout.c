@@ -51,13 +51,6 @@ void layout_upgrade(struct layout_header *header)
     __atomic_store_n(&fixed->checksum, checksum_with(fixed, LAYOUT_VERSION), __ATOMIC_SEQ_CST);
 }
 
-void layout_downgrade(struct layout_header *header)
-{
-    struct layout_fixed *fixed = &header->fixed;
-    __atomic_store_n(&fixed->checksum, checksum_with(fixed, LAYOUT_VERSION_OLD), __ATOMIC_SEQ_CST);
-    __atomic_store_n(&fixed->version, LAYOUT_VERSION_OLD, __ATOMIC_SEQ_CST);
-}
-
 void layout_stop_reading(struct layout_header *header)
 {
     atomic_fetch_add(&header->reading.allowed, atomic_load(&header->reading.allowed) & 1u);

@@ -47,16 +47,16 @@ enum mcomp_status segment_raise_node_count(const char *grid, uint32_t node, uint
     return code;
 }
 
-enum segment_capturer segment_find_capturer(const char *grid, uint32_t node)
+bool segment_has_capturer(const char *grid, uint32_t node)
 {
     char name[OBJECT_NAME_BYTES];
     object_name(name, grid, node, "");
     int fd = shm_open(name, O_RDONLY | O_CLOEXEC, 0);
     if (fd < 0)
-        return SEGMENT_CAPTURER_NONE;
-    bool is_attached = object_is_locked(fd, OBJECT_LOCK_CAPTURE), is_current = object_is_locked(fd, OBJECT_LOCK_GROWTH);
+        return false;
+    bool is_attached = object_is_locked(fd, OBJECT_LOCK_CAPTURE);
     close(fd);
-    return !is_attached ? SEGMENT_CAPTURER_NONE : is_current ? SEGMENT_CAPTURER_CURRENT : SEGMENT_CAPTURER_OLD;
+    return is_attached;
 }
 
 bool segment_is_pristine(struct segment *segment)

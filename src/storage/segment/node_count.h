@@ -22,14 +22,8 @@ uint32_t segment_node_count(const struct segment *segment);
 MUST_CHECK enum mcomp_status segment_raise_node_count(const char *grid, uint32_t node, uint32_t count,
                                                       uint64_t joined_ns, struct err *err);
 
-enum segment_capturer {
-    SEGMENT_CAPTURER_NONE,
-    SEGMENT_CAPTURER_OLD, /* a release that does not know added nodes */
-    SEGMENT_CAPTURER_CURRENT
-};
-
-/** Returns which kind of snapshot process is attached to the segment. */
-enum segment_capturer segment_find_capturer(const char *grid, uint32_t node);
+/** Returns true if a snapshot process is attached to the segment. */
+bool segment_has_capturer(const char *grid, uint32_t node);
 
 /** Returns true if the segment has held only zeros since it was created, and does not replace lost data. Reads the
  *  counters of all pages. Thread-safe. */

@@ -63,11 +63,6 @@ struct segment_info {
  *                              sense. */
 MUST_CHECK enum mcomp_status segment_open(struct segment **segment, const struct segment_options *options, struct err *err);
 
-/** Make the segment of a node one that servers of release 0.1 take over, with every byte; later ones can still do so, too. Of the options only grid, node,
- *  nodes and size count. Errors: NOT_FOUND, when there is none; FAILED_PRECONDITION when a server runs, or a transaction is prepared that release 0.1 does
- *  not know; else as segment_open. Then nothing was changed. */
-MUST_CHECK enum mcomp_status segment_downgrade(const struct segment_options *options, struct err *err);
-
 /** Whether the bytes may be served. Kept in the segment: it outlives the server. */
 enum segment_restore_state {
     SEGMENT_RESTORE_NONE = 0,    /* they may */
@@ -179,9 +174,6 @@ struct segment_info segment_info(const struct segment *segment);
 uint64_t segment_size(const struct segment *segment);
 /** What readers in other processes find in layout_reading.allowed while they may read: now, or when a restore is over. Any thread. */
 uint64_t segment_reading(const struct segment *segment);
-
-/** Sets READING_NEEDS_GROWTH for good, so that readers in older processes ask the server from now on. Any thread. */
-void segment_stop_legacy_readers(const struct segment *segment);
 
 /** HelloResult.region_epoch: another number after segment_renew_region_epoch(), each start of a server, and each restore; the numbers of another segment
  *  differ. Readers in other processes notice it, too. Any thread. */

@@ -105,7 +105,6 @@ void copy_scheduler_on_result(struct copy_scheduler *copies, uint32_t number, ui
         file->stored += outcome == COPIES_STORED;
         break;
     case COPIES_SAME_DIRECTORY:
-    case COPIES_UNSUPPORTED:
         backoff_ns = COPIES_CACHE_NS;
         break;
     case COPIES_FAILED:
@@ -115,7 +114,7 @@ void copy_scheduler_on_result(struct copy_scheduler *copies, uint32_t number, ui
         file->missing = true;
         return;
     }
-    copies->node[node].unusable = outcome == COPIES_SAME_DIRECTORY || outcome == COPIES_UNSUPPORTED;
+    copies->node[node].unusable = outcome == COPIES_SAME_DIRECTORY;
     copies->node[node].until_ns = now_ns + backoff_ns;
     copies->node[node].backoff_ns = outcome != COPIES_FAILED                 ? 0
                                     : 2 * backoff_ns < COPIES_BACKOFF_MAX_NS ? 2 * backoff_ns

@@ -24,7 +24,6 @@ enum copies_outcome {
     COPIES_STORED,         /* the node has the file */
     COPIES_UNWANTED,       /* the node already has enough newer snapshots, or its machine keeps none */
     COPIES_SAME_DIRECTORY, /* the node uses the same directory as the leader */
-    COPIES_UNSUPPORTED,    /* the node's version does not support copies */
     COPIES_FAILED,         /* temporary failure: the node is full or unreachable */
     COPIES_SOURCE_MISSING  /* the leader's file was deleted or is damaged */
 };

@@ -440,7 +440,6 @@ void connection_serve(struct http2_connection *connection, const uint8_t *input,
     connection->server->slots_used++;
     client.who = connection->channel.tls ? connected_users_assign_number(&connection->caller) : 0;
     snprintf(connection->user.program, sizeof connection->user.program, "gRPC");
-    connection->user.supports_growth = true;
     connection->user.is_grpc = true;
     connected_users_add(&connection->user, &client);
     connection_mark_dirty(connection);

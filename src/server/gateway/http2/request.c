@@ -82,7 +82,6 @@ static void set_user_agent(struct http2_connection *connection, const char *user
     Mcomp__V1__Hello hello = MCOMP__V1__HELLO__INIT;
     hello.program = (char *)"gRPC";
     hello.library = (char *)user_agent;
-    hello.supports_growth = true;
     connected_users_set_hello(&connection->user, &hello);
     connection->has_user_agent = true;
 }

@@ -60,12 +60,10 @@ static void clear_next_part(void *arg, struct resource *resource)
 static void on_jobs_cleared(void *arg, const struct mcomp_completion *completion)
 {
     struct clear_call *call = arg;
-    if (completion->status != MCOMP_PERMISSION_DENIED && completion->status != MCOMP_UNIMPLEMENTED)
+    if (completion->status != MCOMP_PERMISSION_DENIED)
         rpc_mark_applied(call->rpc); /* even a step that fails may have removed jobs */
     if (completion->status == MCOMP_ABORTED && dict_has_moved(&call->resource->jobs->structure, &call->step.part))
         resource_refresh(call->rpc, call->resource, false, clear_next_jobs, call);
-    else if (completion->status == MCOMP_UNIMPLEMENTED)
-        rpc_fail(call->rpc, MCOMP_UNIMPLEMENTED, JOBS_CANNOT_CLEAR_TEXT);
     else if (completion->error)
         rpc_fail_with(call->rpc, completion->error, outcome_of_error(completion->error));
     else if (call->step.number == 0)

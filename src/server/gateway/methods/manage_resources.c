@@ -376,8 +376,6 @@ static enum mcomp_status complete_earlier_drop(struct operation_state *state)
         if (directory.entries[i].state != REGION_DROPPED || strcmp(name, state->region_name) != 0)
             continue;
         status = region_remote_drop(&call, info, info->bytes, REGION_DROP_ANY);
-        if (status == MCOMP_UNIMPLEMENTED)
-            status = region_clear_dropped(&call, &directory, info->id);
         if (status != MCOMP_PERMISSION_DENIED)
             state->outcome = MCOMP_MAYBE;
     }

@@ -151,8 +151,7 @@ void snapshot_call_fail(struct snapshot_call *call, const struct err *err)
 void snapshot_call_prefer_refusal(const struct snapshot_call *call, const struct node_query *nodes, struct err *err)
 {
     for (uint32_t i = call->config.nodes; i-- > 0;)
-        if (nodes[i].err.code == MCOMP_PERMISSION_DENIED ||
-            (nodes[i].err.code == MCOMP_UNIMPLEMENTED && err->code == MCOMP_UNIMPLEMENTED))
+        if (nodes[i].err.code == MCOMP_PERMISSION_DENIED)
             *err = nodes[i].err;
 }
 

@@ -39,7 +39,7 @@ MUST_CHECK void *snapshot_call_create(struct rpc *rpc, const struct snapshot_met
 /** Fails the call, as rpc_fail() does. If it was stopped, that takes precedence over `err`. */
 void snapshot_call_fail(struct snapshot_call *call, const struct err *err);
 
-/** Replaces *err if any node has refused the caller, so that a missing right or an old version is not reported as a
+/** Replaces *err if any node has refused the caller, so that a missing right is not reported as a
  *  missing snapshot. Any thread. */
 void snapshot_call_prefer_refusal(const struct snapshot_call *call, const struct node_query *nodes, struct err *err);
 

@@ -207,7 +207,7 @@ static enum mcomp_status evict(const struct node_map *map, struct extent *extent
         (status = migration_check_no_raw_data(context, context->node->number)) == MCOMP_OK)
         status = below > above ? slide_away(map, extent, -1, extent->to - round_down(span.from))
                                : slide_away(map, extent - 1, 1, round_up(span.to) - extent->from);
-    bool may_spread = context->node->config->migration == CONFIG_MIGRATION_FULL && !part->is_pinned;
+    bool may_spread = context->node->config->migration == CONFIG_MIGRATION_FULL;
     return status == MCOMP_RESOURCE_EXHAUSTED && may_spread && split_needs_ranges(part)
                ? split_assign_ranges(context, part)
                : status;

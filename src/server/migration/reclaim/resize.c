@@ -14,7 +14,6 @@
 #include "server/migration/shared.h"
 #include "server/migration/update.h"
 #include "server/recovery/restore_gate.h"
-#include "server/replication/partner_version.h"
 #include "server/request/waiting.h"
 #include "server/structures/structure_table.h"
 
@@ -23,13 +22,12 @@
 #define OPEN_NS (SEAL_NS_MIN / 10) /* Time between two seals, in which the waiting requests run. */
 #define TABLE_BLOCKS_MAX 128u      /* A longer table would keep the part sealed for too long. */
 
-bool resize_is_allowed(const struct migration_context *context, const struct migration_part *part)
+bool resize_is_allowed(const struct migration_part *part)
 {
     const struct mcomp_region_info *info = &part->entry.info;
-    /* An older server that took over would trust the former length in clients' requests. A user who may write only the
-     * header must not make the node change blocks that the user may only read. */
+    /* A user who may write only the header must not make the node change blocks that the user may only read. */
     return shrink_record_applies(&part->dict) && !info->in_place &&
-           (part->offset + part->dict.first) % DICT_BLOCK_BYTES == 0 && partner_is_current(context->node->config) &&
+           (part->offset + part->dict.first) % DICT_BLOCK_BYTES == 0 &&
            migration_keeps_rights(part, info->address, info->bytes);
 }
 
@@ -43,7 +41,7 @@ enum mcomp_status resize_reload_part(struct migration_context *context, struct m
     const struct region_entry *entry = region_find(&context->directory, info->name);
     if (!entry || entry->info.id != info->id || entry->info.address != info->address ||
         migration_read_part(context, entry, &now) != MCOMP_OK || now.dict.id != part->dict.id ||
-        now.dict.first != part->dict.first || !resize_is_allowed(context, &now))
+        now.dict.first != part->dict.first || !resize_is_allowed(&now))
         return migration_fail(context, MCOMP_ABORTED, "%s was dropped or changed", info->name);
     *part = now;
     return MCOMP_OK;
@@ -124,7 +122,7 @@ uint64_t resize_min_slide(const struct migration_context *context, const struct 
     uint64_t first = part->dict.first, blocks = first / DICT_BLOCK_BYTES;
     bool fits_transaction = blocks <= TABLE_BLOCKS_MAX &&
                             first + (blocks + 2) * DICT_EMPTY_BLOCK_BYTES <= mcomp_max_message(context->call.grid);
-    return resize_is_allowed(context, part) && part->offset % DICT_BLOCK_BYTES == 0 && fits_transaction &&
+    return resize_is_allowed(part) && part->offset % DICT_BLOCK_BYTES == 0 && fits_transaction &&
                    migration_siblings_allow(context, part, context->node->number)
                ? first
                : 0;

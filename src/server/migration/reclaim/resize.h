@@ -7,7 +7,7 @@
 #include "server/migration/engine.h"
 
 /** Returns true if this kind of part may be packed, and may give up memory. */
-bool resize_is_allowed(const struct migration_context *context, const struct migration_part *part);
+bool resize_is_allowed(const struct migration_part *part);
 
 /** Rereads the directory, and the part at the same address. Errors: ABORTED if it is no longer there. */
 MUST_CHECK enum mcomp_status resize_reload_part(struct migration_context *context, struct migration_part *part);

@@ -271,7 +271,7 @@ static bool select_part(struct shrinker *shrinker, bool *is_packed)
     for (size_t i = 0; i < context->directory.count; i++) {
         const struct region_entry *entry = &context->directory.entries[i];
         if (entry->info.address < shrinker->next_address || migration_read_part(context, entry, part) != MCOMP_OK ||
-            !resize_is_allowed(context, part) || migration_is_awaited(context->shared, part->dict.id, part->offset))
+            !resize_is_allowed(part) || migration_is_awaited(context->shared, part->dict.id, part->offset))
             continue;
         struct sparse_part *sparse = find_sparse(&shrinker->sparse, part);
         bool is_requested = shrinker->request.ticket != 0;

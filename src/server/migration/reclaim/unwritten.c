@@ -49,7 +49,7 @@ static bool has_word(const struct node *node, uint64_t offset, uint64_t expected
 static bool has_default_options(const struct node *node, const struct migration_part *part)
 {
     const struct mcomp_region_info *info = &part->entry.info;
-    if (info->in_place || part->is_pinned || part->dict.first < DICT_TABLE_AT)
+    if (info->in_place || part->dict.first < DICT_TABLE_AT)
         return false;
     if (dict_kind(&part->dict) != DICTIONARY_PLAIN)
         return has_word(node, part->offset + DISPOSABLE_LENGTH_AT, info->bytes);
@@ -288,8 +288,6 @@ enum mcomp_status unwritten_drop_batch(struct migration_context *context, const 
     for (uint32_t i = 0; i < ATTEMPTS_MAX && status == MCOMP_ABORTED; i++) {
         *next_address = first_address;
         status = select_batch(batch, request, next_address);
-        if (status == MCOMP_OK)
-            status = peers_check_support(context);
         if (status == MCOMP_OK)
             status = seal_and_drop(batch);
     }
